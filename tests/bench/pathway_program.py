@@ -1,8 +1,9 @@
-"""The stream of observations for Pathway: run by its own interpreter, prints one JSON object.
+"""Pathway side of test_streams_of_observations.py. It runs in its own interpreter and prints one JSON object.
 
-`python pathway_program.py QUERY HELD STREAMED SINGLE`: the same triples as ours, as rows of strings that need no
-parsing.  HELD observations are there first; STREAMED ones come as fast as they can, committed as Pathway likes; then
-SINGLE ones come one by one, each committed at once and waited for.
+Usage: `python pathway_program.py QUERY PRELOADED STREAMED SINGLE`. Triples are rows of strings. PRELOADED
+observations
+come first. STREAMED observations are then fed as fast as possible, with Pathway's autocommit. Finally, each of SINGLE
+observations is committed and awaited.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ import time
 
 import pathway as pw
 
-QUERY, (HELD, STREAMED, SINGLE) = sys.argv[1], map(int, sys.argv[2:])
+QUERY, (PRELOADED, STREAMED, SINGLE) = sys.argv[1], map(int, sys.argv[2:])
 SENSORS, ROOMS = 1000, 100
 AUTOCOMMIT_MS = 100
 TYPE, SENSOR, RESULT, TIME, HOST = "type", "madeBySensor", "hasSimpleResult", "resultTime", "isHostedBy"
@@ -27,8 +28,8 @@ class Triple(pw.Schema):
     o: str
 
 
-class Told:
-    """Counts what comes out; a row that is replaced is told twice."""
+class RowCounter:
+    """Counter of added output rows, with a target to wait for."""
 
     def __init__(self) -> None:
         self.added = 0
@@ -50,11 +51,11 @@ class Told:
 
 
 class Observations(pw.io.python.ConnectorSubject):
-    """Feeds, waits, and measures, on Pathway's thread for it."""
+    """Pathway connector that feeds the observations and measures the times."""
 
     def __init__(self, told):
         super().__init__()
-        self.told = told
+        self.counter = told
         self.measured = {}
 
     def observe(self, number):
@@ -70,54 +71,54 @@ class Observations(pw.io.python.ConnectorSubject):
                 self.next(
                     s=f"http://example.org/s{sensor}", p=HOST, o=f"http://example.org/room{sensor % ROOMS}"
                 )
-        self.told.expect(HELD if QUERY != "average" else SENSORS)
-        for number in range(HELD):
+        self.counter.expect(PRELOADED if QUERY != "average" else SENSORS)
+        for number in range(PRELOADED):
             self.observe(number)
         self.commit()
-        self.told.wait()
+        self.counter.wait()
         time.sleep(2 * AUTOCOMMIT_MS / 1000)
-        busy = time.process_time()
+        cpu_before = time.process_time()
         self.measured["streamed_s"] = self.stream()
-        self.measured["streamed_cpu_s"] = time.process_time() - busy
-        # All is told; what is still on its way of the averages must not be taken for what comes next.
+        self.measured["streamed_cpu_s"] = time.process_time() - cpu_before
+        # Let pending averages arrive, so that they do not count for the next phase.
         time.sleep(2 * AUTOCOMMIT_MS / 1000)
-        busy = time.process_time()
-        self.measured["single_s"] = [self.single(HELD + STREAMED + number) for number in range(SINGLE)]
-        self.measured["single_cpu_s"] = time.process_time() - busy
+        cpu_before = time.process_time()
+        self.measured["single_s"] = [self.single(PRELOADED + STREAMED + number) for number in range(SINGLE)]
+        self.measured["single_cpu_s"] = time.process_time() - cpu_before
 
     def stream(self):
-        # Of averages several observations of one commit can be one row: the end is a sensor that there was not before.
-        self.told.expect(STREAMED if QUERY != "average" else 10**12)
-        began = time.perf_counter()
-        for number in range(HELD, HELD + STREAMED):
+        # One commit can merge several observations into one average, so a new sensor marks the end.
+        self.counter.expect(STREAMED if QUERY != "average" else 10**12)
+        started_at = time.perf_counter()
+        for number in range(PRELOADED, PRELOADED + STREAMED):
             self.observe(number)
         if QUERY == "average":
-            LAST.clear()
+            LAST_ROW_SEEN.clear()
             name = LAST_SENSOR
             self.next(s=name, p=TYPE, o="Observation")
             self.next(s=name, p=SENSOR, o=name)
             self.next(s=name, p=RESULT, o="1.5")
             self.commit()
-            LAST.wait(600)
+            LAST_ROW_SEEN.wait(600)
         else:
             self.commit()
-            self.told.wait()
-        return time.perf_counter() - began
+            self.counter.wait()
+        return time.perf_counter() - started_at
 
     def single(self, number):
-        self.told.expect(1)
-        began = time.perf_counter()
+        self.counter.expect(1)
+        started_at = time.perf_counter()
         self.observe(number)
         self.commit()
-        self.told.wait()
-        return time.perf_counter() - began
+        self.counter.wait()
+        return time.perf_counter() - started_at
 
 
-LAST, LAST_SENSOR = threading.Event(), "http://example.org/last"
+LAST_ROW_SEEN, LAST_SENSOR = threading.Event(), "http://example.org/last"
 
 
-def joined(triples):
-    """The query as Pathway's own joins of filtered tables."""
+def build_query(triples):
+    """Build the query as joins of filtered Pathway tables."""
     kinds = {p: triples.filter(triples.p == p) for p in (TYPE, SENSOR, RESULT, TIME, HOST)}
     kind = kinds[TYPE].filter(pw.this.o == "Observation")
     if QUERY == "room":
@@ -138,17 +139,17 @@ def joined(triples):
 
 
 def main():
-    told = Told()
+    counter = RowCounter()
 
     def on_change(key, row, time, is_addition):
         if is_addition:
-            told.add()
+            counter.add()
             if QUERY == "average" and row["sensor"] == LAST_SENSOR:
-                LAST.set()
+                LAST_ROW_SEEN.set()
 
-    subject = Observations(told)
+    subject = Observations(counter)
     triples = pw.io.python.read(subject, schema=Triple, autocommit_duration_ms=AUTOCOMMIT_MS)
-    pw.io.subscribe(joined(triples), on_change=on_change)
+    pw.io.subscribe(build_query(triples), on_change=on_change)
     pw.run(monitoring_level=pw.MonitoringLevel.NONE)
     peak_mb = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1024
     print(json.dumps(subject.measured | {"peak_mb": peak_mb}))

@@ -1,7 +1,7 @@
-"""The chat example on loopback: from sending a message to its receiver's having it.
+"""Latency of the chat example on loopback, from sending a message to receiving it.
 
-Prints figures; asserts only that each message came once, as it was.  `chat` are the example's own clients, with all that
-they do about each message; `sockets` is its profile on sockets of our own: what the broker takes, and little more.
+`chat` uses the example's clients. `sockets` uses its profile on raw sockets, which measures little more than
+the broker.
 """
 
 from __future__ import annotations
@@ -26,45 +26,45 @@ from triplewire.conf.chat.client import Client
 from triplewire.conf.chat.messages import Listener
 
 MESSAGES = int(os.environ.get("TRIPLEWIRE_MESSAGES", "1000"))
-WARM = 20
+WARM_UP = 20
 ALICE, BOB = (NamedNode(f"http://example.org/chat/user/{name}") for name in ("alice", "bob"))
 
 
-class Moments(Listener):
-    """When a message came to its receiver, and when it was gone again."""
+class TimingListener(Listener):
+    """Chat listener that records when a message arrives and when it is removed from the store."""
 
     def __init__(self):
         self.texts = []
-        self.came_s = 0.0
-        self.gone = asyncio.Event()
+        self.received_at = 0.0
+        self.removed = asyncio.Event()
         self.errors = []
 
     def on_message(self, message):
-        self.came_s = time.perf_counter()
+        self.received_at = time.perf_counter()
         self.texts.append(message.text)
 
     def on_known(self, _):
-        self.gone.set()
+        self.removed.set()
 
     def on_error(self, error):
         self.errors.append(error)
 
 
 async def by_chat(broker):
-    """Seconds from saying to hearing, and from saying to the end of the message's way through the store."""
-    profile, moments = chat_profile(broker), Moments()
-    heard, ended = [], []
-    async with Client(profile, "alice") as alice, Client(profile, "bob", moments) as bob:
-        for number in range(MESSAGES + WARM):
-            moments.gone.clear()
-            began = time.perf_counter()
+    """Return the seconds from sending each message to its delivery, and to its removal from the store."""
+    profile, listener = chat_profile(broker), TimingListener()
+    delivery_times, completion_times = [], []
+    async with Client(profile, "alice") as alice, Client(profile, "bob", listener) as bob:
+        for number in range(MESSAGES + WARM_UP):
+            listener.removed.clear()
+            started_at = time.perf_counter()
             await alice.say(bob.user, f"message {number}")
-            await asyncio.wait_for(moments.gone.wait(), 10)
-            ended.append(time.perf_counter() - began)
-            heard.append(moments.came_s - began)
-    assert moments.texts == [f"message {number}" for number in range(MESSAGES + WARM)]
-    assert not moments.errors
-    return heard[WARM:], ended[WARM:]
+            await asyncio.wait_for(listener.removed.wait(), 10)
+            completion_times.append(time.perf_counter() - started_at)
+            delivery_times.append(listener.received_at - started_at)
+    assert listener.texts == [f"message {number}" for number in range(MESSAGES + WARM_UP)]
+    assert not listener.errors
+    return delivery_times[WARM_UP:], completion_times[WARM_UP:]
 
 
 def subscription(profile, receiver):
@@ -73,7 +73,7 @@ def subscription(profile, receiver):
 
 
 async def by_sockets(broker):
-    """The same updates and queries; seconds from sending an update to having its notification."""
+    """Return the seconds from sending each update to its notification, and to its response."""
     profile = chat_profile(broker)
     web = urlsplit(profile.update_url("SEND"))
     reader, writer = await asyncio.open_connection(web.hostname, web.port)
@@ -89,7 +89,7 @@ async def by_sockets(broker):
         )
         return head.encode() + body
 
-    async def answered():
+    async def read_response():
         head = await reader.readuntil(b"\r\n\r\n")
         assert head.startswith(b"HTTP/1.1 200"), head
         length = next(line for line in head.split(b"\r\n") if line.lower().startswith(b"content-length"))
@@ -97,55 +97,58 @@ async def by_sockets(broker):
 
     for name in ("alice", "bob"):
         writer.write(await update("REGISTER_USER", userName=name))
-        await answered()
-    heard, ended = [], []
+        await read_response()
+    delivery_times, completion_times = [], []
     async with websockets.connect(profile.subscribe_url("SENT"), compression=None) as socket:
         await socket.send(subscription(profile, BOB))
         await socket.recv()
-        for number in range(MESSAGES + WARM):
+        for number in range(MESSAGES + WARM_UP):
             request = await update("SEND", sender=ALICE, receiver=BOB, text=f"message {number}")
-            began = time.perf_counter()
+            started_at = time.perf_counter()
             writer.write(request)
-            told = await socket.recv()
-            heard.append(time.perf_counter() - began)
-            await answered()
-            ended.append(time.perf_counter() - began)
-            (row,) = json.loads(told)["notification"]["addedResults"]["results"]["bindings"]
+            notification = await socket.recv()
+            delivery_times.append(time.perf_counter() - started_at)
+            await read_response()
+            completion_times.append(time.perf_counter() - started_at)
+            (row,) = json.loads(notification)["notification"]["addedResults"]["results"]["bindings"]
             assert row["text"]["value"] == f"message {number}"
     writer.close()
-    return heard[WARM:], ended[WARM:]
+    return delivery_times[WARM_UP:], completion_times[WARM_UP:]
 
 
 @pytest.fixture(scope="module")
 def table():
-    found = Table(
+    results = Table(
         f"the chat, {MESSAGES:,} messages one after the other; ms from sending",
-        *("clients", "store", "p50 until it is heard", "p99", "p50 until all is done", "p99"),
+        *("clients", "store", "p50 until received", "p99", "p50 until all is done", "p99"),
     )
-    yield found
-    found.print()
+    yield results
+    results.print()
 
 
 @pytest.mark.parametrize("store", ["memory", "journal"])
 @pytest.mark.parametrize("clients", [by_chat, by_sockets], ids=["chat", "sockets"])
-async def test_chat_latency(clients, store, table, tmp_path):
-    """Two users, one of whom writes."""
-    kept = ["--data", str(tmp_path / "data")] if store == "journal" else []
-    broker = RunningBroker.start("--set", "log.level=WARNING", *kept, memory=not kept)
+async def test_chat_latency_between_two_users(clients, store, table, tmp_path):
+    data_options = ["--data", str(tmp_path / "data")] if store == "journal" else []
+    broker = RunningBroker.start("--set", "log.level=WARNING", *data_options, memory=not data_options)
     try:
-        heard, ended = await clients(broker)
-        if kept:
+        delivery_times, completion_times = await clients(broker)
+        if data_options:
             assert journal(broker)["last_sequence"] >= MESSAGES
         table.add(
             *(clients.__name__.removeprefix("by_"), store),
-            *(quantile(times, share) * 1e3 for times in (heard, ended) for share in (0.5, 0.99)),
+            *(
+                quantile(times, share) * 1e3
+                for times in (delivery_times, completion_times)
+                for share in (0.5, 0.99)
+            ),
         )
     finally:
         broker.stop()
 
 
-async def among(persons, subscriptions):
-    """The median time until a message is heard, where so many are registered, and so many others wait for theirs."""
+async def median_latency_among(persons, subscriptions):
+    """Return the median delivery latency with the given numbers of registered users and subscriptions."""
     broker = RunningBroker.start("--set", "log.level=WARNING")
     profile, users = chat_profile(broker), [NamedNode(f"{BOB.value}{number}") for number in range(persons)]
     try:
@@ -159,15 +162,15 @@ async def among(persons, subscriptions):
                 for user in users[first : min(first + 5000, subscriptions)]:
                     await socket.send(subscription(profile, user))
                     assert "notification" in json.loads(await socket.recv())
-            heard, _ = await by_sockets(broker)
+            delivery_times, _ = await by_sockets(broker)
     finally:
         broker.stop()
-    return quantile(heard, 0.5)
+    return quantile(delivery_times, 0.5)
 
 
 @pytest.mark.timeout(900)
-async def test_chat_among_many():
-    few, many = await among(100, 0), await among(50_000, 50_000)
+async def test_chat_latency_with_many_subscribers():
+    few, many = await median_latency_among(100, 0), await median_latency_among(50_000, 50_000)
     print(
         f"\n100 persons: {few * 1e3:.2f} ms; 50,000, all subscribed: {many * 1e3:.2f} ms; ratio {many / few:.2f}"
     )

@@ -1,6 +1,6 @@
-"""A million replacements of values: as fast, and as small, in the end as in the beginning.
+"""Speed and memory over a million value replacements, at the start and at the end.
 
-Bare pyoxigraph does a part of it beside us, as all of it would take hours.  Prints ratios; asserts only what is there.
+Bare pyoxigraph does fewer replacements for comparison, since all of them would take hours.
 """
 
 from __future__ import annotations
@@ -22,8 +22,8 @@ from triplewire.broker.store.embedded import EmbeddedStore
 
 REPLACEMENTS = int(os.environ.get("TRIPLEWIRE_REPLACEMENTS", "1000000"))
 SENSORS = 1000
-OTHERS = int(os.environ.get("TRIPLEWIRE_OTHER_QUADS", "100000"))
-BARE = 50_000
+BACKGROUND_QUADS = int(os.environ.get("TRIPLEWIRE_OTHER_QUADS", "100000"))
+BARE_REPLACEMENTS = 50_000
 PREFIX = "PREFIX sosa: <http://www.w3.org/ns/sosa/> PREFIX : <http://example.org/> "
 UPDATE_VALUE = (
     PREFIX
@@ -32,13 +32,14 @@ UPDATE_VALUE = (
 )
 
 
-def others() -> str:
+def background_data() -> str:
     return "\n".join(
-        f'<http://example.org/x{i // 10}> <http://example.org/p{i % 10}> "{i}" .' for i in range(OTHERS)
+        f'<http://example.org/x{i // 10}> <http://example.org/p{i % 10}> "{i}" .'
+        for i in range(BACKGROUND_QUADS)
     )
 
 
-def sensors() -> str:
+def sensor_data() -> str:
     kind = "a <http://www.w3.org/ns/sosa/Observation>"
     return "\n".join(f"<http://example.org/o{sensor}> {kind} ." for sensor in range(SENSORS))
 
@@ -47,68 +48,66 @@ def resident_mb() -> float:
     return int(Path("/proc/self/statm").read_text(encoding="ascii").split()[1]) * 4 / 1024
 
 
-def replace(number: int) -> str:
+def replacement(number: int) -> str:
     return UPDATE_VALUE.format(sensor=number % SENSORS, value=number)
 
 
 @pytest.mark.parametrize("mode", ["memory", "memory+journal", "disk"])
-def test_churn(mode, tmp_path):
-    """Median of the last 1,000 : median of the first 1,000."""
+def test_replacement_cost_over_time(mode, tmp_path):
     config = StoreConfig(
         data="" if mode == "memory" else str(tmp_path / "data"), engine="disk" if mode == "disk" else "memory"
     )
     dataset = open_dataset(config, JournalConfig())
     store = EmbeddedStore(dataset, SparqlConfig(), LimitsConfig())
-    store.write_graph(GraphWrite(GraphEdit.MERGE, None, others()))
-    store.apply(Update(f"INSERT DATA {{ {sensors()} }}"))
-    over = threading.Event()
+    store.write_graph(GraphWrite(GraphEdit.MERGE, None, background_data()))
+    store.apply(Update(f"INSERT DATA {{ {sensor_data()} }}"))
+    stop = threading.Event()
 
-    def keep() -> None:
-        while not over.wait(0.25):
+    def run_maintenance() -> None:
+        while not stop.wait(0.25):
             store.sync()
             store.keep()
 
-    keeper = threading.Thread(target=keep)
-    keeper.start()
-    took = array("d")  # a list of them would grow by more than what is measured
+    maintainer = threading.Thread(target=run_maintenance)
+    maintainer.start()
+    durations = array("d")  # a list would grow by more than the memory being measured
     sizes: list[float] = []
     for number in range(REPLACEMENTS):
-        began = time.perf_counter()
+        started_at = time.perf_counter()
         with dataset.quiet:
-            store.apply(Update(replace(number)))
-        took.append(time.perf_counter() - began)
+            store.apply(Update(replacement(number)))
+        durations.append(time.perf_counter() - started_at)
         if number % (REPLACEMENTS // 10) == REPLACEMENTS // 10 - 1:
             sizes.append(resident_mb())
-    over.set()
-    keeper.join()
-    assert len(dataset.store) == OTHERS + 2 * SENSORS
-    first, last = (statistics.median(part) * 1e6 for part in (took[:1000], took[-1000:]))
-    ordered = sorted(took)
-    tenth = len(took) // 10
-    course = [statistics.median(took[at : at + tenth]) * 1e6 for at in range(0, 10 * tenth, tenth)]
+    stop.set()
+    maintainer.join()
+    assert len(dataset.store) == BACKGROUND_QUADS + 2 * SENSORS
+    first, last = (statistics.median(part) * 1e6 for part in (durations[:1000], durations[-1000:]))
+    ordered = sorted(durations)
+    tenth = len(durations) // 10
+    medians = [statistics.median(durations[at : at + tenth]) * 1e6 for at in range(0, 10 * tenth, tenth)]
     print(
-        f"\n{mode}: {REPLACEMENTS} replacements in {sum(took):.0f} s, median of the first 1,000 {first:.0f} us, of the "
-        f"last {last:.0f} us, ratio {last / first:.2f}; p99 {ordered[-len(took) // 100] * 1e6:.0f} us, longest "
+        f"\n{mode}: {REPLACEMENTS} replacements in {sum(durations):.0f} s, median of the first 1,000 {first:.0f} us, of the "
+        f"last {last:.0f} us, ratio {last / first:.2f}; p99 {ordered[-len(durations) // 100] * 1e6:.0f} us, longest "
         f"{ordered[-1] * 1e3:.0f} ms; {dataset.upkeep.renewals} renewals, {dataset.upkeep.snapshots} snapshots; "
         f"MB {' '.join(f'{size:.0f}' for size in sizes)}; "
-        f"medians of each tenth, us: {' '.join(f'{median:.0f}' for median in course)}"
+        f"medians of each tenth, us: {' '.join(f'{median:.0f}' for median in medians)}"
     )
     store.close()
 
 
 @pytest.mark.parametrize("engine", ["memory", "disk"])
-def test_bare(engine, tmp_path):
-    """The same of Oxigraph alone, and far fewer."""
+def test_replacement_cost_of_bare_oxigraph(engine, tmp_path):
     store = pyoxigraph.Store() if engine == "memory" else pyoxigraph.Store(str(tmp_path / "bare"))
-    store.load(others().encode(), format=pyoxigraph.RdfFormat.TURTLE)
-    store.load(sensors().encode(), format=pyoxigraph.RdfFormat.TURTLE)
-    took = []
-    for number in range(min(BARE, REPLACEMENTS)):
-        began = time.perf_counter()
-        store.update(replace(number))
-        took.append(time.perf_counter() - began)
-    first, last = (statistics.median(part) * 1e6 for part in (took[:1000], took[-1000:]))
+    store.load(background_data().encode(), format=pyoxigraph.RdfFormat.TURTLE)
+    store.load(sensor_data().encode(), format=pyoxigraph.RdfFormat.TURTLE)
+    durations = []
+    for number in range(min(BARE_REPLACEMENTS, REPLACEMENTS)):
+        started_at = time.perf_counter()
+        store.update(replacement(number))
+        durations.append(time.perf_counter() - started_at)
+    first, last = (statistics.median(part) * 1e6 for part in (durations[:1000], durations[-1000:]))
     print(
-        f"\nbare, {engine}: {len(took)} replacements, first {first:.0f} us, last {last:.0f} us, {last / first:.2f}"
+        f"\nbare, {engine}: {len(durations)} replacements, first {first:.0f} us, last {last:.0f} us, {last / first:.2f}"
     )
-    assert len(store) == OTHERS + 2 * SENSORS
+    assert len(store) == BACKGROUND_QUADS + 2 * SENSORS

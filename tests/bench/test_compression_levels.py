@@ -1,10 +1,12 @@
-"""What compression saves, and what it costs: by zlib's level, by the window, by the rate.  The trade-off is drawn.
+"""Savings and CPU cost of stream compression by zlib level, batch window and event rate.
 
-Items like those of Ztreamy's paper, microblog posts of about 880 bytes in Turtle, arrive at random (Poisson) and leave in
-batches, compressed by the gate's own shared compressor.  It is one deflate of each batch, whoever follows: what that
-costs a consumer is its time divided by all of them.  Nothing goes over a socket here; `test_stream_fanout.py` has that.
+Microblog posts of about 880 bytes, as in Ztreamy's paper, arrive as a Poisson process and are batched through
+the shared
+compressor. Each batch is compressed once, so the cost per consumer is that time divided by their number. No
+sockets are
+involved; see `test_stream_fanout.py` for those.
 
-The curves are written to build/bench/compression.png and .svg; TRIPLEWIRE_ITEMS is how many items are compressed.
+The plot is written to build/bench/compression.png and .svg. TRIPLEWIRE_ITEMS sets the number of events.
 """
 
 from __future__ import annotations
@@ -31,7 +33,7 @@ LEVELS = range(1, 10)
 WINDOWS_S = [0.0, 0.1, 0.5, 1.0]
 RATES = [4, 40]  # items a second
 CONSUMERS = [1_000, 40_000]
-DRAWN = Path(__file__).parents[2] / "build" / "bench" / "compression.png"
+PLOT_PATH = Path(__file__).parents[2] / "build" / "bench" / "compression.png"
 
 TEXT = (
     "traffic light rain city delay river level noise air quality station update road closed market event music today "
@@ -55,27 +57,27 @@ POST = """@prefix dc: <http://purl.org/dc/elements/1.1/> .
 """
 
 
-class Nobody(list[None]):
-    """Members of a group; one, so that it is there."""
+class FakeMembers(list[None]):
+    """Stand-in for the members of a compression group."""
 
     def take(self, others: Self) -> None:
-        """Have the others', too."""
+        """Move the members of another group into this one."""
         self.extend(others)
         others.clear()
 
 
-class Found(NamedTuple):
-    """What one setting came to."""
+class Measurement(NamedTuple):
+    """Compression ratio and CPU time for one setting."""
 
     level: int
     window_s: float
     rate: int
-    share: float  # of the plain bytes that are left
+    share: float  # compressed size over plain size
     item_us: float  # of one thread's time
 
 
 def items(rng: random.Random) -> Iterator[bytes]:
-    """As the gate has them on the wire."""
+    """Generate encoded events."""
     for number in range(ITEMS):
         body = POST.format(
             notice=rng.randrange(97_000_000, 98_000_000),
@@ -104,44 +106,44 @@ def items(rng: random.Random) -> Iterator[bytes]:
         )
 
 
-def batches(plain: list[bytes], window_s: float, rate: int) -> list[bytes]:
-    """Those that leave together: the first to come opens the window."""
+def form_batches(plain: list[bytes], window_s: float, rate: int) -> list[bytes]:
+    """Group events into batches. The first event of a batch opens the window."""
     rng = random.Random(rate)
-    found: list[list[bytes]] = []
-    now = ends = 0.0
+    results: list[list[bytes]] = []
+    now = window_end = 0.0
     for item in plain:
         now += rng.expovariate(rate)
-        if now >= ends or not window_s:
-            found.append([])
-            ends = now + window_s
-        found[-1].append(item)
-    return [b"".join(batch) for batch in found]
+        if now >= window_end or not window_s:
+            results.append([])
+            window_end = now + window_s
+        results[-1].append(item)
+    return [b"".join(batch) for batch in results]
 
 
-def compressed(plain: list[bytes], level: int) -> tuple[list[bytes], float]:
-    """The blocks that everybody gets, and the seconds that making them took; the shortest of some rounds."""
-    took = []
+def compress_batches(plain: list[bytes], level: int) -> tuple[list[bytes], float]:
+    """Return the compressed blocks, and the shortest compression time of several rounds."""
+    durations = []
     for _ in range(ROUNDS):
-        groups: Groups[Nobody] = Groups(level, Nobody)
+        groups: Groups[FakeMembers] = Groups(level, FakeMembers)
         groups.newcomers().append(None)
-        began = time.thread_time()
+        started_at = time.thread_time()
         blocks = [groups.blocks(batch)[0][1] for batch in plain]
-        took.append(time.thread_time() - began)
-    return blocks, min(took)
+        durations.append(time.thread_time() - started_at)
+    return blocks, min(durations)
 
 
-def measured(plain: list[bytes], level: int, window_s: float, rate: int) -> Found:
-    """What they come to, where a consumer can read them."""
-    leaving = batches(plain, window_s, rate)
-    blocks, seconds = compressed(leaving, level)
+def measure(plain: list[bytes], level: int, window_s: float, rate: int) -> Measurement:
+    """Measure one setting, and assert that the blocks decompress correctly."""
+    leaving = form_batches(plain, window_s, rate)
+    blocks, seconds = compress_batches(leaving, level)
     reader = zlib.decompressobj(-zlib.MAX_WBITS)
     assert [reader.decompress(block) for block in blocks] == leaving
     size = sum(map(len, blocks))
-    return Found(level, window_s, rate, size / sum(map(len, plain)), seconds / len(plain) * 1e6)
+    return Measurement(level, window_s, rate, size / sum(map(len, plain)), seconds / len(plain) * 1e6)
 
 
-def draw(found: list[Found]) -> str:
-    """Time against bytes, a line for each window; what was written, or why nothing."""
+def draw(results: list[Measurement]) -> str:
+    """Plot size against CPU time with a line for each window, and return a status line."""
     if importlib.util.find_spec("matplotlib") is None:
         return "nothing is drawn: matplotlib is not installed (extra: bench)"
     import matplotlib as mpl
@@ -152,7 +154,7 @@ def draw(found: list[Found]) -> str:
     figure, panels = plt.subplots(1, len(RATES), figsize=(11, 4.5), sharey=True)
     for panel, rate in zip(panels, RATES, strict=True):
         for window_s in WINDOWS_S:
-            line = [each for each in found if (each.rate, each.window_s) == (rate, window_s)]
+            line = [each for each in results if (each.rate, each.window_s) == (rate, window_s)]
             panel.plot(
                 [each.item_us for each in line],
                 [each.share * 100 for each in line],
@@ -161,21 +163,20 @@ def draw(found: list[Found]) -> str:
             )
             for each in line:
                 panel.annotate(str(each.level), (each.item_us, each.share * 100), fontsize=7)
-        panel.set(title=f"{rate} items/s", xlabel="CPU for an item, whoever follows (us)", ylim=(0, None))
+        panel.set(title=f"{rate} items/s", xlabel="CPU per event (us)", ylim=(0, None))
         panel.grid(alpha=0.3)
     panels[0].set_ylabel("bytes left (%)")
     panels[-1].legend(title="window")
     figure.suptitle("Shared compression by zlib's level (the numbers)")
     figure.tight_layout()
-    DRAWN.parent.mkdir(parents=True, exist_ok=True)
+    PLOT_PATH.parent.mkdir(parents=True, exist_ok=True)
     for kind in (".png", ".svg"):
-        figure.savefig(DRAWN.with_suffix(kind), dpi=120)
+        figure.savefig(PLOT_PATH.with_suffix(kind), dpi=120)
     plt.close(figure)
-    return f"drawn: {DRAWN} and .svg"
+    return f"drawn: {PLOT_PATH} and .svg"
 
 
-def test_bytes_against_time() -> None:
-    """A higher level never leaves more than a low one, a longer window no more than none; a shared past saves most."""
+def test_higher_levels_longer_windows_and_shared_history_compress_better() -> None:
     plain = list(items(random.Random(6)))
     mean = sum(map(len, plain)) / len(plain)
     consumers = [f"ns/delivery at {count:,}" for count in CONSUMERS]
@@ -189,17 +190,22 @@ def test_bytes_against_time() -> None:
         *consumers,
     )
     settings = [(level, window_s, rate) for rate in RATES for window_s in WINDOWS_S for level in LEVELS]
-    found = [measured(plain, *setting) for setting in settings]
-    for each in found:
+    results = [measure(plain, *setting) for setting in settings]
+    for each in results:
         costs = [each.item_us * 1000 / count for count in CONSUMERS]
         table.add(each.level, each.window_s, each.rate, each.share * 100, each.item_us, *costs)
     table.print()
-    print(draw(found))
-    share = {(each.level, each.window_s, each.rate): each.share for each in found}
-    apart = sum(len(alone(item, 6)) for item in plain) / sum(map(len, plain))
-    print(f"each item on its own, level 6: {apart * 100:.1f} %")
+    print(draw(results))
+    share = {(each.level, each.window_s, each.rate): each.share for each in results}
+    unshared_share = sum(len(alone(item, 6)) for item in plain) / sum(map(len, plain))
+    print(f"each item on its own, level 6: {unshared_share * 100:.1f} %")
     for rate in RATES:
         for window_s in WINDOWS_S:
-            assert share[9, window_s, rate] <= share[6, window_s, rate] <= share[1, window_s, rate] < apart
+            assert (
+                share[9, window_s, rate]
+                <= share[6, window_s, rate]
+                <= share[1, window_s, rate]
+                < unshared_share
+            )
         for level in LEVELS:
             assert share[level, 1.0, rate] <= share[level, 0.0, rate]

@@ -1,7 +1,6 @@
-"""One change for thousands of subscribers of one query: until the last of them has it, and what it costs the broker.
+"""Latency and CPU cost of one change for thousands of subscribers of one query.
 
-Prints figures; asserts only that each was told once, in order.  The clients are a process of their own that counts
-frames and reads no more of them than their place in the order.
+The clients run in a separate process, which counts frames and reads only their sequence numbers.
 """
 
 from __future__ import annotations
@@ -20,38 +19,38 @@ from support.benchmarks import Table, apart, quantile
 from support.running import RunningBroker
 
 SOCKETS = int(os.environ.get("TRIPLEWIRE_SOCKETS", "500"))
-EACH = 10
-SUBSCRIBERS = SOCKETS * EACH
+SUBSCRIPTIONS_PER_SOCKET = 10
+SUBSCRIBERS = SOCKETS * SUBSCRIPTIONS_PER_SOCKET
 UPDATES = 20
 QUERY = "SELECT ?s ?v { ?s <http://example.org/value> ?v }"
 _SEQUENCE = re.compile(rb'"sequence":(\d+)')
 _MASK = b"\0\0\0\0"
 
 
-class Crowd:
-    """What all connections have heard together."""
+class NotificationCounter:
+    """Count of the notifications that all connections have received for the current update."""
 
     def __init__(self):
-        self.told = 0
+        self.received = 0
         self.bytes = 0
-        self.wanted = SUBSCRIBERS
+        self.expected = SUBSCRIBERS
         self.sequence = 0
-        self.all_told = asyncio.Event()
+        self.all_received = asyncio.Event()
 
-    def tell(self, head):
+    def record(self, head):
         assert int(_SEQUENCE.search(head)[1]) == self.sequence, head
-        self.told += 1
-        if self.told == self.wanted:
-            self.all_told.set()
+        self.received += 1
+        if self.received == self.expected:
+            self.all_received.set()
 
-    async def hear(self, sequence):
-        """Until all have the notification of this number; `told` is set back before it is caused."""
-        await asyncio.wait_for(self.all_told.wait(), 120)
-        assert self.told == self.wanted and self.sequence == sequence
+    async def wait_for_all(self, sequence):
+        """Wait until every subscriber has the notification with this sequence number."""
+        await asyncio.wait_for(self.all_received.wait(), 120)
+        assert self.received == self.expected and self.sequence == sequence
 
     def expect(self, sequence):
-        self.told, self.sequence = 0, sequence
-        self.all_told.clear()
+        self.received, self.sequence = 0, sequence
+        self.all_received.clear()
 
 
 class Listener(asyncio.Protocol):
@@ -60,7 +59,7 @@ class Listener(asyncio.Protocol):
     def __init__(self, crowd, host):
         self.crowd = crowd
         self.host = host
-        self.held = b""
+        self.buffer = b""
         self.is_open = False
 
     def connection_made(self, transport):
@@ -73,24 +72,24 @@ class Listener(asyncio.Protocol):
 
     def data_received(self, data):
         self.crowd.bytes += len(data)
-        data = self.held + data if self.held else data
+        data = self.buffer + data if self.buffer else data
         if not self.is_open:
             head, end, data = data.partition(b"\r\n\r\n")
             if not end:
-                self.held = head
+                self.buffer = head
                 return
             assert head.startswith(b"HTTP/1.1 101"), head
             self.is_open = True
-            for _ in range(EACH):
-                self.say(json.dumps({"subscribe": {"sparql": QUERY}}).encode())
-        self.held = self.count(data)
+            for _ in range(SUBSCRIPTIONS_PER_SOCKET):
+                self.send_frame(json.dumps({"subscribe": {"sparql": QUERY}}).encode())
+        self.buffer = self.count(data)
 
-    def say(self, payload):
+    def send_frame(self, payload):
         assert len(payload) < 126
         self.transport.write(bytes([0x81, 0x80 | len(payload)]) + _MASK + payload)
 
     def count(self, data):
-        """Count the whole frames; the rest."""
+        """Count the complete frames, and return the remaining bytes."""
         at, end = 0, len(data)
         while end - at >= 2:
             size, body = data[at + 1], at + 2
@@ -102,26 +101,26 @@ class Listener(asyncio.Protocol):
             if end - body < size:
                 break
             if data[at] == 0x81:
-                self.crowd.tell(data[body : body + 150])
+                self.crowd.record(data[body : body + 150])
             at = body + size
         return data[at:]
 
 
 async def listen(http, ws, pid, rows):
-    """Seconds of each update until the last notification; CPU seconds of the broker; bytes a notification."""
+    """Return each update's seconds until its last notification, the broker's CPU seconds, and the bytes per notification."""
     loop = asyncio.get_running_loop()
-    crowd, address = Crowd(), urlsplit(ws)
+    crowd, address = NotificationCounter(), urlsplit(ws)
     connections = []
     for _ in range(SOCKETS):
-        made = await loop.create_connection(
+        connection = await loop.create_connection(
             lambda: Listener(crowd, address.netloc), address.hostname, address.port
         )
-        connections.append(made[0])
-    await crowd.hear(0)
+        connections.append(connection[0])
+    await crowd.wait_for_all(0)
     web = urlsplit(http)
     reader, writer = await asyncio.open_connection(web.hostname, web.port)
     broker = psutil.Process(pid)
-    took = []
+    durations = []
     for number in range(UPDATES + 1):
         triples = " . ".join(
             f"<http://example.org/s{number}_{row}> <http://example.org/value> {row}" for row in range(rows)
@@ -132,52 +131,51 @@ async def listen(http, ws, pid, rows):
             f"Content-Length: {len(body)}\r\n\r\n"
         )
         if number == 1:  # the first warms up
-            cpu, crowd.bytes = busy(broker), 0
+            cpu, crowd.bytes = cpu_seconds(broker), 0
         crowd.expect(number + 1)
-        began = time.perf_counter()
+        started_at = time.perf_counter()
         writer.write(head.encode() + body)
-        await crowd.hear(number + 1)
-        took.append(time.perf_counter() - began)
-        answer = await reader.readuntil(b"\r\n\r\n")
-        assert answer.startswith(b"HTTP/1.1 200"), answer
-        await reader.readexactly(int(re.search(rb"content-length: (\d+)", answer, re.IGNORECASE)[1]))
-    cpu = busy(broker) - cpu
+        await crowd.wait_for_all(number + 1)
+        durations.append(time.perf_counter() - started_at)
+        response = await reader.readuntil(b"\r\n\r\n")
+        assert response.startswith(b"HTTP/1.1 200"), response
+        await reader.readexactly(int(re.search(rb"content-length: (\d+)", response, re.IGNORECASE)[1]))
+    cpu = cpu_seconds(broker) - cpu
     writer.close()
     for transport in connections:
         transport.abort()
-    return took[1:], cpu, crowd.bytes / UPDATES / SUBSCRIBERS
+    return durations[1:], cpu, crowd.bytes / UPDATES / SUBSCRIBERS
 
 
-def busy(process):
-    """CPU seconds so far."""
+def cpu_seconds(process):
+    """Return the CPU seconds that a process has used."""
     times = process.cpu_times()
     return times.user + times.system
 
 
 def crowd(*arguments):
-    """The clients, in a process of their own."""
+    """Run the clients. This is the entry point of their process."""
     return asyncio.run(listen(*arguments))
 
 
 @pytest.fixture(scope="module")
 def table():
-    found = Table(
+    results = Table(
         f"one change for {SUBSCRIBERS:,} subscribers of one query on {SOCKETS:,} sockets, {UPDATES} updates",
         *("rows a change", "bytes each", "until the last has it, p50 ms", "most ms", "notifications/s"),
         "CPU us a notification",
     )
-    yield found
-    found.print()
+    yield results
+    results.print()
 
 
 @pytest.mark.parametrize("rows", [1, 100])
-def test_fan_out(rows, table):
-    """From sending the update to the last subscriber's having the change."""
+def test_latency_to_the_last_subscriber(rows, table):
     broker = RunningBroker.start("--set", "log.level=WARNING")
     try:
-        took, cpu, size = apart(crowd, broker.http, broker.ws, broker.process.pid, rows)
-        p50 = quantile(took, 0.5)
+        durations, cpu, size = apart(crowd, broker.http, broker.ws, broker.process.pid, rows)
+        p50 = quantile(durations, 0.5)
         each = cpu / UPDATES / SUBSCRIBERS * 1e6
-        table.add(rows, size, p50 * 1e3, max(took) * 1e3, SUBSCRIBERS / p50, f"{each:.1f}")
+        table.add(rows, size, p50 * 1e3, max(durations) * 1e3, SUBSCRIBERS / p50, f"{each:.1f}")
     finally:
         broker.stop()

@@ -1,6 +1,7 @@
-"""What others wait while one client sends the largest bodies, or asks for what never ends; and the memory for it.
+"""Latency of other clients, and the broker's memory, while one client sends huge bodies or endless requests.
 
-Prints figures.  Others send 50 requests a second, and each counts from when it was due: a pause delays all behind it.
+The other clients send 50 requests a second. Latency counts from when a request was due, so a pause affects
+all later ones.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ FILE = (
     + "\r\n"
 )
 ROW = '(<http://example.org/observation/{0}> "reading {0} of the sensor in the north wing")\n'
-# Path and media type; the body's beginning, what is repeated, and its end
+# Path, media type, and the body's prefix, repeated part and suffix
 BODIES = {
     "INSERT DATA": (*UPDATE, "INSERT DATA {", TRIPLE, "}"),
     "INSERT WHERE": (*UPDATE, "INSERT {", TRIPLE, "} WHERE {}"),
@@ -52,11 +53,11 @@ pytestmark = pytest.mark.timeout(900)
 
 @pytest.fixture(scope="module")
 def table():
-    found = Table(
+    results = Table(
         "beside one heavy client", "it sends", "takes s", "others", "p99 ms", "most ms", "memory : body"
     )
-    yield found
-    found.print()
+    yield results
+    results.print()
 
 
 @pytest.fixture
@@ -67,14 +68,14 @@ def broker():
 
 
 @contextmanager
-def others(broker, form, linger_s=0.5):
-    """A row of the table, filled when the block has ended."""
-    ended, row = threading.Event(), []
+def measure_other_clients(broker, form, linger_s=0.5):
+    """Send requests during the block. The yielded list then holds their latency figures."""
+    stop, row = threading.Event(), []
 
-    def ask():
-        waits, began = [], time.perf_counter()
+    def send_requests():
+        waits, started_at = [], time.perf_counter()
         with closing(http.client.HTTPConnection(broker.http.removeprefix("http://"), timeout=300)) as client:
-            while (due := began + len(waits) / 50) < time.perf_counter() or not ended.wait(
+            while (due := started_at + len(waits) / 50) < time.perf_counter() or not stop.wait(
                 due - time.perf_counter()
             ):
                 text = (
@@ -86,16 +87,16 @@ def others(broker, form, linger_s=0.5):
                 response = client.getresponse()
                 assert response.read() and response.status == 200
                 waits.append((time.perf_counter() - due) * 1e3)
-        return time.perf_counter() - began, form, quantile(waits, 0.99), max(waits)
+        return time.perf_counter() - started_at, form, quantile(waits, 0.99), max(waits)
 
     with ThreadPoolExecutor(1) as pool:
-        asking = pool.submit(ask)
+        measuring = pool.submit(send_requests)
         try:
             yield row
             time.sleep(linger_s)  # memory is freed, and readers catch up
         finally:
-            ended.set()
-        row += asking.result()
+            stop.set()
+        row += measuring.result()
 
 
 def post(broker, path, kind, body):
@@ -113,38 +114,38 @@ def peak_bytes(broker):
 
 
 @pytest.mark.parametrize("name", BODIES)
-def test_the_largest_body(name, broker, table):
-    """The memory includes what the store keeps of it."""
-    path, kind, beginning, each, end = BODIES[name]
-    body = bytearray(beginning.encode())
+def test_latency_during_the_largest_body(name, broker, table):
+    """The memory figure includes the stored data."""
+    path, kind, prefix, each, end = BODIES[name]
+    body = bytearray(prefix.encode())
     for part in map(each.format, count(1)):
         if len(body) + len(part) + len(end) > BYTES:
             break
         body += part.encode()
     body, before = bytes(body + end.encode()), peak_bytes(broker)
-    with others(broker, "query") as row:
+    with measure_other_clients(broker, "query") as row:
         response = post(broker, path, kind, (body[at : at + 2**20] for at in range(0, len(body), 2**20)))
     assert response.is_success, response.text
     table.add(name, *row, (peak_bytes(broker) - before) / len(body))
 
 
-def test_a_million_quads_are_dropped(broker, table):
-    """Afterwards the dataset is compacted, and Oxigraph frees the old store without releasing Python's lock."""
+def test_latency_while_a_million_quads_are_dropped(broker, table):
+    """During the compaction that follows, Oxigraph frees the old store without releasing the GIL."""
     fill(broker, 1_000_000)
-    with others(broker, "query", linger_s=0) as row:
+    with measure_other_clients(broker, "query", linger_s=0) as row:
         post(broker, *UPDATE, "DROP ALL").raise_for_status()
     table.add("DROP ALL", *row, None)
-    with others(broker, "query", linger_s=10) as row:
+    with measure_other_clients(broker, "query", linger_s=10) as row:
         pass
     assert httpx.get(f"{broker.http}/health").json()["dataset"]["renewals"]
     table.add("the compaction after it", *row, None)
 
 
-def test_an_endless_subscription(broker, table):
+def test_latency_during_an_endless_subscription(broker, table):
     fill(broker, 100_000)
     with (
-        others(broker, "query") as queries,
-        others(broker, "update") as updates,
+        measure_other_clients(broker, "query") as queries,
+        measure_other_clients(broker, "update") as updates,
         Subscriber(broker.ws) as client,
     ):
         client.say({"subscribe": {"sparql": PRODUCT}})
@@ -153,11 +154,11 @@ def test_an_endless_subscription(broker, table):
         table.add("a product, subscribed", *row, None)
 
 
-def test_an_endless_update(table):
+def test_latency_during_an_endless_update(table):
     broker = RunningBroker.start("--set=log.level=WARNING", "--set=limits.update_s=5")
     try:
         fill(broker, 100_000)
-        with others(broker, "query") as row:
+        with measure_other_clients(broker, "query") as row:
             assert (
                 post(broker, *UPDATE, f"INSERT {{ <urn:a> <urn:n> ?n }} WHERE {{ {PRODUCT} }}").status_code
                 == 504

@@ -1,7 +1,7 @@
-"""Loading parts into a broker that others use, into its directory, and the same by Oxigraph's own programs, in one run.
+"""Speed of loading parts into a running broker and into a data directory, compared with Oxigraph's own programs.
 
-Prints figures; asserts that everything is there.  The bar, for a machine with nothing else to do: updates beside a load
-of a million rows (TRIPLEWIRE_ROWS=1000000) have a p99 of at most 50 ms.
+The target on an idle machine: during a load of a million rows (TRIPLEWIRE_ROWS=1000000), updates have a p99
+of at most 50 ms.
 """
 
 from __future__ import annotations
@@ -29,37 +29,36 @@ from triplewire.clients.settings import ClientSettings
 from triplewire.clients.sparql import SparqlClient
 
 ROWS = int(os.environ.get("TRIPLEWIRE_ROWS", "100000"))
-QUADS_OF_A_ROW = 5
-BAR_MS = 50.0
-HERE = "http://example.org/"
+QUADS_PER_ROW = 5
+TARGET_P99_MS = 50.0
+BASE = "http://example.org/"
 SOSA = "http://www.w3.org/ns/sosa/"
 XSD = "http://www.w3.org/2001/XMLSchema#"
 TYPE = "http://www.w3.org/1999/02/22-rdf-syntax-ns#type"
 
 
-def lines_of(row):
-    """What a mapping makes of one row."""
+def map_row(row):
+    """Yield the N-Triples lines of one row."""
     station, name, value, _, time_ = row
-    moment = f"{datetime.fromisoformat(time_).astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}"
-    subject = f"<{HERE}observation/{station}/{name}/{moment}>"
+    timestamp = f"{datetime.fromisoformat(time_).astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}"
+    subject = f"<{BASE}observation/{station}/{name}/{timestamp}>"
     yield f"{subject} <{TYPE}> <{SOSA}Observation> .\n"
-    yield f"{subject} <{SOSA}madeBySensor> <{HERE}sensor/{station}> .\n"
-    yield f"{subject} <{SOSA}observedProperty> <{HERE}property/{name}> .\n"
-    yield f'{subject} <{SOSA}resultTime> "{moment}"^^<{XSD}dateTime> .\n'
+    yield f"{subject} <{SOSA}madeBySensor> <{BASE}sensor/{station}> .\n"
+    yield f"{subject} <{SOSA}observedProperty> <{BASE}property/{name}> .\n"
+    yield f'{subject} <{SOSA}resultTime> "{timestamp}"^^<{XSD}dateTime> .\n'
     yield f'{subject} <{SOSA}hasSimpleResult> "{value}"^^<{XSD}decimal> .\n'
 
 
 @pytest.fixture(scope="module")
 def files(tmp_path_factory):
-    made = csv.reader(islice(rows(ROWS), 1, None))
-    lines = sorted(line.encode() for row in made for line in lines_of(row))
+    records = csv.reader(islice(rows(ROWS), 1, None))
+    lines = sorted(line.encode() for row in records for line in map_row(row))
     return write_parts(tmp_path_factory.mktemp("parts"), lines, 8)
 
 
 @pytest.mark.timeout(1800)
-def test_loading(files, tmp_path):
-    """Rows a second each way; what others' updates take beside it."""
-    assert files.lines == ROWS * QUADS_OF_A_ROW
+def test_load_rate_and_latency_of_concurrent_updates(files, tmp_path):
+    assert files.lines == ROWS * QUADS_PER_ROW
     table = Table(f"{ROWS:,} rows, {files.lines:,} quads", "way", "rows/s", "p50 ms", "p99 ms", "worst ms")
     unmeasured = (None,) * 3
     table.add("oxigraph load", ROWS / oxigraph_load(files, tmp_path / "theirs"), *unmeasured)
@@ -72,34 +71,34 @@ def test_loading(files, tmp_path):
         seconds = load_offline(files, tmp_path / engine, engine=engine)
         table.add(f"ours, offline, {engine}", ROWS / seconds, *unmeasured)
         shutil.rmtree(tmp_path / engine)
-    alone, _ = online(files, tmp_path / "alone", probed=False)
-    table.add("ours, running", ROWS / alone, *unmeasured)
-    seconds, latencies = online(files, tmp_path / "probed", probed=True)
-    found = [quantile(latencies, share) * 1000 for share in (0.5, 0.99, 1.0)]
-    table.add("ours, running, 50 updates/s beside it", ROWS / seconds, *found)
+    unprobed_s, _ = load_online(files, tmp_path / "alone", probed=False)
+    table.add("ours, running", ROWS / unprobed_s, *unmeasured)
+    seconds, latencies = load_online(files, tmp_path / "probed", probed=True)
+    quantiles_ms = [quantile(latencies, share) * 1000 for share in (0.5, 0.99, 1.0)]
+    table.add("ours, running, 50 updates/s beside it", ROWS / seconds, *quantiles_ms)
     table.print()
-    verdict = "within" if found[1] <= BAR_MS else "OVER"
-    print(f"updates beside a load: p99 {found[1]:.1f} ms, {verdict} the bar of {BAR_MS:.0f} ms")
-    assert len(latencies) > seconds  # at least one a second: nobody was shut out
+    verdict = "within" if quantiles_ms[1] <= TARGET_P99_MS else "OVER"
+    print(f"updates beside a load: p99 {quantiles_ms[1]:.1f} ms, {verdict} the bar of {TARGET_P99_MS:.0f} ms")
+    assert len(latencies) > seconds  # at least one update a second got through
 
 
 def oxigraph_load(files, location):
-    began = time.perf_counter()
+    started_at = time.perf_counter()
     subprocess.run(
         [program(), "load", "--location", location, "--format", "nq", "--file", *paths(files)],
         check=True,
         capture_output=True,
     )
-    took = time.perf_counter() - began
+    elapsed_s = time.perf_counter() - started_at
     shutil.rmtree(location)
-    return took
+    return elapsed_s
 
 
 def oxigraph_serve(files, location):
-    """One request for each part, as its documentation says of bulk loads."""
+    """Load with one request per part, as Oxigraph's documentation recommends, and return the seconds."""
     server = RunningOxigraph.start(location)
     try:
-        began = time.perf_counter()
+        started_at = time.perf_counter()
         for path in paths(files):
             with path.open("rb") as file:
                 response = httpx.post(
@@ -109,15 +108,15 @@ def oxigraph_serve(files, location):
                     timeout=600,
                 )
             response.raise_for_status()
-        took = time.perf_counter() - began
+        elapsed_s = time.perf_counter() - started_at
         assert count(server.query) == files.lines
-        return took
+        return elapsed_s
     finally:
         server.stop()
 
 
-def online(files, data, *, probed):
-    """The seconds of the load, and of each update beside it."""
+def load_online(files, data, *, probed):
+    """Load into a running broker. Return the load's seconds and the latencies of concurrent updates."""
     for stale in Path(files.directory).glob(".loading-*"):
         stale.unlink()
     broker = RunningBroker.start("--data", str(data), "--set=log.level=WARNING", memory=False)

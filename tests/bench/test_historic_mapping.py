@@ -1,7 +1,7 @@
-"""Rows to RDF by Spark and by morph-kgc (PyPI), the same CSV and RML, in one run; time a row as rows grow, and memory.
+"""Time and memory of mapping the same CSV and RML with Spark and with morph-kgc.
 
-`TRIPLEWIRE_BENCH_ROWS` has the numbers of rows, with commas between: 100000,1000000 if it is not set.  Prints rates and ratios;
-asserts only that what was measured was right.  morph-kgc gets a virtual environment of its own below build/.
+`TRIPLEWIRE_BENCH_ROWS` is a comma-separated list of row counts. morph-kgc is installed in a virtual
+environment under build/.
 """
 
 from __future__ import annotations
@@ -19,9 +19,9 @@ import pytest
 ROOT = Path(__file__).parents[2]
 VENV = ROOT / "build" / "morph-kgc"
 ROWS = [int(rows) for rows in os.environ.get("TRIPLEWIRE_BENCH_ROWS", "100000,1000000").split(",")]
-MOST_FOR_MORPH = int(os.environ.get("TRIPLEWIRE_BENCH_MORPH_ROWS", "1000000"))
-LONGEST_S = 3600
-QUADS_A_ROW = 5
+MAX_MORPH_ROWS = int(os.environ.get("TRIPLEWIRE_BENCH_MORPH_ROWS", "1000000"))
+TIMEOUT_S = 3600
+QUADS_PER_ROW = 5
 
 RML = """
 @prefix rml: <http://semweb.mmlab.be/ns/rml#> . @prefix rr: <http://www.w3.org/ns/r2rml#> .
@@ -57,24 +57,24 @@ main()
 """
 
 
-def peak_of(command, **more):
-    """Run a program: what it printed, its seconds, and the largest memory of it and its children (MB)."""
+def run_measured(command, **more):
+    """Run a program. Return its output, its seconds, and the peak memory of its process tree in MB."""
     started = time.perf_counter()
     process = psutil.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True, **more)
     peak = 0
-    while process.poll() is None and time.perf_counter() - started < LONGEST_S:
+    while process.poll() is None and time.perf_counter() - started < TIMEOUT_S:
         try:
             peak = max(
-                peak, sum(one.memory_info().rss for one in [process, *process.children(recursive=True)])
+                peak, sum(member.memory_info().rss for member in [process, *process.children(recursive=True)])
             )
         except psutil.NoSuchProcess:
             continue
         time.sleep(0.2)
     if process.poll() is None:
         process.kill()
-    told, _ = process.communicate()
+    output, _ = process.communicate()
     assert process.returncode == 0, f"{command[:3]} ended with {process.returncode}"
-    return told, time.perf_counter() - started, peak >> 20
+    return output, time.perf_counter() - started, peak >> 20
 
 
 def write_rows(folder, count):
@@ -97,57 +97,57 @@ def morph():
     python = VENV / "bin" / "python"
     if not python.exists():
         subprocess.run([sys.executable, "-m", "venv", str(VENV)], check=True)
-    known = subprocess.run([str(python), "-c", "import morph_kgc"], capture_output=True, check=False)
-    if known.returncode:
-        got = subprocess.run(
+    probe = subprocess.run([str(python), "-c", "import morph_kgc"], capture_output=True, check=False)
+    if probe.returncode:
+        installed = subprocess.run(
             [str(python), "-m", "pip", "install", "-q", "morph-kgc"],
             capture_output=True,
             text=True,
             check=False,
         )
-        if got.returncode:
-            pytest.skip(f"morph-kgc can't be had: {got.stderr.strip()[-200:]}")
+        if installed.returncode:
+            pytest.skip(f"morph-kgc can't be had: {installed.stderr.strip()[-200:]}")
     return python
 
 
 def by_spark(folder, mapping, warm):
     program = folder / "spark.py"
     program.write_text(SPARK)
-    told, whole, memory = peak_of(
+    output, total_s, memory = run_measured(
         [sys.executable, str(program), str(mapping), str(folder / f"out-{mapping.stem}"), str(warm)]
     )
-    found = json.loads(told.splitlines()[-1])
-    return found["s"], whole, found["quads"], memory, found["driver"] >> 20
+    result = json.loads(output.splitlines()[-1])
+    return result["s"], total_s, result["quads"], memory, result["driver"] >> 20
 
 
 def by_morph(folder, mapping, python):
     out = folder / f"morph-{mapping.stem}.nt"
     config = folder / "morph.ini"
     config.write_text(f"[CONFIGURATION]\noutput_file={out}\nnumber_of_processes=2\n[S]\nmappings={mapping}\n")
-    _, seconds, memory = peak_of([str(python), "-m", "morph_kgc", str(config)])
+    _, seconds, memory = run_measured([str(python), "-m", "morph_kgc", str(config)])
     with out.open() as file:
         return seconds, sum(1 for _ in file), memory
 
 
-@pytest.mark.timeout(4 * LONGEST_S)
-def test_rows_to_rdf(morph, tmp_path):
-    """Spark's time is that of the run, with its Java warm; morph-kgc's that of its program."""
+@pytest.mark.timeout(4 * TIMEOUT_S)
+def test_mapping_rate_compared_with_morph_kgc(morph, tmp_path):
+    """Spark is timed with a warm JVM, and morph-kgc as a whole program."""
     warm = write_rows(tmp_path, 20_000)
     rates = []
     for count in ROWS:
         mapping = write_rows(tmp_path, count)
-        seconds, whole, quads, memory, driver = by_spark(tmp_path, mapping, warm)
-        assert quads == count * QUADS_A_ROW
+        seconds, total_s, quads, memory, driver = by_spark(tmp_path, mapping, warm)
+        assert quads == count * QUADS_PER_ROW
         rates.append(seconds / count)
         print(
             f"\nspark     {count:>10,} rows {seconds:8.1f} s {count / seconds:>10,.0f} rows/s {memory:>6,} MB,"
-            f" of them Python {driver} MB; with Java's start and a first run of 20,000 rows {whole:.1f} s"
+            f" of them Python {driver} MB; with Java's start and a first run of 20,000 rows {total_s:.1f} s"
         )
-        if count <= MOST_FOR_MORPH:
-            theirs, found, memory = by_morph(tmp_path, mapping, morph)
-            assert found == count * QUADS_A_ROW
+        if count <= MAX_MORPH_ROWS:
+            morph_s, result, memory = by_morph(tmp_path, mapping, morph)
+            assert result == count * QUADS_PER_ROW
             print(
-                f"morph-kgc {count:>10,} rows {theirs:8.1f} s {count / theirs:>10,.0f} rows/s {memory:>6,} MB"
+                f"morph-kgc {count:>10,} rows {morph_s:8.1f} s {count / morph_s:>10,.0f} rows/s {memory:>6,} MB"
             )
-            print(f"ratio     {theirs / seconds:.2f}")
+            print(f"ratio     {morph_s / seconds:.2f}")
     print("time a row, last : first", round(rates[-1] / rates[0], 2))

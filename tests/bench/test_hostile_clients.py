@@ -12,7 +12,7 @@ import time
 import pytest
 from stress.attacks import ATTACKS, SETTINGS, attacking
 from stress.peers import Listener, Publisher, Watched, room_for
-from stress.test_stalled_readers import VALUES, Sleeper, replace
+from stress.test_stalled_readers import VALUES, StalledSubscriber, replace
 from support.benchmarks import Table, quantile
 from support.running import RunningBroker
 
@@ -65,7 +65,7 @@ def add_row(table, name, before, during, growth):
 
 
 @pytest.mark.parametrize("kind", COUNTS)
-async def test_attack(broker, table, kind):
+async def test_latency_during_an_attack(broker, table, kind):
     process = Watched(broker)
     async with Publisher(broker) as publisher:
         await measure(publisher, 1)  # warm up
@@ -75,13 +75,13 @@ async def test_attack(broker, table, kind):
             add_row(table, f"{COUNTS[kind]} {kind}", before, during, process.rss - rss)
 
 
-async def test_stalled_readers(broker, table):
+async def test_latency_with_stalled_readers(broker, table):
     process = Watched(broker)
     async with Publisher(broker) as publisher, await Listener.open(broker.ws) as listener:
         await listener.subscribe(VALUES)
         await measure(publisher, 1)  # warm up
         before, rss = await measure(publisher), process.rss
-        sleepers = [await Sleeper.open(broker.ws) for _ in range(STALLED_READERS)]
+        sleepers = [await StalledSubscriber.open(broker.ws) for _ in range(STALLED_READERS)]
         during = await measure(publisher)
         add_row(table, f"{STALLED_READERS} stalled readers", before, during, process.rss - rss)
         await asyncio.gather(*(sleeper.close() for sleeper in sleepers))

@@ -1,7 +1,4 @@
-"""Items a second, in one process: read from bytes, written, and said as JSON.
-
-Prints them; asserts only that what was measured was right.
-"""
+"""Events per second that one process builds, encodes and parses."""
 
 from __future__ import annotations
 
@@ -15,7 +12,7 @@ from triplewire.broker.wire.items import Item, encode_item
 
 ITEMS = 20_000
 ROUNDS = 5
-PIECE = 65_536  # what a socket gives at a time
+CHUNK_BYTES = 65_536  # the size of a socket read
 TURTLE = b"<http://example.org/o/1> <http://www.w3.org/ns/sosa/hasSimpleResult> 21.5 .\n"
 SIZES = {
     "small": lambda number: Item(
@@ -36,38 +33,37 @@ SIZES = {
 }
 
 
-def best(work):
-    """The shortest of some rounds in seconds, and what came of the last."""
+def time_best_round(work):
+    """Return the shortest time of several rounds, and the last round's result."""
     seconds = []
     for _ in range(ROUNDS):
         started = time.perf_counter()
-        found = work()
+        result = work()
         seconds.append(time.perf_counter() - started)
-    return min(seconds), found
+    return min(seconds), result
 
 
 def read(reader, data):
-    """All items of the data, in pieces."""
-    found = []
-    for place in range(0, len(data), PIECE):
-        found += reader.feed(data[place : place + PIECE])
-    return found + reader.finish()
+    """Parse all events from `data`, fed in chunks."""
+    result = []
+    for offset in range(0, len(data), CHUNK_BYTES):
+        result += reader.feed(data[offset : offset + CHUNK_BYTES])
+    return result + reader.finish()
 
 
 @pytest.mark.parametrize("size", SIZES)
-def test_items_a_second(size):
-    """For each size of item."""
+def test_event_encoding_and_parsing_rates(size):
     items = [SIZES[size](number) for number in range(ITEMS)]
-    making, again = best(lambda: [SIZES[size](number) for number in range(ITEMS)])
+    making, again = time_best_round(lambda: [SIZES[size](number) for number in range(ITEMS)])
     assert again == items
     seconds = time.perf_counter()
     wire = b"".join(map(encode_item, items))
     writing = time.perf_counter() - seconds
-    lines_seconds, lines = best(lambda: encode_lines(items))
-    reading, found = best(lambda: read(ItemReader(), wire))
-    assert found == items
-    reading_lines, found = best(lambda: read(LineReader(), lines))
-    assert found == items
+    lines_seconds, lines = time_best_round(lambda: encode_lines(items))
+    reading, result = time_best_round(lambda: read(ItemReader(), wire))
+    assert result == items
+    reading_lines, result = time_best_round(lambda: read(LineReader(), lines))
+    assert result == items
     print(f"\n{size} ({len(wire) // ITEMS} bytes), items/s:")
     for name, took in {
         "made": making,

@@ -1,6 +1,6 @@
-"""An update that changes one row of an answer of a million rows : the same of ten rows.
+"""Cost of an update that changes one row, for results of ten rows and of a million rows.
 
-Prints ratios; asserts only that the change was told.  Each measurement has a process of its own.
+Each measurement runs in a separate process.
 """
 
 from __future__ import annotations
@@ -14,9 +14,9 @@ import pyoxigraph
 import pytest
 from support.benchmarks import Table, Timed, apart, memory_core, peak_mb, quantile, resident_mb, subscribed
 
-FEW, MANY = 10, int(os.environ.get("TRIPLEWIRE_ROWS", "1000000"))
+FEW_ROWS, MANY_ROWS = 10, int(os.environ.get("TRIPLEWIRE_ROWS", "1000000"))
 UPDATES = 200
-LONGEST_S = 30.0  # of the updates of one measurement; slow ones are made less often
+TIME_LIMIT_S = 30.0  # per measurement; slow cases run fewer updates
 EX = "http://example.org/"
 PREFIX = f"PREFIX : <{EX}> "
 CHUNK = 100_000
@@ -33,8 +33,8 @@ QUERIES = {
 pytestmark = pytest.mark.timeout(3600)
 
 
-def data(first, last):
-    """Sensors as N-Triples: a kind, a value, and a room; ten are in one."""
+def sensor_data(first, last):
+    """Build N-Triples for sensors with a type, a value and a room. Ten sensors share a room."""
     return "\n".join(
         f"<{EX}s{number}> <http://www.w3.org/1999/02/22-rdf-syntax-ns#type> <{EX}Sensor> .\n"
         f'<{EX}s{number}> <{EX}value> "{number}"^^<http://www.w3.org/2001/XMLSchema#integer> .\n'
@@ -43,17 +43,17 @@ def data(first, last):
     )
 
 
-def filled(rows):
-    """A core over so many sensors."""
+def filled_core(rows):
+    """Build a core whose dataset has `rows` sensors."""
     core = memory_core()
     for first in range(0, rows, CHUNK):
-        text = data(first, min(first + CHUNK, rows))
+        text = sensor_data(first, min(first + CHUNK, rows))
         core._store.dataset.store.load(text.encode(), format=pyoxigraph.RdfFormat.N_TRIPLES)
     return core
 
 
 def update(query, number, rows):
-    """One that changes one row; of what is counted, one that makes one row more."""
+    """Build an update that changes one result row of the query."""
     sensor = f"<{EX}s{number * 7919 % rows}>"
     if query == "ASK":
         return f"{PREFIX} {'DELETE' if number % 2 else 'INSERT'} DATA {{ :s{rows // 2} :alarm true }}"
@@ -66,43 +66,52 @@ def update(query, number, rows):
 
 
 def measure(query, rows):
-    """Seconds of updates and of the first results; MB that are held for good, and at most."""
-    core = filled(rows)
+    """Return the update times, the time of the initial results, and the retained and peak memory in MB."""
+    core = filled_core(rows)
     gc.collect()
-    before, began = resident_mb(), time.perf_counter()
+    before, started_at = resident_mb(), time.perf_counter()
     subscribed(core, PREFIX + QUERIES[query])
-    first_s = time.perf_counter() - began
+    first_s = time.perf_counter() - started_at
     gc.collect()
-    kept_mb = resident_mb() - before
-    took = []
-    ends = time.perf_counter() + LONGEST_S
+    retained_mb = resident_mb() - before
+    durations = []
+    deadline = time.perf_counter() + TIME_LIMIT_S
     for number in range(UPDATES):
         timed = Timed(core, update(query, number, rows))
         delta = timed.delta()
         assert delta.added.total() == delta.removed.total() == 1
         assert not Counter(delta.added) & Counter(delta.removed)
-        took.append(timed.told_s)
-        if time.perf_counter() > ends:
+        durations.append(timed.told_s)
+        if time.perf_counter() > deadline:
             break
-    return took, first_s, kept_mb, peak_mb()
+    return durations, first_s, retained_mb, peak_mb()
 
 
 @pytest.fixture(scope="module")
 def table():
-    found = Table(
+    results = Table(
         "an update that changes one row; us, but where said",
-        *("query", "rows", "updates", "p50", "p99", f": {FEW} rows", "first results s", "MB kept", "MB peak"),
+        *(
+            "query",
+            "rows",
+            "updates",
+            "p50",
+            "p99",
+            f": {FEW_ROWS} rows",
+            "first results s",
+            "MB kept",
+            "MB peak",
+        ),
     )
-    yield found
-    found.print()
+    yield results
+    results.print()
 
 
 @pytest.mark.parametrize("query", QUERIES)
-def test_large_answers(query, table):
-    """Medians of 200 updates, or as many as there is time for."""
-    few = None
-    for rows in (FEW, MANY):
-        took, first_s, kept_mb, peak = apart(measure, query, rows)
-        p50, p99 = (quantile(took, share) * 1e6 for share in (0.5, 0.99))
-        few = few or p50
-        table.add(query, rows, len(took), p50, p99, f"{p50 / few:.2f}", first_s, kept_mb, peak)
+def test_update_cost_by_result_size(query, table):
+    baseline = None
+    for rows in (FEW_ROWS, MANY_ROWS):
+        durations, first_s, retained_mb, peak = apart(measure, query, rows)
+        p50, p99 = (quantile(durations, share) * 1e6 for share in (0.5, 0.99))
+        baseline = baseline or p50
+        table.add(query, rows, len(durations), p50, p99, f"{p50 / baseline:.2f}", first_s, retained_mb, peak)

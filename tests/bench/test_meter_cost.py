@@ -1,8 +1,8 @@
-"""What the meters of /metrics cost an update: runs as they are against runs in which they do nothing.
+"""CPU cost of the /metrics meters per update, compared with meters that do nothing.
 
-In one process, from the scheduler's admission to its reply with a notification put in a subscriber's place, so nothing of
-the network hides it.  Short runs take turns over one scheduler, and processor time is compared: what else the machine does
-is in neither.  The last line compares runs that are the same, and tells what chance does.
+Updates go from the scheduler to a send queue in one process, so the network does not hide the cost. Short
+runs alternate
+on one scheduler. The last row compares identical runs, which shows the noise.
 """
 
 from __future__ import annotations
@@ -35,88 +35,87 @@ WARM_UP = 5
 VALUES = Query("SELECT * { ?sensor <http://example.org/value> ?value }")
 
 
-class Nothing:
+class NoOpMeter:
     """A meter that does nothing."""
 
     def inc(self, amount=1):
-        """Count nothing."""
+        """Do nothing."""
 
     def observe(self, value):
-        """See nothing."""
+        """Do nothing."""
 
 
-SILENT = SimpleNamespace(
-    seconds=lambda *_: Nothing(),
-    **{name: Nothing() for name, each in vars(metrics).items() if isinstance(each, Counter | Histogram)},
+NO_OP_METERS = SimpleNamespace(
+    seconds=lambda *_: NoOpMeter(),
+    **{name: NoOpMeter() for name, each in vars(metrics).items() if isinstance(each, Counter | Histogram)},
 )
 
 
 @contextmanager
-def silent(whole):
-    """Within it no meter of this scheduler and its core counts.  No class is changed: Python would run it slower afterwards."""
-    histograms = {name: getattr(whole, name) for name in ("waited", "worked", "answered")}
-    core.meters = scheduler.meters = SILENT
+def meters_disabled(subject):
+    """Disable the meters of a scheduler and its core. Classes are not patched, as that would slow them down afterwards."""
+    histograms = {name: getattr(subject, name) for name in ("waited", "worked", "answered")}
+    core.meters = scheduler.meters = NO_OP_METERS
     for name in histograms:
-        setattr(whole, name, Nothing())
+        setattr(subject, name, NoOpMeter())
     try:
         yield
     finally:
         core.meters = scheduler.meters = metrics
         for name, histogram in histograms.items():
-            setattr(whole, name, histogram)
+            setattr(subject, name, histogram)
 
 
 def one_value(number):
-    """A new triple: the least that an update can be, and wake somebody."""
+    """Build the smallest update that causes a notification."""
     return Update(f"INSERT DATA {{ <http://example.org/kitchen> <http://example.org/value> {number} }}")
 
 
 def replaced(number):
-    """A sensor's new value in the place of the one before."""
+    """Build an update that replaces a sensor's value."""
     subject = f"<http://example.org/sensor/{number % 7}> <http://example.org/value>"
     return Update(
         f"DELETE {{ {subject} ?old }} INSERT {{ {subject} {number} }} WHERE {{ OPTIONAL {{ {subject} ?old }} }}"
     )
 
 
-async def made():
-    """A scheduler over a core to which somebody has subscribed, and what that one hears."""
+async def build_scheduler():
+    """Return a scheduler with one subscriber, and that subscriber's send queue."""
     limits = LimitsConfig()
     store = embedded(limits=limits)
-    known = partial(analyse, base_iri="http://localhost/")
-    whole = Scheduler(Core(store, Subscriptions(limits, analyse=known)), store, SchedulerConfig(), limits)
+    analyze = partial(analyse, base_iri="http://localhost/")
+    subject = Scheduler(Core(store, Subscriptions(limits, analyse=analyze)), store, SchedulerConfig(), limits)
     inbox = Inbox()
-    await whole.submit(Subscribe(VALUES, whole.join(inbox)))
-    return whole, inbox
+    await subject.submit(Subscribe(VALUES, subject.join(inbox)))
+    return subject, inbox
 
 
-async def timed(whole, updates):
-    """Nanoseconds of the processor for each of them but the first, which come after a change of the meters."""
-    found = []
+async def time_updates(subject, updates):
+    """Return the CPU nanoseconds of each update, except the first few after the meters were switched."""
+    durations = []
     for update in updates:
-        began = time.process_time_ns()
-        await whole.submit(update)
-        found.append(time.process_time_ns() - began)
-    return found[WARM_UP:]
+        started_at = time.process_time_ns()
+        await subject.submit(update)
+        durations.append(time.process_time_ns() - started_at)
+    return durations[WARM_UP:]
 
 
-async def measured(update, first, second):
-    """The median nanoseconds of an update in runs within the one, and in runs within the other."""
-    whole, inbox = await made()
+async def compare_runs(update, first, second):
+    """Return the median nanoseconds per update under each of two context managers."""
+    subject, inbox = await build_scheduler()
     times = [], []
     gc.collect()
     gc.freeze()
     for turn in range(RUNS):
         updates = [update(turn * UPDATES + number) for number in range(UPDATES)]
-        with (second if turn % 2 else first)(whole):
-            times[turn % 2].extend(await timed(whole, updates))
+        with (second if turn % 2 else first)(subject):
+            times[turn % 2].extend(await time_updates(subject, updates))
     assert len(inbox.messages) == 1 + RUNS * UPDATES
-    await whole.close()
+    await subject.close()
     return [statistics.median(each) for each in times]
 
 
-def test_what_counting_costs():
-    """Prints how much of an update it is."""
+def test_cpu_cost_of_meters():
     table = Table(
         "The cost of the meters, processor time of one update",
         "update",
@@ -126,22 +125,27 @@ def test_what_counting_costs():
         "ratio",
     )
     for name, update, kinds in (
-        ("one value", one_value, (nullcontext, silent)),
-        ("replaced", replaced, (nullcontext, silent)),
-        ("one value, none with", one_value, (silent, silent)),
+        ("one value", one_value, (nullcontext, meters_disabled)),
+        ("replaced", replaced, (nullcontext, meters_disabled)),
+        ("one value, none with", one_value, (meters_disabled, meters_disabled)),
     ):
-        having, lacking = asyncio.run(measured(update, *kinds))
-        table.add(name, having / 1000, lacking / 1000, round(having - lacking), f"{having / lacking:.4f}")
+        with_ns, without_ns = asyncio.run(compare_runs(update, *kinds))
+        table.add(
+            name,
+            with_ns / 1000,
+            without_ns / 1000,
+            round(with_ns - without_ns),
+            f"{with_ns / without_ns:.4f}",
+        )
     table.print()
 
 
-async def test_what_is_measured_against_counts_nothing():
-    """And the other counts."""
-    whole, _ = await made()
+async def test_disabled_meters_count_nothing():
+    subject, _ = await build_scheduler()
     before = metrics.INSERTED.value, metrics.ADDED_ROWS.value
-    with silent(whole):
-        await whole.submit(one_value(1))
+    with meters_disabled(subject):
+        await subject.submit(one_value(1))
     assert (metrics.INSERTED.value, metrics.ADDED_ROWS.value) == before
-    await whole.submit(one_value(2))
+    await subject.submit(one_value(2))
     assert (metrics.INSERTED.value, metrics.ADDED_ROWS.value) == (before[0] + 1, before[1] + 1)
-    await whole.close()
+    await subject.close()

@@ -1,9 +1,10 @@
-"""What an overlay of real nodes costs, and how fast it is: acceptance at full size, with nodes in a few processes.
+"""Cost and delay of an overlay of real nodes that share a few processes. The tests assert the acceptance targets.
 
-Prints tables, and asserts the bars that stand beside them.  Delays between regions are those of Table 1, put into the links;
-everything else is sockets of this machine.  A machine that is busy with other things adds to every delay, at each hop: of
-several items between two nodes the quickest is judged, medians stand beside it, and the load is told.  A quarter of an hour
-on two processors.
+Delays between regions come from Table 1 of the Streamr paper and are injected into loopback links. A busy
+machine adds
+delay at each hop, so the fastest of several events per pair is judged, with medians next to it. The run takes
+about 15
+minutes on two processors.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ from triplewire.gates.relay.overlays.paths import fastest
 
 DEGREE = 4
 HOP_MS = 0.5
-AGGREGATOR_BYTES = 54  # by which an item grows at a stream port, which says through whom it came
+AGGREGATOR_BYTES = 54  # the aggregator header that a stream port adds to an event
 PROCESSES = os.cpu_count() or 2
 
 pytestmark = pytest.mark.timeout(1200)
@@ -34,7 +35,7 @@ pytestmark = pytest.mark.timeout(1200)
 
 @contextmanager
 def tracker(*settings):
-    """A tracker of this block, in a process of its own; its URL."""
+    """Run a tracker process, and yield its URL."""
     every = ("tracker.collect_s=0", *settings)
     running = RunningTracker.start(*(part for setting in every for part in ("--set", setting)))
     try:
@@ -43,8 +44,8 @@ def tracker(*settings):
         assert running.stop() == 0
 
 
-def named(count):
-    """Nodes, and their regions: as many in each."""
+def assign_regions(count):
+    """Return node names, distributed evenly over the regions."""
     return {f"n{number:02d}": number % len(REGIONS) for number in range(count)}
 
 
@@ -52,8 +53,8 @@ def topology(url):
     return httpx.get(f"{url}/topology/{STREAM}").json()["nodes"]
 
 
-def linked(url, count, within_s=60.0):
-    """Wait until the tracker has so many nodes, and each its neighbours."""
+def wait_for_links(url, count, within_s=60.0):
+    """Wait until the tracker has `count` nodes, each with all its neighbors."""
     deadline = time.monotonic() + within_s
     while True:
         nodes = topology(url)
@@ -67,27 +68,27 @@ def difference(after, before):
     return {name: value - before[name] for name, value in after.items()}
 
 
-def all_came(hosts, items, consumers, within_s=60.0):
-    """Wait until all the consumers of each relay, so many, have got so many items, each of them once."""
+def wait_for_deliveries(hosts, items, consumers, within_s=60.0):
+    """Wait until every consumer of every relay has received `items` events, each once."""
     deadline = time.monotonic() + within_s
     while True:
-        found = hosts.merged("consumed")
+        results = hosts.merged("consumed")
         if all(
-            len(each) == consumers and min(each) == (items, items) == max(each) for each in found.values()
+            len(each) == consumers and min(each) == (items, items) == max(each) for each in results.values()
         ):
             return
-        assert time.monotonic() < deadline, {name: (min(each), max(each)) for name, each in found.items()}
+        assert time.monotonic() < deadline, {name: (min(each), max(each)) for name, each in results.items()}
         time.sleep(0.2)
 
 
-# 1: what the publisher's node sends, whoever follows
+# Traffic of the publisher's node
 
 
-class Bare:
-    """Nodes without consumers of their own, of which one publishes."""
+class NodesWithoutConsumers:
+    """Overlay of nodes without consumers, one of which publishes."""
 
     def __init__(self, hosts, url, count):
-        regions = named(count + 1)
+        regions = assign_regions(count + 1)
         hosts.grow(url, [*regions], regions)
         hosts.linked()
         self.others = [*regions][1:]
@@ -116,8 +117,8 @@ class Bare:
         assert all(len(set(ids)) == len(ids) for ids in received.values())
 
 
-class Serving:
-    """Relays with as many consumers each, and one without, to whose stream port is published."""
+class RelaysWithConsumers:
+    """Overlay of relays with consumers, and one relay that only receives the published events."""
 
     def __init__(self, hosts, url, count, consumers):
         names = [f"n{number:02d}" for number in range(count + 1)]
@@ -127,33 +128,32 @@ class Serving:
         self._hosts = hosts
         self._each = consumers
         self._published = 0
-        urls = {name: at for some in hosts.all("streams") for name, at in some.items()}
+        urls = {name: at for group in hosts.all("streams") for name, at in group.items()}
         for number, name in enumerate(self.others):
-            # Who follows a relay is in the other process
+            # Consumers run in a different process than their relay.
             hosts.ask(number % len(hosts), "consume", name, urls[name], consumers)
         self.publish(1, 0.0)
-        linked(url, count + 1)
+        wait_for_links(url, count + 1)
 
     def publish(self, count, pause_s):
         self._hosts.ask(0, "post", "n00", count, pause_s)
         self._published += count
-        all_came(self._hosts, self._published, self._each)
+        wait_for_deliveries(self._hosts, self._published, self._each)
 
     def figures(self):
         names = {"data_sent_total": "data", "data_sent_bytes_total": "data_bytes"}
         names |= {"control_sent_total": "control", "control_sent_bytes_total": "control_bytes"}
         names |= {"parcels_total": "parcels"}
         return {
-            node: {name: told[of] for of, name in names.items()}
-            for node, told in self._hosts.merged("figures").items()
+            node: {name: reported[of] for of, name in names.items()}
+            for node, reported in self._hosts.merged("figures").items()
         }
 
     def check(self):
-        """That each consumer got one copy of each item was seen as they came."""
+        """Do nothing: `publish` has checked that each event arrived once."""
 
 
-def test_the_publishers_node_sends_the_same_whoever_follows():
-    """4, 16, 64 relays, without consumers, and with as many as the files of this machine allow."""
+def test_publisher_node_traffic_does_not_depend_on_overlay_size():
     table = Table(
         "What an item costs the publisher's node, which has no consumers itself",
         *(
@@ -166,131 +166,138 @@ def test_the_publishers_node_sends_the_same_whoever_follows():
         ),
         "most copies/item of another",
     )
-    found = []
+    results = []
     for relays, consumers in ((4, 0), (16, 0), (64, 0), (4, 500), (16, 500), (64, 60)):
         with tracker("tracker.improve_s=0") as url, Hosts(PROCESSES) as hosts:
-            some = Serving(hosts, url, relays, consumers) if consumers else Bare(hosts, url, relays)
-            time.sleep(2)  # until nobody has anything to say of the beginning
-            before = some.figures()
+            group = (
+                RelaysWithConsumers(hosts, url, relays, consumers)
+                if consumers
+                else NodesWithoutConsumers(hosts, url, relays)
+            )
+            time.sleep(2)  # let the control traffic of the start end
+            before = group.figures()
             count = 30
-            some.publish(count, 0.05 if relays * consumers < 1000 else 0.3)
-            spent = {name: difference(after, before[name]) for name, after in some.figures().items()}
-            some.check()
+            group.publish(count, 0.05 if relays * consumers < 1000 else 0.3)
+            spent = {name: difference(after, before[name]) for name, after in group.figures().items()}
+            group.check()
             own = spent["n00"]
-            most = max(spent[name]["data"] / spent[name]["parcels"] for name in some.others)
-            found.append((own["data"] / count, own["data_bytes"] / count, own["control"] / count, most))
-            table.add(relays, consumers, *found[-1][:3], own["control_bytes"] / count, most)
+            most = max(spent[name]["data"] / spent[name]["parcels"] for name in group.others)
+            results.append((own["data"] / count, own["data_bytes"] / count, own["control"] / count, most))
+            table.add(relays, consumers, *results[-1][:3], own["control_bytes"] / count, most)
     table.print()
-    least, most = (pick(sent for _, sent, _, _ in found) for pick in (min, max))
+    least, most = (pick(sent for _, sent, _, _ in results) for pick in (min, max))
     assert most <= 1.01 * least
-    assert max(copies for copies, *_ in found) <= DEGREE
-    assert max(of_others for *_, of_others in found) <= DEGREE - 1
+    assert max(copies for copies, *_ in results) <= DEGREE
+    assert max(of_others for *_, of_others in results) <= DEGREE - 1
 
 
-# 3: delays
+# Delays
 
 
-def at_rest(url, quiet_s=20.0, most_s=420.0):
-    """Wait until the tracker finds no better links; how long that took."""
-    begun = changed = time.monotonic()
+def wait_until_stable(url, quiet_s=20.0, most_s=420.0):
+    """Wait until the tracker stops changing links, and return the seconds until its last change."""
+    started_at = changed = time.monotonic()
     changes = None
-    while (now := time.monotonic()) - changed < quiet_s and now - begun < most_s:
-        told = figures(f"{url}/metrics")["triplewire_tracker_changes_total"]
-        if told != changes:
-            changes, changed = told, now
+    while (now := time.monotonic()) - changed < quiet_s and now - started_at < most_s:
+        reported = figures(f"{url}/metrics")["triplewire_tracker_changes_total"]
+        if reported != changes:
+            changes, changed = reported, now
         time.sleep(1)
-    return changed - begun
+    return changed - started_at
 
 
-def measured_ms(hosts, names, rounds, pause_s):
-    """Of each ordered pair of nodes, how long items took."""
-    found = {(a, b): [] for a in names for b in names if a != b}
-    of_host = {name: host for host, some in enumerate(hosts.all("neighbours")) for name in some}
+def measure_delays_ms(hosts, names, rounds, pause_s):
+    """Return the measured event delays for each ordered pair of nodes."""
+    results = {(a, b): [] for a in names for b in names if a != b}
+    of_host = {name: host for host, group in enumerate(hosts.all("neighbours")) for name in group}
     for name in names:
         hosts.ask(of_host[name], "ready", name)
     for number in range(rounds):
         sent = {}
         for name in names:
-            made, at = hosts.ask(of_host[name], "publish", name)
-            sent[made] = (name, at)
+            event_id, at = hosts.ask(of_host[name], "publish", name)
+            sent[event_id] = (name, at)
             time.sleep(pause_s)
         hosts.have(dict.fromkeys(names, (number + 1) * (len(names) - 1)))
-        for there, times in hosts.merged("times", *sent).items():
-            for made, at in times.items():
-                source, begun = sent[made]
-                found[source, there].append(1000 * (at - begun))
-    assert {len(delays) for delays in found.values()} == {rounds}
-    return found
+        for target, times in hosts.merged("times", *sent).items():
+            for event_id, at in times.items():
+                source, started_at = sent[event_id]
+                results[source, target].append(1000 * (at - started_at))
+    assert {len(delays) for delays in results.values()} == {rounds}
+    return results
 
 
-def told_ms(url, names):
-    """Of each ordered pair, what /latency says."""
-    found = {}
+def reported_delays_ms(url, names):
+    """Return the delay that /latency reports for each ordered pair of nodes."""
+    results = {}
     for name in names:
-        told = httpx.get(f"{url}/latency", params={"stream": STREAM, "from": name}, timeout=30).json()
-        found |= {(name, there): delay for there, delay in told["delay_ms"].items() if there != name}
-    return found
+        reported = httpx.get(f"{url}/latency", params={"stream": STREAM, "from": name}, timeout=30).json()
+        results |= {(name, target): delay for target, delay in reported["delay_ms"].items() if target != name}
+    return results
 
 
 @pytest.mark.parametrize(("count", "rounds", "most_rdp"), [(16, 6, 1.2), (64, 4, 1.12)])
-def test_delays(count, rounds, most_rdp):
-    """On Table 1: from every node to every other, beside unicast and what the tracker tells."""
-    regions = named(count)
+def test_delays_are_close_to_unicast_and_to_the_tracker_estimate(count, rounds, most_rdp):
+    regions = assign_regions(count)
     with tracker() as url, Hosts(PROCESSES) as hosts:
         hosts.grow(url, [*regions], regions, delayed=True)
         hosts.linked()
         first = httpx.get(f"{url}/latency", params={"stream": STREAM}).json()["mean_ms"]
-        took_s = at_rest(url)
-        time.sleep(8)  # so that what /latency tells is of this overlay
+        took_s = wait_until_stable(url)
+        time.sleep(8)  # let /latency catch up with the final links
         links = hosts.linked()
-        told, all_told = told_ms(url, regions), httpx.get(f"{url}/latency", params={"stream": STREAM}).json()
-        found = measured_ms(hosts, [*regions], rounds, 0.3)
-        kept = sum(len(set(links[name]) & set(peers)) for name, peers in hosts.linked().items())
+        reported, summary = (
+            reported_delays_ms(url, regions),
+            httpx.get(f"{url}/latency", params={"stream": STREAM}).json(),
+        )
+        results = measure_delays_ms(hosts, [*regions], rounds, 0.3)
+        unchanged_links = sum(len(set(links[name]) & set(peers)) for name, peers in hosts.linked().items())
 
-    direct = {(a, b): one_way_ms(regions[a], regions[b]) for a, b in found}
+    direct = {(a, b): one_way_ms(regions[a], regions[b]) for a, b in results}
     model = {}
     for name in regions:
-        ways = fastest(links.__getitem__, lambda a, b: one_way_ms(regions[a], regions[b]), name, HOP_MS)
-        model |= {(name, there): way.delay_ms for there, way in ways.items() if there != name}
-    middle = {pair: statistics.median(delays) for pair, delays in found.items()}
-    least = {pair: min(delays) for pair, delays in found.items()}
-    every = [delay for delays in found.values() for delay in delays]
+        paths = fastest(links.__getitem__, lambda a, b: one_way_ms(regions[a], regions[b]), name, HOP_MS)
+        model |= {(name, target): path.delay_ms for target, path in paths.items() if target != name}
+    medians = {pair: statistics.median(delays) for pair, delays in results.items()}
+    least = {pair: min(delays) for pair, delays in results.items()}
+    every = [delay for delays in results.values() for delay in delays]
 
     table = Table(f"Delays of {count} nodes in ms", "what", "mean", "p50", "p99", "RDP", "p99 : unicast")
     unicast = statistics.fmean(direct.values())
     rows = {
         "unicast (Table 1)": [*direct.values()],
         f"fastest ways over these links, {HOP_MS} ms a hop": [*model.values()],
-        "told by /latency, all single routes": [*told.values()],
+        "reported by /latency, all single routes": [*reported.values()],
         f"measured, the quickest of {rounds} items a pair": [*least.values()],
-        f"measured, medians of {rounds} items a pair": [*middle.values()],
+        f"measured, medians of {rounds} items a pair": [*medians.values()],
         f"measured, all {len(every):,}": every,
     }
-    for what, some in rows.items():
-        mean, p99 = statistics.fmean(some), quantile(some, 0.99)
-        table.add(what, mean, quantile(some, 0.5), p99, mean / unicast, p99 / quantile(direct.values(), 0.99))
+    for what, group in rows.items():
+        mean, p99 = statistics.fmean(group), quantile(group, 0.99)
+        table.add(
+            what, mean, quantile(group, 0.5), p99, mean / unicast, p99 / quantile(direct.values(), 0.99)
+        )
     table.add(
-        "told by /latency, figures", all_told["mean_ms"], all_told["p50_ms"], all_told["p99_ms"], "", ""
+        "reported by /latency, figures", summary["mean_ms"], summary["p50_ms"], summary["p99_ms"], "", ""
     )
     table.print()
-    mean, mean_told = statistics.fmean(least.values()), statistics.fmean(told.values())
-    off = [abs(told[pair] - delay) / delay for pair, delay in least.items() if delay > 5]
-    over = [told[pair] - delay for pair, delay in middle.items()]
+    mean, mean_reported = statistics.fmean(least.values()), statistics.fmean(reported.values())
+    off = [abs(reported[pair] - delay) / delay for pair, delay in least.items() if delay > 5]
+    over = [reported[pair] - delay for pair, delay in medians.items()]
     print(
         f"linked at first with a mean of {first:.1f}; at rest after {took_s:.0f} s;"
-        f" {kept / (DEGREE * count):.1%} of the links were there to the end;"
-        f" told : quickest {mean_told / mean:.4f}, single routes off by {quantile(off, 0.5):.1%} (median),"
+        f" {unchanged_links / (DEGREE * count):.1%} of the links were there to the end;"
+        f" told : quickest {mean_reported / mean:.4f}, single routes off by {quantile(off, 0.5):.1%} (median),"
         f" {quantile(off, 0.95):.1%} (p95), told more than the median by at most {max(over):.2f} ms"
     )
     assert mean / unicast <= most_rdp
     assert quantile(least.values(), 0.99) <= 1.15 * quantile(direct.values(), 0.99)
-    assert abs(mean_told - mean) <= 0.05 * mean
-    assert mean_told <= 1.01 * statistics.fmean(middle.values())
+    assert abs(mean_reported - mean) <= 0.05 * mean
+    assert mean_reported <= 1.01 * statistics.fmean(medians.values())
     assert quantile(off, 0.5) <= 0.05
 
 
-def test_forwarding():
-    """Three nodes, each a process: what comes to the last by way of the second, later than to the second."""
+def test_forwarding_adds_at_most_half_a_millisecond():
     regions = dict.fromkeys(("a", "b", "c"), 0)
     with tracker() as url, Hosts(3) as hosts:
         hosts.grow(url, [*regions], regions)
@@ -312,24 +319,24 @@ def test_forwarding():
     assert p50 <= 0.5
 
 
-# 4: many small items
+# Many small events
 
 
-def test_a_stream_of_small_items():
-    """As many, and as small, as Helsinki's public transport tells, through 16 relays."""
-    seconds, regions = 25, named(16)
+def test_small_events_have_little_overhead():
+    """The rate and size are those of Helsinki's public transport feed."""
+    seconds, regions = 25, assign_regions(16)
     with tracker() as url, Hosts(PROCESSES) as hosts:
         hosts.grow(url, [*regions], regions)
         hosts.linked()
         hosts.ask(0, "ready", "n00")
         hosts.ask(0, "flow", "n00", ITEMS_S, 1)
-        at_rest(url, 5, 60)
+        wait_until_stable(url, 5, 60)
         hosts.ask(0, "flow", "n00", ITEMS_S, 1)
         before, cpu_before = hosts.merged("counted"), hosts.all("cpu_s")
         wire_before = hosts.ask(0, "sent_bytes", "n00")
-        began = time.perf_counter()
+        started_at = time.perf_counter()
         published = hosts.ask(0, "flow", "n00", ITEMS_S, seconds)
-        took_s = time.perf_counter() - began
+        took_s = time.perf_counter() - started_at
         wire = hosts.ask(0, "sent_bytes", "n00") - wire_before
         after, cpu = hosts.merged("counted"), hosts.all("cpu_s")
         total = hosts.ask(0, "counted")["n00"]["published_items"]
@@ -337,15 +344,15 @@ def test_a_stream_of_small_items():
         received = hosts.merged("received")
         times = hosts.merged("times", *published)
     ids = [*published]
-    assert all(some[-len(ids) :] == ids for name, some in received.items() if name != "n00")
-    assert all(len(set(some)) == len(some) for some in received.values())
+    assert all(group[-len(ids) :] == ids for name, group in received.items() if name != "n00")
+    assert all(len(set(group)) == len(group) for group in received.values())
 
     spent = {name: difference(counted, before[name]) for name, counted in after.items()}
     sent = spent["n00"]
     copies = sent["data_out"] / sent["published"]
     over = sent["data_out_bytes"] / copies / sent["published_items"] - ITEM_BYTES
-    control = {name: some["control_out"] / some["data_out"] for name, some in spent.items()}
-    pings = 2 * DEGREE * took_s / 2.0  # asked and answered, each `ping_s`
+    control = {name: group["control_out"] / group["data_out"] for name, group in spent.items()}
+    pings = 2 * DEGREE * took_s / 2.0  # a ping and a pong per `ping_s`
     late = [
         1000 * (at[each] - published[each]) for name, at in times.items() if name != "n00" for each in ids
     ]
@@ -372,8 +379,8 @@ def test_a_stream_of_small_items():
 
 
 @pytest.mark.parametrize(("per_s", "parcel_s"), [(ITEMS_S, 0.005), (5_000, 0.005), (ITEMS_S, 0.0)])
-def test_what_one_relay_can_pass_on(per_s, parcel_s):
-    """One relay has a process to itself, and four neighbours in others; also where no two items share a parcel."""
+def test_throughput_of_one_relay(per_s, parcel_s):
+    """The relay has its own process. With `parcel_s` 0, each event is signed separately."""
     seconds = 10
     regions = dict.fromkeys(("a", "b", "c", "d", "e"), 0)
     with tracker() as url, Hosts(3) as hosts:
@@ -382,11 +389,11 @@ def test_what_one_relay_can_pass_on(per_s, parcel_s):
         hosts.linked()
         hosts.ask(0, "ready", "a")
         hosts.ask(0, "flow", "a", per_s, 1)
-        before, began, busy = hosts.ask(1, "counted")["b"], time.perf_counter(), hosts.ask(1, "cpu_s")
+        before, started_at, busy = hosts.ask(1, "counted")["b"], time.perf_counter(), hosts.ask(1, "cpu_s")
         hosts.ask(0, "flow", "a", per_s, seconds)
         total = hosts.ask(0, "counted")["a"]["published_items"]
         hosts.have({name: total * (name != "a") for name in regions})
-        took_s = time.perf_counter() - began
+        took_s = time.perf_counter() - started_at
         spent = difference(hosts.ask(1, "counted")["b"], before)
         busy = hosts.ask(1, "cpu_s") - busy
     table = Table(f"One relay, {per_s:,} items/s of {ITEM_BYTES} bytes, parcel_s {parcel_s:g}", "what", "")
@@ -402,11 +409,10 @@ def test_what_one_relay_can_pass_on(per_s, parcel_s):
     assert per_s < 5_000 or spent["items"] / busy >= 5_000
 
 
-# 5: bandwidth
+# Bandwidth
 
 
-def test_duplicates():
-    """16 relays with a consumer each, and something published at each of them: what /metrics tells of them."""
+def test_duplicate_count_follows_from_the_degree():
     count, each = 16, 20
     with tracker("tracker.improve_s=0") as url, Hosts(PROCESSES) as hosts:
         names = [f"n{number:02d}" for number in range(count)]
@@ -415,25 +421,25 @@ def test_duplicates():
         urls = hosts.merged("streams")
         for at, name in enumerate(names):
             hosts.ask(at % len(hosts), "consume", name, urls[name], 1)
-        linked(url, count)
+        wait_for_links(url, count)
         for at, name in enumerate(names):
             hosts.ask(at % len(hosts), "post", name, 1)
         time.sleep(1)
         before = hosts.merged("figures")
         for at, name in enumerate(names):
             hosts.ask(at % len(hosts), "post", name, each, 0.02)
-        all_came(hosts, count * (each + 1), 1)
+        wait_for_deliveries(hosts, count * (each + 1), 1)
         after = hosts.merged("figures")
     published = count * each
-    twice = {
+    duplicates = {
         name: (after[name]["duplicates_total"] - before[name]["duplicates_total"]) / published
         for name in names
     }
-    mean, expected = statistics.fmean(twice.values()), DEGREE - 2 + 2 / count
+    mean, expected = statistics.fmean(duplicates.values()), DEGREE - 2 + 2 / count
     table = Table(f"Duplicates an item and relay, {count} relays", "what", "")
     table.add("as the degree says", expected)
     table.add("mean", mean)
-    table.add("the least of a relay", min(twice.values()))
-    table.add("the most of a relay", max(twice.values()))
+    table.add("the least of a relay", min(duplicates.values()))
+    table.add("the most of a relay", max(duplicates.values()))
     table.print()
     assert abs(mean - expected) <= 0.1

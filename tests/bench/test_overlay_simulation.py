@@ -1,11 +1,14 @@
-"""How fast the tracker's overlays are, beside the published figures: 16 to 2,048 nodes on the delays between 16 regions.
+"""Simulated delays of the tracker's overlays, with 16 to 2,048 nodes in 16 regions, compared with published figures.
 
-The paper is "The Streamr Network: Performance and Scalability" (2020).  Its algorithm and its own table of delays give what
-it reports for the number of links, duplicates and hops, and for delays of up to 64 nodes.  They do not give its delays of large
-networks: 295 ms at 2,048 nodes, where it has 189.  In a random graph that knows nothing of regions each doubling adds 27 ms, and
-the published figures grow by 3; they would follow if three times as many links had stayed in their region as chance gives.
+The paper is "The Streamr Network: Performance and Scalability" (2020). Its algorithm and delay table
+reproduce its links,
+duplicates and hops, and its delays up to 64 nodes. They do not reproduce its delays for large networks: 295
+ms at 2,048
+nodes, against its 189. In a random graph that ignores regions, each doubling adds 27 ms, while the published
+figures grow
+by 3. Those would follow if three times as many links stayed in their region as chance gives.
 
-Prints tables.  With TRIPLEWIRE_PICTURES=1 it draws build/bench/overlay-delays.svg, too.  Two minutes on one processor.
+TRIPLEWIRE_PICTURES=1 also draws build/bench/overlay-delays.svg. The run takes two minutes on one processor.
 """
 
 from __future__ import annotations
@@ -26,7 +29,7 @@ from support.overlay_simulation import Cube, Regions, Tracker, built, flooded, l
 from triplewire.gates.relay.overlays.paths import quantile
 
 SIZES = (32, 64, 128, 256, 512, 1024, 2048)
-# Table 2 of the paper: means that were measured, and its figure 9, by which it estimates them.
+# The paper's measured means (Table 2) and its estimates (figure 9).
 PUBLISHED_MS = dict(zip(SIZES, (146, 157, 172, 177, 189, 190, 194), strict=True))
 ESTIMATED_MS = dict(zip(SIZES, (137, 150, 168, 172, 184, 186, 189), strict=True))
 PICTURE = Path(__file__).parents[2] / "build" / "bench" / "overlay-delays.svg"
@@ -34,8 +37,8 @@ PICTURE = Path(__file__).parents[2] / "build" / "bench" / "overlay-delays.svg"
 pytestmark = pytest.mark.timeout(900)
 
 
-class Figures(NamedTuple):
-    """Of overlays of one size; what is of no use without an overlay is None there."""
+class OverlayFigures(NamedTuple):
+    """Figures for overlays of one size. Fields that need an overlay are None for unicast."""
 
     mean_ms: float
     p99_ms: float
@@ -44,18 +47,18 @@ class Figures(NamedTuple):
     duplicates: float | None = None
 
 
-def runs(count):
+def overlay_count(count):
     return 9 if count <= 256 else 3
 
 
-def several(count, *, overlays=None, tries=0, shares=None, hop_ms=0.5, **how):
-    """The mean over several overlays of each figure: mean, p99, diameter, hops, share of links that leave a region."""
-    found = []
-    for seed in range(overlays or runs(count)):
+def average_figures(count, *, overlays=None, tries=0, shares=None, hop_ms=0.5, **how):
+    """Average mean delay, p99, diameter, hops and cross-region share over several overlays. Also return the range of means."""
+    results = []
+    for seed in range(overlays or overlay_count(count)):
         tracker = built(Regions(count, seed=seed, shares=shares), seed=seed, **how)
         tracker.improve(tries)
         measured = tracker.measured(hop_ms=hop_ms)
-        found.append(
+        results.append(
             (
                 measured.mean_ms,
                 measured.p99_ms,
@@ -64,8 +67,8 @@ def several(count, *, overlays=None, tries=0, shares=None, hop_ms=0.5, **how):
                 tracker.crossing(),
             )
         )
-    means = [mean for mean, *_ in found]
-    return [statistics.fmean(column) for column in zip(*found, strict=True)], min(means), max(means)
+    means = [mean for mean, *_ in results]
+    return [statistics.fmean(column) for column in zip(*results, strict=True)], min(means), max(means)
 
 
 def duplicates(count, choice):
@@ -76,8 +79,7 @@ def duplicates(count, choice):
     return (statistics.fmean(copies) - (count - 1)) / count
 
 
-def test_sizes():
-    """The published choice and ours, which knows a region's name and no more; 0.5 ms a hop."""
+def test_region_aware_links_beat_the_published_algorithm_at_scale():
     table = Table(
         "Delays in ms over 4 links a node, with 0.5 ms a hop",
         *(
@@ -104,16 +106,16 @@ def test_sizes():
         ),
         *("unicast", "p99"),
     )
-    uniform, detour, alone = {}, {}, {}
+    uniform, detour, unicast_figures = {}, {}, {}
     for count in SIZES:
         unicast = Regions(count).unicast_ms()
         direct = statistics.fmean(unicast)
-        theirs, *their_range = several(count, choice="uniform")
-        ours, *our_range = several(count)
+        theirs, *their_range = average_figures(count, choice="uniform")
+        ours, *our_range = average_figures(count)
         copies = duplicates(count, "uniform"), duplicates(count, "detour")
-        alone[count] = Figures(direct, quantile(unicast, 0.99))
-        uniform[count] = Figures(theirs[0], theirs[1], theirs[0] / direct, theirs[2], copies[0])
-        detour[count] = Figures(ours[0], ours[1], ours[0] / direct, ours[2], copies[1])
+        unicast_figures[count] = OverlayFigures(direct, quantile(unicast, 0.99))
+        uniform[count] = OverlayFigures(theirs[0], theirs[1], theirs[0] / direct, theirs[2], copies[0])
+        detour[count] = OverlayFigures(ours[0], ours[1], ours[0] / direct, ours[2], copies[1])
         table.add(
             *(count, PUBLISHED_MS[count], ESTIMATED_MS[count]),
             *(
@@ -132,7 +134,7 @@ def test_sizes():
     assert detour[2048].p99_ms <= 170
     assert uniform[2048].mean_ms >= 280
     if os.environ.get("TRIPLEWIRE_PICTURES"):
-        draw(uniform, detour, alone)
+        draw(uniform, detour, unicast_figures)
 
 
 PANELS = (
@@ -144,7 +146,7 @@ PANELS = (
 )
 
 
-def draw(uniform, detour, alone):
+def draw(uniform, detour, unicast_figures):
     from matplotlib import rc_context
     from matplotlib.figure import Figure
 
@@ -153,14 +155,17 @@ def draw(uniform, detour, alone):
         figure = Figure(figsize=(9.6, 6), layout="constrained")
         grid = figure.subplots(2, 3)
         for axes, (title, name, top) in zip(grid.flat, PANELS, strict=False):
-            for found, label, style in (
+            for results, label, style in (
                 (uniform, "published choice, simulated", "o-"),
                 (PUBLISHED_MS, "published figures", "s--"),
                 (detour, "ours", "D-"),
-                (alone, "without an overlay", ":"),
+                (unicast_figures, "without an overlay", ":"),
             ):
-                values = [getattr(one, name) if isinstance(one, Figures) else one for one in found.values()]
-                if found is PUBLISHED_MS and name != "mean_ms":
+                values = [
+                    getattr(entry, name) if isinstance(entry, OverlayFigures) else entry
+                    for entry in results.values()
+                ]
+                if results is PUBLISHED_MS and name != "mean_ms":
                     values = [None] * len(SIZES)
                 axes.plot(SIZES, values, style, markersize=4, label=label)
             axes.set_title(title, color=grey, fontsize=10)
@@ -180,8 +185,7 @@ def draw(uniform, detour, alone):
         figure.savefig(PICTURE, transparent=True, metadata={"Date": None, "Creator": None})
 
 
-def test_small_networks():
-    """Where few links can be good, exchanging them helps: tried so often, with what links report."""
+def test_effect_of_link_exchanges_in_small_networks():
     table = Table(
         "Small networks: mean and p99 in ms, and RDP",
         "nodes",
@@ -195,22 +199,20 @@ def test_small_networks():
     for count in (8, 16, 32, 64):
         direct = statistics.fmean(Regions(count).unicast_ms())
         for tries in (0, count, 3 * count):
-            figures, _, most = several(count, overlays=4, tries=tries, knows="reports")
+            figures, _, most = average_figures(count, overlays=4, tries=tries, knows="reports")
             table.add(count, tries, figures[0], most, figures[1], figures[0] / direct, direct)
     table.print()
 
 
-def test_knowledge():
-    """What the tracker must know: 512 nodes."""
+def test_delay_by_tracker_knowledge():
     table = Table("What is known, 512 nodes", "known", "mean", "p99", "links leaving the region")
     for known in ("labels", "reports", "delays"):
-        figures, *_ = several(512, knows=known)
+        figures, *_ = average_figures(512, knows=known)
         table.add(known, figures[0], figures[1], figures[4])
     table.print()
 
 
-def test_degrees_and_hops():
-    """More links, and slower relays: 512 nodes."""
+def test_delay_by_degree_and_hop_cost():
     table = Table(
         "Links a node, and what a hop costs: 512 nodes",
         "degree",
@@ -220,22 +222,22 @@ def test_degrees_and_hops():
         "p99",
     )
     for degree, hop_ms in ((3, 0.5), (4, 0.5), (5, 0.5), (6, 0.5), (4, 0.0), (4, 2.0), (4, 5.0), (4, 20.0)):
-        theirs, *_ = several(512, choice="uniform", degree=degree, hop_ms=hop_ms)
-        ours, *_ = several(512, degree=degree, hop_ms=hop_ms)
+        theirs, *_ = average_figures(512, choice="uniform", degree=degree, hop_ms=hop_ms)
+        ours, *_ = average_figures(512, degree=degree, hop_ms=hop_ms)
         table.add(degree, hop_ms, theirs[0], ours[0], ours[1])
     table.print()
 
 
-def test_other_worlds():
-    """Regions of very different sizes, and no regions at all: 512 nodes."""
+def test_delay_with_uneven_or_no_regions():
     table = Table("Other worlds, 512 nodes: mean in ms", "world", "published choice", "detour", "unicast")
     shares = zipf(len(REGIONS))
     direct = statistics.fmean(
-        statistics.fmean(Regions(512, seed=seed, shares=shares).unicast_ms()) for seed in range(runs(512))
+        statistics.fmean(Regions(512, seed=seed, shares=shares).unicast_ms())
+        for seed in range(overlay_count(512))
     )
-    theirs, *_ = several(512, choice="uniform", shares=shares)
+    theirs, *_ = average_figures(512, choice="uniform", shares=shares)
     for knows in ("labels", "reports", "delays"):
-        ours, *_ = several(512, shares=shares, knows=knows)
+        ours, *_ = average_figures(512, shares=shares, knows=knows)
         table.add(f"uneven regions, {knows} known", theirs[0], ours[0], direct)
     for name, knows in (("a cube, all far", "labels"), ("a cube, delays known", "delays")):
         means = [
@@ -246,8 +248,8 @@ def test_other_worlds():
     table.print()
 
 
-def eclipsed(name, *, lying=False, moved=False, choice="detour", tries=400):
-    """How many of a newcomer's links go to attackers, who are a twentieth of 512."""
+def simulate_eclipse(name, *, lying=False, moved=False, choice="detour", tries=400):
+    """Return how often all, and at least two, of a new node's links go to attackers, who are 5 % of 512 nodes."""
     bad_links = Counter()
     rng = random.Random(4)
     world = Regions(512, seed=4)
@@ -259,7 +261,7 @@ def eclipsed(name, *, lying=False, moved=False, choice="detour", tries=400):
     true = tracker.delays.between
 
     def between(a, b):
-        """Attackers name every victim's region: the worst that labels allow."""
+        """Return the delay if attackers claim to be in the victim's region."""
         return 0.1 if (a in attackers) != (b in attackers) and "victim" in {a, b} else true(a, b)
 
     if lying:
@@ -275,20 +277,18 @@ def eclipsed(name, *, lying=False, moved=False, choice="detour", tries=400):
     return name, bad_links[4] / tries, sum(count for bad, count in bad_links.items() if bad >= 2) / tries
 
 
-def test_eclipse():
-    """One in twenty is an attacker; a newcomer is cut off where all of its links go to them."""
+def test_share_of_new_nodes_eclipsed_by_attackers():
     table = Table(
         "Attackers, 26 of 512: share of newcomers with", "attack", "all links bad", "two or more bad"
     )
-    table.add(*eclipsed("none, published choice", choice="uniform"))
-    table.add(*eclipsed("none, detour"))
-    table.add(*eclipsed("0.1 ms from you, believed", lying=True))
-    table.add(*eclipsed("really in its region", moved=True))
+    table.add(*simulate_eclipse("none, published choice", choice="uniform"))
+    table.add(*simulate_eclipse("none, detour"))
+    table.add(*simulate_eclipse("0.1 ms from you, believed", lying=True))
+    table.add(*simulate_eclipse("really in its region", moved=True))
     table.print()
 
 
-def test_loss_and_churn():
-    """2,048 nodes of which many are gone at once; 512 of which each is replaced eight times."""
+def test_connectivity_and_delay_under_loss_and_churn():
     table = Table("Survivors that are still connected, 2,048 nodes", "lost", "published choice", "detour")
     rng = random.Random(6)
     trackers = [built(Regions(2048, seed=6), choice=choice) for choice in ("uniform", "detour")]
@@ -305,7 +305,7 @@ def test_loss_and_churn():
         "mean",
         "p99",
         "links leaving",
-        "leaves that told more than 4",
+        "leaves that notified more than 4",
         "ms each",
     )
     world = Regions(512, seed=6)
@@ -315,27 +315,26 @@ def test_loss_and_churn():
             measured = tracker.measured()
             each_ms = 1000 * spent_s / max(number, 1)
             table.add(number, measured.mean_ms, measured.p99_ms, tracker.crossing(), more, each_ms)
-        gone = rng.choice(world.nodes)
-        world.take_over(f"new-{number}", gone)
-        began = time.process_time()
-        more += tracker.leave(gone) > 4
+        leaving = rng.choice(world.nodes)
+        world.take_over(f"new-{number}", leaving)
+        started_at = time.process_time()
+        more += tracker.leave(leaving) > 4
         tracker.join(f"new-{number}")
-        spent_s += time.process_time() - began
+        spent_s += time.process_time() - started_at
     table.print()
 
 
-def test_cost():
-    """Seconds of processor for 2,048 joins, and what an answer about delays costs."""
+def test_cpu_cost_of_tracker_operations():
     table = Table("Cost, 2,048 nodes", "what", "ms each")
     for choice in ("uniform", "detour"):
-        began = time.process_time()
+        started_at = time.process_time()
         tracker = built(Regions(2048, seed=8), choice=choice)
-        table.add(f"join, {choice}", 1000 * (time.process_time() - began) / 2048)
-    began = time.process_time()
+        table.add(f"join, {choice}", 1000 * (time.process_time() - started_at) / 2048)
+    started_at = time.process_time()
     tracker.measured(sources=16)
-    table.add("fastest ways from one node", 1000 * (time.process_time() - began) / 16)
+    table.add("fastest ways from one node", 1000 * (time.process_time() - started_at) / 16)
     small = built(Regions(64), knows="reports")
-    began = time.process_time()
+    started_at = time.process_time()
     small.improve(20)
-    table.add("a try to exchange links, 64 nodes", 1000 * (time.process_time() - began) / 20)
+    table.add("a try to exchange links, 64 nodes", 1000 * (time.process_time() - started_at) / 20)
     table.print()

@@ -1,4 +1,4 @@
-"""How smooth it stays: a hundred thousand rows, and a hundred notifications a second."""
+"""Frame times of the web page with 100,000 rows and 100 notifications a second."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ MEASURE = """seconds => new Promise(resolve => {
 })"""
 
 
-def sent(client, number):
-    """One row goes, another comes."""
+def replace_row(client, number):
+    """Send an update that removes one row and adds another."""
     text = f"DELETE DATA {{ <urn:r> <urn:frames> {number} }} ; INSERT DATA {{ <urn:r> <urn:frames> {ROWS + number} }}"
     client.post(
         "/update", content=text, headers={"Content-Type": "application/sparql-update"}
@@ -34,17 +34,16 @@ def sent(client, number):
 
 
 def publish(broker, done):
-    """A hundred updates a second, as even as it can be."""
+    """Send RATE evenly spaced updates a second."""
     with httpx.Client(base_url=broker.http) as client:
-        begin = time.perf_counter()
+        started_at = time.perf_counter()
         for number in range(RATE * SECONDS):
-            time.sleep(max(0.0, begin + number / RATE - time.perf_counter()))
-            sent(client, number)
-        done.append(time.perf_counter() - begin)
+            time.sleep(max(0.0, started_at + number / RATE - time.perf_counter()))
+            replace_row(client, number)
+        done.append(time.perf_counter() - started_at)
 
 
-def test_frames_come_while_notifications_do(broker):
-    """Print the times between frames, at rest and under notifications."""
+def test_frame_times_during_notifications(broker):
     values = " ".join(f"<urn:r> <urn:frames> {number} ." for number in range(ROWS))
     load = httpx.post(f"{broker.http}/update", data={"update": f"INSERT DATA {{ {values} }}"}, timeout=60)
     load.raise_for_status()
@@ -53,14 +52,16 @@ def test_frames_come_while_notifications_do(broker):
         size = page.locator(f"{SHEET} .size")
         expect(size).to_have_text(f"{ROWS} rows", timeout=60_000)
         idle = sorted(page.evaluate(MEASURE, 2))
-        took: list[float] = []
-        publisher = threading.Thread(target=publish, args=(broker, took))
+        durations: list[float] = []
+        publisher = threading.Thread(target=publish, args=(broker, durations))
         publisher.start()
         frames = sorted(page.evaluate(MEASURE, SECONDS))
         publisher.join()
         expect(page.locator(f"{SHEET} .log li").first).to_contain_text(f"#{RATE * SECONDS} ")
         expect(size).to_have_text(f"{ROWS} rows")
         assert page.locator(f"{SHEET} .grid tr").count() < 60
-    median, most = frames[len(frames) // 2], frames[int(len(frames) * 0.95)]
-    print(f"frames {len(frames)}, median {median:.1f} ms, 95% {most:.1f} ms, longest {frames[-1]:.1f} ms")
-    print(f"at rest: median {idle[len(idle) // 2]:.1f} ms; {RATE * SECONDS / took[0]:.0f} updates a second")
+    median, p95 = frames[len(frames) // 2], frames[int(len(frames) * 0.95)]
+    print(f"frames {len(frames)}, median {median:.1f} ms, 95% {p95:.1f} ms, longest {frames[-1]:.1f} ms")
+    print(
+        f"at rest: median {idle[len(idle) // 2]:.1f} ms; {RATE * SECONDS / durations[0]:.0f} updates a second"
+    )

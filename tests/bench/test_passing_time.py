@@ -1,7 +1,4 @@
-"""What time alone changes: how long after its moment each change is told, and what updates of other things cost meanwhile.
-
-Prints figures; asserts only that every sensor was told once, and none before its moment.
-"""
+"""Delay of notifications that only the passing of time causes, and the cost for unrelated updates."""
 
 from __future__ import annotations
 
@@ -24,7 +21,7 @@ from support.subscriber import Subscriber
 SENSORS = int(os.environ.get("TRIPLEWIRE_SENSORS", "10000"))
 WITHIN_S = float(os.environ.get("TRIPLEWIRE_WITHIN_S", "60"))
 LEAD_S = 15.0
-MANY = 100_000
+MANY_SENSORS = 100_000
 UPDATES, TURN = 40_000, 50
 HEAD = b"POST /update HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/sparql-update\r\nContent-Length: %d\r\n\r\n"
 SEEN = "http://example.org/seen"
@@ -33,7 +30,7 @@ pytestmark = pytest.mark.timeout(900)
 
 
 def insert(broker, times):
-    """Say when each sensor was seen."""
+    """Insert the time at which each sensor was last seen."""
     lines = [
         f"<urn:s{number}> <{SEEN}> '{time_.isoformat()}'^^xsd:dateTime ."
         for number, time_ in enumerate(times)
@@ -48,8 +45,8 @@ def rows(message):
 
 
 async def delays(broker, queries):
-    """Seconds from each sensor's moment to its notification."""
-    found = {}
+    """Return the seconds from each sensor's due time to its notification."""
+    results = {}
     async with websockets.connect(broker.ws, compression=None, max_size=None) as socket:
         for query in queries:
             await socket.send(json.dumps({"subscribe": {"sparql": query}}))
@@ -57,60 +54,60 @@ async def delays(broker, queries):
         start = datetime.now(UTC) + timedelta(seconds=LEAD_S - 300)
         times = [start + timedelta(seconds=number * WITHIN_S / SENSORS) for number in range(SENSORS)]
         await asyncio.to_thread(insert, broker, times)
-        while len(found) < len(times):
-            told = await asyncio.wait_for(socket.recv(), WITHIN_S + 60)
+        while len(results) < len(times):
+            message = await asyncio.wait_for(socket.recv(), WITHIN_S + 60)
             now = datetime.now(UTC)
-            for row in rows(told):
+            for row in rows(message):
                 number = int(row["s"]["value"].removeprefix("urn:s"))
-                assert number not in found, "it was told twice"
-                found[number] = (now - times[number]).total_seconds() - 300
-    assert min(found.values()) > 0
-    return list(found.values())
+                assert number not in results, "notified twice"
+                results[number] = (now - times[number]).total_seconds() - 300
+    assert min(results.values()) > 0
+    return list(results.values())
 
 
 @pytest.fixture(scope="module")
 def table():
-    found = Table(
+    results = Table(
         f"{SENSORS:,} sensors fall silent within {WITHIN_S:g} s", "subscriptions", "p50 ms", "p99 ms", "most"
     )
-    yield found
-    found.print()
+    yield results
+    results.print()
 
 
 @pytest.mark.parametrize("subscriptions", [1, SENSORS])
-async def test_each_sensor_at_its_moment(subscriptions, table):
-    """In one subscription, or each in one of its own."""
+async def test_delay_of_timed_notifications(subscriptions, table):
     broker = RunningBroker.start("--set", "log.level=WARNING")
     try:
         queries = [f"SELECT ?s {{ ?s <{SEEN}> ?t {SILENT} }}"]
         if subscriptions > 1:
-            one = "SELECT ('urn:s{0}' AS ?s) {{ <urn:s{0}> <{1}> ?t {2} }}"
-            queries = [one.format(number, SEEN, SILENT) for number in range(SENSORS)]
-        found = await delays(broker, queries)
-        table.add(f"{subscriptions:,}", *(quantile(found, share) * 1e3 for share in (0.5, 0.99, 1)))
+            template = "SELECT ('urn:s{0}' AS ?s) {{ <urn:s{0}> <{1}> ?t {2} }}"
+            queries = [template.format(number, SEEN, SILENT) for number in range(SENSORS)]
+        results = await delays(broker, queries)
+        table.add(f"{subscriptions:,}", *(quantile(results, share) * 1e3 for share in (0.5, 0.99, 1)))
     finally:
         broker.stop()
 
 
-def updates(connection, numbers):
-    """The microseconds of each; a bare socket costs a small part of them."""
+def time_updates(connection, numbers):
+    """Yield the microseconds of each update, sent over a raw socket."""
     for number in numbers:
         body = b"INSERT DATA { <urn:other%d> <urn:value> 1 }" % number
         request = HEAD % len(body) + body
-        began = time.perf_counter()
+        started_at = time.perf_counter()
         connection.sendall(request)
         response = connection.recv(4096)
-        yield (time.perf_counter() - began) * 1e6
+        yield (time.perf_counter() - started_at) * 1e6
         assert response.startswith(b"HTTP/1.1 200") and response.endswith(b"}}")
 
 
-def test_updates_of_other_things():
-    """Brokers with very many sensors: one with a subscription over them, and two without, whose ratio shows the noise.
+def test_cost_of_unrelated_updates():
+    """One broker has a timed subscription. Two have none, and their ratio shows the noise.
 
-    They take turns of milliseconds, as a machine's speed changes within seconds.  The first updates stand apart: a
-    subscription starts a reader process, and then the system copies each page of memory once, when it is written.
+    They alternate every few milliseconds, since a machine's speed varies within seconds. The first updates
+    are reported
+    separately: a subscription forks a reader process, after which each written page is copied once.
     """
-    times = [datetime.now(UTC) + timedelta(seconds=3600 + number / 100) for number in range(MANY)]
+    times = [datetime.now(UTC) + timedelta(seconds=3600 + number / 100) for number in range(MANY_SENSORS)]
     with ExitStack() as stack:
         brokers = []
         for _ in range(3):
@@ -120,14 +117,16 @@ def test_updates_of_other_things():
         subscriber = stack.enter_context(Subscriber(brokers[0].ws))
         subscriber.say({"subscribe": {"sparql": f"SELECT ?s {{ ?s <{SEEN}> ?t {SILENT} }}"}})
         assert "notification" in subscriber.hear(60)
-        places = [httpx.URL(broker.http) for broker in brokers]
-        took = {stack.enter_context(create_connection((url.host, url.port))): [] for url in places}
+        urls = [httpx.URL(broker.http) for broker in brokers]
+        durations = {stack.enter_context(create_connection((url.host, url.port))): [] for url in urls}
         for first in range(0, UPDATES, TURN):
-            for connection, each in took.items():
-                each.extend(updates(connection, range(first, first + TURN)))
+            for connection, each in durations.items():
+                each.extend(time_updates(connection, range(first, first + TURN)))
         assert httpx.get(f"{brokers[0].http}/units").json()["units"], "the subscription has ended"
-    found = Table(f"an update, {MANY:,} sensors, us", "median of", "with one", "without", "ratio", "noise")
+    results = Table(
+        f"an update, {MANY_SENSORS:,} sensors, us", "median of", "with one", "without", "ratio", "noise"
+    )
     for count in (UPDATES // 20, UPDATES):
-        with_it, without, again = (median(each[:count]) for each in took.values())
-        found.add(f"the first {count:,}", with_it, without, with_it / without, again / without)
-    found.print()
+        with_it, without, again = (median(each[:count]) for each in durations.values())
+        results.add(f"the first {count:,}", with_it, without, with_it / without, again / without)
+    results.print()

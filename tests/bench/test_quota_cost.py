@@ -12,7 +12,6 @@ ADDRESS = "192.0.2.1"
 
 
 def test_cost_of_counting_a_request():
-    """The common path: a client that is known, and its address."""
     limits = replace(LimitsConfig(), client_requests_s=1e9, client_burst=10**6, address_requests_s=1e9)
     quotas, none = Quotas(limits), Quotas(LimitsConfig())
 

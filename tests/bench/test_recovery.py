@@ -1,7 +1,4 @@
-"""How long a start takes with a million quads, after a kill; and how long a renewal holds up the core.
-
-Prints figures; asserts only what is there.
-"""
+"""Start time with a million quads after a kill, and how long compaction blocks updates."""
 
 from __future__ import annotations
 
@@ -27,8 +24,7 @@ def rows(broker, query):
 
 
 @pytest.mark.parametrize("engine", ["memory", "disk"])
-def test_start_after_a_kill(engine, tmp_path):
-    """A snapshot of a million quads, and the records of some changes behind it."""
+def test_start_time_after_a_kill(engine, tmp_path):
     file = tmp_path / "quads.nt"
     with file.open("w") as out:
         for number in range(QUADS):
@@ -47,9 +43,9 @@ def test_start_after_a_kill(engine, tmp_path):
         engine,
         str(file),
     ]
-    began = time.perf_counter()
+    started_at = time.perf_counter()
     subprocess.run(command, check=True, capture_output=True)
-    loaded = time.perf_counter() - began
+    loaded = time.perf_counter() - started_at
     arguments = ["--data", data, f"--set=store.engine={engine}", "--set=log.level=WARNING"]
     broker = RunningBroker.start(*arguments, memory=False)
     longest = 0.0
@@ -70,14 +66,14 @@ def test_start_after_a_kill(engine, tmp_path):
         writer.join()
     state = httpx.get(f"{broker.http}/health").json()["dataset"]
     broker.kill()
-    began = time.perf_counter()
+    started_at = time.perf_counter()
     broker = RunningBroker.start(*arguments, memory=False)
-    took = time.perf_counter() - began
+    restart_s = time.perf_counter() - started_at
     try:
         assert rows(broker, "SELECT (COUNT(*) AS ?n) { ?s ?p ?o }") == [str(QUADS + 4)]
         print(
             f"\n{engine}: {QUADS} quads loaded in {loaded:.1f} s; {CHANGES} changes, longest {longest * 1e3:.0f} ms, "
-            f"{state['renewals']} renewals, swap {state['swap_s'] * 1e3:.1f} ms; ready {took:.1f} s after a kill, "
+            f"{state['renewals']} renewals, swap {state['swap_s'] * 1e3:.1f} ms; ready {restart_s:.1f} s after a kill, "
             "the interpreter's start included"
         )
     finally:

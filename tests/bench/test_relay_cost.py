@@ -1,7 +1,7 @@
-"""What an item costs a node that passes it on, without sockets: by how many of them share a parcel.
+"""CPU cost of forwarding an event in a relay, without sockets, by the size of the signed batch.
 
-A node with `LINKS` neighbours reads each parcel from all but one of them, drops what it has seen by then, and verifies, keeps,
-orders, unpacks and hands on the rest.  Prints microseconds of this thread; asserts only that what was measured was right.
+A node with `LINKS` neighbors reads each batch from all but one of them and drops the duplicates. It then verifies,
+retains, forwards, orders and unpacks the batch.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ from triplewire.gates.relay.protocol.messages import decode, encode, frames
 from triplewire.gates.relay.protocol.parcels import seal, unpack, verify
 
 ITEMS = 4_000
-ITEM_BYTES = 308  # as the public transport of Helsinki has them
+ITEM_BYTES = 308  # as in Helsinki's public transport feed
 LINKS = 4
 PUBLIC = KEY.public_key()
 
 
 def item(number):
-    """One of ITEM_BYTES."""
+    """Build an event of exactly ITEM_BYTES bytes."""
     head = Item(f"{number:036}", "src-1", "text/turtle", b"", timestamp="2026-01-01T00:00:00.000Z")
     body = b"<a> <b> <c> .\n" * 30
     return Item(
@@ -39,8 +39,8 @@ def item(number):
     )
 
 
-class Clock:
-    """Seconds of this thread, by what was done."""
+class StepTimer:
+    """Thread CPU time by step."""
 
     def __init__(self):
         self.spent = {}
@@ -55,16 +55,16 @@ class Clock:
         self._at = time.thread_time()
 
 
-def relayed(parcels):
-    """All of them through one node, each as often as it comes; what each step took, and the items."""
-    duplicates, kept, into = Duplicates(), Kept(64 * 2**20, 60.0), Sequencer(Random(1))
-    clock, items, out, now = Clock(), [], 0, 0.0
+def relay_batches(parcels):
+    """Pass batches through one node. Return the time of each step, the events, and the bytes sent."""
+    duplicates, kept, sequencer = Duplicates(), Kept(64 * 2**20, 60.0), Sequencer(Random(1))
+    clock, items, out, now = StepTimer(), [], 0, 0.0
     frames_in = [bytes(memoryview(parcel.data)) for parcel in parcels]
     clock.begin()
-    came = [[decode(frame)[0] for _ in range(LINKS - 1)] for frame in frames_in]
+    decoded = [[decode(frame)[0] for _ in range(LINKS - 1)] for frame in frames_in]
     clock.done("read")
     fresh = []
-    for copies in came:
+    for copies in decoded:
         for parcel in copies:
             if not duplicates.seen(parcel.chain, parcel.first, parcel.last):
                 duplicates.new(parcel.chain, parcel.first, parcel.last, now)
@@ -79,7 +79,7 @@ def relayed(parcels):
         for _ in range(LINKS - 1):
             out += len(next(frames((encode(parcel),))))
     clock.done("pass on")
-    pieces = [piece for parcel in fresh for piece in into.arrived(parcel, now)]
+    pieces = [piece for parcel in fresh for piece in sequencer.arrived(parcel, now)]
     clock.done("order")
     for piece in pieces:
         items += piece.of(unpack(piece.parcel))
@@ -88,17 +88,18 @@ def relayed(parcels):
 
 
 @pytest.mark.parametrize("together", [1, 8, 100])
-def test_what_a_relayed_item_costs(together):
-    """Of each step, and of all."""
+def test_cpu_cost_of_relaying_an_event(together):
     sent = [item(number) for number in range(ITEMS)]
     assert {len(encode_item(each)) for each in sent} == {ITEM_BYTES}
-    began = time.thread_time()
+    started_at = time.thread_time()
     parcels = [
         seal(CHAIN, first + 1, sent[first : first + together], KEY) for first in range(0, ITEMS, together)
     ]
-    sealing = time.thread_time() - began
+    sealing = time.thread_time() - started_at
 
-    spent, items, out = min((relayed(parcels) for _ in range(3)), key=lambda found: sum(found[0].values()))
+    spent, items, out = min(
+        (relay_batches(parcels) for _ in range(3)), key=lambda result: sum(result[0].values())
+    )
 
     assert items == sent
     assert out == (LINKS - 1) * sum(len(parcel.data) for parcel in parcels)

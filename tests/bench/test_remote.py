@@ -1,7 +1,6 @@
-"""What the broker costs over a remote endpoint: updates straight to `oxigraph serve`, and through the broker over it.
+"""Overhead of the broker over a remote store: updates sent directly to `oxigraph serve`, and through the broker.
 
-Prints milliseconds and ratios, of updates that take turns; asserts only that the right subscription was told.
-`as SEPA` is the broker without routing: every query is evaluated again after each update.
+`as SEPA` is the broker without routing, which evaluates every query again after each update.
 """
 
 from __future__ import annotations
@@ -18,8 +17,8 @@ from support.benchmarks import Table
 from support.running import RunningBroker, RunningOxigraph
 
 UPDATES = int(os.environ.get("TRIPLEWIRE_REMOTE_UPDATES", "500"))
-WARM = 50
-LONGEST_S = 15.0  # of one measurement; where all queries are evaluated, fewer updates must do
+WARM_UP = 50
+TIME_LIMIT_S = 15.0  # per measurement; slow cases run fewer updates
 HEADERS = {"Content-Type": "application/sparql-update"}
 PREFIX = "PREFIX : <http://example.org/> "
 KINDS = {
@@ -32,8 +31,8 @@ KINDS = {
 COUNTS = [0, 1, 1000]
 
 
-async def subscribed(socket, count, place):
-    """Hold as many queries, each about another sensor."""
+async def subscribe_all(socket, count, place):
+    """Subscribe to `count` queries, each for a different sensor."""
     for number in range(count):
         query = f"{PREFIX} SELECT ?o {{ {{ :s{number} :value{place} ?o }} UNION {{ :s{number} :latest{place} ?o }} }}"
         await socket.send(json.dumps({"subscribe": {"sparql": query, "alias": str(number)}}))
@@ -41,38 +40,37 @@ async def subscribed(socket, count, place):
 
 
 async def update(client, url, text):
-    """Milliseconds until it is answered."""
-    began = time.perf_counter()
+    """Send an update and return its latency in milliseconds."""
+    started_at = time.perf_counter()
     response = await client.post(url, content=PREFIX + text, headers=HEADERS)
-    took = time.perf_counter() - began
+    elapsed_s = time.perf_counter() - started_at
     assert response.is_success, response.text
-    return took * 1000
+    return elapsed_s * 1000
 
 
-async def taking_turns(kind, count, endpoint, broker, socket):
-    """Medians in milliseconds, straight and through the broker; of other sensors' values, in the same dataset."""
-    straight, through = [], []
-    end = time.monotonic() + LONGEST_S
+async def measure_alternating(kind, count, endpoint, broker, socket):
+    """Alternate direct and brokered updates on one dataset, and return both medians in milliseconds."""
+    direct, through = [], []
+    end = time.monotonic() + TIME_LIMIT_S
     async with httpx.AsyncClient() as client:
-        for number in range(WARM + UPDATES):
+        for number in range(WARM_UP + UPDATES):
             sensor = number * 7919 % max(count, 1)
             text = KINDS[kind].format(sensor=sensor, number=number, place="x")
-            straight.append(await update(client, endpoint.update, text))
+            direct.append(await update(client, endpoint.update, text))
             text = KINDS[kind].format(sensor=sensor, number=number, place="")
             through.append(await update(client, f"{broker.http}/update", text))
             if count:
-                told = json.loads(await socket.recv())["notification"]
-                rows = told["addedResults"]["results"]["bindings"]
+                notification = json.loads(await socket.recv())["notification"]
+                rows = notification["addedResults"]["results"]["bindings"]
                 assert [row["o"]["value"] for row in rows] == [str(number)]
             if time.monotonic() > end:
                 break
-    warm = min(WARM, len(straight) // 2)
-    return statistics.median(straight[warm:]), statistics.median(through[warm:])
+    warm = min(WARM_UP, len(direct) // 2)
+    return statistics.median(direct[warm:]), statistics.median(through[warm:])
 
 
 @pytest.mark.parametrize("routing", [True, False], ids=["routed", "as SEPA"])
-async def test_overhead(routing):
-    """An update, and the notification of the one subscription that it touches."""
+async def test_update_overhead_over_a_remote_store(routing):
     table = Table(
         f"an update over a remote endpoint, {'routed' if routing else 'as SEPA'}: ms, medians of updates that take turns",
         "update",
@@ -97,9 +95,9 @@ async def test_overhead(routing):
             )
             try:
                 async with websockets.connect(broker.ws) as socket:
-                    await subscribed(socket, count, "")
-                    straight, through = await taking_turns(kind, count, endpoint, broker, socket)
-                    table.add(kind, count, straight, through, through - straight, through / straight)
+                    await subscribe_all(socket, count, "")
+                    direct, through = await measure_alternating(kind, count, endpoint, broker, socket)
+                    table.add(kind, count, direct, through, through - direct, through / direct)
             finally:
                 broker.stop()
                 endpoint.stop()

@@ -1,7 +1,4 @@
-"""Small updates and queries, and the latency of notifications, beside `oxigraph serve` in the same run.
-
-Prints ratios; asserts only that what was measured was right.  Requests are sent by wrk.
-"""
+"""Rates of small updates and queries compared with `oxigraph serve`, and notification latency. wrk sends the requests."""
 
 from __future__ import annotations
 
@@ -19,7 +16,7 @@ from support.wrk import load
 from websockets.client import ClientProtocol
 from websockets.uri import parse_uri
 
-NOTIFIED = 1000
+NOTIFICATIONS = 1000
 POST = b"POST /update HTTP/1.1\r\nHost: x\r\nContent-Type: application/sparql-update\r\nContent-Length: %d\r\n\r\n%b"
 REPLACE = (
     b"DELETE { <urn:s> <urn:p> ?o } INSERT { <urn:s> <urn:p> %d } WHERE { OPTIONAL { <urn:s> <urn:p> ?o } }"
@@ -28,7 +25,7 @@ SENSORS = " ".join(
     f"<http://e/s{number}> a <http://e/Sensor> ; <http://e/value> {number} ; <http://e/in> <http://e/r{number % 100}> ."
     for number in range(1000)
 )
-# What the path is, and Lua that returns a text
+# The endpoint, and Lua code that returns the request text
 REQUESTS = {
     "replace a value": (
         "update",
@@ -60,8 +57,7 @@ MODES = {
 
 
 @pytest.mark.parametrize("mode", MODES)
-def test_small_requests(mode, tmp_path):
-    """Ours in memory : `oxigraph serve` in memory; ours that is kept : `oxigraph serve --location`."""
+def test_small_request_rates_compared_with_oxigraph(mode, tmp_path):
     arguments = [argument.format(data=tmp_path / "ours") for argument in MODES[mode]]
     ours = RunningBroker.start(*arguments, memory=not arguments)
     theirs = RunningOxigraph.start(str(tmp_path / "theirs") if arguments else None)
@@ -75,13 +71,13 @@ def test_small_requests(mode, tmp_path):
                 best = {}
                 for seed in range(6):  # in turn
                     url = (ours.http, theirs.url)[seed % 2]
-                    found = load(url, form, text, connections, 10 * connections + seed)
-                    best[url] = max(best.get(url, found), found)
-                we, they = best[ours.http], best[theirs.url]
+                    result = load(url, form, text, connections, 10 * connections + seed)
+                    best[url] = max(best.get(url, result), result)
+                our_result, their_result = best[ours.http], best[theirs.url]
                 print(
-                    f"{mode}, {name}, {connections} connections: {we.rate:.0f}/s, p50 {we.median_us:.0f} us, "
-                    f"p99 {we.p99_us:.0f} us; oxigraph serve {they.rate:.0f}/s, p50 {they.median_us:.0f} us; "
-                    f"ratio {we.rate / they.rate:.2f}"
+                    f"{mode}, {name}, {connections} connections: {our_result.rate:.0f}/s, p50 {our_result.median_us:.0f} us, "
+                    f"p99 {our_result.p99_us:.0f} us; oxigraph serve {their_result.rate:.0f}/s, p50 {their_result.median_us:.0f} us; "
+                    f"ratio {our_result.rate / their_result.rate:.2f}"
                 )
     finally:
         ours.stop()
@@ -91,7 +87,7 @@ def test_small_requests(mode, tmp_path):
 @pytest.mark.parametrize("busy", [0, 2])
 @pytest.mark.parametrize("mode", ["in memory", "kept"])
 def test_notification_latency(mode, busy, tmp_path):
-    """From sending an update to having its notification, beside `busy` processes: a bare send and a bare recv."""
+    """`busy` is the number of competing CPU-bound processes."""
     arguments = [argument.format(data=tmp_path) for argument in MODES[mode]]
     ours = RunningBroker.start(*arguments, memory=not arguments)
     others = [subprocess.Popen([sys.executable, "-c", "for _ in range(10**10): pass"]) for _ in range(busy)]
@@ -113,7 +109,7 @@ def test_notification_latency(mode, busy, tmp_path):
                 json.dumps({"subscribe": {"sparql": "SELECT ?o { <urn:s> <urn:p> ?o }"}}).encode()
             )
             exchange()
-            for number in range(NOTIFIED):
+            for number in range(NOTIFICATIONS):
                 request = POST % (len(REPLACE % number), REPLACE % number)
                 started = time.perf_counter()
                 publisher.sendall(request)

@@ -1,8 +1,4 @@
-"""What tokens and TLS cost the chat example: three brokers in one run, a message to each in turn.
-
-Prints figures; asserts only that each message came once, as it was.  The brokers differ in nothing else: the first is
-open, the second wants tokens, the third is used over TLS as well.
-"""
+"""Cost of tokens and TLS in the chat example. Messages alternate between an open, a token-protected and a TLS broker."""
 
 from __future__ import annotations
 
@@ -21,18 +17,18 @@ from support.running import RunningBroker
 from support.secured import SecuredBroker
 
 MESSAGES = int(os.environ.get("TRIPLEWIRE_MESSAGES", "2000"))
-WARM = 50
+WARM_UP = 50
 ALICE, BOB = (NamedNode(f"http://example.org/chat/user/{name}") for name in ("alice", "bob"))
 
 
-class Talk:
-    """Alice, who writes over one HTTP connection, and Bob, who listens on one WebSocket."""
+class ChatSession:
+    """Sender on one HTTP connection and receiver on one WebSocket."""
 
     def __init__(self, broker, web, socket, token=None, trust=None):
         self.process = psutil.Process(broker.process.pid)
         self.profile = chat_profile(broker)
         self._web, self._socket_url, self._token, self._trust = urlsplit(web), socket, token, trust
-        self.heard, self.ended = [], []
+        self.delivery_times, self.completion_times = [], []
 
     async def open(self):
         web = self._web
@@ -43,21 +39,21 @@ class Talk:
             self._socket_url, compression=None, **({"ssl": self._trust} if self._trust else {})
         )
         query = self.profile.query("SENT", receiver=BOB)
-        asked = {"sparql": query.sparql, "named-graph-uri": list(query.named_graphs)}
+        request = {"sparql": query.sparql, "named-graph-uri": list(query.named_graphs)}
         if self._token:
-            asked["authorization"] = f"Bearer {self._token}"
-        await self._socket.send(json.dumps({"subscribe": asked}))
+            request["authorization"] = f"Bearer {self._token}"
+        await self._socket.send(json.dumps({"subscribe": request}))
         assert "notification" in json.loads(await self._socket.recv())
 
-    async def say(self, text):
+    async def send_message(self, text):
         request = self._request("SEND", sender=ALICE, receiver=BOB, text=text)
-        began = time.perf_counter()
+        started_at = time.perf_counter()
         self._writer.write(request)
-        told = await self._socket.recv()
-        self.heard.append(time.perf_counter() - began)
-        await self._answered()
-        self.ended.append(time.perf_counter() - began)
-        (row,) = json.loads(told)["notification"]["addedResults"]["results"]["bindings"]
+        notification = await self._socket.recv()
+        self.delivery_times.append(time.perf_counter() - started_at)
+        await self._read_response()
+        self.completion_times.append(time.perf_counter() - started_at)
+        (row,) = json.loads(notification)["notification"]["addedResults"]["results"]["bindings"]
         assert row["text"]["value"] == text
 
     async def close(self):
@@ -66,7 +62,7 @@ class Talk:
 
     async def _update(self, name, **values):
         self._writer.write(self._request(name, **values))
-        await self._answered()
+        await self._read_response()
 
     def _request(self, name, **values):
         form = self.profile.update(name, **values)
@@ -79,39 +75,42 @@ class Talk:
         )
         return head.encode() + body
 
-    async def _answered(self):
+    async def _read_response(self):
         head = await self._reader.readuntil(b"\r\n\r\n")
         assert head.startswith(b"HTTP/1.1 200"), head
         length = next(line for line in head.split(b"\r\n") if line.lower().startswith(b"content-length"))
         await self._reader.readexactly(int(length.split(b":")[1]))
 
 
-async def test_overhead_of_security(tmp_path):
-    """The chat by sockets, in turn."""
+async def test_overhead_of_tokens_and_tls(tmp_path):
     quiet = ("log.level=WARNING",)
     plain = RunningBroker.start("--set", *quiet)
     try:
         with (
-            SecuredBroker(tmp_path, *quiet) as closed,
+            SecuredBroker(tmp_path, *quiet) as secured,
             SecuredBroker(_folder(tmp_path, "tls"), *quiet) as tls,
         ):
             trust = tls.authority.context()
-            talks = {
-                "open": Talk(plain, plain.http, plain.ws),
-                "tokens": Talk(closed.running, closed.running.http, closed.running.ws, closed.token()),
-                "tokens, TLS": Talk(tls.running, tls.running.https, tls.running.wss, tls.token(), trust),
+            sessions = {
+                "open": ChatSession(plain, plain.http, plain.ws),
+                "tokens": ChatSession(
+                    secured.running, secured.running.http, secured.running.ws, secured.token()
+                ),
+                "tokens, TLS": ChatSession(
+                    tls.running, tls.running.https, tls.running.wss, tls.token(), trust
+                ),
             }
-            for talk in talks.values():
-                await talk.open()
+            for session in sessions.values():
+                await session.open()
             used = {}
-            for number in range(MESSAGES + WARM):
-                if number == WARM:
-                    used = {name: sum(talk.process.cpu_times()[:2]) for name, talk in talks.items()}
-                for talk in talks.values():
-                    await talk.say(f"message {number}")
-            _print(talks, used)
-            for talk in talks.values():
-                await talk.close()
+            for number in range(MESSAGES + WARM_UP):
+                if number == WARM_UP:
+                    used = {name: sum(session.process.cpu_times()[:2]) for name, session in sessions.items()}
+                for session in sessions.values():
+                    await session.send_message(f"message {number}")
+            _print(sessions, used)
+            for session in sessions.values():
+                await session.close()
     finally:
         plain.stop()
 
@@ -122,23 +121,23 @@ def _folder(parent, name):
     return folder
 
 
-def _print(talks, used):
+def _print(sessions, used):
     table = Table(
         f"the chat, {MESSAGES:,} messages to each broker in turn; ms from sending, CPU us a message",
-        *("broker", "p50 heard", "p99", "p50 done", "p99", "CPU", "p50 heard : open", "CPU : open"),
+        *("broker", "p50 received", "p99", "p50 done", "p99", "CPU", "p50 heard : open", "CPU : open"),
     )
-    base = talks["open"]
+    base = sessions["open"]
     cpu = {
-        name: (sum(talk.process.cpu_times()[:2]) - used[name]) / MESSAGES * 1e6
-        for name, talk in talks.items()
+        name: (sum(session.process.cpu_times()[:2]) - used[name]) / MESSAGES * 1e6
+        for name, session in sessions.items()
     }
-    for name, talk in talks.items():
-        heard, ended = talk.heard[WARM:], talk.ended[WARM:]
+    for name, session in sessions.items():
+        heard, ended = session.delivery_times[WARM_UP:], session.completion_times[WARM_UP:]
         table.add(
             name,
             *(quantile(times, share) * 1e3 for times in (heard, ended) for share in (0.5, 0.99)),
             cpu[name],
-            quantile(heard, 0.5) / quantile(base.heard[WARM:], 0.5),
+            quantile(heard, 0.5) / quantile(base.delivery_times[WARM_UP:], 0.5),
             cpu[name] / cpu["open"],
         )
     table.print()

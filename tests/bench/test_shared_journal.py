@@ -1,4 +1,4 @@
-"""Requests a second of one, two and three brokers on one Kafka, by a wrk for each; prints figures."""
+"""Requests per second of one, two and three brokers that share a journal in Kafka."""
 
 from __future__ import annotations
 
@@ -21,34 +21,33 @@ SEEDS = itertools.count(1)
 
 
 def rate(brokers, form, text):
-    """Of all together, the best of three."""
+    """Return the combined request rate of the brokers, as the best of three runs."""
 
-    def one(broker):
+    def run_wrk(broker):
         return load(broker.http, form, text, CONNECTIONS // len(brokers), next(SEEDS)).rate
 
     with ThreadPoolExecutor(len(brokers)) as pool:
-        return max(sum(pool.map(one, brokers)) for _ in range(3))
+        return max(sum(pool.map(run_wrk, brokers)) for _ in range(3))
 
 
 @pytest.mark.timeout(600)
-def test_requests_by_brokers(tmp_path):
-    """Each sensor has one value in the end, at each broker."""
+def test_request_rate_by_number_of_brokers(tmp_path):
     kafka = RunningKafka.start(tmp_path)
     sharing = Sharing(kafka, "log.level=WARNING")
     try:
-        writer, alone = sharing.start(), None
+        writer, baseline = sharing.start(), None
         update(writer, f"INSERT DATA {{ {' '.join(f'<urn:s{n}> <urn:v> 0 .' for n in range(1000))} }}")
         for count in (1, 2, 3):
             sharing.start(count - len(sharing.brokers))
-            found = {
+            rates = {
                 "updates at the writer": rate([writer], "update", REPLACE),
                 "updates at all": rate(sharing.brokers, "update", REPLACE),
                 "queries": rate(sharing.brokers, "query", POINT),
             }
-            alone = alone or found
+            baseline = baseline or rates
             print(
                 f"\n{count}:",
-                "; ".join(f"{name} {n:.0f}/s ({n / alone[name]:.2f})" for name, n in found.items()),
+                "; ".join(f"{name} {n:.0f}/s ({n / baseline[name]:.2f})" for name, n in rates.items()),
             )
         for broker in sharing.brokers:
             assert rows(broker, "SELECT (COUNT(*) AS ?n) { ?s <urn:v> ?v }") == ["1000"]

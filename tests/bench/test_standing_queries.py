@@ -1,7 +1,6 @@
-"""An update that touches one of very many standing queries : the same with that one alone.
+"""Cost of an update that affects one of very many standing queries, compared with that query alone.
 
-Prints ratios; asserts only that the right ones were told, and the right thing.  Each measurement has a process of its
-own.  `naive` is the broker without its analysis: every query is evaluated again after each update, as SEPA's is.
+Each measurement runs in a separate process. `naive` evaluates every query again after each update, as SEPA does.
 """
 
 from __future__ import annotations
@@ -16,17 +15,17 @@ from support.benchmarks import Table, Timed, apart, memory_core, quantile, resid
 
 from triplewire.broker.model import Query, Update
 
-MOST = int(os.environ.get("TRIPLEWIRE_STANDING", "1000000"))
+MAX_STANDING_QUERIES = int(os.environ.get("TRIPLEWIRE_STANDING", "1000000"))
 UPDATES = 200
 PREFIXES = "PREFIX s: <https://schema.org/> PREFIX : <http://example.org/> "
-WARM = 20
-LONGEST_S = 20.0  # of the updates of one measurement; slow ones are made less often
+WARM_UP = 20
+TIME_LIMIT_S = 20.0  # per measurement; slow cases run fewer updates
 ROOMS, SENSORS, OBSERVATIONS = 1000, 10, 5
 pytestmark = pytest.mark.timeout(3600)
 
 
 class Sent:
-    """The chat's SENT, each to another receiver; an update sends one message."""
+    """Scenario with the chat's SENT query for many receivers. An update sends one message."""
 
     prepared = ()
 
@@ -55,23 +54,23 @@ class Sent:
 
 
 class Prefixed(Sent):
-    """The same, as people write it."""
+    """The SENT scenario with prefixed names instead of full IRIs."""
 
     def receiver(self, number):
         return f":r{number}"
 
 
 class Shapes(Sent):
-    """Queries with nothing in common: other predicates, and one to ten patterns."""
+    """Scenario of queries with distinct predicates and one to ten patterns."""
 
     def query(self, number):
-        patterns = " ; ".join(f":p{number}_{place} ?v{place}" for place in range(number % 10 + 1))
+        patterns = " ; ".join(f":p{number}_{index} ?v{index}" for index in range(number % 10 + 1))
         return f"{PREFIXES} SELECT * {{ ?s {patterns} }}"
 
     def update(self, number):
-        # Of four patterns each, whatever the count.
+        # Updates always target a query of four patterns.
         shape = number * 10 % self.count + 3 if self.count > 3 else 0
-        patterns = " ; ".join(f":p{shape}_{place} {number}" for place in range(shape % 10 + 1))
+        patterns = " ; ".join(f":p{shape}_{index} {number}" for index in range(shape % 10 + 1))
         return f"{PREFIXES} INSERT DATA {{ :s{number} {patterns} }}"
 
     def check(self, number, timed, _):
@@ -80,18 +79,18 @@ class Shapes(Sent):
 
 
 class FourPatterns(Shapes):
-    """One of the shapes alone."""
+    """Baseline for `Shapes`: its four-pattern query alone."""
 
     def query(self, number):
         return super().query(number + 3)
 
     def update(self, number):
-        patterns = " ; ".join(f":p3_{place} {number}" for place in range(4))
+        patterns = " ; ".join(f":p3_{index} {number}" for index in range(4))
         return f"{PREFIXES} INSERT DATA {{ :s{number} {patterns} }}"
 
 
 class Thresholds(Sent):
-    """Alarms: each waits for a value above another number."""
+    """Scenario of alarms, each with a different threshold."""
 
     value = 0
 
@@ -99,34 +98,37 @@ class Thresholds(Sent):
         return f"{PREFIXES} SELECT ?s ?v {{ ?s :value ?v FILTER(?v > {number}) }}"
 
     def update(self, number):
-        return f"{PREFIXES} INSERT DATA {{ :s{number} :value {self.told()}.5 }}"
+        return f"{PREFIXES} INSERT DATA {{ :s{number} :value {self.highest_exceeded()}.5 }}"
 
-    def told(self):
+    def highest_exceeded(self):
         raise NotImplementedError
 
     def check(self, _, timed, __):
-        assert len(timed.messages) == self.told() + 1
-        assert all(told.delta.added.total() == 1 and not told.delta.removed for _, told in timed.messages)
+        assert len(timed.messages) == self.highest_exceeded() + 1
+        assert all(
+            notification.delta.added.total() == 1 and not notification.delta.removed
+            for _, notification in timed.messages
+        )
 
 
 class FewThresholds(Thresholds):
-    """A value that is above ten of them."""
+    """Threshold scenario in which a value exceeds ten thresholds."""
 
-    def told(self):
+    def highest_exceeded(self):
         return min(9, self.count - 1)
 
 
 class ManyThresholds(Thresholds):
-    """A value that is above nine in ten."""
+    """Threshold scenario in which a value exceeds 90 % of the thresholds."""
 
-    def told(self):
+    def highest_exceeded(self):
         return self.count * 9 // 10
 
 
 class NoThresholds(Thresholds):
-    """A value that is above none."""
+    """Threshold scenario in which a value exceeds no threshold."""
 
-    def told(self):
+    def highest_exceeded(self):
         return -1
 
     def update(self, number):
@@ -134,7 +136,7 @@ class NoThresholds(Thresholds):
 
 
 class Optional(Sent):
-    """Messages with the time they were read, if they were; updates send one, and say that it was read."""
+    """Scenario of messages with an optional read time. Updates alternate between sending and reading."""
 
     def query(self, number):
         return (
@@ -160,20 +162,20 @@ class Optional(Sent):
 
 
 class Averages(Sent):
-    """The mean of each sensor in a room; an update is an observation of one sensor."""
+    """Scenario with the mean of each sensor in a room. An update adds one observation."""
 
     @property
     def prepared(self):
         for room in range(self.count):
-            made = []
+            triples = []
             for sensor in range(SENSORS):
                 name = f":s{room}_{sensor}"
-                made.append(f"{name} :isHostedBy :room{room} .")
-                made += [
-                    f"{name}_o{place} :madeBySensor {name} ; :hasSimpleResult {place} ."
-                    for place in range(OBSERVATIONS)
+                triples.append(f"{name} :isHostedBy :room{room} .")
+                triples += [
+                    f"{name}_o{index} :madeBySensor {name} ; :hasSimpleResult {index} ."
+                    for index in range(OBSERVATIONS)
                 ]
-            yield f"{PREFIXES} INSERT DATA {{ {' '.join(made)} }}"
+            yield f"{PREFIXES} INSERT DATA {{ {' '.join(triples)} }}"
 
     def query(self, number):
         return (
@@ -197,52 +199,52 @@ class Averages(Sent):
 
 @dataclass
 class Measured:
-    """Seconds, megabytes, kilobytes."""
+    """Timings and memory of one scenario."""
 
     core: list
-    told: list
+    encoded: list
     cpu: list
-    made_s: float
+    subscribe_s: float
     kb: float
     collection_s: float
 
 
 def measure(scenario, naive):
-    """Hold the scenario's queries, make its updates."""
+    """Subscribe to a scenario's queries, and time its updates."""
     core = memory_core(naive=naive)
     for text in scenario.prepared:
         core.handle(Update(text))
     gc.collect()
-    before, began = resident_mb(), time.perf_counter()
+    before, started_at = resident_mb(), time.perf_counter()
     for number in range(scenario.count):
         subscribed(core, scenario.query(number))
-    made_s = (time.perf_counter() - began) / scenario.count
+    subscribe_s = (time.perf_counter() - started_at) / scenario.count
     kb = (resident_mb() - before) * 1024 / scenario.count
-    began = time.perf_counter()
+    started_at = time.perf_counter()
     gc.collect()
-    collection_s = time.perf_counter() - began
-    took = []
-    ends = time.perf_counter() + LONGEST_S
-    for number in range(UPDATES + WARM):
+    collection_s = time.perf_counter() - started_at
+    timings = []
+    deadline = time.perf_counter() + TIME_LIMIT_S
+    for number in range(UPDATES + WARM_UP):
         timed = Timed(core, scenario.update(number))
         scenario.check(number, timed, core)
-        took.append((timed.core_s, timed.told_s, timed.cpu_s))
-        if time.perf_counter() > ends:
+        timings.append((timed.core_s, timed.told_s, timed.cpu_s))
+        if time.perf_counter() > deadline:
             break
-    warm = WARM if len(took) > 2 * WARM else 1
-    core_s, told_s, cpu_s = map(list, zip(*took[warm:], strict=True))
-    return Measured(core_s, told_s, cpu_s, made_s, kb, collection_s)
+    warm = WARM_UP if len(timings) > 2 * WARM_UP else 1
+    core_s, told_s, cpu_s = map(list, zip(*timings[warm:], strict=True))
+    return Measured(core_s, told_s, cpu_s, subscribe_s, kb, collection_s)
 
 
 @pytest.fixture(scope="module")
 def table():
-    found = Table(
+    result = Table(
         "one update among standing queries; us, but where said",
         *("queries", "standing", "unit", "updates", "core p50", "p99", "as texts p50", "p99"),
         *("CPU p99", ": alone", "to hold one", "KB each", "full gc ms"),
     )
-    yield found
-    found.print()
+    yield result
+    result.print()
 
 
 CASES = {
@@ -258,21 +260,20 @@ CASES = {
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_standing_queries(name, table):
-    """Medians and p99 of 200 updates, each of which is told to the right ones."""
-    scenario, single, counts, naive_most = CASES[name]
-    counts = [count for count in counts if count <= MOST]
-    beside = [count for count in counts if 1 < count <= naive_most]
-    runs = [*((count, False) for count in counts), *((count, True) for count in beside)]
-    alone = quantile(apart(measure, single(1), False).core, 0.5)
+def test_update_cost_by_number_of_standing_queries(name, table):
+    scenario, single, counts, max_naive = CASES[name]
+    counts = [count for count in counts if count <= MAX_STANDING_QUERIES]
+    naive_counts = [count for count in counts if 1 < count <= max_naive]
+    runs = [*((count, False) for count in counts), *((count, True) for count in naive_counts)]
+    baseline = quantile(apart(measure, single(1), False).core, 0.5)
     for count, naive in runs:
-        found = apart(measure, scenario(count), naive)
-        core, told = (
-            [quantile(times, share) * 1e6 for share in (0.5, 0.99)] for times in (found.core, found.told)
+        result = apart(measure, scenario(count), naive)
+        core, encoded = (
+            [quantile(times, share) * 1e6 for share in (0.5, 0.99)] for times in (result.core, result.encoded)
         )
         table.add(
-            *(name, count, "naive" if naive else "ours", len(found.core), *core, *told),
-            quantile(found.cpu, 0.99) * 1e6,
-            f"{core[0] / alone / 1e6:.2f}",
-            *(found.made_s * 1e6, f"{found.kb:.1f}" if count > 1 else None, found.collection_s * 1e3),
+            *(name, count, "naive" if naive else "ours", len(result.core), *core, *encoded),
+            quantile(result.cpu, 0.99) * 1e6,
+            f"{core[0] / baseline / 1e6:.2f}",
+            *(result.subscribe_s * 1e6, f"{result.kb:.1f}" if count > 1 else None, result.collection_s * 1e3),
         )

@@ -1,19 +1,18 @@
-"""A stream to thousands, beside the servers that people use for it, in the same run: the experiments of Ztreamy's paper.
+"""Stream fan-out to thousands of consumers, compared with other servers: the experiments of Ztreamy's paper.
 
-What a delivered item costs the server, how late it is, what a consumer costs in memory, and what goes over the wire.
-The peers are nginx with nchan, Faye, ZeroMQ and Mosquitto, each where it is installed, and the least that a Python process
-could do, `nullgate.py`, where the load client's folder is beside the working tree (../shared/tools/loadclient).
+It measures CPU time, delay and bytes per delivery, and memory per consumer. The other servers are nginx with
+nchan, Faye,
+ZeroMQ and Mosquitto, if they are installed. Results are appended to build/bench/fanout.jsonl and plotted like
+the paper's
+figures 3, 5 and 6. Environment variables, with their defaults:
 
-All that is found is appended to build/bench/fanout.jsonl, and drawn like the paper's figures 3, 5 and 6 in the end.
-What is measured is changed by
-
-    TRIPLEWIRE_CONSUMERS   a list; 2000
-    TRIPLEWIRE_ITEMS       of each measurement; 32
-    TRIPLEWIRE_RATE        items a second, Poisson; 4
-    TRIPLEWIRE_RATES       a list, for 500 consumers (figure 6), each for as long as the items above take; none
-    TRIPLEWIRE_WORKERS     processes of a server that can be several; 0: as many as the consumers need files
-    TRIPLEWIRE_PEERS       a list; all
-    TRIPLEWIRE_MODES       a list of plain, window, deflate; all
+    TRIPLEWIRE_CONSUMERS   list of consumer counts; 2000
+    TRIPLEWIRE_ITEMS       events per measurement; 32
+    TRIPLEWIRE_RATE        events per second, Poisson; 4
+    TRIPLEWIRE_RATES       list of rates for 500 consumers (figure 6); none
+    TRIPLEWIRE_WORKERS     processes per server; 0 means as many as the open-file limit requires
+    TRIPLEWIRE_PEERS       list of servers; all
+    TRIPLEWIRE_MODES       list of plain, window, deflate; all
 """
 
 from __future__ import annotations
@@ -27,18 +26,18 @@ from bench.fanout.runner import MOST_A_PROCESS, RESULTS, Plan, measure
 from support.benchmarks import Table
 
 
-def asked(name, default):
-    """A list out of the environment."""
+def env_list(name, default):
+    """Read a comma-separated list from the environment."""
     return [each for each in os.environ.get(f"TRIPLEWIRE_{name}", default).split(",") if each]
 
 
-CONSUMERS = [int(n) for n in asked("CONSUMERS", "2000")]
+CONSUMERS = [int(n) for n in env_list("CONSUMERS", "2000")]
 ITEMS = int(os.environ.get("TRIPLEWIRE_ITEMS", "32"))
 RATE = float(os.environ.get("TRIPLEWIRE_RATE", "4"))
-RATES = [float(rate) for rate in asked("RATES", "")]
+RATES = [float(rate) for rate in env_list("RATES", "")]
 WORKERS = int(os.environ.get("TRIPLEWIRE_WORKERS", "0"))
-ASKED_PEERS = [PEERS[name] for name in asked("PEERS", ",".join(PEERS))]
-ASKED_MODES = [MODES[name] for name in asked("MODES", ",".join(MODES))]
+SELECTED_PEERS = [PEERS[name] for name in env_list("PEERS", ",".join(PEERS))]
+SELECTED_MODES = [MODES[name] for name in env_list("MODES", ",".join(MODES))]
 HEADINGS = (
     *("peer", "mode", "processes", "us/delivery", "to ours", "p50 ms", "p95 ms", "p99 ms", "KB each"),
     *(
@@ -53,45 +52,45 @@ HEADINGS = (
     ),
 )
 
-_JUDGED_FROM = 2000
+_MIN_CONSUMERS_FOR_NCHAN_TARGET = 2000
 
-# A measurement takes as long as its items and half a minute; the whole is bounded by whoever asks for so much.
+# The duration depends on the environment variables.
 pytestmark = pytest.mark.timeout(0)
 
 
 def processes_for(consumers):
-    """So that each has fewer than it may have files, also where the kernel does not deal them out evenly."""
+    """Return enough processes to stay below the open-file limit, even if connections are distributed unevenly."""
     return WORKERS or (1 if consumers <= MOST_A_PROCESS else -(-consumers // (MOST_A_PROCESS - 2000)))
 
 
 def plans(consumers, rate, items):
-    """What can be measured here, ours first."""
-    for peer in ASKED_PEERS:
-        if why := peer.missing():
-            print(f"\n   {peer.name}: {why}")
+    """Yield the measurements that can run here, starting with Triplewire."""
+    for peer in SELECTED_PEERS:
+        if reason := peer.missing():
+            print(f"\n   {peer.name}: {reason}")
             continue
         processes = processes_for(consumers) if peer.several else 1
         if consumers > processes * MOST_A_PROCESS:
             print(f"\n   {peer.name}: one process, at most {MOST_A_PROCESS} consumers")
             continue
-        for mode in ASKED_MODES:
+        for mode in SELECTED_MODES:
             if mode in peer.modes:
                 yield Plan(peer, mode, consumers, rate, items, processes)
 
 
-def measured(consumers, rate, items):
-    """The records of all, and their table."""
+def measure_all(consumers, rate, items):
+    """Measure every server and mode, print the table, and return the records."""
     table = Table(f"{consumers} consumers, {items} items at {rate:g}/s", *HEADINGS)
-    found = {}
+    records = {}
     for plan in plans(consumers, rate, items):
         try:
-            record = found[plan.peer.name, str(plan.mode)] = measure(plan)
+            record = records[plan.peer.name, str(plan.mode)] = measure(plan)
         except (RuntimeError, TimeoutError) as error:
             if plan.peer is PEERS["triplewire"]:
                 raise
             print(f"\n   {plan.peer.name}, {plan.mode}: {error}")
             continue
-        ours = found.get(("triplewire", str(plan.mode)))
+        ours = records.get(("triplewire", str(plan.mode)))
         table.add(
             *(record[name] for name in ("peer", "mode", "processes", "us_a_delivery")),
             record["us_a_delivery"] / ours["us_a_delivery"] if ours else None,
@@ -102,11 +101,11 @@ def measured(consumers, rate, items):
             *(record["publisher"]["post_p95_ms"], record["others_cpu_s"]),
         )
     table.print()
-    return found
+    return records
 
 
-def whole(record):
-    """What was lost, came twice, or was cut."""
+def delivery_faults(record):
+    """Return a description of each lost, duplicate or disconnected count in a record."""
     assert record["joined"] == record["consumers"], record["refused"]
     assert record["publisher"]["answered"] == record["items"], record["publisher"]
     return [
@@ -116,20 +115,21 @@ def whole(record):
     ]
 
 
-def bars(found):
-    """Each with its value and the most that it may be: compressed to a seventh, no dearer than nchan, with a window half.
+def targets(records):
+    """Yield the name, value and limit of each performance target.
 
-    Nchan is the measure from 2,000 consumers on: with 500 what an item costs whoever follows is a fifth of it all, and the
-    ratios are 1.0 to 1.1, and 0.47 to 0.55.
+    nchan is the reference only from 2,000 consumers on. With 500, the fixed cost per event is a fifth of the
+    total, and the
+    ratios are 1.0 to 1.1 without a window and 0.47 to 0.55 with one.
     """
-    plain, window, deflate = (found.get(("triplewire", str(mode))) for mode in MODES.values())
-    nchan = found.get(("nchan", str(MODES["plain"])))
+    plain, window, deflate = (records.get(("triplewire", str(mode))) for mode in MODES.values())
+    nchan = records.get(("nchan", str(MODES["plain"])))
     for record in (window, deflate):
         if record:
             yield f"{record['mode']}, median in ms", record["p50_ms"], 1000
     if plain and deflate:
         yield "compressed : plain", deflate["bytes_a_delivery"] / plain["bytes_a_delivery"], 0.15
-    if nchan and nchan["consumers"] < _JUDGED_FROM:
+    if nchan and nchan["consumers"] < _MIN_CONSUMERS_FOR_NCHAN_TARGET:
         return
     if plain and nchan:
         yield "at once : nchan", plain["us_a_delivery"] / nchan["us_a_delivery"], 1.0
@@ -137,29 +137,31 @@ def bars(found):
         yield "with a window : nchan", window["us_a_delivery"] / nchan["us_a_delivery"], 0.5
 
 
-def judge(found):
-    """Nothing is lost, and the bars are reached; all that is wrong is said at once."""
-    ours = [record for (peer, _), record in found.items() if peer in ("triplewire", "nullgate")]
-    wrong = [each for record in ours for each in whole(record)]
-    wrong += [f"{name}: {value:.4g} > {most:.4g}" for name, value, most in bars(found) if value > most]
-    assert not wrong, wrong
+def assert_targets(records):
+    """Assert that Triplewire lost nothing and met every target."""
+    ours = [record for (peer, _), record in records.items() if peer == "triplewire"]
+    failures = [each for record in ours for each in delivery_faults(record)]
+    failures += [
+        f"{name}: {value:.4g} > {limit:.4g}" for name, value, limit in targets(records) if value > limit
+    ]
+    assert not failures, failures
 
 
 @pytest.fixture(scope="module", autouse=True)
-def drawn():
-    """The figures, of all that was ever measured in this tree."""
+def draw_plots():
+    """Plot all recorded results after the tests."""
     yield
     for line in plots.draw(RESULTS):
         print(f"   {line}")
 
 
 @pytest.mark.parametrize("consumers", CONSUMERS)
-def test_fan_out(consumers):
-    """By the number of consumers: figures 3 and 5."""
-    judge(measured(consumers, RATE, ITEMS))
+def test_fan_out_by_number_of_consumers(consumers):
+    """Figures 3 and 5 of the paper."""
+    assert_targets(measure_all(consumers, RATE, ITEMS))
 
 
 @pytest.mark.parametrize("rate", RATES)
-def test_fan_out_by_rate(rate):
-    """By items a second, to 500 consumers: figure 6."""
-    judge(measured(500, rate, max(20, int(ITEMS / RATE * rate))))
+def test_fan_out_by_event_rate(rate):
+    """Figure 6 of the paper."""
+    assert_targets(measure_all(500, rate, max(20, int(ITEMS / RATE * rate))))

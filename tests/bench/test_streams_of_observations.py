@@ -1,10 +1,11 @@
-"""Observations that stream into standing queries: ours, Pathway (differential dataflow), and asking again (SEPA's way).
+"""Observations that stream into standing queries: Triplewire, Pathway (differential dataflow), and full re-evaluation.
 
-Prints ratios; asserts only that the rows told add up to a fresh answer.  All hold 25,000 observations of four triples
-when the stream begins.  Ours takes texts of SPARQL Update and gives texts of notifications; Pathway takes triples as
-rows of strings, and gives Python values to a callback.  Its stream comes as fast as it can be fed, committed as it likes
-(at least each 100 ms); for its latency each observation is committed and waited for.  TRIPLEWIRE_PATHWAY_PYTHON is an
-interpreter that has Pathway; without, it is installed under build/.  It runs in a network of its own, where it can.
+All start with 25,000 observations of four triples. Triplewire takes SPARQL updates and produces notification texts.
+Pathway takes rows of strings and calls back with Python values. Its throughput is measured with autocommit
+(100 ms), and
+its latency with one commit per observation. TRIPLEWIRE_PATHWAY_PYTHON names an interpreter with Pathway;
+otherwise it is
+installed under build/. It runs without network access if possible.
 """
 
 from __future__ import annotations
@@ -24,9 +25,9 @@ from support.benchmarks import Table, Timed, apart, memory_core, peak_mb, quanti
 
 from triplewire.broker.model import Query, Update
 
-HELD = int(os.environ.get("TRIPLEWIRE_OBSERVATIONS", "25000"))
-STREAMED, SINGLE, ASKED_AGAIN, BULK = HELD * 4 // 5, 2000, 20, 100
-LONGEST_S = 30.0  # of one stream; what is slow is given fewer observations
+PRELOADED = int(os.environ.get("TRIPLEWIRE_OBSERVATIONS", "25000"))
+STREAMED, SINGLE, REEVALUATIONS, BULK = PRELOADED * 4 // 5, 2000, 20, 100
+TIME_LIMIT_S = 30.0  # per stream; slow cases get fewer observations
 RUNS = 3
 SENSORS, ROOMS = 1000, 100
 PREFIXES = "PREFIX sosa: <http://www.w3.org/ns/sosa/> PREFIX xsd: <http://www.w3.org/2001/XMLSchema#> "
@@ -38,7 +39,7 @@ QUERIES = {
     "average": "SELECT ?s (AVG(?v) AS ?mean) { ?o a sosa:Observation ; sosa:madeBySensor ?s ; "
     "sosa:hasSimpleResult ?v } GROUP BY ?s",
 }
-PATHWAY = ("pathway==0.33.0", "opentelemetry-sdk<1.46")  # it imports what later ones have not
+PATHWAY = ("pathway==0.33.0", "opentelemetry-sdk<1.46")  # it imports names that later versions removed
 pytestmark = pytest.mark.timeout(3600)
 
 
@@ -55,104 +56,109 @@ def insertion(numbers):
 
 
 def hosts():
-    made = (
+    triples = (
         f"<http://example.org/s{sensor}> sosa:isHostedBy <http://example.org/room{sensor % ROOMS}>"
         for sensor in range(SENSORS)
     )
-    return f"{PREFIXES} INSERT DATA {{ {' . '.join(made)} }}"
+    return f"{PREFIXES} INSERT DATA {{ {' . '.join(triples)} }}"
 
 
-def held():
-    """The updates that make what is there when the stream begins."""
+def preload_updates():
+    """Yield the updates that build the initial dataset."""
     yield hosts()
-    for first in range(0, HELD, 1000):
-        yield insertion(range(first, min(first + 1000, HELD)))
+    for first in range(0, PRELOADED, 1000):
+        yield insertion(range(first, min(first + 1000, PRELOADED)))
 
 
-def ours(query, bulk, most):
-    """Observations a second, seconds of each update, CPU seconds an observation, peak memory."""
+def measure_triplewire(query, bulk, count):
+    """Return observations per second, the seconds of each update, CPU seconds per observation, and peak memory."""
     core = memory_core()
-    for text in held():
+    for text in preload_updates():
         core.handle(Update(text))
-    answer = subscribed(core, PREFIXES + QUERIES[query]).delta.added
-    texts = [insertion(range(at, at + bulk)) for at in range(HELD, HELD + most, bulk)]
-    took, cpu_s = [], 0.0
-    ends = time.perf_counter() + LONGEST_S
+    rows = subscribed(core, PREFIXES + QUERIES[query]).delta.added
+    texts = [insertion(range(at, at + bulk)) for at in range(PRELOADED, PRELOADED + count, bulk)]
+    durations, cpu_s = [], 0.0
+    deadline = time.perf_counter() + TIME_LIMIT_S
     for text in texts:
         timed = Timed(core, text)
-        took.append(timed.told_s)
+        durations.append(timed.told_s)
         cpu_s += timed.cpu_s
-        answer.update(timed.delta().added)
-        answer.subtract(timed.delta().removed)
-        if time.perf_counter() > ends:
+        rows.update(timed.delta().added)
+        rows.subtract(timed.delta().removed)
+        if time.perf_counter() > deadline:
             break
     peak = peak_mb()
-    assert +answer == core._store.evaluate(Query(PREFIXES + QUERIES[query])).bag()
-    done = len(took) * bulk
-    return done / sum(took), took, cpu_s / done, peak
+    assert +rows == core._store.evaluate(Query(PREFIXES + QUERIES[query])).bag()
+    done = len(durations) * bulk
+    return done / sum(durations), durations, cpu_s / done, peak
 
 
-def stored_only():
-    """The same of Oxigraph alone, which tells nobody and does not know what has changed: nothing on it can be faster."""
+def measure_store_only():
+    """Measure Oxigraph alone, without subscriptions, as the upper bound."""
     store = pyoxigraph.Store()
-    for text in held():
+    for text in preload_updates():
         store.update(text)
-    texts = [insertion(range(at, at + BULK)) for at in range(HELD, HELD + STREAMED, BULK)]
-    took, busy = [], time.thread_time()
+    texts = [insertion(range(at, at + BULK)) for at in range(PRELOADED, PRELOADED + STREAMED, BULK)]
+    durations, busy = [], time.thread_time()
     for text in texts:
-        began = time.perf_counter()
+        started_at = time.perf_counter()
         store.update(text)
-        took.append(time.perf_counter() - began)
-    return STREAMED / sum(took), took, (time.thread_time() - busy) / STREAMED, peak_mb()
+        durations.append(time.perf_counter() - started_at)
+    return STREAMED / sum(durations), durations, (time.thread_time() - busy) / STREAMED, peak_mb()
 
 
-def asked_again(query):
-    """The same of a store that is asked the whole query after each observation."""
+def measure_reevaluation(query):
+    """Measure a store that evaluates the whole query after each observation."""
     store = pyoxigraph.Store()
-    for text in held():
+    for text in preload_updates():
         store.update(text)
     ask = PREFIXES + QUERIES[query]
-    answer = Counter(tuple(row) for row in store.query(ask))
-    took, busy = [], time.thread_time()
-    for number in range(HELD, HELD + ASKED_AGAIN):
+    rows = Counter(tuple(row) for row in store.query(ask))
+    durations, busy = [], time.thread_time()
+    for number in range(PRELOADED, PRELOADED + REEVALUATIONS):
         text = insertion([number])
-        began = time.perf_counter()
+        started_at = time.perf_counter()
         store.update(text)
         fresh = Counter(tuple(row) for row in store.query(ask))
-        added, removed = fresh - answer, answer - fresh
-        answer = fresh
-        took.append(time.perf_counter() - began)
+        added, removed = fresh - rows, rows - fresh
+        rows = fresh
+        durations.append(time.perf_counter() - started_at)
         assert added.total() == 1 and removed.total() == (query == "average")
-    return len(took) / sum(took), took, (time.thread_time() - busy) / len(took), peak_mb()
+    return len(durations) / sum(durations), durations, (time.thread_time() - busy) / len(durations), peak_mb()
 
 
 @pytest.fixture(scope="module")
 def pathway():
-    """Runs Pathway's program; where it can't be had, says so."""
+    """Function that runs the Pathway program for a query."""
     given = os.environ.get("TRIPLEWIRE_PATHWAY_PYTHON")
     interpreter = given or str(python_packages("pathway", *PATHWAY))
 
     def run(query):
         program = Path(__file__).with_name("pathway_program.py")
-        command = [interpreter, str(program), query, str(HELD), str(STREAMED), str(SINGLE)]
+        command = [interpreter, str(program), query, str(PRELOADED), str(STREAMED), str(SINGLE)]
         done = subprocess.run(
-            [*alone(), *command], capture_output=True, text=True, timeout=900, env=environment(), check=False
+            [*network_isolation_prefix(), *command],
+            capture_output=True,
+            text=True,
+            timeout=900,
+            env=environment(),
+            check=False,
         )
         assert done.returncode == 0, done.stderr[-2000:]
-        found = json.loads(done.stdout.splitlines()[-1])
-        cpu_s = found["streamed_cpu_s"] / STREAMED
-        peak, singly = found["peak_mb"], found["single_s"]
-        single_cpu_s = found["single_cpu_s"] / SINGLE
+        result = json.loads(done.stdout.splitlines()[-1])
+        cpu_s = result["streamed_cpu_s"] / STREAMED
+        peak, singly = result["peak_mb"], result["single_s"]
+        single_cpu_s = result["single_cpu_s"] / SINGLE
         return (
-            (STREAMED / found["streamed_s"], [], cpu_s, peak),
+            (STREAMED / result["streamed_s"], [], cpu_s, peak),
             (SINGLE / sum(singly), singly, single_cpu_s, peak),
         )
 
     return run
 
 
-def alone():
-    """What runs a command without a network, where this user may."""
+def network_isolation_prefix():
+    """Return the command prefix that disables the network, if this user may do that."""
     if shutil.which("unshare") is None:
         return []
     tried = subprocess.run(["unshare", "-n", "true"], capture_output=True, check=False)
@@ -160,23 +166,22 @@ def alone():
 
 
 def best(runs):
-    """The run with the best rate: others had the machine for themselves less."""
+    """Return the run with the highest rate, which other processes disturbed least."""
     return max(runs, key=lambda run: run[0])
 
 
 @pytest.fixture(scope="module")
 def table():
-    found = Table(
-        f"observations of 4 triples onto {HELD:,}; the best of {RUNS} runs in turn",
+    result = Table(
+        f"observations of 4 triples onto {PRELOADED:,}; the best of {RUNS} runs in turn",
         *("query", "by", "observations/s", ": Pathway's best", "CPU us each", "p50 us", "p99 us", "peak MB"),
     )
-    yield found
-    found.print()
+    yield result
+    result.print()
 
 
 @pytest.mark.parametrize("query", QUERIES)
-def test_streams_of_observations(query, pathway, table):
-    """Rates and latencies of all, one after the other, several times."""
+def test_observation_rates_compared_with_pathway(query, pathway, table):
     runs = {
         "Pathway, as it likes": [],
         "Pathway, 1 a commit": [],
@@ -187,12 +192,12 @@ def test_streams_of_observations(query, pathway, table):
     for _ in range(RUNS):
         for name, run in zip(("Pathway, as it likes", "Pathway, 1 a commit"), pathway(query), strict=True):
             runs[name].append(run)
-        runs["ours, 1 an update"].append(apart(ours, query, 1, SINGLE))
-        runs[f"ours, {BULK} an update"].append(apart(ours, query, BULK, STREAMED))
-        runs["stored only (pyoxigraph)"].append(apart(stored_only))
-    runs["asked again (pyoxigraph)"] = [apart(asked_again, query)]
+        runs["ours, 1 an update"].append(apart(measure_triplewire, query, 1, SINGLE))
+        runs[f"ours, {BULK} an update"].append(apart(measure_triplewire, query, BULK, STREAMED))
+        runs["stored only (pyoxigraph)"].append(apart(measure_store_only))
+    runs["asked again (pyoxigraph)"] = [apart(measure_reevaluation, query)]
     reference = max(rate for rate, *_ in runs["Pathway, as it likes"])
     for name, results in runs.items():
-        rate, took, cpu_s, peak = best(results)
-        p50, p99 = (quantile(took, share) * 1e6 if took else None for share in (0.5, 0.99))
+        rate, durations, cpu_s, peak = best(results)
+        p50, p99 = (quantile(durations, share) * 1e6 if durations else None for share in (0.5, 0.99))
         table.add(query, name, rate, f"{rate / reference:.2f}", cpu_s * 1e6, p50, p99, peak)

@@ -1,7 +1,4 @@
-"""What an update costs beside what Oxigraph does for it: a known shape with other constants, a new one, much data.
-
-Prints medians and ratios; asserts only that what was measured was right.
-"""
+"""Overhead of update planning over Oxigraph's own work: for a cached shape, a new shape, and large data."""
 
 from __future__ import annotations
 
@@ -17,6 +14,7 @@ from triplewire.broker.model import Update
 from triplewire.broker.sparql.guard import check_update
 from triplewire.broker.sparql.network_access import allow_remote
 from triplewire.broker.update import plan
+from triplewire.broker.update.plain_data import PlainDataPlanner
 from triplewire.broker.update.planner import Planner
 
 UPDATES = 1500
@@ -32,7 +30,7 @@ PREFIX unit: <http://qudt.org/vocab/unit/>
 
 
 def sensor(number):
-    """A sensor's new value in the place of the one before."""
+    """Build an update that replaces a sensor's value."""
     return (
         f'{PROLOGUE} DELETE {{ ?obs sosa:hasSimpleResult ?old }} INSERT {{ ?obs sosa:hasSimpleResult "{number / 10}" }} '
         f"WHERE {{ ?obs a sosa:Observation ; sosa:madeBySensor <http://example.org/sensor/{number % 100}> . "
@@ -41,7 +39,7 @@ def sensor(number):
 
 
 def update_value(number):
-    """The monitoring application's UPDATE_VALUE with its forced bindings."""
+    """Build the monitoring application's UPDATE_VALUE with its forced bindings."""
     seen = f"<http://example.org/observation/{number % 100}>"
     value = f'"{number / 10}"^^xsd:decimal'
     at = f'"2026-01-01T00:{number // 60 % 60:02}:{number % 60:02}Z"^^xsd:dateTimeStamp'
@@ -54,7 +52,7 @@ def update_value(number):
 
 
 def five_triples(number):
-    """A small INSERT DATA."""
+    """Build a small INSERT DATA."""
     return (
         f"{PROLOGUE} INSERT DATA {{ <http://example.org/o/{number}> a sosa:Observation ; "
         f'sosa:hasSimpleResult "{number}" ; sosa:madeBySensor <http://example.org/sensor/{number % 100}> ; '
@@ -63,17 +61,17 @@ def five_triples(number):
 
 
 def one_value(number):
-    """DELETE and INSERT of one value."""
+    """Build a DELETE and INSERT of one value."""
     subject = f"<http://example.org/sensor/{number % 7}> <http://example.org/value>"
     return f"DELETE {{ {subject} ?old }} INSERT {{ {subject} {number} }} WHERE {{ OPTIONAL {{ {subject} ?old }} }}"
 
 
 class Rows(list):
-    """Solutions, all of them found."""
+    """Fully evaluated query solutions."""
 
 
 class TimedStore:
-    """An Oxigraph store, and the seconds spent in it."""
+    """Oxigraph store that measures the time spent in its methods."""
 
     def __init__(self):
         self.store = pyoxigraph.Store()
@@ -84,11 +82,11 @@ class TimedStore:
 
         def timed(*args, **options):
             started = time.perf_counter()
-            answer = method(*args, **options)
+            result = method(*args, **options)
             if name == "query":
-                answer = Rows(answer)
+                result = Rows(result)
             self.seconds += time.perf_counter() - started
-            return answer
+            return result
 
         return timed
 
@@ -96,19 +94,20 @@ class TimedStore:
         return quad in self.store
 
 
-class Applied:
-    """The embedded store's way from a text to what is written, over a timed store."""
+class UpdateApplier:
+    """The embedded store's steps from an update text to a written delta."""
 
     def __init__(self, store=None):
         self.store = store or pyoxigraph.Store()
         self.sparql, self.limits = SparqlConfig(), LimitsConfig()
         self.planner = Planner(self.sparql.base_iri, self.sparql.prefixes, lambda _: [])
+        self.plain_planner = PlainDataPlanner(self.sparql, self.limits)
 
     def apply(self, text):
-        """Carry it out; the change."""
-        check_update(text, self.limits)
-        delta = self.planner.plain(self.store, Update(text))
+        """Apply an update and return its delta."""
+        delta = self.plain_planner.plan(self.store, Update(text))
         if delta is None:
+            check_update(text, self.limits)
             delta = self.planner.update(self.store, Update(allow_remote(text, self.sparql)))
         if delta:
             write_delta(self.store, delta)
@@ -117,7 +116,7 @@ class Applied:
 
 @pytest.fixture
 def timed(monkeypatch):
-    """A store with a hundred sensors; the reader of data is timed too."""
+    """Timed store with a hundred sensors. Time in `pyoxigraph.parse` counts as well."""
     store = TimedStore()
     for number in range(100):
         store.store.update(
@@ -138,33 +137,31 @@ def timed(monkeypatch):
 
 
 @pytest.mark.parametrize("text_of", [sensor, update_value, five_triples, one_value])
-def test_an_update_again_and_again(text_of, timed):
-    """Its own work, and Oxigraph's; the first one has a shape that was never seen."""
-    applied = Applied(timed)
-    own, all_of_it = [], []
+def test_overhead_for_a_cached_shape(text_of, timed):
+    applier = UpdateApplier(timed)
+    own, totals = [], []
     for number in range(UPDATES):
         text, timed.seconds = text_of(number), 0.0
         started = time.perf_counter()
-        delta = applied.apply(text)
+        delta = applier.apply(text)
         seconds = time.perf_counter() - started
-        all_of_it.append(seconds)
+        totals.append(seconds)
         own.append(seconds - timed.seconds)
         assert delta.inserted
-    warm, total = (statistics.median(times[WARM_UP:]) * 1e6 for times in (own, all_of_it))
+    warm, total = (statistics.median(times[WARM_UP:]) * 1e6 for times in (own, totals))
     print(
         f"\n{text_of.__name__}: own work {warm:.0f} us of {total:.0f} us, with Oxigraph's ratio "
         f"{total / (total - warm):.2f}; first time {own[0] * 1e6:.0f} us"
     )
 
 
-def test_new_shapes(timed):
-    """Updates none of which has the shape of another."""
-    applied = Applied(timed)
+def test_overhead_for_new_shapes(timed):
+    applier = UpdateApplier(timed)
     own = []
     for number in range(UPDATES):
         text, timed.seconds = update_value(number).replace("?quantity", f"?quantity{number}"), 0.0
         started = time.perf_counter()
-        assert applied.apply(text).inserted
+        assert applier.apply(text).inserted
         own.append(time.perf_counter() - started - timed.seconds)
     print(
         f"\nnew shapes: own work {statistics.median(own) * 1e6:.0f} us, p99 {sorted(own)[-UPDATES // 100] * 1e6:.0f} us"
@@ -172,8 +169,7 @@ def test_new_shapes(timed):
 
 
 @pytest.mark.parametrize("kind", ["strings", "numbers", "both"])
-def test_much_data(kind):
-    """INSERT DATA of 10,000 triples : `Store.update` of the same text."""
+def test_large_insert_compared_with_oxigraph(kind):
     ratios, ours = [], []
     for turn in range(9):
         values = (
@@ -183,27 +179,30 @@ def test_much_data(kind):
             f"<http://example.org/{turn}/{n}> <http://example.org/value> {value} ."
             for n, value in enumerate(values)
         )
-        text, applied, reference = f"INSERT DATA {{ {' '.join(triples)} }}", Applied(), pyoxigraph.Store()
+        text, applier, reference = (
+            f"INSERT DATA {{ {' '.join(triples)} }}",
+            UpdateApplier(),
+            pyoxigraph.Store(),
+        )
         started = time.perf_counter()
-        delta = applied.apply(text)
+        delta = applier.apply(text)
         applied_s = time.perf_counter() - started
         started = time.perf_counter()
         reference.update(text)
         ratios.append(applied_s / (time.perf_counter() - started))
         ours.append(applied_s)
-        assert delta.inserted == set(reference) == set(applied.store)
+        assert delta.inserted == set(reference) == set(applier.store)
     print(f"\n{TRIPLES} triples, {kind}: {min(ours) * 1e3:.0f} ms, ratio {statistics.median(ratios):.2f}")
 
 
-def test_many_operations():
-    """As many operations in one request, each with a prefix of its own : a quarter of them."""
+def test_cost_by_number_of_operations():
     seconds = {}
     for count in (OPERATIONS // 4, OPERATIONS):
         text = " ; ".join(
             f"PREFIX p{n}: <http://x/{n}/> INSERT DATA {{ p{n}:a p{n}:b {n} }}" for n in range(count)
         )
         started = time.perf_counter()
-        assert len(Applied().apply(text).inserted) == count
+        assert len(UpdateApplier().apply(text).inserted) == count
         seconds[count] = time.perf_counter() - started
     few, many = seconds.values()
     print(

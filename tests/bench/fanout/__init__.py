@@ -1,1 +1,1 @@
-"""Fan-out to thousands: a load generator, the peers, one measurement, and its figures."""
+"""Fan-out benchmark: load generator, servers under test, runner and plots."""

@@ -1,15 +1,16 @@
-"""Thousands of consumers in one process, each of whose bytes are read, unframed, inflated and searched for items.
+"""Thousands of consumers in one process, whose bytes are all read, unframed, inflated and searched for events.
 
-That must cost less than sending them does, so it is done once for all who have read the same. Where a consumer stands is a
-`Place`: all the bytes that came so far, whatever pieces they came in, and what follows from them: the reader's state, the
-items seen, those that came twice. To read is to go from a place to the next by a `Step`, and all but the first who take it
-find it there: a comparison of bytes, no more. Two who were told different bytes stand at different places for good; so
-nothing is taken for granted, and a peer that sends everybody something else is only dearer to measure.
+Reading must cost less than sending, so the work is shared between consumers that received the same bytes. A
+`StreamState`
+stands for all bytes that a consumer has received, however they were split, and holds the parser state and the events
+seen. A `Step` leads from one state to the next. The first consumer computes it; the others only compare
+bytes. Consumers
+that received different bytes stay in different states, so nothing is assumed, and a server that sends
+everyone different
+bytes is merely more expensive to measure. Unreachable states are evicted periodically.
 
-Places that nobody stands at or will come to are forgotten from time to time.
-
-A delay ends when the poll returns that tells of the bytes, so what this process is late by counts against the server, as a
-slow reader's lateness does in life; about 5 us of a delivery are the kernel's receiving, and a half to one is ours.
+A delay ends when the poll that reports the bytes returns, so this process's lag counts against the server, as a slow
+reader's would. About 5 us of a delivery are spent in the kernel, and 0.5 to 1 us here.
 """
 
 from __future__ import annotations
@@ -33,109 +34,131 @@ if TYPE_CHECKING:
     from .handshakes import Handshake
 
 _READ_BYTES = 16384
-_ROUND = 512  # events: one round stays short, as its clock is read once
-_PLACES = 500
-_CONNECTING = 64  # at the same time: some peers' backlog is 128
-_BEFORE = 1000  # numbers of items for warming up: below 1, above this with a minus
-_BIND_ADDRESS_NO_PORT = (
-    24  # linux/in.h; the port is chosen when both addresses are known, so an address has 28,000
-)
+_MAX_POLL_EVENTS = 512  # keeps a round short, as it reads the clock once
+_MAX_CACHED_STATES = 500
+_MAX_CONNECTING = 64  # some servers have a backlog of 128
+_WARM_UP_OFFSET = 1000  # warm-up events have numbers from -1000 to 0
+# From linux/in.h. The port is chosen at connect time, so each source address has its own 28,000 ports.
+_BIND_ADDRESS_NO_PORT = 24
 
 
-class Place:
-    """All that came to a consumer, and what is known from that."""
+class StreamState:
+    """Parser state and event counts after a given sequence of bytes."""
 
-    __slots__ = ("came", "framing", "hash", "last", "likely", "reordered", "seen", "steps", "tail", "twice")
+    __slots__ = (
+        "framing",
+        "hash",
+        "last",
+        "last_step",
+        "received_bytes",
+        "reordered",
+        "seen",
+        "steps",
+        "tail",
+        "twice",
+    )
 
     def __init__(self, framing: Framing) -> None:
         self.framing = framing
         self.hash = hashlib.blake2b(digest_size=16)
-        self.came = 0
+        self.received_bytes = 0
         self.tail = b""
         self.seen = 0  # a bit for each number
         self.twice = self.reordered = 0
         self.last = -(10**9)
         self.steps: dict[bytes, Step] = {}
-        self.likely = NOWHERE
+        self.last_step = NO_STEP
 
 
 class Step:
-    """From one place to the next: the bytes, and the items that became whole with them, number and time of sending."""
+    """Transition between two states: the bytes, and the number and send time of each event that they complete."""
 
     __slots__ = ("data", "items", "to")
 
-    def __init__(self, data: bytes | None, to: Place | None, items: list[tuple[int, float]]) -> None:
-        self.data, self.to, self.items = data, to, items
+    def __init__(
+        self, data: bytes | None, target: StreamState | None, items: list[tuple[int, float]]
+    ) -> None:
+        self.data, self.to, self.items = data, target, items
 
 
-NOWHERE = Step(None, None, [])
+NO_STEP = Step(None, None, [])
 
 
 class Places:
-    """Those of one crowd, by what came."""
+    """Cache of a crowd's stream states, keyed by the hash of the received bytes."""
 
     def __init__(self) -> None:
-        self._known: dict[bytes, Place] = {}
+        self._states_by_hash: dict[bytes, StreamState] = {}
 
     def __len__(self) -> int:
-        return len(self._known)
+        return len(self._states_by_hash)
 
-    def start(self, framing: Framing) -> Place:
-        """Where all begin."""
-        return self._known.setdefault(b"", Place(framing))
+    def start(self, framing: Framing) -> StreamState:
+        """Return the state of a consumer that has received nothing."""
+        return self._states_by_hash.setdefault(b"", StreamState(framing))
 
-    def step(self, place: Place, data: bytes) -> Step:
-        """To where these bytes lead from there.
+    def step(self, state: StreamState, data: bytes) -> Step:
+        """Return the transition that `data` causes from the given state.
 
         Raises:
-            Garbled: nowhere: they are not of the protocol.
+            Garbled: The bytes violate the protocol.
         """
-        step = place.steps.get(data)
+        step = state.steps.get(data)
         if step is None:
-            step = place.steps[data] = self._new(place, data)
-        place.likely = step
+            step = state.steps[data] = self._compute_step(state, data)
+        state.last_step = step
         return step
 
-    def _new(self, place: Place, data: bytes) -> Step:
-        to = Place(place.framing.copy())
-        text = place.tail + b"".join(to.framing.feed(data))
+    def _compute_step(self, state: StreamState, data: bytes) -> Step:
+        target = StreamState(state.framing.copy())
+        text = state.tail + b"".join(target.framing.feed(data))
         marks = list(MARK.finditer(text))
         items = [(int(mark[2]), float(mark[1])) for mark in marks]
-        to.tail = text[marks[-1].end() if marks else 0 :][-MARK_BYTES:]
-        to.hash = place.hash.copy()
-        to.hash.update(data)
-        to.came = place.came + len(data)
-        _note(place, to, [number for number, _ in items])
-        return Step(data, self._known.setdefault(to.hash.digest(), to), items)
+        target.tail = text[marks[-1].end() if marks else 0 :][-MARK_BYTES:]
+        target.hash = state.hash.copy()
+        target.hash.update(data)
+        target.received_bytes = state.received_bytes + len(data)
+        _record_numbers(state, target, [number for number, _ in items])
+        return Step(data, self._states_by_hash.setdefault(target.hash.digest(), target), items)
 
-    def forget(self, used: set[Place]) -> None:
-        """All that are behind those that are used."""
-        least = min((place.came for place in used), default=0)
-        self._known = {key: place for key, place in self._known.items() if place.came >= least or not key}
-        for place in used:
-            place.steps, place.likely = {}, NOWHERE
+    def forget(self, used: set[StreamState]) -> None:
+        """Evict the states that every consumer has passed."""
+        min_received = min((state.received_bytes for state in used), default=0)
+        self._states_by_hash = {
+            key: state
+            for key, state in self._states_by_hash.items()
+            if state.received_bytes >= min_received or not key
+        }
+        for state in used:
+            state.steps, state.last_step = {}, NO_STEP
 
 
-def _note(place: Place, to: Place, numbers: list[int]) -> None:
-    to.seen, to.twice, to.reordered, to.last = place.seen, place.twice, place.reordered, place.last
+def _record_numbers(state: StreamState, target: StreamState, numbers: list[int]) -> None:
+    target.seen, target.twice, target.reordered, target.last = (
+        state.seen,
+        state.twice,
+        state.reordered,
+        state.last,
+    )
     for number in numbers:
-        if to.seen & _bits(range(number, number + 1)):
-            to.twice += 1
-        elif number < to.last:
-            to.reordered += 1
-        to.seen |= _bits(range(number, number + 1))
-        to.last = max(to.last, number)
+        if target.seen & _bits(range(number, number + 1)):
+            target.twice += 1
+        elif number < target.last:
+            target.reordered += 1
+        target.seen |= _bits(range(number, number + 1))
+        target.last = max(target.last, number)
 
 
 def _bits(numbers: range) -> int:
-    return ((1 << len(numbers)) - 1) << (numbers.start + _BEFORE)
+    return ((1 << len(numbers)) - 1) << (numbers.start + _WARM_UP_OFFSET)
 
 
 class Crowd:
-    """Consumers of one stream, all over the same handshake, from one source address.
+    """Consumers of one stream that share a protocol and a source address.
 
-    `items` counts deliveries of all items, those for warming up too, and `bytes` all that came once they had joined;
-    `delays` has those of items from 1 on.
+    `items` counts all deliveries, including warm-up events, and `bytes` counts the bytes after the
+    handshakes. `delays`
+    covers the events numbered from 1.
     """
 
     def __init__(self, address: tuple[str, int], handshake: Callable[[], Handshake], source: str) -> None:
@@ -144,40 +167,41 @@ class Crowd:
         self._sockets: dict[int, socket.socket] = {}
         self._joining: dict[int, Handshake] = {}
         self._connecting: set[int] = set()
-        self._at: dict[int, Place] = {}
-        self._ended: list[Place] = []
-        self._places = Places()
+        self._states: dict[int, StreamState] = {}
+        self._disconnected: list[StreamState] = []
+        self._state_cache = Places()
         self._watched = -1
         self.refused: list[str] = []
         self.items = self.bytes = 0
         self.delays = Delays()
 
     def __len__(self) -> int:
-        """Those that have joined and are still there."""
-        return len(self._at)
+        """Return the number of connected consumers."""
+        return len(self._states)
 
     def join(self, count: int, rate: float, until: float) -> None:
-        """Let so many join, at most so many a second; those that have not by `until` (monotonic) are not counted on."""
-        begun, made = time.monotonic(), 0
-        while (made < count or self._joining) and (now := time.monotonic()) < until:
-            while made < count and len(self._joining) < _CONNECTING and made < (now - begun) * rate + 1:
+        """Connect `count` consumers, at most `rate` a second, and give up at the monotonic time `until`."""
+        started_at, started = time.monotonic(), 0
+        while (started < count or self._joining) and (now := time.monotonic()) < until:
+            while (
+                started < count
+                and len(self._joining) < _MAX_CONNECTING
+                and started < (now - started_at) * rate + 1
+            ):
                 self._connect()
-                made += 1
+                started += 1
             self.round(0.01)
 
     def round(self, timeout_s: float) -> bool:
-        """Read what has come, of some; waits so long at most where nothing has.
-
-        True where that which is watched has something.
-        """
-        ready = self._poll.poll(timeout_s, _ROUND)
+        """Poll once and read the ready sockets. Return whether the watched descriptor is readable."""
+        ready = self._poll.poll(timeout_s, _MAX_POLL_EVENTS)
         now = time.time()
-        at, read, passed, told = self._at, os.read, [], False
+        at, read, steps_taken, watched_is_ready = self._states, os.read, [], False
         for fd, _ in ready:
-            place = at.get(fd)
-            if place is None:
-                told |= fd == self._watched
-                self._advance(fd)
+            state = at.get(fd)
+            if state is None:
+                watched_is_ready |= fd == self._watched
+                self._advance_handshake(fd)
                 continue
             try:
                 data = read(fd, _READ_BYTES)
@@ -185,97 +209,97 @@ class Crowd:
                 continue
             except OSError:
                 data = b""
-            step = place.likely
+            step = state.last_step
             if step.data != data:
                 if not data:
-                    self._lose(fd)
+                    self._disconnect(fd)
                     continue
-                step = self._places.step(place, data)
+                step = self._state_cache.step(state, data)
             at[fd] = step.to
-            passed.append(step)
-        self._count(passed, now)
-        return told
+            steps_taken.append(step)
+        self._count_deliveries(steps_taken, now)
+        return watched_is_ready
 
     def watch(self, fd: int) -> None:
-        """Let `round` tell when this has something; it is not read."""
+        """Make `round` report when `fd` is readable, without reading from it."""
         self._poll.register(fd, select.EPOLLIN)
         self._watched = fd
 
     def forget(self) -> None:
-        """Free what is known of times past, where it is much."""
-        if len(self._places) > _PLACES:
-            self._places.forget(set(self._at.values()))
+        """Evict old states if the cache is large."""
+        if len(self._state_cache) > _MAX_CACHED_STATES:
+            self._state_cache.forget(set(self._states.values()))
 
     def missing(self, wanted: range) -> dict[str, int]:
-        """What the consumers, those that were cut too, have not seen of the wanted items, have seen twice, or late."""
-        numbers, found = _bits(wanted), Counter(lost=0, twice=0, reordered=0)
-        for place, count in Counter([*self._at.values(), *self._ended]).items():
-            found["lost"] += count * (numbers & ~place.seen).bit_count()
-            found["twice"] += count * place.twice
-            found["reordered"] += count * place.reordered
-        return {**found, "cut": len(self._ended)}
+        """Count the lost, duplicate and reordered events of all consumers, including disconnected ones."""
+        numbers, counts = _bits(wanted), Counter(lost=0, twice=0, reordered=0)
+        for state, count in Counter([*self._states.values(), *self._disconnected]).items():
+            counts["lost"] += count * (numbers & ~state.seen).bit_count()
+            counts["twice"] += count * state.twice
+            counts["reordered"] += count * state.reordered
+        return {**counts, "cut": len(self._disconnected)}
 
     def close(self) -> None:
-        """Leave."""
+        """Close all connections."""
         for each in self._sockets.values():
             each.close()
         self._poll.close()
 
-    def _count(self, passed: list[Step], now: float) -> None:
-        for step, count in Counter(passed).items():
+    def _count_deliveries(self, steps_taken: list[Step], now: float) -> None:
+        for step, count in Counter(steps_taken).items():
             self.bytes += count * len(step.data or b"")
             self.items += count * len(step.items)
             for number, sent in step.items:
-                if number > 0:  # one that was sent during the round is no later than now
+                if number > 0:  # the event may have been sent after `now` was read
                     self.delays.add((now if now > sent else time.time()) - sent, count)
 
     def _connect(self) -> None:
-        opened = socket.socket()
-        opened.setblocking(False)
-        opened.setsockopt(socket.IPPROTO_IP, _BIND_ADDRESS_NO_PORT, 1)
-        opened.bind((self._source, 0))
-        opened.connect_ex(self._address)
-        fd = opened.fileno()
-        self._sockets[fd] = opened
+        sock = socket.socket()
+        sock.setblocking(False)
+        sock.setsockopt(socket.IPPROTO_IP, _BIND_ADDRESS_NO_PORT, 1)
+        sock.bind((self._source, 0))
+        sock.connect_ex(self._address)
+        fd = sock.fileno()
+        self._sockets[fd] = sock
         self._joining[fd] = self._handshake()
         self._connecting.add(fd)
         self._poll.register(fd, select.EPOLLOUT)
 
-    def _advance(self, fd: int) -> None:
-        """One step of a handshake."""
+    def _advance_handshake(self, fd: int) -> None:
+        """Advance a consumer's handshake by one step."""
         if (handshake := self._joining.get(fd)) is None:
             return
-        opened = self._sockets[fd]
+        sock = self._sockets[fd]
         try:
             if fd in self._connecting:
                 self._connecting.discard(fd)
                 self._poll.modify(fd, select.EPOLLIN)
-                asked = next(handshake)
+                outgoing = next(handshake)
             else:
-                data = opened.recv(_READ_BYTES)  # raises the error of a connect that failed, too
-                asked = handshake.send(data) if data else handshake.throw(Garbled("closed while joining"))
-            if asked:
-                opened.send(asked)
+                data = sock.recv(_READ_BYTES)  # raises the error of a connect that failed, too
+                outgoing = handshake.send(data) if data else handshake.throw(Garbled("closed while joining"))
+            if outgoing:
+                sock.send(outgoing)
         except StopIteration as joined:
-            self._joined(fd, *joined.value)
+            self._finish_handshake(fd, *joined.value)
         except (OSError, Garbled) as error:
             self.refused.append(str(error))
             del self._joining[fd]
             self._poll.unregister(fd)
             self._sockets.pop(fd).close()
 
-    def _joined(self, fd: int, framing: Framing, rest: bytes, last: bytes) -> None:
+    def _finish_handshake(self, fd: int, framing: Framing, rest: bytes, last: bytes) -> None:
         del self._joining[fd]
         if last:
             self._sockets[fd].send(last)
-        place = self._places.start(framing)
+        state = self._state_cache.start(framing)
         if rest:
-            step = self._places.step(place, rest)
-            place = step.to
-            self._count([step], time.time())
-        self._at[fd] = place
+            step = self._state_cache.step(state, rest)
+            state = step.to
+            self._count_deliveries([step], time.time())
+        self._states[fd] = state
 
-    def _lose(self, fd: int) -> None:
-        self._ended.append(self._at.pop(fd))
+    def _disconnect(self, fd: int) -> None:
+        self._disconnected.append(self._states.pop(fd))
         self._poll.unregister(fd)
         self._sockets.pop(fd).close()

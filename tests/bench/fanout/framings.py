@@ -1,7 +1,6 @@
-"""How each protocol puts messages into bytes: incremental readers that take any split, and can be copied.
+"""Incremental, copyable message parsers for each benchmarked protocol.
 
-A reader is fed what came and gives the payloads that are whole now. What it can't read is a `Garbled`: a peer that
-sends wrong frames must not be measured.
+Invalid input raises `Garbled`, because a server that sends wrong frames must not be measured.
 """
 
 from __future__ import annotations
@@ -12,55 +11,55 @@ from typing import Self
 
 
 class Garbled(Exception):
-    """These are not bytes of the protocol; says what was read where."""
+    """Error for bytes that violate the protocol."""
 
 
 class Framing:
-    """The reader of one protocol; `_one` takes a message from `self._bytes` at `self._at`, or says None: not yet whole."""
+    """Base class of the parsers. `_parse_message` returns the next payload, or None if it is incomplete."""
 
     def __init__(self) -> None:
-        self._bytes = b""
-        self._at = 0
+        self._buffer = b""
+        self._offset = 0
 
     def feed(self, data: bytes) -> list[bytes]:
-        """The payloads that are whole with this.
+        """Add data and return the payloads that it completes.
 
         Raises:
-            Garbled: these are not bytes of the protocol.
+            Garbled: The bytes violate the protocol.
         """
-        self._bytes, self._at = self._bytes + data, 0
+        self._buffer, self._offset = self._buffer + data, 0
         payloads = []
-        while (payload := self._one()) is not None:
+        while (payload := self._parse_message()) is not None:
             payloads.append(payload)
-        self._bytes = self._bytes[self._at :]
+        self._buffer = self._buffer[self._offset :]
         return payloads
 
     @property
     def rest(self) -> bytes:
-        """What was fed and is not whole yet."""
-        return self._bytes
+        """Buffered bytes of an incomplete message."""
+        return self._buffer
 
     def copy(self) -> Self:
-        """One that has read the same."""
+        """Return an independent parser with the same state."""
         return copy.copy(self)
 
-    def _one(self) -> bytes | None:
+    def _parse_message(self) -> bytes | None:
         raise NotImplementedError
 
-    def _take(self, header: int, size: int) -> bytes | None:
-        """The payload of `size` bytes behind `header` bytes, where all is there."""
-        begin = self._at + header
-        if len(self._bytes) < begin + size:
+    def _take_payload(self, header: int, size: int) -> bytes | None:
+        """Consume a header and a payload of the given sizes. Return the payload, or None if it is incomplete."""
+        start = self._offset + header
+        if len(self._buffer) < start + size:
             return None
-        self._at = begin + size
-        return self._bytes[begin : self._at]
+        self._offset = start + size
+        return self._buffer[start : self._offset]
 
-    def _there(self, size: int) -> bool:
-        return len(self._bytes) >= self._at + size
+    def _has_bytes(self, size: int) -> bool:
+        return len(self._buffer) >= self._offset + size
 
 
 class Chunks(Framing):
-    """HTTP/1.1's chunked coding (RFC 9112 section 7.1), and inside it, where there is one, zlib's (RFC 1950)."""
+    """Parser for HTTP/1.1 chunked coding (RFC 9112, section 7.1), optionally with zlib inside (RFC 1950)."""
 
     def __init__(self, *, deflate: bool = False) -> None:
         super().__init__()
@@ -72,17 +71,17 @@ class Chunks(Framing):
             other._inflater = self._inflater.copy()
         return other
 
-    def _one(self) -> bytes | None:
-        end = self._bytes.find(b"\r\n", self._at, self._at + 20)
+    def _parse_message(self) -> bytes | None:
+        end = self._buffer.find(b"\r\n", self._offset, self._offset + 20)
         if end < 0:
-            if self._there(20):
-                raise Garbled(f"no chunk begins with {self._bytes[self._at : self._at + 20]!r}")
+            if self._has_bytes(20):
+                raise Garbled(f"no chunk begins with {self._buffer[self._offset : self._offset + 20]!r}")
             return None
         try:
-            size = int(self._bytes[self._at : end].split(b";")[0], 16)
+            size = int(self._buffer[self._offset : end].split(b";")[0], 16)
         except ValueError as error:
-            raise Garbled(f"no chunk begins with {self._bytes[self._at : end]!r}") from error
-        payload = self._take(end + 2 - self._at, size + 2)
+            raise Garbled(f"no chunk begins with {self._buffer[self._offset : end]!r}") from error
+        payload = self._take_payload(end + 2 - self._offset, size + 2)
         if payload is None:
             return None
         if payload[-2:] != b"\r\n":
@@ -91,57 +90,57 @@ class Chunks(Framing):
 
 
 class WebSocketFrames(Framing):
-    """A server's frames (RFC 6455 section 5.2), whole messages only: unmasked, no fragments."""
+    """Parser for a server's unmasked, unfragmented WebSocket frames (RFC 6455, section 5.2)."""
 
-    def _one(self) -> bytes | None:
-        if not self._there(2):
+    def _parse_message(self) -> bytes | None:
+        if not self._has_bytes(2):
             return None
-        first, size = self._bytes[self._at], self._bytes[self._at + 1]
+        first, size = self._buffer[self._offset], self._buffer[self._offset + 1]
         if first & 0x70 or not first & 0x80 or size & 0x80:
             raise Garbled(f"a frame begins with {first:#x} {size:#x}")
         width = {126: 2, 127: 8}.get(size, 0)
-        if not self._there(2 + width):
+        if not self._has_bytes(2 + width):
             return None
         if width:
-            size = int.from_bytes(self._bytes[self._at + 2 : self._at + 2 + width], "big")
-        return self._take(2 + width, size)
+            size = int.from_bytes(self._buffer[self._offset + 2 : self._offset + 2 + width], "big")
+        return self._take_payload(2 + width, size)
 
 
 class ZmtpFrames(Framing):
     """ZeroMQ's frames (ZMTP 3.0: flags, size, body)."""
 
-    def _one(self) -> bytes | None:
-        if not self._there(2):
+    def _parse_message(self) -> bytes | None:
+        if not self._has_bytes(2):
             return None
-        flags = self._bytes[self._at]
+        flags = self._buffer[self._offset]
         if flags & ~0x07:
             raise Garbled(f"a frame has the flags {flags:#x}")
         width = 8 if flags & 0x02 else 1
-        if not self._there(1 + width):
+        if not self._has_bytes(1 + width):
             return None
-        size = int.from_bytes(self._bytes[self._at + 1 : self._at + 1 + width], "big")
-        return self._take(1 + width, size)
+        size = int.from_bytes(self._buffer[self._offset + 1 : self._offset + 1 + width], "big")
+        return self._take_payload(1 + width, size)
 
 
 class MqttPackets(Framing):
     """MQTT 3.1.1's packets (section 2.2); the payload is the packet with its first byte and without its length."""
 
-    def _one(self) -> bytes | None:
+    def _parse_message(self) -> bytes | None:
         size = 0
-        for place in range(4):
-            if not self._there(place + 2):
+        for index in range(4):
+            if not self._has_bytes(index + 2):
                 return None
-            digit = self._bytes[self._at + 1 + place]
-            size |= (digit & 0x7F) << 7 * place
+            digit = self._buffer[self._offset + 1 + index]
+            size |= (digit & 0x7F) << 7 * index
             if not digit & 0x80:
-                first = self._bytes[self._at : self._at + 1]
-                body = self._take(place + 2, size)
+                first = self._buffer[self._offset : self._offset + 1]
+                body = self._take_payload(index + 2, size)
                 return None if body is None else first + body
-        raise Garbled(f"a packet's length begins with {self._bytes[self._at + 1 : self._at + 5]!r}")
+        raise Garbled(f"a packet's length begins with {self._buffer[self._offset + 1 : self._offset + 5]!r}")
 
 
 def mqtt_packet(first: int, body: bytes) -> bytes:
-    """A packet with its remaining length (MQTT 3.1.1 section 2.2.3)."""
+    """Build an MQTT packet with its remaining length (MQTT 3.1.1, section 2.2.3)."""
     size, digits = len(body), bytearray()
     while True:
         size, digit = divmod(size, 128)
@@ -151,7 +150,7 @@ def mqtt_packet(first: int, body: bytes) -> bytes:
 
 
 def websocket_frame(payload: bytes) -> bytes:
-    """A client's text frame; masked with zeros, which changes nothing (RFC 6455 section 5.3)."""
+    """Build a client's text frame with a mask of zero (RFC 6455, section 5.3)."""
     size = len(payload)
     if size < 126:
         return bytes([0x81, 0x80 | size]) + bytes(4) + payload

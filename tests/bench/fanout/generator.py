@@ -1,8 +1,10 @@
-"""A process with a crowd in it, told what to do by lines of JSON: `python -m bench.fanout.generator '<plan>'`.
+"""Consumer process, controlled by JSON lines: `python -m bench.fanout.generator '<plan>'`.
 
-The plan has host, port, protocol, path, source, consumers, rate (that join in a second) and join_s. Once they have joined
-it says so; then `{"count": true}` is answered by what has come so far, and `{"report": n}` by what became of the items 1
-to n, which ends it, as does the end of its input.
+The plan has host, port, protocol, path, source, consumers, rate (connections a second) and join_s. The
+process reports
+when its consumers have connected. `{"count": true}` returns the current counts. `{"report": n}` returns the
+outcome for
+events 1 to n and ends the process, as does the end of its input.
 """
 
 from __future__ import annotations
@@ -15,11 +17,11 @@ from .crowd import Crowd
 from .handshakes import HANDSHAKES
 from .processes import say, use_all_files
 
-_FORGET_S = 0.5
+_EVICTION_INTERVAL_S = 0.5
 
 
 def main() -> None:
-    """Join, read, answer."""
+    """Connect the consumers and serve commands."""
     plan = json.loads(sys.argv[1])
     use_all_files()
     handshake = HANDSHAKES[plan["protocol"]]
@@ -31,21 +33,21 @@ def main() -> None:
 
 
 def _serve(crowd: Crowd) -> None:
-    orders = sys.stdin.buffer.raw  # unbuffered: what is there is told by epoll
-    crowd.watch(orders.fileno())
+    commands = sys.stdin.buffer.raw  # unbuffered, so that epoll sees pending commands
+    crowd.watch(commands.fileno())
     forget_at = 0.0
     while True:
-        asked = crowd.round(1.0)
+        has_command = crowd.round(1.0)
         if (now := time.monotonic()) > forget_at:
             crowd.forget()
-            forget_at = now + _FORGET_S
-        if not asked:
+            forget_at = now + _EVICTION_INTERVAL_S
+        if not has_command:
             continue
-        line = orders.readline()
-        order = json.loads(line) if line else {}
-        if "count" not in order:
-            if "report" in order:
-                missing = crowd.missing(range(1, order["report"] + 1))
+        line = commands.readline()
+        command = json.loads(line) if line else {}
+        if "count" not in command:
+            if "report" in command:
+                missing = crowd.missing(range(1, command["report"] + 1))
                 say(**missing, delays=crowd.delays.encode(), deliveries=len(crowd.delays))
             return
         say(items=crowd.items, bytes=crowd.bytes, consumers=len(crowd), cpu_s=time.process_time())

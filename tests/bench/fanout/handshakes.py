@@ -1,6 +1,8 @@
-"""How a consumer becomes one, protocol by protocol: generators that do no I/O.
+"""Consumer handshakes for each protocol, as generators without I/O.
 
-Each yields what is to be sent, is sent what came, and returns what it has come to. Up to then consumers differ (dates, names of clients); from then on all are told the same bytes.
+Each yields bytes to send, receives the bytes that arrived, and returns a `Joined`. During the handshake,
+consumers get
+different bytes (dates, client IDs). Afterwards, all get the same bytes.
 """
 
 from __future__ import annotations
@@ -28,7 +30,7 @@ CHANNEL = "events"
 
 
 class Joined(NamedTuple):
-    """A reader that has read nothing yet, what is there for it already, and what is still to be sent."""
+    """Result of a handshake: a new parser, the bytes already received for it, and final bytes to send."""
 
     framing: Framing
     rest: bytes = b""
@@ -36,9 +38,9 @@ class Joined(NamedTuple):
 
 
 def http(path: str, *, deflate: bool = False) -> Handshake:
-    """A stream over HTTP in chunks; nchan wants to be told that they may be (TE)."""
+    """Request a chunked HTTP stream. nchan requires the TE header."""
     coding = "deflate" if deflate else "identity"
-    head, rest = yield from _head(
+    head, rest = yield from _http_exchange(
         f"GET {path} HTTP/1.1\r\nHost: localhost\r\nAccept: */*\r\nAccept-Encoding: {coding}\r\nTE: chunked\r\n\r\n",
         200,
     )
@@ -50,38 +52,40 @@ def http(path: str, *, deflate: bool = False) -> Handshake:
 
 
 def faye(path: str) -> Handshake:
-    """Bayeux over a WebSocket: handshake, subscribe, connect; Faye answers that when its time is up, which is never."""
-    _, rest = yield from _head(
+    """Perform the Bayeux handshake, subscribe and connect over a WebSocket. Faye never responds to the connect."""
+    _, rest = yield from _http_exchange(
         f"GET {path} HTTP/1.1\r\nHost: localhost\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
         "Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n",
         101,
     )
     frames = WebSocketFrames()
     frames.feed(rest)
-    asked = {"channel": "/meta/handshake", "version": "1.0", "supportedConnectionTypes": ["websocket"]}
-    client = (yield from _bayeux(frames, asked))["clientId"]
-    yield from _bayeux(
+    request = {"channel": "/meta/handshake", "version": "1.0", "supportedConnectionTypes": ["websocket"]}
+    client = (yield from _bayeux_exchange(frames, request))["clientId"]
+    yield from _bayeux_exchange(
         frames, {"channel": "/meta/subscribe", "clientId": client, "subscription": f"/{CHANNEL}"}
     )
     connect = {"channel": "/meta/connect", "clientId": client, "connectionType": "websocket"}
     return Joined(WebSocketFrames(), frames.rest, websocket_frame(json.dumps([connect]).encode()))
 
 
-def _bayeux(frames: WebSocketFrames, message: dict[str, object]) -> Generator[bytes, bytes, dict[str, str]]:
-    """Ask, and the answer."""
+def _bayeux_exchange(
+    frames: WebSocketFrames, message: dict[str, object]
+) -> Generator[bytes, bytes, dict[str, str]]:
+    """Send a Bayeux message and return its response."""
     data = yield websocket_frame(json.dumps([message]).encode())
     while True:
         for payload in frames.feed(data):
-            for answer in json.loads(payload):
-                if answer["channel"] == message["channel"]:
-                    if not answer["successful"]:
-                        raise Garbled(f"{message['channel']} was answered {answer}")
-                    return answer
+            for response in json.loads(payload):
+                if response["channel"] == message["channel"]:
+                    if not response["successful"]:
+                        raise Garbled(f"{message['channel']} was answered {response}")
+                    return response
         data = yield b""
 
 
 def zeromq(_path: str = "") -> Handshake:
-    """A SUB socket that wants everything (ZMTP 3.0: greeting, READY, a message 01 and the prefix)."""
+    """Subscribe to all messages as a ZMTP 3.0 SUB socket."""
     greeting = b"\xff" + bytes(8) + b"\x7f" + b"\x03\x00" + b"NULL".ljust(20, b"\0") + b"\0" + bytes(31)
     data = yield greeting
     while len(data) < len(greeting):
@@ -89,37 +93,39 @@ def zeromq(_path: str = "") -> Handshake:
     if data[:1] != b"\xff" or data[12:16] != b"NULL":
         raise Garbled(f"greeted by {data[:64]!r}")
     frames = ZmtpFrames()
-    answers = frames.feed(data[len(greeting) :])
-    while not answers:
-        answers = frames.feed((yield b""))
-    if not answers[0].startswith(b"\x05READY"):
-        raise Garbled(f"READY was wanted, and {answers[0]!r} came")
+    responses = frames.feed(data[len(greeting) :])
+    while not responses:
+        responses = frames.feed((yield b""))
+    if not responses[0].startswith(b"\x05READY"):
+        raise Garbled(f"READY was wanted, and {responses[0]!r} came")
     ready = b"\x05READY\x0bSocket-Type" + (3).to_bytes(4, "big") + b"SUB"
-    # A command of ours, and a message: subscribe to what begins with nothing.
+    # Our READY command, then a subscription to the empty prefix.
     return Joined(ZmtpFrames(), frames.rest, b"\x04" + bytes([len(ready)]) + ready + b"\x00\x01\x01")
 
 
 def mqtt(_path: str = "") -> Handshake:
-    """A subscriber of quality 0 (MQTT 3.1.1 sections 3.1 and 3.8)."""
+    """Connect and subscribe with QoS 0 (MQTT 3.1.1, sections 3.1 and 3.8)."""
     packets = MqttPackets()
-    # A clean session, no keep-alive, no client's name: the server makes one.
-    yield from _packet(packets, mqtt_packet(0x10, b"\x00\x04MQTT\x04\x02\x00\x00\x00\x00"), b"\x20\x00\x00")
+    # A clean session without keep-alive; the server assigns the client ID.
+    yield from _mqtt_exchange(
+        packets, mqtt_packet(0x10, b"\x00\x04MQTT\x04\x02\x00\x00\x00\x00"), b"\x20\x00\x00"
+    )
     topic = CHANNEL.encode()
     subscribe = mqtt_packet(0x82, b"\x00\x01" + len(topic).to_bytes(2, "big") + topic + b"\x00")
-    yield from _packet(packets, subscribe, b"\x90\x00\x01\x00")
+    yield from _mqtt_exchange(packets, subscribe, b"\x90\x00\x01\x00")
     return Joined(MqttPackets(), packets.rest)
 
 
-def _packet(packets: MqttPackets, asked: bytes, wanted: bytes) -> Generator[bytes, bytes, None]:
-    data = yield asked
-    while not (answers := packets.feed(data)):
+def _mqtt_exchange(packets: MqttPackets, request: bytes, expected: bytes) -> Generator[bytes, bytes, None]:
+    data = yield request
+    while not (responses := packets.feed(data)):
         data = yield b""
-    if answers[0] != wanted:
-        raise Garbled(f"wanted {wanted!r}, answered {answers[0]!r}")
+    if responses[0] != expected:
+        raise Garbled(f"wanted {expected!r}, answered {responses[0]!r}")
 
 
-def _head(request: str, status: int) -> Generator[bytes, bytes, tuple[str, bytes]]:
-    """Ask over HTTP: the answer's head in lower case, and what came behind it."""
+def _http_exchange(request: str, status: int) -> Generator[bytes, bytes, tuple[str, bytes]]:
+    """Send an HTTP request. Return the response head in lower case, and the bytes after it."""
     data = yield request.encode()
     while b"\r\n\r\n" not in data:
         data += yield b""

@@ -1,4 +1,4 @@
-"""Delays, counted in buckets of a tenth of a millisecond: exact enough, small, and those of several processes add up."""
+"""Mergeable histogram of delays, with buckets of 0.1 ms."""
 
 from __future__ import annotations
 
@@ -8,36 +8,36 @@ BUCKET_S = 1e-4
 
 
 class Delays:
-    """How many deliveries took how long."""
+    """Histogram of delivery delays."""
 
     def __init__(self, counts: dict[int, int] | None = None) -> None:
         self.counts: Counter[int] = Counter(counts)
 
     def add(self, delay_s: float, count: int = 1) -> None:
-        """So many took so long; less than nothing, as clocks are read in some order, is nothing."""
+        """Record `count` deliveries. A negative delay, caused by the order of clock reads, counts as zero."""
         self.counts[max(0, int(delay_s / BUCKET_S))] += count
 
     def merge(self, other: Delays) -> None:
-        """What another process has counted as well."""
+        """Add the counts of another histogram."""
         self.counts.update(other.counts)
 
     def __len__(self) -> int:
         return self.counts.total()
 
     def quantile_ms(self, share: float) -> float | None:
-        """The delay that `share` of the deliveries did not exceed, by the upper end of its bucket; None of nothing."""
-        wanted, seen = share * len(self), 0
+        """Return the upper bound of the bucket that holds the quantile, or None if the histogram is empty."""
+        rank, cumulative = share * len(self), 0
         for bucket in sorted(self.counts):
-            seen += self.counts[bucket]
-            if seen >= wanted:
+            cumulative += self.counts[bucket]
+            if cumulative >= rank:
                 return round((bucket + 1) * BUCKET_S * 1000, 1)
         return None
 
     def encode(self) -> list[list[int]]:
-        """As JSON has it."""
+        """Return the buckets as JSON-compatible pairs."""
         return sorted([bucket, count] for bucket, count in self.counts.items())
 
     @classmethod
     def decode(cls, pairs: list[list[int]]) -> Delays:
-        """What `encode` made."""
+        """Build a histogram from the output of `encode`."""
         return cls(dict(map(tuple, pairs)))

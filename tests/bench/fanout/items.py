@@ -1,9 +1,8 @@
-"""What is published: microblog posts in Turtle, seeded, as an item that bears its number and the time of its sending.
+"""Generated microblog posts in Turtle, wrapped in events that carry their number and send time.
 
-The paper that the experiments are of sent 25,749 posts of 881 bytes on average, which its compression took to 15 %. Those
-are no longer to be had. These are alike in what matters: 880 bytes on average, the same few properties in each, and text
-of people's words, of which some come often and most come seldom, with names, numbers and short links that never come again.
-400 of them at 4/s, together with what comes within half a second, come to 14.9 % with zlib's level 6.
+Ztreamy's paper sent 25,749 posts of 881 bytes on average, which compressed to 15 %. That data is no longer available.
+These posts match it: 880 bytes on average, the same few properties, words with a Zipf distribution, and unique names,
+numbers and links. 400 posts at 4/s, batched for half a second, compress to 14.9 % with zlib's level 6.
 """
 
 from __future__ import annotations
@@ -13,10 +12,10 @@ import re
 import time
 from itertools import accumulate
 
-# The mark of an item: when it was sent, in seconds since 1970, and its number; those before 1 are for warming up.
-# The semicolon at its end tells that no digit is still to come.
+# An event's marker: its Unix send time and its number. Numbers below 1 are for warm-up. The final semicolon shows
+# that the number is complete.
 MARK = re.compile(rb"X-Publish-Time: (\d+\.\d+);seq=(-?\d+);")
-MARK_BYTES = 64  # none is longer
+MARK_BYTES = 64  # upper bound
 
 _SYLLABLES = [each + vowel for each in "bcdfghklmnprstvw" for vowel in "aeiou"][::3]
 _PLACES = [
@@ -46,7 +45,7 @@ _POST = """@prefix dc: <http://purl.org/dc/elements/1.1/> .
 
 
 class Posts:
-    """An endless row of posts, the same for the same seed."""
+    """Seeded generator of posts."""
 
     def __init__(self, seed: int = 1) -> None:
         self._random = random.Random(seed)
@@ -55,42 +54,42 @@ class Posts:
         self._weights = list(accumulate(1 / (rank + 2) for rank in range(_WORDS)))  # Zipf's law
 
     def post(self) -> bytes:
-        """The next one."""
-        pick = self._random
-        lat, long = pick.choice(_PLACES)
-        home_lat, home_long = pick.choice(_PLACES)
-        tags = self._some(pick.randrange(3))
-        known = {
+        """Generate the next post."""
+        rng = self._random
+        lat, long = rng.choice(_PLACES)
+        home_lat, home_long = rng.choice(_PLACES)
+        tags = self._random_words(rng.randrange(3))
+        fields = {
             "lat": lat,
             "long": long,
             "home_lat": home_lat,
             "home_long": home_long,
-            "first": self._some(1)[0].title(),
-            "last": self._some(1)[0].title(),
-            "notice": pick.randrange(97_000_000, 98_000_000),
-            "user": pick.randrange(1, 300_000),
-            "conversation": pick.randrange(96_000_000, 97_000_000),
-            "day": pick.randrange(1, 29),
-            "hour": pick.randrange(24),
-            "minute": pick.randrange(60),
-            "second": pick.randrange(60),
-            "link": "".join(pick.choices(_LETTERS, k=6)),
+            "first": self._random_words(1)[0].title(),
+            "last": self._random_words(1)[0].title(),
+            "notice": rng.randrange(97_000_000, 98_000_000),
+            "user": rng.randrange(1, 300_000),
+            "conversation": rng.randrange(96_000_000, 97_000_000),
+            "day": rng.randrange(1, 29),
+            "hour": rng.randrange(24),
+            "minute": rng.randrange(60),
+            "second": rng.randrange(60),
+            "link": "".join(rng.choices(_LETTERS, k=6)),
             "tags": "".join(f'    blog:hashtag "{tag}";\n' for tag in tags),
         }
-        text = " ".join(self._some(pick.randrange(8, 24)))
-        bare = len(_POST.format(text=text, **known))
-        missing = pick.gauss(_MEAN_BYTES - bare, 30)
+        text = " ".join(self._random_words(rng.randrange(8, 24)))
+        bare = len(_POST.format(text=text, **fields))
+        missing = rng.gauss(_MEAN_BYTES - bare, 30)
         while missing > 0:
-            word = self._some(1)[0]
+            word = self._random_words(1)[0]
             text, missing = f"{text} {word}", missing - len(word) - 1
-        return _POST.format(text=text, **known).encode()
+        return _POST.format(text=text, **fields).encode()
 
-    def _some(self, count: int) -> list[str]:
+    def _random_words(self, count: int) -> list[str]:
         return self._random.choices(self._words, cum_weights=self._weights, k=count)
 
 
 def item(number: int, run: str, body: bytes, sent: float | None = None) -> bytes:
-    """The item as it is published, to each peer the same bytes; `sent` is now where it is not given."""
+    """Encode an event, identically for every server. `sent` defaults to the current time."""
     sent = time.time() if sent is None else sent
     return (
         f"Event-Id: {run}-{number}\r\nSource-Id: {run}\r\nSyntax: text/turtle\r\nApplication-Id: fanout\r\n"

@@ -1,8 +1,7 @@
-"""The figures of what was measured, like figures 3, 5 and 6 of Ztreamy's paper, as PNG and SVG beside the records.
+"""Plots of the fan-out results, after figures 3, 5 and 6 of Ztreamy's paper.
 
-    python tests/bench/fanout/plots.py [build/bench/fanout.jsonl]
-
-draws them again. Of measurements of the same the newest is drawn, where all consumers had joined. Needs matplotlib (extra: bench).
+`python tests/bench/fanout/plots.py [build/bench/fanout.jsonl]` redraws them as PNG and SVG next to the records. Each
+setting uses its newest record in which all consumers connected. Needs matplotlib (extra: bench).
 """
 
 from __future__ import annotations
@@ -27,51 +26,51 @@ Curves = dict[str, list[Record]]
 
 
 def draw(results: Path = _RESULTS) -> list[str]:
-    """Write the figures beside the records: a line for each that says where it is, or why it is not."""
+    """Write the plots next to the records, and return status lines."""
     if importlib.util.find_spec("matplotlib") is None:
         return ["no figures: matplotlib is not installed (extra: bench)"]
     if not results.is_file():
         return [f"no figures: there is no {results}"]
     newest = _newest(results)
-    by_consumers = _curves(_at_most_common_rate(newest), "consumers")
-    by_rate = _curves([record for record in newest if record["consumers"] == _RATE_CONSUMERS], "rate")
+    by_consumers = _group_curves(_at_most_common_rate(newest), "consumers")
+    by_rate = _group_curves([record for record in newest if record["consumers"] == _RATE_CONSUMERS], "rate")
     delays, costs = (
         [("delay, ms (median; dashed: 95 %)", _DELAYS)],
         [("share of a processor", _SHARE), ("µs of processor time a delivered item", _COST)],
     )
     return [
-        *_figure(results.parent / "fanout-delay", by_consumers, "consumers", delays),
-        *_figure(results.parent / "fanout-cpu", by_consumers, "consumers", costs),
-        *_figure(results.parent / "fanout-rate", by_rate, "rate", [*delays, costs[0]]),
+        *_draw_figure(results.parent / "fanout-delay", by_consumers, "consumers", delays),
+        *_draw_figure(results.parent / "fanout-cpu", by_consumers, "consumers", costs),
+        *_draw_figure(results.parent / "fanout-rate", by_rate, "rate", [*delays, costs[0]]),
     ]
 
 
-def _share(record: Record) -> float:
+def _cpu_share(record: Record) -> float:
     return float(record["server_cpu_s"] / record["wall_s"])
 
 
-# What a panel shows: values of a record, each with the style of its line.
+# The values that a panel shows, by line style.
 _DELAYS: dict[str, Callable[[Record], float]] = {
     "-": lambda record: record["p50_ms"],
     "--": lambda record: record["p95_ms"],
 }
-_SHARE = {"-": _share}
+_SHARE = {"-": _cpu_share}
 _COST: dict[str, Callable[[Record], float]] = {"-": lambda record: record["us_a_delivery"]}
 _LABELS = {"consumers": "consumers", "rate": "items a second"}
 
 
 def _newest(results: Path) -> list[Record]:
-    """The newest whole record of each measurement."""
-    found = {}
+    """Return the newest complete record of each setting."""
+    records_by_key = {}
     for line in results.read_text(encoding="utf-8").splitlines():
         record = json.loads(line)
         if record["joined"] == record["consumers"] and record["deliveries"]:
-            found[tuple(record[name] for name in ("peer", "mode", "consumers", "rate"))] = record
-    return list(found.values())
+            records_by_key[tuple(record[name] for name in ("peer", "mode", "consumers", "rate"))] = record
+    return list(records_by_key.values())
 
 
 def _at_most_common_rate(records: list[Record]) -> list[Record]:
-    """Those at the rate that most numbers of consumers were measured at."""
+    """Return the records with the rate at which the most consumer counts were measured."""
     numbers = defaultdict(set)
     for record in records:
         numbers[record["rate"]].add(record["consumers"])
@@ -79,15 +78,15 @@ def _at_most_common_rate(records: list[Record]) -> list[Record]:
     return [record for record in records if record["rate"] == rate]
 
 
-def _curves(records: list[Record], by: str) -> Curves:
-    """The records of each peer and mode, in order."""
+def _group_curves(records: list[Record], by: str) -> Curves:
+    """Group the records by server and mode, sorted by the field `by`."""
     curves: Curves = defaultdict(list)
     for record in sorted(records, key=lambda each: each[by]):
         curves[f"{record['peer']}, {record['mode']}"].append(record)
     return curves
 
 
-def _figure(
+def _draw_figure(
     path: Path, curves: Curves, by: str, panels: list[tuple[str, dict[str, Callable[[Record], float]]]]
 ) -> list[str]:
     import matplotlib as mpl
@@ -101,7 +100,7 @@ def _figure(
         1, len(panels), figsize=(7 * len(panels), 5), squeeze=False, layout="constrained"
     )
     for axis, (label, values) in zip(axes[0], panels, strict=True):
-        _panel(axis, curves, by, values)
+        _draw_panel(axis, curves, by, values)
         axis.set(xlabel=_LABELS[by], ylabel=label)
     figure.legend(*axes[0][0].get_legend_handles_labels(), loc="outside right upper", fontsize="small")
     for kind in ("png", "svg"):
@@ -110,8 +109,8 @@ def _figure(
     return [f"{path}.png and .svg"]
 
 
-def _panel(axis: Axes, curves: Curves, by: str, values: dict[str, Callable[[Record], float]]) -> None:
-    """A color for each peer, a marker for each mode; ours is thicker."""
+def _draw_panel(axis: Axes, curves: Curves, by: str, values: dict[str, Callable[[Record], float]]) -> None:
+    """Draw a panel with a color for each server and a marker for each mode."""
     from matplotlib.ticker import LogLocator, NullFormatter
 
     peers, modes = (sorted({records[0][name] for records in curves.values()}) for name in ("peer", "mode"))

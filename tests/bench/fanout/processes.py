@@ -1,4 +1,4 @@
-"""Processes beside this one: programs that are spoken to by lines of JSON, what servers have used, and open files."""
+"""Helpers for benchmark subprocesses: JSON-line control, resource usage, starting and stopping."""
 
 from __future__ import annotations
 
@@ -20,20 +20,20 @@ BUILD = TESTS.parent / "build" / "bench"
 
 
 def say(**answer: Any) -> None:
-    """One line of JSON."""
+    """Write one JSON line to standard output."""
     sys.stdout.write(json.dumps(answer) + "\n")
     sys.stdout.flush()
 
 
 def use_all_files() -> int:
-    """Raise this process's limit of open files to what it may have; those that it starts inherit it."""
-    most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
-    return most
+    """Raise the open-file limit to the hard limit, and return it. Child processes inherit the limit."""
+    hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
+    return hard_limit
 
 
 class Program:
-    """`python -m bench.fanout.<name> '<plan>'`."""
+    """Subprocess `python -m bench.fanout.<name> '<plan>'`, controlled by JSON lines."""
 
     def __init__(self, name: str, **plan: Any) -> None:
         self._name = name
@@ -46,36 +46,37 @@ class Program:
         )
         self._lines = b""
 
-    def tell(self, **order: Any) -> None:
-        """An order, which it may answer."""
+    def tell(self, **command: Any) -> None:
+        """Send a command without waiting for a reply."""
         assert self._process.stdin is not None
-        self._process.stdin.write(json.dumps(order).encode() + b"\n")
+        self._process.stdin.write(json.dumps(command).encode() + b"\n")
 
     def answer(self, timeout_s: float) -> dict[str, Any]:
-        """Its next line.
+        """Read the next reply.
 
         Raises:
-            TimeoutError, RuntimeError: there is none in time; it has ended.
+            TimeoutError: No reply arrived in time.
+            RuntimeError: The process has exited.
         """
         assert self._process.stdout is not None
-        out, until = self._process.stdout.fileno(), time.monotonic() + timeout_s
+        out, deadline = self._process.stdout.fileno(), time.monotonic() + timeout_s
         while b"\n" not in self._lines:
-            if not select.select([out], [], [], max(0.0, until - time.monotonic()))[0]:
+            if not select.select([out], [], [], max(0.0, deadline - time.monotonic()))[0]:
                 raise TimeoutError(f"{self._name} said nothing for {timeout_s} s")
             if not (data := os.read(out, 1 << 20)):
                 raise RuntimeError(f"{self._name} ended with {self._process.wait()}")
             self._lines += data
         line, self._lines = self._lines.split(b"\n", 1)
-        found: dict[str, Any] = json.loads(line)
-        return found
+        reply: dict[str, Any] = json.loads(line)
+        return reply
 
-    def ask(self, timeout_s: float = 60, **order: Any) -> dict[str, Any]:
-        """An order and its answer."""
-        self.tell(**order)
+    def ask(self, timeout_s: float = 60, **command: Any) -> dict[str, Any]:
+        """Send a command and return its reply."""
+        self.tell(**command)
         return self.answer(timeout_s)
 
     def stop(self) -> None:
-        """Its input ends, and it does."""
+        """Stop the process by closing its input."""
         assert self._process.stdin is not None
         assert self._process.stdout is not None
         self._process.stdin.close()
@@ -88,25 +89,25 @@ class Program:
 
 
 def cpu_s(pids: list[int]) -> float:
-    """Processor time of these processes, in the system too, to the nanosecond (clock_getcpuclockid(3)).
+    """Return the total user and system CPU time of the processes (clock_getcpuclockid(3)).
 
-    What /proc says is in ticks of 10 ms, which is a thousand deliveries.
+    /proc counts in ticks of 10 ms, which is a thousand deliveries.
     """
     return sum(time.clock_gettime((~pid << 3) | 2) for pid in pids)
 
 
 def resident_kb(pids: list[int]) -> float:
-    """What they have in memory; what they share is counted by shares."""
+    """Return the total proportional set size of the processes, in KB."""
     return sum(psutil.Process(pid).memory_full_info().pss for pid in pids) / 1024
 
 
 def family(pid: int) -> list[int]:
-    """It and all that it has started."""
+    """Return the IDs of a process and all its descendants."""
     return [pid, *(child.pid for child in psutil.Process(pid).children(recursive=True))]
 
 
 def free_port() -> int:
-    """One that nobody listens on now."""
+    """Return an unused TCP port."""
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
         port: int = probe.getsockname()[1]
@@ -119,17 +120,17 @@ def started(
     """Start a server and wait until it listens.
 
     Raises:
-        RuntimeError: it ends instead, or takes longer than 15 s; says what it said.
+        RuntimeError: The server exited or took more than 15 s. The message includes its output.
     """
     with log.open("wb") as out:
         process = subprocess.Popen(command, stdout=out, stderr=out, env=os.environ | (env or {}))
-    until = time.monotonic() + 15
+    deadline = time.monotonic() + 15
     while True:
         try:
             socket.create_connection(("127.0.0.1", port), 1).close()
             return process
         except OSError as error:
-            if process.poll() is not None or time.monotonic() > until:
+            if process.poll() is not None or time.monotonic() > deadline:
                 process.kill()
                 process.wait()
                 raise RuntimeError(f"{command[0]} does not listen: {log.read_text()}") from error
@@ -137,7 +138,7 @@ def started(
 
 
 def ended(process: subprocess.Popen[bytes]) -> None:
-    """Ask it to end, and make it."""
+    """Terminate a process, and kill it after 10 s."""
     process.terminate()
     try:
         process.wait(10)

@@ -1,4 +1,4 @@
-"""Where items are published to: a request each for HTTP and Faye, one connection for MQTT and ZeroMQ."""
+"""Publishing clients: one request per event for HTTP and Faye, one connection for MQTT and ZeroMQ."""
 
 from __future__ import annotations
 
@@ -16,20 +16,22 @@ _TYPE = "application/ztreamy-event"
 
 
 class HttpSink:
-    """Requests over connections that are kept; each is on one that waits for nothing."""
+    """HTTP publisher that sends each request on an idle keep-alive connection."""
 
     def __init__(self, host: str, port: int, path: str) -> None:
         self._host, self._port, self._path = host, port, path
-        self._free: list[tuple[asyncio.StreamReader, asyncio.StreamWriter]] = []
+        self._idle_connections: list[tuple[asyncio.StreamReader, asyncio.StreamWriter]] = []
         self.content_type = _TYPE
 
-    def body(self, made: bytes) -> bytes:
-        """The request's, of the item."""
-        return made
+    def body(self, event: bytes) -> bytes:
+        """Build the request body for an event."""
+        return event
 
     async def publish(self, make: Callable[[], bytes]) -> None:
         reader, writer = (
-            self._free.pop() if self._free else await asyncio.open_connection(self._host, self._port)
+            self._idle_connections.pop()
+            if self._idle_connections
+            else await asyncio.open_connection(self._host, self._port)
         )
         body = self.body(make())
         writer.write(
@@ -38,26 +40,26 @@ class HttpSink:
             + body
         )
         head = await reader.readuntil(b"\r\n\r\n")
-        await reader.readexactly(_length(head))
+        await reader.readexactly(_content_length(head))
         if not head.split(b" ", 2)[1].startswith(b"2"):
             writer.close()
             raise OSError(f"answered {head[:200]!r}")
-        self._free.append((reader, writer))
+        self._idle_connections.append((reader, writer))
 
 
 class FayeSink(HttpSink):
-    """Bayeux messages in requests, which need no handshake."""
+    """Publisher of Bayeux messages over HTTP, which needs no handshake."""
 
     def __init__(self, host: str, port: int, path: str) -> None:
         super().__init__(host, port, path)
         self.content_type = "application/json"
 
-    def body(self, made: bytes) -> bytes:
-        return json.dumps({"channel": f"/{CHANNEL}", "data": made.decode()}).encode()
+    def body(self, event: bytes) -> bytes:
+        return json.dumps({"channel": f"/{CHANNEL}", "data": event.decode()}).encode()
 
 
 class MqttSink:
-    """PUBLISH of quality 0 (MQTT 3.1.1 section 3.3), which is not answered."""
+    """Publisher with QoS 0 (MQTT 3.1.1, section 3.3), which gets no acknowledgment."""
 
     def __init__(self, writer: asyncio.StreamWriter) -> None:
         self._writer = writer
@@ -92,8 +94,8 @@ async def _faye(host: str, port: int, path: str) -> FayeSink:
 async def _mqtt(host: str, port: int, _path: str) -> MqttSink:
     reader, writer = await asyncio.open_connection(host, port)
     writer.write(mqtt_packet(0x10, b"\x00\x04MQTT\x04\x02\x00\x00\x00\x00"))
-    if (answer := await reader.readexactly(4)) != b"\x20\x02\x00\x00":
-        raise OSError(f"CONNECT was answered {answer!r}")
+    if (reply := await reader.readexactly(4)) != b"\x20\x02\x00\x00":
+        raise OSError(f"CONNECT was answered {reply!r}")
     return MqttSink(writer)
 
 
@@ -101,7 +103,7 @@ async def _zeromq(host: str, port: int, _path: str) -> ZmqSink:
     return ZmqSink(host, port)
 
 
-def _length(head: bytes) -> int:
+def _content_length(head: bytes) -> int:
     for line in head.lower().split(b"\r\n"):
         if line.startswith(b"content-length:"):
             return int(line.split(b":")[1])

@@ -1,4 +1,4 @@
-"""A crowd: what is lost, comes twice or late is counted to each consumer, whatever pieces the bytes come in."""
+"""A crowd counts lost, duplicate and reordered events per consumer, however the bytes are split."""
 
 from __future__ import annotations
 
@@ -16,37 +16,36 @@ HEAD = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
 
 
 def chunk(number, sent=None):
-    made = item(number, "abcdef01", b"body", sent)
-    return b"%x\r\n%s\r\n" % (len(made), made)
+    event = item(number, "abcdef01", b"body", sent)
+    return b"%x\r\n%s\r\n" % (len(event), event)
 
 
 @pytest.mark.parametrize("step", [1, 5, 100, 1000])
-def test_a_place_is_all_that_came_however_it_came(step):
-    """Those who read in other pieces come to the same place, and each item is told once."""
+def test_stream_state_does_not_depend_on_chunking(step):
     places = Places()
     wire = b"".join(chunk(number, 1.5) for number in (1, 2, 3))
     whole = places.step(places.start(Chunks()), wire)
-    place, told = places.start(Chunks()), []
+    state, events = places.start(Chunks()), []
     for at in range(0, len(wire), step):
-        taken = places.step(place, wire[at : at + step])
-        place, told = taken.to, told + taken.items
-    assert place is whole.to
-    assert told == whole.items == [(1, 1.5), (2, 1.5), (3, 1.5)]
+        transition = places.step(state, wire[at : at + step])
+        state, events = transition.to, events + transition.items
+    assert state is whole.to
+    assert events == whole.items == [(1, 1.5), (2, 1.5), (3, 1.5)]
 
 
-def test_places_that_nobody_will_come_to_are_forgotten():
+def test_unreachable_states_are_evicted():
     places = Places()
-    start = place = places.start(Chunks())
+    start = state = places.start(Chunks())
     for number in range(1, 50):
-        place = places.step(place, chunk(number)).to
-    places.forget({place})
+        state = places.step(state, chunk(number)).to
+    places.forget({state})
     assert len(places) == 2
     assert places.start(Chunks()) is start
-    assert places.step(place, chunk(50)).to.seen.bit_count() == 50
+    assert places.step(state, chunk(50)).to.seen.bit_count() == 50
 
 
 class Server:
-    """Accepts so many, and tells each what it is given for it; closes those it is given None for."""
+    """Stream server that accepts `count` consumers and sends each the events that a test chooses."""
 
     def __init__(self, count):
         self._listener = socket.create_server(("127.0.0.1", 0))
@@ -62,8 +61,8 @@ class Server:
             peer.sendall(HEAD)
             self.peers.append(peer)
 
-    def tell(self, place, *numbers):
-        self.peers[place].sendall(b"".join(chunk(number, time.time()) for number in numbers))
+    def tell(self, state, *numbers):
+        self.peers[state].sendall(b"".join(chunk(number, time.time()) for number in numbers))
 
     def close(self):
         self._thread.join(5)
@@ -74,7 +73,7 @@ class Server:
 
 @pytest.fixture
 def served():
-    """A server and its crowd of five."""
+    """Server with a crowd of five connected consumers."""
     server = Server(5)
     crowd = Crowd(server.address, lambda: http("/"), "127.0.0.2")
     crowd.join(5, 1000, time.monotonic() + 5)
@@ -91,10 +90,10 @@ def read(crowd, items):
     assert crowd.items == items
 
 
-def test_what_each_missed_is_counted(served):
+def test_lost_duplicate_and_reordered_events_are_counted(served):
     server, crowd = served
-    for place in range(5):
-        server.tell(place, -5, 1)
+    for state in range(5):
+        server.tell(state, -5, 1)
     read(crowd, 10)
     server.tell(0, 2, 3)
     server.tell(1, 3)  # 2 is lost
@@ -109,8 +108,7 @@ def test_what_each_missed_is_counted(served):
     assert crowd.delays.quantile_ms(1.0) < 5000
 
 
-def test_who_is_refused_does_not_join():
-    """And the reason is kept."""
+def test_refused_consumer_is_recorded_with_its_reason():
     with socket.create_server(("127.0.0.1", 0)) as listener:
 
         def answer():
@@ -129,7 +127,7 @@ def test_who_is_refused_does_not_join():
     crowd.close()
 
 
-def test_garbled_bytes_end_it():
+def test_invalid_chunk_raises_garbled():
     places = Places()
     with pytest.raises(Garbled):
         places.step(places.start(Chunks()), b"no chunk at all, but some text")

@@ -1,4 +1,4 @@
-"""The readers: any split gives the same payloads, a copy reads on by itself, and what is no frame is refused."""
+"""The message parsers accept any split, can be copied, and reject invalid frames."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ WIRE = {
 
 @pytest.mark.parametrize("name", WIRE)
 @pytest.mark.parametrize("step", [1, 7, 1000, 10**6])
-def test_any_split_gives_the_same(name, step):
+def test_payloads_do_not_depend_on_chunking(name, step):
     make, wire, payloads = WIRE[name]
     reader = make()
     pieces = [wire[at : at + step] for at in range(0, len(wire), step)]
@@ -65,14 +65,14 @@ def test_any_split_gives_the_same(name, step):
 
 
 @pytest.mark.parametrize("name", WIRE)
-def test_a_copy_reads_on_by_itself(name):
+def test_copied_parser_continues_independently(name):
     make, wire, payloads = WIRE[name]
     reader = make()
     half = len(wire) // 2
-    begun = reader.feed(wire[:half])
+    first_payloads = reader.feed(wire[:half])
     copy = reader.copy()
-    assert begun + copy.feed(wire[half:]) == payloads
-    assert begun + reader.feed(wire[half:]) == payloads
+    assert first_payloads + copy.feed(wire[half:]) == payloads
+    assert first_payloads + reader.feed(wire[half:]) == payloads
 
 
 @pytest.mark.parametrize(
@@ -87,13 +87,13 @@ def test_a_copy_reads_on_by_itself(name):
         (MqttPackets(), b"\x30\xff\xff\xff\xff\x01"),
     ],
 )
-def test_what_is_no_frame_is_refused(reader, wire):
+def test_invalid_frame_raises_garbled(reader, wire):
     with pytest.raises(Garbled):
         reader.feed(wire)
 
 
 @pytest.mark.parametrize("size", [1, 125, 126, 3000])
-def test_a_client_s_frame_is_masked_with_zeros(size):
+def test_client_frame_is_masked_with_zeros(size):
     frame = websocket_frame(b"x" * size)
     assert frame[1] & 0x80
     assert frame.endswith(bytes(4) + b"x" * size)

@@ -1,4 +1,4 @@
-"""The handshakes, against the servers themselves where they are installed: who joined is told an item."""
+"""The handshakes work against each server that is installed."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ MODES = [(name, mode) for name, peer in PEERS.items() for mode in peer.modes]
 
 
 @pytest.mark.parametrize(("name", "mode"), MODES, ids=[f"{name}, {mode}" for name, mode in MODES])
-def test_who_joined_is_told_an_item(name, mode):
+def test_connected_consumers_receive_every_event(name, mode):
     if why := PEERS[name].missing():
         pytest.skip(why)
     BUILD.mkdir(parents=True, exist_ok=True)
@@ -25,7 +25,7 @@ def test_who_joined_is_told_an_item(name, mode):
         crowd = Crowd((address.host, address.port), lambda: handshake(address.path), "127.0.0.2")
         crowd.join(3, 100, time.monotonic() + 10)
         assert len(crowd) == 3, crowd.refused
-        time.sleep(0.3)  # ZeroMQ and Faye do not answer the last of what they are told
+        time.sleep(0.3)  # ZeroMQ and Faye do not acknowledge the last handshake message
         port = address.publish_port or address.port
         sink = {"sink": address.sink, "host": address.host, "port": port, "path": address.publish_path}
         publisher = Program("publisher", **sink, rate=100, seed=1)

@@ -1,4 +1,4 @@
-"""Delays: quantiles to a tenth of a millisecond, and sums over processes."""
+"""The delay histogram: quantiles to 0.1 ms, and merging across processes."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import random
 from bench.fanout.histogram import Delays
 
 
-def test_quantiles_are_those_of_the_sorted_values():
+def test_quantiles_match_the_sorted_values():
     values = [random.Random(n).expovariate(20) for n in range(1000)]
     delays = Delays()
     for value in values:
@@ -18,11 +18,11 @@ def test_quantiles_are_those_of_the_sorted_values():
         assert exact <= delays.quantile_ms(share) <= exact + 0.11
 
 
-def test_nothing_has_no_quantile():
+def test_empty_histogram_has_no_quantile():
     assert Delays().quantile_ms(0.5) is None
 
 
-def test_two_processes_add_up():
+def test_merged_histogram_has_the_sum_of_counts():
     one, other, both = Delays(), Delays(), Delays()
     one.add(0.001, 3)
     other.add(0.25)
@@ -33,7 +33,7 @@ def test_two_processes_add_up():
     assert len(one) == 4
 
 
-def test_a_clock_that_was_read_too_early_is_no_delay():
+def test_negative_delay_counts_as_zero():
     delays = Delays()
     delays.add(-0.002)
     assert delays.quantile_ms(1.0) == 0.1

@@ -1,4 +1,4 @@
-"""The items: as many bytes as the paper's, as compressible, the same for the same seed, and found again by their mark."""
+"""The generated events match the paper's size and compressibility, and are reproducible."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from bench.fanout.items import MARK, MARK_BYTES, Posts, item
 from triplewire.broker.wire.item_reader import ItemReader
 
 
-def test_posts_are_as_long_as_the_paper_s():
+def test_posts_have_the_mean_size_of_the_paper():
     posts = Posts(5)
     assert 860 < mean(len(posts.post()) for _ in range(2000)) < 900
 
 
-def test_a_seed_is_a_row_of_posts():
+def test_same_seed_gives_the_same_posts():
     once, again, other = Posts(1), Posts(1), Posts(2)
     first = [once.post() for _ in range(20)]
     assert first == [again.post() for _ in range(20)]
@@ -24,8 +24,7 @@ def test_a_seed_is_a_row_of_posts():
     assert len(set(first)) == 20
 
 
-def test_posts_compress_as_the_paper_s():
-    """400 of them, Poisson 4/s, what comes within half a second together: 15 %."""
+def test_batched_posts_compress_to_15_percent():
     posts, times, deflate = Posts(1), random.Random(2), zlib.compressobj(6)
     now, plain, compressed, batches = 0.0, 0, 0, {}
     for number in range(400):
@@ -38,14 +37,13 @@ def test_posts_compress_as_the_paper_s():
     assert 0.14 < compressed / plain < 0.16
 
 
-def test_an_item_bears_its_number_and_its_time():
+def test_event_marker_has_number_and_send_time():
     mark = MARK.search(item(-999, "abcdef01", b"body", 1732798000.25))
     assert (int(mark[2]), float(mark[1])) == (-999, 1732798000.25)
     assert len(mark[0]) <= MARK_BYTES
 
 
-def test_an_item_is_one_to_our_gate():
-    """What is measured is what the gate takes, the whole of it."""
+def test_broker_parser_accepts_generated_events():
     posts = Posts(1)
     made = item(1, "abcdef01", posts.post()) + item(2, "abcdef01", posts.post())
     assert len(list(ItemReader().feed(made))) == 2

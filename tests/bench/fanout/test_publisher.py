@@ -1,4 +1,4 @@
-"""The publisher: in an open loop, by the same plan each time, and what it is not told is an error."""
+"""The publisher follows a reproducible open-loop schedule and reports refusals."""
 
 from __future__ import annotations
 
@@ -10,17 +10,17 @@ import time
 from bench.fanout.items import MARK
 from bench.fanout.processes import Program
 
-ANSWER = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"
+OK_RESPONSE = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"
 
 
 class Sink:
-    """Takes requests over any number of connections; answers with these bytes, or never."""
+    """HTTP server that records events, and sends a fixed response or none."""
 
-    def __init__(self, answer):
-        self._answer = answer
+    def __init__(self, response):
+        self._response = response
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.port = self._listener.getsockname()[1]
-        self.taken = []
+        self.received = []
         self._peers = []
         threading.Thread(target=self._accept, daemon=True).start()
 
@@ -37,9 +37,9 @@ class Sink:
         with peer:
             while data := peer.recv(100_000):
                 for mark in MARK.finditer(data):
-                    self.taken.append((int(mark[2]), float(mark[1]), time.time()))
-                if self._answer:
-                    peer.sendall(self._answer)
+                    self.received.append((int(mark[2]), float(mark[1]), time.time()))
+                if self._response:
+                    peer.sendall(self._response)
 
     def close(self):
         self._listener.close()
@@ -48,42 +48,41 @@ class Sink:
                 peer.shutdown(socket.SHUT_RDWR)
 
 
-def published(answer, *, rate, items):
-    """What a sink got, and what the publisher said."""
-    sink = Sink(answer)
+def run_publisher(response, *, rate, items):
+    """Run the publisher. Return the received events and the publisher's two replies."""
+    sink = Sink(response)
     program = Program("publisher", sink="http", host="127.0.0.1", port=sink.port, path="/", rate=rate, seed=1)
     program.tell(go=items)
     sent = program.answer(20)
-    said = program.answer(20) if answer else None
-    time.sleep(0.3 if not answer else 0)
+    report = program.answer(20) if response else None
+    time.sleep(0.3 if not response else 0)
     sink.close()
     program.stop()
-    return sorted(sink.taken), sent, said
+    return sorted(sink.received), sent, report
 
 
-def test_each_item_is_stamped_as_it_is_sent():
-    taken, sent, said = published(ANSWER, rate=100, items=20)
-    assert [number for number, _, _ in taken] == list(range(1, 21))
-    assert all(0 <= came - stamped < 1 for _, stamped, came in taken)
-    assert (said["answered"], said["errors"]) == (20, [])
+def test_each_event_carries_its_send_time():
+    received, sent, report = run_publisher(OK_RESPONSE, rate=100, items=20)
+    assert [number for number, _, _ in received] == list(range(1, 21))
+    assert all(0 <= received_at - stamped < 1 for _, stamped, received_at in received)
+    assert (report["answered"], report["errors"]) == (20, [])
     assert sent["sent_s"] > 0
 
 
-def test_the_times_between_items_are_the_same_each_time():
-    """As far as a process can be on time."""
-    one, other = (published(ANSWER, rate=50, items=15)[0] for _ in range(2))
+def test_schedule_is_reproducible():
+    one, other = (run_publisher(OK_RESPONSE, rate=50, items=15)[0] for _ in range(2))
     for (_, at, _), (_, again, _) in zip(one, other, strict=True):
         assert abs((at - one[0][1]) - (again - other[0][1])) < 0.2
 
 
-def test_no_item_waits_for_an_answer():
-    taken, _, _ = published(b"", rate=100, items=10)
-    assert [number for number, _, _ in taken] == list(range(1, 11))
+def test_events_do_not_wait_for_responses():
+    received, _, _ = run_publisher(b"", rate=100, items=10)
+    assert [number for number, _, _ in received] == list(range(1, 11))
 
 
-def test_what_is_not_taken_is_an_error():
-    _, _, said = published(
+def test_refused_event_is_reported_as_an_error():
+    _, _, report = run_publisher(
         b"HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n", rate=100, items=3
     )
-    assert said["answered"] == 0
-    assert "503" in said["errors"][0]
+    assert report["answered"] == 0
+    assert "503" in report["errors"][0]

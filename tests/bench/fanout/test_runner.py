@@ -1,4 +1,4 @@
-"""One measurement, small, of our own broker: by several generators, with workers, and its record."""
+"""A small measurement of our broker, with several consumer processes."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from bench.fanout.runner import Plan, measure
 
 
 @pytest.mark.parametrize(("mode", "processes"), [(PLAIN, 2), (DEFLATE, 1)], ids=["two workers", "deflate"])
-def test_a_record_tells_what_came_of_it(mode, processes, tmp_path, monkeypatch):
+def test_record_has_plausible_counts_and_timings(mode, processes, tmp_path, monkeypatch):
     monkeypatch.setattr(runner, "RESULTS", tmp_path / "fanout.jsonl")
     monkeypatch.setattr(runner, "MOST_A_PROCESS", 20)  # so these are three generators
     record = measure(Plan(PEERS["triplewire"], mode, 50, 40.0, 8, processes))

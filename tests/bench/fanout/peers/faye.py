@@ -1,4 +1,4 @@
-"""Faye, a Bayeux server for Node.js, which the paper compares with; npm puts it under build/, at the first start."""
+"""Faye, the Bayeux server for Node.js that Ztreamy's paper compares with. It is installed under build/ on first use."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from .peer import Address, Peer
 
 _VERSION = "1.4.3"
 _FOLDER = BUILD / "node"
-# A consumer's connect is held for as long as a run takes: with WebSockets its answer carries no items.
+# The connect request stays open for the whole run: over WebSockets, its response carries no events.
 _SERVER = """
 const http = require('http'), faye = require('faye');
 const server = http.createServer();
@@ -22,7 +22,7 @@ server.listen({port: Number(process.argv[2]), host: '127.0.0.1', backlog: 4096})
 
 
 class Faye(Peer):
-    """One channel."""
+    """Faye server with one channel."""
 
     name = "faye"
 
@@ -50,13 +50,13 @@ class Faye(Peer):
 
 
 def _install() -> str:
-    """Why it could not be; empty where it is."""
+    """Install Faye. Return the reason for a failure, or an empty string."""
     if shutil.which("npm") is None:
         return "npm is not installed"
     _FOLDER.mkdir(parents=True, exist_ok=True)
     command = ["npm", "install", "--no-audit", "--no-fund", "--prefix", str(_FOLDER), f"faye@{_VERSION}"]
     try:
-        done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
+        result = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
     except subprocess.TimeoutExpired:
         return f"npm did not fetch faye@{_VERSION} within 120 s"
-    return "" if done.returncode == 0 else f"npm did not fetch faye@{_VERSION}: {done.stderr[-300:]}"
+    return "" if result.returncode == 0 else f"npm did not fetch faye@{_VERSION}: {result.stderr[-300:]}"

@@ -1,4 +1,4 @@
-"""Mosquitto, an MQTT broker in C, at quality 0."""
+"""Mosquitto, an MQTT broker in C, with QoS 0."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ log_type error
 
 
 class Mosquitto(Peer):
-    """One topic."""
+    """Mosquitto server with one topic."""
 
     name = "mosquitto"
 

@@ -1,6 +1,6 @@
-"""nginx with nchan, the best of the servers in C: Debian's nginx and libnginx-mod-nchan.
+"""nginx with nchan, from Debian's packages nginx and libnginx-mod-nchan.
 
-Plain only: what nchan sends in chunks does not go through nginx's gzip filter.
+Only the plain mode is measured, because nchan's chunks bypass nginx's gzip filter.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ http {{
 
 
 class Nginx(Peer):
-    """One channel, whose messages are chunks of HTTP responses that don't end."""
+    """nginx server with one nchan channel, delivered as chunks of endless HTTP responses."""
 
     name = "nchan"
     several = True

@@ -1,4 +1,4 @@
-"""What a peer is to the benchmark: a server that can be started, and where its consumers and publishers go."""
+"""Base class of the servers under test, with their delivery modes and addresses."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Mode:
-    """How items are to leave: at once, or together with what comes within a window; compressed or not."""
+    """Delivery mode: the batch window, and whether batches are compressed."""
 
     window_s: float = 0.0
     deflate: bool = False
@@ -32,7 +32,7 @@ PLAIN, WINDOW, DEFLATE = Mode(), Mode(0.5), Mode(0.5, deflate=True)
 
 @dataclass(frozen=True)
 class Address:
-    """Where a peer serves, what is spoken there (handshakes, sinks), and which processes are it."""
+    """Ports, paths, protocols and process IDs of a running server."""
 
     pids: list[int]
     port: int
@@ -45,11 +45,11 @@ class Address:
 
 
 class Peer:
-    """A server in one of its modes, made of so many processes where it can be several."""
+    """Server under test, with its delivery mode and number of processes."""
 
     name = ""
     modes: tuple[Mode, ...] = (PLAIN,)
-    several = False  # then it has as many consumers as its processes may have files
+    several = False  # whether it can use several processes, and so exceed the open-file limit of one
 
     def __init__(self, mode: Mode, processes: int = 1) -> None:
         self.mode, self.processes = mode, processes
@@ -58,26 +58,26 @@ class Peer:
 
     @staticmethod
     def missing() -> str:
-        """Why it can't be measured here; empty where it can."""
+        """Return the reason why the server cannot run here, or an empty string."""
         raise NotImplementedError
 
     def start(self) -> Address:
-        """Start it, and wait until it serves.
+        """Start the server and wait until it listens.
 
         Raises:
-            RuntimeError: it does not; says what it said.
+            RuntimeError: The server did not start. The message includes its output.
         """
         raise NotImplementedError
 
     def stop(self) -> None:
-        """End it, all of it."""
+        """Stop the server and remove its files."""
         if self._process is not None:
             ended(self._process)
         if self._folder is not None:
             self._folder.cleanup()
 
     def _configured(self, text: str) -> str:
-        """The path of a file with this configuration, in a folder that goes with the peer."""
+        """Write a configuration file to a temporary folder, and return its path."""
         self._folder = self._folder or tempfile.TemporaryDirectory(prefix=f"fanout-{self.name}-")
         path = Path(self._folder.name) / "server.conf"
         path.write_text(text)
@@ -85,5 +85,5 @@ class Peer:
 
 
 def program(name: str) -> str | None:
-    """Where a server is installed, also where only administrators have it on their PATH."""
+    """Find a server's executable, also in the sbin folders."""
     return shutil.which(name, path=f"/usr/sbin:/usr/local/sbin:{os.environ.get('PATH', '')}")

@@ -1,4 +1,4 @@
-"""Ours: `triplewire serve`, with its workers where it is to be several processes."""
+"""Triplewire as a server under test, with stream workers for several processes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""ZeroMQ: a process with a PUB socket, fed through a PULL socket; libzmq does all of it in C++, by one I/O thread."""
+"""ZeroMQ: a process with a PUB socket that is fed through a PULL socket. libzmq uses one I/O thread."""
 
 from __future__ import annotations
 
@@ -13,18 +13,18 @@ _PROGRAM = """
 import sys, zmq
 context = zmq.Context()
 context.set(zmq.MAX_SOCKETS, 1023)
-taken, told = context.socket(zmq.PULL), context.socket(zmq.PUB)
-told.set(zmq.SNDHWM, 100000)
-told.set(zmq.BACKLOG, 4096)
-taken.bind(f"tcp://127.0.0.1:{sys.argv[2]}")
-told.bind(f"tcp://127.0.0.1:{sys.argv[1]}")
+source, publisher = context.socket(zmq.PULL), context.socket(zmq.PUB)
+publisher.set(zmq.SNDHWM, 100000)
+publisher.set(zmq.BACKLOG, 4096)
+source.bind(f"tcp://127.0.0.1:{sys.argv[2]}")
+publisher.bind(f"tcp://127.0.0.1:{sys.argv[1]}")
 while True:
-    told.send(taken.recv(copy=False), copy=False)
+    publisher.send(source.recv(copy=False), copy=False)
 """
 
 
 class ZeroMQ(Peer):
-    """One PUB socket."""
+    """ZeroMQ server with one PUB socket."""
 
     name = "zeromq"
 
