@@ -1,6 +1,6 @@
 """The operations of an update (SPARQL 1.1 Update, 3), built from the parser's tree.
 
-Applications send the same update again and again with other constants. `UpdateParser` parses their shape once, with
+Applications send the same update again and again with other constants. `OperationParser` parses their shape once, with
 placeholders for the constants, and caches the operations. For each text it then only puts in the constants.
 """
 
