@@ -53,9 +53,9 @@ class RowCounter:
 class Observations(pw.io.python.ConnectorSubject):
     """Pathway connector that feeds the observations and measures the times."""
 
-    def __init__(self, told):
+    def __init__(self, counter):
         super().__init__()
-        self.counter = told
+        self.counter = counter
         self.measured = {}
 
     def observe(self, number):

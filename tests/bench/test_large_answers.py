@@ -90,7 +90,7 @@ def measure(query, rows):
 @pytest.fixture(scope="module")
 def table():
     results = Table(
-        "an update that changes one row; us, but where said",
+        "an update that changes one row; times in us unless noted",
         *(
             "query",
             "rows",
@@ -99,7 +99,7 @@ def table():
             "p99",
             f": {FEW_ROWS} rows",
             "first results s",
-            "MB kept",
+            "MB retained",
             "MB peak",
         ),
     )

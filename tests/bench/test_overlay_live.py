@@ -287,8 +287,8 @@ def test_delays_are_close_to_unicast_and_to_the_tracker_estimate(count, rounds, 
     print(
         f"linked at first with a mean of {first:.1f}; at rest after {took_s:.0f} s;"
         f" {unchanged_links / (DEGREE * count):.1%} of the links were there to the end;"
-        f" told : quickest {mean_reported / mean:.4f}, single routes off by {quantile(off, 0.5):.1%} (median),"
-        f" {quantile(off, 0.95):.1%} (p95), told more than the median by at most {max(over):.2f} ms"
+        f" reported : fastest {mean_reported / mean:.4f}, single routes off by {quantile(off, 0.5):.1%} (median),"
+        f" {quantile(off, 0.95):.1%} (p95), reported above the median by at most {max(over):.2f} ms"
     )
     assert mean / unicast <= most_rdp
     assert quantile(least.values(), 0.99) <= 1.15 * quantile(direct.values(), 0.99)
@@ -401,7 +401,7 @@ def test_throughput_of_one_relay(per_s, parcel_s):
     table.add("items a parcel", spent["items"] / spent["parcels"])
     table.add("copies that came, an item", 1 + spent["duplicate_items"] / spent["items"])
     table.add("copies passed on, a parcel", spent["data_out"] / spent["parcels"])
-    table.add("let go, or asked for again", spent["dropped"] + spent["wants"])
+    table.add("dropped or requested again", spent["dropped"] + spent["wants"])
     table.add("us of processor an item", 1e6 * busy / spent["items"])
     table.add("us of processor a parcel", 1e6 * busy / spent["parcels"])
     table.add("items a second of processor", spent["items"] / busy)

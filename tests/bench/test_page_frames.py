@@ -13,13 +13,13 @@ ROWS = 100_000
 RATE = 100
 SECONDS = 4
 MEASURE = """seconds => new Promise(resolve => {
-    const found = [];
+    const intervals = [];
     let last = performance.now();
     const end = last + seconds * 1000;
     const step = now => {
-        found.push(now - last);
+        intervals.push(now - last);
         last = now;
-        if (now < end) requestAnimationFrame(step); else resolve(found.slice(1));
+        if (now < end) requestAnimationFrame(step); else resolve(intervals.slice(1));
     };
     requestAnimationFrame(step);
 })"""

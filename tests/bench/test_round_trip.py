@@ -50,8 +50,8 @@ REQUESTS = {
 }
 MODES = {
     "in memory": [],
-    "kept": ["--data", "{data}"],
-    "kept, fsync always": ["--data", "{data}", "--set=journal.fsync=always"],
+    "persistent": ["--data", "{data}"],
+    "persistent, fsync always": ["--data", "{data}", "--set=journal.fsync=always"],
     "on disk": ["--data", "{data}", "--set=store.engine=disk"],
 }
 
@@ -85,7 +85,7 @@ def test_small_request_rates_compared_with_oxigraph(mode, tmp_path):
 
 
 @pytest.mark.parametrize("busy", [0, 2])
-@pytest.mark.parametrize("mode", ["in memory", "kept"])
+@pytest.mark.parametrize("mode", ["in memory", "persistent"])
 def test_notification_latency(mode, busy, tmp_path):
     """`busy` is the number of competing CPU-bound processes."""
     arguments = [argument.format(data=tmp_path) for argument in MODES[mode]]

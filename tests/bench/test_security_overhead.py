@@ -124,7 +124,7 @@ def _folder(parent, name):
 def _print(sessions, used):
     table = Table(
         f"the chat, {MESSAGES:,} messages to each broker in turn; ms from sending, CPU us a message",
-        *("broker", "p50 received", "p99", "p50 done", "p99", "CPU", "p50 heard : open", "CPU : open"),
+        *("broker", "p50 received", "p99", "p50 done", "p99", "CPU", "p50 received : open", "CPU : open"),
     )
     base = sessions["open"]
     cpu = {
@@ -132,12 +132,12 @@ def _print(sessions, used):
         for name, session in sessions.items()
     }
     for name, session in sessions.items():
-        heard, ended = session.delivery_times[WARM_UP:], session.completion_times[WARM_UP:]
+        delivered, ended = session.delivery_times[WARM_UP:], session.completion_times[WARM_UP:]
         table.add(
             name,
-            *(quantile(times, share) * 1e3 for times in (heard, ended) for share in (0.5, 0.99)),
+            *(quantile(times, share) * 1e3 for times in (delivered, ended) for share in (0.5, 0.99)),
             cpu[name],
-            quantile(heard, 0.5) / quantile(base.delivery_times[WARM_UP:], 0.5),
+            quantile(delivered, 0.5) / quantile(base.delivery_times[WARM_UP:], 0.5),
             cpu[name] / cpu["open"],
         )
     table.print()

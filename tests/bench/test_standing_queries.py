@@ -239,7 +239,7 @@ def measure(scenario, naive):
 @pytest.fixture(scope="module")
 def table():
     result = Table(
-        "one update among standing queries; us, but where said",
+        "one update among standing queries; times in us unless noted",
         *("queries", "standing", "unit", "updates", "core p50", "p99", "as texts p50", "p99"),
         *("CPU p99", ": alone", "to hold one", "KB each", "full gc ms"),
     )

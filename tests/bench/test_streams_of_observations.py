@@ -183,20 +183,20 @@ def table():
 @pytest.mark.parametrize("query", QUERIES)
 def test_observation_rates_compared_with_pathway(query, pathway, table):
     runs = {
-        "Pathway, as it likes": [],
+        "Pathway, autocommit": [],
         "Pathway, 1 a commit": [],
         "ours, 1 an update": [],
         f"ours, {BULK} an update": [],
         "stored only (pyoxigraph)": [],
     }
     for _ in range(RUNS):
-        for name, run in zip(("Pathway, as it likes", "Pathway, 1 a commit"), pathway(query), strict=True):
+        for name, run in zip(("Pathway, autocommit", "Pathway, 1 a commit"), pathway(query), strict=True):
             runs[name].append(run)
         runs["ours, 1 an update"].append(apart(measure_triplewire, query, 1, SINGLE))
         runs[f"ours, {BULK} an update"].append(apart(measure_triplewire, query, BULK, STREAMED))
         runs["stored only (pyoxigraph)"].append(apart(measure_store_only))
-    runs["asked again (pyoxigraph)"] = [apart(measure_reevaluation, query)]
-    reference = max(rate for rate, *_ in runs["Pathway, as it likes"])
+    runs["re-evaluated (pyoxigraph)"] = [apart(measure_reevaluation, query)]
+    reference = max(rate for rate, *_ in runs["Pathway, autocommit"])
     for name, results in runs.items():
         rate, durations, cpu_s, peak = best(results)
         p50, p99 = (quantile(durations, share) * 1e6 if durations else None for share in (0.5, 0.99))

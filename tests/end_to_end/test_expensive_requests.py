@@ -75,7 +75,7 @@ def test_endless_subscription_fails_and_names_the_limit(tmp_path, engine, query)
     with filled_broker(tmp_path, engine, "limits.query_s=1") as broker, Subscriber(broker.ws) as client:
         error = client.exchange({"subscribe": {"sparql": query, "alias": "long"}})
     assert error["alias"] == "long"
-    assert "(limits." in error["error_description"]
+    assert "limits." in error["error_description"]
 
 
 @pytest.mark.parametrize("before", ["", "INSERT DATA { <urn:x> <urn:y> 0 } ;"], ids=["alone", "second"])
@@ -103,7 +103,7 @@ def test_endless_update_fails_and_changes_nothing(tmp_path, engine, before):
     with filled_broker(tmp_path, engine, "limits.update_s=1") as broker, Sparql(broker.http) as sparql:
         response = sparql.try_update(f"{before} {ENDLESS_UPDATE}")
         assert response.status_code == 504
-        assert "(limits.update_s)" in response.json()["error_description"]
+        assert "limits.update_s" in response.json()["error_description"]
         assert not sparql.ask("ASK { <urn:x> <urn:y> ?n }")
 
 

@@ -163,7 +163,7 @@ def test_sigterm_stops_a_follower_that_waits_for_its_leader():
         [*command, "--http-port=0", "--ws-port=0", "--stream-port=0"], stderr=subprocess.PIPE, text=True
     )
     for line in process.stderr:
-        if "wait" in line or "retry" in line:
+        if "waiting" in line:
             break
     process.terminate()
     assert process.wait(30) == 0

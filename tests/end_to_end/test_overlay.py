@@ -426,6 +426,6 @@ def test_secure_overlay_enforces_scopes_of_clients_and_relays(tmp_path):
         context = secured.authority.context()
         health = f"{first_relay.pages}/health"
         assert httpx.get(health, verify=context).json() == {"status": "ok"}
-        told = httpx.get(health, verify=context, headers=secured.headers("admin")).json()
-        assert told["relay"]["published_items"] == number + 1
+        details = httpx.get(health, verify=context, headers=secured.headers("admin")).json()
+        assert details["relay"]["published_items"] == number + 1
         assert httpx.get(f"{first_relay.pages}/metrics", verify=context, headers=display).status_code == 403

@@ -163,7 +163,7 @@ def test_unreachable_remote_store_gives_502():
 def test_second_broker_on_a_data_directory_fails_to_start(tmp_path):
     broker = RunningBroker.start("--data", str(tmp_path / "data"), memory=False)
     try:
-        with pytest.raises(RuntimeError, match=r"in use|another"):
+        with pytest.raises(RuntimeError, match="in use"):
             RunningBroker.start("--data", str(tmp_path / "data"), memory=False)
     finally:
         broker.stop()

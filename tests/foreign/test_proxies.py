@@ -91,7 +91,7 @@ KINDS = {
 }
 
 
-class ProxiedBroker:
+class Site:
     """Restartable broker behind a proxy, optionally under a path prefix."""
 
     def __init__(self, name: str, folder: Path, below: str = "") -> None:
@@ -179,8 +179,8 @@ class ProxiedBroker:
 
 
 @pytest.fixture(params=sorted(KINDS))
-def site(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[ProxiedBroker]:
-    proxied = ProxiedBroker(request.param, tmp_path)
+def site(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Site]:
+    proxied = Site(request.param, tmp_path)
     yield proxied
     proxied.close()
 
@@ -188,7 +188,7 @@ def site(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[ProxiedBrok
 class Receivers:
     """Four clients with different transports. Each records the IDs that it receives."""
 
-    def __init__(self, site: ProxiedBroker) -> None:
+    def __init__(self, site: Site) -> None:
         self.received: dict[str, list[str]] = {"consumer": [], "subscriber": [], "poll": [], "events": []}
         self.ready: set[str] = set()
         self.ended = threading.Event()
@@ -274,7 +274,7 @@ class Receivers:
 
 
 @contextmanager
-def open_receivers(site: ProxiedBroker) -> Iterator[Receivers]:
+def open_receivers(site: Site) -> Iterator[Receivers]:
     receivers = Receivers(site)
     receivers.start_receiving()
     try:
@@ -283,7 +283,7 @@ def open_receivers(site: ProxiedBroker) -> Iterator[Receivers]:
         receivers.close()
 
 
-def test_no_event_is_lost_or_repeated_across_idle_time_and_broker_restart(site: ProxiedBroker) -> None:
+def test_no_event_is_lost_or_repeated_across_idle_time_and_broker_restart(site: Site) -> None:
     """The idle time exceeds the proxy's timeout."""
     with open_receivers(site) as receivers:
         time.sleep(SILENCE_S)
@@ -299,7 +299,7 @@ def test_no_event_is_lost_or_repeated_across_idle_time_and_broker_restart(site: 
         assert receivers.received == {transport: ["e1", "e2", "e3"] for transport in receivers.received}
 
 
-def test_continuous_publishing_is_not_buffered(site: ProxiedBroker) -> None:
+def test_continuous_publishing_is_not_buffered(site: Site) -> None:
     received: list[str] = []
     settings = StreamSettings(ca_file=site.trust, post_s=600)  # the request outlasts the test
     with StreamConsumer(f"{site.url}/events", settings=settings) as consumer:
@@ -319,7 +319,7 @@ def test_continuous_publishing_is_not_buffered(site: ProxiedBroker) -> None:
 
 @pytest.mark.parametrize("name", sorted(KINDS))
 def test_broker_generates_correct_urls_under_a_path_prefix(name: str, tmp_path: Path) -> None:
-    site = ProxiedBroker(name, tmp_path, "/triplewire")
+    site = Site(name, tmp_path, "/triplewire")
     try:
         for page in (site.get("/"), site.get("")):
             (module,) = re.findall(r'<script type="module" src="([^"]+)">', page.text)

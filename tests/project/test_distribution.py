@@ -145,13 +145,13 @@ import queue, sys
 from triplewire.clients import SparqlClient, Subscriber
 
 http, ws = sys.argv[1:]
-heard = queue.Queue()
+added = queue.Queue()
 with SparqlClient(http) as client, Subscriber(ws) as subscriber:
-    subscriber.subscribe("SELECT ?o { <urn:s> <urn:p> ?o }", on_added=heard.put)
+    subscriber.subscribe("SELECT ?o { <urn:s> <urn:p> ?o }", on_added=added.put)
     client.update("INSERT DATA { <urn:s> <urn:p> 42 }")
-    ((row,),) = [heard.get(timeout=30)]
-    ((found),) = client.select("SELECT ?o { <urn:s> <urn:p> ?o }")
-    print(row["o"].value, found["o"].value)
+    ((row,),) = [added.get(timeout=30)]
+    ((selected),) = client.select("SELECT ?o { <urn:s> <urn:p> ?o }")
+    print(row["o"].value, selected["o"].value)
 """
 
 

@@ -158,7 +158,7 @@ def start_subscriber_process() -> Iterator[Callable[[str], subprocess.Popen[str]
         process.stdout.close()
 
 
-async def test_a_stopped_client_is_dropped_by_the_ping_timeout(
+async def test_stopped_client_is_dropped_by_the_ping_timeout(
     start: Callable[..., RunningBroker], start_subscriber_process: Callable[[str], subprocess.Popen[str]]
 ) -> None:
     """A stopped process keeps its connection but answers no ping. Both ports drop it."""

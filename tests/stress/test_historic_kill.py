@@ -120,7 +120,7 @@ def test_load_resumes_after_driver_is_killed_with_or_without_broker(tmp_path):
     with run_broker(tmp_path / "data", port) as broker:
         result = run(tmp_path, *parts_arguments(files, broker), timeout=TIMEOUT_S)
         assert result.returncode == 0, result.stderr
-        assert "loaded" in result.stderr
+        assert "loaded before" in result.stderr
         assert dump(broker.http) == sorted_triples(lines)
 
 

@@ -106,7 +106,7 @@ class Gate:
         """POST a query or update directly (SPARQL Protocol, 2.1.3 and 2.2.2)."""
         return self.send("POST", path, text.encode(), [("Content-Type", content_type), ("Accept", accept)])
 
-    def hold(self, data: Data) -> None:
+    def load_dataset(self, data: Data) -> None:
         """Replace the dataset with `data`, unless `data` is loaded already."""
         if data == self._loaded_data:
             return
@@ -139,8 +139,8 @@ class Gate:
     def update(self, text: str) -> None:
         expect(self.post(self.update_path, text, UPDATE))
 
-    def verdict(self, text: str, *, update: bool) -> Verdict:
-        """Send a text and classify the response. Raise Refused for a 400 with an unexpected code."""
+    def check_syntax(self, text: str, *, update: bool) -> Verdict:
+        """Send a text and classify the response. Raise RequestRefused for a 400 with an unexpected code."""
         reply = self.post(*(self.update_path, text, UPDATE) if update else (self.query_path, text, QUERY))
         if reply.is_syntax_error:
             return Verdict.NOT_SPARQL
@@ -150,13 +150,13 @@ class Gate:
             raise Refused(reply)
         return Verdict.SPARQL
 
-    def everything(self) -> Answer:
+    def all_quads(self) -> Answer:
         """Return all quads of the dataset."""
         return self.query(ALL_QUADS_QUERY, JSON)
 
 
 def expect(reply: Reply) -> Reply:
-    """Return the reply if it is successful, and raise Refused otherwise."""
+    """Return the reply if it is successful, and raise RequestRefused otherwise."""
     if not reply.succeeded:
         raise Refused(reply)
     return reply
@@ -168,7 +168,7 @@ class Engine:
     def __init__(self) -> None:
         self._store = Store()
 
-    def hold(self, data: Data) -> None:
+    def load_dataset(self, data: Data) -> None:
         self._store.update("DROP ALL")
         for file in data.default:
             self._store.load(path=path_of(file), base_iri=file)
@@ -184,7 +184,7 @@ class Engine:
     def update(self, text: str) -> None:
         self._store.update(text)
 
-    def verdict(self, text: str, *, update: bool) -> Verdict:
+    def check_syntax(self, text: str, *, update: bool) -> Verdict:
         """Return whether the engine parses the text. Evaluation errors are ignored."""
         try:
             (self._store.update if update else self._store.query)(text, base_iri="http://localhost/")
@@ -194,6 +194,6 @@ class Engine:
             pass
         return Verdict.SPARQL
 
-    def everything(self) -> Answer:
+    def all_quads(self) -> Answer:
         """Return all quads of the dataset."""
         return self.query(ALL_QUADS_QUERY, JSON)

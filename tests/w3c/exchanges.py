@@ -83,7 +83,7 @@ class Dialogue:
 
     def play(self, gate: Gate, target: Callable[[Exchange], str], variables: dict[str, str]) -> None:
         """Send the requests and check the responses. `target` returns the path of an exchange."""
-        gate.hold(self.data)
+        gate.load_dataset(self.data)
         for exchange in self.exchanges:
             path = substitute(target(exchange), variables)
             body = exchange.body and substitute(exchange.body, variables).encode(exchange.encoding)
@@ -112,21 +112,24 @@ def dialogues(pattern: str) -> list[Dialogue]:
 
 
 def _exchanges(manifest: Manifest, test: Term) -> Iterator[Exchange]:
-    requests = manifest.one(manifest.one(test, MF + "action"), HT + "requests")
+    requests = manifest.first_object(manifest.first_object(test, MF + "action"), HT + "requests")
     for request in manifest.items(requests):
-        body, response = manifest.one(request, HT + "body"), manifest.one(request, HT + "resp")
+        body, response = (
+            manifest.first_object(request, HT + "body"),
+            manifest.first_object(request, HT + "resp"),
+        )
         boolean = manifest.text(response, MF + "expectedBoolean")
         yield Exchange(
             method=manifest.text(request, HT + "methodName"),
             target=manifest.text(request, HT + "absolutePath"),
-            statuses=tuple(_status(status) for status in manifest.all(response, MF + "expectedStatus")),
+            statuses=tuple(_status(status) for status in manifest.objects(response, MF + "expectedStatus")),
             headers=_headers(manifest, request),
             body=manifest.text(body, CNT + "chars"),
             encoding=manifest.text(body, CNT + "characterEncoding") or "utf-8",
             format=manifest.text(response, MF + "expectedFormat"),
             boolean=None if boolean is None else boolean == "true",
             media_type=_media_type(_headers(manifest, response)),
-            graph=manifest.text(manifest.one(response, HT + "body"), CNT + "chars"),
+            graph=manifest.text(manifest.first_object(response, HT + "body"), CNT + "chars"),
             location=manifest.text(response, MF + "expectedLocation"),
         )
 
@@ -137,7 +140,7 @@ def _status(term: Term) -> int | str:
 
 
 def _headers(manifest: Manifest, message: Term) -> tuple[tuple[str, str], ...]:
-    fields = manifest.items(manifest.one(message, HT + "headers"))
+    fields = manifest.items(manifest.first_object(message, HT + "headers"))
     return tuple(
         (manifest.text(field, HT + "fieldName"), manifest.text(field, HT + "fieldValue")) for field in fields
     )

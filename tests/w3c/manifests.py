@@ -92,21 +92,21 @@ class Manifest:
         self.store = Store()
         self.store.load(path=path, format=RdfFormat.TURTLE, base_iri=BASE + path.relative_to(ROOT).as_posix())
 
-    def all(self, subject: Term, predicate: str) -> list[Term]:
+    def objects(self, subject: Term, predicate: str) -> list[Term]:
         return [quad.object for quad in self.store.quads_for_pattern(subject, NamedNode(predicate), None)]
 
-    def one(self, subject: Term | None, predicate: str) -> Term | None:
-        return next(iter(self.all(subject, predicate)), None) if subject is not None else None
+    def first_object(self, subject: Term | None, predicate: str) -> Term | None:
+        return next(iter(self.objects(subject, predicate)), None) if subject is not None else None
 
     def text(self, subject: Term | None, predicate: str) -> str | None:
-        term = self.one(subject, predicate)
+        term = self.first_object(subject, predicate)
         return None if term is None else term.value
 
     def items(self, head: Term | None) -> Iterator[Term]:
         """Yield the members of an RDF list."""
         while head is not None and head != NamedNode(RDF + "nil"):
-            yield self.one(head, RDF + "first")
-            head = self.one(head, RDF + "rest")
+            yield self.first_object(head, RDF + "first")
+            head = self.first_object(head, RDF + "rest")
 
     def tests(self) -> Iterator[Term]:
         """Yield the manifest's entries in order. Tests that are described but not listed are not approved."""
@@ -117,11 +117,11 @@ class Manifest:
         return f"{self.folder}/{test.value.rpartition('#')[2]}"
 
     def kind(self, test: Term) -> str:
-        kinds = [kind.value.rpartition("#")[2] for kind in self.all(test, RDF + "type")]
+        kinds = [kind.value.rpartition("#")[2] for kind in self.objects(test, RDF + "type")]
         return next(kind for kind in kinds if "Test" in kind)
 
     def case(self, test: Term) -> Case:
-        action, result = self.one(test, MF + "action"), self.one(test, MF + "result")
+        action, result = self.first_object(test, MF + "action"), self.first_object(test, MF + "result")
         name, kind = self.name(test), self.kind(test)
         if "Syntax" in kind:
             return Case(name, kind, action.value)
@@ -133,13 +133,15 @@ class Manifest:
         lax = self.text(test, MF + "resultCardinality") == MF + "LaxCardinality"
         services = tuple(
             (self.text(service, QT + "endpoint"), self.text(service, QT + "data"))
-            for service in self.all(action, QT + "serviceData")
+            for service in self.objects(action, QT + "serviceData")
         )
         return Case(name, kind, query, Data(data.default, named), result.value, lax, services)
 
     def data(self, node: Term, vocabulary: str) -> Data:
-        default = tuple(file.value for file in self.all(node, vocabulary + "data"))
-        named = tuple(self._named(graph, vocabulary) for graph in self.all(node, vocabulary + "graphData"))
+        default = tuple(file.value for file in self.objects(node, vocabulary + "data"))
+        named = tuple(
+            self._named(graph, vocabulary) for graph in self.objects(node, vocabulary + "graphData")
+        )
         return Data(default, named)
 
     def _named(self, graph: Term, vocabulary: str) -> tuple[str, str]:

@@ -81,7 +81,7 @@ NOT_SPARQL = Answer(("not SPARQL",), ())
 
 
 def check(actual: Answer, expected: Answer, *, lax: bool = False) -> None:
-    """Raise Disagreement if the results differ. With `lax`, duplicates are ignored."""
+    """Raise ResultsDiffer if the results differ. With `lax`, duplicates are ignored."""
     if set(actual.variables) != set(expected.variables) or (
         expected.columns_ordered and actual.variables != expected.variables
     ):

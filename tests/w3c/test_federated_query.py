@@ -66,9 +66,9 @@ def test_expected_failure_also_fails_in_the_bare_engine(remote, engine, case):
 
 def run_case(endpoint: Gate | Engine, remote: OxigraphServer, case: Case) -> tuple[Answer, dict[str, str]]:
     """Run a test's query. Return the results, and the local URL of each remote endpoint."""
-    remote.hold(Data(named=case.services))
+    remote.load_dataset(Data(named=case.services))
     urls = UNREACHABLE_ENDPOINTS | {name: endpoint_url(remote, name) for name, _ in case.services}
-    endpoint.hold(case.data)
+    endpoint.load_dataset(case.data)
     rewrite_data(endpoint, urls)
     return endpoint.query(rewrite_text(case.based_text, urls), MEDIA_TYPES[".srx"]), urls
 

@@ -12,7 +12,7 @@ PROSE = "sparql11/http-rdf-update/manifest.ttl"
 
 @pytest.mark.needs_data("w3c")
 @pytest.mark.parametrize(
-    "dialogue", dialogues("sparql11/graph-store-protocol/manifest-*.ttl"), ids=lambda found: found.name
+    "dialogue", dialogues("sparql11/graph-store-protocol/manifest-*.ttl"), ids=lambda dialogue: dialogue.name
 )
 def test_graph_store_requests_get_the_expected_responses(gate, dialogue):
     dialogue.play(gate, lambda exchange: gate.store_path + exchange.target.removeprefix("/gsp"), {})

@@ -38,7 +38,7 @@ def test_expected_failure_gives_the_same_results_as_the_bare_engine(gate, engine
 
 def run_query(endpoint, case: Case) -> Answer:
     """Load a test's data and run its query."""
-    endpoint.hold(case.data)
+    endpoint.load_dataset(case.data)
     return endpoint.query(case.based_text, accept_header(case))
 
 

@@ -37,5 +37,5 @@ def test_expected_failure_also_fails_in_the_bare_engine(gate, engine, case):
 
 def check_syntax(endpoint, case) -> Verdict:
     """Return the endpoint's verdict on a test's text."""
-    endpoint.hold(Data())
-    return endpoint.verdict(case.text, update=case.is_update)
+    endpoint.load_dataset(Data())
+    return endpoint.check_syntax(case.text, update=case.is_update)

@@ -22,13 +22,13 @@ def test_update_leaves_the_expected_dataset(gate, case):
 
 def run_update(endpoint, case: Case) -> Answer:
     """Load a test's data, run its update, and return the resulting quads."""
-    endpoint.hold(case.data)
+    endpoint.load_dataset(case.data)
     endpoint.update(case.based_text)
-    return endpoint.everything()
+    return endpoint.all_quads()
 
 
 def expected_quads(case: Case) -> Answer:
     """Read the expected dataset with a separate engine."""
     reader = Engine()
-    reader.hold(case.result)
-    return reader.everything()
+    reader.load_dataset(case.result)
+    return reader.all_quads()

@@ -62,7 +62,7 @@ class Program:
         out, deadline = self._process.stdout.fileno(), time.monotonic() + timeout_s
         while b"\n" not in self._lines:
             if not select.select([out], [], [], max(0.0, deadline - time.monotonic()))[0]:
-                raise TimeoutError(f"{self._name} said nothing for {timeout_s} s")
+                raise TimeoutError(f"{self._name} sent no reply within {timeout_s} s")
             if not (data := os.read(out, 1 << 20)):
                 raise RuntimeError(f"{self._name} ended with {self._process.wait()}")
             self._lines += data

@@ -45,5 +45,5 @@ def test_event_marker_has_number_and_send_time():
 
 def test_broker_parser_accepts_generated_events():
     posts = Posts(1)
-    made = item(1, "abcdef01", posts.post()) + item(2, "abcdef01", posts.post())
-    assert len(list(ItemReader().feed(made))) == 2
+    encoded = item(1, "abcdef01", posts.post()) + item(2, "abcdef01", posts.post())
+    assert len(list(ItemReader().feed(encoded))) == 2

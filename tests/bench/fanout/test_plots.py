@@ -27,7 +27,7 @@ def write_records(folder, *records):
     return results
 
 
-def test_the_three_figures_are_written(tmp_path):
+def test_draw_writes_three_plots(tmp_path):
     pytest.importorskip("matplotlib")
     many = record(consumers=2000, joined=2000)
     results = write_records(tmp_path, record(), many, record(rate=50.0), record(peer="nchan"))

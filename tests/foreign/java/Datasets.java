@@ -1,4 +1,4 @@
-// Jena's client for whole datasets: what it puts, loads and fetches, and whether that is the same.
+// Puts, loads and fetches a whole dataset with Jena's client, and checks that it comes back unchanged.
 import java.io.StringReader;
 
 import org.apache.jena.query.Dataset;

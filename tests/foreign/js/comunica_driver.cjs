@@ -7,12 +7,12 @@ const { run } = require("./driver.cjs");
 const engine = new QueryEngine();
 
 function term(value) {
-  const kept = { termType: value.termType, value: value.value };
+  const plain = { termType: value.termType, value: value.value };
   if (value.termType === "Literal") {
-    kept.datatype = value.datatype.value;
-    kept.language = value.language;
+    plain.datatype = value.datatype.value;
+    plain.language = value.language;
   }
-  return kept;
+  return plain;
 }
 
 run({

@@ -1,4 +1,4 @@
-// JSON lines in, JSON lines out (see foreigner.py): runs the verbs of a driver until its input ends.
+// JSON lines in, JSON lines out (see driver_process.py): runs the verbs of a driver until its input ends.
 "use strict";
 
 const readline = require("node:readline");

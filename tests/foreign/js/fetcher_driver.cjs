@@ -1,4 +1,4 @@
-// Drives fetch-sparql-endpoint, which many JavaScript applications ask an endpoint with.
+// Drives fetch-sparql-endpoint, a widely used SPARQL client for JavaScript.
 "use strict";
 
 const { SparqlEndpointFetcher } = require("fetch-sparql-endpoint");

@@ -10,7 +10,7 @@ let secure;
 const subscriptions = new Map();
 
 run({
-  // Registering sets the port to 8443, whatever the configuration says: it is put right afterwards.
+  // Registering sets the port to 8443, whatever the configuration says, so it is restored afterwards.
   register: async ({ identity, config }) => {
     secure = await client.secure.register(identity, config);
     secure.config.sparql11protocol.port = config.sparql11protocol.port;

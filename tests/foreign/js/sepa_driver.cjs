@@ -22,7 +22,7 @@ run({
   open: ({ jsap }) => {
     sepa = new SEPA({ ...client.config, ...jsap });
   },
-  // The ready-made client, whose configuration is its own: each call says where to.
+  // The exported client takes the broker address with each call.
   query_at: ({ sparql, config }) => client.query(sparql, config),
   update_at: ({ sparql, config }) => client.update(sparql, config),
   subscribe_at: ({ name, sparql, alias, config }) => hold(name, client.subscribe(sparql, config, alias)),
