@@ -249,9 +249,9 @@ class BindingsDelta:
         return cls(vars, after - before, before - after)
 
     @classmethod
-    def first(cls, results: Bindings) -> BindingsDelta:
-        """Return the delta that adds all rows of the initial `results`, in their order."""
-        return cls(results.vars, results.bag(), Counter())
+    def first(cls, answer: Bindings) -> BindingsDelta:
+        """Return the delta that adds all rows of the initial results `answer`, in their order."""
+        return cls(answer.vars, answer.bag(), Counter())
 
     def apply(self, before: Counter[Row]) -> Counter[Row]:
         """Return the bag that results from applying this delta to `before`."""
