@@ -1,1 +1,1 @@
-"""The overlay: how the nodes that serve a stream find each other, and how its items walk among them."""
+"""Peer-to-peer relaying of streams: the nodes of an overlay, and the tracker that arranges their links."""

@@ -1,12 +1,15 @@
-"""A stream that other processes have as well: what is published here goes to them, and theirs comes here.
+"""Replication of a stream through an overlay: local events go to the other nodes, and their events arrive here.
 
-**A publisher is answered when its items are kept here and have left for the others.**  Before anything is taken, the
-carrier is asked whether it can carry; one that can't refuses, and nothing has happened.  Should items be taken and then
-not leave all the same, they are sent later, the publisher is told an error, and nothing more is taken until they have
-left: a publisher that sends them again is answered when they have.
+**A publisher gets its response once its events are stored locally and have been sent to the overlay.** Before
+the stream
+accepts anything, it asks the replicator whether sending is possible; if not, the request fails without any effect. If
+events are accepted but sending fails anyway, the publisher gets an error, the events are retried in the
+background, and
+nothing new is accepted until they are out. A publisher that repeats them gets its response after they have been sent.
 
-Items leave as this stream made them, with its Source-Id among their Aggregator-Ids and with a time.  The others' items
-come in the order of their publishers, each once; where one could not be had, an item tells so in its place (`broker/wire/gap_items.py`).
+Events are sent as the local stream stored them, with a timestamp and with the stream's Source-Id among their
+Aggregator-Ids. Events from other nodes arrive once each, in their publisher's order. A gap marker
+(`broker/wire/gap_items.py`) takes the place of events that could not be recovered.
 """
 
 from __future__ import annotations
@@ -34,58 +37,58 @@ from triplewire.gates.stream.stream import Stream
 
 log = logging.getLogger("triplewire.gates.relay")
 
-_AGAIN_FIRST_S = 0.2
-_AGAIN_LONGEST_S = 5.0
-_LAST_S = 5.0  # for what is still to leave at the end
-_TAKEN_IN_S = 5.0  # how long what comes may wait
+_FIRST_RETRY_DELAY_S = 0.2
+_MAX_RETRY_DELAY_S = 5.0
+_LAST_S = 5.0  # for events that are still unsent when the stream closes
+_STORE_TIMEOUT_S = 5.0  # for storing received events, before the stream counts as unavailable
 
 
 class Replicator(Protocol):
-    """Takes items to the others.  All calls are on the event loop."""
+    """Interface of the node that exchanges a stream's events with other nodes. All calls run on the event loop."""
 
-    def carry(self, stream: str, sink: Sink, places: Checkpoints | None = None) -> None:
-        """There is such a stream here: what others publish in it goes to `sink`; `places` where that is kept."""
+    def carry(self, stream: str, sink: Sink, checkpoints: Checkpoints | None = None) -> None:
+        """Register a local stream. Other nodes' events go to `sink`; a persistent stream passes its `checkpoints`."""
 
     async def drop(self, stream: str) -> None:
-        """There is none any more."""
+        """Unregister a local stream."""
 
-    def follow(self, stream: str, followers: int) -> None:
-        """So many follow it here now; called whenever that changes."""
+    def follow(self, stream: str, consumers: int) -> None:
+        """Record the number of a stream's local consumers. This is called whenever the number changes."""
 
     async def ready(self, stream: str) -> None:
-        """Return once items of it can be carried, at once where they can; the first call makes this a publisher.
+        """Wait until events can be published in `stream`. The first call makes this node a publisher.
 
         Raises:
-            BrokerError: they can't be: no tracker answers in time, or `is_there` is not (Overloaded), or it lets nobody here
-                publish (Forbidden).
+            Overloaded: No tracker answered in time, or the node is cut off from the overlay.
+            Forbidden: The tracker does not allow this node to publish.
         """
 
     def is_there(self, stream: str) -> bool:
-        """Whether the stream is really carried here; False where this node has been out of its overlay for longer than `relay.dial_s`."""
+        """Return whether the stream is replicated here, and not cut off from its overlay for over `relay.dial_s`."""
 
-    async def publish(self, stream: str, items: Sequence[Item]) -> None:
-        """Carry these; returns when they have left.
+    async def publish(self, stream: str, events: Sequence[Item]) -> None:
+        """Send events to the overlay, and return once they have been sent.
 
-        They have their place before the call first waits, so further calls may come meanwhile.
+        The events are numbered before the first `await`, so concurrent calls keep their order.
 
         Raises:
-            BrokerError: they have not left, and won't.
+            BrokerError: The events were not sent, and will not be.
         """
 
 
 @dataclass(slots=True)
 class ReplicationCounts:
-    """What has happened to the items of one stream since it was opened."""
+    """Event counters of one replicated stream since it was opened. The field names are keys of `/health`."""
 
-    carried: int = 0  # from here to the others
-    came: int = 0  # from the others
-    unfit: int = 0  # of these, what would have ended those who follow here
-    gaps: int = 0  # markers
+    carried: int = 0  # events sent to other nodes
+    came: int = 0  # events received from other nodes
+    unfit: int = 0  # received events that were dropped because they would break consumers
+    gaps: int = 0  # gap markers
 
 
 @dataclass(slots=True)
-class _Own:
-    """Items that were published here, by their numbers; `left` has what went wrong, or None."""
+class _PendingPublish:
+    """The numbers of locally published events that are still to be sent. `sent` resolves to an error or None."""
 
     first: int
     last: int
@@ -93,230 +96,238 @@ class _Own:
 
 
 class OverlayFeed(FeedWrapper):
-    """Implements Feed and Sink; `feed` is what keeps, and stores, the items of this process and of the others."""
+    """A feed that sends locally published events to an overlay, and stores the overlay's events in `feed`."""
 
     def __init__(
         self,
         feed: Feed,
-        carrier: Replicator,
-        again_s: float = _AGAIN_FIRST_S,
+        replicator: Replicator,
+        retry_delay_s: float = _FIRST_RETRY_DELAY_S,
         places: Checkpoints | None = None,
-        taken_in_s: float = _TAKEN_IN_S,
+        taken_in_s: float = _STORE_TIMEOUT_S,
     ) -> None:
-        """What could not leave is tried again after `again_s`, and then less and less often.
+        """Wrap `feed` and register it with the replicator.
 
-        `places` are where the stream stands in its chains, where it is kept.  Where what comes has not been taken in
-        `taken_in_s`, the stream is not there.
+        Args:
+            feed: Feed that stores both local and received events.
+            replicator: Node that exchanges the events.
+            retry_delay_s: First delay before unsent events are retried. It doubles with each failure.
+            checkpoints: Position in each chain, if the stream is persistent.
+            store_timeout_s: The stream counts as unavailable while storing received events takes longer than this.
         """
         super().__init__(feed)
         self.counts = ReplicationCounts()
         self.followers = 0
-        self._carrier = carrier
+        self._replicator = replicator
         self._places = places
-        self._taken_in_s = taken_in_s
-        self._taking_since: float | None = None  # what came is still to be taken
-        self._again_s = again_s
-        self._own: deque[_Own] = deque()  # what was taken in this step of the event loop
-        self._leaving: set[asyncio.Task[None]] = set()
-        self._behind: list[Item] = []  # what was taken and has not left
-        self._mending: asyncio.Task[None] | None = None
-        self._ending = False
-        # What a process before this one kept: nobody knows whether it has left.
-        self._uncertain_until = feed.history.last
-        self._certain: set[int] = set()
-        self._unlisten = feed.listen_now(self._came)
-        carrier.carry(feed.name, self, places)
+        self._store_timeout_s = taken_in_s
+        self._storing_since: float | None = None  # set while received events are being stored
+        self._retry_delay_s = retry_delay_s
+        self._own: deque[_PendingPublish] = deque()  # accepted in this iteration of the event loop
+        self._send_tasks: set[asyncio.Task[None]] = set()
+        self._behind: list[Item] = []  # accepted, but sending them failed
+        self._retry_task: asyncio.Task[None] | None = None
+        self._is_closing = False
+        # Events up to this number were stored by an earlier process, which may not have sent them.
+        self._last_inherited_number = feed.history.last
+        self._resent_numbers: set[int] = set()
+        self._stop_listening = feed.listen_now(self._on_batch)
+        replicator.carry(feed.name, self, places)
 
     @property
     def behind(self) -> int:
-        """How many items were taken and have not left, though they should have."""
+        """Number of accepted events whose sending failed and is being retried."""
         return len(self._behind)
 
     def is_there(self) -> bool:
-        """Whether what the others publish comes here, see `Replicator`, and is taken: not where a disk is full, say."""
-        since = self._taking_since
-        if since is not None and asyncio.get_running_loop().time() - since > self._taken_in_s:
+        """Return whether the overlay's events arrive and can be stored. A full disk, for example, prevents that."""
+        since = self._storing_since
+        if since is not None and asyncio.get_running_loop().time() - since > self._store_timeout_s:
             return False
-        return self._carrier.is_there(self.name)
+        return self._replicator.is_there(self.name)
 
     def followed(self, change: int) -> None:
-        """See `Feed`."""
+        """Adjust the number of consumers by `change`, and report it to the replicator."""
         self.followers += change
-        if not self._ending:
-            self._carrier.follow(self.name, self.followers)
+        if not self._is_closing:
+            self._replicator.follow(self.name, self.followers)
 
-    async def publish(self, items: Sequence[Item], publisher: str) -> Receipt:
-        """See `Feed`; returns when the items have left for the others as well.
+    async def publish(self, events: Sequence[Item], publisher: str) -> Receipt:
+        """Store events locally, and return once they have also been sent to the overlay.
 
         Raises:
-            BrokerError: as of `Feed`, or they can't be carried; of what was taken all the same see above.
+            BrokerError: The feed refused the events, or they could not be sent. Events that were stored are retried.
         """
-        await self._carrier.ready(self.name)
-        if self._ending:
-            raise ShuttingDown(f"the stream {self.name} has left the others")
-        self._check_behind()
-        uncertain = self._uncertain(items)
-        receipt = await self._feed.publish(items, publisher)
-        if uncertain:
-            self._certain.update(entry.number for entry in uncertain)
-            self._send([entry.item for entry in uncertain], [])
+        await self._replicator.ready(self.name)
+        if self._is_closing:
+            raise ShuttingDown(f"the stream {self.name} has left its overlay")
+        self._raise_if_unsent()
+        inherited_entries = self._find_inherited_entries(events)
+        receipt = await self._feed.publish(events, publisher)
+        if inherited_entries:
+            self._resent_numbers.update(entry.number for entry in inherited_entries)
+            self._send([entry.item for entry in inherited_entries], [])
         if receipt.taken:
-            left = asyncio.get_running_loop().create_future()
-            self._own.append(_Own(receipt.last - receipt.taken + 1, receipt.last, left))
-            error = await asyncio.shield(left)
+            sent = asyncio.get_running_loop().create_future()
+            self._own.append(_PendingPublish(receipt.last - receipt.taken + 1, receipt.last, sent))
+            error = await asyncio.shield(sent)
             if error is not None:
                 raise error
         if receipt.duplicates:
-            await self._all_left()
+            await self._wait_until_sent()
         return receipt
 
-    async def take(self, items: Sequence[Item], publisher: str) -> None:
-        """See `Sink`; waits for a store that is behind."""
-        fit = [item for item in items if self._fits(item)]
-        self.counts.came += len(fit)
-        self.counts.unfit += len(items) - len(fit)
-        await self._keep(fit, publisher)
+    async def take(self, events: Sequence[Item], publisher: str) -> None:
+        """Store events from another node, dropping invalid ones. This waits if the store lags behind."""
+        valid_events = [event for event in events if self._has_valid_body(event)]
+        self.counts.came += len(valid_events)
+        self.counts.unfit += len(events) - len(valid_events)
+        await self._store_events(valid_events, publisher)
 
     async def missing(self, chain: str, publisher: str, first: int, last: int) -> None:
-        """See `Sink`: says so to those who follow."""
+        """Publish a gap marker that tells consumers which events of a chain are lost."""
         self.counts.gaps += 1
-        log.warning("! %s: items %d to %d of the chain %s can't be had", self.name, first, last, chain)
+        log.warning("%s: events %d to %d of chain %s are lost", self.name, first, last, chain)
         marker = gap_item(Missing(chain, publisher, first, last), self.source_id)
-        await self._keep([marker], publisher)
+        await self._store_events([marker], publisher)
 
-    async def _keep(self, items: Sequence[Item], publisher: str) -> None:
-        self._taking_since = asyncio.get_running_loop().time()
+    async def _store_events(self, events: Sequence[Item], publisher: str) -> None:
+        self._storing_since = asyncio.get_running_loop().time()
         try:
-            await publish_with_retry(self._feed, items, publisher or "the overlay")
+            await publish_with_retry(self._feed, events, publisher or "the overlay")
         finally:
-            self._taking_since = None
+            self._storing_since = None
         if self._places is not None and self.closed:
-            self._places.freeze()  # nobody knows whether they were taken
+            self._places.freeze()  # It is unknown whether the events were stored.
 
     async def close(self) -> None:
-        """Nothing more is published; what was taken leaves, if that can be in time."""
-        if self._ending:
+        """Stop accepting events, wait briefly for the accepted ones to be sent, and leave the overlay."""
+        if self._is_closing:
             return
-        self._ending = True
-        if waiting := self._under_way():
-            await asyncio.wait(waiting, timeout=_LAST_S)
-        self._unlisten()
-        if self._mending is not None:
-            self._mending.cancel()
-            await asyncio.gather(self._mending, return_exceptions=True)
+        self._is_closing = True
+        if pending := self._get_sends_in_progress():
+            await asyncio.wait(pending, timeout=_LAST_S)
+        self._stop_listening()
+        if self._retry_task is not None:
+            self._retry_task.cancel()
+            await asyncio.gather(self._retry_task, return_exceptions=True)
         if self._behind:
-            log.warning("! %s: %d items have not left for the others", self.name, len(self._behind))
-        await self._carrier.drop(self.name)
+            log.warning("%s: %d events were not sent to the overlay", self.name, len(self._behind))
+        await self._replicator.drop(self.name)
 
-    def _came(self, batch: Batch) -> None:
-        """All that was taken in a step, of ours and of others."""
+    def _on_batch(self, batch: Batch) -> None:
+        """Pick the locally published events out of a batch that the stream has stored, and send them."""
         if self._places is not None:
             for entry in batch.entries:
-                if entry.item.command != TEST_CONNECTION:  # which is not kept
+                if entry.item.command != TEST_CONNECTION:  # Such commands are not stored.
                     self._places.took(entry.number)
-        items: list[Item] = []
-        whole: list[asyncio.Future[BrokerError | None]] = []
+        events: list[Item] = []
+        sent_futures: list[asyncio.Future[BrokerError | None]] = []
         for entry in batch.entries:
             if not self._own:
                 break
-            own = self._own[0]
-            if entry.number >= own.first:
-                items.append(entry.item)
-            if entry.number == own.last:
-                whole.append(self._own.popleft().left)
-        if items:
-            self._send(items, whole)
+            publish = self._own[0]
+            if entry.number >= publish.first:
+                events.append(entry.item)
+            if entry.number == publish.last:
+                sent_futures.append(self._own.popleft().left)
+        if events:
+            self._send(events, sent_futures)
 
-    def _send(self, items: list[Item], whole: list[asyncio.Future[BrokerError | None]]) -> None:
-        """Whoever publishes may give up; its items leave all the same."""
-        task = asyncio.get_running_loop().create_task(self._leave(items, whole))
-        self._leaving.add(task)
-        task.add_done_callback(self._leaving.discard)
+    def _send(self, events: list[Item], sent_futures: list[asyncio.Future[BrokerError | None]]) -> None:
+        """Send events in a task of their own, so that they are sent even if the publisher's request is cancelled."""
+        task = asyncio.get_running_loop().create_task(self._send_or_schedule_retry(events, sent_futures))
+        self._send_tasks.add(task)
+        task.add_done_callback(self._send_tasks.discard)
 
-    async def _leave(self, items: list[Item], whole: list[asyncio.Future[BrokerError | None]]) -> None:
-        error = await self._trouble(items)
+    async def _send_or_schedule_retry(
+        self, events: list[Item], sent_futures: list[asyncio.Future[BrokerError | None]]
+    ) -> None:
+        error = await self._trouble(events)
         if error is not None:
-            self._behind += items
-            if self._mending is None:
-                self._mending = asyncio.get_running_loop().create_task(self._mend())
-        for left in whole:
-            if not left.done():
-                left.set_result(error)
+            self._behind += events
+            if self._retry_task is None:
+                self._retry_task = asyncio.get_running_loop().create_task(self._retry_unsent())
+        for sent in sent_futures:
+            if not sent.done():
+                sent.set_result(error)
 
-    async def _trouble(self, items: list[Item], *, again: bool = False) -> BrokerError | None:
-        """Why these could not leave; `again` where much may have happened since that could be carried at all."""
+    async def _trouble(self, events: list[Item], *, is_retry: bool = False) -> BrokerError | None:
+        """Send events, and return the error if that fails. A retry first checks that publishing is still possible."""
         try:
-            if again:
-                await self._carrier.ready(self.name)
-            await self._carrier.publish(self.name, items)
+            if is_retry:
+                await self._replicator.ready(self.name)
+            await self._replicator.publish(self.name, events)
         except BrokerError as error:
-            log.warning("! %s: %d items could not leave: %.200s", self.name, len(items), error.description)
+            log.warning("%s: failed to send %d events: %.200s", self.name, len(events), error.description)
             return error
         except Exception:
-            log.exception("! %s: %d items could not leave", self.name, len(items))
-            return EngineError(f"what was published to {self.name} was taken, and could not leave")
-        self.counts.carried += len(items)
+            log.exception("%s: failed to send %d events", self.name, len(events))
+            return EngineError(f"the events were stored in {self.name}, but could not be sent to the overlay")
+        self.counts.carried += len(events)
         return None
 
-    async def _mend(self) -> None:
-        backoff = Backoff(self._again_s, _AGAIN_LONGEST_S, jitter=False)
+    async def _retry_unsent(self) -> None:
+        backoff = Backoff(self._retry_delay_s, _MAX_RETRY_DELAY_S, jitter=False)
         while self._behind:
             await asyncio.sleep(backoff.next_s())
-            items = self._behind[:]
-            if await self._trouble(items, again=True) is None:
-                del self._behind[: len(items)]
-        self._mending = None
+            events = self._behind[:]
+            if await self._trouble(events, is_retry=True) is None:
+                del self._behind[: len(events)]
+        self._retry_task = None
 
-    async def _all_left(self) -> None:
-        """What was there already may be on its way still."""
-        if waiting := self._under_way():
-            await asyncio.wait(waiting)
-        self._check_behind()
+    async def _wait_until_sent(self) -> None:
+        """Wait for all sends in progress, because the original of a duplicate event may be among them."""
+        if pending := self._get_sends_in_progress():
+            await asyncio.wait(pending)
+        self._raise_if_unsent()
 
-    def _under_way(self) -> set[asyncio.Future[Any]]:
-        return {*self._leaving, *(own.left for own in self._own)}
+    def _get_sends_in_progress(self) -> set[asyncio.Future[Any]]:
+        return {*self._send_tasks, *(publish.left for publish in self._own)}
 
-    def _check_behind(self) -> None:
+    def _raise_if_unsent(self) -> None:
         if self._behind:
-            raise Overloaded(f"{len(self._behind)} items of {self.name} have not left for the others yet")
+            raise Overloaded(
+                f"{len(self._behind)} events of {self.name} have not been sent to the overlay yet"
+            )
 
-    def _uncertain(self, items: Sequence[Item]) -> list[Entry]:
-        """Those that are kept from before: their publisher may never have been answered."""
-        if not self._uncertain_until:
+    def _find_inherited_entries(self, events: Sequence[Item]) -> list[Entry]:
+        """Return the entries among `events` that an earlier process stored, and may never have sent or acknowledged."""
+        if not self._last_inherited_number:
             return []
         history = self._feed.history
-        if history.first > self._uncertain_until:
-            self._uncertain_until = 0
-            self._certain.clear()
+        if history.first > self._last_inherited_number:
+            self._last_inherited_number = 0
+            self._resent_numbers.clear()
             return []
         numbers = {
-            history.place(item.event_id) or self._uncertain_until + 1 for item in items
-        } - self._certain
+            history.place(event.event_id) or self._last_inherited_number + 1 for event in events
+        } - self._resent_numbers
         return [
             entry
             for number in sorted(numbers)
-            if number <= self._uncertain_until
+            if number <= self._last_inherited_number
             for entry in history.since(number - 1, upto=number).entries
         ]
 
-    def _fits(self, item: Item) -> bool:
-        """Whether it would end none of those who follow here, whatever another node lets through."""
+    def _has_valid_body(self, event: Item) -> bool:
+        """Return whether consumers can parse the event. The node that published it may not have checked."""
         try:
-            check_body(item)
+            check_body(event)
         except ItemError as error:
-            log.warning("! %s passes over an item of another node: %.200s", self.name, error)
+            log.warning("%s: dropped an invalid event from another node: %.200s", self.name, error)
             return False
         return True
 
 
 def replicated(
-    stream: Stream, feed: Feed, carrier: Replicator, config: RelayConfig, folder: Path | None
+    stream: Stream, feed: Feed, replicator: Replicator, config: RelayConfig, folder: Path | None
 ) -> OverlayFeed:
-    """`feed`, which is `stream` or wraps it, as a part of its overlay; its checkpoints are in `folder`, if it has one."""
-    places = None
+    """Connect `feed`, which is `stream` or a wrapper of it, to the overlay. Checkpoints go into `folder`, if given."""
+    checkpoints = None
     if folder is not None:
-        file = folder / f"{stream.name}.places"
-        places = Checkpoints(file, stream.source_id, stream.history.last, config.chains)
-    overlay = OverlayFeed(feed, carrier, places=places, taken_in_s=config.dial_s)
-    stream.is_there = overlay.is_there
-    return overlay
+        path = folder / f"{stream.name}.places"
+        checkpoints = Checkpoints(path, stream.source_id, stream.history.last, config.chains)
+    overlay_feed = OverlayFeed(feed, replicator, places=checkpoints, taken_in_s=config.dial_s)
+    stream.is_there = overlay_feed.is_there
+    return overlay_feed

@@ -1,1 +1,1 @@
-"""The items of a stream between nodes: in order, each once, asked for where they are missing."""
+"""Delivery of a stream's events between nodes: flooding, deduplication, ordering, and recovery of gaps."""

@@ -1,15 +1,21 @@
-"""The items of a stream in the order of their chains, each once; what is missing is asked for, and told where it is nowhere.
+"""Ordering of a stream's batches: each chain's events are delivered once and in order, and gaps are recovered or reported.
 
-A gap is seen when a later parcel comes, or when a neighbour says that it has more (heads).  Where a neighbour has what is
-missing it is asked for at once; else it is mostly still on its way, and is asked for after three times the delay that only one
-parcel in a hundred exceeds.  What was asked for in vain is asked for again, of somebody else, and given up at last: a marker
-stands in its place, and what waited behind it goes on.  No chain waits for another.
+A gap becomes visible when a later batch arrives, or when a neighbor's HEADS message *claims* more than has
+arrived. If a
+neighbor claims the missing events, they are requested at once. Otherwise they are probably still in flight, and the
+request waits for three times the 99th percentile of the delay. An unanswered request is repeated to another
+neighbor, and
+finally given up: a gap marker takes the place of the events, and the batches buffered behind it are
+delivered. No chain
+waits for another.
 
-Heads are not signed.  So what only they tell of is asked only of those who said so (`Want.proven`), and is forgotten without
-a marker when it does not come: a neighbour that lies could else make everybody pass over what is yet to come.  A later parcel
-proves that there was something, as it is signed.
+Claims are not signed. Events known only from a claim (the chain's *tail*) are therefore requested only from
+the neighbors
+that claimed them, and are forgotten without a marker if they do not arrive. Otherwise a lying neighbor could make all
+nodes skip future events. A later batch is signed, so it *proves* that the events before it exist.
 
-Whom to ask is the business of whoever calls; and so is dropping what has been here before (duplicates.py), and any clock.
+This module does no I/O. The caller chooses which neighbor to ask, drops duplicates (duplicates.py), and
+supplies the time.
 """
 
 from __future__ import annotations
@@ -25,13 +31,13 @@ from triplewire.gates.relay.protocol.parcels import Parcel
 from .counts import NodeCounts
 from .gaps import Chain, Delivery, Gap, GapMarker, Piece, Schedule, Want
 
-_MOST_PEERS: Final = 32  # whose words about one chain are kept
-_UNASKED_S: Final = 10.0  # how long words count of somebody who can't be asked (yet)
+_MAX_PEERS_PER_CHAIN: Final = 32  # Claims of further peers are ignored.
+_UNLINKED_CLAIM_LIFETIME_S: Final = 10.0  # for claims of a peer that cannot be asked yet
 
 
 @dataclass(frozen=True, slots=True)
 class SequencerLimits:
-    """How often what is missing is asked for, how many items at a time, how much may wait behind it, and how many chains are known."""
+    """Limits on a sequencer's resend requests, on the batches buffered behind gaps, and on the number of chains."""
 
     tries: int = 5
     want_items: int = 1_000
@@ -45,15 +51,17 @@ SEQUENCER_LIMITS: Final = SequencerLimits()
 
 
 class Sequencer:
-    """Puts the parcels of one stream into the order of their chains, and says what is to be asked for.
+    """Orders the batches of one stream within their chains, and decides which missing events to request.
 
-    A chain that has been idle for too long goes when another comes, or the one that was idle longest where there are
-    too many, with markers for what it still missed.  Its place stays known, for as many chains again.  Where too much
-    waits behind gaps, the chain that holds back most gives up its oldest one early.
+    Adding a chain evicts those that have been idle for too long, or the least recently used one if there are
+    too many. An
+    evicted chain's gaps become markers, and its position is remembered for up to `max_chains` evicted chains.
+    If too much is
+    buffered, the chain with the largest buffer gives up its oldest gap early.
 
-    `p99_ms` is the delay that one parcel in a hundred exceeds, from its publisher to here; 50 to 3,000 are believed.
-
-    All times are of one clock that never goes back, in seconds.
+    `p99_ms` is the 99th percentile of the delay from a publisher to this node; it is clamped to between 50
+    and 3,000. Times
+    are seconds on a monotonic clock.
     """
 
     def __init__(
@@ -64,19 +72,19 @@ class Sequencer:
         p99_ms: float = 200.0,
         counted: NodeCounts | None = None,
     ) -> None:
-        self.asked = 0  # wants that were given
-        self.gaps = 0  # that were seen
+        self.asked = 0
+        self.gaps = 0
         self.counted = counted if counted is not None else NodeCounts()
         self._limits = limits
         self._schedule = Schedule(rng, limits.tries, p99_ms)
-        self._chains: OrderedDict[bytes, Chain] = OrderedDict()  # the one that was idle longest first
-        self._gone: OrderedDict[bytes, int] = OrderedDict()  # the next numbers of chains that went
-        self._left: dict[bytes, int] = {}  # and of those that were there before `leave`
-        self._stalled: dict[bytes, Chain] = {}  # those that hold something back
-        self.held_parcels = 0  # that are held back behind gaps
+        self._chains: OrderedDict[bytes, Chain] = OrderedDict()  # least recently used first
+        self._gone: OrderedDict[bytes, int] = OrderedDict()  # next number, by chain
+        self._left: dict[bytes, int] = {}  # next number, by chain
+        self._stalled_chains: dict[bytes, Chain] = {}  # chains with buffered batches
+        self.held_parcels = 0
         self.held_bytes = 0
-        self._asks: dict[Gap, None] = {}  # in order, each once
-        self._out: list[Delivery] = []
+        self._gaps_to_request: dict[Gap, None] = {}  # an ordered set
+        self._ready_deliveries: list[Delivery] = []
         self._now = 0.0
 
     def __len__(self) -> int:
@@ -84,7 +92,7 @@ class Sequencer:
 
     @property
     def p99_ms(self) -> float:
-        """As it was given last, by whoever knows better now."""
+        """Current estimate of the 99th percentile of the delivery delay, in ms."""
         return self._schedule.p99_ms
 
     @p99_ms.setter
@@ -93,150 +101,155 @@ class Sequencer:
 
     @property
     def longest_s(self) -> float:
-        """How long a gap holds back what is behind it, if nothing of it comes."""
+        """Maximum time that a gap blocks later events, if none of its own events arrive."""
         return self._schedule.longest_s
 
     def position(self, chain: bytes) -> int | None:
-        """The number of the item of this chain that is delivered next; None before its first parcel."""
-        known = self._chains.get(chain)
-        if known is not None:
-            return known.next if known.started else None
+        """Return the sequence number of the chain's next event to deliver, or None before its first batch."""
+        state = self._chains.get(chain)
+        if state is not None:
+            return state.next if state.started else None
         return self._gone.get(chain)
 
     def begin(self, chain: bytes, after: int, now: float) -> None:
-        """Of a chain of which nothing has come, all after the number `after` is wanted, and nothing before it.
+        """Set a chain to start after the sequence number `after`, unless a batch of it has already arrived.
 
-        Without this, what neighbours have (heads) says where it begins, and else its first parcel.  A parcel that has a
-        lower number than all this is delivered: it is signed.  Nothing happens where something of the chain has come.
+        By default a chain starts where neighbors' claims start, or else with its first batch. If the first
+        batch has an even lower
+        number, it is still delivered, because it is signed.
         """
         self._now = now
-        known = self._chains.get(chain) or self._make(chain, now)
-        if not known.started:
-            known.begin(after)
-            self._reclaim(known, now)
+        state = self._chains.get(chain) or self._create_chain(chain, now)
+        if not state.started:
+            state.begin(after)
+            self._update_tail(state, now)
 
-    def heads(  # noqa: PLR0913, PLR0917 - a chain, who, what and when
+    def heads(  # noqa: PLR0913, PLR0917 - the fields of a claim, its sender and the time
         self, chain: bytes, oldest: int, newest: int, peer: str, now: float, recent: int = 1
     ) -> None:
-        """A neighbour has items of the chain from `oldest` to `newest`, or most of them.
+        """Record a neighbor's claim to have the chain's events from `oldest` to `newest`, possibly with holes.
 
-        Where it has none, `oldest` is newest + 1, the number that comes next.  Of a chain that never was here, what comes
-        before `recent` is too old to be wanted.
+        If the neighbor has none, `oldest` is `newest + 1`. For a chain that is new to this node, events
+        before `backfill_start` are
+        not requested.
         """
         self._now = now
-        known = self._chains.get(chain)
-        if known is None:
+        state = self._chains.get(chain)
+        if state is None:
             if newest < self._gone.get(chain, 0):
                 return
-            known = self._make(chain, now)
-        if known.started and newest < known.next:
-            known.claims.pop(peer, None)
-        elif peer in known.claims or len(known.claims) < _MOST_PEERS:
-            oldest = known.wanted_from(oldest, max(oldest, recent))
-            known.claims[peer] = (oldest, newest)
-            self._cut(known, oldest, now)
-            for gap in known.gaps_in(oldest, newest):
+            state = self._create_chain(chain, now)
+        if state.started and newest < state.next:
+            state.claims.pop(peer, None)
+        elif peer in state.claims or len(state.claims) < _MAX_PEERS_PER_CHAIN:
+            oldest = state.wanted_from(oldest, max(oldest, recent))
+            state.claims[peer] = (oldest, newest)
+            self._split_gap(state, oldest, now)
+            for gap in state.gaps_in(oldest, newest):
                 if gap.open and not gap.asked:
-                    self._sooner(gap, self._schedule.soon(now))
-        self._reclaim(known, now)
+                    self._reschedule_earlier(gap, self._schedule.soon(now))
+        self._update_tail(state, now)
 
     def absent(self, chain: bytes, first: int, last: int, peer: str, now: float) -> None:
-        """A neighbour that was asked has none of these, or its link has ended: the next one is asked at once."""
+        """Record that a neighbor cannot supply the requested events, so that the next neighbor is asked at once."""
         self._now = now
-        known = self._chains.get(chain)
-        if known is None:
+        state = self._chains.get(chain)
+        if state is None:
             return
-        for gap in known.gaps_in(first, last):
-            if gap.open and gap.asked and peer not in gap.absent and len(gap.absent) < _MOST_PEERS:
+        for gap in state.gaps_in(first, last):
+            if gap.open and gap.asked and peer not in gap.absent and len(gap.absent) < _MAX_PEERS_PER_CHAIN:
                 gap.absent.add(peer)
-                self._asks[gap] = None
-        tail = known.tail
+                self._gaps_to_request[gap] = None
+        tail = state.tail
         if tail is None or tail.first > last or tail.last < first:
             return
-        if known.disclaim(peer, first, last):
-            self._reclaim(known, now)
+        if state.disclaim(peer, first, last):
+            self._update_tail(state, now)
             if tail.open:
-                # It counts as a try, as who claims to have what it has not could be asked for ever.
-                self._sooner(tail, now)
+                # This counts as an attempt. Otherwise a neighbor with false claims could be asked forever.
+                self._reschedule_earlier(tail, now)
 
     def unasked(self, chain: bytes, now: float) -> None:
-        """Of those who say that they have more of a chain, nobody can be asked yet: that is no try, and may be soon."""
-        known = self._chains.get(chain)
-        if known is not None and known.tail is not None:
-            known.tail.tried, known.tail.due = self._schedule.tries, now + _UNASKED_S
+        """Keep a chain's claimed events pending for a while, because none of the claiming peers can be asked yet."""
+        state = self._chains.get(chain)
+        if state is not None and state.tail is not None:
+            state.tail.tried, state.tail.due = self._schedule.tries, now + _UNLINKED_CLAIM_LIFETIME_S
 
     def linked(self, peer: str, now: float) -> None:
-        """A neighbour can be asked from now on, also for what it spoke of before."""
+        """Record that a neighbor can now be asked, and soon request the events that it claimed earlier."""
         self._now = now
         for chain in self._chains.values():
             if chain.tail is not None and peer in chain.claims:
                 chain.tail.tried = 0
-                self._sooner(chain.tail, self._schedule.soon(now))
+                self._reschedule_earlier(chain.tail, self._schedule.soon(now))
 
     def unlinked(self, peer: str, now: float) -> None:
-        """It can't be asked any more, and what it said counts no longer, but for where a chain begins."""
+        """Drop a disconnected neighbor's claims, except those that determine where a chain starts."""
         self._now = now
         for chain in self._chains.values():
             if chain.started and chain.claims.pop(peer, None) is not None:
-                self._reclaim(chain, now)
+                self._update_tail(chain, now)
 
-    def arrived(self, parcel: Parcel, now: float) -> list[Delivery]:
-        """What can be delivered, now that this parcel is here; of other chains too, where too much was held back."""
+    def arrived(self, batch: Parcel, now: float) -> list[Delivery]:
+        """Add a batch, and return what can now be delivered. A full buffer may also release events of other chains."""
         self._now = now
-        chain = self._chains.get(parcel.chain)
+        chain = self._chains.get(batch.chain)
         if chain is None:
-            chain = self._make(parcel.chain, now)
+            chain = self._create_chain(batch.chain, now)
         else:
             chain.used_at = now
-            self._chains.move_to_end(parcel.chain)
+            self._chains.move_to_end(batch.chain)
         if not chain.started:
-            self._start(chain, parcel.first)
-        if parcel.last < chain.next:
-            self.counted.late += parcel.count
+            self._start(chain, batch.first)
+        if batch.last < chain.next:
+            self.counted.late += batch.count
         else:
-            self._take(chain, parcel, now)
-        return self._delivered()
+            self._take(chain, batch, now)
+        return self._take_ready_deliveries()
 
     def misses(self, chain: bytes, first: int, last: int) -> bool:
-        """Whether one of these is known to be missing, or is beyond all that came of a chain that has started."""
-        known = self._chains.get(chain)
+        """Return whether any event in the range is in a gap, or beyond the newest event of a started chain."""
+        state = self._chains.get(chain)
         return (
-            known is not None and known.started and (last > known.newest or bool(known.gaps_in(first, last)))
+            state is not None and state.started and (last > state.newest or bool(state.gaps_in(first, last)))
         )
 
     def passed(self, chain: bytes, first: int, last: int, now: float) -> None:
-        """These were there, signed, and are no more: what has not come of them by now is a gap like any other."""
+        """Record that these events provably exist, so that any of them that have not been added become a gap."""
         self._now = now
-        known = self._chains.get(chain) or self._make(chain, now)
-        if not known.started:
-            self._start(known, first)
-        if last > known.newest:
-            known.gaps.append(self._missing(known, known.newest + 1, last, now))
-            known.newest = last
+        state = self._chains.get(chain) or self._create_chain(chain, now)
+        if not state.started:
+            self._start(state, first)
+        if last > state.newest:
+            state.gaps.append(self._create_gap(state, state.newest + 1, last, now))
+            state.newest = last
             self.gaps += 1
-            self._reclaim(known, now)
+            self._update_tail(state, now)
 
     def given_up(self, now: float) -> list[Delivery]:
-        """What can be delivered, as by this time nobody waits for what is missing before it."""
-        self._advance(now)
-        return self._delivered()
+        """Give up the gaps whose time has run out, and return the markers and batches that this releases."""
+        self._process_due_gaps(now)
+        return self._take_ready_deliveries()
 
     def wants(self, now: float) -> list[Want]:
-        """What is to be asked for by this time; each is given once, and again when it is due again."""
-        self._advance(now)
-        asks, self._asks = self._asks, {}
-        found = [gap.want(self._limits.want_items) for gap in asks if gap.open]
-        self.asked += len(found)
-        return found
+        """Return the resend requests that are due. A gap is returned again only when its next attempt is due."""
+        self._process_due_gaps(now)
+        gaps, self._gaps_to_request = self._gaps_to_request, {}
+        requests = [gap.want(self._limits.want_items) for gap in gaps if gap.open]
+        self.asked += len(requests)
+        return requests
 
     def due(self) -> float | None:
-        """When `wants` or `given_up` have something next; None while nothing is missing."""
-        if self._out or self._asks:
+        """Return when `pop_requests` or `pop_deliveries` next has work, or None if nothing is missing."""
+        if self._ready_deliveries or self._gaps_to_request:
             return self._now
         return self._schedule.next()
 
     def leave(self) -> None:
-        """Nothing comes for a while: each chain goes on with what others have by then, and a marker for what they have not."""
+        """Drop all gaps and buffers because the node leaves the stream, but remember each chain's position.
+
+        After rejoining, each chain continues with what the neighbors still have, and a marker reports the rest.
+        """
         for chain in list(self._chains.values()):
             for gap in chain.gaps:
                 gap.close()
@@ -249,60 +262,63 @@ class Sequencer:
         self._left |= self._gone
         self._chains.clear()
         self._gone.clear()
-        self._stalled.clear()
-        self._asks.clear()
+        self._stalled_chains.clear()
+        self._gaps_to_request.clear()
         while len(self._left) > self._limits.chains:
             del self._left[next(iter(self._left))]
 
     def _start(self, chain: Chain, first: int) -> None:
         chain.start(first)
         if chain.was is not None and chain.was < chain.next:
-            self._out.append(self._marker(GapMarker(chain.name, chain.was, chain.next - 1)))
+            self._ready_deliveries.append(
+                self._count_marker(GapMarker(chain.name, chain.was, chain.next - 1))
+            )
 
-    def _marker(self, marker: GapMarker) -> GapMarker:
+    def _count_marker(self, marker: GapMarker) -> GapMarker:
         self.counted.markers += 1
         self.counted.lost += marker.last - marker.first + 1
         return marker
 
-    def _take(self, chain: Chain, parcel: Parcel, now: float) -> None:
-        fresh = self._extend(chain, parcel, now)
+    def _take(self, chain: Chain, batch: Parcel, now: float) -> None:
+        has_new_events = self._extend_chain(chain, batch, now)
         if chain.gaps:
-            fresh = self._fill(chain, parcel, now) or fresh
+            has_new_events = self._fill_gaps(chain, batch, now) or has_new_events
         if chain.claims:
-            self._reclaim(chain, now, came=True)
-        if not fresh:
+            self._update_tail(chain, now, after_batch=True)
+        if not has_new_events:
             return
-        if parcel.first <= chain.next:
-            self._out.append(Piece(parcel, chain.next))
-            chain.next = parcel.last + 1
-            self._release(chain)
+        if batch.first <= chain.next:
+            self._ready_deliveries.append(Piece(batch, chain.next))
+            chain.next = batch.last + 1
+            self._release_buffered(chain)
         else:
-            chain.hold(parcel)
-            self._stalled[chain.name] = chain
+            chain.hold(batch)
+            self._stalled_chains[chain.name] = chain
             self.held_parcels += 1
-            self.held_bytes += len(parcel.data)
-            self._give_up_early()
+            self.held_bytes += len(batch.data)
+            self._enforce_buffer_limits()
 
-    def _extend(self, chain: Chain, parcel: Parcel, now: float) -> bool:
-        """Whether it goes beyond all that came; what is missing before it is a gap from now on."""
-        first, last = chain.newest + 1, parcel.first - 1
-        if parcel.last < first:
+    def _extend_chain(self, chain: Chain, batch: Parcel, now: float) -> bool:
+        """Advance the chain's newest number, opening gaps for skipped events. Return whether the batch went beyond it."""
+        first, last = chain.newest + 1, batch.first - 1
+        if batch.last < first:
             return False
-        chain.newest = parcel.last
+        chain.newest = batch.last
         if last < first:
             return True
-        # Cut where the others' items begin: what is before that is asked for in vain, the rest is not.
-        cuts = {oldest for oldest, _ in chain.claims.values() if first < oldest <= last}
-        for begin, after in pairwise((first, *sorted(cuts), last + 1)):
-            chain.gaps.append(self._missing(chain, begin, after - 1, now))
+        # Split the gap where each neighbor's claim starts. Requests for the part before that will fail, but the
+        # rest can be recovered.
+        split_points = {oldest for oldest, _ in chain.claims.values() if first < oldest <= last}
+        for gap_first, gap_end in pairwise((first, *sorted(split_points), last + 1)):
+            chain.gaps.append(self._create_gap(chain, gap_first, gap_end - 1, now))
             self.gaps += 1
         return True
 
-    def _missing(self, chain: Chain, first: int, last: int, now: float) -> Gap:
+    def _create_gap(self, chain: Chain, first: int, last: int, now: float) -> Gap:
         gap = Gap(chain, first, last, now + self._schedule.patience_s, proven=True)
         tail = chain.tail
         if tail is not None and tail.first <= first <= tail.asked:
-            # It has been asked for: the answer is waited for.
+            # These events were already requested as part of the tail, so wait for that reply.
             gap.asked = min(tail.asked, last)
             gap.due = min(gap.due, tail.due)
         elif chain.holders(first, last):
@@ -310,24 +326,27 @@ class Sequencer:
         self._schedule.put(gap)
         return gap
 
-    def _fill(self, chain: Chain, parcel: Parcel, now: float) -> bool:
-        fresh, rest = chain.fill(parcel.first, parcel.last)
-        if rest is not None:
-            self._schedule.put(rest)
-        if fresh:
-            for gap in chain.gaps_in(parcel.last + 1, parcel.last + 1):
-                self._progress(gap, now)
-        return fresh
+    def _fill_gaps(self, chain: Chain, batch: Parcel, now: float) -> bool:
+        has_new_events, remainder = chain.fill(batch.first, batch.last)
+        if remainder is not None:
+            self._schedule.put(remainder)
+        if has_new_events:
+            for gap in chain.gaps_in(batch.last + 1, batch.last + 1):
+                self._reschedule_after_progress(gap, now)
+        return has_new_events
 
-    def _cut(self, chain: Chain, at: int, now: float) -> None:
-        """Somebody's items begin in the middle of a gap: what is behind there is another one."""
-        if len(chain.gaps) < len(chain.held) + _MOST_PEERS and (rest := chain.cut(at)) is not None:
-            self._schedule.put(rest)
-            if rest.first > rest.asked:
-                self._progress(rest, now)
+    def _split_gap(self, chain: Chain, number: int, now: float) -> None:
+        """Split the gap that contains `number`, because a neighbor's claim starts there."""
+        if (
+            len(chain.gaps) < len(chain.held) + _MAX_PEERS_PER_CHAIN
+            and (remainder := chain.cut(number)) is not None
+        ):
+            self._schedule.put(remainder)
+            if remainder.first > remainder.asked:
+                self._reschedule_after_progress(remainder, now)
 
-    def _progress(self, gap: Gap, now: float) -> None:
-        """Its beginning has come: an answer is under way, or has ended and was about a part of it."""
+    def _reschedule_after_progress(self, gap: Gap, now: float) -> None:
+        """Reschedule a gap whose first events have arrived: wait for the rest of the reply, or request the next part."""
         if not gap.asked or not gap.open:
             return
         if gap.first > gap.asked:
@@ -338,32 +357,32 @@ class Sequencer:
         else:
             gap.due = max(gap.due, self._schedule.again(max(gap.tried, 1), now))
 
-    def _sooner(self, gap: Gap, due: float) -> None:
+    def _reschedule_earlier(self, gap: Gap, due: float) -> None:
         if due < gap.due:
             gap.due = due
             self._schedule.put(gap)
 
-    def _reclaim(self, chain: Chain, now: float, *, came: bool = False) -> None:
-        """The tail is what others say that they have beyond all that came; `came` where they say the same as before."""
+    def _update_tail(self, chain: Chain, now: float, *, after_batch: bool = False) -> None:
+        """Recompute the range that neighbors claim beyond the newest event. With `after_batch`, no claim has changed."""
         if chain.started:
             chain.claims = {peer: claim for peer, claim in chain.claims.items() if claim[1] >= chain.next}
-        beyond, tail = chain.beyond(), chain.tail
-        if beyond is None:
+        claimed_range, tail = chain.beyond(), chain.tail
+        if claimed_range is None:
             if tail is not None:
                 tail.close()
                 chain.tail = None
         elif tail is None:
-            chain.tail = Gap(chain, *beyond, self._schedule.soon(now), proven=False)
+            chain.tail = Gap(chain, *claimed_range, self._schedule.soon(now), proven=False)
             self._schedule.put(chain.tail)
         else:
-            before, (tail.first, tail.last) = tail.first, beyond
-            if came:
-                if tail.first > before:
-                    self._progress(tail, now)
-            elif tail.first != before:
-                self._sooner(tail, self._schedule.soon(now))
+            previous_first, (tail.first, tail.last) = tail.first, claimed_range
+            if after_batch:
+                if tail.first > previous_first:
+                    self._reschedule_after_progress(tail, now)
+            elif tail.first != previous_first:
+                self._reschedule_earlier(tail, self._schedule.soon(now))
 
-    def _advance(self, now: float) -> None:
+    def _process_due_gaps(self, now: float) -> None:
         self._now = now
         while (gap := self._schedule.pop(now)) is not None:
             chain = gap.chain
@@ -372,59 +391,61 @@ class Sequencer:
                 gap.absent.clear()
                 gap.due = self._schedule.again(gap.tried, now)
                 self._schedule.put(gap)
-                self._asks[gap] = None
+                self._gaps_to_request[gap] = None
             elif gap.proven:
                 gap.lost = True
-                self._release(chain)
+                self._release_buffered(chain)
             else:
                 self.counted.forgotten += 1
                 chain.claims = {
                     peer: claim for peer, claim in chain.claims.items() if claim[1] <= chain.newest
                 }
-                self._reclaim(chain, now)
+                self._update_tail(chain, now)
 
-    def _release(self, chain: Chain) -> None:
+    def _release_buffered(self, chain: Chain) -> None:
         if not chain.gaps and not chain.held:
             return
-        parcels, size = len(chain.held), chain.held_bytes
+        batch_count, size = len(chain.held), chain.held_bytes
         for delivery in chain.release():
-            self._out.append(self._marker(delivery) if isinstance(delivery, GapMarker) else delivery)
-        self.held_parcels -= parcels - len(chain.held)
+            self._ready_deliveries.append(
+                self._count_marker(delivery) if isinstance(delivery, GapMarker) else delivery
+            )
+        self.held_parcels -= batch_count - len(chain.held)
         self.held_bytes -= size - chain.held_bytes
         if not chain.held:
-            self._stalled.pop(chain.name, None)
+            self._stalled_chains.pop(chain.name, None)
 
-    def _give_up_early(self) -> None:
+    def _enforce_buffer_limits(self) -> None:
         while self.held_parcels > self._limits.held_parcels or self.held_bytes > self._limits.held_bytes:
-            chain = max(self._stalled.values(), key=self._share)
+            chain = max(self._stalled_chains.values(), key=self._get_buffer_share)
             chain.gaps[0].lost = True
             self.counted.early += 1
-            self._release(chain)
+            self._release_buffered(chain)
 
-    def _share(self, chain: Chain) -> float:
+    def _get_buffer_share(self, chain: Chain) -> float:
         return len(chain.held) / self._limits.held_parcels + chain.held_bytes / self._limits.held_bytes
 
-    def _delivered(self) -> list[Delivery]:
-        out, self._out = self._out, []
-        return out
+    def _take_ready_deliveries(self) -> list[Delivery]:
+        deliveries, self._ready_deliveries = self._ready_deliveries, []
+        return deliveries
 
-    def _make(self, name: bytes, now: float) -> Chain:
-        chain = self._chains[name] = Chain(name, now)
-        place = self._gone.pop(name, None)
-        if place is not None:
-            chain.go_on(place)
+    def _create_chain(self, chain_id: bytes, now: float) -> Chain:
+        chain = self._chains[chain_id] = Chain(chain_id, now)
+        position = self._gone.pop(chain_id, None)
+        if position is not None:
+            chain.go_on(position)
         else:
-            chain.was = self._left.pop(name, None)
+            chain.was = self._left.pop(chain_id, None)
         while (oldest := next(iter(self._chains.values()))) is not chain:
             if len(self._chains) <= self._limits.chains and oldest.used_at + self._limits.idle_s > now:
                 break
-            self._let_go(oldest)
+            self._evict_chain(oldest)
         return chain
 
-    def _let_go(self, chain: Chain) -> None:
+    def _evict_chain(self, chain: Chain) -> None:
         for gap in chain.gaps:
             gap.lost = True
-        self._release(chain)
+        self._release_buffered(chain)
         if chain.tail is not None:
             chain.tail.close()
         del self._chains[chain.name]

@@ -1,13 +1,16 @@
-"""A kept stream that comes back after it was away: what was published meanwhile is had from the others, or its loss is told.
+"""Catching up after downtime: a persistent stream recovers the events that it missed, or reports their loss.
 
-Each chain begins where the stream stood in it (`Checkpoints`), so what follows is a gap like any other, once one parcel
-has come.  Neighbours keep the newest for long (`kept.py`): it is signed, and proves that there were items before it.
-Where none has it, the node where the chain begins is asked.  Where nobody has even that one any more, only the word of
-neighbours says that there was something.  Then a marker says so, and the chain's place stays where it is: should more
-come all the same, it is not passed over.
+Each chain resumes at its stored position (`ChainCheckpoints`), so as soon as one batch arrives, the missed
+events are an
+ordinary gap. Neighbors cache each chain's newest batch for a long time (batch_cache.py), and its signature
+proves that
+the earlier events exist. If no neighbor has it, the publishing node is asked. If that fails too, only the neighbors'
+unsigned claims say that something was missed. A marker then reports the loss, but the chain's position stays, so that
+events that arrive after all are not skipped.
 
-A chain that nobody knows any more can't be asked for.  Where that may be, as the stream was away for longer than nodes
-remember chains, or all others are new themselves, one marker of the whole stream says between which times.
+A chain that all nodes have forgotten cannot be requested. That is possible if the downtime was longer than
+nodes remember
+chains, or if all other nodes are new too. One marker for the whole stream then reports the period.
 """
 
 from __future__ import annotations
@@ -31,55 +34,64 @@ from .gaps import GapMarker
 _log = logging.getLogger("triplewire.gates.relay")
 
 _MAGIC: Final = b"TWSp"
-_MAGIC_NEW: Final = b"TWSn"
-_HEAD: Final = struct.Struct("<4sQdI")
-_PLACE: Final = struct.Struct(f"<{CHAIN_BYTES}sQd")
-_CHECK: Final = struct.Struct("<I")
-_WRITE_S: Final = 1.0
-_THERE_S: Final = 30.0  # between two writings while nothing comes
-_OWN: Final = 0
-SETTLE_S: Final = 3.0  # for neighbours to say what they know
-_MARKERS: Final = 100  # for chains of which there is only the word of others; more are one
-_MARGIN_S: Final = 30.0  # nodes forget a chain not all at the same moment
+_NEW_STREAM_MAGIC: Final = b"TWSn"
+_HEADER_FORMAT: Final = struct.Struct("<4sQdI")
+_POSITION_FORMAT: Final = struct.Struct(f"<{CHAIN_BYTES}sQd")
+_CHECKSUM_FORMAT: Final = struct.Struct("<I")
+_MIN_WRITE_INTERVAL_S: Final = 1.0
+_IDLE_WRITE_INTERVAL_S: Final = 30.0  # while no events arrive
+_LOCAL_CHAIN_POSITION: Final = 0
+SETTLE_S: Final = 3.0  # time for neighbors to announce their chains
+_MAX_CHAIN_MARKERS: Final = 100  # Further chains share one marker for the whole stream.
+_CHAIN_EXPIRY_MARGIN_S: Final = 30.0  # Nodes do not all forget a chain at the same time.
 
 
 class Checkpoints:
-    """Where a kept stream stands in each chain: a small file, so that a process that comes back asks for what it missed.
+    """A persistent stream's position in each chain, stored in a small file so that a restart can catch up.
 
     ::
 
-        "TWSp"  number u64  there f64  chains u32              little endian; "TWSn" while the stream is new
-        chain 8 bytes  next u64  heard f64                     for each, the one that was quiet longest first
-        crc32(all of that, whose) u32
+        "TWSp"  number u64  connected f64  chains u32      little endian; "TWSn" while the stream is new
+        chain 8 bytes  next u64  active f64                for each chain, the least recently active first
+        crc32(all of the above, source_id) u32
 
-    `next` is the number of the chain's item that was not taken yet, 0 for a chain that was published here.  `number` is
-    that of the last item that the stream took by then, `there` the time at which others were known to be there, in
-    seconds since 1970. `whose` is the stream's Source-Id.
+    `next` is the chain's first event that has not been stored, or 0 for a chain published by this node.
+    `number` is the stream's
+    last event at the time of writing. `connected` is the Unix time at which the node last had neighbors.
 
-    The file is written after the items are kept, once a second while they come, and takes the place of the one before
-    as a whole.  What is told by one that is behind comes again, and is dropped by its id.  One that is ahead, as the
-    stream's history was lost or a loss of power took its end, is not believed: all that others keep is asked for then.
+    The file is replaced atomically after the events are stored, once a second while they arrive. If it lags
+    behind the stream,
+    some events arrive again and are dropped by their IDs. If it is ahead, because the history was deleted or
+    cut short by a power
+    loss, it is ignored, and everything that other nodes have cached is requested.
 
-    The places in the file at `path`, of at most `most` chains; `last` is the number of the stream's last item.
+    Args:
+        path: The checkpoint file.
+        source_id: The stream's Source-Id.
+        last: Number of the stream's last event.
+        max_chains: Maximum number of positions to store.
+        clock: Source of the Unix time.
 
-    `is_new` says that it is not known yet which chains there were when the stream began: of those that never were here
-    it missed nothing.  `believed` says whether what it told counts.  `there` is when others were there last, None where
-    that is not known.
+    Attributes:
+        is_new: The stream has not yet learned which chains existed before it. It has missed nothing of an
+            unknown chain.
+        is_trusted: False if the file was damaged or ahead of the stream.
+        last_connected_at: When the node last had neighbors, or None if that is unknown.
 
     Raises:
-        StoreError: the file can't be read.
+        StoreError: The file cannot be read.
     """
 
     def __init__(
-        self, path: Path, whose: str, last: int, most: int, clock: Callable[[], float] = time.time
+        self, path: Path, source_id: str, last: int, max_chains: int, clock: Callable[[], float] = time.time
     ) -> None:
         self._path = path
-        self._whose = whose.encode("utf-8", "surrogatepass")
-        self._most = most
+        self._source_id = source_id.encode("utf-8", "surrogatepass")
+        self._max_chains = max_chains
         self.clock = clock
-        self._places: dict[bytes, tuple[int, float]] = {}  # the one that was quiet longest first
-        self._number = last
-        self._changed = self._frozen = self._failing = False
+        self._places: dict[bytes, tuple[int, float]] = {}  # least recently active first
+        self._last_event_number = last
+        self._is_dirty = self._is_frozen = self._last_write_failed = False
         self._written_at = clock()
         self.there: float | None = None
         self.is_new, self.believed = False, True
@@ -88,113 +100,119 @@ class Checkpoints:
         except FileNotFoundError:
             self.is_new = True
         except OSError as error:
-            raise StoreError(f"the places of a stream can't be read: {error.strerror} ({path})") from error
+            raise StoreError(f"cannot read the stream's checkpoints: {error.strerror} ({path})") from error
         else:
-            self.believed = self._read(data, last)
+            self.believed = self._load(data, last)
             if not self.believed:
-                _log.warning("! %s is damaged, or is ahead of its stream: all is asked for again", path)
+                _log.warning("%s is damaged or ahead of its stream; requesting all events again", path)
 
     def __len__(self) -> int:
         return len(self._places)
 
     def after(self, chain: bytes) -> int | None:
-        """All items after this number are wanted; None where what others say is to count.
+        """Return the sequence number after which a chain resumes, or None if the neighbors' claims decide.
 
-        Of a chain that never was here all are: it began while this process was not there.
+        An unknown chain is needed from its beginning, because it started during the downtime, unless the
+        stream itself is new.
         """
-        place = self._places.get(chain)
-        if place is None:
+        position = self._places.get(chain)
+        if position is None:
             return None if self.is_new else 0
-        return None if place[0] == _OWN else place[0] - 1
+        return None if position[0] == _LOCAL_CHAIN_POSITION else position[0] - 1
 
-    def unknown(self, known: Container[bytes], idle_s: float) -> list[bytes]:
-        """Chains that were here in the last `idle_s`, and are not among those."""
+    def unknown(self, known_chains: Container[bytes], idle_s: float) -> list[bytes]:
+        """Return the remote chains that were active in the last `idle_s` seconds but are not in `known_chains`."""
         since = self.clock() - idle_s
         return [
             chain
-            for chain, (following, heard) in self._places.items()
-            if following != _OWN and heard > since and chain not in known
+            for chain, (next_number, active_at) in self._places.items()
+            if next_number != _LOCAL_CHAIN_POSITION and active_at > since and chain not in known_chains
         ]
 
-    def gave(self, chain: bytes, following: int) -> None:
-        """All before the number `following` has been taken, and is kept."""
-        if self._frozen:
+    def gave(self, chain: bytes, next_number: int) -> None:
+        """Record that all of a chain's events before `next_number` are stored."""
+        if self._is_frozen:
             return
         self._places.pop(chain, None)
-        self._places[chain] = following, self.clock()
-        if len(self._places) > self._most:
+        self._places[chain] = next_number, self.clock()
+        if len(self._places) > self._max_chains:
             del self._places[next(iter(self._places))]
-        self._changed = True
+        self._is_dirty = True
 
     def own(self, chain: bytes) -> None:
-        """That chain is published here: of it nothing is ever missed."""
-        self.gave(chain, _OWN)
+        """Record that this node publishes the chain, so that none of its events are ever requested."""
+        self.gave(chain, _LOCAL_CHAIN_POSITION)
 
     def took(self, number: int) -> None:
-        """The stream has taken an item of this number."""
-        self._number = number
+        """Record the number of the stream's newest stored event."""
+        self._last_event_number = number
 
     def freeze(self) -> None:
-        """What comes from now on is not kept any more."""
-        self._frozen = True
+        """Stop updating the positions, because the stream may no longer store what it receives."""
+        self._is_frozen = True
 
     def begun(self) -> None:
-        """All that others know has been asked for: from now on a chain that is not known here is one that began."""
+        """Record that catching up is complete. From now on, an unknown chain is one that has just started."""
         self.believed = True
         if self.is_new:
             self.is_new = False
-            self._changed = True
+            self._is_dirty = True
 
     def pass_time(self, *, is_there: bool) -> None:
-        """Write where it is time; `is_there` says whether others are there."""
-        if self._frozen:
+        """Write the file if positions have changed or its connection time is stale, at most once a second."""
+        if self._is_frozen:
             return
         now = self.clock()
         if is_there:
             self.there = now
-        past = abs(now - self._written_at)  # the clock may be set back
-        if past >= _WRITE_S and (self._changed or (is_there and past >= _THERE_S)):
+        elapsed_s = abs(now - self._written_at)  # The clock may have been set back.
+        if elapsed_s >= _MIN_WRITE_INTERVAL_S and (
+            self._is_dirty or (is_there and elapsed_s >= _IDLE_WRITE_INTERVAL_S)
+        ):
             self.write()
 
     def write(self) -> None:
-        """Write all; where that fails, it is logged, and tried again with the next."""
+        """Write the checkpoint file. A failure is logged, and the next write tries again."""
         self._written_at = self.clock()
-        there = self.there if self.there is not None else 0.0
-        magic = _MAGIC_NEW if self.is_new else _MAGIC
-        parts = [_HEAD.pack(magic, self._number, there, len(self._places))]
-        parts += [_PLACE.pack(chain, *place) for chain, place in self._places.items()]
+        connected_at = self.there if self.there is not None else 0.0
+        magic = _NEW_STREAM_MAGIC if self.is_new else _MAGIC
+        parts = [_HEADER_FORMAT.pack(magic, self._last_event_number, connected_at, len(self._places))]
+        parts += [_POSITION_FORMAT.pack(chain, *position) for chain, position in self._places.items()]
         data = b"".join(parts)
         try:
-            write_atomically(self._path, data + _CHECK.pack(self._sum(data)), sync=False)
+            write_atomically(self._path, data + _CHECKSUM_FORMAT.pack(self._sum(data)), sync=False)
         except OSError as error:
-            if not self._failing:
-                _log.warning("! the places of a stream can't be kept: %s (%s)", error.strerror, self._path)
-            self._failing = True
+            if not self._last_write_failed:
+                _log.warning("cannot write the stream's checkpoints: %s (%s)", error.strerror, self._path)
+            self._last_write_failed = True
         else:
-            self._changed = self._failing = False
+            self._is_dirty = self._last_write_failed = False
 
-    def _read(self, data: bytes, last: int) -> bool:
-        """Whether the file can be believed."""
-        body, check = data[: -_CHECK.size], data[-_CHECK.size :]
-        if len(body) < _HEAD.size or check != _CHECK.pack(self._sum(body)):
+    def _load(self, data: bytes, last: int) -> bool:
+        """Load the file's content, and return whether it is intact and not ahead of the stream."""
+        body, checksum = data[: -_CHECKSUM_FORMAT.size], data[-_CHECKSUM_FORMAT.size :]
+        if len(body) < _HEADER_FORMAT.size or checksum != _CHECKSUM_FORMAT.pack(self._sum(body)):
             return False
-        magic, number, there, chains = _HEAD.unpack_from(body)
-        if magic not in {_MAGIC, _MAGIC_NEW} or len(body) != _HEAD.size + chains * _PLACE.size:
+        magic, number, connected_at, chain_count = _HEADER_FORMAT.unpack_from(body)
+        if (
+            magic not in {_MAGIC, _NEW_STREAM_MAGIC}
+            or len(body) != _HEADER_FORMAT.size + chain_count * _POSITION_FORMAT.size
+        ):
             return False
-        self.there = there or None
+        self.there = connected_at or None
         if number > last:
             return False
-        self.is_new = magic == _MAGIC_NEW
-        for chain, following, heard in _PLACE.iter_unpack(body[_HEAD.size :]):
-            self._places[chain] = following, heard
+        self.is_new = magic == _NEW_STREAM_MAGIC
+        for chain, next_number, active_at in _POSITION_FORMAT.iter_unpack(body[_HEADER_FORMAT.size :]):
+            self._places[chain] = next_number, active_at
         return True
 
     def _sum(self, data: bytes) -> int:
-        return zlib.crc32(self._whose, zlib.crc32(data))
+        return zlib.crc32(self._source_id, zlib.crc32(data))
 
 
-class Lost(NamedTuple):
-    """Items of a chain that others say there were."""
+class MissedRange(NamedTuple):
+    """Events of a chain that neighbors claim to exist, and that this node has not received."""
 
     chain: bytes
     first: int
@@ -202,96 +220,109 @@ class Lost(NamedTuple):
 
 
 @dataclass(slots=True)
-class _Told:
+class _ClaimedHeads:
+    """The highest and the lowest number that neighbors have claimed as a chain's newest event."""
+
     newest: int
-    least: int  # of what neighbours said is its newest
+    least: int
 
 
 class Returning:
-    """What neighbours say of each chain in the first moments, whenever there were none before.
+    """Finds the events that a persistent stream missed, from the neighbors' first claims after each reconnection.
 
-    `here` tells the number of a chain's last item that has come; others remember a chain for `idle_s` after its last item.
+    `get_newest_received` returns the number of a chain's newest event at this node. Other nodes remember a
+    chain for `idle_s`
+    seconds after its last event.
     """
 
-    def __init__(self, places: Checkpoints, idle_s: float, here: Callable[[bytes], int]) -> None:
-        self._places = places
-        self._least_s = idle_s - _MARGIN_S
-        self._here = here
-        self._told: dict[bytes, _Told] = {}
-        self._since = places.there
-        self._back_at: float | None = None  # since when there are neighbours
+    def __init__(
+        self, checkpoints: Checkpoints, idle_s: float, get_newest_received: Callable[[bytes], int]
+    ) -> None:
+        self._places = checkpoints
+        self._min_chain_memory_s = idle_s - _CHAIN_EXPIRY_MARGIN_S
+        self._here = get_newest_received
+        self._claimed_heads: dict[bytes, _ClaimedHeads] = {}
+        self._since = checkpoints.there
+        self._reconnected_at: float | None = None
         self._over = False
 
     def heads(self, chain: bytes, newest: int) -> None:
-        """A neighbour's word."""
+        """Record a neighbor's claim about the newest event of a chain."""
         if self._over:
             return
-        told = self._told.get(chain)
-        if told is None:
-            told = self._told[chain] = _Told(newest, newest)
-        told.newest, told.least = max(told.newest, newest), min(told.least, newest)
+        claimed = self._claimed_heads.get(chain)
+        if claimed is None:
+            claimed = self._claimed_heads[chain] = _ClaimedHeads(newest, newest)
+        claimed.newest, claimed.least = max(claimed.newest, newest), min(claimed.least, newest)
 
     def step(
-        self, now: float, longest_s: float, known: Container[bytes], *, is_there: bool
-    ) -> tuple[list[Lost], list[GapMarker]]:
-        """Now and then: of which chains the newest is to be asked for where they begin, and what is lost at last.
+        self, now: float, max_gap_wait_s: float, known_chains: Container[bytes], *, is_there: bool
+    ) -> tuple[list[MissedRange], list[GapMarker]]:
+        """Return the ranges to request from their publishing nodes, and markers for what is finally lost.
 
-        `longest_s` is how long a gap is asked for, `known` are the chains that somebody knows, `is_there` says whether there are
-        neighbours.
+        This is called periodically. `max_gap_wait_s` is how long missing events are requested, and
+        `known_chains` are the chains
+        that this node has a certificate for.
         """
         self._places.pass_time(is_there=is_there)
         if self._over and not is_there:
-            self._told, self._since = {}, self._places.there
-            self._back_at, self._over = None, False
-        if self._over or (self._back_at is None and not is_there):
+            self._claimed_heads, self._since = {}, self._places.there
+            self._reconnected_at, self._over = None, False
+        if self._over or (self._reconnected_at is None and not is_there):
             return [], []
-        if self._back_at is None:
-            self._back_at = now
-        past = now - self._back_at
-        if past < SETTLE_S:
+        if self._reconnected_at is None:
+            self._reconnected_at = now
+        elapsed_s = now - self._reconnected_at
+        if elapsed_s < SETTLE_S:
             return [], []
-        lost = [one for one in self._lost() if one.chain in known]
-        if past < SETTLE_S + longest_s:
-            shuffle(lost)  # few are asked at a time
-            return lost, []
-        markers = self._markers(lost, known)
-        self._begin()
+        missed_ranges = [missed_range for missed_range in self._lost() if missed_range.chain in known_chains]
+        if elapsed_s < SETTLE_S + max_gap_wait_s:
+            shuffle(missed_ranges)  # Only a few publishing nodes are asked at a time.
+            return missed_ranges, []
+        markers = self._build_markers(missed_ranges, known_chains)
+        self._finish()
         return [], markers
 
-    def _lost(self) -> Iterator[Lost]:
-        """What is not here, and not known to be missing either."""
-        for chain, told in self._told.items():
-            following = self._following(chain)
-            if following is not None and following <= told.newest:
-                yield Lost(chain, following, told.newest)
+    def _lost(self) -> Iterator[MissedRange]:
+        """Yield the claimed events that have neither arrived nor been recognized as a gap."""
+        for chain, claimed in self._claimed_heads.items():
+            next_number = self._following(chain)
+            if next_number is not None and next_number <= claimed.newest:
+                yield MissedRange(chain, next_number, claimed.newest)
 
-    def _markers(self, lost: list[Lost], known: Container[bytes]) -> list[GapMarker]:
-        markers = [GapMarker(*one, certain=False) for one in lost[:_MARKERS]]
-        if len(lost) > _MARKERS or self._may_have_been_forgotten(known):
+    def _build_markers(
+        self, missed_ranges: list[MissedRange], known_chains: Container[bytes]
+    ) -> list[GapMarker]:
+        markers = [
+            GapMarker(*missed_range, certain=False) for missed_range in missed_ranges[:_MAX_CHAIN_MARKERS]
+        ]
+        if len(missed_ranges) > _MAX_CHAIN_MARKERS or self._may_have_been_forgotten(known_chains):
             since = max(1, int(self._since or 1))
             until = max(since, int(self._places.clock()))
             markers.append(GapMarker(b"", since, until, certain=False))
         return markers
 
-    def _may_have_been_forgotten(self, known: Container[bytes]) -> bool:
-        """Whether there may have been chains that nobody knows any more."""
+    def _may_have_been_forgotten(self, known_chains: Container[bytes]) -> bool:
+        """Return whether the stream may have missed chains that no node remembers any more."""
         if self._places.is_new:
             return False
         if not self._places.believed:
             return True
-        if self._since is None:  # nobody else was ever there
+        if self._since is None:  # The node has never had neighbors.
             return False
         away_s = self._places.clock() - self._since
-        return away_s >= self._least_s or bool(self._places.unknown(known, self._least_s))
+        return away_s >= self._min_chain_memory_s or bool(
+            self._places.unknown(known_chains, self._min_chain_memory_s)
+        )
 
-    def _begin(self) -> None:
-        """Of a stream that is new, chains stand where neighbours say; then a chain that is not known is one that began."""
+    def _finish(self) -> None:
+        """End the catch-up. A new stream takes its initial position in each chain from the neighbors' claims."""
         if self._places.is_new:
-            for chain, told in self._told.items():
+            for chain, claimed in self._claimed_heads.items():
                 if self._places.after(chain) is None:
-                    self._places.gave(chain, told.least + 1)
+                    self._places.gave(chain, claimed.least + 1)
         self._places.begun()
-        self._told.clear()
+        self._claimed_heads.clear()
         self._over = True
 
     def _following(self, chain: bytes) -> int | None:

@@ -1,4 +1,4 @@
-"""What a node of the overlay counts, for /health and /metrics: plain integers, which only grow."""
+"""The counters of a node, for `/health` and `/metrics`."""
 
 from __future__ import annotations
 
@@ -7,14 +7,15 @@ from dataclasses import dataclass
 
 @dataclass(slots=True)
 class NodeCounts:
-    """Parcels, items, messages and bytes of all streams and links together.
+    """A node's counters, summed over all streams and links. The field names are keys of `/health`.
 
-    Bytes are those of messages, without frames of WebSocket, TLS and TCP; `data` is parcels, `control` all else.
+    `data` counts signed batches, and `control` all other messages. Byte counts exclude WebSocket, TLS and TCP
+    overhead.
     """
 
     links_opened: int = 0
-    links_lost: int = 0  # ended by the network, or by silence
-    links_refused: int = 0  # no ticket, or one that is not good
+    links_lost: int = 0  # closed by a network failure or an idle timeout
+    links_refused: int = 0  # missing or invalid tickets
     dials_failed: int = 0
     data_in_bytes: int = 0
     data_out_bytes: int = 0
@@ -24,28 +25,28 @@ class NodeCounts:
     data_out: int = 0
     control_in: int = 0
     control_out: int = 0
-    parcels: int = 0  # that were new here
-    items: int = 0  # in them
-    duplicates: int = 0  # parcels that were here already
+    parcels: int = 0  # batches received for the first time
+    items: int = 0  # events in those batches
+    duplicates: int = 0  # batches received again
     duplicate_items: int = 0
-    resent: int = 0  # parcels given to those who asked
-    resent_refused: int = 0  # asked for faster than they are given
-    dropped: int = 0  # parcels that a full queue to a link let go
-    forged: int = 0  # parcels whose signature is not their chain's
-    uncertified: int = 0  # parcels of chains without a certificate
+    resent: int = 0  # batches resent on request
+    resent_refused: int = 0  # resend requests refused, mostly by the rate limit
+    dropped: int = 0  # batches dropped from a full send queue
+    forged: int = 0  # batches with a wrong signature
+    uncertified: int = 0  # batches of chains without a valid certificate
     certificates_refused: int = 0
-    misfit: int = 0  # messages that are none, or for a stream that is not shared
+    misfit: int = 0  # malformed messages, and requests for streams that are not shared
     wants: int = 0
-    absent: int = 0  # answers that the neighbour has it not either
-    origins: int = 0  # wants that went to the node where a chain begins
-    gaps: int = 0  # markers given to consumers, as what is missing is nowhere to be had
-    markers: int = 0  # gaps that were given up, and how many items there were in them
+    absent: int = 0  # replies that a neighbor lacks the requested events too
+    origins: int = 0  # resend requests sent to a chain's publishing node
+    gaps: int = 0  # gap markers delivered to consumers
+    markers: int = 0  # gaps that were given up; `lost` counts their events
     lost: int = 0
-    early: int = 0  # of these gaps, those that were given up as too much waited behind them
-    late: int = 0  # items that came when their place had passed
-    forgotten: int = 0  # times that a neighbour spoke of items, and nobody gave them
-    withheld: int = 0  # parcels that a sink was too slow for; they are given to it later
-    published: int = 0  # own parcels
+    early: int = 0  # gaps given up early because too much was buffered behind them
+    late: int = 0  # events that arrived after later events had been delivered
+    forgotten: int = 0  # times that a neighbor announced events that no node then supplied
+    withheld: int = 0  # batches deferred because the sink was too slow
+    published: int = 0  # batches published by this node
     published_items: int = 0
     instructions: int = 0
-    instructions_ignored: int = 0  # stale, or of a tracker that is not the stream's
+    instructions_ignored: int = 0  # stale, or not from the stream's current tracker

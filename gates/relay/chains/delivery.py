@@ -1,8 +1,9 @@
-"""What goes to a stream's sink: one thing at a time, behind a bounded queue.
+"""The bounded queue that passes ordered batches and gap markers to a stream, one at a time.
 
-A sink that is too slow holds up nothing but itself: where its queue is full, what comes is not put into order, but is left
-with the parcels that are kept for neighbours, and is taken from there when the sink has caught up.  What is not kept any
-more by then is a gap like any other: neighbours are asked for it, and a marker says so in the end.
+A slow sink delays only itself. While its queue is full, new batches are not sequenced. They stay in the batch
+cache, and are
+taken from there when the sink has caught up. Batches that the cache has evicted by then are an ordinary gap: they are
+requested from neighbors, and reported by a marker if that fails.
 """
 
 from __future__ import annotations
@@ -22,120 +23,129 @@ from .gaps import Delivery, GapMarker, Piece, Sink
 
 log = logging.getLogger("triplewire.gates.relay")
 
-_AGAIN_S: Final = 0.5  # after a sink could not take something
-_LAST_S: Final = 2.0  # for what still waits at the end
+_AGAIN_S: Final = 0.5
+_LAST_S: Final = 2.0  # for deliveries that are still queued at shutdown
 
 
 class DeliveryQueue:
-    """Gives what is `put` to `sink`, in that order; `publisher` tells whose a chain is, `room` is called whenever there is some."""
+    """Bounded queue that passes batches and gap markers to a sink in order."""
 
-    def __init__(  # noqa: PLR0913, PLR0917 - all that it depends on
+    def __init__(  # noqa: PLR0913, PLR0917 - one argument for each collaborator
         self,
         sink: Sink,
-        most: int,
-        publisher: Callable[[bytes], str],
-        room: Callable[[], None],
-        counted: NodeCounts,
-        gave: Callable[[bytes, int], None] | None = None,
+        max_size: int,
+        get_publisher: Callable[[bytes], str],
+        on_capacity: Callable[[], None],
+        counters: NodeCounts,
+        on_delivered: Callable[[bytes, int], None] | None = None,
     ) -> None:
-        """`gave` is called with a chain and the number that comes next in it, whenever the sink has taken something."""
+        """Create an empty queue.
+
+        Args:
+            sink: Receiver of the events.
+            max_size: Number of deliveries at which the queue is full.
+            get_publisher: Returns the client ID of a chain's publisher.
+            on_capacity: Called whenever the queue is at most half full after a delivery.
+            counters: The node's counters.
+            on_delivered: Called with a chain and its next sequence number after each delivery.
+        """
         self._sink = sink
-        self._most = most
-        self._publisher = publisher
-        self._room = room
-        self._counted = counted
-        self._gave = gave
-        self._waiting: deque[Delivery] = deque()
+        self._max_size = max_size
+        self._get_publisher = get_publisher
+        self._room = on_capacity
+        self._counters = counters
+        self._on_delivered = on_delivered
+        self._queue: deque[Delivery] = deque()
         self._there = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
-        self._ended = False
-        self._empty: asyncio.Future[None] | None = None  # at the end: nothing waits any more
+        self._is_closed = False
+        self._drained: asyncio.Future[None] | None = None  # resolved when the queue empties during `close`
 
     def __len__(self) -> int:
-        return len(self._waiting)
+        return len(self._queue)
 
     @property
     def full(self) -> bool:
-        """Whether nothing more is to be put."""
-        return len(self._waiting) >= self._most
+        """Whether the queue has reached its limit, so that the caller should add nothing more."""
+        return len(self._queue) >= self._max_size
 
     def put(self, deliveries: Iterable[Delivery]) -> None:
-        """These are next."""
-        self._waiting.extend(deliveries)
-        if self._waiting:
-            if self._task is None and not self._ended:
-                self._task = asyncio.create_task(self._give())
+        """Append deliveries to the queue."""
+        self._queue.extend(deliveries)
+        if self._queue:
+            if self._task is None and not self._is_closed:
+                self._task = asyncio.create_task(self._run_deliveries())
             self._there.set()
 
-    async def _give(self) -> None:
+    async def _run_deliveries(self) -> None:
         while True:
             await self._there.wait()
             self._there.clear()
-            while self._waiting:
-                await self._give_one(self._waiting[0])
-                self._waiting.popleft()
-                if not self._waiting and self._empty is not None and not self._empty.done():
-                    self._empty.set_result(None)
-                if len(self._waiting) <= self._most // 2:
-                    self._make_room()
+            while self._queue:
+                await self._deliver_with_retry(self._queue[0])
+                self._queue.popleft()
+                if not self._queue and self._drained is not None and not self._drained.done():
+                    self._drained.set_result(None)
+                if len(self._queue) <= self._max_size // 2:
+                    self._notify_capacity()
 
-    def _make_room(self) -> None:
+    def _notify_capacity(self) -> None:
         try:
             self._room()
-        except Exception:  # what waits is given all the same
-            log.exception("! a stream can't catch up")
+        except Exception:  # The queued deliveries must continue.
+            log.exception("failed to resume deferred batches")
 
-    async def _give_one(self, delivery: Delivery) -> None:
+    async def _deliver_with_retry(self, delivery: Delivery) -> None:
         while True:
             try:
                 await self._given(delivery)
             except BrokerError as error:
-                log.warning("! a sink could not take something: %.200s", error.description)
+                log.warning("the stream refused a delivery; retrying: %.200s", error.description)
                 await asyncio.sleep(_AGAIN_S)
             except Exception:
-                log.exception("! a sink failed")  # the same would fail again: the next thing has its turn
+                log.exception("the stream failed on a delivery")  # A retry would fail too, so skip it.
                 if isinstance(delivery, Piece):
-                    parcel = delivery.parcel
-                    await self._give_one(GapMarker(parcel.chain, delivery.first, parcel.last))
+                    batch = delivery.parcel
+                    await self._deliver_with_retry(GapMarker(batch.chain, delivery.first, batch.last))
                 return
             else:
                 self._tell(delivery)
                 return
 
     def _tell(self, delivery: Delivery) -> None:
-        if self._gave is None:
+        if self._on_delivered is None:
             return
         if isinstance(delivery, Piece):
-            self._gave(delivery.parcel.chain, delivery.parcel.last + 1)
+            self._on_delivered(delivery.parcel.chain, delivery.parcel.last + 1)
         elif delivery.certain:
-            self._gave(delivery.chain, delivery.last + 1)
+            self._on_delivered(delivery.chain, delivery.last + 1)
 
     async def _given(self, delivery: Delivery) -> None:
         if isinstance(delivery, GapMarker):
-            await self._missing(delivery)
+            await self._deliver_gap(delivery)
             return
-        parcel = delivery.parcel
+        batch = delivery.parcel
         try:
-            items = delivery.of(unpack(parcel))
+            events = delivery.of(unpack(batch))
         except ProtocolError as error:
-            # Signed by its publisher, and no items all the same
-            log.warning("! %s publishes what is no items: %s", parcel.chain.hex(), error)
-            await self._missing(GapMarker(parcel.chain, delivery.first, parcel.last))
+            # The publisher has signed malformed events.
+            log.warning("chain %s contains malformed events: %s", batch.chain.hex(), error)
+            await self._deliver_gap(GapMarker(batch.chain, delivery.first, batch.last))
             return
-        await self._sink.take(items, self._publisher(parcel.chain))
+        await self._sink.take(events, self._get_publisher(batch.chain))
 
-    async def _missing(self, gap: GapMarker) -> None:
-        self._counted.gaps += 1
+    async def _deliver_gap(self, gap: GapMarker) -> None:
+        self._counters.gaps += 1
         chain = gap.chain.hex() or ANY_CHAIN
-        await self._sink.missing(chain, self._publisher(gap.chain), gap.first, gap.last)
+        await self._sink.missing(chain, self._get_publisher(gap.chain), gap.first, gap.last)
 
     async def close(self) -> None:
-        """Give what waits, if that can be in time."""
-        self._ended = True
+        """Deliver what is queued, waiting a short time at most, and stop."""
+        self._is_closed = True
         if self._task is None:
             return
-        if self._waiting:
-            self._empty = asyncio.get_running_loop().create_future()
-            await asyncio.wait([self._empty], timeout=_LAST_S)
+        if self._queue:
+            self._drained = asyncio.get_running_loop().create_future()
+            await asyncio.wait([self._drained], timeout=_LAST_S)
         self._task.cancel()
         await asyncio.gather(self._task, return_exceptions=True)

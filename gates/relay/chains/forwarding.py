@@ -1,12 +1,18 @@
-"""One stream at one node: each parcel goes on to all neighbours but the one that it came from, once; then into its order.
+"""Flooding of one stream at one node: each new batch goes to every neighbor but its sender, and then to the sequencer.
 
-What is here already is dropped before anything is verified, and counts as here only once it is verified: a forged parcel
-neither spreads nor hides the true one.  What comes because it was asked for is not passed on.
+Duplicates are dropped before their signature is checked, but a batch is marked as seen only after the check.
+So a forged
+batch neither spreads nor hides the real one. Batches that were resent on request are not flooded.
 
-Neighbours are told what is kept here when a link begins, and when a chain has been quiet for a moment, so that a last
-parcel that was lost is missed, too.  What is missing is asked of neighbours in turn, and at last of the node where its
-chain begins.  A certificate goes to all neighbours while it is news, and with it where the chain begins, as its first parcels
-may come in any order by many ways; else it is for those who need it, and ask.
+Neighbors receive HEADS, the ranges cached here, when a link opens and when a chain has been quiet for a
+moment. That lets them
+notice the loss of a chain's last batch. Missing events are requested from the neighbors in turn, and finally
+from the chain's
+*origin*, the node that publishes it.
+
+A new certificate is flooded together with the number at which the chain starts, because the first batches may
+arrive in any
+order over many paths. Later, a certificate is sent only to the nodes that request it.
 """
 
 from __future__ import annotations
@@ -36,16 +42,18 @@ from .neighbours import Announcements, Answers, CertifiedChain, PeerLink
 
 log = logging.getLogger("triplewire.gates.relay")
 
-_IN_VAIN: Final = 3  # tries: neighbours that answer nothing may be all that there are
-_ASKED: Final = 100  # ranges of one neighbour, of which it is known that they are asked for
-_EXPIRE_S: Final = 5.0
-_BEGINS_S: Final = 1.0  # after it was heard of, parcels of a chain may come at any moment
-_OWN_IDLE: Final = 0.75  # a publisher begins a new chain before others forget its last one
+_ATTEMPTS_BEFORE_ORIGIN: Final = 3  # All of the neighbors may be unresponsive.
+_MAX_TRACKED_REQUESTS: Final = 100  # resend requests remembered for each neighbor
+_CHAIN_EXPIRY_INTERVAL_S: Final = 5.0
+_BEGINS_S: Final = 1.0  # A chain's first batch is expected this soon after its certificate.
+_LOCAL_CHAIN_IDLE_FRACTION: Final = (
+    0.75  # A publisher starts a new chain before other nodes forget its old one.
+)
 
 
 @dataclass(slots=True)
-class _Neighbour:
-    """A link that shares the stream; `claims` are what it says it has, by chain."""
+class _NeighborState:
+    """A link that shares the stream, with the ranges that the peer claims and the ranges requested from it."""
 
     link: PeerLink
     claims: dict[bytes, Head] = field(default_factory=dict)
@@ -53,125 +61,142 @@ class _Neighbour:
 
 
 class Forwarding:
-    """Passes on and orders one stream's parcels.  `ask_origin` gets what no neighbour has; times are the event loop's."""
+    """Floods, orders and recovers the signed batches of one stream at one node. Times are those of the event loop."""
 
-    def __init__(  # noqa: PLR0913, PLR0917 - all that it depends on
+    def __init__(  # noqa: PLR0913, PLR0917 - one argument for each collaborator
         self,
         sink: Sink,
         config: RelayConfig,
-        counted: NodeCounts,
-        ask_origin: Callable[[Certificate, Want], None],
-        forget: Callable[[bytes], None],
-        renews: Callable[[], bool],
-        places: Checkpoints | None = None,
+        counters: NodeCounts,
+        request_from_origin: Callable[[Certificate, Want], None],
+        on_chain_removed: Callable[[bytes], None],
+        are_certificates_renewed: Callable[[], bool],
+        checkpoints: Checkpoints | None = None,
     ) -> None:
-        """`forget` is called with each chain that goes, as it has been idle for too long.
+        """Create a forwarder without neighbors.
 
-        `renews` tells whether certificates are renewed: one that has ended counts on while no tracker is there.
-        `places` are where a stream that is kept stands in its chains.
+        Args:
+            sink: Receiver of the ordered events.
+            config: The relay settings.
+            counters: The node's counters.
+            request_from_origin: Requests events that no neighbor has from the node that published them.
+            on_chain_removed: Called for each chain that is removed, such as after its idle timeout.
+            are_certificates_renewed: Returns whether a tracker is renewing certificates. If not, expired ones
+                stay valid.
+            checkpoints: Position in each chain, if the stream is persistent.
         """
         self._config = config
-        self._counted = counted
-        self._ask_origin = ask_origin
-        self._forget = forget
-        self._renews = renews
+        self._counters = counters
+        self._request_from_origin = request_from_origin
+        self._on_chain_removed = on_chain_removed
+        self._are_certificates_renewed = are_certificates_renewed
         self._loop = asyncio.get_running_loop()
-        self._chains: dict[bytes, CertifiedChain] = {}  # the one that was idle longest first, nearly
-        self._neighbours: dict[str, _Neighbour] = {}
+        self._chains: dict[bytes, CertifiedChain] = {}  # roughly the longest idle first
+        self._neighbors: dict[str, _NeighborState] = {}
         self._duplicates = Duplicates(config.chains, config.gaps, config.chain_idle_s)
         self._kept = Kept(config.kept_bytes, config.kept_s)
-        self._answers = Answers(self._kept, config, counted)
+        self._responder = Answers(self._kept, config, counters)
         self._unreplicated = Unreplicated(self._kept, config.kept_s, config.silent_s + config.ping_s)
         limits = SequencerLimits(tries=config.gap_tries, chains=config.chains, idle_s=config.chain_idle_s)
-        self._sequencer = Sequencer(random.Random(), limits, counted=counted)  # noqa: S311 - spreads waits
-        self._places = places
-        self._returning = Returning(places, config.chain_idle_s, self._newest) if places is not None else None
+        self._sequencer = Sequencer(random.Random(), limits, counted=counters)  # noqa: S311 - only for jitter
+        self._places = checkpoints
+        self._returning = (
+            Returning(checkpoints, config.chain_idle_s, self._newest) if checkpoints is not None else None
+        )
         self._delivery = DeliveryQueue(
             sink,
             config.sink_parcels,
-            self._publisher,
-            self._catch_up,
-            counted,
-            places.gave if places is not None else None,
+            self._get_publisher,
+            self._resume_deferred,
+            counters,
+            checkpoints.gave if checkpoints is not None else None,
         )
-        # Where these begin is not known yet; who need not be told of them
-        self._unsaid: dict[bytes, set[str]] = {}
-        self._withheld: dict[bytes, int] = {}  # by chain, the first number that the sink was too slow for
-        self._telling = Announcements(self._kept, self._sequencer, self._withheld, config.backfill_s)
-        self._since: float | None = None  # when the first neighbour came
-        self._expire_at = 0.0
+        # Chains whose start is not known yet, each with the peers that already have its certificate.
+        self._unannounced_chains: dict[bytes, set[str]] = {}
+        self._deferred_from: dict[bytes, int] = {}  # by chain, the first number that the sink had no room for
+        self._announcer = Announcements(self._kept, self._sequencer, self._deferred_from, config.backfill_s)
+        self._since: float | None = None
+        self._next_expiry_at = 0.0
         self._timer: asyncio.TimerHandle | None = None
 
     def __contains__(self, peer: str) -> bool:
-        return peer in self._neighbours
+        return peer in self._neighbors
 
     def __len__(self) -> int:
-        return len(self._neighbours)
+        return len(self._neighbors)
 
     @property
     def neighbours(self) -> dict[str, PeerLink]:
-        """The links that share the stream, by the node at the other end."""
-        return {peer: one.link for peer, one in self._neighbours.items()}
+        """The links that share the stream, by peer ID."""
+        return {peer: neighbor.link for peer, neighbor in self._neighbors.items()}
 
     @property
     def jammed(self) -> bool:
-        """Whether over each link more waits than it should."""
-        return bool(self._neighbours) and all(
-            self._answers.is_busy(one.link) for one in self._neighbours.values()
+        """Whether the send queue of every neighbor is more than half full."""
+        return bool(self._neighbors) and all(
+            self._responder.is_busy(neighbor.link) for neighbor in self._neighbors.values()
         )
 
     @property
     def alone(self) -> bool:
-        """Whether something was published here, and nobody else has it, as there was no neighbour."""
+        """Whether this node has published events that no other node has, for lack of neighbors."""
         return bool(self._unreplicated)
 
     def expect(self, p99_ms: float) -> None:
-        """So long takes what takes long on its way here."""
+        """Set the 99th percentile of the delivery delay, which determines how long to wait for a missing batch."""
         self._sequencer.p99_ms = p99_ms
 
     def share(self, link: PeerLink) -> None:
-        """The stream is shared over a link from now on: say what is here."""
+        """Start sharing the stream over a link, and send the peer the heads and urgent certificates."""
         now = self._loop.time()
         if self._since is None:
             self._since = now
-        self._neighbours[link.peer] = _Neighbour(link)
-        # Of these parcels come sooner than a certificate could be asked for
-        own = [chain for chain in self._chains.values() if chain.own]
-        begin = [
+        self._neighbors[link.peer] = _NeighborState(link)
+        # Send the certificates of these chains unasked, because their batches would arrive before a request was
+        # answered.
+        local_chains = [chain for chain in self._chains.values() if chain.own]
+        starting_chains = [
             chain
             for chain in self._chains.values()
             if chain.is_to_begin
             or (not chain.newest and chain.begins is not None and now - chain.heard_at < _BEGINS_S)
         ]
         chains = self._chains.copy()
-        for chain in dict.fromkeys((*own, *begin[-MOST_NEEDED:], *self._telling.loud[-MOST_NEEDED:])):
+        for chain in dict.fromkeys(
+            (*local_chains, *starting_chains[-MOST_NEEDED:], *self._announcer.loud[-MOST_NEEDED:])
+        ):
             if not chain.has_ended:
-                name = chain.certificate.chain
-                for message in (chain.message, *self._telling.messages({name: chains.pop(name)}, now)):
+                chain_id = chain.certificate.chain
+                for message in (
+                    chain.message,
+                    *self._announcer.messages({chain_id: chains.pop(chain_id)}, now),
+                ):
                     link.send(message)
-        for message in self._telling.messages(chains, now):
+        for message in self._announcer.messages(chains, now):
             link.send(message)
-        for parcel in self._unreplicated.give(now):
-            link.send_parcel(parcel.data)
+        for batch in self._unreplicated.give(now):
+            link.send_parcel(batch.data)
         self._sequencer.linked(link.peer, now)
-        self._chase()
+        self._process_gaps()
 
     def unshare(self, peer: str) -> None:
-        """It is shared over that link no longer; what was asked there is asked of others."""
-        one = self._neighbours.pop(peer, None)
-        if one is None:
+        """Stop sharing the stream with a peer, and redirect its unanswered resend requests to other neighbors."""
+        neighbor = self._neighbors.pop(peer, None)
+        if neighbor is None:
             return
         now = self._loop.time()
-        for chain, first, last in one.asked:
+        for chain, first, last in neighbor.asked:
             self._sequencer.absent(chain, first, last, peer, now)
         self._sequencer.unlinked(peer, now)
-        if not self._neighbours:
-            own = next((name for name, known in self._chains.items() if known.own), None)
-            self._unreplicated.left(own, now)
-        self._chase()
+        if not self._neighbors:
+            local_chain_id = next(
+                (chain_id for chain_id, certified in self._chains.items() if certified.own), None
+            )
+            self._unreplicated.left(local_chain_id, now)
+        self._process_gaps()
 
     def leave(self) -> None:
-        """The stream is left: when it is joined again this is a newcomer, but for where chains stood here."""
+        """Leave the stream. After rejoining, the node behaves like a new one, except that it remembers its positions."""
         self._since = None
         if self._places is None:
             self._sequencer.leave()
@@ -180,368 +205,383 @@ class Forwarding:
         self,
         certificate: Certificate,
         token: str,
-        source: str = "",
+        sender: str = "",
         *,
         begun: bool = False,
         told: Mapping[PeerLink, Head] | None = None,
     ) -> bool:
-        """Whose a chain is; passed on where that is news.  False where there are too many chains.
+        """Add or renew a chain's certificate, and flood it if it is new. Return False if there are too many chains.
 
-        Of one that has `begun` elsewhere nobody knows here where, but for what neighbours say, or have `told` of it before.
+        `sender` is empty for this node's own chain. If the chain already `has_events`, its start at this node
+        is taken from the
+        neighbors' claims, including `earlier_claims` that arrived before the certificate.
         """
         now = self._loop.time()
-        name = certificate.chain
-        known = self._chains.get(name)
-        if known is not None and certificate.expires > known.certificate.expires:
-            known.certificate, known.token = certificate, token
-            if source:
-                known.heard_at = now  # who publishes it is there
-            self._tell({source}, known.message)
-        elif known is not None:
-            # This neighbour heard of it sooner
-            if not begun and name in self._unsaid and not self._after(name):
-                known.fresh, known.begins = True, 1
-                self._say(name, now)
+        chain_id = certificate.chain
+        chain = self._chains.get(chain_id)
+        if chain is not None and certificate.expires > chain.certificate.expires:
+            chain.certificate, chain.token = certificate, token
+            if sender:
+                chain.heard_at = now  # A renewal shows that the publisher is alive.
+            self._tell({sender}, chain.message)
+        elif chain is not None:
+            # This neighbor learned of the chain before its first event.
+            if not begun and chain_id in self._unannounced_chains and not self._get_resume_point(chain_id):
+                chain.fresh, chain.begins = True, 1
+                self._announce_chain(chain_id, now)
         else:
             if len(self._chains) >= self._config.chains and not self._expire(now):
                 return False
-            # Who is not new in the stream has been here since before all that is kept
-            new = (
+            # A long-standing member of the stream joined before any cached event was published, so it needs them
+            # all.
+            needs_full_history = (
                 self._since is not None and now - self._since > self._config.kept_s - self._config.backfill_s
             )
-            begins = None if begun else 1
-            self._chains[name] = CertifiedChain(
-                certificate, token, not begun, new, now, own=not source, begins=begins
+            start_number = None if begun else 1
+            self._chains[chain_id] = CertifiedChain(
+                certificate, token, not begun, needs_full_history, now, own=not sender, begins=start_number
             )
-            if source:
-                self._go_on(name, now)
+            if sender:
+                self._resume_from_checkpoint(chain_id, now)
             heads = told or {}
-            self._unsaid[name] = {source, *(link.peer for link in heads)}
+            self._unannounced_chains[chain_id] = {sender, *(link.peer for link in heads)}
             if not begun:
-                self._say(name, now)
+                self._announce_chain(chain_id, now)
             for link, head in heads.items():
-                self.heads(Heads({name: head[:2]}, {name: head.recent}), link)
+                self.heads(Heads({chain_id: head[:2]}, {chain_id: head.recent}), link)
         return True
 
-    def _say(self, name: bytes, now: float) -> None:
-        """Tell neighbours of a chain before anything of it comes to them from here, and where it begins."""
-        known_to = self._unsaid.pop(name, None)
-        if known_to is None:
+    def _announce_chain(self, chain_id: bytes, now: float) -> None:
+        """Send neighbors a chain's certificate and start, before any of its batches are forwarded to them."""
+        excluded_peers = self._unannounced_chains.pop(chain_id, None)
+        if excluded_peers is None:
             return
-        chain = self._chains[name]
+        chain = self._chains[chain_id]
         if chain.is_to_begin:
-            self._tell(known_to, chain.message)
+            self._tell(excluded_peers, chain.message)
             return
-        # Who is too slow for what is not urgent hears of the chain by heads
-        known_to |= {peer for peer, one in self._neighbours.items() if self._answers.is_busy(one.link)}
-        self._tell(known_to, chain.message, *self._telling.messages({name: chain}, now))
+        # This is not urgent, so skip congested neighbors. They learn of the chain from a later HEADS message.
+        excluded_peers |= {
+            peer for peer, neighbor in self._neighbors.items() if self._responder.is_busy(neighbor.link)
+        }
+        self._tell(excluded_peers, chain.message, *self._announcer.messages({chain_id: chain}, now))
 
-    def _tell(self, known_to: Container[str], *messages: bytes) -> None:
-        for peer, one in self._neighbours.items():
-            if peer not in known_to:
+    def _tell(self, excluded_peers: Container[str], *messages: bytes) -> None:
+        for peer, neighbor in self._neighbors.items():
+            if peer not in excluded_peers:
                 for message in messages:
-                    one.link.send(message)
+                    neighbor.link.send(message)
 
-    def _go_on(self, name: bytes, now: float) -> None:
-        """A kept stream goes on where it stood in this chain."""
-        after = self._after(name)
+    def _resume_from_checkpoint(self, chain_id: bytes, now: float) -> None:
+        """Start a chain at its stored position, if the stream is persistent."""
+        after = self._get_resume_point(chain_id)
         if after is not None:
             if after:
-                chain = self._chains[name]
+                chain = self._chains[chain_id]
                 chain.fresh, chain.begins = False, None
-            self._begin(name, after, now)
+            self._start_chain_after(chain_id, after, now)
 
-    def _after(self, name: bytes) -> int | None:
-        """Where the stream stood in this chain before, if it is kept."""
-        return self._places.after(name) if self._places is not None else None
+    def _get_resume_point(self, chain_id: bytes) -> int | None:
+        """Return the stored sequence number after which the chain resumes, or None if there is none."""
+        return self._places.after(chain_id) if self._places is not None else None
 
-    def _begin(self, name: bytes, after: int, now: float) -> None:
-        self._duplicates.begin(name, after, now)
-        self._sequencer.begin(name, after, now)
+    def _start_chain_after(self, chain_id: bytes, after: int, now: float) -> None:
+        self._duplicates.begin(chain_id, after, now)
+        self._sequencer.begin(chain_id, after, now)
 
-    def lacks(self, name: bytes) -> bool:
-        """Whether its certificate has ended or ends soon, and this node may have missed the next one."""
-        return time.time() > self._chains[name].certificate.expires - LEEWAY_S
+    def lacks(self, chain_id: bytes) -> bool:
+        """Return whether the chain's certificate has expired or will soon, so that its renewal may have been missed."""
+        return time.time() > self._chains[chain_id].certificate.expires - LEEWAY_S
 
-    def needed(self, name: bytes, link: PeerLink) -> None:
-        """A neighbour has no good certificate of this chain."""
-        chain = self._chains[name]
-        if link.peer in self._neighbours:
-            heads = self._telling.messages({name: chain}, self._loop.time())
-            self._answers.needed(chain, link, heads)
+    def needed(self, chain_id: bytes, link: PeerLink) -> None:
+        """Send a chain's certificate to a neighbor. Other peers get only the certificate of this node's own chain."""
+        chain = self._chains[chain_id]
+        if link.peer in self._neighbors:
+            heads = self._announcer.messages({chain_id: chain}, self._loop.time())
+            self._responder.needed(chain, link, heads)
         elif chain.own:
-            self._answers.needed(chain, link)
+            self._responder.needed(chain, link)
 
-    def came(self, parcel: Parcel, link: PeerLink) -> bool:
-        """A parcel of a chain that is certified; whether its certificate still counts.
+    def came(self, batch: Parcel, link: PeerLink) -> bool:
+        """Verify, forward and sequence a flooded batch. Return False if the chain's certificate has expired.
 
         Raises:
-            ProtocolError: it is forged, and by who sends it, as nobody passes such a thing on.
+            ProtocolError: The batch is forged. The sender is to blame, because honest nodes verify before
+                they forward.
         """
-        counted = self._counted
-        if self._duplicates.seen(parcel.chain, parcel.first, parcel.last):
-            counted.duplicates += 1
-            counted.duplicate_items += parcel.count
+        counters = self._counters
+        if self._duplicates.seen(batch.chain, batch.first, batch.last):
+            counters.duplicates += 1
+            counters.duplicate_items += batch.count
             return True
-        if not self._is_true(parcel):
+        if not self._verify(batch):
             return False
-        self._appear(parcel)
-        self._pass_on(parcel, link)
-        self._order(parcel)
+        self._start_chain_if_unannounced(batch)
+        self._flood(batch, link)
+        self._order(batch)
         return True
 
-    def resent(self, parcel: Parcel, link: PeerLink) -> None:
-        """A parcel that was asked for, or so it says; raises ProtocolError where it is forged.
+    def resent(self, batch: Parcel, link: PeerLink) -> None:
+        """Verify and sequence a batch that was sent as a reply to a resend request.
 
-        One that is ahead of all that came is news: it goes on to those who have not said that they have it.
+        A batch beyond the newest known one is also forwarded to the neighbors that have not claimed it.
+
+        Raises:
+            ProtocolError: The batch is forged.
         """
-        name = parcel.chain
-        if not self._is_missed(parcel) or not self._is_true(parcel):
+        chain_id = batch.chain
+        if not self._is_needed(batch) or not self._verify(batch):
             return
-        self._appear(parcel)
-        if parcel.last > self._chains[name].newest:
-            for one in self._neighbours.values():
-                if one.link is not link and (name not in one.claims or one.claims[name].newest < parcel.last):
-                    one.link.send_parcel(parcel.data)
-        self._order(parcel)
+        self._start_chain_if_unannounced(batch)
+        if batch.last > self._chains[chain_id].newest:
+            for neighbor in self._neighbors.values():
+                if neighbor.link is not link and (
+                    chain_id not in neighbor.claims or neighbor.claims[chain_id].newest < batch.last
+                ):
+                    neighbor.link.send_parcel(batch.data)
+        self._order(batch)
 
-    def _is_missed(self, parcel: Parcel) -> bool:
-        """Whether it has not been here, or has, and went before the sink had room for it."""
-        numbers = parcel.chain, parcel.first, parcel.last
+    def _is_needed(self, batch: Parcel) -> bool:
+        """Return whether a batch is new, or was seen but evicted from the cache before the sink had room for it."""
+        numbers = batch.chain, batch.first, batch.last
         if not self._duplicates.seen(*numbers):
             return True
         return self._sequencer.misses(*numbers) and not self._kept.between(*numbers)
 
-    def publish(self, parcel: Parcel) -> None:
-        """A parcel of this node's own; it does not go to the sink."""
+    def publish(self, batch: Parcel) -> None:
+        """Cache and flood a batch of this node's own chain. It is not delivered to the sink."""
         now = self._loop.time()
-        chain = self._chains[parcel.chain]
-        self._duplicates.new(parcel.chain, parcel.first, parcel.last, now)
-        self._kept.add(parcel, now, own=True)
+        chain = self._chains[batch.chain]
+        self._duplicates.new(batch.chain, batch.first, batch.last, now)
+        self._kept.add(batch, now, own=True)
         chain.heard_at = now
         if not chain.newest and self._places is not None:
-            self._places.own(parcel.chain)
-        chain.newest = parcel.last
-        self._telling.came(parcel.chain, chain)
-        if not self._neighbours:
-            self._unreplicated.published(parcel)
-        self._pass_on(parcel, None)
+            self._places.own(batch.chain)
+        chain.newest = batch.last
+        self._announcer.came(batch.chain, chain)
+        if not self._neighbors:
+            self._unreplicated.published(batch)
+        self._flood(batch, None)
 
-    def _is_true(self, parcel: Parcel) -> bool:
-        chain = self._chains[parcel.chain]
+    def _verify(self, batch: Parcel) -> bool:
+        chain = self._chains[batch.chain]
         certificate = chain.certificate
-        if time.time() > certificate.expires + LEEWAY_S and self._renews():
-            self._counted.uncertified += 1
+        if time.time() > certificate.expires + LEEWAY_S and self._are_certificates_renewed():
+            self._counters.uncertified += 1
             return False
-        if verify(parcel, certificate.key):
+        if verify(batch, certificate.key):
             return True
-        self._counted.forged += 1
-        raise ProtocolError(f"a parcel of {parcel.chain.hex()} is not signed by who publishes it")
+        self._counters.forged += 1
+        raise ProtocolError(f"a batch of chain {batch.chain.hex()} is not signed by its publisher")
 
-    def _appear(self, parcel: Parcel) -> None:
-        """Where nobody has said where a chain begins, it begins with the first parcel of it that comes."""
-        if parcel.chain in self._unsaid:
+    def _start_chain_if_unannounced(self, batch: Parcel) -> None:
+        """Start the chain at this batch if no neighbor has said where the chain starts."""
+        if batch.chain in self._unannounced_chains:
             now = self._loop.time()
-            self._chains[parcel.chain].begins = parcel.first
-            self._begin(parcel.chain, parcel.first - 1, now)
-            self._say(parcel.chain, now)
+            self._chains[batch.chain].begins = batch.first
+            self._start_chain_after(batch.chain, batch.first - 1, now)
+            self._announce_chain(batch.chain, now)
 
-    def _pass_on(self, parcel: Parcel, source: PeerLink | None) -> None:
-        for one in self._neighbours.values():
-            if one.link is not source:
-                one.link.send_parcel(parcel.data)
+    def _flood(self, batch: Parcel, incoming_link: PeerLink | None) -> None:
+        for neighbor in self._neighbors.values():
+            if neighbor.link is not incoming_link:
+                neighbor.link.send_parcel(batch.data)
 
-    def _order(self, parcel: Parcel) -> None:
+    def _order(self, batch: Parcel) -> None:
         now = self._loop.time()
-        name = parcel.chain
-        chain = self._chains[name]
+        chain_id = batch.chain
+        chain = self._chains[chain_id]
         if chain.is_to_begin:
-            self._begin(name, 0, now)
-        if self._duplicates.new(name, parcel.first, parcel.last, now):
-            self._counted.parcels += 1
-            self._counted.items += parcel.count
-        self._kept.add(parcel, now)
+            self._start_chain_after(chain_id, 0, now)
+        if self._duplicates.new(chain_id, batch.first, batch.last, now):
+            self._counters.parcels += 1
+            self._counters.items += batch.count
+        self._kept.add(batch, now)
         chain.heard_at = now
-        chain.newest = max(chain.newest, parcel.last)
-        self._telling.came(name, chain)
-        if name in self._withheld or self._delivery.full:
-            self._counted.withheld += 1
-            self._withheld[name] = min(self._withheld.get(name, parcel.first), parcel.first)
+        chain.newest = max(chain.newest, batch.last)
+        self._announcer.came(chain_id, chain)
+        if chain_id in self._deferred_from or self._delivery.full:
+            self._counters.withheld += 1
+            self._deferred_from[chain_id] = min(self._deferred_from.get(chain_id, batch.first), batch.first)
             return
-        self._delivery.put(self._sequencer.arrived(parcel, now))
-        self._chase()
+        self._delivery.put(self._sequencer.arrived(batch, now))
+        self._process_gaps()
 
-    def _catch_up(self) -> None:
-        """The sink has room for what it was too slow for."""
-        if not self._withheld:
+    def _resume_deferred(self) -> None:
+        """Sequence the batches that were deferred while the delivery queue was full."""
+        if not self._deferred_from:
             return
         now = self._loop.time()
-        for name in list(self._withheld):
-            first, newest = self._withheld.pop(name), self._chains[name].newest
-            for parcel in self._kept.between(name, first, newest):
+        for chain_id in list(self._deferred_from):
+            first, newest = self._deferred_from.pop(chain_id), self._chains[chain_id].newest
+            for batch in self._kept.between(chain_id, first, newest):
                 if self._delivery.full:
-                    self._withheld[name] = parcel.first
+                    self._deferred_from[chain_id] = batch.first
                     return
-                self._delivery.put(self._sequencer.arrived(parcel, now))
-            self._sequencer.passed(name, first, newest, now)
-            for peer, one in self._neighbours.items():
-                if name in one.claims:
-                    self._hear(name, one.claims[name], peer, now)
-        self._chase()
+                self._delivery.put(self._sequencer.arrived(batch, now))
+            self._sequencer.passed(chain_id, first, newest, now)
+            for peer, neighbor in self._neighbors.items():
+                if chain_id in neighbor.claims:
+                    self._record_claim(chain_id, neighbor.claims[chain_id], peer, now)
+        self._process_gaps()
 
-    def heads(self, heads: Heads, link: PeerLink) -> None:
-        """What a neighbour has of chains of this stream."""
+    def heads(self, message: Heads, link: PeerLink) -> None:
+        """Record which events a neighbor has of this stream's chains, and request the missing ones."""
         now = self._loop.time()
-        one = self._neighbours.get(link.peer)
-        for name, (oldest, newest) in heads.heads.items():
-            chain = self._chains[name]
+        neighbor = self._neighbors.get(link.peer)
+        for chain_id, (oldest, newest) in message.heads.items():
+            chain = self._chains[chain_id]
             if chain.own:
                 continue
-            head = Head(oldest, newest, oldest if chain.new else heads.recent.get(name, oldest))
-            if one is not None:
-                one.claims[name] = head
+            head = Head(oldest, newest, oldest if chain.new else message.recent.get(chain_id, oldest))
+            if neighbor is not None:
+                neighbor.claims[chain_id] = head
             if chain.is_to_begin:
-                self._begin(name, 0, now)
+                self._start_chain_after(chain_id, 0, now)
             elif not chain.newest:
                 chain.begins = min(chain.begins or head.recent, head.recent)
-                self._duplicates.begin(name, head.recent - 1, now)
-            if name not in self._withheld:
-                self._hear(name, head, link.peer, now)
-            self._say(name, now)
-            if one is not None and self._returning is not None:
-                self._returning.heads(name, newest)
-        self._chase()
+                self._duplicates.begin(chain_id, head.recent - 1, now)
+            if chain_id not in self._deferred_from:
+                self._record_claim(chain_id, head, link.peer, now)
+            self._announce_chain(chain_id, now)
+            if neighbor is not None and self._returning is not None:
+                self._returning.heads(chain_id, newest)
+        self._process_gaps()
 
-    def _hear(self, name: bytes, head: Head, peer: str, now: float) -> None:
-        self._sequencer.heads(name, head.oldest, head.newest, peer, now, head.recent)
+    def _record_claim(self, chain_id: bytes, head: Head, peer: str, now: float) -> None:
+        self._sequencer.heads(chain_id, head.oldest, head.newest, peer, now, head.recent)
 
-    def wanted(self, want: Wanted, link: PeerLink) -> None:
-        """Somebody misses something: give what is kept, then say what is not, and what is kept of the chain at all.
+    def wanted(self, request: Wanted, link: PeerLink) -> None:
+        """Resend the requested events that are cached. If some are not, say so, and send the chain's cached range.
 
-        Who is no neighbour is given only of what begins here.
+        A peer that is not a neighbor is served only this node's own chain.
         """
-        chain = self._chains[want.chain]
-        if link.peer not in self._neighbours and not chain.own:
-            self._counted.resent_refused += 1
-        elif self._answers.wanted(want, link):
-            for message in self._telling.messages({want.chain: chain}, self._loop.time(), waited=False):
+        chain = self._chains[request.chain]
+        if link.peer not in self._neighbors and not chain.own:
+            self._counters.resent_refused += 1
+        elif self._responder.wanted(request, link):
+            for message in self._announcer.messages({request.chain: chain}, self._loop.time(), waited=False):
                 link.send(message)
 
-    def absent(self, absent: Absent, link: PeerLink) -> None:
-        """A neighbour has not what it was asked for."""
-        self._counted.absent += 1
-        self._sequencer.absent(absent.chain, absent.first, absent.last, link.peer, self._loop.time())
-        self._chase()
+    def absent(self, message: Absent, link: PeerLink) -> None:
+        """Handle a neighbor's reply that it lacks requested events, by asking the next neighbor."""
+        self._counters.absent += 1
+        self._sequencer.absent(message.chain, message.first, message.last, link.peer, self._loop.time())
+        self._process_gaps()
 
-    def _chase(self) -> None:
-        """Ask for what is due, give up what is lost, and see when there is more of that."""
+    def _process_gaps(self) -> None:
+        """Send the resend requests that are due, give up expired gaps, and set the timer for the next deadline."""
         due = self._sequencer.due()
         if due is None:
             return
         now = self._loop.time()
         if due <= now:
             self._delivery.put(self._sequencer.given_up(now))
-            for want in self._sequencer.wants(now):
-                self._ask(want, now)
+            for request in self._sequencer.wants(now):
+                self._request_missing(request, now)
             due = self._sequencer.due()
             if due is None:
                 return
         if self._timer is None or self._timer.cancelled() or due < self._timer.when():
             if self._timer is not None:
                 self._timer.cancel()
-            self._timer = self._loop.call_at(max(due, now + 0.001), self._on_time)
+            self._timer = self._loop.call_at(max(due, now + 0.001), self._on_gap_timer)
 
-    def _on_time(self) -> None:
+    def _on_gap_timer(self) -> None:
         self._timer = None
-        self._chase()
+        self._process_gaps()
 
-    def _ask(self, want: Want, now: float) -> None:
-        here = self._kept.between(want.chain, want.first, want.last)
-        if here:  # the sink was too slow for it, or it came by another way
-            for parcel in here:
-                self._delivery.put(self._sequencer.arrived(parcel, now))
+    def _request_missing(self, request: Want, now: float) -> None:
+        cached_batches = self._kept.between(request.chain, request.first, request.last)
+        if cached_batches:  # The batches were deferred, or arrived over another path.
+            for batch in cached_batches:
+                self._delivery.put(self._sequencer.arrived(batch, now))
             return
-        left = [peer for peer in self._neighbours if peer not in want.absent]
-        peers = [peer for peer in left if peer in want.holders]
-        if want.proven:  # who says that it has everything may answer nothing
-            peers += [peer for peer in left if peer not in want.holders]
+        candidates = [peer for peer in self._neighbors if peer not in request.absent]
+        peers = [peer for peer in candidates if peer in request.holders]
+        if request.proven:  # Also try the others, because a neighbor that claims everything may never answer.
+            peers += [peer for peer in candidates if peer not in request.holders]
         if peers:
-            one = self._neighbours[peers[want.tried % len(peers)]]
-            self._counted.wants += 1
-            if len(one.asked) >= _ASKED:
-                del one.asked[next(iter(one.asked))]
-            one.asked[want.chain, want.first, want.last] = None
-            one.link.send(encode(Wanted(want.chain, want.first, want.last)))
-        in_vain = want.proven if not peers else want.tried >= _IN_VAIN
-        if in_vain and want.chain in self._chains:
-            self._ask_origin(self._chains[want.chain].certificate, want)
-        elif not peers and want.holders:
-            self._sequencer.unasked(want.chain, now)
+            neighbor = self._neighbors[peers[request.tried % len(peers)]]
+            self._counters.wants += 1
+            if len(neighbor.asked) >= _MAX_TRACKED_REQUESTS:
+                del neighbor.asked[next(iter(neighbor.asked))]
+            neighbor.asked[request.chain, request.first, request.last] = None
+            neighbor.link.send(encode(Wanted(request.chain, request.first, request.last)))
+        neighbors_failed = request.proven if not peers else request.tried >= _ATTEMPTS_BEFORE_ORIGIN
+        if neighbors_failed and request.chain in self._chains:
+            self._request_from_origin(self._chains[request.chain].certificate, request)
+        elif not peers and request.holders:
+            self._sequencer.unasked(request.chain, now)
 
     def tick(self) -> None:
-        """Now and then: tell how far chains that are quiet are here, and let go of those that are over."""
+        """Do the periodic work: announce the heads of quiet chains, catch up, and evict old batches and chains."""
         now = self._loop.time()
-        for message in self._telling.messages(self._telling.quiet(now), now):
-            for one in self._neighbours.values():
-                one.link.send(message)
+        for message in self._announcer.messages(self._announcer.quiet(now), now):
+            for neighbor in self._neighbors.values():
+                neighbor.link.send(message)
         self._kept.expire(now)
-        self._return(now)
-        if now >= self._expire_at:
-            self._expire_at = now + _EXPIRE_S
+        self._advance_catch_up(now)
+        if now >= self._next_expiry_at:
+            self._next_expiry_at = now + _CHAIN_EXPIRY_INTERVAL_S
             self._expire(now)
 
-    def _return(self, now: float) -> None:
-        """Have what was published while a kept stream was not there, or tell at last that it is lost."""
+    def _advance_catch_up(self, now: float) -> None:
+        """Request the events that a persistent stream missed while disconnected, or finally report them as lost."""
         if self._returning is None:
             return
-        longest_s = self._sequencer.longest_s
-        asks, markers = self._returning.step(now, longest_s, self._chains, is_there=bool(self._neighbours))
-        for one in asks:
-            want = Want(one.chain, one.last, one.last, 0, frozenset(), frozenset(), proven=False)
-            self._ask_origin(self._chains[one.chain].certificate, want)
+        max_gap_wait_s = self._sequencer.longest_s
+        missed_ranges, markers = self._returning.step(
+            now, max_gap_wait_s, self._chains, is_there=bool(self._neighbors)
+        )
+        for neighbor in missed_ranges:
+            request = Want(
+                neighbor.chain, neighbor.last, neighbor.last, 0, frozenset(), frozenset(), proven=False
+            )
+            self._request_from_origin(self._chains[neighbor.chain].certificate, request)
         self._delivery.put(markers)
 
     def _expire(self, now: float) -> int:
-        """How many chains went."""
+        """Remove the chains that have been idle for too long, and return how many there were."""
         idle_s = self._config.chain_idle_s
-        gone = [
-            name
-            for name, chain in self._chains.items()
-            if now - chain.heard_at > (idle_s * _OWN_IDLE if chain.own else idle_s)
-            and name not in self._withheld
+        idle_chains = [
+            chain_id
+            for chain_id, chain in self._chains.items()
+            if now - chain.heard_at > (idle_s * _LOCAL_CHAIN_IDLE_FRACTION if chain.own else idle_s)
+            and chain_id not in self._deferred_from
         ]
-        for name in gone:
-            self.forget(name)
-        return len(gone)
+        for chain_id in idle_chains:
+            self.forget(chain_id)
+        return len(idle_chains)
 
-    def forget(self, name: bytes) -> None:
-        """A chain is over."""
-        del self._chains[name]
-        self._telling.forget(name)
-        self._withheld.pop(name, None)
-        self._unsaid.pop(name, None)
-        for one in self._neighbours.values():
-            one.claims.pop(name, None)
-        self._kept.forget(name)
-        self._unreplicated.forget(name)
-        self._forget(name)
+    def forget(self, chain_id: bytes) -> None:
+        """Remove a chain with its cached batches and claims."""
+        del self._chains[chain_id]
+        self._announcer.forget(chain_id)
+        self._deferred_from.pop(chain_id, None)
+        self._unannounced_chains.pop(chain_id, None)
+        for neighbor in self._neighbors.values():
+            neighbor.claims.pop(chain_id, None)
+        self._kept.forget(chain_id)
+        self._unreplicated.forget(chain_id)
+        self._on_chain_removed(chain_id)
 
     def _newest(self, chain: bytes) -> int:
         return self._chains[chain].newest if chain in self._chains else 0
 
-    def _publisher(self, chain: bytes) -> str:
-        known = self._chains.get(chain)
-        return known.certificate.publisher if known is not None else ""
+    def _get_publisher(self, chain: bytes) -> str:
+        certified = self._chains.get(chain)
+        return certified.certificate.publisher if certified is not None else ""
 
     def chains(self) -> Iterable[bytes]:
-        """Those that are known."""
+        """Return the IDs of the stream's certified chains."""
         return tuple(self._chains)
 
     async def close(self) -> None:
-        """Give to the sink what waits."""
+        """Stop recovering gaps, deliver what is queued, and write the checkpoints."""
         if self._timer is not None:
             self._timer.cancel()
-        self._neighbours.clear()
+        self._neighbors.clear()
         await self._delivery.close()
         if self._places is not None:
             self._places.write()

@@ -1,7 +1,8 @@
-"""The parcels that a node keeps for neighbours that missed them: the newest of all chains, bounded by bytes and by age.
+"""The cache of recent batches from which a node answers resend requests. It is bounded by size and by age.
 
-The newest parcel of a chain stays longer, as long as there is room: who was away and is given it knows by its signature that
-there was something before it.  That of a chain that begins here stays in any case.
+The newest batch of each chain outlives the age limit as long as there is room, because its signature proves
+to a returning
+node that it has missed something. The newest batch of this node's own chain is never evicted.
 """
 
 from __future__ import annotations
@@ -13,43 +14,52 @@ from operator import attrgetter
 
 from triplewire.gates.relay.protocol.parcels import Parcel
 
-_first = attrgetter("parcel.first")
-_last = attrgetter("parcel.last")
-_added_at = attrgetter("added_at")
+
+def _first(entry: _CacheEntry) -> int:
+    return entry.parcel.first
+
+
+def _last(entry: _CacheEntry) -> int:
+    return entry.parcel.last
+
+
+_get_added_at = attrgetter("added_at")
 
 
 @dataclass(slots=True, eq=False)
-class _Entry:
+class _CacheEntry:
+    """A cached batch with its arrival time."""
+
     parcel: Parcel
     added_at: float
     forgotten: bool = False
 
 
-class _Shelf:
-    """One chain's parcels by their numbers, none of which overlap; what has gone at the front is cleared away now and then."""
+class _ChainCache:
+    """One chain's cached batches, sorted and without overlaps. Evicted entries at the front are deleted lazily."""
 
     __slots__ = ("entries", "start")
 
     def __init__(self) -> None:
-        self.entries: list[_Entry] = []
+        self.entries: list[_CacheEntry] = []
         self.start = 0
 
     def __len__(self) -> int:
         return len(self.entries) - self.start
 
-    def put(self, entry: _Entry) -> bool:
-        """Whether it was put there: not where one of its numbers is there already."""
-        parcel, entries = entry.parcel, self.entries
-        if not len(self) or entries[-1].parcel.last < parcel.first:
+    def put(self, entry: _CacheEntry) -> bool:
+        """Insert an entry and return True, or return False if it overlaps a cached batch."""
+        batch, entries = entry.parcel, self.entries
+        if not len(self) or entries[-1].parcel.last < batch.first:
             entries.append(entry)
             return True
-        at = bisect_left(entries, parcel.first, lo=self.start, key=_last)
-        if entries[at].parcel.first <= parcel.last:
+        index = bisect_left(entries, batch.first, lo=self.start, key=_last)
+        if entries[index].parcel.first <= batch.last:
             return False
-        entries.insert(at, entry)
+        entries.insert(index, entry)
         return True
 
-    def drop(self, entry: _Entry) -> None:
+    def drop(self, entry: _CacheEntry) -> None:
         if self.entries[self.start] is not entry:
             del self.entries[bisect_left(self.entries, entry.parcel.first, lo=self.start, key=_first)]
             return
@@ -59,181 +69,190 @@ class _Shelf:
             self.start = 0
 
     def between(self, first: int, last: int) -> list[Parcel]:
-        begin = bisect_left(self.entries, first, lo=self.start, key=_last)
-        end = bisect_right(self.entries, last, lo=begin, key=_first)
-        return [entry.parcel for entry in self.entries[begin:end]]
+        first_index = bisect_left(self.entries, first, lo=self.start, key=_last)
+        end_index = bisect_right(self.entries, last, lo=first_index, key=_first)
+        return [entry.parcel for entry in self.entries[first_index:end_index]]
 
     def head(self, since: float | None) -> tuple[int, int] | None:
-        begin = self.start
+        first_index = self.start
         if since is not None:
-            # They are in the order of their numbers, which is that of time but for those that came late: near enough.
-            begin = bisect_left(self.entries, since, lo=begin, key=_added_at)
-            if begin == len(self.entries):
+            # The entries are sorted by number. Except for late batches that is also their order in time, which is
+            # close enough.
+            first_index = bisect_left(self.entries, since, lo=first_index, key=_get_added_at)
+            if first_index == len(self.entries):
                 return None
-        return self.entries[begin].parcel.first, self.entries[-1].parcel.last
+        return self.entries[first_index].parcel.first, self.entries[-1].parcel.last
 
 
 class Kept:
-    """The newest parcels of all chains: at most `most_bytes`, as on the wire, and none that is older than `seconds` but the last of its chain.
+    """Cache of the newest batches of all chains, limited to `max_bytes` of wire data and to `max_age_s` seconds.
 
-    Times are of one clock that never goes back, in seconds.
+    The age limit does not apply to the newest batch of a chain. Times are seconds on a monotonic clock.
     """
 
-    def __init__(self, most_bytes: int, seconds: float) -> None:
-        self._most_bytes = most_bytes
-        self._seconds = seconds
-        self._entries: deque[_Entry] = deque()  # in the order in which they came
-        self._shelves: dict[bytes, _Shelf] = {}
-        # The last ones of their chains: they are too old, and stay while there is room
-        self._lasts: dict[bytes, _Entry] = {}
+    def __init__(self, max_bytes: int, max_age_s: float) -> None:
+        self._max_bytes = max_bytes
+        self._seconds = max_age_s
+        self._entries: deque[_CacheEntry] = deque()  # in order of arrival
+        self._chain_caches: dict[bytes, _ChainCache] = {}
+        # Each chain's newest batch, once it is past the age limit. These stay while there is room.
+        self._expired_newest: dict[bytes, _CacheEntry] = {}
         self._own: set[bytes] = set()
-        self.size = 0  # of what is kept, in bytes as on the wire
-        self._forgotten = 0  # of the entries: they go when they come up, or are too many
+        self.size = 0
+        self._removed_count = 0  # Removed entries stay in `_entries` until they expire or are many.
 
     def __len__(self) -> int:
-        return len(self._entries) - self._forgotten + len(self._lasts)
+        return len(self._entries) - self._removed_count + len(self._expired_newest)
 
-    def add(self, parcel: Parcel, now: float, *, own: bool = False) -> None:
-        """Keep it, unless one of its numbers is kept already, or it alone is too much; the oldest go to make room.
+    def add(self, batch: Parcel, now: float, *, own: bool = False) -> None:
+        """Cache a batch, evicting the oldest ones to make room.
 
-        The last one of an `own` chain is never too much.
+        A batch is skipped if it overlaps a cached one, or if it is larger than the whole cache and not
+        published by this node.
         """
         if own:
-            self._own.add(parcel.chain)
-        if own or len(parcel.data) <= self._most_bytes:
-            self._put(_Entry(parcel, now))
+            self._own.add(batch.chain)
+        if own or len(batch.data) <= self._max_bytes:
+            self._put(_CacheEntry(batch, now))
         self.expire(now)
 
     def between(self, chain: bytes, first: int, last: int) -> list[Parcel]:
-        """The parcels that have one of these numbers, in order."""
-        shelf = self._shelves.get(chain)
-        return shelf.between(first, last) if shelf is not None else []
+        """Return the cached batches that overlap the range, in order."""
+        chain_cache = self._chain_caches.get(chain)
+        return chain_cache.between(first, last) if chain_cache is not None else []
 
     def head(self, chain: bytes, since: float | None = None) -> tuple[int, int] | None:
-        """The first and the last number that is kept of a chain, or that came at the time `since` or later; None where none is.
+        """Return the first and last cached sequence number of a chain, or None. The range may have holes.
 
-        Between them some may be missing.
+        With `since`, only batches that arrived at or after that time count.
         """
-        shelf = self._shelves.get(chain)
-        return shelf.head(since) if shelf is not None else None
+        chain_cache = self._chain_caches.get(chain)
+        return chain_cache.head(since) if chain_cache is not None else None
 
     def recent(self, chain: bytes, since: float) -> int | None:
-        """The first number of what came then or later, but for a last one that may go as soon as the next comes."""
-        head, last = self.head(chain, since), self._lasts.get(chain)
-        return head[0] if head is not None and (last is None or last.parcel.first != head[0]) else None
+        """Return the first sequence number cached at or after `since`, ignoring an expired newest batch, or None."""
+        cached_range, expired_entry = self.head(chain, since), self._expired_newest.get(chain)
+        return (
+            cached_range[0]
+            if cached_range is not None
+            and (expired_entry is None or expired_entry.parcel.first != cached_range[0])
+            else None
+        )
 
     def forget(self, chain: bytes) -> None:
-        """Keep nothing more of a chain."""
-        shelf = self._shelves.pop(chain, None)
-        if shelf is None:
+        """Remove all batches of a chain."""
+        chain_cache = self._chain_caches.pop(chain, None)
+        if chain_cache is None:
             return
         self._own.discard(chain)
-        last = self._lasts.pop(chain, None)
-        for entry in shelf.entries[shelf.start :]:
+        expired_entry = self._expired_newest.pop(chain, None)
+        for entry in chain_cache.entries[chain_cache.start :]:
             self.size -= len(entry.parcel.data)
-            if entry is not last:
+            if entry is not expired_entry:
                 entry.forgotten = True
-                self._forgotten += 1
-        if self._forgotten > len(self._entries) // 2:
+                self._removed_count += 1
+        if self._removed_count > len(self._entries) // 2:
             self._entries = deque(entry for entry in self._entries if not entry.forgotten)
-            self._forgotten = 0
+            self._removed_count = 0
 
     def expire(self, now: float) -> None:
-        """Let go of what is over the bounds; `add` does this for itself."""
-        oldest = now - self._seconds
-        while self._entries and self._entries[0].added_at < oldest:
+        """Evict the batches that exceed the age or size limit. `add` also does this."""
+        cutoff = now - self._seconds
+        while self._entries and self._entries[0].added_at < cutoff:
             entry = self._entries.popleft()
             if entry.forgotten:
-                self._forgotten -= 1
-            elif self._is_last(entry):
-                self._lasts[entry.parcel.chain] = entry
+                self._removed_count -= 1
+            elif self._is_newest_of_chain(entry):
+                self._expired_newest[entry.parcel.chain] = entry
             else:
-                self._drop(entry)
-        while self.size > self._most_bytes and (least := self._least()) is not None:
-            self._drop(least)
+                self._evict(entry)
+        while self.size > self._max_bytes and (victim := self._pop_eviction_candidate()) is not None:
+            self._evict(victim)
 
-    def _least(self) -> _Entry | None:
-        """What goes first to make room, which is taken out here."""
-        for chain in self._lasts:
+    def _pop_eviction_candidate(self) -> _CacheEntry | None:
+        """Remove and return the next entry to evict for lack of space, or None if only protected entries remain."""
+        for chain in self._expired_newest:
             if chain not in self._own:
-                return self._lasts.pop(chain)
+                return self._expired_newest.pop(chain)
         while self._entries:
             entry = self._entries.popleft()
             if entry.forgotten:
-                self._forgotten -= 1
-            elif entry.parcel.chain not in self._own or not self._is_last(entry):
+                self._removed_count -= 1
+            elif entry.parcel.chain not in self._own or not self._is_newest_of_chain(entry):
                 return entry
             else:
-                self._lasts[entry.parcel.chain] = entry
+                self._expired_newest[entry.parcel.chain] = entry
         return None
 
-    def _is_last(self, entry: _Entry) -> bool:
-        return self._shelves[entry.parcel.chain].entries[-1] is entry
+    def _is_newest_of_chain(self, entry: _CacheEntry) -> bool:
+        return self._chain_caches[entry.parcel.chain].entries[-1] is entry
 
-    def _drop(self, entry: _Entry) -> None:
+    def _evict(self, entry: _CacheEntry) -> None:
         self.size -= len(entry.parcel.data)
-        shelf = self._shelves[entry.parcel.chain]
-        shelf.drop(entry)
-        if not len(shelf):
-            del self._shelves[entry.parcel.chain]
+        chain_cache = self._chain_caches[entry.parcel.chain]
+        chain_cache.drop(entry)
+        if not len(chain_cache):
+            del self._chain_caches[entry.parcel.chain]
 
-    def _put(self, entry: _Entry) -> None:
-        shelf = self._shelves.get(entry.parcel.chain)
-        if shelf is None:
-            shelf = self._shelves[entry.parcel.chain] = _Shelf()
-        if shelf.put(entry):
+    def _put(self, entry: _CacheEntry) -> None:
+        chain_cache = self._chain_caches.get(entry.parcel.chain)
+        if chain_cache is None:
+            chain_cache = self._chain_caches[entry.parcel.chain] = _ChainCache()
+        if chain_cache.put(entry):
             self._entries.append(entry)
             self.size += len(entry.parcel.data)
-            before = self._lasts.get(entry.parcel.chain)
-            if before is not None and not self._is_last(before):
-                self._drop(self._lasts.pop(entry.parcel.chain))
+            expired_entry = self._expired_newest.get(entry.parcel.chain)
+            if expired_entry is not None and not self._is_newest_of_chain(expired_entry):
+                self._evict(self._expired_newest.pop(entry.parcel.chain))
 
 
 class Unreplicated:
-    """What was published here that nobody else may have, from which item of the own chain on: the next who comes is given it.
+    """Tracks this node's own events that no other node may have, in order to hand them to the next neighbor.
 
-    There was no neighbour; or the last ones may have been dead for as long as that takes to be noticed.  Of what is
-    `kept`, what is not older than `kept_s`; a neighbour that is gone may have had nothing for `silent_s`.  Times are of
-    one clock that never goes back, in seconds.
+    Events are unreplicated if they were published without a neighbor, or within `detection_delay_s` seconds
+    before the last
+    neighbor was found to be gone. Only cached batches younger than `max_age_s` are handed over. Times are
+    seconds on a monotonic
+    clock.
     """
 
-    def __init__(self, kept: Kept, kept_s: float, silent_s: float) -> None:
-        self._kept = kept
-        self._kept_s = kept_s
-        self._silent_s = silent_s
-        self._from: tuple[bytes, int] | None = None
-        self._given: tuple[bytes, int] | None = None  # to somebody, at that time
-        self._given_at = 0.0
+    def __init__(self, cache: Kept, max_age_s: float, detection_delay_s: float) -> None:
+        self._kept = cache
+        self._max_age_s = max_age_s
+        self._detection_delay_s = detection_delay_s
+        self._start: tuple[bytes, int] | None = None
+        self._given: tuple[bytes, int] | None = None  # chain and first number, like `_start`
+        self._last_handover_at = 0.0
 
     def __bool__(self) -> bool:
-        """Whether there is such a thing."""
-        return self._from is not None
+        """Return whether any events are unreplicated."""
+        return self._start is not None
 
-    def published(self, parcel: Parcel) -> None:
-        """This one, while nobody was there."""
-        if self._from is None:
-            self._from = parcel.chain, parcel.first
+    def published(self, batch: Parcel) -> None:
+        """Record a batch that was published while the node had no neighbor."""
+        if self._start is None:
+            self._start = batch.chain, batch.first
 
     def give(self, now: float) -> list[Parcel]:
-        """All of it, as somebody is there."""
-        if self._from is None:
+        """Return the unreplicated batches for a new neighbor, and consider them replicated."""
+        if self._start is None:
             return []
-        chain, first = self._given = self._from
-        self._from, self._given_at = None, now
-        oldest, newest = self._kept.head(chain, now - self._kept_s) or (1, 0)
+        chain, first = self._given = self._start
+        self._start, self._last_handover_at = None, now
+        oldest, newest = self._kept.head(chain, now - self._max_age_s) or (1, 0)
         return self._kept.between(chain, max(first, oldest), newest)
 
-    def left(self, own: bytes | None, now: float) -> None:
-        """The last neighbour is gone; `own` is the chain that is published here."""
-        since = now - self._silent_s
-        if self._from is not None or own is None:
+    def left(self, local_chain: bytes | None, now: float) -> None:
+        """Mark the newest events of `local_chain` as unreplicated, because the lost neighbor may not have received them."""
+        since = now - self._detection_delay_s
+        if self._start is not None or local_chain is None:
             return
-        if self._given is not None and self._given[0] == own and self._given_at >= since:
-            self._from = self._given
-        elif (head := self._kept.head(own, since)) is not None:
-            self._from = own, head[0]
+        if self._given is not None and self._given[0] == local_chain and self._last_handover_at >= since:
+            self._start = self._given
+        elif (cached_range := self._kept.head(local_chain, since)) is not None:
+            self._start = local_chain, cached_range[0]
 
     def forget(self, chain: bytes) -> None:
-        """It is over."""
-        if self._from is not None and self._from[0] == chain:
-            self._from = None
+        """Stop tracking a chain that has been removed."""
+        if self._start is not None and self._start[0] == chain:
+            self._start = None

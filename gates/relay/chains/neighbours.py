@@ -1,4 +1,4 @@
-"""What a node tells its neighbours of chains: unasked how far each is here, and the parcels and certificates they ask for."""
+"""What a node sends its neighbors besides new batches: HEADS announcements, resent batches, and certificates."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ from .counts import NodeCounts
 from .kept import Kept
 
 _QUIET_S: Final = 0.5
-_NODES: Final = 1_000  # of which Allowances knows how much they were given
-_HOLES: Final = 10  # ranges that one answer names as absent
-_WANT_COST: Final = 4096  # bytes, to look for what somebody misses
-_BUSY: Final = 2  # a link with more than this part of its queue in use is asked for nothing
+_MAX_TRACKED_NODES: Final = 1_000  # by `ResendAllowances`
+_MAX_ABSENT_RANGES: Final = 10  # in the reply to one resend request
+_REQUEST_COST_BYTES: Final = 4096  # charged for looking up a resend request
+_CONGESTION_DIVISOR: Final = 2  # A link is congested if its send queue is more than 1/2 full.
 
 
 class PeerLink(Protocol):
-    """The sending side of a link to the node `peer`; `waiting_bytes` is the size of its send queue."""
+    """The sending side of a link to the node `peer`; `queued_bytes` is the size of its send queue."""
 
     peer: str
     waiting_bytes: int
@@ -50,12 +50,16 @@ class PeerLink(Protocol):
 
 @dataclass(slots=True, eq=False)
 class CertifiedChain:
-    """A chain of a stream, as one node knows it: whose it is, and how far it is here.
+    """A chain whose certificate this node has verified, with the node's progress in it.
 
-    `newest` is its last item that is here; at `heard_at` something of it came last.  A chain `begins` here with that
-    number, as far as others say; None where nobody has said so.  A `fresh` one begins while this node is there: all its
-    items are still to come, or on their way.  One that is `new` may have begun while this node was there and did not
-    hear of it: all that is kept of it is wanted.
+    Attributes:
+        is_seen_from_start: The certificate arrived before the chain's first event, so all of its events are expected.
+        needs_full_history: The chain may have started unnoticed while this node was a member, so all cached
+            events are wanted.
+        last_active_at: When a batch or a renewed certificate last arrived.
+        newest: Sequence number of the newest received event.
+        is_local: This node publishes the chain.
+        start_number: First event that this node expects, according to its neighbors; None if none has said.
     """
 
     certificate: Certificate
@@ -64,158 +68,166 @@ class CertifiedChain:
     new: bool
     heard_at: float
     newest: int = 0
-    own: bool = False  # published here
+    own: bool = False
     begins: int | None = None
 
     @property
     def is_to_begin(self) -> bool:
-        """Whether nothing of it has come, and all of it is to."""
+        """Whether the chain is expected from its beginning, and none of its events have arrived."""
         return self.fresh and not self.newest
 
     @property
     def has_ended(self) -> bool:
-        """Whether its certificate has."""
+        """Whether the chain's certificate has expired."""
         return time.time() > self.certificate.expires
 
     @property
     def message(self) -> bytes:
-        """Its certificate."""
+        """The chain's certificate, encoded as a link message."""
         return encode(Certified(self.token, begun=not self.is_to_begin))
 
 
 class Announcements:
-    """Tells neighbours what is kept of each chain of one stream, and how far it is here.
+    """Builds the HEADS messages that tell neighbors which events of one stream this node has.
 
-    What is `withheld` is not in the `sequencer`'s order yet.  Newcomers want what is not older than `recent_s`.  All
-    times are of one clock that never goes back, in seconds.
+    `deferred_chains` have batches that the sequencer has not seen yet. A newly joined node fetches the events
+    of the last
+    `backfill_s` seconds. Times are seconds on a monotonic clock.
     """
 
-    def __init__(self, kept: Kept, sequencer: Sequencer, withheld: Container[bytes], recent_s: float) -> None:
-        self._kept = kept
+    def __init__(
+        self, cache: Kept, sequencer: Sequencer, deferred_chains: Container[bytes], backfill_s: float
+    ) -> None:
+        self._kept = cache
         self._sequencer = sequencer
-        self._withheld = withheld
-        self._recent_s = recent_s
-        self._loud: dict[bytes, CertifiedChain] = {}  # neighbours do not know yet how far these are here
+        self._deferred_chains = deferred_chains
+        self._backfill_s = backfill_s
+        self._active_chains: dict[bytes, CertifiedChain] = {}  # have batches that were not announced yet
 
-    def came(self, name: bytes, chain: CertifiedChain) -> None:
-        """An item of that chain."""
-        self._loud[name] = chain
+    def came(self, chain_id: bytes, chain: CertifiedChain) -> None:
+        """Record that a chain has a new batch, so that its head is announced when it becomes quiet."""
+        self._active_chains[chain_id] = chain
 
     @property
     def loud(self) -> list[CertifiedChain]:
-        """Of which something has come in the last moment."""
-        return [*self._loud.values()]
+        """The chains that have had a batch since their last announcement."""
+        return [*self._active_chains.values()]
 
-    def forget(self, name: bytes) -> None:
-        """A chain is over."""
-        self._loud.pop(name, None)
+    def forget(self, chain_id: bytes) -> None:
+        """Stop announcing a chain."""
+        self._active_chains.pop(chain_id, None)
 
     def quiet(self, now: float) -> dict[bytes, CertifiedChain]:
-        """Of which chains nothing has come for a moment, each once."""
-        found = {name: chain for name, chain in self._loud.items() if now - chain.heard_at >= _QUIET_S}
-        for name in found:
-            del self._loud[name]
-        return found
+        """Remove and return the active chains that have had no batch for a moment."""
+        quiet_chains = {
+            chain_id: chain
+            for chain_id, chain in self._active_chains.items()
+            if now - chain.heard_at >= _QUIET_S
+        }
+        for chain_id in quiet_chains:
+            del self._active_chains[chain_id]
+        return quiet_chains
 
     def messages(
         self, chains: Mapping[bytes, CertifiedChain], now: float, *, waited: bool = True
     ) -> Iterator[bytes]:
-        """What is kept of those of which there is something; of what is not, the number that comes next.
+        """Encode HEADS messages with each chain's cached range, or with its next number if nothing is cached.
 
-        What is `waited` for here is told as well, or whoever hears of the chain by this would take it to begin behind that.
+        With `include_awaited`, the range also covers events that this node is still waiting for. Otherwise a
+        neighbor that first
+        learns of the chain from this message would start after them.
         """
-        found: dict[bytes, tuple[int, int]] = {}
-        recents: dict[bytes, int] = {}
-        for name, chain in chains.items():
+        cached_ranges: dict[bytes, tuple[int, int]] = {}
+        backfill_starts: dict[bytes, int] = {}
+        for chain_id, chain in chains.items():
             if not chain.newest and chain.begins is None:
                 continue
             newest = chain.newest or (chain.begins or 1) - 1
-            following = newest + 1
-            oldest, _ = self._kept.head(name) or (following, 0)
-            recent = self._kept.recent(name, now - self._recent_s) or following
-            waits = waited and not chain.own and name not in self._withheld
-            position = self._sequencer.position(name) if waits else None
+            next_number = newest + 1
+            oldest, _ = self._kept.head(chain_id) or (next_number, 0)
+            backfill_start = self._kept.recent(chain_id, now - self._backfill_s) or next_number
+            uses_position = waited and not chain.own and chain_id not in self._deferred_chains
+            position = self._sequencer.position(chain_id) if uses_position else None
             if position is not None:
                 oldest = min(oldest, position)
-                # What a kept stream lacks from before is for nobody else
-                recent = min(recent, max(position, chain.begins or recent))
-            found[name] = oldest, newest
-            if recent > oldest:
-                recents[name] = recent
-        return map(encode, heads_of(Heads(found, recents)))
+                # Events that a persistent stream missed during its own downtime are not backfill for other nodes.
+                backfill_start = min(backfill_start, max(position, chain.begins or backfill_start))
+            cached_ranges[chain_id] = oldest, newest
+            if backfill_start > oldest:
+                backfill_starts[chain_id] = backfill_start
+        return map(encode, heads_of(Heads(cached_ranges, backfill_starts)))
 
 
 class Allowances:
-    """How much is given again to each node that says it misses something.
+    """Token buckets that limit how many bytes a second are resent to each node.
 
-    It is `rate` bytes in a second, whatever links the node has had; of a quiet one, a second's worth is kept.
-
-    Times are of one clock that never goes back, in seconds.
+    A node's bucket holds one second's worth, and survives reconnections. Times are seconds on a monotonic clock.
     """
 
-    def __init__(self, rate: float) -> None:
-        self._rate = rate
-        self._left: dict[str, tuple[float, float]] = {}  # bytes, and when
+    def __init__(self, bytes_per_s: float) -> None:
+        self._bytes_per_s = bytes_per_s
+        self._left: dict[str, tuple[float, float]] = {}  # remaining bytes, and time of the last update
 
     def take(self, node: str, size: int, now: float) -> bool:
-        """Whether there is something left, of which `size` bytes are used up then; the last ones may be more than that."""
-        left, at = self._left.pop(node, (self._rate, now))
-        left = min(self._rate, left + (now - at) * self._rate)
-        if len(self._left) >= _NODES:
+        """Charge `size` bytes to a node if it has any allowance left, and return whether it had. It may overdraw."""
+        balance, updated_at = self._left.pop(node, (self._bytes_per_s, now))
+        balance = min(self._bytes_per_s, balance + (now - updated_at) * self._bytes_per_s)
+        if len(self._left) >= _MAX_TRACKED_NODES:
             del self._left[next(iter(self._left))]
-        self._left[node] = (left - size if left > 0 else left, now)
-        return left > 0
+        self._left[node] = (balance - size if balance > 0 else balance, now)
+        return balance > 0
 
 
 class Answers:
-    """Gives others what they ask for of one stream, as much in a second to each node as a link's queue holds.
+    """Answers other nodes' requests for batches and certificates of one stream.
 
-    What is refused is counted, and asked for again.
+    Each node gets at most one send queue's worth of bytes a second. A refused request is counted, and the
+    peer repeats it.
     """
 
-    def __init__(self, kept: Kept, config: RelayConfig, counted: NodeCounts) -> None:
-        self._kept = kept
-        self._most_bytes = config.link_bytes
-        self._counted = counted
+    def __init__(self, cache: Kept, config: RelayConfig, counters: NodeCounts) -> None:
+        self._kept = cache
+        self._max_queue_bytes = config.link_bytes
+        self._counters = counters
         self._allowances = Allowances(config.link_bytes)
         self._loop = asyncio.get_running_loop()
 
-    def wanted(self, want: Wanted, link: PeerLink) -> bool:
-        """Give what is kept of it, then say what is not; whether there is such a thing.
+    def wanted(self, request: Wanted, link: PeerLink) -> bool:
+        """Resend the requested batches that are cached, and report the rest as absent. Return whether any were absent.
 
-        Only the first so many items are looked for, as nobody who misses more asks for more at a time.
+        Only as many events are looked up as an honest node requests at a time.
         """
-        if not self._may_have(link, _WANT_COST):
+        if not self._try_acquire(link, _REQUEST_COST_BYTES):
             return False
-        following, end = want.first, min(want.last, want.first + SEQUENCER_LIMITS.want_items - 1)
+        next_number, end = request.first, min(request.last, request.first + SEQUENCER_LIMITS.want_items - 1)
         holes: list[tuple[int, int]] = []
-        for parcel in self._kept.between(want.chain, want.first, end):
-            if parcel.first > following:
-                holes.append((following, parcel.first - 1))
-            following = parcel.last + 1
-            if not self._may_have(link, len(parcel.data)):
+        for batch in self._kept.between(request.chain, request.first, end):
+            if batch.first > next_number:
+                holes.append((next_number, batch.first - 1))
+            next_number = batch.last + 1
+            if not self._try_acquire(link, len(batch.data)):
                 return False
-            self._counted.resent += 1
-            link.send_parcel(encode(Resent(parcel)))
-        if following <= end:
-            holes.append((following, end))
-        for hole in holes[:_HOLES]:
-            link.send(encode(Absent(want.chain, *hole)))
+            self._counters.resent += 1
+            link.send_parcel(encode(Resent(batch)))
+        if next_number <= end:
+            holes.append((next_number, end))
+        for hole in holes[:_MAX_ABSENT_RANGES]:
+            link.send(encode(Absent(request.chain, *hole)))
         return bool(holes)
 
     def needed(self, chain: CertifiedChain, link: PeerLink, heads: Iterable[bytes] = ()) -> None:
-        """Give a chain's certificate, and what is to be told of it then, unless it has ended."""
+        """Send a chain's certificate followed by `heads`, unless it has expired or the peer is over its limit."""
         messages = [chain.message, *heads]
-        if not chain.has_ended and self._may_have(link, sum(map(len, messages))):
+        if not chain.has_ended and self._try_acquire(link, sum(map(len, messages))):
             for message in messages:
                 link.send(message)
 
     def is_busy(self, link: PeerLink) -> bool:
-        """Whether more waits for it than should."""
-        return link.waiting_bytes > self._most_bytes // _BUSY
+        """Return whether the link's send queue is more than half full."""
+        return link.waiting_bytes > self._max_queue_bytes // _CONGESTION_DIVISOR
 
-    def _may_have(self, link: PeerLink, size: int) -> bool:
-        """Whatever links the same node has had."""
-        may = not self.is_busy(link) and self._allowances.take(link.peer, size, self._loop.time())
-        self._counted.resent_refused += not may
-        return may
+    def _try_acquire(self, link: PeerLink, size: int) -> bool:
+        """Return whether `size` more bytes may be sent to the peer, and charge them to its allowance if so."""
+        is_allowed = not self.is_busy(link) and self._allowances.take(link.peer, size, self._loop.time())
+        self._counters.resent_refused += not is_allowed
+        return is_allowed

@@ -1,7 +1,8 @@
-"""A node's own chain in one stream: what is published here gets its number, and leaves in parcels that the node signs.
+"""A node's own chain in one stream: locally published events are numbered, batched and signed.
 
-The first items of a quiet chain leave at once; what comes within `parcel_s` after a parcel shares the next one, up to
-`parcel_bytes`.  So a burst costs few signatures, and a lone item no delay.
+After a pause, events are sent at once. Events that arrive within `relay.parcel_s` of a batch share the next
+batch, up to
+`relay.parcel_bytes`. So a burst needs few signatures, and a lone event is not delayed.
 """
 
 from __future__ import annotations
@@ -24,9 +25,13 @@ log = logging.getLogger("triplewire.gates.relay")
 
 
 class PublishingChain:
-    """A chain with a key of its own, `key` in base64url, as is `proof` that it has it; `send` is given each parcel.
+    """This node's own chain in a stream, which signs events with a new key and passes each batch to `send_batch`.
 
-    `token` is its newest certificate, `expires` the end of that in seconds since the epoch.
+    Attributes:
+        public_key: The chain's Ed25519 public key, in base64url.
+        key_proof: Proof for the tracker that this node holds the private key, in base64url.
+        certificate_token: The newest certificate; empty until the tracker has issued one.
+        certificate_expires: Unix time at which that certificate expires.
     """
 
     def __init__(
@@ -34,84 +39,84 @@ class PublishingChain:
         stream: str,
         node: str,
         config: RelayConfig,
-        counted: NodeCounts,
-        send: Callable[[Parcel], None],
+        counters: NodeCounts,
+        send_batch: Callable[[Parcel], None],
     ) -> None:
-        self._private = Ed25519PrivateKey.generate()
-        public = self._private.public_key().public_bytes_raw()
-        self.key = encoded(public)
-        self.name = chain_name(stream, node, public)
-        self.proof = encoded(prove(stream, node, self._private))
+        self._private_key = Ed25519PrivateKey.generate()
+        raw_public_key = self._private_key.public_key().public_bytes_raw()
+        self.key = encoded(raw_public_key)
+        self.name = chain_name(stream, node, raw_public_key)
+        self.proof = encoded(prove(stream, node, self._private_key))
         self.token = ""
         self.expires = 0.0
         self._config = config
-        self._counted = counted
-        self._send = send
+        self._counters = counters
+        self._send = send_batch
         self._loop = asyncio.get_running_loop()
         self._next = 1
-        self._waiting: list[Item] = []
+        self._pending_events: list[Item] = []
         self._bytes = 0
-        self._left: asyncio.Future[None] | None = None  # what waits has left
-        self._sent_at = 0.0
-        self._timer: asyncio.TimerHandle | None = None
+        self._left: asyncio.Future[None] | None = None  # resolved when the pending events are sent
+        self._last_sent_at = 0.0
+        self._flush_timer: asyncio.TimerHandle | None = None
 
-    def append(self, items: Sequence[Item]) -> list[asyncio.Future[None]]:
-        """These are next; what to await until all of them have left."""
-        leaving: list[asyncio.Future[None]] = []
-        for item in items:
-            size = len(encode_item(item))
-            if self._waiting and self._bytes + size > self._config.parcel_bytes:
+    def append(self, events: Sequence[Item]) -> list[asyncio.Future[None]]:
+        """Queue events for the next batches, and return futures that resolve when those batches have been sent."""
+        sent_futures: list[asyncio.Future[None]] = []
+        for event in events:
+            size = len(encode_item(event))
+            if self._pending_events and self._bytes + size > self._config.parcel_bytes:
                 self.flush()
-            self._waiting.append(item)
+            self._pending_events.append(event)
             self._bytes += size
             if self._left is None:
                 self._left = self._loop.create_future()
-            if not leaving or leaving[-1] is not self._left:
-                leaving.append(self._left)
-            if len(self._waiting) >= LIMITS.items:
+            if not sent_futures or sent_futures[-1] is not self._left:
+                sent_futures.append(self._left)
+            if len(self._pending_events) >= LIMITS.items:
                 self.flush()
-        if self._waiting and self._timer is None:
-            wait_s = self._sent_at + self._config.parcel_s - self._loop.time()
+        if self._pending_events and self._flush_timer is None:
+            wait_s = self._last_sent_at + self._config.parcel_s - self._loop.time()
             if wait_s <= 0:
                 self.flush()
             else:
-                self._timer = self._loop.call_later(wait_s, self.flush)
-        return leaving
+                self._flush_timer = self._loop.call_later(wait_s, self.flush)
+        return sent_futures
 
     def flush(self) -> None:
-        """What waits leaves now."""
-        if self._timer is not None:
-            self._timer.cancel()
-            self._timer = None
-        items, left = self._waiting, self._left
-        if not items or left is None:
+        """Sign and send the pending events now."""
+        if self._flush_timer is not None:
+            self._flush_timer.cancel()
+            self._flush_timer = None
+        events, sent = self._pending_events, self._left
+        if not events or sent is None:
             return
-        self._waiting, self._bytes, self._left = [], 0, None
-        self._sent_at = self._loop.time()
+        self._pending_events, self._bytes, self._left = [], 0, None
+        self._last_sent_at = self._loop.time()
         try:
-            parcel = seal(self.name, self._next, items, self._private)
-        except ValueError as error:  # an item that is larger than any that can be published
-            left.set_exception(EngineError(f"{len(items)} items can't leave: {error}"))
-            left.exception()  # whoever published them may have given up: nobody need ask
+            batch = seal(self.name, self._next, events, self._private_key)
+        except ValueError as error:  # An event exceeds the maximum size for publishing.
+            sent.set_exception(EngineError(f"cannot send {len(events)} events: {error}"))
+            sent.exception()  # Mark it as retrieved, because the publisher may have stopped waiting.
             return
-        self._next = parcel.last + 1
-        self._counted.published += 1
-        self._counted.published_items += parcel.count
+        self._next = batch.last + 1
+        self._counters.published += 1
+        self._counters.published_items += batch.count
         try:
-            self._send(parcel)
+            self._send(batch)
         except Exception as error:
-            log.exception("! %d items could not leave", len(items))
-            left.set_exception(EngineError(f"{len(items)} items could not leave: {error!r:.200}"))
-            left.exception()
+            log.exception("failed to send %d events", len(events))
+            sent.set_exception(EngineError(f"failed to send {len(events)} events: {error!r:.200}"))
+            sent.exception()
         else:
-            left.set_result(None)
+            sent.set_result(None)
 
 
-async def all_left(leaving: Sequence[asyncio.Future[None]]) -> None:
-    """Wait until all have left, whoever else waits for the same.
+async def all_left(sent_futures: Sequence[asyncio.Future[None]]) -> None:
+    """Wait for the futures from `PublishingChain.append`. Cancellation does not affect other callers that wait.
 
     Raises:
-        BrokerError: some can't.
+        BrokerError: A batch could not be sent.
     """
-    for left in leaving:
-        await asyncio.shield(left)
+    for sent in sent_futures:
+        await asyncio.shield(sent)

@@ -1,1 +1,1 @@
-"""A node of the overlay: its links, its part in each stream, its trackers."""
+"""A node of the overlay: its links, its membership in each stream, and its sessions with trackers."""

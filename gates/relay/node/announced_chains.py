@@ -1,6 +1,8 @@
-"""What neighbours say of chains, and ask for: each goes to the stream that the chain is of, as its certificate says.
+"""Routing of control messages to the stream that their chain belongs to, and fetching of missing certificates.
 
-What is said of a chain without a good certificate waits until that has been had from whoever said it (`CertificateRequests`).
+Messages name a chain only by its ID, and its certificate says which stream it belongs to. So claims about a
+chain without a valid
+certificate are set aside until the certificate has been fetched from a neighbor that mentioned the chain.
 """
 
 from __future__ import annotations
@@ -29,116 +31,121 @@ from triplewire.gates.relay.protocol.tickets import TrackerKeys
 
 from .membership import Membership
 
-_ANSWER_S: Final = 1.0
-_TRIES: Final = 3  # who says that there is a chain may have made it up
-_MOST_TELLERS: Final = 8
-_MOST_LINKS: Final = 8  # that may speak of as many chains as there may be; where there are more, of fewer
-_PARCEL_S: Final = 1.0  # between two parcels of a link whose chains are asked for
+_REPLY_TIMEOUT_S: Final = 1.0
+_MAX_ATTEMPTS: Final = 3  # The announced chain may not exist.
+_MAX_ANNOUNCERS_PER_CHAIN: Final = 8
+_FULL_QUOTA_LINKS: Final = 8  # With more links than this, each link's quota of unknown chains shrinks.
+_BATCH_TRIGGER_INTERVAL_S: Final = (
+    1.0  # A batch of an unknown chain triggers at most one request per link in this time.
+)
 
 
 class AnnouncedChains:
-    """Routes messages about chains to `members`, by stream; `chains` are certified, at most `most` others are asked of a link."""
+    """Routes each control message about a chain to the membership of the chain's stream.
+
+    `memberships` is keyed by stream name, and `memberships_by_chain` by the IDs of the certified chains.
+    Certificates of at most
+    `max_chains` other chains are requested from each link.
+    """
 
     def __init__(
         self,
-        members: Mapping[str, Membership],
-        chains: MutableMapping[bytes, Membership],
+        memberships: Mapping[str, Membership],
+        memberships_by_chain: MutableMapping[bytes, Membership],
         keys: TrackerKeys,
-        counted: NodeCounts,
-        most: int,
+        counters: NodeCounts,
+        max_chains: int,
     ) -> None:
-        self._members = members
-        self._chains = chains
+        self._members = memberships
+        self._chains = memberships_by_chain
         self._keys = keys
-        self._counted = counted
-        self._needs = CertificateRequests(most)
+        self._counters = counters
+        self._certificate_fetcher = CertificateRequests(max_chains)
         self._loop = asyncio.get_running_loop()
 
     def __len__(self) -> int:
-        """How many wait for their certificates."""
-        return len(self._needs)
+        """Return the number of chains whose certificates are being fetched."""
+        return len(self._certificate_fetcher)
 
     def certified(self, message: Certified, link: PeerLink) -> None:
-        """A certificate; what was said of its chain counts now.
+        """Verify and add a chain's certificate, and apply the claims that were waiting for it.
 
         Raises:
-            Unauthorized: it is not good (Forged, where it is made up), or there are too many chains.
+            ForgedToken: The certificate's signature is wrong.
+            Unauthorized: The certificate is invalid, or the stream has too many chains.
         """
         certificate = self._keys.certificate(message.token, time.time())
         chain = certificate.chain
-        told = self._needs.came(chain, self._loop.time())
-        member = self._members.get(certificate.stream)
-        if member is None or not member.joined:
+        earlier_claims = self._certificate_fetcher.came(chain, self._loop.time())
+        membership = self._members.get(certificate.stream)
+        if membership is None or not membership.joined:
             return
-        heads = {teller: head for teller, head in told.items() if head is not None}
-        if not member.forwarding.certified(
+        heads = {announcer: head for announcer, head in earlier_claims.items() if head is not None}
+        if not membership.forwarding.certified(
             certificate, message.token, link.peer, begun=message.begun, told=heads
         ):
             raise Unauthorized("there are too many chains")
-        self._chains[chain] = member
+        self._chains[chain] = membership
 
     def heads(self, message: Heads, link: PeerLink) -> None:
-        """What a neighbour has."""
-        by_member: dict[str, dict[bytes, tuple[int, int]]] = {}
-        shares = self._shares(link)
+        """Pass a neighbor's claims to their streams, and request the certificates of unknown chains."""
+        ranges_by_stream: dict[str, dict[bytes, tuple[int, int]]] = {}
+        shares_stream = self._shares_any_stream(link)
         for chain, head in message.heads.items():
-            member = self._chains.get(chain)
-            if shares and (member is None or member.forwarding.lacks(chain)):
-                self._needs.told(chain, link, Head(*head, message.recent.get(chain, head[0])))
-            if member is not None and member.joined:
-                by_member.setdefault(member.stream, {})[chain] = head
-        for stream, some in by_member.items():
-            self._members[stream].forwarding.heads(Heads(some, message.recent), link)
-        self._needs.ask(self._loop.time())
+            membership = self._chains.get(chain)
+            if shares_stream and (membership is None or membership.forwarding.lacks(chain)):
+                self._certificate_fetcher.told(chain, link, Head(*head, message.recent.get(chain, head[0])))
+            if membership is not None and membership.joined:
+                ranges_by_stream.setdefault(membership.stream, {})[chain] = head
+        for stream, ranges in ranges_by_stream.items():
+            self._members[stream].forwarding.heads(Heads(ranges, message.recent), link)
+        self._certificate_fetcher.ask(self._loop.time())
 
     def lacks(self, chain: bytes, link: PeerLink) -> None:
-        """A parcel came whose chain has no good certificate here."""
-        if self._shares(link):
-            self._needs.parcel(chain, link, self._loop.time())
+        """Request the certificate of a chain whose batch could not be verified."""
+        if self._shares_any_stream(link):
+            self._certificate_fetcher.parcel(chain, link, self._loop.time())
 
     def asked(self, message: Wanted | Need, link: PeerLink) -> None:
-        """Who shares the stream is given what it misses."""
+        """Pass on a request for batches or certificates, if the peer has shown a ticket for the chain's stream."""
         for chain in (message.chain,) if isinstance(message, Wanted) else message.chains:
-            member = self._chains.get(chain)
-            if member is None or not member.may_ask(link):
-                self._counted.misfit += 1
+            membership = self._chains.get(chain)
+            if membership is None or not membership.may_ask(link):
+                self._counters.misfit += 1
             elif isinstance(message, Wanted):
-                member.forwarding.wanted(message, link)
+                membership.forwarding.wanted(message, link)
             else:
-                member.forwarding.needed(chain, link)
+                membership.forwarding.needed(chain, link)
 
     def absent(self, message: Absent, link: PeerLink) -> None:
-        """A neighbour has not what it was asked for."""
-        member = self._chains.get(message.chain)
-        if member is not None:
-            member.forwarding.absent(message, link)
+        """Pass on a neighbor's reply that it lacks requested events."""
+        membership = self._chains.get(message.chain)
+        if membership is not None:
+            membership.forwarding.absent(message, link)
 
     def tick(self) -> None:
-        """Now and then: who has not answered is not waited for."""
-        self._needs.ask(self._loop.time())
+        """Retry the certificate requests that have timed out. This is called periodically."""
+        self._certificate_fetcher.ask(self._loop.time())
 
     def closed(self, link: PeerLink) -> None:
-        """What was said over it is forgotten, but of certified chains."""
-        self._needs.closed(link)
+        """Drop a closed link's claims about chains that are not certified yet."""
+        self._certificate_fetcher.closed(link)
 
-    def _shares(self, link: PeerLink) -> bool:
-        return any(member.joined and member.may_ask(link) for member in self._members.values())
+    def _shares_any_stream(self, link: PeerLink) -> bool:
+        return any(membership.joined and membership.may_ask(link) for membership in self._members.values())
 
 
 @dataclass(slots=True)
-class _Missing:
-    """A chain; `told` is who spoke of it, and what."""
+class _MissingCertificate:
+    """An uncertified chain, with the links that mentioned it and the range that each claimed, if any."""
 
     told: dict[PeerLink, Head | None] = field(default_factory=dict)
     is_asked: bool = False
 
 
 @dataclass(slots=True)
-class _Asking:
-    """A link, with how often it was asked in vain for each chain that it spoke of.
-
-    `asked` are those that it was asked for, `waiting` those that it will be; at `at` it answered last.
-    """
+class _LinkRequests:
+    """The certificates to fetch from one link. Both dictionaries map a chain to its number of failed attempts."""
 
     waiting: dict[bytes, int] = field(default_factory=dict)
     asked: dict[bytes, int] = field(default_factory=dict)
@@ -150,96 +157,98 @@ class _Asking:
 
 
 class CertificateRequests:
-    """The certificates that are missing here: neighbours are asked for them, each chain's of one at a time, and few at a time.
+    """Fetches missing chain certificates from the neighbors that mentioned the chains.
 
-    What a neighbour says of a chain means nothing before its certificate is here: it is kept so long, and counts then.
-    Each has its own bound and its own turn, so that one who makes up chains, or never answers, keeps nobody from being
-    asked for theirs.
+    Each certificate is requested from one link at a time, and each link gets a limited number of requests at
+    a time. A neighbor's
+    claims about a chain are stored until the certificate arrives. Every link has its own quota of
+    `max_chains` chains and its own
+    turn, so a neighbor that invents chains or never replies cannot block the others.
 
-    Of at most `most` chains of each link.  All times are of one clock that never goes back, in seconds.
+    Times are seconds on a monotonic clock.
     """
 
-    def __init__(self, most: int) -> None:
-        self._most = most
-        self._chains: dict[bytes, _Missing] = {}
-        self._links: dict[PeerLink, _Asking] = {}
+    def __init__(self, max_chains: int) -> None:
+        self._max_chains = max_chains
+        self._chains: dict[bytes, _MissingCertificate] = {}
+        self._links: dict[PeerLink, _LinkRequests] = {}
 
     def __len__(self) -> int:
         return len(self._chains)
 
     def told(self, chain: bytes, link: PeerLink, head: Head | None = None) -> None:
-        """A neighbour speaks of a chain whose certificate is missing; it is asked with the next `ask`."""
+        """Record that a link mentioned an uncertified chain. The next `send_requests` asks for its certificate."""
         missing = self._chains.get(chain)
         if missing is not None and link in missing.told:
             missing.told[link] = head or missing.told[link]
             return
-        asking = self._asking(link)
-        most = min(self._most, self._most * _MOST_LINKS // len(self._links))
-        if len(asking) < most and (missing is None or len(missing.told) < _MOST_TELLERS):
-            self._chains.setdefault(chain, _Missing()).told[link] = head
-            asking.waiting[chain] = 0
+        requests = self._asking(link)
+        quota = min(self._max_chains, self._max_chains * _FULL_QUOTA_LINKS // len(self._links))
+        if len(requests) < quota and (missing is None or len(missing.told) < _MAX_ANNOUNCERS_PER_CHAIN):
+            self._chains.setdefault(chain, _MissingCertificate()).told[link] = head
+            requests.waiting[chain] = 0
 
     def parcel(self, chain: bytes, link: PeerLink, now: float) -> None:
-        """The same by a parcel, of which one in a second counts, as anybody can make up chains."""
-        asking = self._asking(link)
-        if now - asking.parcel_at >= _PARCEL_S:
-            asking.parcel_at = now
+        """Request the certificate for an unverifiable batch, at most once a second per link, since chains can be invented."""
+        requests = self._asking(link)
+        if now - requests.parcel_at >= _BATCH_TRIGGER_INTERVAL_S:
+            requests.parcel_at = now
             self.told(chain, link)
             self.ask(now)
 
     def came(self, chain: bytes, now: float) -> dict[PeerLink, Head | None]:
-        """The certificate is here: who spoke of the chain, and what they said."""
+        """Stop fetching a certificate that has arrived, and return the claims that were waiting for it, by link."""
         missing = self._chains.pop(chain, None)
         if missing is None:
             return {}
         for link in missing.told:
-            asking = self._links[link]
-            asking.waiting.pop(chain, None)
-            if asking.asked.pop(chain, None) is not None:
-                asking.at = now
+            requests = self._links[link]
+            requests.waiting.pop(chain, None)
+            if requests.asked.pop(chain, None) is not None:
+                requests.at = now
         self.ask(now)
         return missing.told
 
     def ask(self, now: float) -> None:
-        """Ask whoever has answered all that it was asked; who has not in time, is asked for the same later, after the others."""
-        for link, asking in tuple(self._links.items()):
-            if asking.asked and now - asking.at >= _ANSWER_S:
+        """Send the next request to each link that has none outstanding. A link that timed out moves to the end."""
+        for link, requests in tuple(self._links.items()):
+            if requests.asked and now - requests.at >= _REPLY_TIMEOUT_S:
                 self._links[link] = self._links.pop(link)
-                self._ask_later(link, asking)
-        for link, asking in self._links.items():
-            if asking.waiting and not asking.asked:
-                free = (chain for chain in asking.waiting if not self._chains[chain].is_asked)
-                some = tuple(islice(free, MOST_NEEDED))
-                if some:
-                    asking.asked = {chain: asking.waiting.pop(chain) for chain in some}
-                    asking.at = now
-                    for chain in some:
+                self._requeue_unanswered(link, requests)
+        for link, requests in self._links.items():
+            if requests.waiting and not requests.asked:
+                unrequested = (chain for chain in requests.waiting if not self._chains[chain].is_asked)
+                chains = tuple(islice(unrequested, MOST_NEEDED))
+                if chains:
+                    requests.asked = {chain: requests.waiting.pop(chain) for chain in chains}
+                    requests.at = now
+                    for chain in chains:
                         self._chains[chain].is_asked = True
-                    link.send(encode(Need(some)))
+                    link.send(encode(Need(chains)))
 
     def closed(self, link: PeerLink) -> None:
-        """It can't be asked any more, and what it said is forgotten."""
-        asking = self._links.pop(link, None)
-        if asking is not None:
-            for chain in asking.asked:
+        """Drop a closed link with its claims and requests."""
+        requests = self._links.pop(link, None)
+        if requests is not None:
+            for chain in requests.asked:
                 self._chains[chain].is_asked = False
-            for chain in (*asking.asked, *asking.waiting):
-                self._unsay(chain, link)
+            for chain in (*requests.asked, *requests.waiting):
+                self._drop_claim(chain, link)
 
-    def _ask_later(self, link: PeerLink, asking: _Asking) -> None:
-        asked, asking.asked = asking.asked, {}
-        for chain, tries in asked.items():
+    def _requeue_unanswered(self, link: PeerLink, requests: _LinkRequests) -> None:
+        unanswered, requests.asked = requests.asked, {}
+        for chain, attempts in unanswered.items():
             self._chains[chain].is_asked = False
-            if tries + 1 < _TRIES:
-                asking.waiting[chain] = tries + 1
+            if attempts + 1 < _MAX_ATTEMPTS:
+                requests.waiting[chain] = attempts + 1
             else:
-                self._unsay(chain, link)
+                self._drop_claim(chain, link)
 
-    def _unsay(self, chain: bytes, link: PeerLink) -> None:
-        told = self._chains[chain].told
-        del told[link]
-        if not told:
+    def _drop_claim(self, chain: bytes, link: PeerLink) -> None:
+        claims = self._chains[chain].told
+        del claims[link]
+        if not claims:
             del self._chains[chain]
 
-    def _asking(self, link: PeerLink) -> _Asking:
-        return self._links.setdefault(link, _Asking())
+    def _asking(self, link: PeerLink) -> _LinkRequests:
+        return self._links.setdefault(link, _LinkRequests())

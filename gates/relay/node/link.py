@@ -1,10 +1,13 @@
-"""One link: a WebSocket to another node, what waits to be written to it, and how long a round trip takes.
+"""One link to another node: its WebSocket, its send queue, and its round-trip time.
 
-Messages do not pass through the library's queues and tasks: what comes is handed on in the step in which it is read, and
-what waits for one link leaves as one write to its socket.  So a parcel is passed on without a task being woken.
+Messages bypass the queues and tasks of the websockets library. An incoming message is handled as soon as it
+is read, and everything
+queued for a link is sent with one write. So forwarding a batch wakes no task.
 
-What waits is written in its order, within `link_bytes`.  Of more, the oldest parcels are let go and counted, as the peer asks
-for what it misses; all else is never let go, and a peer that does not even read that is cut.
+The send queue keeps its order and is limited to `relay.link_bytes`. If it overflows, the oldest batches are
+dropped and counted,
+because the peer will request what it misses. Control messages are never dropped; if they alone fill the
+queue, the link is aborted.
 """
 
 from __future__ import annotations
@@ -31,16 +34,18 @@ from triplewire.gates.relay.protocol.messages import LINK_LIMITS, frames
 
 log = logging.getLogger("triplewire.gates.relay")
 
-CLOSE_WRONG: Final = 1002  # not of the protocol (RFC 6455, 7.4.1)
-CLOSE_ERROR: Final = 1011
-GOODBYE_S: Final = 5.0  # for what waits when a link is ended
-_EARLY_BYTES: Final = 4 * LINK_LIMITS.joined_bytes  # that come before the link is there, the handshake too
-_UNREAD_BYTES: Final = 2 * LINK_LIMITS.frame_bytes
-_ROUND_TRIPS: Final = 5  # the shortest of the last so many is told: a queue on the way is not distance
+CLOSE_PROTOCOL_ERROR: Final = 1002  # RFC 6455, section 7.4.1
+CLOSE_INTERNAL_ERROR: Final = 1011
+GOODBYE_S: Final = 5.0  # for the send queue when a link is closed
+_MAX_EARLY_BYTES: Final = (
+    4 * LINK_LIMITS.joined_bytes
+)  # received before the link starts, including the handshake
+_MAX_WRITE_BUFFER_BYTES: Final = 2 * LINK_LIMITS.frame_bytes
+_RTT_SAMPLE_COUNT: Final = 5  # The minimum of these is reported, because queueing delay is not distance.
 
 
-class Direct(Connection):
-    """A connection whose messages are given to its link at once."""
+class LinkConnection(Connection):
+    """A WebSocket connection that passes each message straight to its link, without a queue."""
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
@@ -50,59 +55,61 @@ class Direct(Connection):
         self.heard = self.loop.time()
 
     def data_received(self, data: bytes) -> None:
-        """Some bytes of the peer, which lives."""
+        """Record that the peer is alive, and abort if it sends too much too early or does not read."""
         self.heard = self.loop.time()
         if self.link is None:
             self._early_bytes += len(data)
-            if self._early_bytes > _EARLY_BYTES:
+            if self._early_bytes > _MAX_EARLY_BYTES:
                 self.transport.abort()
                 return
         super().data_received(data)
-        # Answers to pings pass by the link's queue
-        if self.transport.get_write_buffer_size() > _UNREAD_BYTES:
+        # Pongs bypass the link's send queue, so they need their own limit.
+        if self.transport.get_write_buffer_size() > _MAX_WRITE_BUFFER_BYTES:
             self.transport.abort()
 
     def process_event(self, event: Any) -> None:
-        """One frame; a node sends whole messages only."""
+        """Pass a binary frame to the link. Text and fragmented messages are protocol errors."""
         if not isinstance(event, Frame) or event.opcode not in DATA_OPCODES:
             super().process_event(event)
         elif event.opcode is not Opcode.BINARY or not event.fin:
-            self.fail(CLOSE_WRONG, "messages are single binary frames")
+            self.fail(CLOSE_PROTOCOL_ERROR, "messages are single binary frames")
         elif self.link is not None:
             self.link.received(bytes(event.data))
         elif self.protocol.state is State.CONNECTING:
-            self.transport.abort()  # nobody has let it in yet
+            self.transport.abort()  # The handshake has not been accepted yet.
         else:
             self.early.append(bytes(event.data))
 
     def resume_writing(self) -> None:
-        """The peer reads again."""
+        """Flush the link's send queue, now that the peer is reading again."""
         super().resume_writing()
         if self.link is not None:
             self.link.flush()
 
     def fail(self, code: int, reason: str) -> None:
-        """Close without waiting for the peer's word."""
+        """Send a close frame without waiting for the peer's reply."""
         if self.protocol.state is State.OPEN:
             self.protocol.fail(code, reason)
             self.send_data()
 
 
-class Dialled(Direct, ClientConnection):
-    """The end of a link that dialled."""
+class Dialled(LinkConnection, ClientConnection):
+    """The connection of a link that this node dialed."""
 
 
-class LetIn(Direct, ServerConnection):
-    """The end of a link that was dialled, or anybody who comes to the port.
+class LetIn(LinkConnection, ServerConnection):
+    """A connection to the node's link port, which becomes a link once the peer has shown a ticket.
 
-    `strangers` are those who have not been let in yet, the oldest first; of more than `most` the oldest is cut.
+    `unauthenticated` holds the port's connections that have not been admitted yet, oldest first. If there are
+    more than
+    `max_unauthenticated`, the oldest is aborted.
     """
 
     strangers: dict[LetIn, None]
     most: int
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Somebody is there."""
+        """Register the connection as unauthenticated, and abort the oldest one if there are too many."""
         super().connection_made(transport)
         self.strangers[self] = None
         if len(self.strangers) > self.most:
@@ -111,90 +118,90 @@ class LetIn(Direct, ServerConnection):
             oldest.transport.abort()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """And is gone."""
+        """Remove the connection from the unauthenticated ones."""
         self.strangers.pop(self, None)
         super().connection_lost(exc)
 
 
 class Link:
-    """A link to `peer`; `dialled` from here.  `receive` is called with each message, and may raise ProtocolError."""
+    """A link to the node `peer`, with a bounded send queue. `on_frame` gets each message, and may raise ProtocolError."""
 
     def __init__(
         self,
         peer: str,
         connection: Dialled | LetIn,
         config: RelayConfig,
-        counted: NodeCounts,
-        receive: Callable[[Link, bytes], None],
+        counters: NodeCounts,
+        on_frame: Callable[[Link, bytes], None],
     ) -> None:
         self.peer = peer
         self.dialled = isinstance(connection, Dialled)
         self._connection = connection
         self._config = config
-        self._counted = counted
-        self._receive = receive
-        self._waiting: deque[tuple[bytes, bool]] = deque()  # whether it is a parcel
+        self._counted = counters
+        self._on_frame = on_frame
+        self._send_queue: deque[tuple[bytes, bool]] = deque()  # each message, and whether it is a batch
         self.waiting_bytes = 0
-        self._flushing = False
-        self._drained = asyncio.Event()  # nothing waits, and that is of interest
-        self._round_trips: deque[float] = deque(maxlen=_ROUND_TRIPS)
-        self._is_cut = False
-        self._closing: asyncio.Task[None] | None = None
+        self._is_flush_scheduled = False
+        self._drained = asyncio.Event()  # awaited while closing
+        self._rtt_samples_s: deque[float] = deque(maxlen=_RTT_SAMPLE_COUNT)
+        self._is_aborted = False
+        self._close_task: asyncio.Task[None] | None = None
 
     @property
     def rtt_ms(self) -> float:
-        """A round trip, 0 where none was measured yet."""
-        return 1000 * min(self._round_trips, default=0.0)
+        """Round-trip time in ms, or 0 if it has not been measured yet."""
+        return 1000 * min(self._rtt_samples_s, default=0.0)
 
     def send(self, message: bytes) -> None:
-        """Send what must arrive."""
+        """Queue a control message, which is never dropped."""
         self._counted.control_out += 1
         self._counted.control_out_bytes += len(message)
-        self._enqueue(message, parcel=False)
+        self._enqueue(message, is_batch=False)
 
     def send_parcel(self, message: bytes) -> None:
-        """Send a parcel, which may be let go where the peer reads too slowly."""
+        """Queue a signed batch, which may be dropped if the peer reads too slowly."""
         self._counted.data_out += 1
         self._counted.data_out_bytes += len(message)
-        self._enqueue(message, parcel=True)
+        self._enqueue(message, is_batch=True)
 
-    def _enqueue(self, message: bytes, *, parcel: bool) -> None:
-        if self._is_cut:
+    def _enqueue(self, message: bytes, *, is_batch: bool) -> None:
+        if self._is_aborted:
             return
-        self._waiting.append((message, parcel))
+        self._send_queue.append((message, is_batch))
         self.waiting_bytes += len(message)
-        if self.waiting_bytes > self._config.link_bytes and len(self._waiting) > 1:
-            self._make_room()
-        if not self._flushing and not self._connection.paused:
-            self._flushing = True
-            self._connection.loop.call_soon(self._flush_soon)
+        if self.waiting_bytes > self._config.link_bytes and len(self._send_queue) > 1:
+            self._drop_oldest_batches()
+        if not self._is_flush_scheduled and not self._connection.paused:
+            self._is_flush_scheduled = True
+            self._connection.loop.call_soon(self._run_scheduled_flush)
 
-    def _make_room(self) -> None:
-        """Let go of the oldest parcels; of some at once, as this looks at all that waits."""
-        most = self._config.link_bytes * 3 // 4
-        kept: deque[tuple[bytes, bool]] = deque()
-        newest = self._waiting.pop()
-        for message, parcel in self._waiting:
-            if parcel and self.waiting_bytes > most:
+    def _drop_oldest_batches(self) -> None:
+        """Shrink the send queue to three quarters of its limit. Dropping several batches at once amortizes the scan."""
+        target_bytes = self._config.link_bytes * 3 // 4
+        remaining: deque[tuple[bytes, bool]] = deque()
+        newest = self._send_queue.pop()
+        for message, is_batch in self._send_queue:
+            if is_batch and self.waiting_bytes > target_bytes:
                 self.waiting_bytes -= len(message)
                 self._counted.dropped += 1
             else:
-                kept.append((message, parcel))
-        kept.append(newest)
-        self._waiting = kept
+                remaining.append((message, is_batch))
+        remaining.append(newest)
+        self._send_queue = remaining
         if self.waiting_bytes > self._config.link_bytes and not newest[1]:
-            log.warning("! %s does not read; the link is cut", self.peer)
+            log.warning("%s is not reading; aborting the link", self.peer)
             self.cut()
 
-    def _flush_soon(self) -> None:
-        self._flushing = False
+    def _run_scheduled_flush(self) -> None:
+        self._is_flush_scheduled = False
         self.flush()
 
     def flush(self) -> None:
-        """Write what waits, as far as the socket takes it."""
+        """Write queued messages until the queue is empty or the socket's buffer is full."""
         connection = self._connection
         protocol = connection.protocol
-        while self._waiting and not connection.paused:
+        while self._send_queue and not connection.paused:
             if protocol.state is not State.OPEN:
                 return
             for frame in frames(self._next()):
@@ -205,95 +212,95 @@ class Link:
 
     @property
     def _is_drained(self) -> bool:
-        return not self._waiting
+        return not self._send_queue
 
     def _next(self) -> Iterator[bytes]:
-        """As much of what waits as is put together."""
+        """Remove and yield about one frame's worth of messages from the send queue."""
         size = 0
-        while self._waiting and size < LINK_LIMITS.joined_bytes:
-            message, _ = self._waiting.popleft()
+        while self._send_queue and size < LINK_LIMITS.joined_bytes:
+            message, _ = self._send_queue.popleft()
             self.waiting_bytes -= len(message)
             size += len(message)
             yield message
 
-    def received(self, message: bytes) -> None:
-        """One message of the peer; what can't be read, or fails, ends the link and nothing else."""
-        self.handle(partial(self._receive, self, message))
+    def received(self, frame: bytes) -> None:
+        """Process one WebSocket message from the peer. An error closes only this link."""
+        self.handle(partial(self._on_frame, self, frame))
 
-    def handle(self, what: Callable[[], None]) -> None:
-        """Do what the peer has asked for; where that is not of the protocol, or fails, the link ends and nothing else."""
+    def handle(self, action: Callable[[], None]) -> None:
+        """Run `action` on behalf of the peer. If it raises, log the error and close this link."""
         try:
-            what()
+            action()
         except ProtocolError as error:
-            log.warning("! %s sends what is not of the protocol: %s", self.peer, error)
+            log.warning("protocol error from %s: %s", self.peer, error)
             self._counted.misfit += 1
-            self._connection.fail(CLOSE_WRONG, str(error)[:100])
+            self._connection.fail(CLOSE_PROTOCOL_ERROR, str(error)[:100])
         except Exception:
-            log.exception("! %s", self.peer)
-            self._connection.fail(CLOSE_ERROR, "")
+            log.exception("failed to handle a message from %s", self.peer)
+            self._connection.fail(CLOSE_INTERNAL_ERROR, "")
 
     async def run(self) -> None:
-        """Hand on what comes, and measure round trips, until the link has ended."""
+        """Process incoming messages and measure the round-trip time until the connection closes."""
         connection = self._connection
         connection.link = self
-        connection.heard = connection.loop.time()  # to be let in may have taken long
-        early, connection.early = connection.early, []
-        for message in early:
-            self.received(message)
-        pinging = asyncio.create_task(self._ping())
+        connection.heard = connection.loop.time()  # The handshake may have taken long.
+        early_frames, connection.early = connection.early, []
+        for frame in early_frames:
+            self.received(frame)
+        ping_task = asyncio.create_task(self._run_pings())
         try:
             await connection.wait_closed()
         finally:
-            pinging.cancel()
-            await asyncio.gather(pinging, return_exceptions=True)
-            if self._closing is not None:
-                await asyncio.gather(self._closing, return_exceptions=True)
+            ping_task.cancel()
+            await asyncio.gather(ping_task, return_exceptions=True)
+            if self._close_task is not None:
+                await asyncio.gather(self._close_task, return_exceptions=True)
 
-    async def _ping(self) -> None:
+    async def _run_pings(self) -> None:
         connection = self._connection
         try:
             while connection.loop.time() - connection.heard < self._config.silent_s:
                 try:
-                    # Not the loop's clock, which has whole milliseconds with uvloop
-                    sent = time.perf_counter()
+                    # Not the event loop's clock, which has only millisecond resolution with uvloop.
+                    sent_at = time.perf_counter()
                     async with asyncio.timeout(self._config.ping_s):
                         pong = await connection.ping()
-                    pong.add_done_callback(partial(self._measured, sent))  # type: ignore[attr-defined]
+                    pong.add_done_callback(partial(self._record_round_trip, sent_at))  # type: ignore[attr-defined]
                 except TimeoutError:
-                    pass  # what waits before it is not read yet
-                before = connection.loop.time()
+                    pass  # The peer has not yet read the data before the ping.
+                slept_at = connection.loop.time()
                 await asyncio.sleep(self._config.ping_s)
-                late_s = connection.loop.time() - before - self._config.ping_s
-                # This process slept, and heard nobody
-                connection.heard = min(connection.heard + max(0.0, late_s), connection.loop.time())
+                oversleep_s = connection.loop.time() - slept_at - self._config.ping_s
+                # Time during which this process was stalled does not count as the peer's silence.
+                connection.heard = min(connection.heard + max(0.0, oversleep_s), connection.loop.time())
         except ConnectionClosed:
             return
-        log.warning("! %s was silent for %g s; the link is cut", self.peer, self._config.silent_s)
+        log.warning("%s was silent for %g s; aborting the link", self.peer, self._config.silent_s)
         connection.transport.abort()
 
-    def _measured(self, sent: float, pong: asyncio.Future[float]) -> None:
+    def _record_round_trip(self, sent_at: float, pong: asyncio.Future[float]) -> None:
         if not pong.cancelled() and pong.exception() is None:
-            self._round_trips.append(time.perf_counter() - sent)
+            self._rtt_samples_s.append(time.perf_counter() - sent_at)
 
     def end(self, code: int, reason: str) -> None:
-        """Write what waits, if the peer reads it in time, and say goodbye; `run` returns when that is done."""
-        if self._closing is None:
+        """Drain the send queue, within a timeout, and then send a close frame. `run` returns when that is done."""
+        if self._close_task is None:
             self.flush()
-            self._closing = asyncio.create_task(self._end(code, reason))
+            self._close_task = asyncio.create_task(self._end(code, reason))
 
     async def _end(self, code: int, reason: str) -> None:
         if not self._is_drained:
             self._drained.clear()
-            gone = asyncio.ensure_future(self._connection.wait_closed())
+            closed = asyncio.ensure_future(self._connection.wait_closed())
             drained = asyncio.ensure_future(self._drained.wait())
-            await asyncio.wait({gone, drained}, timeout=GOODBYE_S, return_when=asyncio.FIRST_COMPLETED)
-            gone.cancel()
+            await asyncio.wait({closed, drained}, timeout=GOODBYE_S, return_when=asyncio.FIRST_COMPLETED)
+            closed.cancel()
             drained.cancel()
         await self._connection.close(code, reason)
 
     def cut(self) -> None:
-        """End without a word."""
-        self._is_cut = True
-        self._waiting.clear()
+        """Discard the send queue and drop the connection without a close frame."""
+        self._is_aborted = True
+        self._send_queue.clear()
         self.waiting_bytes = 0
         self._connection.transport.abort()

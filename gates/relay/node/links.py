@@ -1,7 +1,8 @@
-"""A node's links: one WebSocket for each pair of nodes, whatever streams they share.
+"""A node's links: one WebSocket for each pair of nodes, however many streams they share.
 
-Of two nodes one dials, and the other lets in whoever shows a tracker's ticket for the two of them.  `Links` has the port
-and those who dial; what is said over a link, and who is wanted at its other end, is the business of its user, the `Node`.
+One node dials, and the other admits it if it shows a tracker's ticket for the pair. `LinkManager` runs the
+listening port and the
+dialing tasks. Its `LinkHandler`, the node, decides which links are wanted and processes their messages.
 """
 
 from __future__ import annotations
@@ -37,17 +38,20 @@ log = logging.getLogger("triplewire.gates.relay")
 PATH: Final = "/links"
 SUBPROTOCOL: Final = Subprotocol("triplewire-links.1")
 NODE: Final = "Triplewire-Node"
-CLOSE_LEAVING: Final = 1001
-CLOSE_DOUBLE: Final = 4000  # in the range for applications: there is another link between the two
-_ANY: Final = frozenset({"", "0.0.0.0", "::"})  # noqa: S104 - nothing is bound here
-_CLOSE_S: Final = 1.0
+CLOSE_GOING_AWAY: Final = 1001
+CLOSE_DUPLICATE_LINK: Final = 4000  # in the range for applications
+_WILDCARD_HOSTS: Final = frozenset({"", "0.0.0.0", "::"})  # noqa: S104 - only compared, never bound
+_CLOSE_TIMEOUT_S: Final = 1.0
 _AGAIN_S: Final = 0.1
 _LIVED_S: Final = 1.0
-_STRANGERS: Final = 100  # connections that have not shown a ticket yet, or ask for a page
-_QUIET = logging.getLogger("triplewire.gates.relay.protocol")
-_QUIET.setLevel(logging.CRITICAL)  # a stranger's broken handshake is not our error
+_MAX_UNAUTHENTICATED: Final = 100  # connections that have not shown a ticket yet, or that request a page
+_WEBSOCKETS_LOGGER = logging.getLogger("triplewire.gates.relay.protocol")
+_WEBSOCKETS_LOGGER.setLevel(
+    logging.CRITICAL
+)  # A broken handshake from an unknown client is not worth an error.
 
-# By path: what answers a GET with that Authorization, as a media type and a body; it may raise BrokerError.
+# Maps a path to the handler of its GET requests. A handler takes the Authorization header, and returns a media type
+# and a body or raises BrokerError.
 Pages: TypeAlias = "Mapping[str, Callable[[str | None], Awaitable[tuple[str, bytes]]]]"
 
 
@@ -74,27 +78,27 @@ class LinkHandler(Protocol):
 
 
 class Links:
-    """The links of `node`; `pages` are what its port answers to a GET."""
+    """Accepts, dials and tracks the links of one node. Its port also serves `pages`, such as `/health`."""
 
-    def __init__(  # noqa: PLR0913 - all that it depends on
+    def __init__(  # noqa: PLR0913 - one argument for each collaborator
         self,
         node: str,
         config: RelayConfig,
-        user: LinkHandler,
-        counted: NodeCounts,
+        handler: LinkHandler,
+        counters: NodeCounts,
         *,
         tls: ssl.SSLContext | None = None,
         trust: ssl.SSLContext | None = None,
         pages: Pages | None = None,
         create_link: Callable[..., Link] = Link,
     ) -> None:
-        """`tls` is this port's own certificate, `trust` says which others' are believed."""
+        """Prepare the links of `node`. `server_tls` secures the listening port, and `client_tls` verifies dialed peers."""
         self._node = node
         self._config = config
-        self._user = user
-        self._counted = counted
-        self._tls = tls
-        self._trust = trust
+        self._handler = handler
+        self._counters = counters
+        self._server_tls = tls
+        self._client_tls = trust
         self._pages = pages or {}
         self._create_link = create_link
         self._links: dict[str, Link] = {}
@@ -104,59 +108,59 @@ class Links:
         self._closed = False
 
     def __iter__(self) -> Iterator[Link]:
-        """The links that there are."""
+        """Iterate over a snapshot of the open links."""
         return iter(tuple(self._links.values()))
 
     def __len__(self) -> int:
         return len(self._links)
 
     def get(self, peer: str) -> Link | None:
-        """The link to that node, if there is one."""
+        """Return the link to `peer`, or None if there is none."""
         return self._links.get(peer)
 
     @property
     def port(self) -> int:
-        """The port that is listened on."""
+        """Number of the listening port."""
         assert self._server is not None
         return int(next(iter(self._server.sockets)).getsockname()[1])
 
     @property
     def url(self) -> str:
-        """Where others find this port, as far as it can be known here; all addresses are told by this machine's name."""
+        """URL of the listening port. A wildcard address is replaced by this machine's host name."""
         host = self._config.host
-        if host in _ANY:
+        if host in _WILDCARD_HOSTS:
             host = socket.gethostname()
-        place = f"[{host}]" if ":" in host else host
-        return f"{'ws' if self._tls is None else 'wss'}://{place}:{self.port}{PATH}"
+        url_host = f"[{host}]" if ":" in host else host
+        return f"{'ws' if self._server_tls is None else 'wss'}://{url_host}:{self.port}{PATH}"
 
     async def listen(self) -> None:
-        """Open the port.
+        """Open the listening port.
 
         Raises:
-            OSError: that can't be.
+            OSError: The port cannot be opened.
         """
         self._server = await serve(
-            self._let_in,
+            self._accept_link,
             self._config.host,
             self._config.port,
-            ssl=self._tls,
-            ssl_handshake_timeout=self._config.dial_s if self._tls is not None else None,
+            ssl=self._server_tls,
+            ssl_handshake_timeout=self._config.dial_s if self._server_tls is not None else None,
             subprotocols=[SUBPROTOCOL],
             compression=None,
             max_size=LINK_LIMITS.frame_bytes,
             open_timeout=self._config.dial_s,
-            close_timeout=_CLOSE_S,
-            ping_interval=None,  # the link's own pings
+            close_timeout=_CLOSE_TIMEOUT_S,
+            ping_interval=None,  # Each link sends its own pings.
             process_request=self._asked,
             server_header="Triplewire",
-            create_connection=self._connection,  # type: ignore[arg-type]  # what makes one is as good as a class
-            logger=_QUIET,
+            create_connection=self._connection,  # type: ignore[arg-type]  # A factory works as well as a class.
+            logger=_WEBSOCKETS_LOGGER,
         )
 
     def _connection(self, *arguments: Any, **options: Any) -> LetIn:
         connection = LetIn(*arguments, **options)
         connection.strangers = self._strangers
-        connection.most = _STRANGERS
+        connection.most = _MAX_UNAUTHENTICATED
         return connection
 
     async def _asked(self, connection: ServerConnection, request: Request) -> Response | None:
@@ -164,10 +168,10 @@ class Links:
             return await self._answer(connection, request)
         except BrokerError as error:
             body = encode_failure(Failure(error.code, error.status, error.description))
-            response = _response(connection, error.status, body, "application/json")
+            response = _build_response(connection, error.status, body, "application/json")
             if isinstance(error, Unauthorized):
-                self._counted.links_refused += 1
-                log.info("! a link from %s is refused: %.200s", connection.remote_address, error.description)
+                self._counters.links_refused += 1
+                log.info("refused a link from %s: %.200s", connection.remote_address, error.description)
                 response.headers["WWW-Authenticate"] = error.challenge
             elif isinstance(error, Overloaded):
                 response.headers["Retry-After"] = str(error.retry_after_s)
@@ -177,7 +181,7 @@ class Links:
         path = request.path.partition("?")[0]
         if path in self._pages:
             media_type, body = await self._pages[path](request.headers.get("Authorization"))
-            return _response(connection, HTTPStatus.OK, body.decode(), media_type)
+            return _build_response(connection, HTTPStatus.OK, body.decode(), media_type)
         if path != PATH:
             raise NotFound(f"there is nothing at {path:.100}")
         if "websocket" not in request.headers.get("Upgrade", "").lower():
@@ -190,10 +194,10 @@ class Links:
         scheme, _, ticket = request.headers.get("Authorization", "").partition(" ")
         if scheme.lower() != "bearer" or not ticket or not peer:
             raise Unauthorized(f"a link needs a tracker's ticket (Authorization: Bearer) and {NODE}")
-        await self._user.admit(peer, ticket.strip())
+        await self._handler.admit(peer, ticket.strip())
         return None
 
-    async def _let_in(self, connection: ServerConnection) -> None:
+    async def _accept_link(self, connection: ServerConnection) -> None:
         assert isinstance(connection, LetIn)
         assert connection.request is not None
         if connection.subprotocol != SUBPROTOCOL:
@@ -203,114 +207,120 @@ class Links:
         await self._serve(connection.request.headers[NODE], connection)
 
     def dial(self, peer: str) -> None:
-        """Have a link to that node as long as the user wants one."""
-        before = self._dialling.get(peer)
-        if (before is None or before.done()) and not self._closed:
-            task = asyncio.create_task(self._dial(peer))
+        """Dial `peer`, and keep redialing for as long as the handler wants the link."""
+        current_task = self._dialling.get(peer)
+        if (current_task is None or current_task.done()) and not self._closed:
+            task = asyncio.create_task(self._run_dial_loop(peer))
             self._dialling[peer] = task
-            task.add_done_callback(partial(self._dialled, peer))
+            task.add_done_callback(partial(self._remove_dial_task, peer))
 
-    def _dialled(self, peer: str, task: asyncio.Task[None]) -> None:
-        if self._dialling.get(peer) is task:  # and not one that was begun before this was called
+    def _remove_dial_task(self, peer: str, task: asyncio.Task[None]) -> None:
+        if self._dialling.get(peer) is task:  # A newer task may already have replaced it.
             del self._dialling[peer]
 
-    async def _dial(self, peer: str) -> None:
+    async def _run_dial_loop(self, peer: str) -> None:
         backoff = Backoff(_AGAIN_S, self._config.dial_s, jitter=False)
         while not self._closed and peer not in self._links:
-            target = self._user.wanted(peer)
+            target = self._handler.wanted(peer)
             if target is None:
                 return
             try:
                 connection = await self._opened(target)
             except Exception as error:
                 if not isinstance(error, OSError | InvalidHandshake | InvalidURI | ValueError):
-                    log.exception("! %s can't be dialled", peer)  # and is again, as long as it is wanted
-                self._counted.dials_failed += 1
-                log.info("! %s can't be reached at %s: %.200s", peer, target.links_at, error)
-                self._user.failed(peer)
+                    log.exception(
+                        "unexpected error while dialing %s", peer
+                    )  # It is retried like any other failure.
+                self._counters.dials_failed += 1
+                log.info("cannot reach %s at %s: %.200s", peer, target.links_at, error)
+                self._handler.failed(peer)
                 await asyncio.sleep(backoff.next_s())
             else:
-                began = connection.loop.time()
+                connected_at = connection.loop.time()
                 await self._serve(peer, connection)
-                # One that lived is dialled again at once
-                has_lived = connection.loop.time() - began > _LIVED_S
-                if has_lived:
+                # Redial at once if the link was stable.
+                was_stable = connection.loop.time() - connected_at > _LIVED_S
+                if was_stable:
                     backoff.reset()
-                await asyncio.sleep(0 if has_lived else backoff.next_s())
+                await asyncio.sleep(0 if was_stable else backoff.next_s())
 
     async def _opened(self, target: Neighbour) -> Dialled:
         connection = await connect(
             target.links_at,
-            ssl=self._trust if target.links_at.startswith("wss:") else None,
+            ssl=self._client_tls if target.links_at.startswith("wss:") else None,
             additional_headers={"Authorization": f"Bearer {target.ticket}", NODE: self._node},
             subprotocols=[SUBPROTOCOL],
             compression=None,
             max_size=LINK_LIMITS.frame_bytes,
             open_timeout=self._config.dial_s,
-            close_timeout=_CLOSE_S,
+            close_timeout=_CLOSE_TIMEOUT_S,
             ping_interval=None,
             user_agent_header="Triplewire",
             create_connection=Dialled,
-            logger=_QUIET,
+            logger=_WEBSOCKETS_LOGGER,
         )
         assert isinstance(connection, Dialled)
         return connection
 
     async def _serve(self, peer: str, connection: Dialled | LetIn) -> None:
-        link = self._create_link(peer, connection, self._config, self._counted, self._user.received)
-        before = self._links.get(peer)
-        # Where both have dialled at a time, both keep the one that the smaller id has dialled
-        if self._closed or (before is not None and self._is_right(before) and not self._is_right(link)):
-            await connection.close(CLOSE_DOUBLE, "there is another link")
+        link = self._create_link(peer, connection, self._config, self._counters, self._handler.received)
+        existing = self._links.get(peer)
+        # If both nodes dialed at the same time, both keep the link that the node with the smaller ID dialed.
+        if self._closed or (
+            existing is not None
+            and self._is_dialed_by_smaller_id(existing)
+            and not self._is_dialed_by_smaller_id(link)
+        ):
+            await connection.close(CLOSE_DUPLICATE_LINK, "there is another link")
             return
-        if before is not None:
-            self._remove(before)
-            before.end(CLOSE_DOUBLE, "there is another link")
+        if existing is not None:
+            self._remove_link(existing)
+            existing.end(CLOSE_DUPLICATE_LINK, "there is another link")
         self._links[peer] = link
-        self._counted.links_opened += 1
-        log.info("= link to %s, %s", peer, "dialled" if link.dialled else "let in")
+        self._counters.links_opened += 1
+        log.info("link to %s opened (%s)", peer, "outgoing" if link.dialled else "incoming")
         try:
-            link.handle(partial(self._user.opened, link))
+            link.handle(partial(self._handler.opened, link))
             await link.run()
         finally:
-            if connection.close_code not in {1000, CLOSE_LEAVING, CLOSE_DOUBLE}:
-                self._counted.links_lost += 1
-            log.info("= link to %s ended with %s", peer, connection.close_code)
+            if connection.close_code not in {1000, CLOSE_GOING_AWAY, CLOSE_DUPLICATE_LINK}:
+                self._counters.links_lost += 1
+            log.info("link to %s closed with code %s", peer, connection.close_code)
             if self._links.get(peer) is link:
-                self._remove(link)
+                self._remove_link(link)
 
-    def _is_right(self, link: Link) -> bool:
+    def _is_dialed_by_smaller_id(self, link: Link) -> bool:
         return link.dialled == (self._node < link.peer)
 
-    def _remove(self, link: Link) -> None:
+    def _remove_link(self, link: Link) -> None:
         del self._links[link.peer]
-        self._user.closed(link)
+        self._handler.closed(link)
 
     async def close(self) -> None:
-        """Say goodbye to all, and close the port."""
+        """Close all links gracefully, stop dialing, and close the listening port."""
         self._closed = True
         for link in self:
-            link.end(CLOSE_LEAVING, "")
+            link.end(CLOSE_GOING_AWAY, "")
         for peer, task in self._dialling.items():
-            served = self._links.get(peer)
-            if served is None or not served.dialled:  # it waits until it may try again
+            open_link = self._links.get(peer)
+            if open_link is None or not open_link.dialled:  # The task is only waiting to redial.
                 task.cancel()
         tasks = list(self._dialling.values())
         if self._server is not None:
-            self._server.close(close_connections=False)  # links end when what waits for them is written
-            for stranger in tuple(self._strangers):
-                stranger.transport.abort()
-        waiting = [task for task in tasks if not task.done()]
-        if waiting:
-            _, late = await asyncio.wait(waiting, timeout=GOODBYE_S + 2 * _CLOSE_S)
-            for task in late:
+            self._server.close(close_connections=False)  # Links close after draining their send queues.
+            for connection in tuple(self._strangers):
+                connection.transport.abort()
+        running_tasks = [task for task in tasks if not task.done()]
+        if running_tasks:
+            _, overdue_tasks = await asyncio.wait(running_tasks, timeout=GOODBYE_S + 2 * _CLOSE_TIMEOUT_S)
+            for task in overdue_tasks:
                 task.cancel()
-            await asyncio.gather(*late, return_exceptions=True)
+            await asyncio.gather(*overdue_tasks, return_exceptions=True)
         if self._server is not None:
             await self._server.wait_closed()
 
 
-def _response(connection: ServerConnection, status: int, body: str, media_type: str) -> Response:
+def _build_response(connection: ServerConnection, status: int, body: str, media_type: str) -> Response:
     response = connection.respond(HTTPStatus(status), body)
     del response.headers["Content-Type"]
     response.headers["Content-Type"] = media_type

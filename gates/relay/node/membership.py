@@ -1,8 +1,26 @@
-"""A node's part in one stream: whom its tracker wants it to share the stream with, and with whom it does.
+"""A node's membership in one stream: the neighbors that the tracker assigns, and the handshake with each.
 
-Both ends of a link say so (JOIN, with the tracker's ticket) before anything of the stream walks over it, and one end is
-enough to end that (LEAVE): from then on both begin anew.  Where others take the places of neighbours, these are left when
-the others are there, or have not come for a moment, so that the stream does not stop between.
+A link can carry many streams, so each stream has its own handshake. A node sends JOIN, with the tracker's
+ticket, to every
+assigned neighbor that it has a link with. Events flow once a node has both sent and received JOIN. Either
+node ends this with
+LEAVE, after which both start over.
+
+=============  ================  ====================================================================
+JOIN sent      JOIN received     state of the peer
+=============  ================  ====================================================================
+no             no                not involved, or assigned but not linked yet
+yes            no                assigned; waiting for its JOIN
+no             yes               its instructions may have arrived first; sent LEAVE after a timeout
+yes            yes               a neighbor of the forwarder
+=============  ================  ====================================================================
+
+When the tracker replaces neighbors, the old ones are kept until the new ones have joined, or for a second at
+most, so that
+the stream is not interrupted. An assigned neighbor that does not join within `relay.dial_s` is reported as
+unreachable.
+
+`reconcile` applies all of these timeouts. It runs periodically and after each change.
 """
 
 from __future__ import annotations
@@ -18,89 +36,91 @@ from triplewire.gates.relay.chains.publishing import PublishingChain
 from triplewire.gates.relay.protocol.messages import Join, Leave, encode
 from triplewire.gates.relay.protocol.statuses import Neighbour, StreamInstructions, StreamStatus
 
-_HELD_S: Final = 2.0  # how long somebody who wants to share the stream waits for our own instructions
-_AGAIN_S: Final = 1.0  # between two JOINs to the same node: what follows each is all certificates
-_LOOK_S: Final = 0.01
-_BREAK_S: Final = 1.0  # how long neighbours that have to go stay when the others do not come
+_HELD_S: Final = 2.0  # how long a peer's JOIN waits for this node's own instructions
+_AGAIN_S: Final = 1.0  # to one peer, because each JOIN is followed by certificates and heads
+_HANDOVER_POLL_S: Final = 0.01
+_BREAK_S: Final = 1.0  # how long old neighbors are kept while their replacements connect
 
 
 class Membership:
-    """Shares one stream with the neighbours that the tracker names.  `changed` is called when that should hear of it."""
+    """A node's membership in one stream, which shares the stream with the neighbors that the tracker assigns."""
 
     def __init__(
-        self, stream: str, forwarding: Forwarding, changed: Callable[[str], None], dial_s: float
+        self, stream: str, forwarder: Forwarding, on_status_changed: Callable[[str], None], dial_s: float
     ) -> None:
-        """`dial_s`: see `relay.dial_s`."""
-        self._dial_s = dial_s
-        self._offered_at: dict[str, float] = {}  # of late
-        self._later: dict[str, PeerLink] = {}  # to whom it is offered again soon
-        self._lacking: dict[str, float] = {}  # of those wanted, who is not there, and since when
+        """Start outside the stream. `on_status_changed` is called when the tracker needs a new status for it."""
+        self._dial_timeout_s = dial_s
+        self._join_sent_at: dict[str, float] = {}  # by peer; only recent JOINs
+        self._postponed_joins: dict[str, PeerLink] = {}  # delayed by _MIN_JOIN_INTERVAL_S
+        self._missing_since: dict[str, float] = {}  # assigned neighbors that have not joined yet
         self.stream = stream
-        self.forwarding = forwarding
+        self.forwarding = forwarder
         self.followers = 0
-        self.used_at = 0.0  # somebody followed, or published
+        self.used_at = 0.0  # last change of consumers, or last publication
         self.joined = False
-        self.refused = ""  # why the tracker does not let this node in
+        self.refused = ""  # why the tracker keeps this node out of the stream
         self.own: PublishingChain | None = None
-        self.unpublished = ""  # why it may not publish
-        self.decided = asyncio.Event()  # whether it may
+        self.unpublished = ""  # why the tracker does not let it publish
+        self.decided = asyncio.Event()  # set once publishing is allowed or refused
         self.wanted: dict[str, Neighbour] = {}
-        self.missed: set[str] = set()  # of those wanted, who could not be reached
-        self._changed = changed
+        self.missed: set[str] = set()
+        self._on_status_changed = on_status_changed
         self._loop = asyncio.get_running_loop()
-        self._ours: dict[str, PeerLink] = {}  # whom we told
-        self._theirs: dict[str, tuple[PeerLink, float]] = {}  # who told us, and when
+        self._joins_sent: dict[str, PeerLink] = {}  # by peer
+        self._joins_received: dict[str, tuple[PeerLink, float]] = {}  # by peer, with the time of arrival
         self._epoch = ""
         self._counter = 0
         self._instructed_at = 0.0
-        self._nodes = 0  # in the stream, as the tracker says
-        self._in_at = 0.0  # it was in the overlay
+        self._overlay_size = 0  # number of nodes in the stream, according to the tracker
+        self._last_connected_at = 0.0
 
     def knows(self, peer: str) -> bool:
-        """Whether a link to that node has something to do with this stream."""
-        return peer in self._ours or peer in self._theirs or (self.joined and peer in self.wanted)
+        """Return whether this stream uses, or is about to use, the link to `peer`."""
+        return (
+            peer in self._joins_sent or peer in self._joins_received or (self.joined and peer in self.wanted)
+        )
 
     @property
     def is_in(self) -> bool:
-        """Whether it is in the overlay: there is somebody to share the stream with, or nobody else at all.
+        """Whether the node has a neighbor in the stream, or is the stream's only node.
 
-        Links come and go: where there was one just now, it is.
+        Links come and go, so this stays true for `relay.dial_s` after the last neighbor was lost.
         """
-        return self._is_linked or self._loop.time() - self._in_at <= self._dial_s
+        return self._is_connected_now or self._loop.time() - self._last_connected_at <= self._dial_timeout_s
 
     @property
-    def _is_linked(self) -> bool:
-        is_alone = bool(self._epoch) and not self.wanted and self._nodes <= 1
-        return not self.refused and (is_alone or len(self.forwarding) > 0)
+    def _is_connected_now(self) -> bool:
+        is_only_node = bool(self._epoch) and not self.wanted and self._overlay_size <= 1
+        return not self.refused and (is_only_node or len(self.forwarding) > 0)
 
     @property
     def waits(self) -> bool:
-        """Whether somebody is to come who is to have what was published here while nobody was there."""
+        """Whether events published without a neighbor are waiting for a neighbor that is still expected."""
         return self.forwarding.alone and (bool(self.wanted) or not self._epoch)
 
-    def is_over(self, linger_s: float, kept_s: float) -> bool:
-        """Whether nobody has followed or published for so long that the stream can be left."""
+    def is_over(self, linger_s: float, cache_age_s: float) -> bool:
+        """Return whether the stream has been without consumers and publishers for long enough to leave it."""
         idle_s = self._loop.time() - self.used_at
-        # What is kept no longer can be handed to nobody
-        return not self.followers and idle_s > linger_s and not (self.waits and idle_s < kept_s)
+        # Once unreplicated events have expired from the cache, there is nothing left to hand over.
+        return not self.followers and idle_s > linger_s and not (self.waits and idle_s < cache_age_s)
 
     async def handed_over(self) -> None:
-        """Return when what was published here has left and somebody has it, if that is in time."""
+        """Send the pending local events, and wait up to `relay.dial_s` for a neighbor to pass them to."""
         if self.own is not None:
             self.own.flush()
         with suppress(TimeoutError):
-            async with asyncio.timeout(self._dial_s):
-                while self.joined and self.waits:  # noqa: ASYNC110 - much may end that
-                    await asyncio.sleep(_LOOK_S)
+            async with asyncio.timeout(self._dial_timeout_s):
+                while self.joined and self.waits:  # noqa: ASYNC110 - many different changes can end the wait
+                    await asyncio.sleep(_HANDOVER_POLL_S)
 
     def status(self) -> StreamStatus:
-        """For the tracker."""
-        neighbours: dict[str, float | None] = dict.fromkeys(self.missed)
-        neighbours |= {peer: link.rtt_ms for peer, link in self.forwarding.neighbours.items()}
+        """Build this stream's part of the status for the tracker."""
+        rtt_by_peer: dict[str, float | None] = dict.fromkeys(self.missed)
+        rtt_by_peer |= {peer: link.rtt_ms for peer, link in self.forwarding.neighbours.items()}
         return StreamStatus(
             epoch=self._epoch,
             counter=self._counter,
-            neighbours=neighbours,
+            neighbours=rtt_by_peer,
             consumers=self.followers,
             publishes=self.own is not None,
             key=self.own.key if self.own is not None else "",
@@ -108,7 +128,10 @@ class Membership:
         )
 
     def take(self, epoch: str, instructions: StreamInstructions) -> bool:
-        """Whether these instructions count; whoever calls has links offered to those that are wanted now."""
+        """Store the tracker's instructions and return True, or return False if they are out of date.
+
+        The caller must then call `offer_stream` for each link to an assigned neighbor.
+        """
         if epoch == self._epoch and instructions.counter < self._counter:
             return False
         if (epoch, instructions.counter) != (self._epoch, self._counter):
@@ -116,114 +139,122 @@ class Membership:
             self.missed.clear()
         self._epoch, self._counter = epoch, instructions.counter
         self.refused = instructions.refused
-        self._nodes = instructions.nodes
-        self.wanted = {neighbour.node: neighbour for neighbour in instructions.neighbours}
+        self._overlay_size = instructions.nodes
+        self.wanted = {neighbor.node: neighbor for neighbor in instructions.neighbours}
         if instructions.p99_ms:
             self.forwarding.expect(instructions.p99_ms)
         return True
 
     def offer(self, link: PeerLink) -> None:
-        """There is a link to somebody who is wanted."""
-        if link.peer not in self._ours:
+        """Send JOIN to an assigned neighbor, unless one was sent recently, and share the stream if the peer agrees."""
+        if link.peer not in self._joins_sent:
             now = self._loop.time()
-            if now - self._offered_at.get(link.peer, -_AGAIN_S) < _AGAIN_S:
-                self._later[link.peer] = link
+            if now - self._join_sent_at.get(link.peer, -_AGAIN_S) < _AGAIN_S:
+                self._postponed_joins[link.peer] = link
                 return
-            self._offered_at[link.peer] = now
-            self._ours[link.peer] = link
+            self._join_sent_at[link.peer] = now
+            self._joins_sent[link.peer] = link
             link.send(encode(Join(self.stream, self.wanted[link.peer].ticket)))
-        self._share(link)
+        self._share_if_agreed(link)
 
     def asked(self, link: PeerLink) -> None:
-        """The other end wants to share, and may."""
-        self._theirs[link.peer] = (link, self._loop.time())
+        """Record a peer's verified JOIN, and reply with JOIN if the peer is an assigned neighbor."""
+        self._joins_received[link.peer] = (link, self._loop.time())
         if self.joined and link.peer in self.wanted:
             self.offer(link)
 
     def may_ask(self, link: PeerLink) -> bool:
-        """Whether the other end has shown a ticket for this stream."""
-        return link.peer in self._theirs
+        """Return whether the peer has shown a ticket for this stream, which entitles it to make requests."""
+        return link.peer in self._joins_received
 
-    def _share(self, link: PeerLink) -> None:
-        if link.peer in self._theirs and link.peer not in self.forwarding:
+    def _share_if_agreed(self, link: PeerLink) -> None:
+        if link.peer in self._joins_received and link.peer not in self.forwarding:
             self.missed.discard(link.peer)
             self.forwarding.share(link)
-            self._changed(self.stream)
+            self._on_status_changed(self.stream)
             self.settle()
 
     def settle(self) -> None:
-        """Share with those who had to wait; leave those who have to go, and send away who was not wanted for too long."""
+        """Send postponed JOINs, detect unreachable neighbors, and leave the peers that are not assigned."""
         now = self._loop.time()
-        for peer in [peer for peer, at in self._offered_at.items() if now - at >= _AGAIN_S]:
-            del self._offered_at[peer]
-        later, self._later = self._later, {}
-        for link in later.values():
+        for peer in [peer for peer, sent_at in self._join_sent_at.items() if now - sent_at >= _AGAIN_S]:
+            del self._join_sent_at[peer]
+        postponed, self._postponed_joins = self._postponed_joins, {}
+        for link in postponed.values():
             if link.peer in self.wanted:
                 self.offer(link)
-        self._miss(now)
-        self._leave_surplus(now)
-        if self._is_linked:
-            self._in_at = now
-        for link, since in [*self._theirs.values()]:
-            if link.peer not in self.wanted and link.peer not in self._ours and now - since > _HELD_S:
-                self._leave(link)
+        self._mark_unreachable(now)
+        self._leave_unassigned(now)
+        if self._is_connected_now:
+            self._last_connected_at = now
+        for link, received_at in [*self._joins_received.values()]:
+            if (
+                link.peer not in self.wanted
+                and link.peer not in self._joins_sent
+                and now - received_at > _HELD_S
+            ):
+                self._send_leave(link)
 
-    def _miss(self, now: float) -> None:
-        """Who has not come for too long can't be reached."""
-        self._lacking = {
-            peer: self._lacking.get(peer, now) for peer in self.wanted if peer not in self.forwarding
+    def _mark_unreachable(self, now: float) -> None:
+        """Report assigned neighbors as unreachable if they have not joined within the dial timeout."""
+        self._missing_since = {
+            peer: self._missing_since.get(peer, now) for peer in self.wanted if peer not in self.forwarding
         }
-        for peer, since in self._lacking.items():
-            if peer not in self.missed and now - since > self._dial_s:
+        for peer, since in self._missing_since.items():
+            if peer not in self.missed and now - since > self._dial_timeout_s:
                 self.missed.add(peer)
-                self._changed(self.stream)
+                self._on_status_changed(self.stream)
 
-    def _leave_surplus(self, now: float) -> None:
-        surplus = [peer for peer in self._ours if peer not in self.wanted]
-        if not surplus:
+    def _leave_unassigned(self, now: float) -> None:
+        """Leave former neighbors. While replacements are still connecting, leave only as many as have been replaced."""
+        unassigned = [peer for peer in self._joins_sent if peer not in self.wanted]
+        if not unassigned:
             return
-        there = sum(peer in self.forwarding for peer in self.wanted)
-        is_whole = there + len(self.missed) >= len(self.wanted)
-        if not is_whole and now - self._instructed_at < _BREAK_S:
-            surplus = surplus[: max(0, len(self.forwarding) - len(self.wanted))]
-        for peer in surplus:
-            self._leave(self._ours[peer])
+        joined_count = sum(peer in self.forwarding for peer in self.wanted)
+        are_all_resolved = joined_count + len(self.missed) >= len(self.wanted)
+        if not are_all_resolved and now - self._instructed_at < _BREAK_S:
+            unassigned = unassigned[: max(0, len(self.forwarding) - len(self.wanted))]
+        for peer in unassigned:
+            self._send_leave(self._joins_sent[peer])
 
-    def _leave(self, link: PeerLink) -> None:
+    def _send_leave(self, link: PeerLink) -> None:
         link.send(encode(Leave(self.stream)))
         self.left(link)
 
     def left(self, link: PeerLink) -> None:
-        """The stream is not shared over that link any more, or the link has ended."""
-        self._ours.pop(link.peer, None)
-        self._theirs.pop(link.peer, None)
-        self._later.pop(link.peer, None)
+        """Stop sharing the stream over a link, after a LEAVE or because the link has closed."""
+        self._joins_sent.pop(link.peer, None)
+        self._joins_received.pop(link.peer, None)
+        self._postponed_joins.pop(link.peer, None)
         if link.peer in self.forwarding:
             self.forwarding.unshare(link.peer)
-            self._changed(self.stream)
+            self._on_status_changed(self.stream)
 
     def failed(self, peer: str) -> None:
-        """Somebody who is wanted can't be reached."""
+        """Report an assigned neighbor as unreachable, because dialing it has failed."""
         if peer not in self.missed and peer not in self.forwarding:
             self.missed.add(peer)
-            self._changed(self.stream)
+            self._on_status_changed(self.stream)
             self.settle()
 
     def leave_all(self) -> None:
-        """Share the stream with nobody."""
+        """Drop all assignments, and send LEAVE to every peer that has sent or received a JOIN."""
         self.wanted = {}
         self.missed.clear()
-        for link in {**self._ours, **{peer: link for peer, (link, _) in self._theirs.items()}}.values():
-            self._leave(link)
+        for link in {
+            **self._joins_sent,
+            **{peer: link for peer, (link, _) in self._joins_received.items()},
+        }.values():
+            self._send_leave(link)
 
     def begin(self) -> None:
-        """Be a member."""
+        """Become a member of the stream, and wait for the tracker's first instructions."""
         self.joined = True
         self._epoch, self._counter = "", 0
-        self._in_at = self._loop.time()
+        self._last_connected_at = self._loop.time()
 
     def end(self) -> None:
-        """Be none any more."""
+        """Stop being a member of the stream, and leave all neighbors."""
         self.joined = False
         self.leave_all()
         self.forwarding.leave()

@@ -1,6 +1,8 @@
-"""Asks the node where a chain begins for what no neighbour has: a tracker gives a ticket for one link with it.
+"""Requests to a chain's origin, the node that publishes it, for events that no neighbor has.
 
-The link is wanted until `_ANSWER_S` after the question; then it is closed like any that nobody wants.
+The tracker issues a ticket for a temporary link to the origin. The link is kept for `_REPLY_WAIT_S` after the
+request, and then
+closes like any other idle link.
 """
 
 from __future__ import annotations
@@ -20,74 +22,82 @@ from .trackers import Trackers
 
 log = logging.getLogger("triplewire.gates.relay")
 
-_MOST: Final = 4  # nodes at a time that are asked
-_ANSWER_S: Final = 2.0  # for the answer, and before the next question to the same node
+_MAX_CONCURRENT_ORIGINS: Final = 4
+_REPLY_WAIT_S: Final = 2.0  # also the minimum time between two requests to one origin
 
 
 class Origins:
-    """Asks origins for `node`; each question costs the tracker a request, so there are few, whoever publishes what gaps."""
+    """Requests missing events from the nodes that published them.
+
+    Each request also costs a request to the tracker, so only a few run at a time, however many gaps a
+    publisher causes.
+    """
 
     def __init__(
-        self, node: str, dial_s: float, tracked: Trackers, links: Links, counted: NodeCounts
+        self, node: str, dial_timeout_s: float, trackers: Trackers, links: Links, counters: NodeCounts
     ) -> None:
-        """`dial_s`: see `relay.dial_s`."""
         self._node = node
-        self._dial_s = dial_s
-        self._tracked = tracked
+        self._dial_timeout_s = dial_timeout_s
+        self._tracked = trackers
         self._links = links
-        self._counted = counted
-        self._asked: dict[str, asyncio.Task[None]] = {}  # by node
-        self._dialled: dict[str, tuple[Neighbour, asyncio.Event]] = {}
+        self._counters = counters
+        self._asked: dict[str, asyncio.Task[None]] = {}  # by origin
+        self._dial_targets: dict[str, tuple[Neighbour, asyncio.Event]] = {}
         self._closed = False
 
     def __contains__(self, peer: str) -> bool:
-        return peer in self._dialled
+        return peer in self._dial_targets
 
     def target(self, peer: str) -> Neighbour | None:
-        """Where to dial a node that is asked; None where it is not."""
-        return self._dialled[peer][0] if peer in self._dialled else None
+        """Return the URL and ticket of an origin that is being asked, or None for any other peer."""
+        return self._dial_targets[peer][0] if peer in self._dial_targets else None
 
     def opened(self, peer: str) -> None:
-        """There is a link to that node."""
-        if peer in self._dialled:
-            self._dialled[peer][1].set()
+        """Wake up the request that is waiting for a link to `peer`, if there is one."""
+        if peer in self._dial_targets:
+            self._dial_targets[peer][1].set()
 
-    def ask(self, certificate: Certificate, want: Want) -> None:
-        """Ask where this chain begins, if that node is not asked already; the answer comes like that of a neighbour."""
+    def ask(self, certificate: Certificate, gap_request: Want) -> None:
+        """Ask a chain's origin to resend events, unless it is being asked already. It replies like a neighbor."""
         peer = certificate.node
-        if self._closed or peer == self._node or peer in self._asked or len(self._asked) >= _MOST:
+        if (
+            self._closed
+            or peer == self._node
+            or peer in self._asked
+            or len(self._asked) >= _MAX_CONCURRENT_ORIGINS
+        ):
             return
-        wanted = Wanted(want.chain, want.first, want.last)
-        self._asked[peer] = asyncio.create_task(self._ask(certificate, wanted))
+        message = Wanted(gap_request.chain, gap_request.first, gap_request.last)
+        self._asked[peer] = asyncio.create_task(self._run_request(certificate, message))
 
-    async def _ask(self, certificate: Certificate, wanted: Wanted) -> None:
+    async def _run_request(self, certificate: Certificate, message: Wanted) -> None:
         peer = certificate.node
         try:
             target = await self._tracked.origin(certificate.stream, certificate.chain.hex())
             if target is not None and target.node == peer:
-                await self._ask_there(target, Join(certificate.stream, target.ticket), wanted)
-            await asyncio.sleep(_ANSWER_S)
+                await self._connect_and_send(target, Join(certificate.stream, target.ticket), message)
+            await asyncio.sleep(_REPLY_WAIT_S)
         except TimeoutError:
-            log.info("! %s, where a chain of %s begins, can't be reached", peer, certificate.stream)
+            log.info("cannot reach %s, the origin of a chain of %s", peer, certificate.stream)
         finally:
-            self._dialled.pop(peer, None)
+            self._dial_targets.pop(peer, None)
             del self._asked[peer]
 
-    async def _ask_there(self, target: Neighbour, join: Join, wanted: Wanted) -> None:
-        there = asyncio.Event()
-        self._dialled[target.node] = (target, there)
+    async def _connect_and_send(self, target: Neighbour, join: Join, message: Wanted) -> None:
+        link_opened = asyncio.Event()
+        self._dial_targets[target.node] = (target, link_opened)
         if self._links.get(target.node) is None:
             self._links.dial(target.node)
-            async with asyncio.timeout(self._dial_s):
-                await there.wait()
+            async with asyncio.timeout(self._dial_timeout_s):
+                await link_opened.wait()
         link = self._links.get(target.node)
         if link is not None:
-            self._counted.origins += 1
+            self._counters.origins += 1
             link.send(encode(join))
-            link.send(encode(wanted))
+            link.send(encode(message))
 
     async def close(self) -> None:
-        """Ask nobody any more."""
+        """Cancel the running requests, and accept no new ones."""
         self._closed = True
         for task in self._asked.values():
             task.cancel()

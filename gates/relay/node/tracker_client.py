@@ -1,4 +1,4 @@
-"""A node's talk with one tracker over HTTP: its status, which is the heartbeat, and the instructions, as they come."""
+"""A node's HTTP session with one tracker: it sends statuses, which are also heartbeats, and receives instructions."""
 
 from __future__ import annotations
 
@@ -23,17 +23,19 @@ from triplewire.gates.relay.protocol.statuses import (
 
 log = logging.getLogger("triplewire.gates.relay")
 
-_APART_S: Final = 0.11  # between two statuses: a tracker takes ten a second
-_AGAIN_S: Final = 0.25  # after one that was not answered
-_AGAIN_LONGEST_S: Final = 1.0
-_DENIALS: Final = frozenset({401, 403})
-_ALIVE: Final = frozenset({400, 409, 413, 429}) | _DENIALS  # what a tracker says that is well
+_MIN_STATUS_INTERVAL_S: Final = 0.11  # A tracker accepts ten statuses a second.
+_FIRST_RETRY_DELAY_S: Final = 0.25
+_MAX_RETRY_DELAY_S: Final = 1.0
+_REFUSAL_STATUS_CODES: Final = frozenset({401, 403})
+_ALIVE_STATUS_CODES: Final = (
+    frozenset({400, 409, 413, 429}) | _REFUSAL_STATUS_CODES
+)  # errors that show that the tracker itself works
 _TIMEOUT_S: Final = 2.0
-_WHOLE_S: Final = 5.0  # for all of an answer
-_SILENT_S: Final = 60.0  # a tracker sends a comment each 15 s where it has nothing to say
-_GOODBYE_S: Final = 1.0
-_MOST_TRACKERS: Final = 16  # of one stream
-_MOST_BYTES: Final = 4 * 1024 * 1024  # of one answer, or of one event
+_WHOLE_S: Final = 5.0  # for the complete response
+_EVENT_STREAM_TIMEOUT_S: Final = 60.0  # An idle tracker sends a comment every 15 s.
+_DEREGISTER_TIMEOUT_S: Final = 1.0
+_MOST_TRACKERS: Final = 16
+_MAX_RESPONSE_BYTES: Final = 4 * 1024 * 1024  # also the limit for one server-sent event
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,233 +62,242 @@ class TrackerHandler(Protocol):
 
 
 class TrackerClient:
-    """The talk with the tracker at `url`; begins by `start`."""
+    """A node's session with the tracker at `url`. Nothing is sent before `start`."""
 
-    def __init__(self, url: str, http: httpx.AsyncClient, user: TrackerHandler, limits: StatusLimits) -> None:
+    def __init__(
+        self, url: str, http: httpx.AsyncClient, handler: TrackerHandler, limits: StatusLimits
+    ) -> None:
         self.url = url.rstrip("/")
-        self.trouble = ""  # of the last try; "" where it was answered
-        self.refused = False  # whether the trouble is the tracker's word, and not its silence
-        self.answered = False  # ever
-        self.answering_since: float | None = None  # without a pause
-        self.no_keys_at: float | None = None  # when they could not be had
+        self.trouble = ""  # empty if the last status was accepted
+        self.refused = False  # The last error was a 401 or 403 response.
+        self.answered = False
+        self.answering_since: float | None = None  # start of the current run of successes
+        self.no_keys_at: float | None = None
         self._failing_since: float | None = None
         self._http = http
-        self._user = user
+        self._handler = handler
         self._limits = limits
-        self._poke = asyncio.Event()
+        self._status_requested = asyncio.Event()
         self._heartbeat_s = 3.0
         self._tasks: list[asyncio.Task[None]] = []
-        self._known_as: tuple[str, str] | None = None  # node and instance
+        self._registered_as: tuple[str, str] | None = None  # node ID and instance
         self._epoch = ""
         self._has_keys = False
-        self._stopping = False
+        self._is_stopping = False
 
     @property
     def running(self) -> bool:
-        """Whether it has been started."""
+        """Whether the session has been started and not stopped."""
         return bool(self._tasks)
 
     def start(self) -> None:
-        """Say the status now, and again and again."""
+        """Start sending statuses and listening for instructions."""
         if not self._tasks:
-            self._tasks = [asyncio.create_task(self._tell()), asyncio.create_task(self._listen())]
+            self._tasks = [asyncio.create_task(self._tell()), asyncio.create_task(self._run_listen_loop())]
 
     def poke(self) -> None:
-        """Something has changed: say so at once."""
-        self._poke.set()
+        """Send the next status as soon as the rate limit allows, because something has changed."""
+        self._status_requested.set()
 
     def silent_s(self) -> float:
-        """For how long it has been asked in vain."""
+        """Return for how many seconds the tracker has been failing to answer, or 0."""
         since = self._failing_since
         return 0.0 if since is None else asyncio.get_running_loop().time() - since
 
     async def stop(self) -> None:
-        """End the talk, and say goodbye."""
-        self._stopping = True
-        self._poke.set()
-        # A status that is under way may be read behind the goodbye, and would take it back
-        await asyncio.wait(self._tasks[:1], timeout=_GOODBYE_S)
+        """End the session, and deregister the node from the tracker."""
+        self._is_stopping = True
+        self._status_requested.set()
+        # Let a status in flight finish. If it arrived after the DELETE, it would register the node again.
+        await asyncio.wait(self._tasks[:1], timeout=_DEREGISTER_TIMEOUT_S)
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
         self._tasks = []
-        if self._known_as is not None:
-            node, instance = self._known_as
+        if self._registered_as is not None:
+            node, instance = self._registered_as
             with suppress(httpx.HTTPError, ClientError):
                 url = f"{self.url}/nodes/{node}"
-                await self._http.delete(url, params={"instance": instance}, timeout=_GOODBYE_S)
+                await self._http.delete(url, params={"instance": instance}, timeout=_DEREGISTER_TIMEOUT_S)
 
     async def _tell(self) -> None:
-        backoff = Backoff(_AGAIN_S, _AGAIN_LONGEST_S, jitter=False)
-        while not self._stopping:
-            self._poke.clear()
-            if await self._told():
+        backoff = Backoff(_FIRST_RETRY_DELAY_S, _MAX_RETRY_DELAY_S, jitter=False)
+        while not self._is_stopping:
+            self._status_requested.clear()
+            if await self._try_send_status():
                 backoff.reset()
-                longest_s = self._heartbeat_s
+                interval_s = self._heartbeat_s
             else:
-                self._user.unanswered(self.url)
-                longest_s = backoff.next_s()
+                self._handler.unanswered(self.url)
+                interval_s = backoff.next_s()
             with suppress(TimeoutError):
-                async with asyncio.timeout(longest_s - _APART_S):
-                    await self._poke.wait()
-            if not self._stopping:
-                await asyncio.sleep(_APART_S)
+                async with asyncio.timeout(interval_s - _MIN_STATUS_INTERVAL_S):
+                    await self._status_requested.wait()
+            if not self._is_stopping:
+                await asyncio.sleep(_MIN_STATUS_INTERVAL_S)
 
-    async def _told(self) -> bool:
+    async def _try_send_status(self) -> bool:
         try:
             return await self._said()
-        except Exception as error:  # whatever it answers, it is asked again
-            log.exception("! tracker %s", self.url)
+        except Exception as error:  # No response may end the status loop.
+            log.exception("failed to send a status to tracker %s", self.url)
             self._failed(f"{error!r:.300}", asyncio.get_running_loop().time(), 0)
             return False
 
     async def _said(self) -> bool:
-        """Whether the status was taken, or there was none to tell."""
-        began = asyncio.get_running_loop().time()
+        """Send the node's status and apply the reply. Return True if it was accepted, or if there was none to send."""
+        started_at = asyncio.get_running_loop().time()
         try:
             if not self._has_keys:
-                # By them it is seen whether it is told already: what one talk says would take back what another has
-                self._user.has_keys(self.url, await self.keys())
+                # The keys reveal whether this tracker already has a session under another URL. Two sessions would
+                # overwrite each other's statuses.
+                self._handler.has_keys(self.url, await self.keys())
                 self._has_keys = True
-            status = self._user.status_for(self.url)
+            status = self._handler.status_for(self.url)
             if status is None:
                 return True
-            code, answer = await self._ask(
+            status_code, response = await self._send_request(
                 "PUT",
                 f"/nodes/{status.node}",
                 content=status.encode(),
                 headers={"Content-Type": "application/json"},
             )
-            if not 200 <= code < 300:
-                self._failed(f"{code} {answer[:300].decode(errors='replace')}", began, code)
+            if not 200 <= status_code < 300:
+                self._failed(
+                    f"{status_code} {response[:300].decode(errors='replace')}", started_at, status_code
+                )
                 return False
-            instructions = Instructions.read(answer, self._limits)
+            instructions = Instructions.read(response, self._limits)
             await self._take(instructions, status)
         except (httpx.HTTPError, ClientError, ProtocolError) as error:
-            self._failed(f"{error!r:.300}", began, error.status if isinstance(error, BrokerRefused) else 0)
+            self._failed(
+                f"{error!r:.300}", started_at, error.status if isinstance(error, BrokerRefused) else 0
+            )
             return False
         if self.answering_since is None:
-            self.answering_since = began
+            self.answering_since = started_at
         if self.trouble:
-            log.info("= tracker %s answers", self.url)
+            log.info("tracker %s is answering again", self.url)
         self.trouble, self.refused, self.answered, self._failing_since = "", False, True, None
-        self._known_as = (status.node, status.instance)
+        self._registered_as = (status.node, status.instance)
         return True
 
-    def _failed(self, trouble: str, began: float, status: int) -> None:
-        if trouble != self.trouble:
-            log.warning("! tracker %s: %s", self.url, trouble)
-        self.trouble = trouble
-        self.refused = status in _DENIALS
+    def _failed(self, error_text: str, started_at: float, status_code: int) -> None:
+        if error_text != self.trouble:
+            log.warning("tracker %s: %s", self.url, error_text)
+        self.trouble = error_text
+        self.refused = status_code in _REFUSAL_STATUS_CODES
         self.answering_since = None
-        if status in _ALIVE:
+        if status_code in _ALIVE_STATUS_CODES:
             self._failing_since = None
         elif self._failing_since is None:
-            self._failing_since = began
+            self._failing_since = started_at
 
     async def _take(self, instructions: Instructions, status: Status | None = None) -> None:
-        if instructions.epoch != self._epoch:  # its keys may be others, too
-            self._user.has_keys(self.url, await self.keys())
+        if instructions.epoch != self._epoch:  # A restarted tracker may have new keys.
+            self._handler.has_keys(self.url, await self.keys())
             self._epoch = instructions.epoch
         self._heartbeat_s = max(0.5, instructions.heartbeat_s)
-        self._user.instructed(self.url, instructions, status)
+        self._handler.instructed(self.url, instructions, status)
 
-    async def _listen(self) -> None:
-        """Hear instructions between the statuses, once it has had one."""
+    async def _run_listen_loop(self) -> None:
+        """Receive the instructions that the tracker pushes between statuses, once the node is registered."""
         while True:
             try:
-                if self._known_as is not None and not self.trouble:
-                    await self._events(*self._known_as)
+                if self._registered_as is not None and not self.trouble:
+                    await self._read_instruction_stream(*self._registered_as)
                     self.poke()
             except (httpx.HTTPError, ClientError, ProtocolError) as error:
-                log.info("! tracker %s: no instructions: %.200r", self.url, error)
+                log.info("tracker %s: the instruction stream failed: %.200r", self.url, error)
                 self.poke()
             except Exception:
-                log.exception("! tracker %s: no instructions", self.url)
-            await asyncio.sleep(_AGAIN_S)
+                log.exception("tracker %s: the instruction stream failed", self.url)
+            await asyncio.sleep(_FIRST_RETRY_DELAY_S)
 
-    async def _events(self, node: str, instance: str) -> None:
+    async def _read_instruction_stream(self, node: str, instance: str) -> None:
         url = f"{self.url}/nodes/{node}/instructions"
         headers = {"Accept": "text/event-stream"}
-        timeout = httpx.Timeout(_TIMEOUT_S, read=_SILENT_S)
+        timeout = httpx.Timeout(_TIMEOUT_S, read=_EVENT_STREAM_TIMEOUT_S)
         async with self._http.stream(
             "GET", url, params={"instance": instance}, headers=headers, timeout=timeout
-        ) as answer:
-            if not answer.is_success:
+        ) as response:
+            if not response.is_success:
                 return
-            data: list[str] = []
+            data_lines: list[str] = []
             size = 0
-            async for line in _lines(answer):  # HTML, 9.2.6
+            async for line in _iter_lines(response):  # HTML Living Standard, section 9.2.6
                 if line.startswith("data:"):
-                    data.append(line[5:].removeprefix(" "))
+                    data_lines.append(line[5:].removeprefix(" "))
                     size += len(line)
-                    if size > _MOST_BYTES:
-                        raise ProtocolError(f"an event of more than {_MOST_BYTES} bytes")
-                elif not line and data:
-                    await self._take(Instructions.read("\n".join(data), self._limits))
-                    data, size = [], 0
+                    if size > _MAX_RESPONSE_BYTES:
+                        raise ProtocolError(f"an event of more than {_MAX_RESPONSE_BYTES} bytes")
+                elif not line and data_lines:
+                    await self._take(Instructions.read("\n".join(data_lines), self._limits))
+                    data_lines, size = [], 0
 
-    async def _ask(self, method: str, path: str, **options: Any) -> tuple[int, bytes]:
-        """The status and the body of an answer, neither of which may be too long in coming.
+    async def _send_request(self, method: str, path: str, **options: Any) -> tuple[int, bytes]:
+        """Send a request and return the status code and body, within limits on time and size.
 
         Raises:
-            httpx.HTTPError, ClientError: there is none.
-            ProtocolError: it is too long.
+            httpx.HTTPError, ClientError: The request failed or timed out.
+            ProtocolError: The response is too large.
         """
         body = bytearray()
         try:
             async with (
                 asyncio.timeout(_WHOLE_S),
-                self._http.stream(method, f"{self.url}{path}", timeout=_TIMEOUT_S, **options) as answer,
+                self._http.stream(method, f"{self.url}{path}", timeout=_TIMEOUT_S, **options) as response,
             ):
-                async for part in answer.aiter_bytes():
-                    body += part
-                    if len(body) > _MOST_BYTES:
-                        raise ProtocolError(f"an answer of more than {_MOST_BYTES} bytes")
+                async for chunk in response.aiter_bytes():
+                    body += chunk
+                    if len(body) > _MAX_RESPONSE_BYTES:
+                        raise ProtocolError(f"a response of more than {_MAX_RESPONSE_BYTES} bytes")
         except TimeoutError as error:
-            raise httpx.ReadTimeout(f"not all of the answer has come in {_WHOLE_S:g} s") from error
-        return answer.status_code, bytes(body)
+            raise httpx.ReadTimeout(f"the response was not complete after {_WHOLE_S:g} s") from error
+        return response.status_code, bytes(body)
 
-    async def _get(self, path: str, params: Mapping[str, str] | None = None) -> bytes:
-        status, body = await self._ask("GET", path, params=params)
+    async def _fetch(self, path: str, params: Mapping[str, str] | None = None) -> bytes:
+        status, body = await self._send_request("GET", path, params=params)
         if not 200 <= status < 300:
             raise ProtocolError(f"{path}: {status} {body[:200].decode(errors='replace')}")
         return body
 
     async def keys(self) -> bytes:
-        """GET /keys.
+        """Fetch the tracker's public keys as a JWK Set.
 
         Raises:
-            httpx.HTTPError, ClientError, ProtocolError: it can't be had.
+            httpx.HTTPError, ClientError, ProtocolError: The request failed.
         """
         try:
-            return await self._get("/keys")
+            return await self._fetch("/keys")
         except (httpx.HTTPError, ClientError, ProtocolError):
             self.no_keys_at = asyncio.get_running_loop().time()
             raise
 
     async def trackers_of(self, stream: str) -> list[str]:
-        """The trackers that the registry names for a stream, in their order; none where it leaves that open.
+        """Fetch the ordered URLs of the trackers that the registry names for a stream. The list may be empty.
 
         Raises:
-            httpx.HTTPError, ClientError, ProtocolError: the tracker does not tell.
+            httpx.HTTPError, ClientError, ProtocolError: The request failed.
         """
-        return parse_document(_RegistryEntry, await self._get(f"/streams/{stream}")).trackers[:_MOST_TRACKERS]
+        return parse_document(_RegistryEntry, await self._fetch(f"/streams/{stream}")).trackers[
+            :_MOST_TRACKERS
+        ]
 
     async def origin(self, node: str, stream: str, chain: str) -> Neighbour:
-        """Where a chain begins, and a ticket for a link with that node.
+        """Fetch the address of the node that publishes a chain, with a ticket for a link to it.
 
         Raises:
-            httpx.HTTPError, ClientError, ProtocolError: the tracker does not tell.
+            httpx.HTTPError, ClientError, ProtocolError: The request failed.
         """
-        return Neighbour.read(await self._get(f"/nodes/{node}/origin", {"stream": stream, "chain": chain}))
+        return Neighbour.read(await self._fetch(f"/nodes/{node}/origin", {"stream": stream, "chain": chain}))
 
 
-async def _lines(answer: httpx.Response) -> AsyncIterator[str]:
-    waiting = b""
-    async for part in answer.aiter_bytes():
-        *lines, waiting = (waiting + part).split(b"\n")
-        if len(waiting) > _MOST_BYTES:
-            raise ProtocolError(f"a line of more than {_MOST_BYTES} bytes")
+async def _iter_lines(response: httpx.Response) -> AsyncIterator[str]:
+    partial_line = b""
+    async for chunk in response.aiter_bytes():
+        *lines, partial_line = (partial_line + chunk).split(b"\n")
+        if len(partial_line) > _MAX_RESPONSE_BYTES:
+            raise ProtocolError(f"a line of more than {_MAX_RESPONSE_BYTES} bytes")
         for line in lines:
             yield line.decode("utf-8", "replace").removesuffix("\r")

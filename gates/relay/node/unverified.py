@@ -1,7 +1,8 @@
-"""What nodes say that is signed by trackers whose keys are not known yet, and all that they say behind it, in order.
+"""A queue for control messages whose tokens are signed with a tracker key that this node does not know yet.
 
-A JOIN or a certificate means nothing before its signature is looked at, and what is said of a chain nothing before its
-certificate.
+A JOIN or certificate means nothing until its signature is verified, and later messages about a chain depend
+on its certificate. So
+all later control messages of the same link wait too, in order.
 """
 
 from __future__ import annotations
@@ -18,48 +19,50 @@ from .link import Link
 
 log = logging.getLogger("triplewire.gates.relay")
 
-_MOST: Final = 1_000  # messages of all links together
+_MAX_QUEUED_MESSAGES: Final = 1_000  # for all links together
 
 
 class Unverified:
-    """Messages that wait until `learn` has asked the trackers for their keys; `tell` is given each of them then."""
+    """Holds messages until `refresh_keys` has fetched the trackers' keys, and then passes each to `handle_message`."""
 
-    def __init__(self, learn: Callable[[], Awaitable[None]], tell: Callable[[Link, Message], None]) -> None:
-        self._learn = learn
-        self._tell = tell
-        self._waiting: list[tuple[Link, Message]] = []
-        self._learning: asyncio.Task[None] | None = None
+    def __init__(
+        self, refresh_keys: Callable[[], Awaitable[None]], handle_message: Callable[[Link, Message], None]
+    ) -> None:
+        self._learn = refresh_keys
+        self._tell = handle_message
+        self._queue: list[tuple[Link, Message]] = []
+        self._refresh_task: asyncio.Task[None] | None = None
 
     def __len__(self) -> int:
-        return len(self._waiting)
+        return len(self._queue)
 
     def holds(self, link: Link) -> bool:
-        """Whether something of that link waits."""
-        return any(one is link for one, _ in self._waiting)
+        """Return whether any message from `link` is queued."""
+        return any(queued_link is link for queued_link, _ in self._queue)
 
     def put(self, link: Link, message: Message) -> None:
-        """This one has to wait; a link of which too much would have to is cut, and is told all of it anew later."""
-        if len(self._waiting) >= _MOST:
-            log.info("! %s says too much that is signed by who is not known yet; the link is cut", link.peer)
+        """Queue a message until the keys are refreshed. If the queue is full, abort the link; the peer resends later."""
+        if len(self._queue) >= _MAX_QUEUED_MESSAGES:
+            log.info("too many messages await unknown tracker keys; aborting the link to %s", link.peer)
             link.cut()
             return
-        self._waiting.append((link, message))
-        if self._learning is None:
-            self._learning = asyncio.create_task(self._prove())
+        self._queue.append((link, message))
+        if self._refresh_task is None:
+            self._refresh_task = asyncio.create_task(self._refresh_and_replay())
 
-    async def _prove(self) -> None:
+    async def _refresh_and_replay(self) -> None:
         try:
             await self._learn()
-        except Exception:  # whose keys are not known then is refused
-            log.exception("! the trackers' keys can't be had")
-        self._learning = None
-        waiting, self._waiting = self._waiting, []
-        for link, message in waiting:
+        except Exception:  # Tokens whose keys stay unknown are refused.
+            log.exception("cannot fetch the trackers' keys")
+        self._refresh_task = None
+        messages, self._queue = self._queue, []
+        for link, message in messages:
             link.handle(partial(self._tell, link, message))
 
     async def close(self) -> None:
-        """Nothing waits any more."""
-        self._waiting.clear()
-        if self._learning is not None:
-            self._learning.cancel()
-            await asyncio.gather(self._learning, return_exceptions=True)
+        """Discard the queued messages, and cancel the key refresh."""
+        self._queue.clear()
+        if self._refresh_task is not None:
+            self._refresh_task.cancel()
+            await asyncio.gather(self._refresh_task, return_exceptions=True)

@@ -1,1 +1,1 @@
-"""Which nodes of a stream are linked, as its tracker arranges it."""
+"""The tracker's model of each stream's overlay, and the algorithms that decide which nodes are linked."""

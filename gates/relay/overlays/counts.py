@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 @dataclass(slots=True)
 class Counts:
-    """What has happened at a tracker since its start; each only grows, and `tracker/metrics.py` says what it is."""
+    """A tracker's counters since its start. The field names are keys of `/health`; tracker/metrics.py describes them."""
 
     statuses: int = 0
     late: int = 0

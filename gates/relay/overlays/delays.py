@@ -1,26 +1,32 @@
-"""What the tracker knows of delays: regions that nodes name, and round trips that both ends of a link report.
+"""The tracker's estimates of the delay between nodes, from their region labels and their reported round-trip times.
 
-A delay is one way, in ms, the same in both directions, and never below that within a region.  What is known of a pair comes
-from the first of these:
+A delay is one-way, in ms, symmetric, and never less than the delay within a region. The estimate for a pair
+of nodes comes from the
+first of these sources that applies:
 
-1. *Their link was measured.*  A round trip is as long as the end says that says more: an end can hold a ping back, but it
-   can't make one faster, so who claims to be near without being so is contradicted by the other end.  **One end alone can
-   make a link longer, and never shorter**: until the other has reported, what would be guessed without it counts if it is more.
-2. *It was measured while they were linked*, and both said something.
-3. *Links between their regions were measured*: the median of them, once there are three of which no two share a node.  So no
-   single node decides what lies between two regions.  What was measured is remembered when links and nodes are gone, as
-   regions stay where they are; newer measures displace older ones.
-4. *Their labels.*  The same region is near, another one is far, and a node without a region is far from all.
+1. *Their link is measured.* The larger of the two reported round trips counts. A node can delay a ping but
+   not speed it up, so a node that falsely claims to be near is contradicted by its peer. **One node alone can
+   make a link look longer, but never shorter**: until the peer has reported, the estimate without the report
+   is a lower bound.
+2. *An earlier link between them was measured* by both nodes.
+3. *Links between their regions were measured.* The median counts once there are three links without a common
+   node, so that no single node decides the delay between two regions. Samples outlive their links and nodes,
+   because regions do not move; new samples replace old ones.
+4. *Their region labels.* The same region is near, another region is far, and a node without a region is far from all.
 
-In a large network labels alone are nearly as good as true delays.  Coordinates worked out of the few links that each node
-measures were tried, and are useless, so nothing cleverer is done.
+In a large network, labels alone are nearly as good as the true delays. Network coordinates computed from the
+few links that each node
+measures were tried, and did not help.
 
-What this does not defend against: a region is a claim.  A node that names the region of its victim is taken for near until a
-link between them is measured, and attackers who are really there can't be told from others at all.  Two who lie together can
-make the link between themselves as short as they like.  What bounds the harm is the degree: nobody has more links than that.
+A region label is only a claim. A node that names its victim's region counts as near until a link between them
+is measured, and
+attackers who really are in that region cannot be told from other nodes. Two colluding nodes can make their
+own link look as short as
+they like. The degree bounds the harm, because no node gets more links than that.
 
-The caller reports links that are there, what both ends say of one at the same time if both speak, and cuts those that are not
-there any more: what is kept of links is bounded by that.
+The caller reports only existing links, passes on both nodes' measurements together if it has both, and
+removes links that have ended.
+That bounds the memory used for links.
 """
 
 from __future__ import annotations
@@ -28,140 +34,142 @@ from __future__ import annotations
 import math
 from statistics import median
 
-# A median of fewer would say more of the nodes than of their regions.
-LEAST_LINKS = 3
-# Links that are remembered between two regions; the oldest give way.
+# A median of fewer links would say more about the nodes than about their regions.
+MIN_LINKS_FOR_MEDIAN = 3
+# The oldest samples are evicted first.
 SEEN = 24
-# Pairs of regions that are remembered: all of 140 regions.
+# Enough for all pairs of 140 regions.
 REGIONAL = 10_000
-# Two ends that measure the same link say about the same: a part more, and a moment in which one was busy.
-STRETCHED = 1.25
-STRETCHED_MS = 2.0
-# A median is worked out again when so large a part of what is measured between two regions has changed.
-STALE_SHARE = 0.25
+# Both ends of a link should measure about the same, apart from a relative error and a moment in which one was busy.
+RTT_TOLERANCE_FACTOR = 1.25
+RTT_TOLERANCE_MS = 2.0
+# A region pair's median is recomputed when this fraction of its samples has changed.
+MEDIAN_REFRESH_FRACTION = 0.25
 
 
-class _Between:
-    """What links between two regions measured last, and the median of it."""
+class _RegionPairSamples:
+    """The latest delay measurements of links between two regions, and their median."""
 
     __slots__ = ("changes", "median_ms", "seen")
 
     def __init__(self) -> None:
-        self.seen: dict[tuple[str, str], float] = {}  # of a link in ms; the newest last
+        self.seen: dict[tuple[str, str], float] = {}  # by link, newest last
         self.changes = 0
         self.median_ms: float | None = None
 
     def take(self, link: tuple[str, str], measured_ms: float) -> None:
-        """Both ends of a link measured it; the median follows when enough is new."""
+        """Add a delay that both ends of a link have measured, and recompute the median if enough has changed."""
         self.seen.pop(link, None)
         self.seen[link] = measured_ms
         if len(self.seen) > SEEN:
             del self.seen[next(iter(self.seen))]
         self.changes += 1
-        if self.changes >= STALE_SHARE * len(self.seen):
+        if self.changes >= MEDIAN_REFRESH_FRACTION * len(self.seen):
             self.changes = 0
-            self.median_ms = self._median()
+            self.median_ms = self._compute_median()
 
-    def _median(self) -> float | None:
-        used: set[str] = set()
-        found: list[float] = []
+    def _compute_median(self) -> float | None:
+        used_nodes: set[str] = set()
+        independent_samples: list[float] = []
         for link, measured_ms in reversed(self.seen.items()):
-            if used.isdisjoint(link):
-                used.update(link)
-                found.append(measured_ms)
-        return median(found) if len(found) >= LEAST_LINKS else None
+            if used_nodes.isdisjoint(link):
+                used_nodes.update(link)
+                independent_samples.append(measured_ms)
+        return median(independent_samples) if len(independent_samples) >= MIN_LINKS_FOR_MEDIAN else None
 
 
 class Delays:
-    """Delays between nodes, by what they said.  Asking costs about a microsecond."""
+    """Estimates the one-way delay between any two nodes from their reports. A lookup takes about a microsecond."""
 
     def __init__(self, *, same_region_ms: float = 0.1, other_region_ms: float = 70.0) -> None:
         if not 0 < same_region_ms <= other_region_ms < math.inf:
-            raise ValueError("a region must be nearer to itself than to another, and both delays above 0")
-        self._same_ms = same_region_ms
-        self._other_ms = other_region_ms
+            raise ValueError("expected 0 < same_region_ms <= other_region_ms, both finite")
+        self._same_region_ms = same_region_ms
+        self._other_region_ms = other_region_ms
         self._regions: dict[str, str] = {}
-        # Of each link both ends are here; None where one has said nothing.
+        # Each link is stored under both of its nodes. None means that this end has not reported yet.
         self._rtts: dict[str, dict[str, float | None]] = {}
-        self._regional: dict[tuple[str, str], _Between] = {}
+        self._region_pairs: dict[tuple[str, str], _RegionPairSamples] = {}
 
     def place(self, node: str, region: str) -> None:
-        """The node is in this region; in none that is known where that is empty."""
+        """Add a node or change its region. An empty region is unknown."""
         self._rtts.setdefault(node, {})
         self._regions[node] = region
 
     def forget(self, node: str) -> None:
-        """The node is gone, and with it all that was said by and of it."""
+        """Remove a node with all reports by it and about it."""
         for peer in list(self._rtts.get(node, ())):
             self.cut(node, peer)
         self._rtts.pop(node, None)
         self._regions.pop(node, None)
 
     def report(self, node: str, peer: str, rtt_ms: float) -> None:
-        """The node says how long a round trip to its neighbour takes.  Where either was not placed it counts for nothing.
+        """Record a node's round-trip time to a neighbor. The report is ignored unless both nodes have been added.
 
         Raises:
-            ValueError: for what is no length of time.
+            ValueError: `rtt_ms` is negative or not finite.
         """
         if not 0 <= rtt_ms < math.inf:
-            raise ValueError(f"a round trip takes from 0 ms on, not {rtt_ms}")
+            raise ValueError(f"a round-trip time must be finite and at least 0 ms, not {rtt_ms}")
         if node == peer or node not in self._rtts or peer not in self._rtts:
             return
         self._rtts[node][peer] = rtt_ms
         self._rtts[peer].setdefault(node, None)
-        self._remember(node, peer)
+        self._add_region_sample(node, peer)
 
     def cut(self, a: str, b: str) -> None:
-        """There is no link between these two any more."""
+        """Drop the reports about the link between two nodes."""
         if b in self._rtts.get(a, ()):
             del self._rtts[a][b], self._rtts[b][a]
 
     def measured(self, a: str, b: str) -> float | None:
-        """What the ends of a link say of it: the larger, or what one says where the other is silent."""
-        here, there = self._said(a, b)
-        if here is None and there is None:
+        """Return a link's one-way delay from the larger of its reported round trips, or None if neither end has reported."""
+        rtt_at_a, rtt_at_b = self._said(a, b)
+        if rtt_at_a is None and rtt_at_b is None:
             return None
-        return max(here or 0.0, there or 0.0, 2 * self._same_ms) / 2
+        return max(rtt_at_a or 0.0, rtt_at_b or 0.0, 2 * self._same_region_ms) / 2
 
     def stretches(self, node: str, peer: str) -> bool:
-        """Whether it is this end's word alone that makes their link long."""
-        here, there = self._said(node, peer)
-        return here is not None and here > STRETCHED * (there or 0.0) + STRETCHED_MS
+        """Return whether `node` reports a clearly longer round trip for the link than `peer` does."""
+        node_rtt, peer_rtt = self._said(node, peer)
+        return node_rtt is not None and node_rtt > RTT_TOLERANCE_FACTOR * (peer_rtt or 0.0) + RTT_TOLERANCE_MS
 
     def between(self, a: str, b: str) -> float:
-        """The delay between two nodes by the best that is known."""
+        """Return the best estimate of the one-way delay between two nodes."""
         links = self._rtts.get(a)
         if links is None or b not in links:
-            return self._guessed(a, b)
-        here, there = links[b], self._rtts[b][a]
-        if here is None or there is None:
-            return max((here or there or 0.0) / 2, self._guessed(a, b))
-        return max(here, there, 2 * self._same_ms) / 2
+            return self._estimate_from_regions(a, b)
+        rtt_at_a, rtt_at_b = links[b], self._rtts[b][a]
+        if rtt_at_a is None or rtt_at_b is None:
+            return max((rtt_at_a or rtt_at_b or 0.0) / 2, self._estimate_from_regions(a, b))
+        return max(rtt_at_a, rtt_at_b, 2 * self._same_region_ms) / 2
 
-    def _guessed(self, a: str, b: str) -> float:
-        here, there = self._regions.get(a, ""), self._regions.get(b, "")
-        if not here or not there:
-            return self._other_ms
-        regional = self._regional.get((here, there) if here < there else (there, here))
-        if regional is not None:
-            seen_ms = regional.seen.get((a, b) if a < b else (b, a), regional.median_ms)
-            if seen_ms is not None:
-                return seen_ms
-        return self._same_ms if here == there else self._other_ms
+    def _estimate_from_regions(self, a: str, b: str) -> float:
+        region_a, region_b = self._regions.get(a, ""), self._regions.get(b, "")
+        if not region_a or not region_b:
+            return self._other_region_ms
+        samples = self._region_pairs.get(
+            (region_a, region_b) if region_a < region_b else (region_b, region_a)
+        )
+        if samples is not None:
+            sample_ms = samples.seen.get((a, b) if a < b else (b, a), samples.median_ms)
+            if sample_ms is not None:
+                return sample_ms
+        return self._same_region_ms if region_a == region_b else self._other_region_ms
 
     def _said(self, a: str, b: str) -> tuple[float | None, float | None]:
         return self._rtts.get(a, {}).get(b), self._rtts.get(b, {}).get(a)
 
-    def _remember(self, a: str, b: str) -> None:
-        """What both ends measured tells what lies between their regions."""
-        here, there = self._regions[a], self._regions[b]
-        if not here or not there or None in self._said(a, b):
+    def _add_region_sample(self, a: str, b: str) -> None:
+        """Use a link that both ends have measured as a sample of the delay between their regions."""
+        region_a, region_b = self._regions[a], self._regions[b]
+        if not region_a or not region_b or None in self._said(a, b):
             return
         measured_ms = self.measured(a, b)
-        assert measured_ms is not None  # both spoke
-        key = (here, there) if here < there else (there, here)
-        regional = self._regional.pop(key, None) or _Between()
-        self._regional[key] = regional
-        if len(self._regional) > REGIONAL:
-            del self._regional[next(iter(self._regional))]
-        regional.take((a, b) if a < b else (b, a), measured_ms)
+        assert measured_ms is not None  # Both ends have reported.
+        key = (region_a, region_b) if region_a < region_b else (region_b, region_a)
+        samples = self._region_pairs.pop(key, None) or _RegionPairSamples()
+        self._region_pairs[key] = samples
+        if len(self._region_pairs) > REGIONAL:
+            del self._region_pairs[next(iter(self._region_pairs))]
+        samples.take((a, b) if a < b else (b, a), measured_ms)

@@ -1,12 +1,14 @@
-"""Two links of an overlay exchange their ends, where that makes all of it faster.
+"""Local search that speeds up an overlay by exchanging the ends of two links.
 
-What an overlay is worth shows only in the fastest ways through it, so each exchange is tried, and judged by these.  Where
-there are few nodes few links can be good, and this brings most; from about 256 nodes on it brings nothing that is worth
-the time.
+An overlay's quality shows only in its shortest paths, so each exchange is applied, evaluated with
+shortest-path searches, and undone
+unless it helps. This matters most in small overlays. From about 256 nodes on, the gain is not worth the time.
 
-*Two looks.*  What makes the four nodes slower that get another neighbour hardly ever makes all faster, so of seven tries six
-are given up when it was looked from these four alone.  The first try of each call is looked at from all whatever these say,
-or what helps the others alone would never be found.
+Evaluation has two stages. An exchange that slows down its own four nodes hardly ever speeds up the whole
+overlay, so about six
+attempts in seven are rejected after searching from those four alone. The first attempt of each call skips
+this shortcut, because
+otherwise exchanges that help only the other nodes would never be found.
 """
 
 from __future__ import annotations
@@ -22,16 +24,17 @@ from .paths import Weight
 
 Links = dict[str, list[tuple[str, float]]]
 
-# What an exchange must bring at least, as a part of all delays: measures that waver are no reason to move.
-GAIN = 0.001
-# An exchange is judged from all nodes of a small network, and from so many of one that is more than twice as large.
+# An exchange must reduce the total delay by this fraction, so that noisy measurements do not move links.
+MIN_RELATIVE_GAIN = 0.001
+# An overlay with more than twice this many nodes is evaluated from a sample of this size, a smaller one from all
+# nodes.
 JUDGES = 32
-# Exchanges are asked for so often, before there is said to be none: some are of nodes that may not take part.
+# Proposals that may fail in a row before the search gives up. Some involve nodes that may not take part.
 PROPOSALS = 8
 
 
 class Most(NamedTuple):
-    """How many exchanges are tried at most, and from how many nodes all ways are found before the last of them."""
+    """Limits for one round of link exchanges: on the attempts, and on the shortest-path searches before the last attempt."""
 
     tries: int
     looks: float = math.inf
@@ -41,7 +44,7 @@ ONE = Most(1)
 
 
 class Improved(NamedTuple):
-    """Whose lists changed, how many exchanges were tried for that, and from how many nodes all ways were found."""
+    """The nodes that got new neighbors in a round of link exchanges, and the attempts and searches that it took."""
 
     changed: frozenset[str]
     tries: int
@@ -49,70 +52,74 @@ class Improved(NamedTuple):
 
 
 def judges_of(nodes: Sequence[str], rng: Random) -> Sequence[str]:
-    """The nodes from which an exchange is judged."""
+    """Return the nodes from which the shortest paths are computed to evaluate an exchange."""
     return nodes if len(nodes) <= 2 * JUDGES else rng.sample(nodes, JUDGES)
 
 
-def exchange(  # noqa: PLR0913 - what is exchanged, and what it is judged by
+def exchange(  # noqa: PLR0913 - the graph, its weights and the search's parameters
     graph: Graph,
-    between: Weight,
-    judges: Sequence[str],
+    get_delay_ms: Weight,
+    sources: Sequence[str],
     propose: Callable[[], tuple[str, str, str, str] | None],
     *,
     hop_ms: float,
     most: Most = ONE,
 ) -> Improved:
-    """Try exchanges that are proposed (a-b and c-e become a-c and b-e), until one is better by `GAIN`, and keep that.
+    """Try proposed exchanges (a-b and c-e become a-c and b-e), and keep the first that gains `MIN_RELATIVE_GAIN`.
 
-    Judged by the sum of the delays from the judges to all nodes.  What leaves any of these unreachable is never kept.
+    The measure is the sum of the delays from `sources` to all nodes. An exchange that disconnects the graph
+    is never kept.
     """
 
-    def links_of(node: str) -> list[tuple[str, float]]:
-        return [(peer, between(node, peer) + hop_ms) for peer in graph.peers[node]]
+    def get_weighted_links(node: str) -> list[tuple[str, float]]:
+        return [(peer, get_delay_ms(node, peer) + hop_ms) for peer in graph.peers[node]]
 
-    links = {node: links_of(node) for node in graph.nodes}
-    known = {judge: _sum_ms(links, judge) for judge in judges}
-    least_ms = (1 - GAIN) * sum(known.values())
-    looks = len(judges)
-    tries = 0
-    while tries < most.tries and (looks < most.looks or not tries):
+    links = {node: get_weighted_links(node) for node in graph.nodes}
+    totals_before = {source: _sum_ms(links, source) for source in sources}
+    target_ms = (1 - MIN_RELATIVE_GAIN) * sum(totals_before.values())
+    searches = len(sources)
+    attempts = 0
+    while attempts < most.tries and (searches < most.looks or not attempts):
         proposed = next(filter(None, (propose() for _ in range(PROPOSALS))), None)
         if proposed is None:
             break
-        tries += 1
+        attempts += 1
         for node in proposed:
-            if node not in known:
-                known[node] = _sum_ms(links, node)
-                looks += 1
+            if node not in totals_before:
+                totals_before[node] = _sum_ms(links, node)
+                searches += 1
         a, b, c, e = proposed
-        before = {node: links[node] for node in proposed}
+        previous_links = {node: links[node] for node in proposed}
         graph.cross(a, b, c, e)
-        links |= {node: links_of(node) for node in proposed}
-        crossed = {node: _sum_ms(links, node) for node in proposed}
-        looks += len(crossed)
-        if tries == 1 or sum(crossed.values()) < sum(known[node] for node in proposed):
-            for judge in judges:
-                if judge not in crossed:
-                    crossed[judge] = _sum_ms(links, judge)
-                    looks += 1
-            if sum(crossed[judge] for judge in judges) < least_ms:
+        links |= {node: get_weighted_links(node) for node in proposed}
+        totals_after = {node: _sum_ms(links, node) for node in proposed}
+        searches += len(totals_after)
+        if attempts == 1 or sum(totals_after.values()) < sum(totals_before[node] for node in proposed):
+            for source in sources:
+                if source not in totals_after:
+                    totals_after[source] = _sum_ms(links, source)
+                    searches += 1
+            if sum(totals_after[source] for source in sources) < target_ms:
                 break
         graph.cross(a, c, b, e)
-        links |= before
-    return Improved(graph.changed(), tries, looks)
+        links |= previous_links
+    return Improved(graph.changed(), attempts, searches)
 
 
 def _sum_ms(links: Links, source: str) -> float:
-    """The delays from one node to all others by the fastest ways, as `fastest` has them, in half the time; infinite where one is not reached."""
-    best = {source: 0.0}
-    waiting = [(0.0, source)]
-    while waiting:
-        delay_ms, node = heappop(waiting)
-        if delay_ms > best[node]:
+    """Sum the shortest delays from `source` to all nodes, or return infinity if a node is unreachable.
+
+    This is `find_shortest_routes` without the routes, which takes half the time.
+    """
+    best_ms = {source: 0.0}
+    heap = [(0.0, source)]
+    while heap:
+        delay_ms, node = heappop(heap)
+        if delay_ms > best_ms[node]:
             continue
         for peer, link_ms in links[node]:
             reached_ms = delay_ms + link_ms
-            if reached_ms < best.get(peer, math.inf):
-                best[peer] = reached_ms
-                heappush(waiting, (reached_ms, peer))
-    return sum(best.values()) if len(best) == len(links) else math.inf
+            if reached_ms < best_ms.get(peer, math.inf):
+                best_ms[peer] = reached_ms
+                heappush(heap, (reached_ms, peer))
+    return sum(best_ms.values()) if len(best_ms) == len(links) else math.inf

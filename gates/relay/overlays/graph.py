@@ -1,6 +1,6 @@
-"""The links of an overlay: a simple graph whose nodes have a limited number of neighbours, and what of it changed.
+"""The links of an overlay as a simple graph with a maximum degree, which tracks whose neighbors have changed.
 
-Everything is kept in the order in which it came, so that the same calls give the same graph in every process.
+Everything is stored in insertion order, so the same calls build the same graph in every process.
 """
 
 from __future__ import annotations
@@ -9,41 +9,44 @@ from collections.abc import Sequence
 
 
 class Graph:
-    """Nodes and links.  `nodes`, `peers` (each node's neighbours) and `open` (nodes with a free slot) are for reading."""
+    """An undirected graph in which each node has at most `degree` neighbors.
+
+    Callers may read `nodes`, `peers` (each node's neighbors) and `open_nodes` (the nodes with a free slot).
+    """
 
     def __init__(self, degree: int) -> None:
         self.degree = degree
         self.nodes: list[str] = []
         self.peers: dict[str, list[str]] = {}
         self.open: dict[str, None] = {}
-        self._at: dict[str, int] = {}  # where a node stands in the list
-        self._before: dict[str, list[str]] = {}  # the neighbours of who was touched, as they were
+        self._at: dict[str, int] = {}  # position of each node in `nodes`
+        self._before: dict[str, list[str]] = {}  # of the nodes changed since `pop_changed_nodes`
 
     def free(self, node: str) -> int:
-        """How many neighbours it can still have."""
+        """Return how many more neighbors the node can have."""
         return self.degree - len(self.peers[node])
 
     def add(self, node: str) -> None:
-        """A new node, without neighbours."""
+        """Add a node without neighbors."""
         self._at[node] = len(self.nodes)
         self.nodes.append(node)
         self.peers[node] = []
         self.open[node] = None
 
     def remove(self, node: str) -> list[str]:
-        """Take a node out, and its links; whom it was linked with.  It takes the same time in any network."""
+        """Remove a node and its links in constant time, and return its former neighbors."""
         peers = list(self.peers[node])
         for peer in peers:
             self.unlink(node, peer)
         del self.peers[node], self.open[node]
-        last, at = self.nodes.pop(), self._at.pop(node)
-        if last != node:
-            self.nodes[at] = last
-            self._at[last] = at
+        last_node, index = self.nodes.pop(), self._at.pop(node)
+        if last_node != node:
+            self.nodes[index] = last_node
+            self._at[last_node] = index
         return peers
 
     def link(self, a: str, b: str) -> None:
-        """Two different nodes that have a free slot and are no neighbours become neighbours."""
+        """Link two distinct nodes that each have a free slot and are not linked yet."""
         for node, peer in ((a, b), (b, a)):
             peers = self.peers[node]
             self._before.setdefault(node, peers.copy())
@@ -52,7 +55,7 @@ class Graph:
                 del self.open[node]
 
     def unlink(self, a: str, b: str) -> None:
-        """Two neighbours are so no longer."""
+        """Remove the link between two neighbors."""
         for node, peer in ((a, b), (b, a)):
             peers = self.peers[node]
             self._before.setdefault(node, peers.copy())
@@ -60,55 +63,60 @@ class Graph:
             self.open[node] = None
 
     def cross(self, a: str, b: str, c: str, e: str) -> None:
-        """The links a-b and c-e become a-c and b-e; the same with b and c exchanged takes it back."""
+        """Replace the links a-b and c-e with a-c and b-e. Calling it again with b and c swapped undoes that."""
         self.unlink(a, b)
         self.unlink(c, e)
         self.link(a, c)
         self.link(b, e)
 
     def suppose(self, reported: dict[str, list[str]]) -> None:
-        """Compare with these lists of neighbours, and not with those that these nodes had, when `changed` is asked next."""
+        """Make the next `pop_changed_nodes` compare these nodes with the `reported` neighbors, not their previous ones."""
         self._before |= reported
 
     def changed(self) -> frozenset[str]:
-        """Whose neighbours are others than when this was asked last."""
-        before, self._before = self._before, {}
+        """Return the nodes whose neighbors have changed since the last call."""
+        previous_peers, self._before = self._before, {}
         return frozenset(
             node
-            for node, peers in before.items()
+            for node, peers in previous_peers.items()
             if node in self.peers and set(peers) != set(self.peers[node])
         )
 
     def parts(self, roots: Sequence[str]) -> list[list[str]]:
-        """Which of these nodes reach each other: for each part what was seen of it.
+        """Group `roots` by connected component, and return the nodes visited in each component.
 
-        All search at once, and stop when they have met, or when at most one has anywhere left to go: that takes a small
-        piece of the network, where it is connected.
+        A breadth-first search runs from every root in lockstep, until all have met or at most one can
+        continue. In a connected graph, that
+        visits only a small part of it.
         """
-        leads = list(range(len(roots)))
-        seen = {root: number for number, root in enumerate(roots)}
-        fronts = [[root] for root in roots]
+        parents = list(range(len(roots)))
+        search_by_node = {root: search for search, root in enumerate(roots)}
+        frontiers = [[root] for root in roots]
 
-        def lead(number: int) -> int:
-            while leads[number] != number:
-                leads[number] = leads[leads[number]]
-                number = leads[number]
-            return number
+        def find_representative(search: int) -> int:
+            while parents[search] != search:
+                parents[search] = parents[parents[search]]
+                search = parents[search]
+            return search
 
-        apart = len(roots)
-        while apart > 1 and len({lead(number) for number, front in enumerate(fronts) if front}) > 1:
-            for number, front in enumerate(fronts):
+        component_count = len(roots)
+        while (
+            component_count > 1
+            and len({find_representative(search) for search, frontier in enumerate(frontiers) if frontier})
+            > 1
+        ):
+            for search, frontier in enumerate(frontiers):
                 reached: list[str] = []
-                for node in front:
+                for node in frontier:
                     for peer in self.peers[node]:
-                        if peer not in seen:
-                            seen[peer] = number
+                        if peer not in search_by_node:
+                            search_by_node[peer] = search
                             reached.append(peer)
-                        elif lead(seen[peer]) != lead(number):
-                            leads[lead(seen[peer])] = lead(number)
-                            apart -= 1
-                fronts[number] = reached
-        parts: dict[int, list[str]] = {}
-        for node, number in seen.items():
-            parts.setdefault(lead(number), []).append(node)
-        return list(parts.values())
+                        elif find_representative(search_by_node[peer]) != find_representative(search):
+                            parents[find_representative(search_by_node[peer])] = find_representative(search)
+                            component_count -= 1
+                frontiers[search] = reached
+        components: dict[int, list[str]] = {}
+        for node, search in search_by_node.items():
+            components.setdefault(find_representative(search), []).append(node)
+        return list(components.values())

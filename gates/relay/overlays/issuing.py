@@ -1,6 +1,6 @@
-"""The tickets and certificates of one stream: made when they are wanted, made anew when half of their life is over.
+"""The tickets and certificates of one stream. They are signed on demand, and renewed after half of their lifetime.
 
-A chain is named by its stream, its node and its key (`chain_name`): there are no two that want the same one.
+A chain ID is derived from the stream, the node and its key, so two nodes never ask for the same chain.
 """
 
 from __future__ import annotations
@@ -14,19 +14,19 @@ from triplewire.gates.relay.protocol.tickets import LEEWAY_S, TrackerKey, decode
 
 from .counts import Counts
 
-_MOST_CHAINS = 64  # of one node, whose certificates have not expired: one that restarts all the time has many
-_MOST_CHAINS_OF_ALL = 100_000  # who is there has its own anew with each status
+_MAX_CHAINS_PER_NODE = 64  # with unexpired certificates; a node that keeps restarting has many
+_MOST_CHAINS_OF_ALL = 100_000  # A live node whose chain is evicted gets it back with its next status.
 
-_MOST_REFUSED = 1_000  # nodes
+_MOST_REFUSED = 1_000  # at most one for each node
 
 
-class _Ticket(NamedTuple):
+class _IssuedTicket(NamedTuple):
     token: str
     expires: float
 
 
-class _Chain(NamedTuple):
-    """Whose a chain is; `token` is its newest certificate, and what else it says."""
+class _IssuedCertificate(NamedTuple):
+    """A chain's newest certificate, with the claims that it contains."""
 
     node: str
     publisher: str
@@ -36,80 +36,86 @@ class _Chain(NamedTuple):
 
 
 class Issuing:
-    """Signs for one stream; what is signed expires `life_s` later by `wall`, which gives seconds since the epoch."""
+    """Signs and caches the link tickets and chain certificates of one stream.
 
-    def __init__(  # noqa: PLR0913, PLR0917 - the parts of what is signed
+    Tokens expire after `lifetime_s` seconds. `wall_clock` returns the Unix time.
+    """
+
+    def __init__(  # noqa: PLR0913, PLR0917 - the key, the claims and the clock
         self,
         key: TrackerKey,
         stream: str,
         epoch: str,
-        life_s: float,
-        wall: Callable[[], float],
+        lifetime_s: float,
+        wall_clock: Callable[[], float],
         counts: Counts,
     ) -> None:
         self._counts = counts
         self._key = key
         self._stream = stream
         self._epoch = epoch
-        self._life_s = life_s
-        self._wall = wall
-        self._tickets: dict[tuple[str, str], _Ticket] = {}
-        self._chains: dict[str, _Chain] = {}  # in the order in which they expire
+        self._lifetime_s = lifetime_s
+        self._wall_clock = wall_clock
+        self._tickets: dict[tuple[str, str], _IssuedTicket] = {}
+        self._chains: dict[str, _IssuedCertificate] = {}  # by chain ID, in order of expiry
         self._held: Counter[str] = Counter()
-        self._refused: dict[str, tuple[str, str]] = {}  # what each node could not prove last
+        self._refused: dict[str, tuple[str, str]] = {}  # each node's last rejected key and proof
 
     def ticket(self, a: str, b: str) -> str:
-        """For two neighbours; it lasts for at least half its life from now on."""
+        """Return a cached ticket for two neighbors, which is valid for at least half of its lifetime."""
         pair = (a, b) if a < b else (b, a)
-        now = self._wall()
-        known = self._tickets.get(pair)
-        if known is None or self._is_old(known.expires, now):
-            known = self._tickets[pair] = _Ticket(self.single(a, b), now + self._life_s)
-        return known.token
+        now = self._wall_clock()
+        issued = self._tickets.get(pair)
+        if issued is None or self._needs_renewal(issued.expires, now):
+            issued = self._tickets[pair] = _IssuedTicket(self.single(a, b), now + self._lifetime_s)
+        return issued.token
 
     def single(self, a: str, b: str) -> str:
-        """One that is not remembered, for two who need not be neighbours."""
+        """Sign a new ticket for two nodes that need not be neighbors."""
         self._counts.signed += 1
-        return self._key.ticket(self._stream, a, b, self._epoch, self._wall() + self._life_s)
+        return self._key.ticket(self._stream, a, b, self._epoch, self._wall_clock() + self._lifetime_s)
 
     def let_go(self, a: str, b: str) -> None:
-        """These are no neighbours any more."""
+        """Drop the cached ticket of two nodes that are no longer neighbors."""
         self._tickets.pop((a, b) if a < b else (b, a), None)
 
     def certificate(self, key: str, proof: str, publisher: str, node: str, links_at: str) -> str:
-        """Of a node's chain, by its key and the proof that it has it (base64url); "" where it has not, or too many chains."""
+        """Return the certificate of a node's chain, or "" if the proof is wrong or the node has too many chains.
+
+        `key` and `proof` are in base64url.
+        """
         chain = chain_name(self._stream, node, decoded(key)).hex()
-        now = self._wall()
+        now = self._wall_clock()
         self._expire(now)
-        known = self._chains.get(chain)
-        if known is not None:
-            is_same = (known.publisher, known.links_at) == (publisher, links_at)
-            if is_same and not self._is_old(known.expires, now):
-                return known.token
-        if not self._is_proven(key, proof, node):
+        issued = self._chains.get(chain)
+        if issued is not None:
+            has_same_claims = (issued.publisher, issued.links_at) == (publisher, links_at)
+            if has_same_claims and not self._needs_renewal(issued.expires, now):
+                return issued.token
+        if not self._check_proof(key, proof, node):
             self._counts.unproven += 1
             return ""
-        if known is not None:
+        if issued is not None:
             del self._chains[chain]
-        elif self._held[node] >= _MOST_CHAINS:
+        elif self._held[node] >= _MAX_CHAINS_PER_NODE:
             return ""
         else:
             if len(self._chains) >= _MOST_CHAINS_OF_ALL:
-                self._forget(next(iter(self._chains)))
+                self._remove_certificate(next(iter(self._chains)))
             self._held[node] += 1
-        expires = now + self._life_s
+        expires = now + self._lifetime_s
         self._counts.signed += 1
         token = self._key.certificate(self._stream, decoded(key), publisher, node, links_at, expires)
-        self._chains[chain] = _Chain(node, publisher, links_at, token, expires)
+        self._chains[chain] = _IssuedCertificate(node, publisher, links_at, token, expires)
         return token
 
     def origin(self, chain: str) -> str | None:
-        """The node that a chain is of."""
-        known = self._chains.get(chain)
-        return known.node if known is not None else None
+        """Return the node that publishes a chain, or None if the chain is unknown."""
+        issued = self._chains.get(chain)
+        return issued.node if issued is not None else None
 
-    def _is_proven(self, key: str, proof: str, node: str) -> bool:
-        """A node that says the same again, as its statuses do, is not verified again."""
+    def _check_proof(self, key: str, proof: str, node: str) -> bool:
+        """Verify a key proof. A rejected proof is remembered, because the node repeats it with every status."""
         if self._refused.get(node) == (key, proof):
             return False
         self._counts.proofs += 1
@@ -121,20 +127,21 @@ class Issuing:
         self._refused[node] = (key, proof)
         return False
 
-    def _is_old(self, expires: float, now: float) -> bool:
-        # Also where the clock was set back: what is good for longer than it should be is made anew
-        return not now + self._life_s / 2 <= expires <= now + self._life_s
+    def _needs_renewal(self, expires: float, now: float) -> bool:
+        # Also renew a token that is valid for too long, because the clock has been set back.
+        return not now + self._lifetime_s / 2 <= expires <= now + self._lifetime_s
 
     def _expire(self, now: float) -> None:
-        longest = now + self._life_s + LEEWAY_S
+        latest_plausible_expiry = now + self._lifetime_s + LEEWAY_S
         while self._chains:
-            chain, known = next(iter(self._chains.items()))
-            # One that is good for too long is of a clock that was ahead, and would hold up all behind it
-            if now < known.expires + LEEWAY_S and known.expires <= longest:
+            chain, issued = next(iter(self._chains.items()))
+            # A certificate that expires implausibly late was signed while the clock was ahead, and would block all
+            # behind it.
+            if now < issued.expires + LEEWAY_S and issued.expires <= latest_plausible_expiry:
                 return
-            self._forget(chain)
+            self._remove_certificate(chain)
 
-    def _forget(self, chain: str) -> None:
+    def _remove_certificate(self, chain: str) -> None:
         node = self._chains.pop(chain).node
         self._held[node] -= 1
         if not self._held[node]:

@@ -1,15 +1,19 @@
-"""One stream's overlay as the tracker has it: who is in it, what each was told, and what each says of it.
+"""The tracker's view of one stream's overlay: its members, their assigned neighbors, and their reports.
 
-`Topology` decides who are neighbours; here that becomes instructions, and statuses become what it has to know.
+`Topology` decides which nodes are neighbors. This module turns its decisions into instructions, and feeds
+statuses back into it.
 
-*Counters.*  Each time that a node's neighbours change, its instructions get the next number of one sequence for the whole
-tracker.  A status that is not of the newest instructions says nothing of them, and its neighbours are not looked at.
+*Counters.* Whenever a node's neighbors change, its instructions get the next number of a tracker-wide
+sequence. The neighbors in a
+status are ignored unless the status refers to the newest instructions.
 
-*After a start* of the tracker, and where the nodes of a stream come over from another tracker, or back to this one as none
-of them reached it for a while, nothing is decided for a while: the nodes keep their links and tell of them.  That ends when
-it has lasted as long as it must, and every node that somebody has a link with is there; or when none with links has come
-for some seconds, or it has lasted as long as it may.  Who was told its neighbours before is told the same again meanwhile,
-and newcomers wait.
+*Grace period.* After the tracker starts, and when a stream's nodes arrive with links from another tracker or
+return after an outage,
+the tracker decides nothing for a while. The nodes keep their links and report them. The period ends after its
+minimum duration if
+every reported neighbor has arrived. It also ends if no linked node has arrived for some seconds, or after its
+maximum duration.
+Meanwhile, nodes that already have instructions get the same ones again, and new nodes wait.
 """
 
 from __future__ import annotations
@@ -30,57 +34,59 @@ from .issuing import Issuing
 from .topology import Topology
 from .unlinked import Unlinked
 
-# How often it is looked whether all are there, and who is forgiven; how long those who come over are waited for at least
+# How often the end of the grace period and the expiry of blocked pairs are checked.
 _LOOK_S = 0.5
-_COME_OVER_S = 1.0
-_QUIET_S = 10.0  # nobody has come with links for so long: who is missing is dead, or was never there
-_AGAIN = 10  # return_s: nobody can have a stream wait again and again
-_EXCHANGES = 4  # degrees: so many of one node's links are exchanged for better ones
-_EXCHANGED_S = 300.0  # within this
-_AGREED = 0.5  # what an exchange counts for a node whose neighbour says the same of their link; 1 is too much for 32 nodes
-_ALONE_S = 10.0  # a neighbour that says nothing of a link for so long leaves its length to the other end
-# After an exchange its links have to be there, and measured, before these nodes are in another
-_MEASURED_S = 0.5
-_MEASURING = 4  # one of so many nodes, at most
+_MIN_FAILOVER_GRACE_S = 1.0
+_QUIET_S = 10.0  # If no linked node arrives for this long, the missing ones are dead or never existed.
+_GRACE_COOLDOWN_FACTOR = 10  # times tracker.return_s, so that a node cannot stall a stream repeatedly
+_EXCHANGES_PER_SLOT = 4  # A node takes part in this many exchanges for each of its slots, per window.
+_EXCHANGE_WINDOW_S = 300.0
+_AGREED_EXCHANGE_COST = (
+    0.5  # if both ends agree on the link's delay; a cost of 1 is too restrictive for 32 nodes
+)
+_PEER_REPORT_TIMEOUT_S = 10.0  # After this, one end's measurement counts without the other's.
+# After an exchange, the new links must be opened and measured before their nodes take part in another.
+_MEASUREMENT_WAIT_S = 0.5
+_MEASURING_NODES_DIVISOR = 4  # Exchanges pause while a quarter of the nodes are measuring.
 
 
 class GracePeriod(NamedTuple):
-    """From when on, and until when at most, a stream's nodes only tell what they have; moments of the tracker's clock."""
+    """A period in which a stream's nodes only report their existing links. Times are on the tracker's clock."""
 
     least: float
     most: float
 
     @classmethod
     def over(cls, config: TrackerConfig, now: float) -> GracePeriod:
-        """From another tracker, one after the other: it shows when all are there."""
-        return cls(now + _COME_OVER_S, now + config.return_s)
+        """Create the period for nodes that arrive one by one from another tracker. It can end as soon as all are here."""
+        return cls(now + _MIN_FAILOVER_GRACE_S, now + config.return_s)
 
 
 class Pairs:
-    """The pairs that are linked, by how many streams: what was measured between two ends with their last one."""
+    """Counts in how many streams each pair of nodes is linked, and drops a pair's measurements with its last link."""
 
     def __init__(self, delays: Delays) -> None:
         self._delays = delays
-        self._streams: Counter[tuple[str, str]] = Counter()
+        self._stream_counts: Counter[tuple[str, str]] = Counter()
 
     def __len__(self) -> int:
-        return len(self._streams)
+        return len(self._stream_counts)
 
     def link(self, pair: tuple[str, str]) -> None:
-        """They are neighbours in one stream more."""
-        self._streams[pair] += 1
+        """Record that two nodes have become neighbors in one more stream."""
+        self._stream_counts[pair] += 1
 
     def cut(self, pair: tuple[str, str]) -> None:
-        """They are neighbours in one stream less."""
-        self._streams[pair] -= 1
-        if not self._streams[pair]:
-            del self._streams[pair]
+        """Record that two nodes have stopped being neighbors in one stream."""
+        self._stream_counts[pair] -= 1
+        if not self._stream_counts[pair]:
+            del self._stream_counts[pair]
             self._delays.cut(*pair)
 
 
 @dataclass(slots=True)
-class Member:
-    """A node in one stream: its newest status, its neighbours as it was told them, the number of that, and when it was."""
+class OverlayMember:
+    """A node in one stream: its newest status, and its assigned neighbors with the counter and time of that assignment."""
 
     status: StreamStatus
     neighbours: frozenset[str] = frozenset()
@@ -90,7 +96,7 @@ class Member:
 
 @dataclass(slots=True)
 class SearchBackoff:
-    """Until when no exchange of links is tried, and how many tries have changed nothing since one did."""
+    """Back-off state of the link exchanges in one overlay: the end of a pause, and the attempts since the last success."""
 
     until: float = 0.0
     in_vain: int = 0
@@ -98,12 +104,13 @@ class SearchBackoff:
 
 @dataclass(slots=True)
 class Overlay:
-    """The overlay of one stream.
+    """The tracker's state of one stream's overlay. Methods that change it return the nodes that need new instructions.
 
-    `counters` is the tracker's sequence, `disturbed` when links changed last, but for the better.  `version` is another
-    one with each change, also over an end of the stream, `p99_ms` an estimate of how long items take, 0 where there is none yet.
-
-    Methods return the nodes that have to be told something.
+    Attributes:
+        instruction_numbers: The tracker-wide sequence for the counters of instructions.
+        version: Changes with every change of links, and is not reused if the stream ends and starts again.
+        p99_ms: Estimated 99th percentile of the delivery delay; 0 until it has been computed.
+        disturbed_at: When the links last changed, other than by an exchange.
     """
 
     config: TrackerConfig
@@ -119,126 +126,128 @@ class Overlay:
     p99_ms: float = 0.0
     disturbed: float = 0.0
     rest: SearchBackoff = field(default_factory=SearchBackoff)
-    members: dict[str, Member] = field(default_factory=dict)
+    members: dict[str, OverlayMember] = field(default_factory=dict)
     _topology: Topology = field(init=False)
     _unlinked: Unlinked = field(init=False)
     _exchanged: RateLimits = field(init=False)
-    _measuring: RateLimits = field(init=False)
-    _came: float = 0.0
-    _look: float = 0.0
-    _again: float = 0.0
+    _measurement_limiter: RateLimits = field(init=False)
+    _last_arrival_at: float = 0.0
+    _next_check_at: float = 0.0
+    _next_grace_allowed_at: float = 0.0
 
     def __post_init__(self) -> None:
         config = self.config
-        self._topology = self._new_topology()
+        self._topology = self._create_topology()
         self._unlinked = Unlinked(config.unlinked_s, config.forgive_s, config.refusals)
-        # Who says that its links are long would be given others, until it has those that it wants
-        most = _EXCHANGES * self.degree
-        self._exchanged = RateLimits(_EXCHANGED_S / most, most)
-        self._measuring = RateLimits(_MEASURED_S, 1)
+        # Without a limit, a node could report its links as slow until it gets the neighbors that it wants.
+        max_exchanges = _EXCHANGES_PER_SLOT * self.degree
+        self._exchanged = RateLimits(_EXCHANGE_WINDOW_S / max_exchanges, max_exchanges)
+        self._measurement_limiter = RateLimits(_MEASUREMENT_WAIT_S, 1)
 
     def heard(self, node: str, status: StreamStatus, epoch: str, now: float) -> Collection[str]:
-        """A node's status; one that was not here before comes in."""
+        """Process a node's status for this stream, adding the node if it is new."""
         member = self.members.get(node)
         if member is None:
-            self._come(status, now)
-            member = self.members[node] = Member(status)
+            self._handle_arrival(status, now)
+            member = self.members[node] = OverlayMember(status)
             if self.collecting is None:
                 return self._tell({node, *self._topology.join(node)}, now)
         member.status = status
         if self.collecting is not None:
-            self._topology.adopt(node, _linked(status))
+            self._topology.adopt(node, _get_open_links(status))
             return ()
         if (status.epoch, status.counter) != (epoch, member.counter):
             return ()
         for peer, rtt_ms in status.neighbours.items():
             if rtt_ms and peer in member.neighbours:
-                self._measure(node, peer, rtt_ms, now)
+                self._record_rtt(node, peer, rtt_ms, now)
         return self._give_up(node, member, now)
 
-    def _measure(self, node: str, peer: str, rtt_ms: float, now: float) -> None:
-        """What both ends say of their link comes to be known at once: else the first could tell less than is true, for a while."""
-        other = self.members[peer]
-        said_ms = other.status.neighbours.get(node)
-        if said_ms:
-            self.delays.report(peer, node, said_ms)
-        if said_ms or now - other.told >= _ALONE_S:
+    def _record_rtt(self, node: str, peer: str, rtt_ms: float, now: float) -> None:
+        """Record both ends' round-trip times together. Otherwise the first report could briefly understate the delay."""
+        peer_member = self.members[peer]
+        peer_rtt_ms = peer_member.status.neighbours.get(node)
+        if peer_rtt_ms:
+            self.delays.report(peer, node, peer_rtt_ms)
+        if peer_rtt_ms or now - peer_member.told >= _PEER_REPORT_TIMEOUT_S:
             self.delays.report(node, peer, rtt_ms)
 
     def leave(self, node: str, now: float) -> Collection[str]:
-        """A node is gone, or follows and publishes no more."""
+        """Remove a node that has left the stream or is gone, and give its neighbors new links."""
         member = self.members.pop(node, None)
         if member is None:
             return ()
         self._unlinked.forget(node)
         changed = self._topology.leave(node)
         for peer in member.neighbours:
-            self._cut(node, peer)
+            self._remove_pair(node, peer)
             self.members[peer].neighbours -= {node}
         if self.collecting is not None:
-            return self._number(member.neighbours, now)
+            return self._renumber_instructions(member.neighbours, now)
         return self._tell(changed | member.neighbours, now)
 
     def pass_time(self, now: float) -> Collection[str]:
-        """What is due by now: the end of collecting, pairs that may be tried again."""
+        """End the grace period if it is over, and allow blocked pairs again once their time has expired."""
         if self.collecting is not None:
-            if now < self._look or now < self.collecting.least:
+            if now < self._next_check_at or now < self.collecting.least:
                 return ()
-            self._look = now + _LOOK_S
-            if self._is_waiting():
-                if now < min(self.collecting.most, self._came + _QUIET_S):
+            self._next_check_at = now + _LOOK_S
+            if self._has_missing_neighbors():
+                if now < min(self.collecting.most, self._last_arrival_at + _QUIET_S):
                     return ()
-                self._again = now + _AGAIN * self.config.return_s
+                self._next_grace_allowed_at = now + _GRACE_COOLDOWN_FACTOR * self.config.return_s
             self.collecting = None
             self._topology.settle()
             return self._tell(self.members, now)
-        if now < self._look:
+        if now < self._next_check_at:
             return ()
-        self._look = now + _LOOK_S
-        forgiven = self._unlinked.forgiven(now)
-        for pair in forgiven:
+        self._next_check_at = now + _LOOK_S
+        unblocked_pairs = self._unlinked.forgiven(now)
+        for pair in unblocked_pairs:
             self._topology.forgive(*pair)
-        # A small network may have had nobody else to give them
-        return self._tell(self._topology.settle(), now) if forgiven else ()
+        # In a small overlay, the unblocked nodes may still have free slots.
+        return self._tell(self._topology.settle(), now) if unblocked_pairs else ()
 
     def spread(self, degree: int, now: float) -> Collection[str]:
-        """From now on nodes have so many neighbours; they keep those that they have, as far as that goes."""
+        """Change the number of neighbors per node, keeping as many existing links as possible."""
         self.degree = degree
-        self._topology = self._new_topology()
+        self._topology = self._create_topology()
         for node, member in self.members.items():
-            said = () if self.collecting is None else _linked(member.status)
-            self._topology.adopt(node, [*sorted(member.neighbours), *said])
+            reported_peers = () if self.collecting is None else _get_open_links(member.status)
+            self._topology.adopt(node, [*sorted(member.neighbours), *reported_peers])
         if self.collecting is not None:
             return ()
         self._topology.settle()
         return self._tell(self.members, now)
 
     def improve(self, most: Most, now: float) -> Improved:
-        """Try to exchange two links for better ones; see `Topology.improve`."""
-        disturbed, rest = self.disturbed, self.rest
-        paces = (self._exchanged, self._measuring)
-        spared = [node for node in self.members if any(pace.has_spent(node, now) for pace in paces)]
-        improved = self._topology.improve(self.config.hop_ms, most, spared)
-        for node in improved.changed:
-            gone = self.members[node].neighbours - self._topology.neighbours(node)
-            is_alone = any(self.delays.stretches(node, peer) for peer in gone)
-            self._exchanged.spend(node, 1.0 if is_alone else _AGREED, now)
-            self._measuring.spend(node, 1.0, now)
-        self._tell(improved.changed, now)
-        self.disturbed, self.rest = disturbed, rest
-        return improved
+        """Try to exchange two links for faster ones, leaving out the nodes that have taken part too often."""
+        disturbed_at, search_backoff = self.disturbed, self.rest
+        limiters = (self._exchanged, self._measurement_limiter)
+        excluded_nodes = [
+            node for node in self.members if any(limiter.has_spent(node, now) for limiter in limiters)
+        ]
+        result = self._topology.improve(self.config.hop_ms, most, excluded_nodes)
+        for node in result.changed:
+            removed_peers = self.members[node].neighbours - self._topology.neighbours(node)
+            is_inflating = any(self.delays.stretches(node, peer) for peer in removed_peers)
+            self._exchanged.spend(node, 1.0 if is_inflating else _AGREED_EXCHANGE_COST, now)
+            self._measurement_limiter.spend(node, 1.0, now)
+        self._tell(result.changed, now)
+        self.disturbed, self.rest = disturbed_at, search_backoff
+        return result
 
     def is_reached(self, node: str) -> bool:
-        """Whether a node says that it has a link with another."""
-        return bool(_linked(self.members[node].status))
+        """Return whether the node reports at least one open link."""
+        return bool(_get_open_links(self.members[node].status))
 
     def is_measuring(self, now: float) -> bool:
-        """Whether many nodes were given other links just now, so that nothing is known of these yet."""
-        self._measuring.forget(now)
-        return _MEASURING * len(self._measuring) >= len(self.members)
+        """Return whether so many nodes have just had links exchanged that the next exchange should wait for measurements."""
+        self._measurement_limiter.forget(now)
+        return _MEASURING_NODES_DIVISOR * len(self._measurement_limiter) >= len(self.members)
 
     def summary(self) -> dict[str, Any]:
-        """How many are in it."""
+        """Return the numbers of nodes, consumers and publishers, for `GET /streams`."""
         members = self.members.values()
         return {
             "nodes": len(members),
@@ -249,14 +258,14 @@ class Overlay:
         }
 
     def links(self) -> dict[str, dict[str, float]]:
-        """Each node with its neighbours and the delays to them, in ms one way."""
-        between = self.delays.between
+        """Return each node's neighbors with the one-way delay to them, in ms."""
+        estimate_ms = self.delays.between
         return {
-            node: {peer: between(node, peer) for peer in sorted(member.neighbours)}
+            node: {peer: estimate_ms(node, peer) for peer in sorted(member.neighbours)}
             for node, member in self.members.items()
         }
 
-    def _new_topology(self) -> Topology:
+    def _create_topology(self) -> Topology:
         return Topology(
             self.delays.between,
             degree=self.degree,
@@ -265,68 +274,74 @@ class Overlay:
             choice=self.config.choice,
         )
 
-    def _come(self, status: StreamStatus, now: float) -> None:
-        """Others are waited for where a node comes over, or back, and some of those that it has links with are not here yet."""
+    def _handle_arrival(self, status: StreamStatus, now: float) -> None:
+        """Start a grace period if an arriving node has links to nodes that have not arrived yet."""
         if not self.members or comes_over(status):
-            self._came = now  # not for newcomers, who may come at any time
-        has_others = comes_over(status) and any(peer not in self.members for peer in _linked(status))
-        if self.collecting is None and now >= self._again and has_others:
+            self._last_arrival_at = (
+                now  # Nodes without links can arrive at any time, so they do not extend the period.
+            )
+        awaits_neighbors = comes_over(status) and any(
+            peer not in self.members for peer in _get_open_links(status)
+        )
+        if self.collecting is None and now >= self._next_grace_allowed_at and awaits_neighbors:
             self.collecting = GracePeriod.over(self.config, now)
-            self._again = now + _AGAIN * self.config.return_s
+            self._next_grace_allowed_at = now + _GRACE_COOLDOWN_FACTOR * self.config.return_s
 
-    def _give_up(self, node: str, member: Member, now: float) -> Collection[str]:
-        told: set[str] = set()
+    def _give_up(self, node: str, member: OverlayMember, now: float) -> Collection[str]:
+        changed_nodes: set[str] = set()
         for peer in self._unlinked.heard(node, sorted(member.neighbours), member.status.neighbours, now):
             self.counts.refused_pairs += 1
-            told.update(self._tell(self._topology.refuse(node, peer), now))
-        return told
+            changed_nodes.update(self._tell(self._topology.refuse(node, peer), now))
+        return changed_nodes
 
-    def _tell(self, changed: Iterable[str], now: float) -> Collection[str]:
-        """Take over what the topology has changed; those whose instructions are others now."""
-        told: list[str] = []
-        for node in changed:
+    def _tell(self, nodes: Iterable[str], now: float) -> Collection[str]:
+        """Copy the topology's neighbors to the given members, and return those that need new instructions."""
+        changed_nodes: list[str] = []
+        for node in nodes:
             member = self.members.get(node)
             if member is None:
                 continue
-            before, after = member.neighbours, self._topology.neighbours(node)
-            # Each link has two ends, both of which have changed: the lesser one counts it
-            for peer in before - after:
+            old_peers, new_peers = member.neighbours, self._topology.neighbours(node)
+            # Both ends of a changed link pass through this loop. Count the link at the end with the smaller ID.
+            for peer in old_peers - new_peers:
                 if node < peer:
-                    self._cut(node, peer)
-            for peer in after - before:
+                    self._remove_pair(node, peer)
+            for peer in new_peers - old_peers:
                 if node < peer:
                     self.pairs.link((node, peer))
-            member.neighbours = after
-            told.append(node)
-        return self._number(told, now)
+            member.neighbours = new_peers
+            changed_nodes.append(node)
+        return self._renumber_instructions(changed_nodes, now)
 
-    def _number(self, told: Collection[str], now: float) -> Collection[str]:
-        """The lists of these are others."""
-        for node in told:
+    def _renumber_instructions(self, changed_nodes: Collection[str], now: float) -> Collection[str]:
+        """Give the instructions of these nodes new counters, because their neighbors have changed."""
+        for node in changed_nodes:
             member = self.members[node]
             self.version = member.counter = next(self.counters)
             member.told = now
-        if told:
-            self.counts.changes += len(told)
+        if changed_nodes:
+            self.counts.changes += len(changed_nodes)
             self.disturbed = now
             self.rest = SearchBackoff()
-        return told
+        return changed_nodes
 
-    def _cut(self, node: str, peer: str) -> None:
+    def _remove_pair(self, node: str, peer: str) -> None:
         self.pairs.cut((node, peer) if node < peer else (peer, node))
         self.issuing.let_go(node, peer)
 
-    def _is_waiting(self) -> bool:
-        """Whether somebody has a link with a node that has not come yet."""
+    def _has_missing_neighbors(self) -> bool:
+        """Return whether any member reports a link to a node that has not arrived yet."""
         return any(
-            peer not in self.members for member in self.members.values() for peer in _linked(member.status)
+            peer not in self.members
+            for member in self.members.values()
+            for peer in _get_open_links(member.status)
         )
 
 
 def comes_over(status: StreamStatus) -> bool:
-    """Whether a node that was not there has links by a tracker's instructions: by those of this one, too, if nobody reached it."""
-    return bool(status.epoch and _linked(status))
+    """Return whether a newly seen node already has links that a tracker assigned, possibly this one before an outage."""
+    return bool(status.epoch and _get_open_links(status))
 
 
-def _linked(status: StreamStatus) -> Mapping[str, float | None]:
+def _get_open_links(status: StreamStatus) -> Mapping[str, float | None]:
     return {peer: rtt_ms for peer, rtt_ms in status.neighbours.items() if rtt_ms is not None}

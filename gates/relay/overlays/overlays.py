@@ -1,6 +1,8 @@
-"""The overlays of all streams: made with a stream's first node, let go of with its last one.
+"""The overlays of all of a tracker's streams, and the scheduling of link exchanges among them.
 
-Methods return the nodes that have to be told something; one may be named more than once.
+An overlay is created with its stream's first node, and removed with the last. Methods that change overlays
+return the nodes that need
+new instructions, possibly with repetitions.
 """
 
 from __future__ import annotations
@@ -23,71 +25,80 @@ from .overlay import GracePeriod, Overlay, Pairs, comes_over
 
 _SEED_BITS = 64
 
-# For `Improving`
-_TURN_S: Final = 0.01
-_NODE_S: Final = 0.8e-6  # of a look from one node at all: for each that is reached
-_PROPOSED_S: Final = 80e-6  # to choose what is tried
-_SHARE: Final = 10  # one part of so many of the time
-_LEAST_S: Final = 0.05  # between two turns
-_TRIES: Final = 64  # in one turn
-_LEAST_LOOKS: Final = 2 * JUDGES  # in one turn: half of them are at a large overlay as it is
-_LOOK_S: Final = 0.25  # how often it is looked whether there is something to do
-_IN_VAIN: Final = 4  # tries for each node that changed nothing: then there is hardly a better exchange
-_REST_S: Final = 300.0
+# Parameters of `ExchangeScheduler`.
+_ROUND_BUDGET_S: Final = 0.01
+_SEARCH_COST_PER_NODE_S: Final = 0.8e-6  # for each node that a shortest-path search reaches
+_PROPOSAL_COST_S: Final = 80e-6
+_PAUSE_FACTOR: Final = 10  # The pause after a round is this many times its cost.
+_MIN_ROUND_INTERVAL_S: Final = 0.05
+_MAX_ATTEMPTS_PER_ROUND: Final = 64
+_MIN_SEARCHES_PER_ROUND: Final = (
+    2 * JUDGES
+)  # In a large overlay, half of these go into measuring the starting point.
+_IDLE_CHECK_INTERVAL_S: Final = 0.25
+_FAILED_ATTEMPTS_PER_NODE: Final = 4  # After this many, a better exchange is unlikely to exist.
+_CONVERGED_PAUSE_S: Final = 300.0
 
 
 class Improving:
-    """Decides when overlays are made better: links are exchanged where nothing else happens, until that is of no more use.
+    """Decides which overlay gets the next round of link exchanges, and how much work the round may do.
 
-    A turn is some tries, of which one is kept at most.  It takes the loop about 10 ms, and all turns together take a
-    tenth of the time at most.  That is reckoned by how much was looked at, so that the same calls make the same
-    overlays.  A stream that was tried in vain for long is at rest; it is looked at again when nodes have come or gone,
-    and some minutes later in any case, as delays change.  Moments are those of the tracker's clock.
+    Only overlays without recent changes take part. A round keeps at most one exchange and blocks the event
+    loop for about 10 ms, and all
+    rounds together take at most a tenth of the time. The cost is estimated from the number of searches, not
+    measured, so that the same
+    calls build the same overlays. An overlay without a success for long is paused until nodes join or leave,
+    or for some minutes, because
+    delays change. Times are on the tracker's clock.
     """
 
     def __init__(self, config: TrackerConfig) -> None:
         self._config = config
         self._next = 0.0
-        self._turns: list[str] = []
+        self._queued_streams: list[str] = []
         self._busy = False
 
     @property
     def is_busy(self) -> bool:
-        """Whether a try comes soon."""
+        """Whether another round of exchanges is due soon."""
         return self._busy
 
     def turn(self, overlays: Mapping[str, Overlay], now: float) -> Overlay | None:
-        """The overlay in which exchanges should be tried now."""
+        """Return the overlay in which to try exchanges now, or None."""
         if not self._config.improve_s or now < self._next:
             return None
-        if not self._turns:
-            self._turns = [stream for stream, overlay in overlays.items() if self._is_ready(overlay, now)]
-            self._busy = bool(self._turns)
-            if not self._turns:
-                self._next = now + _LOOK_S
-        while self._turns:
-            overlay = overlays.get(self._turns.pop())
+        if not self._queued_streams:
+            self._queued_streams = [
+                stream for stream, overlay in overlays.items() if self._is_ready(overlay, now)
+            ]
+            self._busy = bool(self._queued_streams)
+            if not self._queued_streams:
+                self._next = now + _IDLE_CHECK_INTERVAL_S
+        while self._queued_streams:
+            overlay = overlays.get(self._queued_streams.pop())
             if overlay is not None and self._is_ready(overlay, now):
                 return overlay
         return None
 
     @staticmethod
     def most(overlay: Overlay) -> Most:
-        """What may be tried in one turn."""
-        count = len(overlay.members)
-        tries = min(_IN_VAIN * count - overlay.rest.in_vain, _TRIES)
-        return Most(tries, max(_TURN_S / (_NODE_S * count), _LEAST_LOOKS))
+        """Return the limits for one round of exchanges in `overlay`."""
+        node_count = len(overlay.members)
+        attempts = min(_FAILED_ATTEMPTS_PER_NODE * node_count - overlay.rest.in_vain, _MAX_ATTEMPTS_PER_ROUND)
+        return Most(
+            attempts, max(_ROUND_BUDGET_S / (_SEARCH_COST_PER_NODE_S * node_count), _MIN_SEARCHES_PER_ROUND)
+        )
 
-    def tried(self, overlay: Overlay, improved: Improved, now: float) -> None:
-        """What became of it."""
-        count = len(overlay.members)
-        spent_s = improved.looks * count * _NODE_S + improved.tries * _PROPOSED_S
-        self._next = now + max(_SHARE * spent_s, _LEAST_S)
-        rest = overlay.rest
-        rest.in_vain = 0 if improved.changed else rest.in_vain + max(improved.tries, 1)
-        if rest.in_vain >= _IN_VAIN * count:
-            rest.in_vain = 0
-            rest.until = now + _REST_S
+    def tried(self, overlay: Overlay, result: Improved, now: float) -> None:
+        """Schedule the next round by the cost of this one, and pause the overlay after too many failed attempts."""
+        node_count = len(overlay.members)
+        spent_s = result.looks * node_count * _SEARCH_COST_PER_NODE_S + result.tries * _PROPOSAL_COST_S
+        self._next = now + max(_PAUSE_FACTOR * spent_s, _MIN_ROUND_INTERVAL_S)
+        backoff = overlay.rest
+        backoff.in_vain = 0 if result.changed else backoff.in_vain + max(result.tries, 1)
+        if backoff.in_vain >= _FAILED_ATTEMPTS_PER_NODE * node_count:
+            backoff.in_vain = 0
+            backoff.until = now + _CONVERGED_PAUSE_S
 
     def _is_ready(self, overlay: Overlay, now: float) -> bool:
         return (
@@ -100,9 +111,9 @@ class Improving:
 
 
 class Overlays:
-    """Keeps the overlays by their streams' names; what nodes measure is known to all of them."""
+    """All overlays of a tracker, by stream name. They share one delay estimator."""
 
-    def __init__(  # noqa: PLR0913 - what it is given, by keyword
+    def __init__(  # noqa: PLR0913 - keyword-only collaborators
         self,
         config: TrackerConfig,
         key: TrackerKey,
@@ -119,90 +130,90 @@ class Overlays:
         self._key = key
         self._counts = counts
         self._rng = rng
-        self._degree = degree
-        self._wall = wall
+        self._get_degree = degree
+        self._wall_clock = wall
         self._start = now
         self._pairs = Pairs(self.delays)
-        self._counters = itertools.count(1)
-        self._improving = Improving(config)
+        self._instruction_numbers = itertools.count(1)
+        self._exchange_scheduler = Improving(config)
         self._overlays: dict[str, Overlay] = {}
 
     @property
     def is_full(self) -> bool:
-        """Whether there are as many as there may be."""
+        """Whether the number of streams has reached `tracker.streams`."""
         return len(self._overlays) >= self._config.streams
 
     @property
     def is_busy(self) -> bool:
-        """Whether time should be passed again soon."""
-        return self._improving.is_busy
+        """Whether `tick` should be called again soon, because link exchanges are in progress."""
+        return self._exchange_scheduler.is_busy
 
     def number(self) -> int:
-        """The next of the sequence that numbers all instructions."""
-        return next(self._counters)
+        """Return the next number of the tracker-wide sequence that orders instructions."""
+        return next(self._instruction_numbers)
 
     def names(self) -> list[str]:
-        """Of the streams in which there is a node."""
+        """Return the sorted names of the streams that have at least one node."""
         return sorted(self._overlays)
 
     def get(self, stream: str) -> Overlay | None:
-        """None where there is no node in the stream."""
+        """Return a stream's overlay, or None if the stream has no nodes."""
         return self._overlays.get(stream)
 
     def there(self, stream: str) -> Overlay:
-        """The same; raises NotFound."""
+        """Return a stream's overlay. Raise NotFound if the stream has no nodes."""
         overlay = self._overlays.get(stream)
         if overlay is None:
-            raise NotFound(f"there is no node in a stream {stream!r:.200}")
+            raise NotFound(f"there is no node in the stream {stream!r:.200}")
         return overlay
 
     def members(self, stream: str) -> list[str]:
-        """The nodes in a stream."""
+        """Return the IDs of the nodes in a stream."""
         overlay = self._overlays.get(stream)
         return [*overlay.members] if overlay is not None else []
 
     def heard(self, node: str, stream: str, status: StreamStatus, now: float) -> Collection[str]:
-        """What a node says of a stream; it comes in where it was not there."""
+        """Process a node's status for a stream, creating the overlay if this is its first node."""
         overlay = self._overlays.get(stream)
         if overlay is None:
             overlay = self._overlays[stream] = self._new(stream, status, now)
         return overlay.heard(node, status, self.epoch, now)
 
     def leave(self, node: str, stream: str, now: float) -> Collection[str]:
-        """A node is in a stream no more."""
+        """Remove a node from a stream, and remove the overlay if that was its last node."""
         overlay = self._overlays[stream]
-        told = overlay.leave(node, now)
+        changed_nodes = overlay.leave(node, now)
         if not overlay.members:
             del self._overlays[stream]
-        return told
+        return changed_nodes
 
     def pass_time(self, now: float) -> list[str]:
-        """What is due by now."""
-        told = [node for overlay in self._overlays.values() for node in overlay.pass_time(now)]
-        if (overlay := self._improving.turn(self._overlays, now)) is not None:
-            improved = overlay.improve(self._improving.most(overlay), now)
-            self._improving.tried(overlay, improved, now)
-            self._counts.improvements += bool(improved.changed)
-            told.extend(improved.changed)
-        return told
+        """Do the periodic work of all overlays, and run a round of link exchanges if one is due."""
+        changed_nodes = [node for overlay in self._overlays.values() for node in overlay.pass_time(now)]
+        if (overlay := self._exchange_scheduler.turn(self._overlays, now)) is not None:
+            result = overlay.improve(self._exchange_scheduler.most(overlay), now)
+            self._exchange_scheduler.tried(overlay, result, now)
+            self._counts.improvements += bool(result.changed)
+            changed_nodes.extend(result.changed)
+        return changed_nodes
 
     def wait(self, now: float) -> None:
-        """What decides over streams is not known yet: it is as if the tracker started now."""
+        """Put all overlays into the grace period of a fresh start, because the registry has not been read yet."""
         self._start = now
         for overlay in self._overlays.values():
-            overlay.collecting = self._at_start()
+            overlay.collecting = self._get_startup_grace_period()
 
     def spread(self, now: float) -> list[str]:
-        """Streams may have another degree now, by what is registered."""
-        told: list[str] = []
+        """Apply the degree that the registry now specifies for each stream."""
+        changed_nodes: list[str] = []
         for stream, overlay in self._overlays.items():
-            degree = self._degree(stream) or self._config.degree
+            degree = self._get_degree(stream) or self._config.degree
             if degree != overlay.degree:
-                told.extend(overlay.spread(degree, now))
-        return told
+                changed_nodes.extend(overlay.spread(degree, now))
+        return changed_nodes
 
     def state(self) -> dict[str, Any]:
-        """Figures."""
+        """Return the numbers of streams, members and links, for `/health` and `/metrics`."""
         overlays = self._overlays.values()
         return {
             "streams": len(overlays),
@@ -211,25 +222,25 @@ class Overlays:
             "collecting": sum(overlay.collecting is not None for overlay in overlays),
         }
 
-    def _new(self, stream: str, first: StreamStatus, now: float) -> Overlay:
+    def _new(self, stream: str, first_status: StreamStatus, now: float) -> Overlay:
         config = self._config
-        issuing = Issuing(self._key, stream, self.epoch, config.ticket_s, self._wall, self._counts)
+        issuer = Issuing(self._key, stream, self.epoch, config.ticket_s, self._wall_clock, self._counts)
         return Overlay(
             config=config,
             delays=self.delays,
             pairs=self._pairs,
-            issuing=issuing,
+            issuing=issuer,
             counts=self._counts,
-            counters=self._counters,
-            degree=self._degree(stream) or config.degree,
+            counters=self._instruction_numbers,
+            degree=self._get_degree(stream) or config.degree,
             seed=self._rng.getrandbits(_SEED_BITS),
-            collecting=self._collecting(first, now),
+            collecting=self._choose_grace_period(first_status, now),
         )
 
-    def _collecting(self, first: StreamStatus, now: float) -> GracePeriod | None:
+    def _choose_grace_period(self, first_status: StreamStatus, now: float) -> GracePeriod | None:
         if now < self._start + self._config.collect_s:
-            return self._at_start()
-        return GracePeriod.over(self._config, now) if comes_over(first) else None
+            return self._get_startup_grace_period()
+        return GracePeriod.over(self._config, now) if comes_over(first_status) else None
 
-    def _at_start(self) -> GracePeriod:
+    def _get_startup_grace_period(self) -> GracePeriod:
         return GracePeriod(self._start + self._config.collect_s, self._start + self._config.return_s)

@@ -1,8 +1,10 @@
-"""How long an item takes through an overlay: fastest ways over links, and the figures that describe all of them.
+"""Shortest paths through an overlay, and statistics of the delivery delay.
 
-An item is flooded: each node passes its first copy on to all its neighbours.  So it arrives by the fastest way there is,
-and what Dijkstra's algorithm finds is what a reader will see.  A way of k links takes the delays of its links and k
-times what a node needs to pass an item on.  Pure Python takes about 8 ms for a source in an overlay of 2,048 nodes.
+Events are flooded, so each node first receives an event over the fastest path, and Dijkstra's algorithm
+predicts what consumers see. A
+path of k links takes the sum of their delays plus k times the forwarding delay of a node. One search takes
+about 8 ms in an overlay of
+2,048 nodes.
 """
 
 from __future__ import annotations
@@ -13,12 +15,12 @@ from dataclasses import dataclass
 from heapq import heappop, heappush
 from typing import NamedTuple
 
-Neighbours = Callable[[str], Iterable[str]]
+GetNeighbors = Callable[[str], Iterable[str]]
 Weight = Callable[[str, str], float]
 
 
 class Route(NamedTuple):
-    """How fast a node is reached from a source, and by which of its neighbours; the source itself by "" in 0 ms."""
+    """The delay from a source to a node, and the node before it on the path. The source itself has 0 ms and ""."""
 
     delay_ms: float
     previous: str
@@ -26,9 +28,11 @@ class Route(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Figures:
-    """What delays an overlay has, over ordered pairs of different nodes that reach each other; all 0 without any.
+    """Delivery delays over all ordered pairs of distinct, connected nodes. The field names are keys of `GET /latency`.
 
-    `diameter_hops` is the most of the fewest hops between two.  From a part of the sources it may be less than it is.
+    All values are 0 if there are no pairs. `diameter_hops` is the largest minimum number of hops between two
+    nodes; computed from a sample
+    of sources, it may be too low.
     """
 
     mean_ms: float
@@ -39,68 +43,70 @@ class Figures:
     pairs: int
 
 
-def fastest(neighbours: Neighbours, weight: Weight, source: str, hop_ms: float = 0.0) -> dict[str, Route]:
-    """The fastest way to each node that the source reaches, itself among them (Dijkstra 1959).
+def fastest(
+    get_neighbors: GetNeighbors, get_delay_ms: Weight, source: str, hop_ms: float = 0.0
+) -> dict[str, Route]:
+    """Find the fastest route from `source` to every reachable node, including itself (Dijkstra, 1959).
 
-    Nodes are in the order in which an item arrives.  `weight(a, b)` is the delay from a to b in ms, never negative.
+    The result is in order of arrival. `get_delay_ms(a, b)` must not be negative.
     """
     routes: dict[str, Route] = {}
-    best = {source: 0.0}
-    waiting = [(0.0, source, "")]
-    while waiting:
-        delay_ms, node, previous = heappop(waiting)
+    best_ms = {source: 0.0}
+    heap = [(0.0, source, "")]
+    while heap:
+        delay_ms, node, previous = heappop(heap)
         if node in routes:
             continue
         routes[node] = Route(delay_ms, previous)
-        for peer in neighbours(node):
+        for peer in get_neighbors(node):
             if peer not in routes:
-                reached_ms = delay_ms + weight(node, peer) + hop_ms
-                known_ms = best.get(peer)
+                reached_ms = delay_ms + get_delay_ms(node, peer) + hop_ms
+                known_ms = best_ms.get(peer)
                 if known_ms is None or reached_ms < known_ms:
-                    best[peer] = reached_ms
-                    heappush(waiting, (reached_ms, peer, node))
+                    best_ms[peer] = reached_ms
+                    heappush(heap, (reached_ms, peer, node))
     return routes
 
 
 def way(routes: dict[str, Route], target: str) -> list[str]:
-    """The nodes from the source of these routes to the target, both among them; none where it is not reached."""
-    found: list[str] = []
+    """Return the nodes on the route from the source to `target`, inclusive, or an empty list if it is unreachable."""
+    path: list[str] = []
     while target in routes:
-        found.append(target)
+        path.append(target)
         target = routes[target].previous
-    return found[::-1]
+    return path[::-1]
 
 
-def hops(neighbours: Neighbours, source: str) -> dict[str, int]:
-    """Over how few links each node is reached."""
-    found = {source: 0}
-    reached = [source]
-    for node in reached:
-        for peer in neighbours(node):
-            if peer not in found:
-                found[peer] = found[node] + 1
-                reached.append(peer)
-    return found
+def hops(get_neighbors: GetNeighbors, source: str) -> dict[str, int]:
+    """Return the minimum number of links from `source` to each reachable node."""
+    hop_counts = {source: 0}
+    queue = [source]
+    for node in queue:
+        for peer in get_neighbors(node):
+            if peer not in hop_counts:
+                hop_counts[peer] = hop_counts[node] + 1
+                queue.append(peer)
+    return hop_counts
 
 
-def figures(  # noqa: PLR0913, PLR0917 - the first three are the overlay
+def figures(  # noqa: PLR0913, PLR0917 - The first three describe the overlay.
     nodes: Sequence[str],
-    neighbours: Neighbours,
-    weight: Weight,
+    get_neighbors: GetNeighbors,
+    get_delay_ms: Weight,
     hop_ms: float = 0.0,
     sources: int | None = None,
     seed: int = 0,
 ) -> Figures:
-    """The figures of an overlay from all its nodes, or from as many as `sources` says, chosen at random by the seed."""
-    chosen: Sequence[str] = nodes
+    """Compute an overlay's delay statistics from all nodes, or from `source_count` of them sampled with `seed`."""
+    sampled_sources: Sequence[str] = nodes
     if sources is not None and sources < len(nodes):
-        chosen = random.Random(seed).sample(list(nodes), sources)  # noqa: S311 - a sample, no secret
+        sampled_sources = random.Random(seed).sample(list(nodes), sources)  # noqa: S311 - not used for security
     delays: list[float] = []
     diameter = 0
-    for source in chosen:
-        routes = fastest(neighbours, weight, source, hop_ms)
+    for source in sampled_sources:
+        routes = fastest(get_neighbors, get_delay_ms, source, hop_ms)
         delays.extend(route.delay_ms for node, route in routes.items() if node != source)
-        diameter = max(diameter, *hops(neighbours, source).values())
+        diameter = max(diameter, *hops(get_neighbors, source).values())
     if not delays:
         return Figures(0.0, 0.0, 0.0, 0.0, 0, 0)
     delays.sort()
@@ -114,6 +120,6 @@ def figures(  # noqa: PLR0913, PLR0917 - the first three are the overlay
     )
 
 
-def quantile(ordered: Sequence[float], share: float) -> float:
-    """The least of the ordered values that `share` of them are not above."""
-    return ordered[max(-int(-share * len(ordered) // 1) - 1, 0)]
+def quantile(sorted_values: Sequence[float], fraction: float) -> float:
+    """Return the smallest of the sorted values such that at least `fraction` of all values do not exceed it."""
+    return sorted_values[max(-int(-fraction * len(sorted_values) // 1) - 1, 0)]

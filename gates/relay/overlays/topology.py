@@ -1,26 +1,38 @@
-"""Which relays of one stream are linked: a random graph of a low degree, in which near nodes are linked more often.
+"""The topology of one stream's overlay: a random regular graph of low degree that prefers links between nearby nodes.
 
-Every node has `degree` links, so what a publisher sends does not grow with the stream, and the loss of a node costs
-nobody an item.  The tracker alone chooses, so nobody can seek out a node to be near to it.
+Every node has `degree` links, so a publisher's traffic does not grow with the overlay, and losing a node
+loses no events. Only the tracker
+chooses links, so a node cannot pick a victim as its neighbor.
 
-*A newcomer* takes free slots where there are some, and then steps in between the two ends of links: the link is cut, and
-each end gets the newcomer instead.  Two of its slots are filled at a time, so all others keep their degree (the
-interposition of SWAN, Bourassa and Holt 2003, as the tracker of "The Streamr Network: Performance and Scalability", 2020,
-has it).  *Where a node leaves*, its neighbours are paired.  Two with a slot each that can't be paired, as they are
-linked already, step in between the ends of a link together: one gets this end, the other that one.
+*Joining.* A new node first takes free slots. Then it is inserted into existing links: the link is removed,
+and both of its ends are linked
+to the new node. That fills two slots at a time and keeps all other degrees. This is the interposition of SWAN
+(Bourassa and Holt, 2003), as
+used by the tracker in "The Streamr Network: Performance and Scalability" (2020).
 
-*The choice.*  "uniform" is the published algorithm: any link.  "detour" looks at some links and chooses one the more often,
-the less longer its way becomes by the step: by 1/(w(v,p) + w(v,q) - w(p,q) + 1 ms)^2.  Near nodes come together that way,
-and links between regions stay, as it costs nothing to step in beside either end of one.  The square is what lasts: with a
-lower power the good links are worn down as nodes come and go, and the best of all would always be the same.
+*Leaving.* The former neighbors are paired with each other. If two of them are already linked, they are
+inserted into another link together,
+each taking one end.
 
-Invariants, after each call but from `adopt` to `settle`: the graph is simple and connected, and nobody has more than `degree` neighbours;
-where there are more nodes than that, all have exactly that many (all but one where nodes and degree are odd); where there
-are fewer, all are linked with all.  Refused pairs are the exception: where too few others are left, slots stay free, and
-parts apart.  A join changes the lists of `degree + 1` nodes; a leave those of `degree`, and of two more for each pair that
-can't be made among them.
+*Choosing the link.* "uniform" is the published algorithm, and picks any link. "detour" samples some links,
+and picks the link p-q for node v
+with a weight of 1/(w(v,p) + w(v,q) - w(p,q) + 1 ms)^2. Nearby nodes thus cluster, while links between regions
+survive, because insertion next
+to either of their ends costs no detour. With a lower exponent, good links wear away as nodes come and go;
+always taking the best link would
+always pick the same one.
 
-No I/O and no clock.  The same seed and the same calls make the same overlay: nothing is iterated in the order of hashes.
+These invariants hold after each call, except between `adopt` and `repair`:
+
+- The graph is simple and connected, and no node has more than `degree` neighbors.
+- With more than `degree` nodes, all have exactly `degree` neighbors, except for one if both numbers are odd.
+  With fewer, the graph is complete.
+- Blocked pairs are the exception: if too few other nodes remain, slots stay free and components stay apart.
+- A join changes the neighbors of `degree + 1` nodes. A leave changes those of `degree` nodes, plus two for
+  each pair that cannot be formed.
+
+There is no I/O and no clock, and nothing is iterated in hash order, so the same seed and calls build the same
+overlay.
 """
 
 from __future__ import annotations
@@ -32,40 +44,42 @@ from functools import partial
 from .exchanges import ONE, Improved, Most, exchange, judges_of
 from .graph import Graph
 
-CHOICES = ("detour", "uniform")
-# Added to a detour: what is shorter than this is as good.
-NEAR_MS = 1.0
-# Pairings that are tried before nodes with a free slot step in between others.
-PAIRINGS = 8
-# Refused pairs that are remembered of a node; the oldest give way.
+LINK_CHOICES = ("detour", "uniform")
+# Added to every detour, so that all detours below this are about equally good.
+DETOUR_OFFSET_MS = 1.0
+# Random pairings of free slots to try before inserting the remaining nodes into other links.
+MAX_PAIRING_ATTEMPTS = 8
+# For each node; the oldest block is lifted first.
 REFUSED = 64
-# So many reported neighbours are looked at, as a multiple of the degree: who is honest has no more.
-REPORTED = 8
-# Links that are drawn at least, before all are looked at for one that will do.
-DRAWS = 32
+# At most this many times `degree` reported neighbors are considered. An honest node has no more.
+MAX_REPORTED_PER_SLOT = 8
+# Additional random draws for suitable links, before all links are scanned.
+EXTRA_LINK_DRAWS = 32
 
 
 class Topology:
-    """The links of one stream's relays.  `between(a, b)` is what is known of the delay between two nodes, in ms."""
+    """Decides which of a stream's nodes are linked. `get_delay_ms(a, b)` estimates the delay between two nodes."""
 
     def __init__(
         self,
-        between: Callable[[str, str], float],
+        get_delay_ms: Callable[[str, str], float],
         *,
         degree: int = 4,
         seed: int = 0,
         sampled: int = 32,
         choice: str = "detour",
     ) -> None:
-        if degree < 2 or sampled < 1 or choice not in CHOICES:
-            raise ValueError(f"a degree from 2 on, samples from 1 on, and one of {', '.join(CHOICES)}")
-        self._between = between
+        if degree < 2 or sampled < 1 or choice not in LINK_CHOICES:
+            raise ValueError(
+                f"expected a degree of at least 2, at least 1 sample, and one of {', '.join(LINK_CHOICES)}"
+            )
+        self._between = get_delay_ms
         self._is_uniform = choice == "uniform"
-        self._sampled = 1 if self._is_uniform else sampled
-        self._rng = random.Random(seed)  # noqa: S311 - the same seed makes the same overlay
+        self._sample_size = 1 if self._is_uniform else sampled
+        self._rng = random.Random(seed)  # noqa: S311 - seeded, so that overlays are reproducible
         self._graph = Graph(degree)
-        self._refused: dict[str, dict[str, None]] = {}  # both ways round
-        self._reports: dict[str, list[str]] = {}  # adopted since the last `settle`
+        self._refused: dict[str, dict[str, None]] = {}  # stored in both directions
+        self._adopted_reports: dict[str, list[str]] = {}  # since the last `repair`
 
     def __len__(self) -> int:
         return len(self._graph.nodes)
@@ -77,134 +91,142 @@ class Topology:
         return iter(self._graph.nodes)
 
     def neighbours(self, node: str) -> frozenset[str]:
-        """Whom the node is to be linked with; nobody, where it is not in the overlay."""
+        """Return the node's assigned neighbors, or an empty set if it is not in the overlay."""
         return frozenset(self._graph.peers.get(node, ()))
 
     def join(self, node: str) -> frozenset[str]:
-        """The node comes.  Whose lists changed, itself among them; nobody's, where it was there."""
+        """Add a node, and return the nodes whose neighbors changed, including itself. Do nothing if it is present."""
         if node in self:
             return frozenset()
         self._graph.add(node)
-        self._fill()
+        self._fill_slots()
         return self._graph.changed() | {node}
 
     def leave(self, node: str) -> frozenset[str]:
-        """The node is gone.  Whose lists changed."""
+        """Remove a node, and return the nodes whose neighbors changed."""
         if node not in self:
             return frozenset()
         for peer in list(self._refused.get(node, ())):
             self.forgive(node, peer)
         self._refused.pop(node, None)
-        is_adopting = bool(self._reports)
-        self._reports.pop(node, None)
+        is_adopting = bool(self._adopted_reports)
+        self._adopted_reports.pop(node, None)
         peers = self._graph.remove(node)
-        if not is_adopting:  # else slots stay free for links that were not reported yet, until `settle`
-            self._mend(peers)
+        if (
+            not is_adopting
+        ):  # Otherwise the slots stay free until `repair`, for links that are still to be reported.
+            self._reconnect_and_fill(peers)
         return self._graph.changed()
 
     def adopt(self, node: str, reported: Iterable[str]) -> None:
-        """After a restart: the node is there, and says that it has these links.
+        """Add a node with the links that it reports from before the tracker's restart. `repair` creates the links.
 
-        They are made when it is settled: a link that one end reports is believed where both are there and have a slot for
-        it.  What both ends report goes before that, and so does what was here before, so no false report costs anybody a
-        link that both ends have.
+        A link that only one end reports is kept if both nodes are present and have a free slot. Links that
+        both ends report, or that already
+        existed, take priority, so a false report cannot displace a real link.
         """
         if node not in self:
             self._graph.add(node)
-        self._reports[node] = list(dict.fromkeys(reported))[: REPORTED * self._graph.degree]
+        self._adopted_reports[node] = list(dict.fromkeys(reported))[
+            : MAX_REPORTED_PER_SLOT * self._graph.degree
+        ]
 
     def settle(self) -> frozenset[str]:
-        """What was adopted is all there is: slots are filled, and parts that are apart are connected.
+        """Create the adopted links, fill the free slots, and connect separate components.
 
-        Whose lists are not what they were, or what they reported.
+        Returns:
+            The nodes whose neighbors differ from their previous or reported ones.
         """
-        reports, self._reports = self._reports, {}
+        reports, self._adopted_reports = self._adopted_reports, {}
         self._graph.suppose(reports)
         pairs = [(node, peer) for node, reported in reports.items() for peer in reported if peer in self]
-        had: set[tuple[str, str]] = set()
+        existing_pairs: set[tuple[str, str]] = set()
         for node, peer in pairs:
             if peer in self._graph.peers[node]:
                 self._graph.unlink(node, peer)
-                had.add((node, peer))
+                existing_pairs.add((node, peer))
         for node, peer in pairs:
-            if (node, peer) in had or node in reports.get(peer, ()):
+            if (node, peer) in existing_pairs or node in reports.get(peer, ()):
                 self._link_if_open(node, peer)
         for node, peer in pairs:
             self._link_if_open(node, peer)
-        # Who has nobody comes like a newcomer: pairs of many who have nobody would be pairs at random.
-        alone = [node for node in self._graph.nodes if not self._graph.peers[node]]
-        for node in alone:
+        # Isolated nodes join one by one like new nodes. Pairing many of them at once would ignore the delays.
+        isolated_nodes = [node for node in self._graph.nodes if not self._graph.peers[node]]
+        for node in isolated_nodes:
             self._graph.remove(node)
-        self._mend(self._graph.nodes)
-        for node in alone:
+        self._reconnect_and_fill(self._graph.nodes)
+        for node in isolated_nodes:
             self._graph.add(node)
-            self._fill()
+            self._fill_slots()
         return self._graph.changed()
 
     def refuse(self, node: str, peer: str) -> frozenset[str]:
-        """No link can be made between these two: both get others, and are not paired until `forgive`.  Whose lists changed."""
+        """Keep two nodes apart until `unblock_pair`, giving both other neighbors. Return the nodes that changed."""
         if node == peer or node not in self or peer not in self:
             return frozenset()
-        for here, there in ((node, peer), (peer, node)):
-            refused = self._refused.setdefault(here, {})
-            refused[there] = None
-            if len(refused) > REFUSED:
-                self.forgive(here, next(iter(refused)))
+        for end, other_end in ((node, peer), (peer, node)):
+            blocked = self._refused.setdefault(end, {})
+            blocked[other_end] = None
+            if len(blocked) > REFUSED:
+                self.forgive(end, next(iter(blocked)))
         if peer in self._graph.peers[node]:
             self._graph.unlink(node, peer)
-            self._mend([node, peer])
+            self._reconnect_and_fill([node, peer])
         return self._graph.changed()
 
     def forgive(self, node: str, peer: str) -> None:
-        """These two may be paired again."""
-        for here, there in ((node, peer), (peer, node)):
-            self._refused.get(here, {}).pop(there, None)
+        """Allow two blocked nodes to be linked again."""
+        for end, other_end in ((node, peer), (peer, node)):
+            self._refused.get(end, {}).pop(other_end, None)
 
-    def improve(self, hop_ms: float = 0.5, most: Most = ONE, spared: Collection[str] = ()) -> Improved:
-        """Try to exchange the ends of two links, and keep that where it makes the sum of all delays less by a thousandth.
+    def improve(
+        self, hop_ms: float = 0.5, most: Most = ONE, excluded_nodes: Collection[str] = ()
+    ) -> Improved:
+        """Try exchanges of two links until one lowers the total delay by a thousandth, or the budget is spent.
 
-        Until one is kept, or as many were tried as may be.  Those that are spared keep their links.
-
-        It is judged by the fastest ways from all nodes, or from some of them in a larger network.  To look from one takes
-        about 50 us with 64 nodes.
+        `excluded_nodes` keep their links. Each exchange is evaluated by shortest paths from all nodes, or
+        from a sample in a large overlay. One
+        search takes about 50 µs with 64 nodes.
         """
-        judges = judges_of(self._graph.nodes, self._rng)
-        propose = partial(self._propose, frozenset(spared))
-        return exchange(self._graph, self._between, judges, propose, hop_ms=hop_ms, most=most)
+        sources = judges_of(self._graph.nodes, self._rng)
+        propose = partial(self._propose_exchange, frozenset(excluded_nodes))
+        return exchange(self._graph, self._between, sources, propose, hop_ms=hop_ms, most=most)
 
-    def _propose(self, spared: frozenset[str]) -> tuple[str, str, str, str] | None:
-        """Links a-b and c-e that may become a-c and b-e."""
-        linked = [node for node in self._graph.nodes if self._graph.peers[node] and node not in spared]
-        if not linked:
+    def _propose_exchange(self, excluded_nodes: frozenset[str]) -> tuple[str, str, str, str] | None:
+        """Pick links a-b and c-e that may become a-c and b-e, or return None."""
+        candidates = [
+            node for node in self._graph.nodes if self._graph.peers[node] and node not in excluded_nodes
+        ]
+        if not candidates:
             return None
-        a = self._rng.choice(linked)
+        a = self._rng.choice(candidates)
         b = self._rng.choice(self._graph.peers[a])
-        found = self._link_for(a, b)
-        return (a, b, *found) if found and spared.isdisjoint((b, *found)) else None
+        other_link = self._choose_link(a, b)
+        return (a, b, *other_link) if other_link and excluded_nodes.isdisjoint((b, *other_link)) else None
 
-    def _mend(self, roots: Sequence[str]) -> None:
-        """Links were cut: what these nodes hold together is connected again, and slots are filled."""
+    def _reconnect_and_fill(self, roots: Sequence[str]) -> None:
+        """After links were removed, reconnect the components that contain `roots`, and fill the free slots."""
         first, *others = self._graph.parts(roots) or [[]]
-        for part in others:
-            self._connect(first, part)
-        self._fill()
+        for component in others:
+            self._connect_components(first, component)
+        self._fill_slots()
 
-    def _connect(self, *parts: list[str]) -> None:
-        """Link two parts by free slots; where one has none, a link is cut in it that does not hold it together."""
-        ends = [[node for node in part if node in self._graph.open] for part in parts]
-        for has_cut in (False, True):
-            for part, slots in zip(parts, ends, strict=True):
-                if has_cut or not slots:
-                    slots.extend(self._cut_in(part))
+    def _connect_components(self, *components: list[str]) -> None:
+        """Link two components through free slots. If one has none, first remove one of its redundant links."""
+        ends = [[node for node in component if node in self._graph.open] for component in components]
+        for force_removal in (False, True):
+            for component, slots in zip(components, ends, strict=True):
+                if force_removal or not slots:
+                    slots.extend(self._remove_redundant_link(component))
             for node in ends[0]:
                 for peer in ends[1]:
-                    if self._suits(node, peer):
+                    if self._can_link(node, peer):
                         self._graph.link(node, peer)
                         return
 
-    def _cut_in(self, part: list[str]) -> list[str]:
-        """Cut a link that does not hold the part together; its ends, or nothing where it has none."""
-        for node in self._rng.sample(part, len(part)):
+    def _remove_redundant_link(self, component: list[str]) -> list[str]:
+        """Remove a link whose loss keeps the component connected. Return its ends, or an empty list if there is none."""
+        for node in self._rng.sample(component, len(component)):
             for peer in list(self._graph.peers[node]):
                 self._graph.unlink(node, peer)
                 if len(self._graph.parts([node, peer])) == 1:
@@ -212,51 +234,53 @@ class Topology:
                 self._graph.link(node, peer)
         return []
 
-    def _fill(self) -> None:
-        """Slots are taken: by pairs of nodes that have one, or else by stepping in between others."""
-        best: list[tuple[str, str]] = []
+    def _fill_slots(self) -> None:
+        """Fill free slots by pairing their nodes, and then by inserting the remaining nodes into existing links."""
+        best_pairs: list[tuple[str, str]] = []
         slots = sum(map(self._graph.free, self._graph.open))
-        for _ in range(PAIRINGS if 1 < len(self._graph.open) <= 2 * self._graph.degree else 1):
-            best = max(best, self._pairing(), key=len)
-            if 2 * len(best) >= slots - 1:
+        for _ in range(MAX_PAIRING_ATTEMPTS if 1 < len(self._graph.open) <= 2 * self._graph.degree else 1):
+            best_pairs = max(best_pairs, self._draw_pairing(), key=len)
+            if 2 * len(best_pairs) >= slots - 1:
                 break
-        for pair in best:
+        for pair in best_pairs:
             self._graph.link(*pair)
         for node in list(self._graph.open):
-            while self._graph.free(node) > 1 and self._step_in(node, node):
+            while self._graph.free(node) > 1 and self._insert_into_link(node, node):
                 pass
-        single = list(self._graph.open)
-        while len(single) > 1:
-            node = single.pop()
-            partner = next((peer for peer in single if self._step_in(node, peer)), None)
+        remaining_nodes = list(self._graph.open)
+        while len(remaining_nodes) > 1:
+            node = remaining_nodes.pop()
+            partner = next((peer for peer in remaining_nodes if self._insert_into_link(node, peer)), None)
             if partner is not None:
-                single.remove(partner)
+                remaining_nodes.remove(partner)
 
-    def _pairing(self) -> list[tuple[str, str]]:
-        """Pairs of nodes with a free slot, near ones more often; not always as many as there can be."""
-        free = {node: self._graph.free(node) for node in self._graph.open}
-        order = list(free)
+    def _draw_pairing(self) -> list[tuple[str, str]]:
+        """Draw random pairs of nodes with free slots, preferring nearby nodes. The pairing need not be maximal."""
+        free_slots = {node: self._graph.free(node) for node in self._graph.open}
+        order = list(free_slots)
         self._rng.shuffle(order)
-        most = max(self._sampled, self._graph.degree)  # a newcomer may need all that there are
+        max_candidates = max(
+            self._sample_size, self._graph.degree
+        )  # A new node may need a partner for every slot.
         pairs: list[tuple[str, str]] = []
-        for at, node in enumerate(order):
-            others = order[at + 1 :]
-            if len(others) > most and self._sampled > 1:
-                others = self._rng.sample(others, most)
-            found = [peer for peer in others if free[peer] and self._suits(node, peer)]
-            while free[node] and found:
+        for index, node in enumerate(order):
+            others = order[index + 1 :]
+            if len(others) > max_candidates and self._sample_size > 1:
+                others = self._rng.sample(others, max_candidates)
+            candidates = [peer for peer in others if free_slots[peer] and self._can_link(node, peer)]
+            while free_slots[node] and candidates:
                 (peer,) = self._rng.choices(
-                    found, [self._liking(self._between(node, peer)) for peer in found]
+                    candidates, [self._weigh_detour(self._between(node, peer)) for peer in candidates]
                 )
                 pairs.append((node, peer))
-                found.remove(peer)
-                free[node] -= 1
-                free[peer] -= 1
+                candidates.remove(peer)
+                free_slots[node] -= 1
+                free_slots[peer] -= 1
         return pairs
 
-    def _step_in(self, v: str, w: str) -> bool:
-        """Cut a link p-q for v-p and w-q: two slots of one node are filled, or one each of two."""
-        link = self._link_for(v, w)
+    def _insert_into_link(self, v: str, w: str) -> bool:
+        """Replace a link p-q with v-p and w-q, and return whether that worked. `v` and `w` may be the same node."""
+        link = self._choose_link(v, w)
         if link is None:
             return False
         p, q = link
@@ -265,43 +289,47 @@ class Topology:
         self._graph.link(w, q)
         if v == w or w in self._graph.peers[v] or len(self._graph.parts([v, w])) == 1:
             return True
-        # These two were refused to each other, and p-q was all that held their parts together: each takes the far end.
+        # v and w are a blocked pair, and p-q was the only link between their components. So each takes the far end
+        # instead.
         self._graph.unlink(v, p)
         self._graph.unlink(w, q)
-        crosses = self._suits(v, q) and self._suits(w, p)
-        for pair in ((v, q), (w, p)) if crosses else ((p, q),):
+        can_swap_ends = self._can_link(v, q) and self._can_link(w, p)
+        for pair in ((v, q), (w, p)) if can_swap_ends else ((p, q),):
             self._graph.link(*pair)
-        return crosses
+        return can_swap_ends
 
-    def _link_for(self, v: str, w: str) -> tuple[str, str] | None:
-        """A link p-q that may be cut for v-p and w-q: one of those that were looked at, or of all where none of them will do."""
+    def _choose_link(self, v: str, w: str) -> tuple[str, str] | None:
+        """Choose a link p-q to replace with v-p and w-q, from a sample or, if the sample has none, from all links."""
         graph, draw = self._graph, self._rng.random
-        found: list[tuple[str, str]] = []
-        for _ in range(2 * self._sampled + DRAWS):
+        candidates: list[tuple[str, str]] = []
+        for _ in range(2 * self._sample_size + EXTRA_LINK_DRAWS):
             p = graph.nodes[int(draw() * len(graph.nodes))]
             peers = graph.peers[p]
-            at = int(draw() * graph.degree)
-            if at < len(peers) and self._suits(v, p) and self._suits(w, peers[at]):
-                found.append((p, peers[at]))
-                if len(found) == self._sampled:
+            slot = int(draw() * graph.degree)
+            if slot < len(peers) and self._can_link(v, p) and self._can_link(w, peers[slot]):
+                candidates.append((p, peers[slot]))
+                if len(candidates) == self._sample_size:
                     break
-        if not found:
-            suiting = (p for p in graph.nodes if self._suits(v, p))
-            found = [(p, q) for p in suiting for q in graph.peers[p] if self._suits(w, q)]
-        if not found:
+        if not candidates:
+            suitable_nodes = (p for p in graph.nodes if self._can_link(v, p))
+            candidates = [(p, q) for p in suitable_nodes for q in graph.peers[p] if self._can_link(w, q)]
+        if not candidates:
             return None
-        between = self._between
-        likings = [self._liking(between(v, p) + between(w, q) - between(p, q)) for p, q in found]
-        return self._rng.choices(found, likings)[0]
+        get_delay_ms = self._between
+        weights = [
+            self._weigh_detour(get_delay_ms(v, p) + get_delay_ms(w, q) - get_delay_ms(p, q))
+            for p, q in candidates
+        ]
+        return self._rng.choices(candidates, weights)[0]
 
-    def _liking(self, more_ms: float) -> float:
-        return 1.0 if self._is_uniform else (max(more_ms, 0.0) + NEAR_MS) ** -2
+    def _weigh_detour(self, detour_ms: float) -> float:
+        return 1.0 if self._is_uniform else (max(detour_ms, 0.0) + DETOUR_OFFSET_MS) ** -2
 
-    def _suits(self, node: str, peer: str) -> bool:
+    def _can_link(self, node: str, peer: str) -> bool:
         peers = self._graph.peers[node]
         return node != peer and peer not in peers and peer not in self._refused.get(node, ())
 
     def _link_if_open(self, node: str, peer: str) -> None:
         slots = self._graph.open
-        if node in slots and peer in slots and self._suits(node, peer):
+        if node in slots and peer in slots and self._can_link(node, peer):
             self._graph.link(node, peer)

@@ -1,11 +1,14 @@
-"""Which pairs of neighbours can't have the link that they were told to have, by what both of them say.
+"""Detection of assigned neighbors that cannot establish their link, from the statuses of both.
 
-A pair is given up when both ends lack the link: at once where one of them could not reach the other, and after a while
-where it is just not there, as links break and come back.  What one end says alone is believed later.
+If both nodes report the link as missing, the pair is blocked: at once if one could not reach the other, and
+otherwise after a delay, because
+links break and recover. A report from only one node takes longer to count.
 
-Each node may have so many pairs given up, and then one in a while: who could have others for neighbours by taking no links
-could seek out a victim, and one that nobody reaches would have the links of all others made anew.  Where both ends lack the
-link it counts for both, as neither is known to be at fault, and beyond that the pair stays.
+Each node may have a few pairs blocked, and after that only one now and then. Otherwise a node could refuse
+links until it is paired with its
+victim, and an unreachable node would make all other nodes change their links. If both nodes report the
+failure, it counts against both, since
+neither is known to be at fault. Beyond the limit, the pair stays assigned.
 """
 
 from __future__ import annotations
@@ -16,13 +19,13 @@ from dataclasses import dataclass
 
 from triplewire.gates.relay.protocol.rate_limits import RateLimits
 
-_LEAST = 2  # statuses that lack a link before it is given up
-_RENEWED_S = 30.0  # a node may have one pair more given up
+_MIN_MISSING_REPORTS = 2  # statuses without the link before the pair is blocked
+_ALLOWANCE_INTERVAL_S = 30.0  # A node may have one more pair blocked after this time.
 
 
 @dataclass(slots=True)
-class _Lack:
-    """That a node has no link with one of its neighbours: since when, in how many statuses."""
+class _MissingLink:
+    """A node's reports that it has no link to an assigned neighbor: since when, and in how many statuses."""
 
     since: float
     count: int = 0
@@ -30,69 +33,79 @@ class _Lack:
 
 
 class Unlinked:
-    """Finds the pairs of one stream that have to be given up; moments are in seconds of any clock."""
+    """Finds the pairs of neighbors in one stream that cannot link, and blocks them for a while. Times are in seconds."""
 
-    def __init__(self, after_s: float, forgive_s: float, most: int) -> None:
-        """A link is given up `after_s`, tried again after `forgive_s`; `most` of one node may be given up at once."""
-        self._after_s = after_s
-        self._forgive_s = forgive_s
-        self._may = RateLimits(_RENEWED_S, most)
-        self._lacks: dict[str, dict[str, _Lack]] = {}
+    def __init__(self, timeout_s: float, block_s: float, burst: int) -> None:
+        """Block a pair for `block_s` once its link has been missing for `timeout_s`, up to `burst` pairs of a node at once."""
+        self._timeout_s = timeout_s
+        self._block_s = block_s
+        self._block_limiter = RateLimits(_ALLOWANCE_INTERVAL_S, burst)
+        self._missing_links: dict[str, dict[str, _MissingLink]] = {}
         self._given_up: deque[tuple[float, str, str]] = deque()
 
     def heard(
-        self, node: str, neighbours: Iterable[str], said: Mapping[str, float | None], now: float
+        self,
+        node: str,
+        assigned_neighbors: Iterable[str],
+        reported_rtts: Mapping[str, float | None],
+        now: float,
     ) -> list[str]:
-        """What a node says of its neighbours by its newest instructions; those that it shall not have any more."""
-        before = self._lacks.get(node, {})
-        lacks: dict[str, _Lack] = {}
-        for peer in neighbours:
-            if said.get(peer) is None:
-                lack = lacks[peer] = before.get(peer) or _Lack(now)
-                lack.count += 1
-                lack.unreachable = peer in said
-        if lacks:
-            self._lacks[node] = lacks
+        """Compare a node's reported links with its assigned neighbors, and return the peers that are now blocked."""
+        previous = self._missing_links.get(node, {})
+        missing_links: dict[str, _MissingLink] = {}
+        for peer in assigned_neighbors:
+            if reported_rtts.get(peer) is None:
+                missing_link = missing_links[peer] = previous.get(peer) or _MissingLink(now)
+                missing_link.count += 1
+                missing_link.unreachable = peer in reported_rtts
+        if missing_links:
+            self._missing_links[node] = missing_links
         else:
-            self._lacks.pop(node, None)
-        given_up = [peer for peer, lack in lacks.items() if self._is_over(node, peer, lack, now)]
-        for peer in given_up:
+            self._missing_links.pop(node, None)
+        blocked_peers = [
+            peer
+            for peer, missing_link in missing_links.items()
+            if self._should_block(node, peer, missing_link, now)
+        ]
+        for peer in blocked_peers:
             self._give_up(node, peer, now)
-        return given_up
+        return blocked_peers
 
     def forget(self, node: str) -> None:
-        """The node is gone.  How many pairs it had given up is remembered: it could come back for others."""
-        self._lacks.pop(node, None)
-        for lacks in self._lacks.values():
-            lacks.pop(node, None)
+        """Forget a node's missing links. Its count of blocked pairs stays, because it could rejoin to get new neighbors."""
+        self._missing_links.pop(node, None)
+        for missing_links in self._missing_links.values():
+            missing_links.pop(node, None)
 
     def forgiven(self, now: float) -> list[tuple[str, str]]:
-        """Pairs that may be neighbours again from now on, each once."""
-        found: list[tuple[str, str]] = []
+        """Remove and return the pairs whose block has expired."""
+        pairs: list[tuple[str, str]] = []
         while self._given_up and self._given_up[0][0] <= now:
             _, node, peer = self._given_up.popleft()
-            found.append((node, peer))
-        return found
+            pairs.append((node, peer))
+        return pairs
 
-    def _is_over(self, node: str, peer: str, lack: _Lack, now: float) -> bool:
-        if lack.count < _LEAST:
+    def _should_block(self, node: str, peer: str, missing_link: _MissingLink, now: float) -> bool:
+        if missing_link.count < _MIN_MISSING_REPORTS:
             return False
-        is_agreed = node in self._lacks.get(peer, ())
+        is_agreed = node in self._missing_links.get(peer, ())
         if is_agreed:
-            wait_s = 0.0 if lack.unreachable else self._after_s
+            wait_s = 0.0 if missing_link.unreachable else self._timeout_s
         else:
-            wait_s = self._after_s if lack.unreachable else 2 * self._after_s
-        who = (node, peer) if is_agreed else (node,)
-        if now - lack.since < wait_s or any(self._may.has_spent(one, now) for one in who):
+            wait_s = self._timeout_s if missing_link.unreachable else 2 * self._timeout_s
+        charged_nodes = (node, peer) if is_agreed else (node,)
+        if now - missing_link.since < wait_s or any(
+            self._block_limiter.has_spent(charged_node, now) for charged_node in charged_nodes
+        ):
             return False
-        for one in who:
-            self._may.spend(one, 1.0, now)
+        for charged_node in charged_nodes:
+            self._block_limiter.spend(charged_node, 1.0, now)
         return True
 
     def _give_up(self, node: str, peer: str, now: float) -> None:
-        for here, there in ((node, peer), (peer, node)):
-            lacks = self._lacks.get(here, {})
-            lacks.pop(there, None)
-            if not lacks:
-                self._lacks.pop(here, None)
-        self._given_up.append((now + self._forgive_s, node, peer))
+        for end, other_end in ((node, peer), (peer, node)):
+            missing_links = self._missing_links.get(end, {})
+            missing_links.pop(other_end, None)
+            if not missing_links:
+                self._missing_links.pop(end, None)
+        self._given_up.append((now + self._block_s, node, peer))

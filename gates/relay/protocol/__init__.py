@@ -1,1 +1,1 @@
-"""What nodes and trackers say to each other, and what of it is signed."""
+"""The wire formats between nodes and trackers, and the signatures that protect them."""

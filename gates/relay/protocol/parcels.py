@@ -1,22 +1,24 @@
-"""What walks between nodes: consecutive items of one chain, made and signed once, and passed on as the very same bytes.
+"""Signed batches: consecutive events of one chain, which are signed once and forwarded byte for byte.
 
 ::
 
-    01                    what every parcel begins with: its type among the messages of a link (messages.py)
-    chain                 8 bytes
-    first                 varint: the number of the first item in its chain, from 1 on
-    count                 varint: how many items there are, from 1 on
-    length                varint: of the items in bytes
-    items                 as on the wire (broker/wire/items.py), back to back
-    signature             64 bytes: Ed25519 (RFC 8032) over `triplewire-parcel.1`, a zero byte, and all that stands before it
+    01                    message type on a link (see messages.py)
+    chain                 8 bytes: the chain ID
+    first                 varint: sequence number of the first event in its chain, from 1
+    count                 varint: number of events, at least 1
+    length                varint: size of the events in bytes
+    events                in the stream's wire format (broker/wire/items.py), back to back
+    signature             64 bytes: Ed25519 (RFC 8032) over `triplewire-parcel.1`, a zero byte, and all of the above
 
-One item of 308 bytes costs 80 bytes more, as long as its number is below 2^28.  A parcel says where it ends, so that several
-can stand in one message of a WebSocket.
+A batch adds 80 bytes to one event of 308 bytes, as long as the sequence number is below 2^28. A batch states its own
+length, so one WebSocket message can hold several.
 
-A chain's name is made of who publishes it, so that nobody can have a certificate for another's (`chain_name`).
+A chain ID is derived from the stream, the publishing node and its key, so a node cannot obtain a certificate for
+another node's chain.
 
-Nobody on the way parses items: `read_at` looks at the frame alone, and `verify` at the bytes.  Whoever gives the items to
-somebody unpacks them.
+Forwarding never parses events: `read_batch` reads only the header, and `verify_batch` treats the rest as
+bytes. Events
+are parsed only when they are delivered to a stream.
 """
 
 from __future__ import annotations
@@ -36,26 +38,26 @@ from triplewire.broker.wire.items import FOLLOWED, PUBLISHED, Item, encode_item
 CHAIN_BYTES: Final = 8
 SIGNATURE_BYTES: Final = 64
 MARK: Final = b"\x01"
-# What is signed begins with this, so that no signature for another purpose is one of a parcel.
-_SIGNED: Final = b"triplewire-parcel.1\x00"
-_NAMED: Final = b"triplewire-chain.1"
-_PROVEN: Final = b"triplewire-chain-proof.1"
-_AFTER_CHAIN: Final = len(MARK) + CHAIN_BYTES
-MOST: Final = 2**63 - 1  # the greatest varint: what other languages have without trouble, too
-_MOST_BYTES: Final = 9  # of a varint
+# Each kind of signed data has its own prefix, so that a signature for one purpose is invalid for any other.
+_BATCH_SIGNATURE_PREFIX: Final = b"triplewire-parcel.1\x00"
+_CHAIN_ID_PREFIX: Final = b"triplewire-chain.1"
+_KEY_PROOF_PREFIX: Final = b"triplewire-chain-proof.1"
+_CHAIN_ID_END: Final = len(MARK) + CHAIN_BYTES
+MOST: Final = 2**63 - 1  # fits a signed 64-bit integer, which other languages also have
+_MAX_VARINT_BYTES: Final = 9
 
 
 @dataclass(frozen=True, slots=True)
 class ParcelLimits:
-    """How many items one parcel has at most, and how many bytes they have: the largest item that can be published fits in."""
+    """Maximum number and total size of the events in one signed batch. The largest publishable event fits."""
 
     items: int = 10_000
     items_bytes: int = PUBLISHED.body_bytes + FOLLOWED.header_bytes
 
     @property
     def bytes(self) -> int:
-        """Of a whole parcel, at most."""
-        return self.items_bytes + _AFTER_CHAIN + 3 * len(varint(MOST)) + SIGNATURE_BYTES
+        """Maximum size of a batch, including its header and signature."""
+        return self.items_bytes + _CHAIN_ID_END + 3 * len(varint(MOST)) + SIGNATURE_BYTES
 
 
 LIMITS: Final = ParcelLimits()
@@ -63,172 +65,185 @@ LIMITS: Final = ParcelLimits()
 
 @dataclass(frozen=True, slots=True)
 class Parcel:
-    """The items `first` to `last` of a chain; `data` is all of it, as it came and as it is passed on."""
+    """The events `first` to `last` of a chain. `data` holds the complete batch, exactly as it is forwarded."""
 
     chain: bytes
     first: int
     count: int
     data: bytes = field(repr=False)
-    start: int = field(repr=False)  # where in `data` the items begin
+    start: int = field(repr=False)  # position of the first event in `data`
 
     @property
     def last(self) -> int:
-        """The number of the last item."""
+        """Sequence number of the last event."""
         return self.first + self.count - 1
 
     @property
     def items(self) -> bytes:
-        """The items as on the wire, back to back."""
+        """The events in the stream's wire format, back to back."""
         return self.data[self.start : -SIGNATURE_BYTES]
 
     @property
     def signature(self) -> bytes:
-        """Ed25519, 64 bytes."""
+        """The Ed25519 signature, 64 bytes long."""
         return self.data[-SIGNATURE_BYTES:]
 
 
-def chain_name(stream: str, node: str, key: bytes) -> bytes:
-    """The chain (8 bytes) that a node publishes in a stream with an Ed25519 public key (32 bytes); each has its own key.
+def chain_name(stream: str, node: str, public_key: bytes) -> bytes:
+    """Derive the 8-byte ID of the chain that `node` publishes in `stream` with an Ed25519 public key.
 
-    Whoever wants another's chain for a key of theirs has to find a second preimage, of 2^64.
+    Each chain has its own key. To claim another node's chain, an attacker needs a second preimage, which
+    takes 2^64 tries.
     """
-    return hashlib.sha256(_said(_NAMED, stream, node, key)).digest()[:CHAIN_BYTES]
+    return hashlib.sha256(_said(_CHAIN_ID_PREFIX, stream, node, public_key)).digest()[:CHAIN_BYTES]
 
 
 def prove(stream: str, node: str, key: Ed25519PrivateKey) -> bytes:
-    """That a node has the key of the chain that it publishes in a stream: what its trackers want to see."""
-    return key.sign(_said(_PROVEN, stream, node))
+    """Sign a proof for the trackers that `node` holds the private key of its chain in `stream`."""
+    return key.sign(_said(_KEY_PROOF_PREFIX, stream, node))
 
 
-def is_proven(stream: str, node: str, key: bytes, proof: bytes) -> bool:
-    """Whether whoever made the proof has the private key of an Ed25519 public key (32 bytes)."""
+def is_proven(stream: str, node: str, public_key: bytes, proof: bytes) -> bool:
+    """Return whether `proof` was signed with the private key that belongs to the 32-byte `public_key`."""
     try:
-        Ed25519PublicKey.from_public_bytes(key).verify(proof, _said(_PROVEN, stream, node))
+        Ed25519PublicKey.from_public_bytes(public_key).verify(proof, _said(_KEY_PROOF_PREFIX, stream, node))
     except (InvalidSignature, ValueError):
         return False
     return True
 
 
-def _said(purpose: bytes, stream: str, node: str, *more: bytes) -> bytes:
-    # Neither a stream's name nor a node's id has a zero byte in it
-    return b"\x00".join((purpose, stream.encode("ascii"), node.encode("ascii"), *more))
+def _said(purpose: bytes, stream: str, node: str, *extra_fields: bytes) -> bytes:
+    # Stream names and node IDs cannot contain a zero byte, so the result is unambiguous.
+    return b"\x00".join((purpose, stream.encode("ascii"), node.encode("ascii"), *extra_fields))
 
 
 def seal(
-    chain: bytes, first: int, items: Sequence[Item], key: Ed25519PrivateKey, limits: ParcelLimits = LIMITS
+    chain: bytes, first: int, events: Sequence[Item], key: Ed25519PrivateKey, limits: ParcelLimits = LIMITS
 ) -> Parcel:
-    """The parcel of these items, of which the first has the number `first` in its chain.
+    """Build a signed batch of `events`, numbered from `first`.
 
     Raises:
-        ValueError: the chain is not 8 bytes, `first` is no number of an item, there are no items, or they are over a limit.
+        ValueError: The chain ID is not 8 bytes long, `first` is out of range, or the events are empty or
+            exceed a limit.
     """
-    wire = b"".join(map(encode_item, items))
+    encoded_events = b"".join(map(encode_item, events))
     if len(chain) != CHAIN_BYTES:
-        raise ValueError(f"a chain is named by {CHAIN_BYTES} bytes, not by {len(chain)}")
+        raise ValueError(f"a chain ID has {CHAIN_BYTES} bytes, not {len(chain)}")
     try:
-        _check(first, len(items), len(wire), limits)
+        _check(first, len(events), len(encoded_events), limits)
     except ProtocolError as error:
         raise ValueError(str(error)) from error
-    head = b"".join((MARK, chain, varint(first), varint(len(items)), varint(len(wire))))
-    content = head + wire
-    return Parcel(chain, first, len(items), content + key.sign(_SIGNED + content), len(head))
+    header = b"".join((MARK, chain, varint(first), varint(len(events)), varint(len(encoded_events))))
+    content = header + encoded_events
+    return Parcel(
+        chain, first, len(events), content + key.sign(_BATCH_SIGNATURE_PREFIX + content), len(header)
+    )
 
 
-def read_at(data: bytes, at: int, limits: ParcelLimits = LIMITS) -> tuple[Parcel, int]:
-    """The parcel that begins at byte `at`, and where it ends.  The whole of `data` is taken as it is, without a copy.
+def read_at(data: bytes, offset: int, limits: ParcelLimits = LIMITS) -> tuple[Parcel, int]:
+    """Read the batch that starts at `offset`, and return it with its end offset.
+
+    If the batch fills all of `data`, the bytes are not copied.
 
     Raises:
-        ProtocolError: there is none, or it is over a limit.
+        ProtocolError: The batch is malformed or exceeds a limit.
     """
-    if data[at : at + 1] != MARK:
+    if data[offset : offset + 1] != MARK:
         raise ProtocolError(
-            f"a parcel begins with the byte {MARK[0]}; byte {at} is {data[at : at + 1].hex()!r}"
+            f"a batch starts with the byte {MARK[0]}; byte {offset} is {data[offset : offset + 1].hex()!r}"
         )
-    place = at + _AFTER_CHAIN
-    first, place = read_varint(data, place, "first")
-    count, place = read_varint(data, place, "count")
-    length, start = read_varint(data, place, "length")
+    position = offset + _CHAIN_ID_END
+    first, position = read_varint(data, position, "first")
+    count, position = read_varint(data, position, "count")
+    length, events_offset = read_varint(data, position, "length")
     _check(first, count, length, limits)
-    end = start + length + SIGNATURE_BYTES
+    end = events_offset + length + SIGNATURE_BYTES
     if end > len(data):
-        raise ProtocolError(f"a parcel: {end - len(data)} bytes of its items and signature are missing")
-    whole = data if not at and end == len(data) else data[at:end]
-    return Parcel(whole[len(MARK) : _AFTER_CHAIN], first, count, whole, start - at), end
+        raise ProtocolError(
+            f"truncated batch: {end - len(data)} bytes of its events and signature are missing"
+        )
+    batch_data = data if not offset and end == len(data) else data[offset:end]
+    return Parcel(
+        batch_data[len(MARK) : _CHAIN_ID_END], first, count, batch_data, events_offset - offset
+    ), end
 
 
-def verify(parcel: Parcel, key: Ed25519PublicKey) -> bool:
-    """Whether whoever has the private key of `key` sealed it."""
+def verify(batch: Parcel, key: Ed25519PublicKey) -> bool:
+    """Return whether the batch was signed with the private key that belongs to `key`."""
     try:
-        key.verify(parcel.signature, _SIGNED + parcel.data[:-SIGNATURE_BYTES])
+        key.verify(batch.signature, _BATCH_SIGNATURE_PREFIX + batch.data[:-SIGNATURE_BYTES])
     except InvalidSignature:
         return False
     return True
 
 
-def unpack(parcel: Parcel) -> list[Item]:
-    """The items, as many as the parcel says.
+def unpack(batch: Parcel) -> list[Item]:
+    """Parse the events of a batch.
 
     Raises:
-        ProtocolError: one is no item, or there are more or fewer.
+        ProtocolError: An event is malformed, or the number of events differs from the batch's header.
     """
     reader = ItemReader(FOLLOWED)
-    items = reader.feed(parcel.items)
+    events = reader.feed(batch.items)
     if reader.error is not None:
         raise reader.error
     reader.finish()
-    if len(items) != parcel.count:
-        raise ProtocolError(f"a parcel of {parcel.count} items has {len(items)}")
-    return items
+    if len(events) != batch.count:
+        raise ProtocolError(f"the batch declares {batch.count} events but has {len(events)}")
+    return events
 
 
 def _check(first: int, count: int, length: int, limits: ParcelLimits) -> None:
     if first < 1:
-        raise ProtocolError(f"first: the items of a chain are numbered from 1 on, not from {first}")
+        raise ProtocolError(f"first: the events of a chain are numbered from 1, not from {first}")
     if not 1 <= count <= limits.items:
-        raise ProtocolError(f"count: a parcel has 1 to {limits.items} items, not {count}")
-    # Below MOST, so that whoever speaks of the number behind the last one can write it.
+        raise ProtocolError(f"count: a batch has 1 to {limits.items} events, not {count}")
+    # The number after the last event must also fit into a varint, because HEADS messages refer to it.
     if first + count > MOST:
-        raise ProtocolError(f"count: the last item's number, {first + count - 1}, must be less than {MOST}")
+        raise ProtocolError(f"count: the last event's number, {first + count - 1}, must be less than {MOST}")
     if length > limits.items_bytes:
-        raise ProtocolError(f"length: the items have {length} bytes; {limits.items_bytes} are read")
+        raise ProtocolError(f"length: the events have {length} bytes; the limit is {limits.items_bytes}")
 
 
 def varint(number: int) -> bytes:
-    """The number from 0 to MOST in as few bytes as it needs (LEB128).
+    """Encode a number from 0 to `MAX_VARINT` as LEB128.
 
-    Seven bits a byte, the lowest first, and a mark on each but the last.  A number has one form only: `read_varint`
-    refuses what is longer than need be.
+    Each byte holds seven bits, the lowest first, and every byte but the last has its high bit set. Each
+    number has only
+    one encoding: `read_varint` rejects longer ones.
 
     Raises:
-        ValueError: it is not one of these.
+        ValueError: The number is out of range.
     """
     if not 0 <= number <= MOST:
         raise ValueError(f"{number} is not a number from 0 to {MOST}")
-    found = bytearray()
+    encoded = bytearray()
     while number > 0x7F:
-        found.append(number & 0x7F | 0x80)
+        encoded.append(number & 0x7F | 0x80)
         number >>= 7
-    found.append(number)
-    return bytes(found)
+    encoded.append(number)
+    return bytes(encoded)
 
 
-def read_varint(data: bytes, at: int, what: str) -> tuple[int, int]:
-    """The number that begins at byte `at`, and where it ends; `what` it is, for the error.
+def read_varint(data: bytes, offset: int, field_name: str) -> tuple[int, int]:
+    """Read the varint at `offset`, and return it with its end offset. `field_name` is used in error messages.
 
     Raises:
-        ProtocolError: it does not end, is too large, or longer than need be.
+        ProtocolError: The varint is truncated, too large, or longer than necessary.
     """
-    if at < len(data) and data[at] <= 0x7F:  # most are
-        return data[at], at + 1
+    if offset < len(data) and data[offset] <= 0x7F:  # Most numbers fit into one byte.
+        return data[offset], offset + 1
     number = shift = 0
-    for place in range(at, min(at + _MOST_BYTES, len(data))):
-        byte = data[place]
+    for position in range(offset, min(offset + _MAX_VARINT_BYTES, len(data))):
+        byte = data[position]
         number |= (byte & 0x7F) << shift
         if byte <= 0x7F:
-            if not byte and place > at:
-                raise ProtocolError(f"{what} at byte {at}: a number that is longer than need be")
-            return number, place + 1
+            if not byte and position > offset:
+                raise ProtocolError(
+                    f"{field_name} at byte {offset}: the number's encoding is longer than necessary"
+                )
+            return number, position + 1
         shift += 7
-    if at + _MOST_BYTES <= len(data):
-        raise ProtocolError(f"{what} at byte {at}: a number that is greater than {MOST}")
-    raise ProtocolError(f"{what} at byte {at}: the bytes end before the number does")
+    if offset + _MAX_VARINT_BYTES <= len(data):
+        raise ProtocolError(f"{field_name} at byte {offset}: the number is greater than {MOST}")
+    raise ProtocolError(f"{field_name} at byte {offset}: the number is truncated")

@@ -1,7 +1,7 @@
-"""How often somebody may do something, for each by its name: a steady rate, and so much at once.
+"""Rate limits by key, each with a steady rate and a burst.
 
-One moment is kept of each, the one until which what it may do is used up (the generic cell rate algorithm, ITU-T I.371,
-A.1).  Of who has used up nothing nothing is kept.
+This is the generic cell rate algorithm (ITU-T I.371, annex A.1). It stores one time for each key: the time until
+which the key's allowance is used up. A key with its full allowance takes no memory.
 """
 
 from __future__ import annotations
@@ -11,38 +11,38 @@ from collections.abc import Hashable
 
 
 class RateLimits:
-    """Each may once in `step_s`, and `at_once` where it has not for long; 0 is no limit.
+    """Rate limiter that allows each key one action every `interval_s` seconds, with bursts of `burst` actions.
 
-    Moments are in seconds of one clock that never goes back.
+    An interval of 0 disables the limit. Times are seconds on a monotonic clock.
     """
 
-    def __init__(self, step_s: float, at_once: float) -> None:
-        self._step_s = step_s
-        self._ahead_s = max(at_once - 1, 0.0) * step_s + 1e-9  # of a clock's rounding
+    def __init__(self, interval_s: float, burst: float) -> None:
+        self._interval_s = interval_s
+        self._burst_tolerance_s = max(burst - 1, 0.0) * interval_s + 1e-9  # allows for rounding errors
         self._until: OrderedDict[Hashable, float] = OrderedDict()
 
     def __len__(self) -> int:
         return len(self._until)
 
-    def may(self, who: Hashable, now: float) -> bool:
-        """Whether it may once more now; then that is counted."""
-        if self.has_spent(who, now):
+    def may(self, key: Hashable, now: float) -> bool:
+        """Count one action of `key` and return True, or return False if the key is over its limit."""
+        if self.has_spent(key, now):
             return False
-        self.spend(who, 1.0, now)
+        self.spend(key, 1.0, now)
         return True
 
-    def has_spent(self, who: Hashable, now: float) -> bool:
-        """Whether it may not once more now."""
-        return self._until.get(who, now) - now > self._ahead_s
+    def has_spent(self, key: Hashable, now: float) -> bool:
+        """Return whether `key` has used up its allowance."""
+        return self._until.get(key, now) - now > self._burst_tolerance_s
 
-    def spend(self, who: Hashable, times: float, now: float) -> None:
-        """It has done it so many times, whether it might or not."""
+    def spend(self, key: Hashable, actions: float, now: float) -> None:
+        """Count `actions` against `key`, even if that exceeds its limit."""
         self.forget(now)
-        if self._step_s and times:
-            self._until[who] = max(self._until.get(who, now), now) + times * self._step_s
-            self._until.move_to_end(who)
+        if self._interval_s and actions:
+            self._until[key] = max(self._until.get(key, now), now) + actions * self._interval_s
+            self._until.move_to_end(key)
 
     def forget(self, now: float) -> None:
-        """Those who have used up nothing."""
+        """Remove the keys that have regained their full allowance."""
         while self._until and next(iter(self._until.values())) <= now:
             self._until.popitem(last=False)

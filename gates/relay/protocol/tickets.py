@@ -1,15 +1,16 @@
-"""What a tracker signs and a node verifies: tickets, which let two nodes have a link for a stream, and chains' certificates.
+"""The tokens that a tracker signs and a node verifies: link tickets and chain certificates.
 
-Both are JSON Web Tokens signed by an Ed25519 key (RFC 8037), and neither can be taken for the other: they differ in
-`typ` and in `aud`.
+A ticket permits two nodes to link for one stream. A certificate names a chain's publisher and public key.
+Both are JSON
+Web Tokens signed with Ed25519 (RFC 8037). They differ in `typ` and `aud`, so neither can be used as the other.
 
 ::
 
     ticket       {"typ":"tw-link+jwt"}   {"stream","nodes":[a,b],"epoch","iss","aud","iat","exp"}
     certificate  {"typ":"tw-chain+jwt"}  {"stream","key","publisher","node","links_at","iss","aud","iat","exp"}
 
-A node trusts the trackers that it is told of, and has their public keys from `GET /keys`.  A token is verified once and
-remembered by its hash, as one certificate comes to a node over each of its links.
+A node trusts the trackers that it is configured with, and fetches their public keys from `GET /keys`. Verified tokens
+are cached by their hash, because a node receives the same certificate over each of its links.
 """
 
 from __future__ import annotations
@@ -47,56 +48,58 @@ from .parcels import chain_name
 
 log = logging.getLogger("triplewire.gates.relay")
 
-ALGORITHM = "EdDSA"
-ISSUER = "triplewire-tracker"
+SIGNING_ALGORITHM = "EdDSA"
+ISSUER_NAME = "triplewire-tracker"
 TICKET = ("tw-link+jwt", "triplewire-links")  # typ and aud
-CERTIFICATE = ("tw-chain+jwt", "triplewire-chains")
-_FILE = "tracker-key.pem"
+CERTIFICATE_KIND = ("tw-chain+jwt", "triplewire-chains")
+_KEY_FILE_NAME = "tracker-key.pem"
 
-LEEWAY_S = 30.0  # how far the clocks of a tracker and a node may differ
-_MOST_KEYS = 16  # of one tracker
+LEEWAY_S = 30.0  # between a tracker and a node
+_MAX_KEYS_PER_TRACKER = 16
 
 T = TypeVar("T", "Ticket", "Certificate")
 
 
 class TrackerKey:
-    """The key that a tracker signs with; `kid` is its thumbprint (RFC 7638)."""
+    """A tracker's signing key. Its key ID `kid` is its thumbprint (RFC 7638)."""
 
-    def __init__(self, private: Ed25519PrivateKey, now: Callable[[], float] = time.time) -> None:
-        self._private = private
+    def __init__(self, private_key: Ed25519PrivateKey, now: Callable[[], float] = time.time) -> None:
+        self._private_key = private_key
         self._now = now
-        self._x = encoded(private.public_key().public_bytes_raw())
-        self.kid = thumbprint(self._x)
+        self._encoded_public_key = encoded(private_key.public_key().public_bytes_raw())
+        self.kid = thumbprint(self._encoded_public_key)
 
     @classmethod
     def open(cls, directory: Path | None, now: Callable[[], float] = time.time) -> TrackerKey:
-        """The key that is kept in a directory, made where there is none; without a directory one for this process only.
+        """Load the key from `directory`, creating it if necessary. Without a directory, generate a temporary key.
 
         Raises:
-            ConfigError: the file is no such key, or can't be read or written.
+            ConfigError: The file cannot be read or written, or is not an Ed25519 key.
         """
         if directory is None:
             return cls(Ed25519PrivateKey.generate(), now)
-        path = directory / _FILE
+        path = directory / _KEY_FILE_NAME
         try:
             if path.exists():
-                return cls(_load(path), now)
+                return cls(_load_private_key(path), now)
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-            private = Ed25519PrivateKey.generate()
-            pem = private.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+            private_key = Ed25519PrivateKey.generate()
+            pem = private_key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
             write_atomically(path, pem, private=True)
         except OSError as error:
-            raise ConfigError(f"tracker.data: the key can't be kept: {error}") from error
-        return cls(private, now)
+            raise ConfigError(f"tracker.data: cannot store the signing key: {error}") from error
+        return cls(private_key, now)
 
-    def ticket(self, stream: str, a: str, b: str, epoch: str, expires: float) -> str:
-        """For a link between two nodes; `expires` in seconds since the epoch."""
-        return self._signed(TICKET, expires, {"stream": stream, "nodes": sorted((a, b)), "epoch": epoch})
+    def ticket(self, stream: str, node: str, peer: str, epoch: str, expires: float) -> str:
+        """Sign a ticket for a link between two nodes. `expires` is a Unix time."""
+        return self._sign_token(
+            TICKET, expires, {"stream": stream, "nodes": sorted((node, peer)), "epoch": epoch}
+        )
 
-    def certificate(  # noqa: PLR0913, PLR0917 - what a certificate says
+    def certificate(  # noqa: PLR0913, PLR0917 - one argument for each claim
         self, stream: str, key: bytes, publisher: str, node: str, links_at: str, expires: float
     ) -> str:
-        """Of the chain whose parcels are signed by the Ed25519 `key` (32 bytes); see `chain_name`."""
+        """Sign a certificate for the chain whose batches are verified with the 32-byte Ed25519 public `key`."""
         claims = {
             "stream": stream,
             "key": encoded(key),
@@ -104,62 +107,69 @@ class TrackerKey:
             "node": node,
             "links_at": links_at,
         }
-        return self._signed(CERTIFICATE, expires, claims)
+        return self._sign_token(CERTIFICATE_KIND, expires, claims)
 
     def jwks(self) -> dict[str, list[dict[str, str]]]:
-        """The public key as a JWK Set (RFC 7517, 5; RFC 8037, 2)."""
-        key = {"kty": "OKP", "crv": "Ed25519", "x": self._x, "use": "sig", "alg": ALGORITHM, "kid": self.kid}
+        """Return the public key as a JWK Set (RFC 7517, section 5; RFC 8037, section 2)."""
+        key = {
+            "kty": "OKP",
+            "crv": "Ed25519",
+            "x": self._encoded_public_key,
+            "use": "sig",
+            "alg": SIGNING_ALGORITHM,
+            "kid": self.kid,
+        }
         return {"keys": [key]}
 
-    def _signed(self, kind: tuple[str, str], expires: float, claims: dict[str, Any]) -> str:
+    def _sign_token(self, kind: tuple[str, str], expires: float, claims: dict[str, Any]) -> str:
         typ, audience = kind
-        # With its parts of a second: which of two certificates is the newer one is told by its end
+        # Fractions of a second matter, because the expiry time decides which of two certificates is newer.
         times = {"iat": round(self._now(), 3), "exp": round(expires, 3)}
         return jwt.encode(
-            {"iss": ISSUER, "aud": audience, **times, **claims},
-            self._private,
-            algorithm=ALGORITHM,
+            {"iss": ISSUER_NAME, "aud": audience, **times, **claims},
+            self._private_key,
+            algorithm=SIGNING_ALGORITHM,
             headers={"kid": self.kid, "typ": typ},
         )
 
 
 def encoded(data: bytes) -> str:
-    """In base64url without padding (RFC 7515, 2)."""
+    """Encode bytes as base64url without padding (RFC 7515, section 2)."""
     return base64.urlsafe_b64encode(data).rstrip(b"=").decode("ascii")
 
 
-def decoded(word: str) -> bytes:
-    """From base64url without padding.  Raises ValueError."""
-    return base64.b64decode(word + "=" * (-len(word) % 4), altchars=b"-_", validate=True)
+def decoded(encoded_text: str) -> bytes:
+    """Decode base64url without padding. Raise ValueError if the text is invalid."""
+    return base64.b64decode(encoded_text + "=" * (-len(encoded_text) % 4), altchars=b"-_", validate=True)
 
 
-def thumbprint(x: str) -> str:
-    """The kid of an Ed25519 key: `x` is its 32 bytes, base64url."""
-    # RFC 7638, 3.2 with RFC 8037, 2: these members in this order
-    canonical = json.dumps({"crv": "Ed25519", "kty": "OKP", "x": x}, separators=(",", ":"))
+def thumbprint(encoded_key: str) -> str:
+    """Compute the key ID of an Ed25519 public key, which is given in base64url."""
+    # RFC 7638, section 3.2, and RFC 8037, section 2, require exactly these fields in this order.
+    canonical = json.dumps({"crv": "Ed25519", "kty": "OKP", "x": encoded_key}, separators=(",", ":"))
     return encoded(hashlib.sha256(canonical.encode("ascii")).digest())
 
 
-def _load(path: Path) -> Ed25519PrivateKey:
+def _load_private_key(path: Path) -> Ed25519PrivateKey:
     if path.stat().st_mode & 0o077:
         path.chmod(0o600)
-        log.warning("%s was open to others: now it is not", path)
+        log.warning("%s was accessible to other users; changed its mode to 600", path)
     try:
         key = load_pem_private_key(path.read_bytes(), password=None)
     except (TypeError, ValueError) as error:
-        raise ConfigError(f"{path} is no private key in PEM form, or is encrypted") from error
+        raise ConfigError(f"{path} is not a private key in PEM form, or is encrypted") from error
     if not isinstance(key, Ed25519PrivateKey):
-        raise ConfigError(f"{path} is no Ed25519 key")
+        raise ConfigError(f"{path} is not an Ed25519 key")
     return key
 
 
 class Forged(Unauthorized):
-    """A token that names a key which has not signed it: who believes none such passes none on."""
+    """Error for a token with a wrong signature. Honest nodes verify tokens first, so they never forward one."""
 
 
 @dataclass(frozen=True, slots=True)
 class Ticket:
-    """That two nodes may have a link for a stream; `expires` in seconds since the epoch."""
+    """A verified permission for two nodes to link for a stream. `expires` is a Unix time."""
 
     stream: str
     nodes: frozenset[str]
@@ -168,9 +178,10 @@ class Ticket:
 
 @dataclass(frozen=True, slots=True)
 class Certificate:
-    """Whose a chain is: what is signed by `key` and bears `chain` (see `chain_name`) was published by `publisher` at `node`.
+    """A verified statement that batches of `chain` signed with `key` were published by `publisher` at `node`.
 
-    `publisher` is a client's id, "" where nobody had to say who they are; `links_at` is where the node takes links.
+    `publisher` is a client ID, or empty if the tracker does not authenticate clients. `links_at` is the
+    node's link URL.
     """
 
     stream: str
@@ -183,141 +194,150 @@ class Certificate:
 
 
 class TrackerKeys:
-    """The public keys of the trackers that a node trusts, and what they have signed; `remembered` tokens of each kind.
+    """The public keys of the trackers that a node trusts, with a cache of `cache_size` verified tokens of each kind.
 
-    A tracker is named by its URL; one that has several has the same keys under each.
+    Trackers are identified by URL. A tracker with several URLs has the same keys under each.
     """
 
-    def __init__(self, remembered: int = 10_000) -> None:
-        self._keys: dict[str, Ed25519PublicKey] = {}  # by kid
-        # By tracker: the kids that it has, and those that it had before
-        self._kids: dict[str, tuple[frozenset[str], frozenset[str]]] = {}
-        self._tickets: _Remembered[Ticket] = _Remembered(remembered)
-        self._certificates: _Remembered[Certificate] = _Remembered(remembered)
+    def __init__(self, cache_size: int = 10_000) -> None:
+        self._keys: dict[str, Ed25519PublicKey] = {}  # by key ID
+        # For each tracker, its current key IDs and its previous ones.
+        self._key_ids: dict[str, tuple[frozenset[str], frozenset[str]]] = {}
+        self._ticket_cache: _VerifiedTokenCache[Ticket] = _VerifiedTokenCache(cache_size)
+        self._certificate_cache: _VerifiedTokenCache[Certificate] = _VerifiedTokenCache(cache_size)
 
     def add(self, jwks: Mapping[str, Any] | bytes | str, tracker: str) -> None:
-        """A tracker's keys, in the place of those that it had before the last.
+        """Store a tracker's current keys.
 
-        The last ones stay, as what they have signed is about until it expires.
+        Its previous keys stay trusted, because tokens signed with them are in use until they expire. Older
+        keys are dropped.
 
         Raises:
-            ProtocolError: it is no JWK Set, or none with a key of ours.
+            ProtocolError: `jwks` is not a JWK Set, or has no Ed25519 key.
         """
-        found = _parse_public_keys(jwks if isinstance(jwks, bytes | str) else json.dumps(jwks))
-        if not found:
+        new_keys = _parse_public_keys(jwks if isinstance(jwks, bytes | str) else json.dumps(jwks))
+        if not new_keys:
             raise ProtocolError("keys: there is no Ed25519 key")
-        newest, _ = self._kids.get(tracker, (frozenset(), frozenset()))
-        if newest != found.keys():
-            self._kids[tracker] = frozenset(found), newest
-        kids = frozenset().union(*itertools.chain.from_iterable(self._kids.values()))
-        self._keys = {kid: key for kid, key in {**self._keys, **found}.items() if kid in kids}
+        current_ids, _ = self._key_ids.get(tracker, (frozenset(), frozenset()))
+        if current_ids != new_keys.keys():
+            self._key_ids[tracker] = frozenset(new_keys), current_ids
+        trusted_ids = frozenset().union(*itertools.chain.from_iterable(self._key_ids.values()))
+        self._keys = {kid: key for kid, key in {**self._keys, **new_keys}.items() if kid in trusted_ids}
 
     def same(self, tracker: str) -> list[str]:
-        """The other names of a tracker: those that have a key of its own now."""
-        newest, _ = self._kids.get(tracker, (frozenset(), frozenset()))
-        return [other for other, (theirs, _) in self._kids.items() if other != tracker and theirs & newest]
+        """Return the other URLs of a tracker, which are those that share a current key with it."""
+        current_ids, _ = self._key_ids.get(tracker, (frozenset(), frozenset()))
+        return [
+            other
+            for other, (other_ids, _) in self._key_ids.items()
+            if other != tracker and other_ids & current_ids
+        ]
 
     def knows(self, token: str) -> bool:
-        """Whether the key that a token names is known; if not, its tracker's keys should be asked for anew.
+        """Return whether the token's signing key is known. If not, the caller should fetch the trackers' keys again.
 
         Raises:
-            Unauthorized: it is no token.
+            Unauthorized: The token is malformed.
         """
         return Jws.parse(token).kid in self._keys
 
     def ticket(self, token: str, now: float) -> Ticket:
-        """What a ticket says; `now` in seconds since the epoch.
+        """Verify a link ticket at the Unix time `now`, and return its content.
 
         Raises:
-            Unauthorized: it is no ticket, is signed by nobody whom we trust, or has expired; Forged, see there.
+            ForgedToken: The signature is wrong.
+            Unauthorized: The token is not a ticket, is signed by an unknown key, or has expired.
         """
-        return self._tickets.get(token, now) or self._tickets.put(token, self._ticket(token, now))
-
-    def certificate(self, token: str, now: float) -> Certificate:
-        """What a chain's certificate says; `now` in seconds since the epoch.
-
-        Raises:
-            Unauthorized: it is no certificate, is signed by nobody whom we trust, or has expired; Forged, see there.
-        """
-        return self._certificates.get(token, now) or self._certificates.put(
-            token, self._certificate(token, now)
+        return self._ticket_cache.get(token, now) or self._ticket_cache.put(
+            token, self._parse_ticket(token, now)
         )
 
-    def _ticket(self, token: str, now: float) -> Ticket:
-        claims, expires = self._verified(token, TICKET, now)
+    def certificate(self, token: str, now: float) -> Certificate:
+        """Verify a chain certificate at the Unix time `now`, and return its content.
+
+        Raises:
+            ForgedToken: The signature is wrong.
+            Unauthorized: The token is not a certificate, is signed by an unknown key, or has expired.
+        """
+        return self._certificate_cache.get(token, now) or self._certificate_cache.put(
+            token, self._parse_certificate(token, now)
+        )
+
+    def _parse_ticket(self, token: str, now: float) -> Ticket:
+        claims, expires = self._verify_claims(token, TICKET, now)
         nodes = claims.get("nodes")
         if not isinstance(nodes, list) or not all(
             isinstance(node, str) and is_node_id(node) for node in nodes
         ):
-            raise refused("the token's claim nodes must be two nodes' ids")
-        both = frozenset(nodes)
-        if len(nodes) != 2 or len(both) != 2:
-            raise refused("the token's claim nodes must be two nodes' ids")
-        return Ticket(_stream(claims), both, expires)
+            raise refused("the token's claim nodes must be two node IDs")
+        distinct_nodes = frozenset(nodes)
+        if len(nodes) != 2 or len(distinct_nodes) != 2:
+            raise refused("the token's claim nodes must be two node IDs")
+        return Ticket(_stream(claims), distinct_nodes, expires)
 
-    def _certificate(self, token: str, now: float) -> Certificate:
-        claims, expires = self._verified(token, CERTIFICATE, now)
+    def _parse_certificate(self, token: str, now: float) -> Certificate:
+        claims, expires = self._verify_claims(token, CERTIFICATE_KIND, now)
         publisher = claims.get("publisher")
         if not isinstance(publisher, str):
-            raise refused("the token's claim publisher must be a text")
+            raise refused("the token's claim publisher must be a string")
         try:
             key = Ed25519PublicKey.from_public_bytes(decoded(text(claims, "key")))
         except ValueError as error:
             raise refused("the token's claim key must be an Ed25519 public key, base64url") from error
         if not is_node_id(node := text(claims, "node")):
-            raise refused("the token's claim node must be a node's id")
+            raise refused("the token's claim node must be a node ID")
         links_at = text(claims, "links_at")
         stream = _stream(claims)
         chain = chain_name(stream, node, key.public_bytes_raw())
         return Certificate(stream, chain, key, publisher, node, links_at, expires)
 
-    def _verified(self, token: str, kind: tuple[str, str], now: float) -> tuple[dict[str, Any], float]:
-        """A token's claims, and when it ends; the signature is looked at last, as that takes the longest."""
+    def _verify_claims(self, token: str, kind: tuple[str, str], now: float) -> tuple[dict[str, Any], float]:
+        """Return a token's verified claims and expiry time. The signature is checked last, because that is slowest."""
         typ, audience = kind
         jws = Jws.parse(token)
         if jws.header.get("typ") != typ:
-            raise refused(f"the token is no {typ}")
+            raise refused(f"the token is not a {typ}")
         key = self._keys.get(jws.kid or "")
         if key is None:
-            raise refused("the token is signed by no tracker that this node knows")
-        if text(jws.claims, "iss") != ISSUER or text(jws.claims, "aud") != audience:
-            raise refused("the token is another issuer's, or for another audience")
+            raise refused("the token is not signed by a tracker that this node knows")
+        if text(jws.claims, "iss") != ISSUER_NAME or text(jws.claims, "aud") != audience:
+            raise refused("the token has the wrong issuer or audience")
         expires = check_times(jws.claims, now, LEEWAY_S)
         try:
-            jws.verify(key, ALGORITHM)
+            jws.verify(key, SIGNING_ALGORITHM)
         except Unauthorized as error:
             raise Forged(error.description, challenge=error.challenge) from error
         return jws.claims, expires - LEEWAY_S
 
 
-class _Remembered(Generic[T]):
-    """What tokens said that were verified, by their hashes; the one that was not asked for the longest goes first."""
+class _VerifiedTokenCache(Generic[T]):
+    """Least-recently-used cache of the content of verified tokens, keyed by the token's hash."""
 
-    def __init__(self, most: int) -> None:
-        self._most = most
+    def __init__(self, max_size: int) -> None:
+        self._max_size = max_size
         self._by_hash: OrderedDict[bytes, T] = OrderedDict()
 
     def get(self, token: str, now: float) -> T | None:
-        """None where it was not verified before, or has expired."""
-        name = _hash(token)
-        found = self._by_hash.get(name)
-        if found is None:
+        """Return the token's cached content, or None if the token is not cached or has expired."""
+        token_hash = _hash_token(token)
+        content = self._by_hash.get(token_hash)
+        if content is None:
             return None
-        if found.expires + LEEWAY_S <= now:
-            del self._by_hash[name]
+        if content.expires + LEEWAY_S <= now:
+            del self._by_hash[token_hash]
             return None
-        self._by_hash.move_to_end(name)
-        return found
+        self._by_hash.move_to_end(token_hash)
+        return content
 
-    def put(self, token: str, said: T) -> T:
-        """Remember; returns the same."""
-        self._by_hash[_hash(token)] = said
-        if len(self._by_hash) > self._most:
+    def put(self, token: str, content: T) -> T:
+        """Cache and return the content of a verified token."""
+        self._by_hash[_hash_token(token)] = content
+        if len(self._by_hash) > self._max_size:
             self._by_hash.popitem(last=False)
-        return said
+        return content
 
 
-def _hash(token: str) -> bytes:
+def _hash_token(token: str) -> bytes:
     return hashlib.sha256(token.encode("utf-8", "surrogatepass")).digest()
 
 
@@ -341,7 +361,7 @@ class _Jwk:
 class _JwkSet:
     """The response to a tracker's `GET /keys`."""
 
-    keys: Annotated[list[_Jwk], Field(max_length=_MOST_KEYS)]
+    keys: Annotated[list[_Jwk], Field(max_length=_MAX_KEYS_PER_TRACKER)]
 
 
 def _parse_public_keys(jwks: bytes | str) -> dict[str, Ed25519PublicKey]:

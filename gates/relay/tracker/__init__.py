@@ -1,1 +1,1 @@
-"""The tracker: it knows the nodes, and tells each of them its neighbours."""
+"""The tracker: an HTTP server that knows all nodes, and assigns each its neighbors."""

@@ -1,16 +1,18 @@
-"""Who may do what at a tracker: by the tokens of a broker or an identity provider, its permissions, and the registry.
+"""Authorization at a tracker, based on access tokens, the permissions file and the stream registry.
 
-| who                                          | may                                                              |
-|----------------------------------------------|------------------------------------------------------------------|
-| scope subscribe, and may follow S            | be a node of S, be sent to one, see S's overlay                  |
-| the same, scope publish, may publish into S, |                                                                  |
-| and the registry has the client              | be given a certificate for what it publishes into S              |
-| scope admin                                  | see every overlay, the figures and the state                     |
-| anybody                                      | the page, the public keys, whether the tracker is well           |
+| client                                              | may                                                 |
+|-----------------------------------------------------|-----------------------------------------------------|
+| has scope `subscribe` and may consume stream S      | run a node in S, be redirected, see S's overlay     |
+| also has scope `publish`, may publish in S, and is  | get certificates for its chains in S                |
+| listed as a publisher in the registry               |                                                     |
+| has scope `admin`                                   | see all overlays, the metrics and the state         |
+| any client                                          | get the web page, the public keys and basic health  |
 
-A tracker makes no tokens.  Whose they are it learns as a broker with `security.provider` does: the issuer's keys, the
-audience, the times.  A token is not asked about at its issuer, so one that was revoked is good here until it ends; what
-permissions and registry say holds at once.  A node's id is its client's while the node is alive.
+A tracker issues no access tokens. It validates them as a broker with `security.provider` does, by the
+issuer's keys, the audience and the
+times. It does not ask the issuer about each token, so a revoked token stays valid here until it expires.
+Changes to the permissions and the
+registry apply at once. A node ID belongs to its client for as long as the node is alive.
 """
 
 from __future__ import annotations
@@ -34,165 +36,166 @@ if TYPE_CHECKING:  # A relay uses this module too, and has no use for the regist
 
 
 class TrackerAccess:
-    """Asks the `authority` who bears a token, and says what that lets them do; on the event loop only."""
+    """Authenticates a tracker's clients and decides what they may do. It must be used on the event loop."""
 
     def __init__(self, authority: Authority, registry: Registry) -> None:
         self._authority = authority
         self._registry = registry
 
     async def of(self, header: str | None) -> Access:
-        """What the bearer of an Authorization header's token may do.
+        """Return the scopes and rights of the bearer token in an Authorization header.
 
         Raises:
-            Unauthorized: there is none where one is needed, or it is wrong or has expired.
-            Overloaded: its issuer's keys are not known, and it is away.
+            Unauthorized: A required token is missing, invalid or expired.
+            Overloaded: The issuer's keys are unknown, and the issuer is unreachable.
         """
         return await access_of(self._authority, bearer_of(header))
 
-    def still(self, who: Access) -> Access | None:
-        """The same by what is known now; None where the token has expired."""
-        return self._authority.still(who)
+    def still(self, access: Access) -> Access | None:
+        """Return the client's access under the current permissions, or None if its token has expired."""
+        return self._authority.still(access)
 
-    def listen(self, changed: Callable[[], None]) -> Callable[[], None]:
-        """Have `changed` called when permissions are others; what is returned ends that."""
-        return self._authority.listen(changed)
+    def listen(self, on_change: Callable[[], None]) -> Callable[[], None]:
+        """Call `on_change` whenever the permissions change. Return a function that cancels this."""
+        return self._authority.listen(on_change)
 
     @property
     def known(self) -> bool:
-        """Whether the registry has been read, or there is none; until then nobody is told anything of its streams."""
+        """Whether the registry has been read, or none is configured. Until then, nodes get no instructions for streams."""
         return self._registry.known
 
     def registered(self, stream: str) -> bool:
-        """Whether the registry has the stream, so that it is no name that somebody has made up."""
+        """Return whether the registry lists the stream, which shows that a client has not invented its name."""
         return self._registry.of(stream) is not None
 
     @staticmethod
-    def node(node: str, who: Access, holder: Access | None) -> None:
-        """Whether a client may speak for a node, which `holder` has while it is alive.
+    def node(node: str, access: Access, owner: Access | None) -> None:
+        """Check that a client may act for a node. `owner` is the client that runs the node, if it is alive.
 
         Raises:
-            Forbidden: its token is not for the overlay, or the node is another client's.
+            Forbidden: The token lacks the `subscribe` scope, or the node belongs to another client.
         """
-        who.need(Scope.SUBSCRIBE)
-        if holder is not None and _name(holder) != _name(who):
-            raise Forbidden(f"the node {node!r:.200} is another client's while it is alive")
+        access.need(Scope.SUBSCRIBE)
+        if owner is not None and _get_identity(owner) != _get_identity(access):
+            raise Forbidden(f"the node {node!r:.200} belongs to another client while it is alive")
 
-    def refusal(self, stream: str, who: Access) -> str:
-        """Why a client's node may not be in a stream; "" where it may."""
-        if (now := self.still(who)) is None:
+    def refusal(self, stream: str, access: Access) -> str:
+        """Return why a client's node may not join a stream, or "" if it may."""
+        if (current := self.still(access)) is None:
             return "its token has expired"
-        if Scope.SUBSCRIBE not in now.scopes or not now.rights.may_follow(stream):
+        if Scope.SUBSCRIBE not in current.scopes or not current.rights.may_follow(stream):
             return f"its client may not follow the stream {stream!r:.200}"
         if not self._registry.takes(stream):
             return f"the stream {stream!r:.200} is not in the registry"
         return ""
 
-    def publisher(self, stream: str, who: Access) -> str | None:
-        """The name under which a client's node publishes into a stream, "" where nobody has one; None where it may not."""
-        now = self.still(who)
-        if now is None or Scope.PUBLISH not in now.scopes or not now.rights.may_publish(stream):
+    def publisher(self, stream: str, access: Access) -> str | None:
+        """Return the client ID for a node's certificate in a stream, "" without authentication, or None if it may not publish."""
+        current = self.still(access)
+        if current is None or Scope.PUBLISH not in current.scopes or not current.rights.may_publish(stream):
             return None
-        return now.client if self._registry.may_publish(stream, now.client) else None
+        return current.client if self._registry.may_publish(stream, current.client) else None
 
     @staticmethod
-    def read(stream: str, who: Access) -> None:
-        """Whether a client may see a stream's overlay, and be sent to one of its nodes.
+    def read(stream: str, access: Access) -> None:
+        """Check that a client may see a stream's overlay and be redirected to its nodes.
 
         Raises:
-            Forbidden: it may not follow the stream, and is no administrator.
+            Forbidden: The client may not consume the stream, and is not an administrator.
         """
-        if TrackerAccess.is_admin(who):
+        if TrackerAccess.is_admin(access):
             return
-        who.need(Scope.SUBSCRIBE)
-        if not who.rights.may_follow(stream):
+        access.need(Scope.SUBSCRIBE)
+        if not access.rights.may_follow(stream):
             raise Forbidden(f"the token's client may not follow the stream {stream!r:.200}")
 
     @staticmethod
-    def visible(streams: Iterable[str], who: Access) -> list[str]:
-        """Those of the streams that a client may see; raises Forbidden where it may see none at all."""
-        if TrackerAccess.is_admin(who):
+    def visible(streams: Iterable[str], access: Access) -> list[str]:
+        """Return the streams that a client may see. Raise Forbidden if it lacks the scope to see any."""
+        if TrackerAccess.is_admin(access):
             return [*streams]
-        who.need(Scope.SUBSCRIBE)
-        return [stream for stream in streams if who.rights.may_follow(stream)]
+        access.need(Scope.SUBSCRIBE)
+        return [stream for stream in streams if access.rights.may_follow(stream)]
 
     @staticmethod
-    def administer(who: Access) -> None:
-        """Raises Forbidden where a client may not see the figures and the state."""
-        who.need(Scope.ADMIN)
+    def administer(access: Access) -> None:
+        """Raise Forbidden unless the client may see the tracker's metrics and state."""
+        access.need(Scope.ADMIN)
 
     @staticmethod
-    def is_admin(who: Access) -> bool:
-        """Whether a client is told all of the state."""
-        return Scope.ADMIN in who.scopes
+    def is_admin(access: Access) -> bool:
+        """Return whether the client has the `admin` scope."""
+        return Scope.ADMIN in access.scopes
 
 
-def _name(who: Access) -> tuple[str, str]:
+def _get_identity(access: Access) -> tuple[str, str]:
     # Two issuers may have a client of the same name.
-    return who.issuer, who.client
+    return access.issuer, access.client
 
 
 class Everybody:
-    """A judge who lets everybody do everything."""
+    """Access policy that lets every client join and publish in every stream."""
 
     known = True
 
     @staticmethod
-    def registered(stream: str) -> bool:  # noqa: ARG004 - the same for all
-        """See `TrackerAccess`."""
+    def registered(stream: str) -> bool:  # noqa: ARG004 - required by the interface
+        """Return False, because this policy has no registry."""
         return False
 
     @staticmethod
-    def refusal(stream: str, who: Access) -> str:  # noqa: ARG004 - the same for all
-        """See `TrackerAccess`."""
+    def refusal(stream: str, access: Access) -> str:  # noqa: ARG004 - required by the interface
+        """Return "", because every node may join every stream."""
         return ""
 
     @staticmethod
-    def publisher(stream: str, who: Access) -> str | None:  # noqa: ARG004 - the same for all
-        """See `TrackerAccess`."""
+    def publisher(stream: str, access: Access) -> str | None:  # noqa: ARG004 - required by the interface
+        """Return "", because every node may publish anonymously."""
         return ""
 
 
-# Who tells a tracker's decisions who may do what
+# The authorization decisions that the tracker's state depends on.
 Judge: TypeAlias = TrackerAccess | Everybody
 
 
 @dataclass(frozen=True, slots=True)
-class Judging:
-    """The authority of a tracker; `reread` reads the permissions again, and says whether they are now the file's."""
+class TrackerSecurity:
+    """The token authority of a tracker or relay. `reread` reloads the permissions file, and returns whether that worked."""
 
     authority: Authority = field(default_factory=OpenAuthority)
     reread: Callable[[], bool] = lambda: True
 
 
-class _Never:
-    """Revocations of one who hears of none."""
+class _NoRevocations:
+    """An empty revocation list, for a server that is not told about revoked tokens."""
 
-    def is_revoked(self, client_id: str, jti: str, issued_at: float) -> bool:  # noqa: ARG002 - none is
-        """See `Revocations`."""
+    def is_revoked(self, client_id: str, jti: str, issued_at: float) -> bool:  # noqa: ARG002 - required by the interface
+        """Return False for every token."""
         return False
 
 
-def judging(security: SecurityConfig) -> Judging:
-    """What the settings under [security] come to at a tracker.
+def judging(security: SecurityConfig) -> TrackerSecurity:
+    """Set up token validation for a tracker or relay from the `[security]` settings.
 
-    They may be the broker's own: then its `security.issuer` names whose tokens are good here, where no provider is set.
+    The settings may be shared with a broker. If no provider is set, tokens from the broker's
+    `security.issuer` are accepted.
 
     Raises:
-        ConfigError: they can't be followed.
+        ConfigError: The settings are incomplete or invalid.
     """
     if not security.enabled:
-        return Judging()
+        return TrackerSecurity()
     issuer = security.provider or security.issuer
     if not issuer:
         raise ConfigError(
             "security.enabled needs security.provider at a tracker, or security.issuer: the URL of the broker, or of the"
-            " identity provider, whose tokens are good here"
+            " identity provider, whose tokens are accepted here"
         )
     guarded = Guarded(
         None,
         Permissions(Path(security.permissions) if security.permissions else None),
-        _Never(),
+        _NoRevocations(),
         Provider(replace(security, provider=issuer)),
         most=security.tokens_known,
     )
-    return Judging(guarded, guarded.reread)
+    return TrackerSecurity(guarded, guarded.reread)

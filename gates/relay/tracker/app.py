@@ -1,17 +1,17 @@
-"""A tracker as an application of FastAPI.
+"""The tracker's FastAPI application.
 
 ::
 
-    PUT    /nodes/{node}                 a status; what the node shall have is the answer
-    DELETE /nodes/{node}?instance=       the node is gone
-    GET    /nodes/{node}/instructions?instance=   server-sent events: the same, whenever it changes
-    GET    /nodes/{node}/origin?stream=&chain=    a ticket for one link to the node that a chain is of
-    GET    /consume/{stream}/{way}[?region=&avoid=..]   307 to the best node's stream port
+    PUT    /nodes/{node}                          send a status, and receive the instructions
+    DELETE /nodes/{node}?instance=                deregister a node
+    GET    /nodes/{node}/instructions?instance=   the instructions as server-sent events, whenever they change
+    GET    /nodes/{node}/origin?stream=&chain=    a ticket for a link to the node that publishes a chain
+    GET    /consume/{stream}/{way}[?region=&avoid=..]   307 to the stream port of the best node
     GET    /streams   /topology[/{stream}]   /latency?stream=[&from=[&to=]]
     GET    /keys   /health   /metrics
 
-The decisions are those of `Tracking`; here they get a clock, callers who are known, and a way out.  Errors have SEPA's flat
-form, as everywhere.
+`TrackerState` makes the decisions. This module adds the clock, authentication and I/O. Errors use SEPA's flat
+JSON format, as in the broker.
 """
 
 from __future__ import annotations
@@ -47,19 +47,19 @@ from .tracking import Tracking
 
 log = logging.getLogger("triplewire.gates.relay")
 
-_TICK_S: Final = 0.05
+_BUSY_TICK_S: Final = 0.05
 _IDLE_TICK_S: Final = 0.25
 _KEEP_ALIVE_S: Final = 15.0
 _CODES: Final = {404: "not_found", 405: "method_not_allowed"}
 
 
 class Tracker:
-    """Serves `tracking` as `app` and lets its time pass, on one event loop; `clock` gives seconds and never goes back."""
+    """Serves a tracker's state as the ASGI application `app`, and runs its timers. `clock` is monotonic, in seconds."""
 
-    def __init__(  # noqa: PLR0913 - its parts, by keyword
+    def __init__(  # noqa: PLR0913 - keyword-only collaborators
         self,
         config: Config,
-        tracking: Tracking,
+        tracker_state: Tracking,
         *,
         key: TrackerKey,
         access: TrackerAccess,
@@ -69,93 +69,102 @@ class Tracker:
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         self._config = config.tracker
-        self._tracking = tracking
+        self._tracker_state = tracker_state
         self._key = key
         self._access = access
         self._registry = registry
         self._clock = clock
-        self._refused: Counter[str] = Counter()  # by the errors' codes, of which there are some dozens
-        self._changed = asyncio.Event()
-        self._estimates = Estimates(tracking.overlays, config.tracker, clock)
-        self._listeners = Listeners(tracking, clock, keep_alive_s=_KEEP_ALIVE_S, send_s=config.limits.send_s)
-        self._callers = Callers(config, tracking, access, quotas, clock)
+        self._refused: Counter[str] = Counter()  # by error code, of which there are a few dozen
+        self._wakeup = asyncio.Event()
+        self._latency_estimates = Estimates(tracker_state.overlays, config.tracker, clock)
+        self._listeners = Listeners(
+            tracker_state, clock, keep_alive_s=_KEEP_ALIVE_S, send_s=config.limits.send_s
+        )
+        self._guard = Callers(config, tracker_state, access, quotas, clock)
         self._metrics = TrackerMetrics(self.state)
-        self.app = self._application(routers)
+        self.app = self._build_app(routers)
 
     def state(self) -> dict[str, Any]:
-        """Figures, for administrators and /metrics."""
+        """Return the tracker's gauges and counters, for `/health` and `/metrics`."""
         return {
             "status": "ok",
-            "epoch": self._tracking.epoch,
-            **self._tracking.state(),
+            "epoch": self._tracker_state.epoch,
+            **self._tracker_state.state(),
             "listeners": len(self._listeners),
             "refused": dict(self._refused),
         }
 
     @contextlib.asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
-        """Time passes until the block ends."""
-        tasks = [asyncio.create_task(self._pass_time()), asyncio.create_task(self._estimate())]
-        ends = [self._access.listen(self._judge), self._registry.listen(self._judge)]
+        """Run the tracker's background tasks until the block ends."""
+        tasks = [asyncio.create_task(self._run_ticks()), asyncio.create_task(self._run_estimates())]
+        unsubscribers = [
+            self._access.listen(self._reauthorize_nodes),
+            self._registry.listen(self._reauthorize_nodes),
+        ]
         try:
             yield
         finally:
-            for end in ends:
-                end()
+            for unsubscribe in unsubscribers:
+                unsubscribe()
             for task in tasks:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
 
     def close(self) -> None:
-        """End all streams of instructions: nodes look for another tracker, or for this one when it is back."""
+        """End all instruction streams, so that the nodes fail over or wait for this tracker to return."""
         self._listeners.close()
 
-    async def _pass_time(self) -> None:
-        """Tell nodes what there is to tell, in time, and notice who is gone."""
+    async def _run_ticks(self) -> None:
+        """Remove dead nodes, and push the instructions that are due."""
         while True:
             try:
                 now = self._clock()
-                gone = self._tracking.pass_time(now)
-                self._listeners.wake([*gone, *self._tracking.due(now)])
-            except Exception:  # the next node has to be told, whatever became of this one
-                log.exception("! the tracker")
-            if self._tracking.is_busy:
-                await asyncio.sleep(_TICK_S)
+                removed_nodes = self._tracker_state.pass_time(now)
+                self._listeners.wake([*removed_nodes, *self._tracker_state.due(now)])
+            except Exception:  # A failure must not end the loop.
+                log.exception("periodic work of the tracker failed")
+            if self._tracker_state.is_busy:
+                await asyncio.sleep(_BUSY_TICK_S)
                 continue
-            self._changed.clear()
+            self._wakeup.clear()
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_IDLE_TICK_S):
-                    await self._changed.wait()
+                    await self._wakeup.wait()
 
-    async def _estimate(self) -> None:
+    async def _run_estimates(self) -> None:
         while True:
             await asyncio.sleep(self._config.figures_s)
             try:
-                await self._estimates.refresh()
-            except Exception:  # a stream that ended meanwhile, or an error of ours: the next time comes
-                log.exception("! delays could not be estimated")
+                await self._latency_estimates.refresh()
+            except Exception:  # A stream may have ended meanwhile. The next round tries again.
+                log.exception("failed to estimate the delays")
 
-    def _judge(self) -> None:
-        """Permissions, or what the registry says, are others."""
-        self._tracking.judge(self._clock())
-        self._changed.set()
+    def _reauthorize_nodes(self) -> None:
+        """Check all nodes again, because the permissions or the registry have changed."""
+        self._tracker_state.judge(self._clock())
+        self._wakeup.set()
 
-    def _application(self, routers: Iterable[APIRouter]) -> FastAPI:
-        # The interactive documentation of FastAPI loads from a content network: not for a tracker in a cellar.
+    def _build_app(self, routers: Iterable[APIRouter]) -> FastAPI:
+        # FastAPI's interactive documentation loads from a CDN, which a tracker may not be able to reach.
         app = FastAPI(
             title="Triplewire tracker", version=version("triplewire"), docs_url=None, redoc_url=None
         )
-        tracking, callers, clock = self._tracking, self._callers, self._clock
-        nodes = node_routes(tracking, callers, self._listeners, self._changed.set, clock)
-        overlays = OverlayRoutes(
-            self._config, tracking, callers, self._access, self._registry, self._estimates, clock
+        tracker_state, guard, clock = self._tracker_state, self._guard, self._clock
+        node_router = node_routes(tracker_state, guard, self._listeners, self._wakeup.set, clock)
+        overlay_routes = OverlayRoutes(
+            self._config, tracker_state, guard, self._access, self._registry, self._latency_estimates, clock
         )
-        for router in (nodes, overlays.router(), *routers):
+        for router in (node_router, overlay_routes.router(), *routers):
             app.include_router(router)
-        for path, serve in (("/keys", self._keys), ("/health", self._health), ("/metrics", self._figures)):
-            app.add_api_route(path, serve, methods=["GET"], tags=["tracker"])
-            app.add_api_route(path, serve, methods=["HEAD"], include_in_schema=False)
-        # Tokens come in a header that no page sends by itself, so any page may ask for what it has a token for
+        for path, endpoint in (
+            ("/keys", self._keys),
+            ("/health", self._serve_health),
+            ("/metrics", self._figures),
+        ):
+            app.add_api_route(path, endpoint, methods=["GET"], tags=["tracker"])
+            app.add_api_route(path, endpoint, methods=["HEAD"], include_in_schema=False)
+        # Browsers never send the Authorization header on their own, so it is safe to allow every origin.
         app.add_middleware(
             CORSMiddleware,
             allow_origins=["*"],
@@ -163,65 +172,67 @@ class Tracker:
             allow_headers=["Authorization"],
             expose_headers=["Location", NODE, "Retry-After", "WWW-Authenticate"],
         )
-        self._answer_errors(app)
+        self._add_error_handlers(app)
         return app
 
-    def _answer_errors(self, app: FastAPI) -> None:
+    def _add_error_handlers(self, app: FastAPI) -> None:
         @app.exception_handler(BrokerError)
-        async def failed_as_told(request: Request, error: BrokerError) -> Response:
+        async def handle_broker_error(request: Request, error: BrokerError) -> Response:
             self._refused[error.code] += 1
-            return _for_consumers(request, refused(log, request, error))
+            return _strip_body_for_consumers(request, refused(log, request, error))
 
         @app.exception_handler(HTTPException)
-        async def not_there(request: Request, error: HTTPException) -> Response:
-            found = BrokerError(f"{request.method} {request.url.path}: {error.detail}")
-            found.status = error.status_code
-            found.code = _CODES.get(error.status_code, "bad_request")
-            self._refused[found.code] += 1
-            said = refusal(found)
-            said.headers.update(error.headers or {})
-            return said
+        async def handle_http_exception(request: Request, error: HTTPException) -> Response:
+            broker_error = BrokerError(f"{request.method} {request.url.path}: {error.detail}")
+            broker_error.status = error.status_code
+            broker_error.code = _CODES.get(error.status_code, "bad_request")
+            self._refused[broker_error.code] += 1
+            response = refusal(broker_error)
+            response.headers.update(error.headers or {})
+            return response
 
         @app.exception_handler(ClientDisconnect)
-        async def hung_up(request: Request, error: ClientDisconnect) -> Response:  # noqa: ARG001 - as all handlers
-            return Response(status_code=400)  # nobody is there to read it
+        async def handle_disconnect(request: Request, error: ClientDisconnect) -> Response:  # noqa: ARG001 - FastAPI passes both arguments
+            return Response(status_code=400)  # The client is gone, so this is never sent.
 
         @app.exception_handler(Exception)
-        async def failed(request: Request, error: Exception) -> Response:
-            log.error("! %s %s", request.method, request.url.path, exc_info=error)
+        async def handle_unexpected_error(request: Request, error: Exception) -> Response:
+            log.error("%s %s failed", request.method, request.url.path, exc_info=error)
             self._refused["internal_error"] += 1
-            return _for_consumers(request, refusal(EngineError("internal error")))
+            return _strip_body_for_consumers(request, refusal(EngineError("internal error")))
 
     async def _keys(self) -> Response:
-        """The public keys that verify what this tracker signs: a JWK Set."""
+        """Return the tracker's public signing keys as a JWK Set."""
         return answer(self._key.jwks())
 
-    async def _health(self, request: Request) -> Response:
-        """Whether the tracker is well; administrators are told what it holds."""
+    async def _serve_health(self, request: Request) -> Response:
+        """Report that the tracker is running. Administrators also get its state."""
         try:
-            who = await self._callers.anybody(request)
+            access = await self._guard.anybody(request)
         except Unauthorized:
             if "authorization" in request.headers:
                 raise
             return answer({"status": "ok"})
-        if not self._access.is_admin(who):
+        if not self._access.is_admin(access):
             return answer({"status": "ok"})
         return answer({**self.state(), "registry": self._registry.health()})
 
     async def _figures(self, request: Request) -> Response:
-        """The tracker's figures for Prometheus, for administrators."""
-        self._access.administer(await self._callers.anybody(request))
+        """Return the tracker's Prometheus metrics. This needs the `admin` scope."""
+        self._access.administer(await self._guard.anybody(request))
         body, content_type = self._metrics.page(request.headers.get("accept", ""))
         return Response(body, headers={"Content-Type": content_type})
 
 
-def _for_consumers(request: Request, said: Response) -> Response:
-    """An error as it is told: a consumer gets no body with a 5xx, as Ztreamy's would read it as items (facts 1.9)."""
-    if said.status_code < 500 or not request.url.path.startswith("/consume/"):
-        return said
+def _strip_body_for_consumers(request: Request, response: Response) -> Response:
+    """Remove the body of a 5xx response to a consumer, because Ztreamy's clients would parse it as events."""
+    if response.status_code < 500 or not request.url.path.startswith("/consume/"):
+        return response
     return Response(
-        status_code=said.status_code,
+        status_code=response.status_code,
         headers={
-            name: value for name, value in said.headers.items() if name in {"retry-after", "cache-control"}
+            name: value
+            for name, value in response.headers.items()
+            if name in {"retry-after", "cache-control"}
         },
     )

@@ -1,4 +1,4 @@
-"""Authenticates and rate-limits requests to a tracker.  `status` reads a node's status and sets its cost."""
+"""Authentication and rate limiting of the requests to a tracker."""
 
 from __future__ import annotations
 
@@ -23,107 +23,123 @@ from triplewire.gates.relay.protocol.statuses import Status, StatusLimits
 from .access import TrackerAccess
 from .tracking import Tracking
 
-# For the rate limit, each of these counts as one more status
-_NAMED = 100  # streams listed in a status
-_PROOFS = 10  # proofs verified
+# For the rate limit, each of these amounts counts as one more status.
+_STREAMS_PER_STATUS_COST = 100  # streams listed in a status
+_PROOFS_PER_STATUS_COST = 10  # proofs verified
 
 
 class Callers:
-    """Authenticates and limits each request before its route does anything; `clock` gives seconds."""
+    """Authenticates, authorizes and rate-limits each request before its route runs. `clock` returns seconds."""
 
     def __init__(
         self,
         config: Config,
-        tracking: Tracking,
+        tracker_state: Tracking,
         access: TrackerAccess,
         quotas: Quotas,
         clock: Callable[[], float],
     ) -> None:
         self._limits = StatusLimits(streams=config.tracker.streams)
-        self._most_bytes = config.tracker.status_bytes
-        self._timeout_s = config.http.body_timeout_s
-        self._tracking = tracking
+        self._max_status_bytes = config.tracker.status_bytes
+        self._body_timeout_s = config.http.body_timeout_s
+        self._tracker_state = tracker_state
         self._access = access
         self._quotas = quotas
         self._clock = clock
 
     async def anybody(self, request: Request) -> Access:
-        """Who asks.
+        """Authenticate a request, and count it against the client's quota.
 
         Raises:
-            Unauthorized: a token is needed, and is not there or not good.
-            TooManyRequests: the client, or its address, asks too often.
+            Unauthorized: A required token is missing or invalid.
+            TooManyRequests: The client or its address sends too many requests.
         """
-        who = await self._access.of(request.headers.get("authorization"))
-        self._quotas.request(who.client, request.client.host if request.client else None)
-        return who
+        access = await self._access.of(request.headers.get("authorization"))
+        self._quotas.request(access.client, request.client.host if request.client else None)
+        return access
 
     async def reader(self, request: Request, stream: str) -> Access:
-        """Who asks for something of a stream.  Raises Forbidden, MalformedRequest, and as `anybody` does."""
-        who = await self.anybody(request)
-        if not is_stream_name(stream):
-            raise MalformedRequest(f"{stream!r:.80} is no name of a stream: letters, digits, '_', '-', '.'")
-        self._access.read(stream, who)
-        return who
-
-    async def asker(self, request: Request, name: str) -> Access:
-        """Who asks for something that is this node's.
+        """Authenticate a request for information about a stream, and check that the client may read the stream.
 
         Raises:
-            MalformedRequest: it is no node's id.
-            Forbidden: it is another client's, or the token is not for that.
-            TooManyRequests: it asks too often.
+            MalformedRequest: The stream name is invalid.
+            Forbidden: The client may not read the stream.
         """
-        who = await self._speaker(request, name)
-        self._tracking.nodes.asks(name, self._clock(), site(request))
-        return who
+        access = await self.anybody(request)
+        if not is_stream_name(stream):
+            raise MalformedRequest(
+                f"{stream!r:.80} is not a valid stream name: letters, digits, '_', '-', '.'"
+            )
+        self._access.read(stream, access)
+        return access
 
-    async def status(self, request: Request, name: str) -> tuple[Status, Access]:
-        """What a node says of itself, and who says it.  Raises as `asker` does, and as `whole_body` and `Status.read` do."""
-        who = await self._speaker(request, name)
-        self._tracking.nodes.speaks(name, who, self._clock(), site(request))
-        body = await whole_body(request, self._most_bytes, self._timeout_s, "tracker.status_bytes")
+    async def asker(self, request: Request, node_id: str) -> Access:
+        """Authenticate a request made on behalf of a node, other than a status.
+
+        Raises:
+            MalformedRequest: The node ID is invalid.
+            Forbidden: The node belongs to another client, or the token lacks the scope.
+            TooManyRequests: The node sends too many requests.
+        """
+        access = await self._authenticate_node(request, node_id)
+        self._tracker_state.nodes.asks(node_id, self._clock(), site(request))
+        return access
+
+    async def status(self, request: Request, node_id: str) -> tuple[Status, Access]:
+        """Authorize a status request, and return the parsed status with the client's access.
+
+        A status with many streams counts as several against the rate limit.
+        """
+        access = await self._authenticate_node(request, node_id)
+        self._tracker_state.nodes.speaks(node_id, access, self._clock(), site(request))
+        body = await whole_body(request, self._max_status_bytes, self._body_timeout_s, "tracker.status_bytes")
         address = request.client.host if request.client else None
-        self._quotas.received(who.client, address, len(body))
-        status = Status.read(name, body, self._limits)
-        self._spend(request, name, who, (len(status.streams) + len(status.carries)) // _NAMED)
-        self._check(name, who)  # it may have become another's while the body was under way
-        return status, who
+        self._quotas.received(access.client, address, len(body))
+        status = Status.read(node_id, body, self._limits)
+        self._charge_statuses(
+            request, node_id, access, (len(status.streams) + len(status.carries)) // _STREAMS_PER_STATUS_COST
+        )
+        self._check_node_owner(
+            node_id, access
+        )  # Another client may have taken the node ID during the upload.
+        return status, access
 
-    def proved(self, request: Request, name: str, who: Access, proofs: int) -> None:
-        """For what a node said, so many proofs had to be verified."""
-        self._spend(request, name, who, proofs // _PROOFS)
+    def proved(self, request: Request, node_id: str, access: Access, proofs: int) -> None:
+        """Count the key proofs that a status needed against the node's rate limit."""
+        self._charge_statuses(request, node_id, access, proofs // _PROOFS_PER_STATUS_COST)
 
-    def _spend(self, request: Request, name: str, who: Access, statuses: int) -> None:
-        self._tracking.nodes.spends(name, who, statuses, self._clock(), site(request))
+    def _charge_statuses(self, request: Request, node_id: str, access: Access, statuses: int) -> None:
+        self._tracker_state.nodes.spends(node_id, access, statuses, self._clock(), site(request))
 
-    async def _speaker(self, request: Request, name: str) -> Access:
-        who = await self.anybody(request)
-        if not is_node_id(name):
-            raise MalformedRequest(f"{name!r:.80} is no node's id: 1 to 64 letters, digits, '_', '-', '.'")
-        self._check(name, who)
-        return who
+    async def _authenticate_node(self, request: Request, node_id: str) -> Access:
+        access = await self.anybody(request)
+        if not is_node_id(node_id):
+            raise MalformedRequest(
+                f"{node_id!r:.80} is not a valid node ID: 1 to 64 letters, digits, '_', '-', '.'"
+            )
+        self._check_node_owner(node_id, access)
+        return access
 
-    def _check(self, name: str, who: Access) -> None:
-        holder = self._tracking.nodes.get(name)
-        self._access.node(name, who, holder.who if holder is not None else None)
+    def _check_node_owner(self, node_id: str, access: Access) -> None:
+        record = self._tracker_state.nodes.get(node_id)
+        self._access.node(node_id, access, record.who if record is not None else None)
 
 
 def site(request: Request) -> str:
-    """Where somebody asks from; "" where that is not known."""
+    """Return the network that a request comes from, for rate limits, or "" if it is unknown."""
     return site_of(request.client.host) if request.client else ""
 
 
 def parameter(request: Request, name: str) -> str:
-    """A parameter of the URL that must be there once.  Raises MalformedRequest."""
-    found = request.query_params.getlist(name)
-    if len(found) != 1:
-        raise MalformedRequest(f"the URL needs the parameter {name}, once")
-    return found[0]
+    """Return a query parameter. Raise MalformedRequest unless it occurs exactly once."""
+    values = request.query_params.getlist(name)
+    if len(values) != 1:
+        raise MalformedRequest(f"the URL needs the parameter {name} exactly once")
+    return values[0]
 
 
 def answer(document: dict[str, Any] | bytes) -> Response:
-    """A JSON document, or the bytes of one; no cache keeps it."""
+    """Build an uncacheable response from a JSON document or its encoded bytes."""
     body = document if isinstance(document, bytes) else json.dumps(document, separators=(",", ":")).encode()
     name, value = NO_SNIFFING
     return Response(body, headers={"Content-Type": JSON_TYPE, "Cache-Control": "no-store", name: value})

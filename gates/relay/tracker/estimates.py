@@ -1,7 +1,8 @@
-"""How long items take through a stream's overlay, by what the tracker knows of it: worked out beside the event loop, and kept.
+"""Cached estimates of the delivery delays in each stream's overlay, computed in a background thread.
 
-An overlay is copied on the loop, which takes some ms for thousands of nodes, and kept for a while; the fastest ways are found
-by a thread.  One stream at a time, so that no crowd of questions takes the processor.
+The event loop takes a snapshot of the overlay's links, which costs a few ms for thousands of nodes, and a
+thread computes the shortest paths. Only
+one computation runs at a time, so that many requests cannot monopolize the processor.
 """
 
 from __future__ import annotations
@@ -18,131 +19,132 @@ from triplewire.broker.errors import NotFound, Overloaded
 from triplewire.gates.relay.overlays.overlays import Overlays
 from triplewire.gates.relay.overlays.paths import Figures, Route, fastest, figures
 
-_MOST_ROUTES: Final = 16  # sources whose ways are kept, of all streams
-_MOST_COPIES: Final = 4  # streams whose links are kept for the next source
-_MOST_WAITING: Final = 64  # questions, until they have their turn
-# Nodes wait for what they miss by it: one that says that its links take a minute must not have all wait so long
-_MOST_P99_MS: Final = 1000.0
-_WHOLE: Final = 64  # nodes: the figures of so few are from all of them
-_OLD: Final = 12  # figures_s: delays change without links changing
+_MAX_CACHED_SOURCES: Final = 16  # for all streams together
+_MAX_CACHED_SNAPSHOTS: Final = 4  # reused for the next source in the same stream
+_MAX_QUEUED_REQUESTS: Final = 64
+# Nodes derive their wait for missing events from this value. One node that reports very slow links must not make
+# all wait that long.
+_MAX_P99_MS: Final = 1000.0
+_MAX_UNSAMPLED_NODES: Final = 64  # Larger overlays use a sample of sources.
+_UNCHANGED_AGE_FACTOR: Final = 12  # times tracker.figures_s; delays change even if links do not
 
 
 Links = dict[str, dict[str, float]]
 
 
 @dataclass(slots=True)
-class _Kept:
+class _CachedStatistics:
     version: int
     made: float
     figures: Figures
 
 
 class Estimates:
-    """Estimates the delays in all streams of a tracker; `clock` gives seconds."""
+    """Computes and caches the delivery delays in all of a tracker's streams. `clock` returns seconds."""
 
     def __init__(self, overlays: Overlays, config: TrackerConfig, clock: Callable[[], float]) -> None:
         self._overlays = overlays
         self._config = config
         self._clock = clock
-        self._figures: dict[str, _Kept] = {}
+        self._figures: dict[str, _CachedStatistics] = {}
         self._routes: OrderedDict[tuple[str, str], tuple[float, dict[str, Route]]] = OrderedDict()
         self._copies: OrderedDict[str, tuple[float, Links]] = OrderedDict()
-        self._one = asyncio.Lock()
-        self._waiting = 0
+        self._compute_lock = asyncio.Lock()
+        self._queued_requests = 0
 
     async def figures(self, stream: str) -> Figures:
-        """Of all pairs of nodes, from some sources; at most figures_s old, where something has changed.
+        """Return a stream's delay statistics, which lag behind changes of its links by at most `tracker.figures_s`.
 
         Raises:
-            NotFound: there is no such stream.
-            Overloaded: too many ask at once.
+            NotFound: The stream has no nodes.
+            Overloaded: Too many requests are waiting.
         """
-        kept = self._figures.get(stream)
-        if kept is not None and not self._is_old(kept, self._overlays.there(stream).version):
-            return kept.figures
-        async with self._turn():
+        cached = self._figures.get(stream)
+        if cached is not None and not self._is_stale(cached, self._overlays.there(stream).version):
+            return cached.figures
+        async with self._acquire_turn():
             overlay = self._overlays.there(stream)
-            kept = self._figures.get(stream)
-            if kept is None or self._is_old(kept, overlay.version):
+            cached = self._figures.get(stream)
+            if cached is None or self._is_stale(cached, overlay.version):
                 version = overlay.version
-                found = await asyncio.to_thread(self._worked_out, overlay.links())
-                kept = self._figures[stream] = _Kept(version, self._clock(), found)
-                overlay.p99_ms = min(round(found.p99_ms, 3), _MOST_P99_MS)
-        return kept.figures
+                statistics = await asyncio.to_thread(self._compute_statistics, overlay.links())
+                cached = self._figures[stream] = _CachedStatistics(version, self._clock(), statistics)
+                overlay.p99_ms = min(round(statistics.p99_ms, 3), _MAX_P99_MS)
+        return cached.figures
 
     async def routes(self, stream: str, source: str) -> dict[str, Route] | None:
-        """The fastest ways from a node to all others; None where it is not in the stream.
+        """Return the fastest routes from `source` to all other nodes, or None if it is not in the stream.
 
         Raises:
-            NotFound: there is no such stream.
-            Overloaded: too many ask at once.
+            NotFound: The stream has no nodes.
+            Overloaded: Too many requests are waiting.
         """
-        async with self._turn():
+        async with self._acquire_turn():
             overlay = self._overlays.there(stream)
             now = self._clock()
-            known = self._routes.get((stream, source))
-            if known is not None and now - known[0] < self._config.figures_s:
-                return known[1]
+            cached_routes = self._routes.get((stream, source))
+            if cached_routes is not None and now - cached_routes[0] < self._config.figures_s:
+                return cached_routes[1]
             if source not in overlay.members:
                 return None
             links = self._links(stream, source, now)
             hop_ms = self._config.hop_ms
-            found = await asyncio.to_thread(
+            routes = await asyncio.to_thread(
                 fastest, links.__getitem__, lambda a, b: links[a][b], source, hop_ms
             )
-            self._routes[stream, source] = (now, found)
+            self._routes[stream, source] = (now, routes)
             self._routes.move_to_end((stream, source))
-            if len(self._routes) > _MOST_ROUTES:
+            if len(self._routes) > _MAX_CACHED_SOURCES:
                 self._routes.popitem(last=False)
-            return found
+            return routes
 
     async def refresh(self) -> None:
-        """Work out anew what has changed, and let go of streams that are no more."""
+        """Recompute the stale statistics, and drop those of streams that have ended."""
         streams = self._overlays.names()
         for stream in self._figures.keys() - set(streams):
             del self._figures[stream]
         for stream in streams:
-            # It may have ended meanwhile; where too many ask, the next time comes
+            # The stream may have ended meanwhile. After an overload, the next refresh tries again.
             with contextlib.suppress(NotFound, Overloaded):
                 await self.figures(stream)
-        self._let_go(self._clock())
+        self._evict_stale(self._clock())
 
     @contextlib.asynccontextmanager
-    async def _turn(self) -> AsyncIterator[None]:
-        if self._waiting >= _MOST_WAITING:
-            raise Overloaded("too many ask how long items take: try again later")
-        self._waiting += 1
+    async def _acquire_turn(self) -> AsyncIterator[None]:
+        if self._queued_requests >= _MAX_QUEUED_REQUESTS:
+            raise Overloaded("too many latency requests are waiting; try again later")
+        self._queued_requests += 1
         try:
-            async with self._one:
+            async with self._compute_lock:
                 yield
         finally:
-            self._waiting -= 1
+            self._queued_requests -= 1
 
     def _links(self, stream: str, source: str, now: float) -> Links:
-        """The links of a stream, as they were some seconds ago, if the source was there."""
-        self._let_go(now)
+        """Return a recent snapshot of a stream's links, taking a new one if the cached one lacks `source`."""
+        self._evict_stale(now)
         if source not in self._copies.get(stream, (now, {}))[1]:
             self._copies[stream] = (now, self._overlays.there(stream).links())
             self._copies.move_to_end(stream)
-            if len(self._copies) > _MOST_COPIES:
+            if len(self._copies) > _MAX_CACHED_SNAPSHOTS:
                 self._copies.popitem(last=False)
         return self._copies[stream][1]
 
-    def _let_go(self, now: float) -> None:
-        for old in (self._copies, self._routes):
-            while old and now - next(iter(old.values()))[0] >= self._config.figures_s:
-                old.popitem(last=False)
+    def _evict_stale(self, now: float) -> None:
+        for cache in (self._copies, self._routes):
+            while cache and now - next(iter(cache.values()))[0] >= self._config.figures_s:
+                cache.popitem(last=False)
 
-    def _is_old(self, kept: _Kept, version: int) -> bool:
-        age_s = self._clock() - kept.made
-        most_s = self._config.figures_s * (_OLD if kept.version == version else 1)
-        return age_s >= most_s
+    def _is_stale(self, cached: _CachedStatistics, version: int) -> bool:
+        age_s = self._clock() - cached.made
+        max_age_s = self._config.figures_s * (_UNCHANGED_AGE_FACTOR if cached.version == version else 1)
+        return age_s >= max_age_s
 
-    def _worked_out(self, links: Links) -> Figures:
+    def _compute_statistics(self, links: Links) -> Figures:
         return figures(
             list(links),
             links.__getitem__,
             lambda a, b: links[a][b],
             self._config.hop_ms,
-            None if len(links) <= _WHOLE else self._config.figures_sources,
+            None if len(links) <= _MAX_UNSAMPLED_NODES else self._config.figures_sources,
         )

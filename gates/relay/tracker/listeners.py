@@ -1,6 +1,7 @@
-"""Nodes that listen for their instructions: server-sent events, one stream a node, which tell the newest state and no other.
+"""The server-sent event streams that push instructions to nodes, one for each node.
 
-What waits for a slow reader is a mark that there is something new, and what that is, is looked up when it can be sent.
+Only the newest instructions matter. So nothing is queued for a slow reader but a flag, and the instructions
+are built when they can be sent.
 """
 
 from __future__ import annotations
@@ -20,24 +21,28 @@ from .tracking import Tracking
 
 log = logging.getLogger("triplewire.gates.relay")
 
-EVENT_STREAM: Final = "text/event-stream"
-_STILL_HERE: Final = b": still here\n\n"
-_HEADERS: Final = (
-    (b"content-type", f"{EVENT_STREAM}; charset=utf-8".encode()),
+EVENT_STREAM_TYPE: Final = "text/event-stream"
+_KEEP_ALIVE_COMMENT: Final = b": still here\n\n"
+_RESPONSE_HEADERS: Final = (
+    (b"content-type", f"{EVENT_STREAM_TYPE}; charset=utf-8".encode()),
     (b"cache-control", b"no-store"),
-    (b"x-accel-buffering", b"no"),  # nginx would hold events back
+    (b"x-accel-buffering", b"no"),  # Otherwise nginx buffers the events.
 )
 
 
 class Listeners:
-    """All streams of instructions; `keep_alive_s` is after what silence a comment is sent, `send_s` how long that may take."""
+    """The open instruction streams of all nodes.
+
+    A stream sends a comment after `keep_alive_s` idle seconds, and is aborted if a write takes longer than
+    `send_timeout_s`.
+    """
 
     def __init__(
-        self, tracking: Tracking, clock: Callable[[], float], *, keep_alive_s: float, send_s: float
+        self, tracker_state: Tracking, clock: Callable[[], float], *, keep_alive_s: float, send_s: float
     ) -> None:
         self.keep_alive_s = keep_alive_s
         self.send_s = send_s
-        self._tracking = tracking
+        self._tracker_state = tracker_state
         self._clock = clock
         self._streams: dict[str, InstructionStream] = {}
         self._is_closed = False
@@ -46,107 +51,109 @@ class Listeners:
         return len(self._streams)
 
     def open(self, node: str, instance: str) -> InstructionStream:
-        """A stream for a node, in the place of one that it has.  Raises NotFound, Conflict or ShuttingDown."""
+        """Open a node's instruction stream, replacing its previous one. Raise NotFound, Conflict or ShuttingDown."""
         if self._is_closed:
             raise ShuttingDown("the tracker is shutting down")
-        holder = self._tracking.nodes.listen(node, instance)
-        before = self._streams.get(node)
-        if before is not None:
-            before.end()
-        stream = self._streams[node] = InstructionStream(self, node, holder)
+        record = self._tracker_state.nodes.listen(node, instance)
+        previous_stream = self._streams.get(node)
+        if previous_stream is not None:
+            previous_stream.end()
+        stream = self._streams[node] = InstructionStream(self, node, record)
         return stream
 
     def wake(self, nodes: Iterable[str]) -> None:
-        """These have to be told something, or are gone."""
+        """Wake the streams of nodes that have new instructions or have been removed."""
         for node in nodes:
             if (stream := self._streams.get(node)) is not None:
                 stream.wake()
 
     def close(self) -> None:
-        """All end, and none begins any more."""
+        """End all instruction streams, and refuse new ones."""
         self._is_closed = True
         for stream in self._streams.values():
             stream.end()
 
     def event(self, stream: InstructionStream) -> bytes | None:
-        """The instructions of now; None where the node is gone, also where it is back: then it opens another stream."""
-        if self._tracking.nodes.get(stream.node) is not stream.holder:
+        """Encode a node's current instructions as an event, or return None if the node was removed since the stream opened."""
+        if self._tracker_state.nodes.get(stream.node) is not stream.holder:
             return None
-        instructions = self._tracking.instructions(stream.node)
+        instructions = self._tracker_state.instructions(stream.node)
         return b"data: %b\n\n" % instructions.encode() if instructions is not None else None
 
     def ended(self, stream: InstructionStream) -> None:
-        """A stream is over, whoever ended it."""
+        """Unregister an instruction stream that has ended for any reason."""
         if self._streams.get(stream.node) is stream:
             del self._streams[stream.node]
-        self._tracking.nodes.unlisten(stream.holder, self._clock())
+        self._tracker_state.nodes.unlisten(stream.holder, self._clock())
 
 
 class InstructionStream(Response):
-    """The answer to one request for instructions: the first event is what holds now.  `holder` is who opened it."""
+    """The streaming response that sends one node its current instructions, and then each change."""
 
-    def __init__(self, listeners: Listeners, node: str, holder: Node) -> None:
+    def __init__(self, streams: Listeners, node: str, record: Node) -> None:
         super().__init__()
         self.node = node
-        self.holder = holder
-        self._listeners = listeners
-        self._news = asyncio.Event()
-        self._news.set()
+        self.holder = record
+        self._streams = streams
+        self._wakeup = asyncio.Event()
+        self._wakeup.set()
         self._is_ending = False
 
     def wake(self) -> None:
-        """There is something new."""
-        self._news.set()
+        """Make the stream send the node's current instructions."""
+        self._wakeup.set()
 
     def end(self) -> None:
-        """Nothing more will come."""
+        """Make the stream finish its response."""
         self._is_ending = True
-        self._news.set()
+        self._wakeup.set()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Send until the node hangs up, is gone, or the stream is ended."""
-        hung_up = asyncio.create_task(_hung_up(receive))
+        """Send events until the node disconnects or is removed, or the stream is ended."""
+        disconnected = asyncio.create_task(_wait_for_disconnect(receive))
         try:
-            async with asyncio.timeout(None) as limit:
-                await self._send_all(send, limit, hung_up)
+            async with asyncio.timeout(None) as send_timeout:
+                await self._send_events(send, send_timeout, disconnected)
         except TimeoutError:
-            log.warning("! the node %s does not read its instructions: its connection is cut", self.node)
+            log.warning("node %s is not reading its instructions; aborting its connection", self.node)
             abort = scope.get("extensions", {}).get("triplewire.abort")
             if abort is not None:
                 abort()
         finally:
-            hung_up.cancel()
-            self._listeners.ended(self)
+            disconnected.cancel()
+            self._streams.ended(self)
 
-    async def _send_all(self, send: Send, limit: asyncio.Timeout, hung_up: asyncio.Task[None]) -> None:
-        await send({"type": "http.response.start", "status": 200, "headers": _HEADERS})
-        while not hung_up.done():
-            data = _STILL_HERE
-            if self._news.is_set():
-                self._news.clear()
-                found = None if self._is_ending else self._listeners.event(self)
-                if found is None:
+    async def _send_events(
+        self, send: Send, send_timeout: asyncio.Timeout, disconnected: asyncio.Task[None]
+    ) -> None:
+        await send({"type": "http.response.start", "status": 200, "headers": _RESPONSE_HEADERS})
+        while not disconnected.done():
+            data = _KEEP_ALIVE_COMMENT
+            if self._wakeup.is_set():
+                self._wakeup.clear()
+                event = None if self._is_ending else self._streams.event(self)
+                if event is None:
                     break
-                data = found
-            limit.reschedule(asyncio.get_running_loop().time() + self._listeners.send_s)
+                data = event
+            send_timeout.reschedule(asyncio.get_running_loop().time() + self._streams.send_s)
             await send({"type": "http.response.body", "body": data, "more_body": True})
-            limit.reschedule(None)
-            await self._wait(hung_up)
+            send_timeout.reschedule(None)
+            await self._wait_for_wakeup(disconnected)
         await send({"type": "http.response.body", "body": b"", "more_body": False})
 
-    async def _wait(self, hung_up: asyncio.Task[None]) -> None:
-        """For news, for the end, or until a sign of life is due."""
-        news = asyncio.create_task(self._news.wait())
+    async def _wait_for_wakeup(self, disconnected: asyncio.Task[None]) -> None:
+        """Wait for new instructions, a disconnect, or the time for the next keep-alive comment."""
+        woken = asyncio.create_task(self._wakeup.wait())
         try:
             await asyncio.wait(
-                {news, hung_up},
-                timeout=self._listeners.keep_alive_s,
+                {woken, disconnected},
+                timeout=self._streams.keep_alive_s,
                 return_when=asyncio.FIRST_COMPLETED,
             )
         finally:
-            news.cancel()
+            woken.cancel()
 
 
-async def _hung_up(receive: Receive) -> None:
+async def _wait_for_disconnect(receive: Receive) -> None:
     while (await receive())["type"] != "http.disconnect":
         pass

@@ -1,4 +1,4 @@
-"""A tracker's figures in the Prometheus text format: what its state tells, read when somebody asks."""
+"""A tracker's Prometheus metrics, which are read from its state at each scrape."""
 
 from __future__ import annotations
 
@@ -10,49 +10,57 @@ from prometheus_client.core import CounterMetricFamily
 
 from triplewire.gates.web.exposition import Exposition, build_info, figure
 
-# Where it is in the state, its name, and what it is.
+# The key in the tracker's state, the metric's name, and its description.
 _FIGURES = (
     ("nodes", "nodes", "Nodes that are alive"),
     ("listeners", "listeners", "Nodes that listen for instructions"),
     ("streams", "streams", "Streams that have nodes"),
-    ("members", "members", "Nodes in streams, counted in each"),
-    ("links", "links", "Pairs of nodes that are neighbours in some stream"),
-    ("collecting", "collecting", "Streams whose nodes only tell what they have, as after a start"),
-    ("statuses", "statuses_total", "Statuses that were taken"),
-    ("late", "late_statuses_total", "Statuses that came after a newer one, and changed nothing"),
-    ("joins", "joins_total", "Times a node came into a stream"),
+    ("members", "members", "Nodes in streams, counted once for each stream"),
+    ("links", "links", "Pairs of nodes that are neighbors in at least one stream"),
+    (
+        "collecting",
+        "collecting",
+        "Streams in a grace period, in which nodes only report their existing links",
+    ),
+    ("statuses", "statuses_total", "Statuses that were accepted"),
+    ("late", "late_statuses_total", "Statuses that were ignored because a newer one had arrived"),
+    ("joins", "joins_total", "Times a node joined a stream"),
     ("leaves", "leaves_total", "Times a node left a stream"),
     (
         "put_off",
         "joins_put_off_total",
-        "Times a node would come into a stream too often, and was not let in yet",
+        "Joins that were postponed because a node joined too often",
     ),
-    ("gone", "gone_total", "Nodes that fell silent"),
-    ("changes", "changes_total", "Times that a node's neighbours in a stream became others"),
-    ("instructed", "instructions_total", "Instructions that nodes were given"),
+    ("gone", "gone_total", "Nodes that were removed after a timeout"),
+    ("changes", "changes_total", "Changes of a node's neighbors in a stream"),
+    ("instructed", "instructions_total", "Instructions sent to nodes"),
     ("signed", "signed_total", "Tickets and certificates that were signed"),
-    ("proofs", "proofs_total", "Proofs of publishing nodes that were verified"),
-    ("unproven", "unproven_total", "Certificates refused, as the node did not prove to have the key"),
-    ("refused_pairs", "refused_pairs_total", "Neighbours that got others, as they had no link"),
+    ("proofs", "proofs_total", "Key proofs of publishing nodes that were verified"),
+    ("unproven", "unproven_total", "Certificates refused because the node's key proof was wrong"),
+    (
+        "refused_pairs",
+        "refused_pairs_total",
+        "Pairs of neighbors that were separated because they could not link",
+    ),
     ("improvements", "improvements_total", "Exchanges of links for better ones"),
-    ("sent", "redirects_total", "Consumers that were sent to a node"),
-    ("not_sent", "redirects_failed_total", "Consumers for whom there was no node"),
+    ("sent", "redirects_total", "Consumers that were redirected to a node"),
+    ("not_sent", "redirects_failed_total", "Consumers for which no node was available"),
 )
 
 
 class TrackerMetrics:
-    """Collects the figures for Prometheus from `state`, which is what /health tells administrators."""
+    """Prometheus collector for a tracker. `get_state` returns the values that `/health` shows to administrators."""
 
-    def __init__(self, state: Callable[[], dict[str, Any]]) -> None:
-        self._state = state
+    def __init__(self, get_state: Callable[[], dict[str, Any]]) -> None:
+        self._get_state = get_state
         self.page = Exposition(self).page
 
     def collect(self) -> Iterator[Metric]:
-        """The figures of this moment (the interface of a Prometheus collector)."""
-        state = self._state()
+        """Yield the tracker's current metrics."""
+        state = self._get_state()
         yield build_info("triplewire_tracker_")
-        for place, name, meaning in _FIGURES:
-            yield figure(f"triplewire_tracker_{name}", meaning, state[place])
+        for key, name, description in _FIGURES:
+            yield figure(f"triplewire_tracker_{name}", description, state[key])
         refused = CounterMetricFamily(
             "triplewire_tracker_refused", "Requests that were answered by an error", labels=["code"]
         )

@@ -1,6 +1,6 @@
-"""The nodes that a tracker knows: each by its newest status, whether it is alive, and how often it may speak.
+"""The tracker's table of live nodes, with their newest statuses, timeouts and rate limits.
 
-Moments are in seconds of one clock that never goes back.
+Times are seconds on a monotonic clock.
 """
 
 from __future__ import annotations
@@ -18,19 +18,24 @@ from triplewire.gates.relay.protocol.statuses import Status
 
 from .access import Everybody, Judge
 
-Owner = tuple[str, str]
+NodeOwner = tuple[str, str]
 
-_BURST_S = 1.0  # what may come in so much time may come at once
-_CARRIED = 10  # tracker.streams: different ones that are remembered
-_LATELY_S = 30.0  # after which half of those that were sent to a node are thought to be gone
+_BURST_WINDOW_S = 1.0  # The requests allowed in this time may all arrive at once.
+_OFFERED_STREAMS_FACTOR = 10  # This many times tracker.streams different offered streams are remembered.
+_REDIRECT_HALF_LIFE_S = 30.0  # Half of the redirected consumers are assumed to have left after this time.
 
 
 @dataclass(slots=True)
 class Node:
-    """A node that is alive: its newest status, whose it is, the streams that it may not be in with the reasons.
+    """The tracker's record of one live node.
 
-    `listening` is how many streams of instructions it has open, `capacity` how many consumers it is believed to take.
-    `sent` are the consumers that were sent there since its status, `lately` those before: it has so many whatever it says.
+    Attributes:
+        access: Scopes and rights of the client that runs the node.
+        refusal_reasons: Why the node may not join a stream, by stream.
+        capacity: Number of consumers that the node accepts, capped by `tracker.capacity`.
+        redirects_since_status: Consumers redirected to the node since its last status.
+        earlier_redirects: Decaying count of the redirects before that. It is a lower bound on the node's
+            consumers, whatever the node reports.
     """
 
     status: Status
@@ -44,36 +49,38 @@ class Node:
     consumers: int = 0
     sent: int = 0
     lately: float = 0.0
-    owner: Owner | None = field(init=False)
+    owner: NodeOwner | None = field(init=False)
 
     def __post_init__(self) -> None:
         self.owner = owner_of(self.who)
 
     @property
     def load(self) -> float:
-        """The part of its capacity that is taken; more than 1 where it has more consumers than it wants."""
-        taken = max(self.consumers, self.lately) + self.sent
-        return taken / self.capacity if self.capacity else 1.0 + taken
+        """Fraction of the node's capacity that is in use. It exceeds 1 if the node has more consumers than it wants."""
+        used_capacity = max(self.consumers, self.lately) + self.sent
+        return used_capacity / self.capacity if self.capacity else 1.0 + used_capacity
 
 
 class Nodes:
-    """Those that are alive, by their ids; those that were silent for longest come first."""
+    """The live nodes by ID, ordered by the time of their last status."""
 
-    def __init__(self, config: TrackerConfig, delays: Delays, judge: Judge | None = None) -> None:
+    def __init__(self, config: TrackerConfig, delays: Delays, policy: Judge | None = None) -> None:
         self._config = config
         self._delays = delays
-        self._judge: Judge = judge or Everybody()
+        self._policy: Judge = policy or Everybody()
         self._nodes: OrderedDict[str, Node] = OrderedDict()
-        self._ended: OrderedDict[str, float] = OrderedDict()  # whose instructions have ended, and when
-        self._looked = 0.0  # for who is gone
-        self._owned: Counter[Owner] = Counter()
+        self._stream_ended_at: OrderedDict[str, float] = (
+            OrderedDict()
+        )  # when a node's instruction stream closed
+        self._last_check_at = 0.0  # of `find_dead_nodes`
+        self._owned: Counter[NodeOwner] = Counter()
         self._regions: Counter[str] = Counter()
-        self._carriers: dict[str, dict[str, Owner | None]] = {}
+        self._carriers: dict[str, dict[str, NodeOwner | None]] = {}
         self._carried = Holders()
-        step_s, at_once = 1 / config.statuses_per_s, _BURST_S * config.statuses_per_s
-        self._statuses = RateLimits(step_s, at_once)
-        self._of_clients = RateLimits(step_s, at_once)
-        self._questions = RateLimits(step_s, at_once)
+        interval_s, burst = 1 / config.statuses_per_s, _BURST_WINDOW_S * config.statuses_per_s
+        self._statuses = RateLimits(interval_s, burst)
+        self._of_clients = RateLimits(interval_s, burst)
+        self._request_limiter = RateLimits(interval_s, burst)
 
     def __len__(self) -> int:
         return len(self._nodes)
@@ -82,163 +89,169 @@ class Nodes:
         return iter(self._nodes)
 
     def get(self, node: str) -> Node | None:
-        """None where it is not alive."""
+        """Return a node's record, or None if the node is not alive."""
         return self._nodes.get(node)
 
     def alive(self, node: str, instance: str) -> Node:
-        """The node, as this process.
+        """Return the record of a node that is alive as the process `instance`.
 
         Raises:
-            NotFound: it is not alive.
-            Conflict: it is alive as another process.
+            NotFound: The node is not alive.
+            Conflict: The node is alive as another process.
         """
-        found = self._nodes.get(node)
-        if found is None:
-            raise NotFound(f"there is no node {node!r:.80}: it has to tell its status first")
-        if found.status.instance != instance:
-            raise _in_use(node)
-        return found
+        record = self._nodes.get(node)
+        if record is None:
+            raise NotFound(f"there is no node {node!r:.80}: it has to send its status first")
+        if record.status.instance != instance:
+            raise _build_in_use_error(node)
+        return record
 
-    def speaks(self, node: str, who: Access, now: float, site: str = "") -> None:
-        """A node says how it is; what it said lately counts also where it has left meanwhile.
+    def speaks(self, node: str, access: Access, now: float, site: str = "") -> None:
+        """Count a status against the rate limits of its node and its client. The counts outlive the node.
 
-        A client may speak as often as all its nodes that are alive, and once more: names are free.  What is said under a
-        node's name at another `site` than its own takes nothing from it.
+        Node IDs cost nothing, so a client is limited too, to the rate of its live nodes plus one. A node's
+        limit is separate for each `site`, so that
+        requests from elsewhere cannot use it up.
 
         Raises:
-            TooManyRequests: the node or its client does so too often.
+            TooManyRequests: The node or its client sends statuses too often.
         """
-        owner = owner_of(who)
+        owner = owner_of(access)
         if owner is not None and self._of_clients.has_spent(owner, now):
-            raise self._too_often(f"the client {who.client!r:.80}", "speaks for its nodes", " for each")
+            raise self._build_rate_error(
+                f"the client {access.client!r:.80}", "sends a status", " for each of its nodes"
+            )
         if not self._statuses.may((node, site), now):
-            raise self._too_often(f"the node {node!r:.80}", "speaks")
-        self._spend(owner, 1, now)
+            raise self._build_rate_error(f"the node {node!r:.80}", "sends a status")
+        self._charge_client(owner, 1, now)
 
-    def spends(self, node: str, who: Access, statuses: int, now: float, site: str = "") -> None:
-        """What it said takes as long as so many statuses more."""
+    def spends(self, node: str, access: Access, statuses: int, now: float, site: str = "") -> None:
+        """Count additional statuses against the limits of a node and its client, for a status that was expensive."""
         self._statuses.spend((node, site), statuses, now)
-        self._spend(owner_of(who), statuses, now)
+        self._charge_client(owner_of(access), statuses, now)
 
     def asks(self, node: str, now: float, site: str = "") -> None:
-        """A node asks for something else: as often, and apart from that, so that nothing takes its heartbeats from it.
+        """Count a request other than a status. It has its own rate limit, so that it cannot crowd out heartbeats.
 
         Raises:
-            TooManyRequests: it does so too often.
+            TooManyRequests: The node sends requests too often.
         """
-        if not self._questions.may((node, site), now):
-            raise self._too_often(f"the node {node!r:.80}", "asks")
+        if not self._request_limiter.may((node, site), now):
+            raise self._build_rate_error(f"the node {node!r:.80}", "sends a request")
 
-    def is_taken(self, status: Status, who: Access) -> bool:
-        """Whether another process has to leave first, which is dead.
+    def is_taken(self, status: Status, access: Access) -> bool:
+        """Check that a status can be accepted, and return whether an outdated record of its node must be removed first.
 
         Raises:
-            Conflict: it is alive.
-            TooManyRequests: there are as many nodes as there may be, or as many of this client.
+            Conflict: Another process is alive under the same node ID.
+            TooManyRequests: The tracker or the client has reached its maximum number of nodes.
         """
-        known = self._nodes.get(status.node)
-        if known is None:
+        record = self._nodes.get(status.node)
+        if record is None:
             if len(self._nodes) >= self._config.nodes:
                 raise TooManyRequests(
-                    f"there are {self._config.nodes} nodes, and no more may come (tracker.nodes)"
+                    f"there are {self._config.nodes} nodes, and no more are allowed (tracker.nodes)"
                 )
-            owner, most = owner_of(who), self._config.client_nodes
-            if most and owner is not None and self._owned[owner] >= most:
+            owner, limit = owner_of(access), self._config.client_nodes
+            if limit and owner is not None and self._owned[owner] >= limit:
                 raise TooManyRequests(
-                    f"the client {who.client!r:.80} has {most} nodes, and no more of it may come (tracker.client_nodes)"
+                    f"the client {access.client!r:.80} has {limit} nodes, and no more are allowed (tracker.client_nodes)"
                 )
             return False
-        if known.status.instance == status.instance:
-            # Others were told where it takes links
-            return known.status.links_at != status.links_at
-        if known.listening or not known.has_listened:
-            raise _in_use(status.node)
+        if record.status.instance == status.instance:
+            # If the link URL has changed, the node's neighbors need new instructions.
+            return record.status.links_at != status.links_at
+        if record.listening or not record.has_listened:
+            raise _build_in_use_error(status.node)
         return True
 
-    def tell(self, status: Status, who: Access, now: float) -> tuple[Node, bool]:
-        """A node's status; the node, and whether the status is a new one and not one that comes late."""
-        known = self._nodes.get(status.node)
-        if known is None:
-            known = self._nodes[status.node] = Node(status, who, now)
-            self._own(who, 1)
+    def tell(self, status: Status, access: Access, now: float) -> tuple[Node, bool]:
+        """Store a node's status. Return the node's record, and False if the status was late and has been ignored."""
+        record = self._nodes.get(status.node)
+        if record is None:
+            record = self._nodes[status.node] = Node(status, access, now)
+            self._own(access, 1)
             self._place(status.region)
             self._delays.place(status.node, status.region)
-        elif status.number and status.number <= known.status.number:
-            return known, False
+        elif status.number and status.number <= record.status.number:
+            return record, False
         else:
-            self._uncarry(known.status)
-            if known.status.region != status.region:
-                self._displace(known.status.region)
+            self._remove_offers(record.status)
+            if record.status.region != status.region:
+                self._remove_from_region(record.status.region)
                 self._place(status.region)
                 self._delays.place(status.node, status.region)
-        self._carry(status, who, known.owner)
-        known.lately = (known.lately + known.sent) * 0.5 ** ((now - known.seen) / _LATELY_S)
-        known.status, known.who, known.seen = status, who, now
-        known.capacity = min(status.capacity, self._config.capacity)
-        known.consumers = sum(one.consumers for one in status.streams.values())
-        known.sent = 0
+        self._add_offers(status, access, record.owner)
+        record.lately = (record.lately + record.sent) * 0.5 ** ((now - record.seen) / _REDIRECT_HALF_LIFE_S)
+        record.status, record.who, record.seen = status, access, now
+        record.capacity = min(status.capacity, self._config.capacity)
+        record.consumers = sum(stream_status.consumers for stream_status in status.streams.values())
+        record.sent = 0
         self._nodes.move_to_end(status.node)
-        return known, True
+        return record, True
 
     def remove(self, node: str) -> Node | None:
-        """The node is gone."""
-        known = self._nodes.pop(node, None)
-        if known is not None:
-            self._ended.pop(node, None)
-            self._own(known.who, -1)
-            self._uncarry(known.status)
-            self._displace(known.status.region)
+        """Remove a node, and return its record if it was alive."""
+        record = self._nodes.pop(node, None)
+        if record is not None:
+            self._stream_ended_at.pop(node, None)
+            self._own(record.who, -1)
+            self._remove_offers(record.status)
+            self._remove_from_region(record.status.region)
             self._delays.forget(node)
-        return known
+        return record
 
     def listen(self, node: str, instance: str) -> Node:
-        """The node opens a stream of instructions.  Raises NotFound or Conflict."""
-        found = self.alive(node, instance)
-        found.listening += 1
-        found.has_listened = True
-        self._ended.pop(node, None)
-        return found
+        """Record that a node has opened an instruction stream. Raise NotFound or Conflict."""
+        record = self.alive(node, instance)
+        record.listening += 1
+        record.has_listened = True
+        self._stream_ended_at.pop(node, None)
+        return record
 
-    def unlisten(self, node: Node, now: float) -> None:
-        """A stream of instructions has ended, which the node opened; it may be gone, or there anew, meanwhile."""
-        node.listening -= 1
-        if not node.listening and self._nodes.get(node.status.node) is node:
-            self._ended[node.status.node] = now
+    def unlisten(self, record: Node, now: float) -> None:
+        """Record the end of a node's instruction stream. The node may have been removed or replaced meanwhile."""
+        record.listening -= 1
+        if not record.listening and self._nodes.get(record.status.node) is record:
+            self._stream_ended_at[record.status.node] = now
 
     def gone(self, now: float) -> list[str]:
-        """Those that are silent for too long, or have let their instructions end; while nobody looked, nobody was heard."""
-        missed_s, self._looked = now - self._looked, now
-        if missed_s > self._config.heartbeat_s:
-            for known in self._nodes.values():
-                known.seen = min(known.seen + missed_s, now)
-            for node, ended in self._ended.items():
-                self._ended[node] = min(ended + missed_s, now)
-        found = dict.fromkeys(_until(self._ended.items(), now - self._config.gone_s))
-        seen = ((node, known.seen) for node, known in self._nodes.items())
-        found.update(dict.fromkeys(_until(seen, now - self._config.silent_s)))
-        return list(found)
+        """Return the nodes that have been silent, or without their instruction stream, for too long.
+
+        Time during which the tracker itself was stalled does not count.
+        """
+        stall_s, self._last_check_at = now - self._last_check_at, now
+        if stall_s > self._config.heartbeat_s:
+            for record in self._nodes.values():
+                record.seen = min(record.seen + stall_s, now)
+            for node, ended_at in self._stream_ended_at.items():
+                self._stream_ended_at[node] = min(ended_at + stall_s, now)
+        dead_nodes = dict.fromkeys(_until(self._stream_ended_at.items(), now - self._config.gone_s))
+        last_seen_times = ((node, record.seen) for node, record in self._nodes.items())
+        dead_nodes.update(dict.fromkeys(_until(last_seen_times, now - self._config.silent_s)))
+        return list(dead_nodes)
 
     def carriers(self, stream: str) -> list[str]:
-        """Those that would join a stream once somebody follows there."""
+        """Return the nodes that would join a stream if a consumer came to them."""
         return list(self._carriers.get(stream, ()))
 
     def far_ms(self, region: str, node: str) -> float:
-        """The delay from a place in this region to a node; "" is anywhere."""
-        # No node's id has this sign
+        """Estimate the delay from a consumer in `region` to a node. It is 0 if the region is unknown."""
+        # A pseudo-node stands for each region. Its name cannot clash, because node IDs contain no "@".
         return self._delays.between(f"@{region}", node) if region else 0.0
 
-    def _too_often(self, who: str, does: str, each: str = "") -> TooManyRequests:
+    def _build_rate_error(self, subject: str, action: str, suffix: str = "") -> TooManyRequests:
         return TooManyRequests(
-            f"{who} {does} more than {self._config.statuses_per_s:g} times a second{each}"
+            f"{subject} {action} more than {self._config.statuses_per_s:g} times a second{suffix}"
             " (tracker.statuses_per_s)"
         )
 
-    def _spend(self, owner: Owner | None, times: int, now: float) -> None:
+    def _charge_client(self, owner: NodeOwner | None, statuses: int, now: float) -> None:
         if owner is not None:
-            self._of_clients.spend(owner, times / (1 + self._owned[owner]), now)
+            self._of_clients.spend(owner, statuses / (1 + self._owned[owner]), now)
 
-    def _own(self, who: Access, change: int) -> None:
-        owner = owner_of(who)
+    def _own(self, access: Access, change: int) -> None:
+        owner = owner_of(access)
         if owner is not None:
             self._owned[owner] += change
             if not self._owned[owner]:
@@ -249,87 +262,88 @@ class Nodes:
         if region and self._regions[region] == 1:
             self._delays.place(f"@{region}", region)
 
-    def _displace(self, region: str) -> None:
+    def _remove_from_region(self, region: str) -> None:
         self._regions[region] -= 1
         if not self._regions[region]:
             del self._regions[region]
             self._delays.forget(f"@{region}")
 
-    def _carry(self, status: Status, who: Access, owner: Owner | None) -> None:
+    def _add_offers(self, status: Status, access: Access, owner: NodeOwner | None) -> None:
         for stream in status.carries[: self._config.node_streams]:
-            if self._has_room(stream, owner) and not self._judge.refusal(stream, who):
-                carriers = self._carriers.setdefault(stream, {})
-                if status.node not in carriers:
-                    carriers[status.node] = owner
+            if self._can_remember_offer(stream, owner) and not self._policy.refusal(stream, access):
+                offering_nodes = self._carriers.setdefault(stream, {})
+                if status.node not in offering_nodes:
+                    offering_nodes[status.node] = owner
                     self._carried.hold(stream, owner)
 
-    def _has_room(self, stream: str, owner: Owner | None) -> bool:
-        if stream in self._carriers or self._judge.registered(stream):
+    def _can_remember_offer(self, stream: str, owner: NodeOwner | None) -> bool:
+        if stream in self._carriers or self._policy.registered(stream):
             return True
-        most = self._config.client_streams if owner is not None else 0
-        if most and self._carried.count(owner) >= _CARRIED * most:
+        limit = self._config.client_streams if owner is not None else 0
+        if limit and self._carried.count(owner) >= _OFFERED_STREAMS_FACTOR * limit:
             return False
-        return len(self._carriers) < _CARRIED * self._config.streams
+        return len(self._carriers) < _OFFERED_STREAMS_FACTOR * self._config.streams
 
-    def _uncarry(self, status: Status) -> None:
+    def _remove_offers(self, status: Status) -> None:
         for stream in status.carries:
-            carriers = self._carriers.get(stream, {})
-            if status.node in carriers:
-                self._carried.let_go(stream, carriers.pop(status.node))
-            if not carriers:
+            offering_nodes = self._carriers.get(stream, {})
+            if status.node in offering_nodes:
+                self._carried.let_go(stream, offering_nodes.pop(status.node))
+            if not offering_nodes:
                 self._carriers.pop(stream, None)
 
 
-def _until(times: Iterable[tuple[str, float]], moment: float) -> Iterator[str]:
+def _until(times: Iterable[tuple[str, float]], deadline: float) -> Iterator[str]:
     for node, time in times:
-        if time > moment:
+        if time > deadline:
             return
         yield node
 
 
-def owner_of(who: Access) -> Owner | None:
-    """Whose nodes are counted together; None where nobody has to say who they are."""
-    return (who.issuer, who.client) if who.client else None
+def owner_of(access: Access) -> NodeOwner | None:
+    """Return the issuer and client ID whose nodes share quotas, or None if clients are not authenticated."""
+    return (access.issuer, access.client) if access.client else None
 
 
-def _in_use(node: str) -> Conflict:
+def _build_in_use_error(node: str) -> Conflict:
     return Conflict(f"the node {node!r:.80} is alive as another process", code="node_in_use")
 
 
 class Holders:
-    """Whose the names in a table are: each counts for one of those that hold it, and of these for the one that came first.
+    """Counts names against quotas, charging each name to the earliest of its current holders.
 
-    So what somebody has made up counts for it, whoever else comes to hold it, and nobody is charged with what others
-    hold alone.  Each may hold a name several times, and lets go of it as often.
+    A client thus pays for the stream names that it invents, even if others join them, and never pays for
+    names that only others hold. A holder can
+    acquire a name several times, and must release it as often.
     """
 
     def __init__(self) -> None:
         self._holders: dict[str, dict[Hashable, int]] = {}
         self._counts: Counter[Hashable] = Counter()
 
-    def count(self, who: Hashable) -> int:
-        """How many names count for it."""
-        return self._counts[who]
+    def count(self, holder: Hashable) -> int:
+        """Return how many names are charged to `holder`."""
+        return self._counts[holder]
 
-    def hold(self, name: str, who: Hashable) -> None:
-        """Once more."""
+    def hold(self, name: str, holder: Hashable) -> None:
+        """Record that `holder` holds `name` once more."""
         holders = self._holders.setdefault(name, {})
         if not holders:
-            self._counts[who] += 1
-        holders[who] = holders.get(who, 0) + 1
+            self._counts[holder] += 1
+        holders[holder] = holders.get(holder, 0) + 1
 
-    def let_go(self, name: str, who: Hashable) -> None:
-        """Once less."""
+    def let_go(self, name: str, holder: Hashable) -> None:
+        """Record that `holder` holds `name` once less. After its last release, the next holder is charged."""
         holders = self._holders[name]
-        holders[who] -= 1
-        if holders[who]:
+        holders[holder] -= 1
+        if holders[holder]:
             return
-        first = next(iter(holders))
-        del holders[who]
-        if first == who:
-            self._counts[who] -= 1
-            if not self._counts[who]:
-                del self._counts[who]
+        charged_holder = next(iter(holders))
+        del holders[holder]
+        if charged_holder == holder:
+            self._counts[holder] -= 1
+            if not self._counts[holder]:
+                del self._counts[holder]
             if holders:
                 self._counts[next(iter(holders))] += 1
             else:

@@ -1,11 +1,13 @@
-"""Which node a consumer is sent to: a near one that is not full, and never all of a crowd to the same one.
+"""Choice of the node to which a consumer is redirected: one that is near and not full.
 
-What counts is the delay between the regions, and how full a node is, as if consumers waited in a queue there: next to
-nothing for a half empty one, and more than any distance for a full one.  Those that were sent to a node count as its
-consumers until its next status, or a crowd that comes within a second would be sent to one node; and for a while after it,
-whatever that says.  Nodes that are about as good are chosen at random: nobody has all consumers by being better by a hair.
+A node's cost is the delay between the regions plus a queueing penalty for its load. The penalty is small for
+a half-empty node, and exceeds any
+distance for a full one. Redirected consumers count toward a node's load until its next status, and for a
+while afterwards whatever it reports.
+Otherwise a crowd that arrives within a second would all go to one node. Near ties are broken at random.
 
-A node that no other has a link with has nothing to give, and so has room: where others of its stream have links, it comes last.
+A node without links has no events to deliver, and therefore looks attractively empty. It is chosen last if
+other nodes of the stream have links.
 """
 
 from __future__ import annotations
@@ -19,82 +21,87 @@ from triplewire.gates.relay.overlays.overlays import Overlays
 from .access import Judge
 from .nodes import Node, Nodes
 
-_LOOKED_AT = 256  # nodes, of more: the best of so many is about as good as the best of all
-# A node that is half full is as good as one that is empty and so much farther off
-_HALF_FULL_MS = 20.0
-_AS_GOOD_MS = 1.0
+_MAX_CANDIDATES = 256  # The best of a sample of this size is about as good as the best of all nodes.
+# A half-full node is as good as an empty one that is this much farther away.
+_HALF_LOAD_PENALTY_MS = 20.0
+_TIE_BREAK_JITTER_MS = 1.0
 
 
 class Redirects:
-    """Chooses a consumer's node among those of a stream, and those that carry it."""
+    """Chooses the node for each consumer, among a stream's members and the nodes that offer to join it."""
 
     def __init__(
-        self, nodes: Nodes, overlays: Overlays, judge: Judge, rng: random.Random, counts: Counts
+        self, nodes: Nodes, overlays: Overlays, policy: Judge, rng: random.Random, counts: Counts
     ) -> None:
         self._nodes = nodes
         self._overlays = overlays
-        self._judge = judge
+        self._policy = policy
         self._rng = rng
         self._counts = counts
 
     def best(
         self, stream: str, region: str = "", avoid: Iterable[str] = (), *, counts: bool = True
     ) -> tuple[str, str] | None:
-        """Where a consumer of a stream should go: a node and the base URL of its stream port; None where there is none.
+        """Return the ID and stream URL of the best node for a consumer, or None if no node is available.
 
-        What is to be avoided is named by either.  Unless it `counts`, the node is thought to have no consumer more by it.
+        `avoid` lists node IDs or stream URLs. With `count_as_load`, the consumer is added to the node's load.
         """
         avoided = {*avoid}
-        found = self._with_room(stream, region, avoided)
-        if found is None:
+        candidate = self._choose_by_priority(stream, region, avoided)
+        if candidate is None:
             self._counts.not_sent += 1
             return None
-        name, node = found
+        name, node = candidate
         node.sent += counts
         self._counts.sent += 1
         return name, node.status.streams_at
 
-    def _with_room(self, stream: str, region: str, avoided: set[str]) -> tuple[str, Node] | None:
-        """The one that is over by the least where none has."""
-        members, carriers = self._overlays.members(stream), self._nodes.carriers(stream)
+    def _choose_by_priority(self, stream: str, region: str, avoided: set[str]) -> tuple[str, Node] | None:
+        """Prefer a linked member with capacity, then an offering node, then the least overloaded, then an unlinked member."""
+        members, offering_nodes = self._overlays.members(stream), self._nodes.carriers(stream)
         overlay = self._overlays.get(stream)
-        is_reached = overlay.is_reached if overlay is not None else _anyone
-        if not any(map(is_reached, members)):  # nobody is: they have just come, or there is but one
-            is_reached = _anyone
-        full: list[tuple[str, Node]] = []
-        for names, may in ((members, is_reached), (carriers, _anyone)):
-            found = self._among(stream, region, names, avoided, may)
-            if found is not None and found[1].load < 1.0:
-                return found
-            full += [found] if found is not None else []
-        if full:
-            return min(full, key=lambda found: found[1].load)
-        return self._among(stream, region, members, avoided, lambda name: not is_reached(name))
+        has_links = overlay.is_reached if overlay is not None else _accept_any
+        if not any(map(has_links, members)):  # The members have just joined, or there is only one.
+            has_links = _accept_any
+        full_candidates: list[tuple[str, Node]] = []
+        for node_ids, is_eligible in ((members, has_links), (offering_nodes, _accept_any)):
+            candidate = self._choose_from_sample(stream, region, node_ids, avoided, is_eligible)
+            if candidate is not None and candidate[1].load < 1.0:
+                return candidate
+            full_candidates += [candidate] if candidate is not None else []
+        if full_candidates:
+            return min(full_candidates, key=lambda candidate: candidate[1].load)
+        return self._choose_from_sample(stream, region, members, avoided, lambda name: not has_links(name))
 
-    def _among(
-        self, stream: str, region: str, names: Sequence[str], avoided: set[str], may: Callable[[str], bool]
+    def _choose_from_sample(
+        self,
+        stream: str,
+        region: str,
+        node_ids: Sequence[str],
+        avoided: set[str],
+        is_eligible: Callable[[str], bool],
     ) -> tuple[str, Node] | None:
-        found = None
-        if len(names) > _LOOKED_AT:
-            sample = filter(may, self._rng.sample(names, _LOOKED_AT))
-            found = self._best(stream, region, sample, avoided)
-        return found or self._best(stream, region, filter(may, names), avoided)
+        candidate = None
+        if len(node_ids) > _MAX_CANDIDATES:
+            sample = filter(is_eligible, self._rng.sample(node_ids, _MAX_CANDIDATES))
+            candidate = self._choose_cheapest(stream, region, sample, avoided)
+        return candidate or self._choose_cheapest(stream, region, filter(is_eligible, node_ids), avoided)
 
-    def _best(
-        self, stream: str, region: str, names: Iterable[str], avoided: set[str]
+    def _choose_cheapest(
+        self, stream: str, region: str, node_ids: Iterable[str], avoided: set[str]
     ) -> tuple[str, Node] | None:
-        serving = self._serving(names, avoided)
-        for found in ranked(serving, lambda name: self._nodes.far_ms(region, name), self._rng):
-            # Whoever was let in may be so no longer, and who only would join was not judged yet
-            if not self._judge.refusal(stream, found[1].who):
-                return found
+        serving_nodes = self._filter_serving(node_ids, avoided)
+        for candidate in ranked(serving_nodes, lambda name: self._nodes.far_ms(region, name), self._rng):
+            # A member may have lost its permission, and an offering node's permission may have changed.
+            if not self._policy.refusal(stream, candidate[1].who):
+                return candidate
         return None
 
-    def _serving(self, names: Iterable[str], avoided: set[str]) -> list[tuple[str, Node]]:
-        """Those of the nodes that have a stream port, and are not to be avoided."""
+    def _filter_serving(self, node_ids: Iterable[str], avoided: set[str]) -> list[tuple[str, Node]]:
+        """Return the records of the nodes that have a stream port and are not avoided."""
         return [
             (name, node)
-            for name in names
+            for name in node_ids
             if name not in avoided
             and (node := self._nodes.get(name)) is not None
             and node.status.streams_at
@@ -102,24 +109,26 @@ class Redirects:
         ]
 
 
-def _anyone(_: str) -> bool:
+def _accept_any(_: str) -> bool:
     return True
 
 
 def ranked(
-    nodes: Sequence[tuple[str, Node]], far_ms: Callable[[str], float], rng: random.Random
+    nodes: Sequence[tuple[str, Node]], get_delay_ms: Callable[[str], float], rng: random.Random
 ) -> list[tuple[str, Node]]:
-    """The nodes, the best one first.  `far_ms` is the delay to a node of one's region."""
-    delays: dict[str, float] = {}  # by region: all in one are as far
+    """Sort nodes by their cost for a consumer, best first. `get_delay_ms` returns the consumer's delay to a node."""
+    delays: dict[str, float] = {}  # by region, since all nodes of a region are equally far
 
-    def cost(found: tuple[str, Node]) -> tuple[float, float]:
-        name, node = found
+    def compute_cost(candidate: tuple[str, Node]) -> tuple[float, float]:
+        name, node = candidate
         region = node.status.region
         if region not in delays:
-            delays[region] = far_ms(name)
+            delays[region] = get_delay_ms(name)
         load = node.load
         if load >= 1.0:
             return float("inf"), load
-        return delays[region] + _HALF_FULL_MS * load / (1.0 - load) + _AS_GOOD_MS * rng.random(), 0.0
+        return delays[region] + _HALF_LOAD_PENALTY_MS * load / (
+            1.0 - load
+        ) + _TIE_BREAK_JITTER_MS * rng.random(), 0.0
 
-    return sorted(nodes, key=cost)
+    return sorted(nodes, key=compute_cost)

@@ -1,4 +1,4 @@
-"""What the stream registry says of each stream: its RDF, read.
+"""Parsing of the stream registry's RDF into one entry for each stream.
 
 ::
 
@@ -6,14 +6,15 @@
     @prefix dct: <http://purl.org/dc/terms/> .
 
     <http://example.org/streams/traffic> a tw:Stream ;
-        dct:identifier "traffic" ;                                  # the stream's name, as in its URLs
+        dct:identifier "traffic" ;                         # the stream's name, as in its URLs
         dct:title "Traffic of the bridges" ;
-        tw:mayPublish "bridge-north", "bridge-south" ;              # client ids; "*" is all whom the permissions let
-        tw:tracker ( <http://one.example:8003> <http://two.example:8003> ) ;      # in this order
+        tw:mayPublish "bridge-north", "bridge-south" ;     # client IDs; "*" is any client with permission
+        tw:tracker ( <http://one.example:8003> <http://two.example:8003> ) ;      # in order of preference
         tw:degree 4 .
 
-Whoever is not named may not publish: taking out the last name closes the stream, and does not open it.  What can't be
-read counts for as little as it can: it is told as a problem, and the rest of the stream's lines hold.
+Only listed clients may publish, so removing the last one closes the stream instead of opening it. An invalid
+value is ignored and reported as a
+problem, and the rest of the stream's description still applies.
 """
 
 from __future__ import annotations
@@ -31,25 +32,28 @@ from triplewire.broker.model import Term
 Triples: TypeAlias = list[tuple[NamedNode | BlankNode, NamedNode, Term]]
 
 TW = "urn:triplewire:"
-_DCT = "http://purl.org/dc/terms/"
-_RDF = "http://www.w3.org/1999/02/22-rdf-syntax-ns#"
-IDENTIFIER, TITLE = NamedNode(f"{_DCT}identifier"), NamedNode(f"{_DCT}title")
-MAY_PUBLISH, TRACKER, DEGREE = (NamedNode(f"{TW}{name}") for name in ("mayPublish", "tracker", "degree"))
-FIRST, REST, NIL = (NamedNode(f"{_RDF}{name}") for name in ("first", "rest", "nil"))
-PREDICATES = (IDENTIFIER, TITLE, MAY_PUBLISH, TRACKER, DEGREE, FIRST, REST)
-ANYBODY = "*"
+_DCT_NAMESPACE = "http://purl.org/dc/terms/"
+_RDF_NAMESPACE = "http://www.w3.org/1999/02/22-rdf-syntax-ns#"
+IDENTIFIER, DCT_TITLE = NamedNode(f"{_DCT_NAMESPACE}identifier"), NamedNode(f"{_DCT_NAMESPACE}title")
+TW_MAY_PUBLISH, TRACKER, DEGREE = (NamedNode(f"{TW}{name}") for name in ("mayPublish", "tracker", "degree"))
+FIRST, REST, NIL = (NamedNode(f"{_RDF_NAMESPACE}{name}") for name in ("first", "rest", "nil"))
+PREDICATES = (IDENTIFIER, DCT_TITLE, TW_MAY_PUBLISH, TRACKER, DEGREE, FIRST, REST)
+ANY_PUBLISHER = "*"
 
-_TRACKERS = 16  # of one stream; a node asks them one after the other
-_DEGREES = range(2, 33)  # as of tracker.degree
-_NAME_CHARS = 256
-_PROBLEMS = 100  # are told
+_MAX_TRACKERS_PER_STREAM = 16  # A node tries them one after the other.
+_VALID_DEGREES = range(2, 33)  # the same as for tracker.degree
+_MAX_LITERAL_CHARS = 256
+_MAX_REPORTED_PROBLEMS = 100
 
 
 @dataclass(frozen=True, slots=True)
 class Registered:
-    """One stream: whose items it takes (None: of all whom the permissions let), its trackers in order, its degree.
+    """The registry's entry for one stream.
 
-    `trackers` are base URLs without a slash at the end, none where the registry leaves them open; `degree` is 0 there.
+    Attributes:
+        publishers: IDs of the clients that may publish, or None for every client that the permissions allow.
+        trackers: Base URLs without a trailing slash, in order of preference; empty if the registry names none.
+        degree: Number of neighbors per node; 0 if the registry does not specify it.
     """
 
     stream: str
@@ -60,77 +64,81 @@ class Registered:
 
 
 def read(triples: Triples) -> tuple[dict[str, Registered], list[str]]:
-    """The streams by their names, and what is wrong with the rest, for people."""
-    said: dict[Term, dict[NamedNode, list[Term]]] = defaultdict(lambda: defaultdict(list))
+    """Return the registry's entries by stream name, and descriptions of the problems found in it."""
+    descriptions: dict[Term, dict[NamedNode, list[Term]]] = defaultdict(lambda: defaultdict(list))
     for subject, predicate, object_ in triples:
-        said[subject][predicate].append(object_)
-    reading = _Reading(said)
-    found: dict[str, Registered] = {}
-    twice: set[str] = set()
-    for described in sorted(said, key=str):
-        for name in reading.names(described):
-            twice |= {name} & found.keys()
-            found[name] = reading.stream(described, name)
-    for name in sorted(twice):  # which of them is right, nobody knows: so nobody is let in by either
-        reading.problem(f"the stream {name!r} is described twice: nobody may publish there")
-        found[name] = Registered(name)
-    return found, reading.problems
+        descriptions[subject][predicate].append(object_)
+    parser = _RegistryParser(descriptions)
+    entries: dict[str, Registered] = {}
+    duplicate_names: set[str] = set()
+    for resource in sorted(descriptions, key=str):
+        for name in parser.names(resource):
+            duplicate_names |= {name} & entries.keys()
+            entries[name] = parser.stream(resource, name)
+    for name in sorted(
+        duplicate_names
+    ):  # It is unknown which description is right, so neither lets any client publish.
+        parser.problem(f"the stream {name!r} is described twice: no client may publish in it")
+        entries[name] = Registered(name)
+    return entries, parser.problems
 
 
-class _Reading:
-    def __init__(self, said: Mapping[Term, Mapping[NamedNode, list[Term]]]) -> None:
-        self._said = said
+class _RegistryParser:
+    """Reads stream entries from RDF descriptions, and collects the problems that it finds."""
+
+    def __init__(self, descriptions: Mapping[Term, Mapping[NamedNode, list[Term]]]) -> None:
+        self._said = descriptions
         self.problems: list[str] = []
 
     def problem(self, text: str) -> None:
-        if len(self.problems) < _PROBLEMS:
+        if len(self.problems) < _MAX_REPORTED_PROBLEMS:
             self.problems.append(f"{text:.300}")
 
     def names(self, subject: Term) -> list[str]:
-        names = self._texts(subject, IDENTIFIER)
+        names = self._read_literals(subject, IDENTIFIER)
         if len(names) > 1:
-            self.problem(f"{subject} has more than one dct:identifier: it is passed over")
+            self.problem(f"{subject} has more than one dct:identifier: it is ignored")
             return []
         return names
 
     def stream(self, subject: Term, name: str) -> Registered:
-        publishers: frozenset[str] | None = frozenset(self._texts(subject, MAY_PUBLISH))
-        if publishers is not None and ANYBODY in publishers:
+        publishers: frozenset[str] | None = frozenset(self._read_literals(subject, TW_MAY_PUBLISH))
+        if publishers is not None and ANY_PUBLISHER in publishers:
             publishers = None
-        titles = self._texts(subject, TITLE)
+        titles = self._read_literals(subject, DCT_TITLE)
         return Registered(
             name,
             titles[0] if titles else "",
             publishers,
-            self._trackers(subject, name),
-            self._degree(subject, name),
+            self._read_trackers(subject, name),
+            self._read_degree(subject, name),
         )
 
-    def _texts(self, subject: Term, predicate: NamedNode) -> list[str]:
+    def _read_literals(self, subject: Term, predicate: NamedNode) -> list[str]:
         texts = set()
         for term in self._said[subject].get(predicate, ()):
-            if isinstance(term, Literal) and 0 < len(term.value) <= _NAME_CHARS:
+            if isinstance(term, Literal) and 0 < len(term.value) <= _MAX_LITERAL_CHARS:
                 texts.add(term.value)
             else:
                 self.problem(
-                    f"{subject} {predicate.value} must be a text of 1 to {_NAME_CHARS} characters, not {term}"
+                    f"{subject} {predicate.value} must be a string of 1 to {_MAX_LITERAL_CHARS} characters, not {term}"
                 )
         return sorted(texts)
 
-    def _degree(self, subject: Term, name: str) -> int:
+    def _read_degree(self, subject: Term, name: str) -> int:
         degrees = self._said[subject].get(DEGREE, [])
         if not degrees:
             return 0
         text = degrees[0].value if len(degrees) == 1 and isinstance(degrees[0], Literal) else ""
-        if text.isascii() and text.isdigit() and len(text) < 4 and int(text) in _DEGREES:
+        if text.isascii() and text.isdigit() and len(text) < 4 and int(text) in _VALID_DEGREES:
             return int(text)
         self.problem(
-            f"the stream {name!r}: tw:degree must be one number from {_DEGREES[0]} to {_DEGREES[-1]}"
+            f"the stream {name!r}: tw:degree must be one number from {_VALID_DEGREES[0]} to {_VALID_DEGREES[-1]}"
         )
         return 0
 
-    def _trackers(self, subject: Term, name: str) -> tuple[str, ...]:
-        """A list of RDF (RDF Schema 1.1, 5.2), walked: whole, or it counts for nothing."""
+    def _read_trackers(self, subject: Term, name: str) -> tuple[str, ...]:
+        """Read the RDF list of a stream's trackers (RDF Schema 1.1, section 5.2). An invalid list is ignored entirely."""
         heads = self._said[subject].get(TRACKER, [])
         if not heads:
             return ()
@@ -139,10 +147,16 @@ class _Reading:
         seen: set[Term] = set()
         while node != NIL or len(heads) > 1:
             first, rest = ([*self._said.get(node, {}).get(part, ())] for part in (FIRST, REST))
-            url = _base(first[0]) if len(first) == 1 else None
-            if len(heads) > 1 or url is None or len(rest) != 1 or node in seen or len(urls) == _TRACKERS:
+            url = _parse_base_url(first[0]) if len(first) == 1 else None
+            if (
+                len(heads) > 1
+                or url is None
+                or len(rest) != 1
+                or node in seen
+                or len(urls) == _MAX_TRACKERS_PER_STREAM
+            ):
                 self.problem(
-                    f"the stream {name!r}: tw:tracker must be one list of up to {_TRACKERS} http(s) URLs, in order"
+                    f"the stream {name!r}: tw:tracker must be one list of up to {_MAX_TRACKERS_PER_STREAM} http(s) URLs, in order"
                 )
                 return ()
             seen.add(node)
@@ -151,21 +165,21 @@ class _Reading:
         return tuple(urls)
 
 
-def _base(term: Term) -> str | None:
+def _parse_base_url(term: Term) -> str | None:
     if not isinstance(term, NamedNode):
         return None
     try:
         parts = urlsplit(term.value)
-        usable = (
+        is_valid = (
             parts.scheme in {"http", "https"} and bool(parts.hostname) and not (parts.query or parts.fragment)
         )
     except ValueError:
         return None
-    return term.value.rstrip("/") if usable else None
+    return term.value.rstrip("/") if is_valid else None
 
 
 def triples_of(rows: Iterable[Mapping[str, Term]]) -> Triples:
-    """Solutions with s, p and o as triples."""
+    """Convert query results with the variables `s`, `p` and `o` to triples."""
     return [
         (subject, predicate, row["o"])
         for row in rows

@@ -1,13 +1,15 @@
-"""The stream registry: which streams there are, who publishes into them, and which trackers keep their overlays.
+"""The stream registry: which streams exist, which clients may publish in them, and which trackers manage them.
 
-It is RDF in a named graph of a broker, so that whoever may write that graph there, and nobody else, changes it, with the
-tools that change everything else.  A tracker follows the graph by a subscription as any client has: a change holds at once.
-While the broker is away, what was read last stays in force, over restarts as well where `tracker.data` keeps it; what
-changed meanwhile is told when it is back.
+The registry is a named graph in a broker, so it is edited with SPARQL and protected by that graph's
+permissions. The tracker subscribes to it
+like any client, so changes apply at once. While the broker is unreachable, the last version stays in force,
+even across restarts if
+`tracker.data` is set.
 
-Until it was read for the first time nothing is known, and nobody is let publish: a registry that says who may publish must
-not be got round by a tracker that starts while the broker is down.  Nor is anybody turned away, as whoever was let in
-before would lose its links and its publishers: nodes go on by what they were told last, and are told nothing.
+Until the registry has been read once, no client may publish. Otherwise a tracker that starts while the broker
+is down would bypass it. But no
+node is refused either, because nodes admitted earlier would lose their links. Nodes get no instructions, and
+continue with their last ones.
 """
 
 from __future__ import annotations
@@ -41,21 +43,21 @@ log = logging.getLogger("triplewire.gates.relay")
 
 NAME = "registry.nt"
 OPEN = "open"
-_FIRST_S = 5.0  # how long a start waits for the first reading
+_FIRST_S = 5.0  # how long the tracker's start waits for the registry
 _AGAIN_FIRST_S = 0.2
 _AGAIN_LONGEST_S = 30.0
-_TRIPLES = 200_000
-_MESSAGE_BYTES = 64 * 1024 * 1024
+_MAX_TRIPLES = 200_000
+_MAX_MESSAGE_BYTES = 64 * 1024 * 1024
 
 
 class RegistryFile:
-    """`NAME` in a directory, as N-Triples; methods wait for the disk.  What can't be read or written is logged."""
+    """The tracker's local copy of the registry, as N-Triples. Methods block on the disk, and log their errors."""
 
     def __init__(self, directory: Path) -> None:
         self._path = directory / NAME
 
     def load(self) -> Triples | None:
-        """What was kept; None where nothing was, or nothing that can be read."""
+        """Return the stored triples, or None if the file is missing or unreadable."""
         try:
             text = self._path.read_bytes()
             return [
@@ -65,91 +67,97 @@ class RegistryFile:
         except FileNotFoundError:
             return None
         except (OSError, SyntaxError, ValueError) as error:
-            log.warning("! %s can't be read: %.300s", self._path, error)
+            log.warning("cannot read %s: %.300s", self._path, error)
             return None
 
     def keep(self, triples: Triples) -> None:
-        """Put this in the place of what was kept."""
-        lines = pyoxigraph.serialize((Triple(*one) for one in triples), format=RdfFormat.N_TRIPLES) or b""
+        """Replace the stored triples atomically."""
+        lines = (
+            pyoxigraph.serialize((Triple(*triple) for triple in triples), format=RdfFormat.N_TRIPLES) or b""
+        )
         try:
             self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             write_atomically(self._path, lines, private=True)
         except OSError as error:
-            log.warning("! the registry can't be kept in %s: %s", self._path, error)
+            log.warning("cannot write the registry to %s: %s", self._path, error)
 
 
 class Registry:
-    """What is known of each stream; on the event loop only."""
+    """A tracker's live view of the stream registry. It must be used on the event loop."""
 
     def __init__(self, config: TrackerConfig, paths: PathsConfig) -> None:
-        """Raises ConfigError where `tracker.registry` is no URL to follow.  Without one nothing is registered."""
-        self.trouble = ""  # why it can't be read just now
-        self.problems: list[str] = []  # what in it can't be read
+        """Prepare the subscription. Without `tracker.registry`, no stream is registered.
+
+        Raises:
+            ConfigError: The registry's URL or graph is invalid.
+        """
+        self.trouble = ""  # why the registry cannot be read at present
+        self.problems: list[str] = []  # invalid statements in the registry
         self.readings = 0
         self._config = config
-        self._streams: Mapping[str, Registered] = MappingProxyType({})
+        self._entries: Mapping[str, Registered] = MappingProxyType({})
         self._audience = Audience("the registry")
         self._file = RegistryFile(Path(config.data)) if config.data and config.registry else None
         self._known = not config.registry
-        self._read = asyncio.Event()
-        self._changed = asyncio.Event()
+        self._first_read = asyncio.Event()
+        self._results_changed = asyncio.Event()
         if not config.registry:
             return
         try:
             self._at = Addresses.of(config.registry.rstrip("/") + "/")
-            self._query = _query(config.registry_graph)
+            self._query = _build_query(config.registry_graph)
         except ValueError as error:
             raise ConfigError(f"tracker.registry: {error}") from error
         self._settings = ClientSettings(
-            ca_file=config.ca or None, backoff_longest_s=5.0, max_message_bytes=_MESSAGE_BYTES
+            ca_file=config.ca or None, backoff_longest_s=5.0, max_message_bytes=_MAX_MESSAGE_BYTES
         )
-        self._subscribe = self._at.subscribe.removesuffix("/subscribe") + paths.subscribe
+        self._subscribe_url = self._at.subscribe.removesuffix("/subscribe") + paths.subscribe
         self._tokens = tokens_at(config.login or config.registry, config, paths, self._settings)
 
     @property
     def known(self) -> bool:
-        """Whether what there is to know is known: there is no registry, or it was read, if only before a restart."""
+        """Whether the registry has been read, if only from the local copy, or none is configured."""
         return self._known
 
     def of(self, stream: str) -> Registered | None:
-        """What it says of a stream."""
-        return self._streams.get(stream)
+        """Return the registry's entry for a stream, or None if the stream is not registered."""
+        return self._entries.get(stream)
 
     def takes(self, stream: str) -> bool:
-        """Whether the stream may be there at all; nobody is turned away by what has not been read yet."""
+        """Return whether nodes may join the stream. No stream is refused before the registry has been read."""
         if not self._config.registry or self._config.unregistered == OPEN:
             return True
-        return not self._known or stream in self._streams
+        return not self._known or stream in self._entries
 
     def may_publish(self, stream: str, client: str) -> bool:
-        """Whether a client's items are taken, as far as the registry goes."""
+        """Return whether the registry allows the client to publish in the stream."""
         if not self._config.registry:
             return True
-        found = self._streams.get(stream)
-        if found is None:
+        entry = self._entries.get(stream)
+        if entry is None:
             return self.known and self._config.unregistered == OPEN
-        return found.publishers is None or client in found.publishers
+        return entry.publishers is None or client in entry.publishers
 
     def trackers(self, stream: str) -> tuple[str, ...]:
-        """The base URLs of a stream's trackers, the first first; none where nothing is said."""
-        found = self._streams.get(stream)
-        return found.trackers if found is not None else ()
+        """Return the base URLs of a stream's trackers in order of preference; empty if the registry names none."""
+        entry = self._entries.get(stream)
+        return entry.trackers if entry is not None else ()
 
     def degree(self, stream: str) -> int:
-        """How many neighbours a node has in a stream; 0 where nothing is said."""
-        found = self._streams.get(stream)
-        return found.degree if found is not None else 0
+        """Return the number of neighbors per node in a stream, or 0 if the registry does not specify it."""
+        entry = self._entries.get(stream)
+        return entry.degree if entry is not None else 0
 
-    def listen(self, changed: Callable[[], None]) -> Callable[[], None]:
-        """Have `changed` called when something else holds; what is returned ends that."""
-        return self._audience.listen(changed)
+    def listen(self, on_change: Callable[[], None]) -> Callable[[], None]:
+        """Call `on_change` whenever the registry changes. Return a function that cancels this."""
+        return self._audience.listen(on_change)
 
     def health(self) -> dict[str, Any]:
-        """How it stands with it, for administrators."""
+        """Return the state of the registry subscription, for `/health`."""
         return {
             "url": self._config.registry,
             "known": self.known,
-            "streams": len(self._streams),
+            "streams": len(self._entries),
             "readings": self.readings,
             "trouble": self.trouble,
             "problems": [*self.problems],
@@ -157,105 +165,108 @@ class Registry:
 
     @contextlib.asynccontextmanager
     async def followed(self) -> AsyncIterator[None]:
-        """Follow it until the block ends; the start waits a moment for what is in it, and not for a broker that is away."""
+        """Stay subscribed to the registry until the block ends. Entering waits briefly for the first results."""
         if not self._config.registry:
             yield
             return
-        if self._file is not None and (kept := await asyncio.to_thread(self._file.load)) is not None:
-            await self._take(kept)
-        task = asyncio.create_task(self._run(), name="triplewire-registry")
+        if (
+            self._file is not None
+            and (stored_triples := await asyncio.to_thread(self._file.load)) is not None
+        ):
+            await self._take(stored_triples)
+        task = asyncio.create_task(self._run_subscription_loop(), name="triplewire-registry")
         try:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_FIRST_S):
-                    await self._read.wait()
+                    await self._first_read.wait()
             yield
         finally:
             task.cancel()
             await asyncio.gather(task, return_exceptions=True)
 
-    async def _run(self) -> None:
+    async def _run_subscription_loop(self) -> None:
         backoff = Backoff(_AGAIN_FIRST_S, _AGAIN_LONGEST_S, jitter=False)
         while True:
-            before = self.readings
+            previous_read_count = self.readings
             try:
                 await self._follow()
             except ClientError as error:
                 self.trouble = str(error)
-                log.warning("! the registry at %s can't be followed: %.300s", self._config.registry, error)
-            except Exception as error:  # an error of ours must not end the following without a word
+                log.warning("cannot subscribe to the registry at %s: %.300s", self._config.registry, error)
+            except Exception as error:  # A bug must not end the loop silently.
                 self.trouble = repr(error)
-                log.exception("! the registry at %s can't be followed", self._config.registry)
-            if self.readings > before:
+                log.exception("cannot subscribe to the registry at %s", self._config.registry)
+            if self.readings > previous_read_count:
                 backoff.reset()
             await asyncio.sleep(backoff.next_s())
 
     async def _follow(self) -> None:
-        """Until the subscription has ended; lost connections it survives by itself."""
-        ended: list[Exception] = []
+        """Apply each new version of the registry until the subscription fails. The subscriber reconnects by itself."""
+        errors: list[Exception] = []
 
-        def over(error: Exception) -> None:
-            ended.append(error)
-            self._changed.set()
+        def on_error(error: Exception) -> None:
+            errors.append(error)
+            self._results_changed.set()
 
         async with AsyncSubscriber(
-            self._subscribe,
+            self._subscribe_url,
             settings=self._settings,
             authorization=self._tokens,
-            on_disconnect=self._away,
-            on_reconnect=self._back,
+            on_disconnect=self._on_disconnect,
+            on_reconnect=self._on_reconnect,
         ) as subscriber:
-            live = await subscriber.subscribe(
-                self._query, alias="registry", on_notification=self._notified, on_error=over
+            subscription = await subscriber.subscribe(
+                self._query, alias="registry", on_notification=self._on_notification, on_error=on_error
             )
-            self._changed.set()
-            while not ended:
-                await self._changed.wait()
-                self._changed.clear()
-                if not ended:
-                    await self._heard(triples_of(live.answer))
-            raise ended[0] if isinstance(ended[0], ClientError) else ClientError(str(ended[0]))
+            self._results_changed.set()
+            while not errors:
+                await self._results_changed.wait()
+                self._results_changed.clear()
+                if not errors:
+                    await self._handle_results(triples_of(subscription.answer))
+            raise errors[0] if isinstance(errors[0], ClientError) else ClientError(str(errors[0]))
 
-    def _notified(self, _: object) -> None:
-        self._changed.set()
+    def _on_notification(self, _: object) -> None:
+        self._results_changed.set()
 
-    def _away(self, error: Exception) -> None:
+    def _on_disconnect(self, error: Exception) -> None:
         self.trouble = str(error)
-        log.warning("= the registry is away: what was read last stays in force")
+        log.warning("the registry is unreachable; its last version stays in force")
 
-    def _back(self, _: None) -> None:
+    def _on_reconnect(self, _: None) -> None:
         self.trouble = ""
 
-    async def _heard(self, triples: Triples) -> None:
-        """Raises ClientError where it is larger than a registry can be; what was read last stays in force then."""
-        if len(triples) > _TRIPLES:
-            raise ClientError(f"the registry has more than {_TRIPLES} triples")
-        is_other = await self._take(triples) or not self.readings
+    async def _handle_results(self, triples: Triples) -> None:
+        """Apply and store a new version of the registry. If it is too large, raise ClientError and keep the last version."""
+        if len(triples) > _MAX_TRIPLES:
+            raise ClientError(f"the registry has more than {_MAX_TRIPLES} triples")
+        has_changed = await self._take(triples) or not self.readings
         self.readings += 1
         self.trouble = ""
-        self._read.set()
-        if is_other and self._file is not None:
+        self._first_read.set()
+        if has_changed and self._file is not None:
             await asyncio.to_thread(self._file.keep, triples)
 
     async def _take(self, triples: Triples) -> bool:
-        """From now on this holds; whether that is something else, of which those who listen are told."""
-        # Beside the loop: there may be many thousands
-        streams, problems = await asyncio.to_thread(read, triples)
+        """Make these triples the current registry. Notify the listeners if the entries changed, and return whether they did."""
+        # Parse in a thread, because there may be many thousands of streams.
+        entries, problems = await asyncio.to_thread(read, triples)
         if problems != self.problems:
             for problem in problems:
-                log.warning("! the registry: %s", problem)
-        is_other = not self._known or streams != self._streams
-        self._streams, self.problems, self._known = MappingProxyType(streams), problems, True
-        if is_other:
-            log.info("= the registry tells of %d streams", len(streams))
+                log.warning("problem in the registry: %s", problem)
+        has_changed = not self._known or entries != self._entries
+        self._entries, self.problems, self._known = MappingProxyType(entries), problems, True
+        if has_changed:
+            log.info("the registry lists %d streams", len(entries))
             self._audience.tell()
-        return is_other
+        return has_changed
 
 
-def _query(graph: str) -> Query:
-    """All triples of the graph that mean something here, so that others may stand beside them.
+def _build_query(graph: str) -> Query:
+    """Build the query for the graph's registry triples. Other triples in the graph are ignored.
 
     Raises:
-        ValueError: the graph is no IRI.
+        ValueError: The graph name is not an IRI.
     """
     predicates = " ".join(str(predicate) for predicate in PREDICATES)
     return Query(

@@ -1,6 +1,6 @@
-"""A tracker's routes: what nodes ask of it, where consumers are sent, and what it shows of streams and their overlays.
+"""A tracker's HTTP routes: for nodes, for redirecting consumers, and for inspecting streams and their overlays.
 
-Its page draws each stream's overlay; the modules for that are in page/, and some are those of the broker's page.
+The web page draws each stream's overlay. Its scripts are in page/, and it shares some with the broker's page.
 """
 
 from __future__ import annotations
@@ -32,15 +32,16 @@ from .listeners import Listeners
 from .registry import Registry
 from .tracking import Tracking
 
-NODE: Final = "Triplewire-Node"  # the node that a consumer is sent to, which it may want to avoid later
+NODE: Final = "Triplewire-Node"  # names the redirect's target, so that the consumer can avoid it later
 WAYS: Final = ("stream", "compressed", "priority", "long-polling")
-_MOST_AVOIDED: Final = 32
-_SHOWN_S: Final = 1.0  # a picture of an overlay is as old as this at most
-# Who is sent on more often at one address is not thought to be so many consumers: it could fill all nodes but its own
-_CONSUMERS_S: Final = 5.0
-_CONSUMERS: Final = 100  # at once
-# What is as on the broker's page: colors, tables, themes, the token.
-_SHARED = (
+_MAX_AVOIDED_NODES: Final = 32
+_TOPOLOGY_CACHE_S: Final = 1.0
+# Redirects of one client beyond this rate do not count as load. Otherwise it could make all nodes but its own look
+# full.
+_COUNTED_REDIRECTS_PER_S: Final = 5.0
+_COUNTED_REDIRECTS_BURST: Final = 100
+# Files shared with the broker's page: colors, tables, themes, and the token dialog.
+_SHARED_ASSETS = (
     "announce.js",
     "broker.js",
     "dom.js",
@@ -55,81 +56,81 @@ _SHARED = (
 
 
 def node_routes(
-    tracking: Tracking,
-    callers: Callers,
-    listeners: Listeners,
-    changed: Callable[[], None],
+    tracker_state: Tracking,
+    guard: Callers,
+    instruction_streams: Listeners,
+    on_change: Callable[[], None],
     clock: Callable[[], float],
 ) -> APIRouter:
-    """The paths below /nodes; `changed` is called where others may have to be told something."""
+    """Build the routes below `/nodes`. `on_change` is called when other nodes may need new instructions."""
     router = APIRouter(prefix="/nodes", tags=["nodes"])
 
     @router.put("/{node}")
-    async def status(node: str, request: Request) -> Response:
-        """A node's status; what it shall have is the answer."""
-        said, who = await callers.status(request, node)
-        before = tracking.counted.proofs
-        instructions = tracking.status(said, who, clock())
-        callers.proved(request, node, who, tracking.counted.proofs - before)
-        changed()
-        return answer(instructions.encode())
+    async def put_status(node: str, request: Request) -> Response:
+        """Accept a node's status, and return its instructions."""
+        node_status, access = await guard.status(request, node)
+        previous_proof_count = tracker_state.counted.proofs
+        stream_instructions = tracker_state.status(node_status, access, clock())
+        guard.proved(request, node, access, tracker_state.counted.proofs - previous_proof_count)
+        on_change()
+        return answer(stream_instructions.encode())
 
     @router.delete("/{node}", status_code=204)
-    async def goodbye(node: str, request: Request) -> Response:
-        """A node is gone, as this process: what that is called, nobody else knows."""
-        await callers.asker(request, node)
+    async def delete_node(node: str, request: Request) -> Response:
+        """Deregister a node. The request must name the node's `instance`, which only the node itself knows."""
+        await guard.asker(request, node)
         try:
-            tracking.nodes.alive(node, parameter(request, "instance"))
+            tracker_state.nodes.alive(node, parameter(request, "instance"))
         except NotFound:
-            return Response(status_code=204)  # it was gone already
-        tracking.remove(node, clock())
-        listeners.wake([node])
-        changed()
+            return Response(status_code=204)  # The node is already gone.
+        tracker_state.remove(node, clock())
+        instruction_streams.wake([node])
+        on_change()
         return Response(status_code=204)
 
     @router.get("/{node}/instructions")
-    async def instructions(node: str, request: Request) -> Response:
-        """What a node shall have, as server-sent events: now, and whenever that changes."""
-        await callers.asker(request, node)
-        return listeners.open(node, parameter(request, "instance"))
+    async def stream_instructions(node: str, request: Request) -> Response:
+        """Send a node's instructions as server-sent events, now and whenever they change."""
+        await guard.asker(request, node)
+        return instruction_streams.open(node, parameter(request, "instance"))
 
     @router.get("/{node}/origin")
-    async def origin(node: str, request: Request) -> Response:
-        """The node that a chain is of, with a ticket for one link with it."""
-        await callers.asker(request, node)
-        found = tracking.origin(node, parameter(request, "stream"), parameter(request, "chain"))
-        return answer(found.document())
+    async def get_origin(node: str, request: Request) -> Response:
+        """Return the node that publishes a chain, with a ticket for a link to it."""
+        await guard.asker(request, node)
+        origin_node = tracker_state.origin(node, parameter(request, "stream"), parameter(request, "chain"))
+        return answer(origin_node.document())
 
     return router
 
 
 class OverlayRoutes:
-    """The paths that tell of streams: where to follow one, its overlay, its delays; `clock` gives seconds."""
+    """The routes that redirect consumers, and that describe streams, overlays and delays. `clock` returns seconds."""
 
-    def __init__(  # noqa: PLR0913, PLR0917 - the parts of a tracker
+    def __init__(  # noqa: PLR0913, PLR0917 - one argument for each collaborator
         self,
         config: TrackerConfig,
-        tracking: Tracking,
-        callers: Callers,
+        tracker_state: Tracking,
+        guard: Callers,
         access: TrackerAccess,
         registry: Registry,
         estimates: Estimates,
         clock: Callable[[], float],
     ) -> None:
         self._config = config
-        self._tracking = tracking
-        self._callers = callers
+        self._tracker_state = tracker_state
+        self._guard = guard
         self._access = access
         self._registry = registry
         self._estimates = estimates
         self._clock = clock
-        self._consumers = RateLimits(1 / _CONSUMERS_S, _CONSUMERS)
-        self._shown: OrderedDict[str, tuple[float, bytes]] = OrderedDict()  # the newest last
+        self._redirect_limiter = RateLimits(1 / _COUNTED_REDIRECTS_PER_S, _COUNTED_REDIRECTS_BURST)
+        self._topology_cache: OrderedDict[str, tuple[float, bytes]] = OrderedDict()  # newest last
 
     def router(self) -> APIRouter:
-        """What FastAPI serves."""
+        """Build the FastAPI router with these routes."""
         router = APIRouter()
-        for path, serve, tag in (
+        for path, endpoint, tag in (
             ("/consume/{stream}/{way}", self.consume, "streams"),
             ("/streams", self.streams, "streams"),
             ("/topology", self.topologies, "overlays"),
@@ -137,135 +138,148 @@ class OverlayRoutes:
             ("/latency", self.latency, "overlays"),
             ("/streams/{stream}", self.stream, "streams"),
         ):
-            router.add_api_route(path, serve, methods=["GET"], tags=[tag])
-            router.add_api_route(path, serve, methods=["HEAD"], include_in_schema=False)
+            router.add_api_route(path, endpoint, methods=["GET"], tags=[tag])
+            router.add_api_route(path, endpoint, methods=["HEAD"], include_in_schema=False)
         return router
 
     async def consume(self, request: Request) -> Response:
-        """Where a consumer goes (307): to the best node that serves the stream, near `region`, none of `avoid`.
+        """Redirect a consumer (307) to the best node for a stream: near `region`, and not listed in `avoid`.
 
-        `avoid` names nodes, by their ids or by what a Location began with; there may be several.  Whatever means "not now"
-        is a 503: after a 4xx, consumers never come back (facts 1.9).
+        `avoid` can be repeated, and names a node by its ID or by the base URL of an earlier redirect. Every
+        temporary failure is a 503, because Ztreamy's
+        consumers never retry after a 4xx.
         """
-        stream, how = request.path_params["stream"], request.path_params["way"]
+        stream, mode = request.path_params["stream"], request.path_params["way"]
         try:
-            who = await self._callers.reader(request, stream)
+            access = await self._guard.reader(request, stream)
         except TooManyRequests as error:
             raise Overloaded(error.description, code=error.code) from error
-        if how not in WAYS:
-            raise NotFound(f"{how!r:.80} is no way to follow a stream; there are {', '.join(WAYS)}")
+        if mode not in WAYS:
+            raise NotFound(f"{mode!r:.80} is not a delivery mode; use one of {', '.join(WAYS)}")
         query = request.query_params.multi_items()
         avoid = [value for name, value in query if name == "avoid"]
-        if len(avoid) > _MOST_AVOIDED:
-            raise MalformedRequest(f"avoid: at most {_MOST_AVOIDED} nodes can be avoided")
-        asker = (who.issuer, who.client, site(request))
-        counts = request.method != "HEAD" and self._consumers.may(asker, self._clock())
+        if len(avoid) > _MAX_AVOIDED_NODES:
+            raise MalformedRequest(f"avoid: at most {_MAX_AVOIDED_NODES} nodes can be avoided")
+        client_key = (access.issuer, access.client, site(request))
+        count_as_load = request.method != "HEAD" and self._redirect_limiter.may(client_key, self._clock())
         region = request.query_params.get("region", "")
-        found = self._tracking.redirects.best(stream, region, avoid, counts=counts)
-        if found is None:
+        target = self._tracker_state.redirects.best(stream, region, avoid, counts=count_as_load)
+        if target is None:
             raise Overloaded(f"no node serves the stream {stream!r:.200} just now", code="no_node")
-        node, at = found
-        kept = urlencode([(name, value) for name, value in query if name not in {"avoid", "region"}])
-        location = f"{at}/{quote(stream)}/{how}" + (f"?{kept}" if kept else "")
+        node, base_url = target
+        forwarded_query = urlencode(
+            [(name, value) for name, value in query if name not in {"avoid", "region"}]
+        )
+        location = f"{base_url}/{quote(stream)}/{mode}" + (f"?{forwarded_query}" if forwarded_query else "")
         headers = {"Location": location, NODE: node, "Cache-Control": "no-store"}
         return Response(status_code=307, headers=headers)
 
     async def streams(self, request: Request) -> Response:
-        """The streams that have nodes, and how many."""
-        who = await self._callers.anybody(request)
-        visible = self._access.visible(self._tracking.overlays.names(), who)
-        return answer({"streams": [{"stream": stream, **self._summary(stream)} for stream in visible]})
+        """List the streams that have nodes, with their numbers of nodes, consumers and publishers."""
+        access = await self._guard.anybody(request)
+        visible_streams = self._access.visible(self._tracker_state.overlays.names(), access)
+        return answer(
+            {"streams": [{"stream": stream, **self._summarize_stream(stream)} for stream in visible_streams]}
+        )
 
     async def stream(self, request: Request) -> Response:
-        """Which trackers keep a stream, in the order to ask them; none where the registry leaves that open.
+        """Return a stream's registry entry, with its trackers in order of preference.
 
-        503 until the registry has been read for the first time.
+        The response is 503 until the registry has been read for the first time.
         """
-        # Any tracker tells it, so a node that knows one of them learns the others
+        # Every tracker serves this, so a node that knows one tracker can find the others.
         name, registry = str(request.path_params["stream"]), self._registry
-        await self._callers.reader(request, name)
-        if not registry.known:  # who goes by another tracker than the stream's is in an overlay of its own
+        await self._guard.reader(request, name)
+        if not registry.known:  # A node that guessed the wrong tracker would end up in a separate overlay.
             raise Overloaded("the registry has not been read yet")
-        found = registry.of(name)
+        entry = registry.of(name)
         return answer(
             {
                 "stream": name,
-                "registered": found is not None,
-                "title": found.title if found is not None else "",
+                "registered": entry is not None,
+                "title": entry.title if entry is not None else "",
                 "trackers": [*registry.trackers(name)],
                 "degree": registry.degree(name),
             }
         )
 
     async def topologies(self, request: Request) -> Response:
-        """All overlays."""
-        who = await self._callers.anybody(request)
-        visible = self._access.visible(self._tracking.overlays.names(), who)
-        nodes = sum(self._summary(stream)["nodes"] for stream in visible)
-        if nodes > self._config.nodes:
+        """Return the overlays of all streams that the client may see."""
+        access = await self._guard.anybody(request)
+        visible_streams = self._access.visible(self._tracker_state.overlays.names(), access)
+        node_count = sum(self._summarize_stream(stream)["nodes"] for stream in visible_streams)
+        if node_count > self._config.nodes:
             raise RequestTooLarge(
-                f"the streams have {nodes} nodes together: ask for one, as /topology/{{stream}}"
+                f"the streams have {node_count} nodes in total; request one stream at a time with /topology/{{stream}}"
             )
         parts: list[bytes] = []
-        for stream in visible:
-            with contextlib.suppress(NotFound):  # it ended meanwhile
-                parts.append(json.dumps(stream).encode() + b":" + self._picture(stream))
-            await asyncio.sleep(0)  # nodes have to be heard between
-        return answer(b'{"epoch":"%b","streams":{%b}}' % (self._tracking.epoch.encode(), b",".join(parts)))
+        for stream in visible_streams:
+            with contextlib.suppress(NotFound):  # The stream has ended meanwhile.
+                parts.append(json.dumps(stream).encode() + b":" + self._get_topology_json(stream))
+            await asyncio.sleep(0)  # Let heartbeats through in between.
+        return answer(
+            b'{"epoch":"%b","streams":{%b}}' % (self._tracker_state.epoch.encode(), b",".join(parts))
+        )
 
     async def topology(self, request: Request) -> Response:
-        """The overlay of one stream: its nodes, and the delays of their links in ms."""
+        """Return one stream's overlay: its nodes, and the delay of each link in ms."""
         stream = request.path_params["stream"]
-        await self._callers.reader(request, stream)
-        return answer(self._picture(stream))
+        await self._guard.reader(request, stream)
+        return answer(self._get_topology_json(stream))
 
     async def latency(self, request: Request) -> Response:
-        """How long items take: figures of all pairs, or from one node, or from one to another with the way."""
+        """Return estimated delivery delays: statistics for all pairs, the delays `from` a node, or its path `to` another."""
         stream = parameter(request, "stream")
-        await self._callers.reader(request, stream)
+        await self._guard.reader(request, stream)
         source, target = request.query_params.get("from"), request.query_params.get("to")
         if source is None:
             if target is not None:
-                raise MalformedRequest("to: it needs from")
-            figures = await self._estimates.figures(stream)
-            overlay = self._tracking.overlays.get(stream)
+                raise MalformedRequest("the parameter to needs the parameter from")
+            statistics = await self._estimates.figures(stream)
+            overlay = self._tracker_state.overlays.get(stream)
             collecting = overlay is not None and overlay.collecting is not None
-            return answer({"stream": stream, "collecting": collecting, **asdict(figures)})
+            return answer({"stream": stream, "collecting": collecting, **asdict(statistics)})
         routes = await self._estimates.routes(stream, source)
         if routes is None:
             raise NotFound(f"there is no node {source!r:.80} in the stream {stream!r:.200}")
-        said: dict[str, Any] = {"stream": stream, "from": source}
+        document: dict[str, Any] = {"stream": stream, "from": source}
         if target is None:
-            said["delay_ms"] = {node: round(route.delay_ms, 3) for node, route in routes.items()}
+            document["delay_ms"] = {node: round(route.delay_ms, 3) for node, route in routes.items()}
         elif target in routes:
-            said |= {"to": target, "delay_ms": round(routes[target].delay_ms, 3), "path": way(routes, target)}
+            document |= {
+                "to": target,
+                "delay_ms": round(routes[target].delay_ms, 3),
+                "path": way(routes, target),
+            }
         else:
             raise NotFound(
-                f"no item comes from {source!r:.80} to {target!r:.80} in the stream {stream!r:.200}"
+                f"there is no path from {source!r:.80} to {target!r:.80} in the stream {stream!r:.200}"
             )
-        return answer(said)
+        return answer(document)
 
-    def _summary(self, stream: str) -> dict[str, Any]:
-        return self._tracking.overlays.there(stream).summary()
+    def _summarize_stream(self, stream: str) -> dict[str, Any]:
+        return self._tracker_state.overlays.there(stream).summary()
 
-    def _picture(self, stream: str) -> bytes:
+    def _get_topology_json(self, stream: str) -> bytes:
         now = self._clock()
-        while self._shown and now - next(iter(self._shown.values()))[0] >= _SHOWN_S:
-            self._shown.popitem(last=False)
-        if stream not in self._shown:
-            picture = json.dumps(self._tracking.topology(stream), separators=(",", ":")).encode()
-            self._shown[stream] = (now, picture)
-        return self._shown[stream][1]
+        while (
+            self._topology_cache and now - next(iter(self._topology_cache.values()))[0] >= _TOPOLOGY_CACHE_S
+        ):
+            self._topology_cache.popitem(last=False)
+        if stream not in self._topology_cache:
+            topology_json = json.dumps(self._tracker_state.topology(stream), separators=(",", ":")).encode()
+            self._topology_cache[stream] = (now, topology_json)
+        return self._topology_cache[stream][1]
 
 
 @cache
 def overlay_assets() -> Assets:
-    """The page's files."""
-    return borrowed(_SHARED, __package__, "page")
+    """Return the static files of the tracker's web page."""
+    return borrowed(_SHARED_ASSETS, __package__, "page")
 
 
 def page_routes() -> APIRouter:
-    """The page at / and its files, open to everybody: what they ask for is not."""
+    """Build the routes of the web page. They are public, but the data that the page requests is not."""
     html = files(__package__).joinpath("overlay.html").read_text(encoding="utf-8")
     router = APIRouter(include_in_schema=False)
     serve_page(
