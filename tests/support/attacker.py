@@ -1,4 +1,4 @@
-"""A member of an overlay that does not do as it should: known to the tracker as any node, with links and a key of its own."""
+"""A misbehaving member of a test overlay. It registers with the tracker like any node, and has its own links and key."""
 
 from __future__ import annotations
 
@@ -32,14 +32,14 @@ if TYPE_CHECKING:
 
     from triplewire.gates.relay.protocol.statuses import StreamInstructions
 
-_BEAT_S = 0.25
+_HEARTBEAT_S = 0.25
 
 
-def dialling(at: str, name: str, ticket: str | None) -> connect:
-    """A link to `at` that says to be from `name`; to be awaited, or used by `async with`."""
+def connect_link(url: str, name: str, ticket: str | None) -> connect:
+    """Open a link to `url` as the node `name`. Await the result, or use it with `async with`."""
     headers = {NODE: name} | ({"Authorization": f"Bearer {ticket}"} if ticket is not None else {})
     return connect(
-        at,
+        url,
         additional_headers=headers,
         subprotocols=[SUBPROTOCOL],
         compression=None,
@@ -50,61 +50,62 @@ def dialling(at: str, name: str, ticket: str | None) -> connect:
     )
 
 
-class Wire:
+class AttackerLink:
     """One link of an attacker. `heard` lists the messages that arrived."""
 
     def __init__(self, peer: str, socket: ClientConnection) -> None:
         self.peer = peer
         self.socket = socket
         self.heard: list[Message] = []
-        self._task = asyncio.create_task(self._hear())
+        self._task = asyncio.create_task(self._receive_messages())
 
-    async def _hear(self) -> None:
+    async def _receive_messages(self) -> None:
         with suppress(ConnectionClosed):
             async for frame in self.socket:
                 self.heard += decode(frame)
 
     @property
     def is_open(self) -> bool:
-        """Whether the other end has not ended it."""
+        """Whether the peer has not closed the link."""
         return not self._task.done()
 
     @property
     def parcels(self) -> list[Parcel]:
-        """Those that came by the flood."""
+        """The flooded batches that have arrived."""
         return [message for message in self.heard if isinstance(message, Parcel)]
 
     @property
     def tokens(self) -> list[str]:
-        """Of the certificates that came."""
+        """The tokens of the certificates that have arrived."""
         return [message.token for message in self.heard if isinstance(message, Certified)]
 
     async def say(self, *messages: Message) -> None:
-        """All of them in one frame; nothing where the link has ended."""
+        """Send messages in one frame, unless the link has closed."""
         await self.raw(b"".join(map(encode, messages)))
 
     async def raw(self, frame: bytes | str) -> None:
-        """A frame of any bytes, or of text."""
+        """Send arbitrary bytes or text as one frame."""
         with suppress(ConnectionClosed):
             await self.socket.send(frame)
 
     async def ended(self, within_s: float = 30.0) -> int | None:
-        """Wait until the other end has ended it; with which code."""
+        """Wait until the peer has closed the link, and return the close code."""
         await until(lambda: not self.is_open, within_s, f"{self.peer} keeps the link")
         return self.socket.close_code
 
     async def close(self) -> None:
-        """Hang up."""
+        """Close the link."""
         if self.is_open:
             await self.socket.close()
         await asyncio.gather(self._task, return_exceptions=True)
 
 
 class Attacker:
-    """Is told its neighbours, dials them all, says that it shares the stream, and then nothing: a silent dropper.
+    """A node that links with its assigned neighbors and joins the stream, but forwards nothing.
 
-    As the lesser id of two dials, and nobody is called `a..` else, it needs no port of its own.  `names` has whoever was
-    ever named to it, with the tickets; `says` is what its statuses say besides.
+    The smaller ID of a pair dials, and no other test node's ID starts with `a`, so the attacker needs no
+    port. `names` holds every neighbor that it
+    was ever assigned, with the ticket. `says` overrides fields of its stream status.
     """
 
     def __init__(
@@ -115,8 +116,8 @@ class Attacker:
         self.public = self.key.public_key().public_bytes_raw()
         self.chain = chain_name(STREAM, name, self.public)
         self.token = ""
-        self.wires: dict[str, Wire] = {}
-        self._opened: list[Wire] = []
+        self.wires: dict[str, AttackerLink] = {}
+        self._opened: list[AttackerLink] = []
         self.names: dict[str, Neighbour] = {}
         self.told: StreamInstructions | None = None
         self.publishes = False
@@ -131,7 +132,7 @@ class Attacker:
         self._task: asyncio.Task[None] | None = None
 
     async def __aenter__(self) -> Self:
-        self._task = asyncio.create_task(self._beat())
+        self._task = asyncio.create_task(self._run_heartbeats())
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -139,52 +140,54 @@ class Attacker:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
         await asyncio.gather(*(wire.close() for wire in self._opened))
-        await self._goodbye()
+        await self._deregister()
         await self._http.aclose()
 
     async def linked(self, *peers: str, within_s: float = 30.0) -> None:
-        """Wait until these, or all that it is told to be linked with, share the stream with it."""
+        """Wait until `peers`, or else all assigned neighbors, share the stream with the attacker."""
 
         def shared() -> bool:
-            wanted = peers or tuple(one.node for one in self.told.neighbours) if self.told else ()
+            wanted = peers or tuple(neighbor.node for neighbor in self.told.neighbours) if self.told else ()
             return bool(wanted) and all(self._shares(peer) for peer in wanted)
 
         await until(shared, within_s, lambda: f"{self.name} has {[*self.wires]}, is told {self.told}")
 
     def _shares(self, peer: str) -> bool:
         wire = self.wires.get(peer)
-        return wire is not None and wire.is_open and any(isinstance(one, Join) for one in wire.heard)
+        return (
+            wire is not None and wire.is_open and any(isinstance(neighbor, Join) for neighbor in wire.heard)
+        )
 
     async def certified(self) -> str:
-        """Publish from now on, lawfully; the certificate of its chain."""
+        """Become a legitimate publisher, and return the certificate of the attacker's chain."""
         self.publishes = True
         await until(lambda: self.token, 30, "the tracker gives it no certificate")
         return self.token
 
-    def parcel(self, first: int, items: list[Any], **instead: Any) -> Parcel:
-        """Of its own chain by its own key, or of another."""
-        return seal(instead.get("chain", self.chain), first, items, instead.get("key", self.key))
+    def parcel(self, first: int, items: list[Any], **overrides: Any) -> Parcel:
+        """Sign a batch of the attacker's chain with its key, unless `chain` or `key` is overridden."""
+        return seal(overrides.get("chain", self.chain), first, items, overrides.get("key", self.key))
 
-    async def dial(self, peer: str, ticket: str | None = None, *, as_name: str | None = None) -> Wire:
-        """One link more to somebody who was named to it."""
-        one = self.names[peer]
-        socket = await dialling(one.links_at, as_name or self.name, ticket or one.ticket)
-        wire = Wire(peer, socket)
+    async def dial(self, peer: str, ticket: str | None = None, *, as_name: str | None = None) -> AttackerLink:
+        """Open another link to a node that the tracker has assigned."""
+        neighbor = self.names[peer]
+        socket = await connect_link(neighbor.links_at, as_name or self.name, ticket or neighbor.ticket)
+        wire = AttackerLink(peer, socket)
         self._opened.append(wire)
         return wire
 
-    async def share(self, peer: str) -> Wire:
-        """One link more, over which it says that it shares the stream, by the ticket that it had last."""
+    async def share(self, peer: str) -> AttackerLink:
+        """Open another link, and send JOIN over it with the newest ticket."""
         wire = await self.dial(peer)
         await wire.say(Join(STREAM, self.names[peer].ticket))
         return wire
 
     def status(self, **says: Any) -> Status:
-        """What it says to the tracker next."""
+        """Build the attacker's next status for the tracker."""
         self._number += 1
         epoch, counter = self._taken
         linked = {peer: self._rtt_ms for peer, wire in self.wires.items() if wire.is_open}
-        # Of other attackers it says that they are linked: nobody contradicts
+        # Report links to other attackers too, since they do not contradict that.
         linked |= {peer: self._rtt_ms for peer in self.names if peer.startswith("a")}
         said = {"neighbours": linked, "publishes": self.publishes, "consumers": 1} | self._says | says
         proven = {"key": encoded(self.public), "proof": encoded(prove(STREAM, self.name, self.key))}
@@ -200,29 +203,29 @@ class Attacker:
         )
 
     async def put(self, body: bytes | None = None) -> httpx.Response:
-        """A status, or any body in its place."""
+        """Send a status, or an arbitrary body in its place."""
         content = self.status().encode() if body is None else body
         headers = {"Content-Type": "application/json"}
         return await self._http.put(f"/nodes/{self.name}", content=content, headers=headers)
 
-    async def _goodbye(self) -> None:
+    async def _deregister(self) -> None:
         await self._http.delete(f"/nodes/{self.name}", params={"instance": self._instance})
 
-    async def _beat(self) -> None:
+    async def _run_heartbeats(self) -> None:
         while True:
-            answer = await self.put()
-            if answer.is_success:
-                instructions = Instructions.read(answer.content, StatusLimits())
+            response = await self.put()
+            if response.is_success:
+                instructions = Instructions.read(response.content, StatusLimits())
                 if (told := instructions.streams.get(STREAM)) is not None:
                     self.told, self.token = told, told.certificate
                     self._taken = (instructions.epoch, told.counter)
-                    self.names |= {one.node: one for one in told.neighbours}
-                    await self._link(told)
-            await asyncio.sleep(_BEAT_S)
+                    self.names |= {neighbor.node: neighbor for neighbor in told.neighbours}
+                    await self._link_with_neighbors(told)
+            await asyncio.sleep(_HEARTBEAT_S)
 
-    async def _link(self, told: StreamInstructions) -> None:
-        for one in told.neighbours:
-            wire = self.wires.get(one.node)
-            if (wire is None or not wire.is_open) and self.dials(one.node):
+    async def _link_with_neighbors(self, instructions: StreamInstructions) -> None:
+        for neighbor in instructions.neighbours:
+            wire = self.wires.get(neighbor.node)
+            if (wire is None or not wire.is_open) and self.dials(neighbor.node):
                 with suppress(OSError, InvalidHandshake, TimeoutError):
-                    self.wires[one.node] = await self.share(one.node)
+                    self.wires[neighbor.node] = await self.share(neighbor.node)

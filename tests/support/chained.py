@@ -1,4 +1,4 @@
-"""Parcels for tests: sealed ones, and ones whose items and signature are only as long as such."""
+"""Builders of batches for tests: properly signed ones, and placeholders that only have numbers and a size."""
 
 from __future__ import annotations
 
@@ -13,34 +13,32 @@ KEY = Ed25519PrivateKey.from_private_bytes(bytes(32))
 
 
 def items(first: int, count: int, body: bytes = b"<a> <b> <c> .") -> list[Item]:
-    """Those with the numbers from `first` on."""
+    """Return `count` events whose IDs are numbered from `first`."""
     return [Item(f"e{number}", "src-1", "text/turtle", body) for number in range(first, first + count)]
 
 
 def sealed(first: int = 1, count: int = 1, chain: bytes = CHAIN, body: bytes = b"<a> <b> <c> .") -> Parcel:
-    """A parcel of the key KEY."""
+    """Return a batch signed with `KEY`."""
     return seal(chain, first, items(first, count, body), KEY)
 
 
 def unsigned(first: int, count: int = 1, chain: bytes = CHAIN, size: int = 100) -> Parcel:
-    """Only its numbers and its size matter."""
+    """Return a batch without real content, for tests that need only its numbers and size."""
     return Parcel(chain, first, count, bytes(size), 20)
 
 
 def chain_of(number: int) -> bytes:
-    """The name of one of several chains."""
+    """Return a distinct chain ID for each number."""
     return number.to_bytes(8, "big")
 
 
 def read(data, limits=LIMITS):
-    """The parcel that these bytes are, and nothing behind it; its items are not looked at, nor its signature.
+    """Read a batch that fills all of `data`, without checking its events or signature.
 
     Raises:
-        ProtocolError: it is none, or over a limit; says what and at which byte.
+        ProtocolError: The batch is malformed, exceeds a limit, or is followed by more bytes.
     """
-    parcel, end = read_at(data, 0, limits)
+    batch, end = read_at(data, 0, limits)
     if end != len(data):
-        raise ProtocolError(
-            f"a parcel: {len(data) - end} bytes behind its signature, which ends at byte {end}"
-        )
-    return parcel
+        raise ProtocolError(f"{len(data) - end} bytes follow the signature, which ends at byte {end}")
+    return batch

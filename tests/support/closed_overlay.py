@@ -1,4 +1,4 @@
-"""A closed broker with a registry of streams, and trackers that take its tokens, in processes of their own."""
+"""A secured broker process with a stream registry, and tracker processes that accept its tokens."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ write = ["{GRAPH}"]
 scopes = ["subscribe"]
 read = ["{GRAPH}"]
 """
-REGISTERED = f"""{PREFIXES} INSERT DATA {{ GRAPH <{GRAPH}> {{
+REGISTRY_UPDATE = f"""{PREFIXES} INSERT DATA {{ GRAPH <{GRAPH}> {{
   <urn:s:news> dct:identifier "news" ; dct:title "News" ; tw:mayPublish "relay" ; tw:tracker (<http://one> <http://two>) .
   <urn:s:traffic> dct:identifier "traffic" ; tw:mayPublish "*" .
   <urn:s:weather> dct:identifier "weather" ; tw:mayPublish "other" .
@@ -57,7 +57,7 @@ REGISTERED = f"""{PREFIXES} INSERT DATA {{ GRAPH <{GRAPH}> {{
 
 
 class ClosedSite:
-    """The broker, and a client of the tracker."""
+    """A secured broker with a registry, one tracker, and an HTTP client for that tracker."""
 
     def __init__(self, stack: ExitStack, directory: Path) -> None:
         directory.mkdir()
@@ -65,13 +65,13 @@ class ClosedSite:
         self.directory = directory
         self.stack = stack
         self.broker = stack.enter_context(SecuredBroker(directory, *settings, permissions=PERMISSIONS))
-        assert self.broker.update(REGISTERED, self.broker.headers("keeper")).status_code == 200
+        assert self.broker.update(REGISTRY_UPDATE, self.broker.headers("keeper")).status_code == 200
         self.tracker = self.started()
         self.http = stack.enter_context(httpx.Client(base_url=self.tracker.http, timeout=30))
 
     def started(self, *settings: str) -> RunningTracker:
-        """A tracker that takes the broker's tokens, has its permissions and follows its registry."""
-        given = (
+        """Start a tracker that uses the broker's tokens, permissions and registry."""
+        all_settings = (
             "security.enabled=true",
             f"security.provider={ISSUER}",
             f"security.provider_jwks={self.broker.running.https}/oauth/jwks",
@@ -87,18 +87,20 @@ class ClosedSite:
             "tracker.silent_s=600",
             *settings,
         )
-        running = RunningTracker.start(*(part for setting in given for part in ("--set", setting)))
+        running = RunningTracker.start(*(part for setting in all_settings for part in ("--set", setting)))
         self.stack.callback(running.stop)
         return running
 
-    def ask(self, method: str, path: str, client: str | None = None, **more: Any) -> httpx.Response:
-        """Ask the tracker, as one of the broker's clients or as a stranger."""
+    def ask(self, method: str, path: str, client: str | None = None, **options: Any) -> httpx.Response:
+        """Send a request to the tracker, with the token of `client` if one is given."""
         headers = self.broker.headers(client) if client else {}
-        return self.http.request(method, path, headers=headers | more.pop("headers", {}), **more)
+        return self.http.request(method, path, headers=headers | options.pop("headers", {}), **options)
 
     def put(self, node: str, client: str, *streams: str, is_publisher: bool = False) -> httpx.Response:
-        """A node's status."""
-        said = publishes(node, *streams) if is_publisher else dict.fromkeys(streams, StreamStatus())
+        """Send the status of a node that has joined `streams`, with the token of `client`."""
+        stream_statuses = (
+            publishes(node, *streams) if is_publisher else dict.fromkeys(streams, StreamStatus())
+        )
         headers = self.broker.headers(client) | {"Content-Type": "application/json"}
-        body = a_status(node, streams=said).encode()
+        body = a_status(node, streams=stream_statuses).encode()
         return self.http.put(f"/nodes/{node}", content=body, headers=headers)

@@ -1,4 +1,4 @@
-"""A link of a node's, whose other end is the test."""
+"""A fake link between nodes, whose other end is the test."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from triplewire.gates.relay.protocol.messages import decode
 
 
 class FakeLink:
-    """Remembers what it was given, parcels and all else in one list."""
+    """A link that records all messages sent over it in `said`."""
 
     waiting_bytes = 0
     rtt_ms = 7.0
@@ -17,12 +17,12 @@ class FakeLink:
         self.bytes = 0
 
     def send(self, message):
-        """What a node says over it."""
+        """Decode and record a message."""
         self.said += decode(message)
         self.bytes += len(message)
 
     send_parcel = send
 
     def of(self, kind):
-        """Those of its messages that are of a class."""
-        return [each for each in self.said if isinstance(each, kind)]
+        """Return the recorded messages of one class."""
+        return [message for message in self.said if isinstance(message, kind)]

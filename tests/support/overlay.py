@@ -1,4 +1,4 @@
-"""Overlays of real nodes in this process, over real sockets, with a tracker in a process of its own or in this one."""
+"""Overlays of real nodes in this process, over real sockets, with simulated delays and losses."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _numbers = itertools.count(1)
 
 
 def items(count: int, source: str = "sensor", size: int = 100) -> list[Item]:
-    """Items of about `size` bytes of body, each with an id of its own."""
+    """Return events with unique IDs and bodies of `size` bytes."""
     return [Item(f"{source}-{next(_numbers):07d}", source, "text/plain", b"x" * size) for _ in range(count)]
 
 
@@ -39,7 +39,7 @@ async def until(condition, within_s: float = 60.0, what: str = "") -> None:
 
 @dataclass
 class Recorder:
-    """A sink that remembers; `holds` is awaited before anything is taken, as a slow store would."""
+    """A sink that records events and gaps. If `may_take` is set, the sink waits for it like a slow store."""
 
     ids: list[str] = field(default_factory=list)
     publishers: set[str] = field(default_factory=set)
@@ -47,11 +47,11 @@ class Recorder:
     times: dict[str, float] = field(default_factory=dict)
     may_take: asyncio.Event | None = None
 
-    async def take(self, some, publisher):
+    async def take(self, events, publisher):
         if self.may_take is not None:
             await self.may_take.wait()
         now = time.perf_counter()
-        for item in some:
+        for item in events:
             self.ids.append(item.event_id)
             self.times[item.event_id] = now
         self.publishers.add(publisher)
@@ -63,13 +63,13 @@ class Recorder:
 
 @dataclass
 class Network:
-    """An Impairment for one node: delays of Table 1 by regions, and parcels that are lost."""
+    """The delays and losses of one node's links. The delays are those measured between AWS regions."""
 
     here: int
     regions: dict[str, int]
     lost: float = 0.0
     delayed: bool = False
-    silent: set[str] = field(default_factory=set)  # to whom nothing arrives
+    silent: set[str] = field(default_factory=set)  # peers that receive no batches
     rng: random.Random = field(default_factory=lambda: random.Random(1))
 
     def hold_s(self, peer):
@@ -118,15 +118,15 @@ class ImpairedLink(Link):
 
 @contextlib.asynccontextmanager
 async def tracker(**settings):
-    """A tracker on this event loop; its URL."""
+    """Run a tracker on this event loop, and provide its URL."""
     defaults = {"port": 0, "collect_s": 0.0}
     config = Config(tracker=TrackerConfig(**{**defaults, **settings}))
-    async with running(config, clock=asyncio.get_running_loop().time) as found:
-        yield found.url
+    async with running(config, clock=asyncio.get_running_loop().time) as server:
+        yield server.url
 
 
 class Overlay:
-    """Nodes of one stream, all in this process; `async with` closes those that are left."""
+    """Nodes of one stream, all in this process. `async with` closes the remaining nodes."""
 
     def __init__(self, *trackers: str, delayed: bool = False, lost: float = 0.0, **settings) -> None:
         self.trackers = trackers
@@ -145,16 +145,16 @@ class Overlay:
         await asyncio.gather(*(node.close() for node in self.nodes.values()))
 
     async def add(self, name: str, *, follows: bool = True, region: int | None = None, **settings) -> Node:
-        """A node that carries the stream, and follows it."""
-        place = len(self._regions) % len(REGIONS) if region is None else region
-        self._regions[name] = place
-        network = Network(place, self._regions, self._lost, self._delayed, rng=random.Random(name))
+        """Start a node that has the stream, with one consumer if `follows` is true."""
+        region_index = len(self._regions) % len(REGIONS) if region is None else region
+        self._regions[name] = region_index
+        network = Network(region_index, self._regions, self._lost, self._delayed, rng=random.Random(name))
         config = RelayConfig(
             **{
                 "trackers": self.trackers,
                 "node": name,
                 "port": 0,
-                "region": REGIONS[place],
+                "region": REGIONS[region_index],
                 **self._settings,
                 **settings,
             }
@@ -169,47 +169,47 @@ class Overlay:
         return node
 
     async def grow(self, count: int, **settings) -> None:
-        """Nodes n00, n01, ...; returns when each has its neighbours."""
+        """Add the nodes n00, n01 and so on, and wait until all have their neighbors."""
         for number in range(count):
             await self.add(f"n{number:02d}", **settings)
         await self.linked()
 
     def degrees(self) -> dict[str, int]:
-        """How many neighbours each node shares the stream with."""
+        """Return each node's number of neighbors in the stream."""
         return {name: len(neighbours_of(node)) for name, node in self.nodes.items()}
 
     async def linked(self, degree: int = 4, within_s: float = 60.0) -> None:
-        """Wait until all have as many neighbours as there can be, and both ends say so."""
+        """Wait until all nodes have their full degree, with links that both ends agree on."""
 
         def settled():
             neighbours = {name: set(neighbours_of(node)) for name, node in self.nodes.items()}
-            least = min(degree, len(neighbours) - 1)
-            both = all(
+            expected_degree = min(degree, len(neighbours) - 1)
+            is_symmetric = all(
                 name in neighbours.get(peer, ()) for name, peers in neighbours.items() for peer in peers
             )
-            # A last free place stays free where all others are full
-            open_places = sum(least - len(peers) for peers in neighbours.values())
-            return both and open_places <= (len(neighbours) * least) % 2
+            # One slot stays free if the total number of slots is odd.
+            free_slots = sum(expected_degree - len(peers) for peers in neighbours.values())
+            return is_symmetric and free_slots <= (len(neighbours) * expected_degree) % 2
 
         await until(settled, within_s, lambda: f"not linked: {self.degrees()}")
 
     async def lose(self, name: str) -> None:
-        """One node is gone without a word: its sockets are cut, and it tells the tracker nothing."""
+        """Remove a node as if it had crashed: its sockets are aborted, and the tracker is not told."""
         node = self.nodes.pop(name)
         await cut(node)
 
     def received(self, among=None) -> dict[str, int]:
-        """How many items each sink has."""
+        """Return the number of events in each node's sink."""
         return {name: len(self.sinks[name].ids) for name in (among or self.nodes)}
 
 
 def neighbours_of(node: Node) -> dict:
-    """The links over which the node shares the stream."""
+    """Return the links over which the node shares the stream, by peer."""
     return node._members[STREAM].forwarding.neighbours
 
 
 async def cut(node: Node) -> None:
-    """As if its process had been killed."""
+    """Stop a node as if its process had been killed."""
     node._closed = True
     tasks = [
         *node._tasks,
@@ -217,9 +217,9 @@ async def cut(node: Node) -> None:
         *node._links._dialling.values(),
         *node._tracked._tasks,
     ]
-    for talk in node._tracked._talks.values():
-        tasks += talk._tasks
-        talk._tasks = []
+    for client in node._tracked._talks.values():
+        tasks += client._tasks
+        client._tasks = []
     node._links._closed = True
     for link in node._links:
         link.cut()

@@ -1,7 +1,8 @@
-"""Nodes, relays and consumers on the event loops of a few processes, for overlays that one loop would be too slow for.
+"""Nodes, relays and consumers spread over several processes, for overlays that are too large for one event loop.
 
-`Hosting` is what one loop has; `Hosts` are processes with one each, told over pipes what to do.  Moments are those of
-`time.perf_counter`, which is the same clock in all processes of a machine.
+`OverlayHost` is the content of one process, and `HostProcesses` controls several of them through pipes. Times
+come from `time.perf_counter`, which
+is the same clock in all processes of a machine.
 """
 
 from __future__ import annotations
@@ -34,32 +35,32 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
     from multiprocessing.connection import Connection
 
-# As large as the items of the public transport of Helsinki are, and as many of them in a second
+# The event size and rate of Helsinki's public transport feed.
 ITEM_BYTES = 308
 ITEMS_S = 653
-_STEP_S = 0.002  # of a steady flow
-_AT_ONCE = 100  # consumers that connect together
-_SENT = struct.Struct("@Q")
-_SENT_AT = 200  # tcpi_bytes_sent in Linux' struct tcp_info
+_STEP_S = 0.002  # between the bursts of a steady flow
+_CONNECT_BATCH_SIZE = 100  # consumers that connect at the same time
+_BYTES_SENT_FORMAT = struct.Struct("@Q")
+_BYTES_SENT_OFFSET = 200  # tcpi_bytes_sent in Linux' struct tcp_info
 
 
 def item(source: str, number: int, size: int = ITEM_BYTES) -> Item:
-    """The item of that number, `size` bytes long on the wire."""
+    """Return an event with the given number that is `size` bytes long on the wire."""
     head = Item(f"{source}-{number:07d}", source, "text/turtle", b"", timestamp="2026-01-01T00:00:00.000Z")
     body = b"<a> <b> <c> .\n" * (size // 14)
-    made = Item(
+    event = Item(
         head.event_id,
         source,
         head.syntax,
         body[: size - len(encode_item(head)) - (2 if size < 1000 else 3)],
         timestamp=head.timestamp,
     )
-    assert len(encode_item(made)) == size
-    return made
+    assert len(encode_item(event)) == size
+    return event
 
 
-class Consumer(asyncio.Protocol):
-    """One that follows a stream over HTTP/1.0, whose body has no frames; `ids` are the items that came."""
+class RawConsumer(asyncio.Protocol):
+    """A consumer that reads a stream over HTTP/1.0, without chunking. `ids` lists the received events."""
 
     def __init__(self, path: str) -> None:
         self.ids: list[str] = []
@@ -72,7 +73,7 @@ class Consumer(asyncio.Protocol):
 
     @property
     def follows(self) -> bool:
-        """Whether its request was answered."""
+        """Whether the response headers have arrived."""
         return self._head is None
 
     def connection_made(self, transport: Any) -> None:
@@ -94,15 +95,15 @@ class Consumer(asyncio.Protocol):
         self.ended = True
 
 
-class Hosting:
-    """Nodes by their names, and relays: whole programs with a stream port, whose nodes are among them not."""
+class OverlayHost:
+    """The bare nodes, complete relays and consumers of one process, each by name."""
 
     def __init__(self) -> None:
         self.nodes: dict[str, Node] = {}
         self.sinks: dict[str, Recorder] = {}
         self.networks: dict[str, Network] = {}
-        self.relays: dict[str, tuple[str, str]] = {}  # URLs of the stream and of its node's pages
-        self.consumers: dict[str, list[Consumer]] = {}
+        self.relays: dict[str, tuple[str, str]] = {}  # URLs of the stream and of the link port's pages
+        self.consumers: dict[str, list[RawConsumer]] = {}
         self._numbers: dict[str, int] = {}
         self._stack = AsyncExitStack()
         self._http: httpx.AsyncClient | None = None
@@ -119,10 +120,10 @@ class Hosting:
     async def add(
         self, tracker: str, name: str, regions: Mapping[str, int], *, delayed: bool = False, **settings: Any
     ) -> None:
-        """A node that follows; `regions` are those of all nodes that there will be."""
-        place = regions[name]
-        network = Network(place, dict(regions), delayed=delayed, rng=random.Random(name))
-        relay = {"trackers": (tracker,), "node": name, "port": 0, "region": REGIONS[place], **settings}
+        """Start a node with one consumer. `regions` must list all nodes that will ever join."""
+        region_index = regions[name]
+        network = Network(region_index, dict(regions), delayed=delayed, rng=random.Random(name))
+        relay = {"trackers": (tracker,), "node": name, "port": 0, "region": REGIONS[region_index], **settings}
         node, sink = Node(RelayConfig(**relay), create_link=partial(ImpairedLink, network)), Recorder()
         node.carry(STREAM, sink)
         await node.start("http://127.0.0.1:1")
@@ -130,7 +131,7 @@ class Hosting:
         self.nodes[name], self.sinks[name], self.networks[name] = node, sink, network
 
     async def add_relay(self, tracker: str, name: str, **settings: Any) -> None:
-        """A relay as `triplewire relay` runs it."""
+        """Start a complete relay, as `triplewire relay` does."""
         relay = RelayConfig(trackers=(tracker,), node=name, port=0, **settings)
         config = Config(
             relay=relay, streams={STREAM: StreamConfig(overlay=True)}, stream=StreamGateConfig(port=0)
@@ -140,15 +141,15 @@ class Hosting:
         self.relays[name] = (f"http://{places.stream}/{STREAM}", pages)
 
     async def streams(self) -> dict[str, str]:
-        """Of each relay, the URL of its stream."""
+        """Return the stream URL of each relay."""
         return {name: stream for name, (stream, _) in self.relays.items()}
 
     async def neighbours(self) -> dict[str, list[str]]:
-        """Of each node, with whom it shares the stream."""
+        """Return each node's neighbors in the stream."""
         return {name: sorted(neighbours_of(node)) for name, node in self.nodes.items()}
 
     async def ready(self, *names: str) -> None:
-        """These may publish, and everybody knows."""
+        """Wait until the named nodes may publish."""
         for name in names:
             await self.nodes[name].ready(STREAM)
 
@@ -157,21 +158,21 @@ class Hosting:
         return item(name, number, size)
 
     async def publish(self, name: str, size: int = ITEM_BYTES) -> tuple[str, float]:
-        """One item at a node; its id, and when that was."""
-        made = self._next(name, size)
+        """Publish one event at a node, and return its ID and the time of publishing."""
+        created = self._next(name, size)
         at = time.perf_counter()
-        await self.nodes[name].publish(STREAM, [made])
-        return made.event_id, at
+        await self.nodes[name].publish(STREAM, [created])
+        return created.event_id, at
 
     async def flow(self, name: str, per_s: float, seconds: float) -> dict[str, float]:
-        """So many items a second at a node, each by itself; when each was published, by its id."""
+        """Publish `per_s` single events a second at a node, and return the time of each by ID."""
         node, published, publishing = self.nodes[name], {}, set()
-        begun = time.perf_counter()
-        while (passed := time.perf_counter() - begun) < seconds:
-            while len(published) < passed * per_s:
-                made = self._next(name)
-                published[made.event_id] = time.perf_counter()
-                task = asyncio.create_task(node.publish(STREAM, [made]))
+        started_at = time.perf_counter()
+        while (elapsed_s := time.perf_counter() - started_at) < seconds:
+            while len(published) < elapsed_s * per_s:
+                created = self._next(name)
+                published[created.event_id] = time.perf_counter()
+                task = asyncio.create_task(node.publish(STREAM, [created]))
                 publishing.add(task)
                 task.add_done_callback(publishing.discard)
             await asyncio.sleep(_STEP_S)
@@ -179,47 +180,47 @@ class Hosting:
         return published
 
     async def post(self, name: str, count: int, pause_s: float = 0.0) -> list[str]:
-        """So many items, one after another, to a relay's stream port."""
+        """Post `count` events to a relay's stream port, one after the other, and return their IDs."""
         assert self._http is not None
         posted = []
         for _ in range(count):
-            made = self._next(name)
-            answer = await self._http.post(
+            created = self._next(name)
+            response = await self._http.post(
                 f"{self.relays[name][0]}/publish",
-                content=encode_item(made),
+                content=encode_item(created),
                 headers={"Content-Type": "application/ztreamy-event"},
             )
-            assert answer.status_code == 200, answer.text
-            posted.append(made.event_id)
+            assert response.status_code == 200, response.text
+            posted.append(created.event_id)
             await asyncio.sleep(pause_s)
         return posted
 
     async def received(self) -> dict[str, list[str]]:
-        """By node, the items that came, in their order."""
+        """Return the IDs of each node's received events, in order."""
         assert not any(sink.gaps for sink in self.sinks.values())
         return {name: sink.ids for name, sink in self.sinks.items()}
 
     async def counts(self) -> dict[str, int]:
-        """By node, how many items came."""
+        """Return each node's number of received events."""
         return {name: len(sink.ids) for name, sink in self.sinks.items()}
 
     async def times(self, *ids: str) -> dict[str, dict[str, float]]:
-        """By node, when each of these came."""
+        """Return when each of the given events arrived, by node."""
         return {
             name: {each: sink.times[each] for each in ids if each in sink.times}
             for name, sink in self.sinks.items()
         }
 
     async def silence(self, name: str, *peers: str) -> None:
-        """No parcel arrives from this node at those."""
+        """Drop all batches that the node sends to `peers`."""
         self.networks[name].silent = set(peers)
 
     async def counted(self) -> dict[str, dict[str, int]]:
-        """By node, what it counts."""
+        """Return each node's counters."""
         return {name: asdict(node.counted) for name, node in self.nodes.items()}
 
     async def figures(self) -> dict[str, dict[str, float]]:
-        """By relay, what its /metrics tell."""
+        """Return the values of each relay's `/metrics`."""
         return {name: await self._figures(pages) for name, (_, pages) in self.relays.items()}
 
     async def _figures(self, pages: str) -> dict[str, float]:
@@ -235,45 +236,45 @@ class Hosting:
         }
 
     async def sent_bytes(self, name: str) -> int:
-        """All that a node's links have given to the network so far, pings and frames too, as the kernel counts it."""
+        """Return the bytes that a node's links have sent, including pings and framing, as counted by the kernel."""
         total = 0
         for link in self.nodes[name]._links:
             sock = link._connection.transport.get_extra_info("socket")
-            told = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 256)
-            total += _SENT.unpack_from(told, _SENT_AT)[0]
+            tcp_info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 256)
+            total += _BYTES_SENT_FORMAT.unpack_from(tcp_info, _BYTES_SENT_OFFSET)[0]
         return total
 
     async def cpu_s(self) -> float:
-        """What this process has used of the processor."""
+        """Return the processor time of this process."""
         return time.process_time()
 
     async def consume(self, name: str, url: str, count: int) -> None:
-        """So many follow the relay of that name, which need not be one of this process."""
-        place = urlsplit(url)
+        """Connect `count` consumers to the named relay, which may run in another process."""
+        address = urlsplit(url)
         loop = asyncio.get_running_loop()
-        them = self.consumers.setdefault(name, [])
-        for first in range(0, count, _AT_ONCE):
-            made = [
+        consumers = self.consumers.setdefault(name, [])
+        for first in range(0, count, _CONNECT_BATCH_SIZE):
+            created = [
                 loop.create_connection(
-                    lambda: Consumer(f"{place.path}/stream"), str(place.hostname), place.port
+                    lambda: RawConsumer(f"{address.path}/stream"), str(address.hostname), address.port
                 )
-                for _ in range(min(_AT_ONCE, count - first))
+                for _ in range(min(_CONNECT_BATCH_SIZE, count - first))
             ]
-            them += [protocol for _, protocol in await asyncio.gather(*made)]
-        await until(lambda: all(each.follows for each in them), 60)
+            consumers += [protocol for _, protocol in await asyncio.gather(*created)]
+        await until(lambda: all(each.follows for each in consumers), 60)
 
     async def consumed(self) -> dict[str, list[tuple[int, int]]]:
-        """Of each relay's consumers: how many items came, and how many different ones; all are still there."""
-        assert not any(each.ended for them in self.consumers.values() for each in them)
+        """Return each consumer's numbers of events and of distinct events, by relay. All must still be connected."""
+        assert not any(each.ended for consumers in self.consumers.values() for each in consumers)
         return {
-            name: [(len(each.ids), len(set(each.ids))) for each in them]
-            for name, them in self.consumers.items()
+            name: [(len(each.ids), len(set(each.ids))) for each in consumers]
+            for name, consumers in self.consumers.items()
         }
 
     async def leave(self) -> None:
-        """The consumers go."""
-        for them in self.consumers.values():
-            for each in them:
+        """Disconnect all consumers."""
+        for consumers in self.consumers.values():
+            for each in consumers:
                 if each.transport is not None:
                     each.transport.abort()
         self.consumers.clear()
@@ -281,7 +282,7 @@ class Hosting:
 
 
 class Hosts:
-    """So many processes; `with` ends them.  Answers are those of `Hosting`'s methods, and so are what they raise."""
+    """Processes that each run an `OverlayHost`, whose methods are called by name. `with` ends the processes."""
 
     def __init__(self, count: int) -> None:
         context = multiprocessing.get_context("spawn")
@@ -289,7 +290,7 @@ class Hosts:
         self._processes = []
         for _ in range(count):
             here, there = context.Pipe()
-            process = context.Process(target=_host, args=(there,))
+            process = context.Process(target=_run_host, args=(there,))
             process.start()
             there.close()
             self._pipes.append(here)
@@ -303,83 +304,87 @@ class Hosts:
 
     def __exit__(self, *_: object) -> None:
         for pipe in self._pipes:
-            pipe.close()  # which tells them to end
+            pipe.close()  # This tells the process to exit.
         for process in self._processes:
             process.join(30)
             if process.is_alive():
                 process.kill()
                 process.join()
 
-    def begin(self, host: int, what: str, *arguments: Any, **named: Any) -> None:
-        """Tell one to do something; its answer is to be taken before it is told the next."""
-        self._pipes[host].send((what, arguments, named))
+    def begin(self, host: int, method: str, *arguments: Any, **options: Any) -> None:
+        """Start a call in one process. Its result must be fetched with `end` before the next call."""
+        self._pipes[host].send((method, arguments, options))
 
     def end(self, host: int) -> Any:
-        """The answer of one."""
-        fine, result = self._pipes[host].recv()
-        assert fine, result
+        """Return the result of the call in one process."""
+        succeeded, result = self._pipes[host].recv()
+        assert succeeded, result
         return result
 
-    def ask(self, host: int, what: str, *arguments: Any, **named: Any) -> Any:
-        """Both."""
-        self.begin(host, what, *arguments, **named)
+    def ask(self, host: int, method: str, *arguments: Any, **options: Any) -> Any:
+        """Call a method in one process, and return its result."""
+        self.begin(host, method, *arguments, **options)
         return self.end(host)
 
-    def all(self, what: str, *arguments: Any, **named: Any) -> list[Any]:
-        """The answers of all, which work at a time."""
+    def all(self, method: str, *arguments: Any, **options: Any) -> list[Any]:
+        """Call a method in all processes concurrently, and return the results."""
         for host in range(len(self)):
-            self.begin(host, what, *arguments, **named)
+            self.begin(host, method, *arguments, **options)
         return [self.end(host) for host in range(len(self))]
 
-    def merged(self, what: str, *arguments: Any, **named: Any) -> dict[str, Any]:
-        """Answers that are dictionaries, as one."""
-        return {name: value for some in self.all(what, *arguments, **named) for name, value in some.items()}
+    def merged(self, method: str, *arguments: Any, **options: Any) -> dict[str, Any]:
+        """Call a method in all processes, and merge the dictionaries that they return."""
+        return {
+            name: value
+            for result in self.all(method, *arguments, **options)
+            for name, value in result.items()
+        }
 
     def grow(self, tracker: str, names: list[str], regions: Mapping[str, int], **settings: Any) -> None:
-        """These nodes, dealt out among the processes in turn."""
-        for at, name in enumerate(names):
-            self.ask(at % len(self), "add", tracker, name, regions, **settings)
+        """Add nodes, distributing them over the processes in turn."""
+        for index, name in enumerate(names):
+            self.ask(index % len(self), "add", tracker, name, regions, **settings)
 
     def linked(self, degree: int = 4, within_s: float = 60.0) -> dict[str, list[str]]:
-        """Wait until all nodes have as many neighbours as there can be, and both ends say so; who they are."""
+        """Wait until all nodes have their full degree with symmetric links, and return their neighbors."""
         deadline = time.monotonic() + within_s
         while True:
-            found = self.merged("neighbours")
-            least = min(degree, len(found) - 1)
-            if all(len(peers) == least for peers in found.values()) and all(
-                name in found[peer] for name, peers in found.items() for peer in peers
+            neighbors = self.merged("neighbours")
+            expected_degree = min(degree, len(neighbors) - 1)
+            if all(len(peers) == expected_degree for peers in neighbors.values()) and all(
+                name in neighbors[peer] for name, peers in neighbors.items() for peer in peers
             ):
-                return found
-            assert time.monotonic() < deadline, found
+                return neighbors
+            assert time.monotonic() < deadline, neighbors
             time.sleep(0.1)
 
     def have(self, counts: Mapping[str, int], within_s: float = 60.0) -> None:
-        """Wait until so many items have come to each node."""
+        """Wait until each node has received the given number of events."""
         deadline = time.monotonic() + within_s
-        while (found := self.merged("counts")) != counts:
+        while (received := self.merged("counts")) != counts:
             assert time.monotonic() < deadline, {
-                name: (found[name], count) for name, count in counts.items() if found[name] != count
+                name: (received[name], count) for name, count in counts.items() if received[name] != count
             }
             time.sleep(0.1)
 
 
-def _host(pipe: Connection) -> None:
-    asyncio.run(_serve(pipe))
+def _run_host(pipe: Connection) -> None:
+    asyncio.run(_serve_calls(pipe))
 
 
-async def _serve(pipe: Connection) -> None:
+async def _serve_calls(pipe: Connection) -> None:
     loop = asyncio.get_running_loop()
-    async with Hosting() as hosting:
+    async with OverlayHost() as hosting:
         while True:
             ready = loop.create_future()
             loop.add_reader(pipe.fileno(), ready.set_result, None)
             await ready
             loop.remove_reader(pipe.fileno())
             try:
-                what, arguments, named = pipe.recv()
+                method, arguments, options = pipe.recv()
             except EOFError:
                 return
             try:
-                pipe.send((True, await getattr(hosting, what)(*arguments, **named)))
-            except Exception:  # noqa: BLE001 - it is told to the test
+                pipe.send((True, await getattr(hosting, method)(*arguments, **options)))
+            except Exception:  # noqa: BLE001 - reported to the test
                 pipe.send((False, traceback.format_exc()))

@@ -1,4 +1,4 @@
-"""Overlays of the real `Topology` on delays that were measured, and flooding through them, event by event."""
+"""Simulation of overlays that the real `Topology` builds on measured delays, and of flooding through them."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from triplewire.gates.relay.overlays.topology import Topology
 
 from .aws_delays import REGIONS, one_way_ms
 
-HOP_MS = 0.5  # what a relay needs to pass an item on
+HOP_MS = 0.5  # forwarding delay of a node
 
 
 class Regions:
-    """Nodes in the regions of Table 1: as many in each, or by shares; named in the order in which they come."""
+    """Nodes in the AWS regions, spread evenly or by `shares`, and named in the order in which they join."""
 
     def __init__(self, count, *, seed=0, shares=None):
         rng = random.Random(seed)
@@ -34,46 +34,48 @@ class Regions:
         return REGIONS[self.number[node]]
 
     def one_way_ms(self, a, b):
-        """What a message takes from a to b; not the same as back."""
+        """Return the one-way delay from `a` to `b`, which differs from the reverse."""
         return one_way_ms(self.number[a], self.number[b])
 
     def take_over(self, node, gone):
-        """A new node comes in the region of one that is gone."""
+        """Replace the node `gone` with a new node in the same region."""
         self.number[node] = self.number.pop(gone)
         self.nodes[self.nodes.index(gone)] = node
 
     def sources(self, most):
-        """Nodes to measure from: as many of each region, where these are alike, or as they come; all where there are not more."""
+        """Return up to `most` nodes to measure from, equally many per region if the regions are equally large."""
         if len(self.nodes) <= most or not self.is_even:
             return self.nodes[:most]
-        taken, found = Counter(), []
+        taken, sampled = Counter(), []
         for node in self.nodes:
             if taken[self.number[node]] < most // len(REGIONS):
                 taken[self.number[node]] += 1
-                found.append(node)
-        return found
+                sampled.append(node)
+        return sampled
 
     def unicast_ms(self):
-        """Delays between all ordered pairs of nodes without any overlay, in order."""
-        many = Counter(self.number.values())
+        """Return the sorted direct delays between all ordered pairs of nodes."""
+        node_counts = Counter(self.number.values())
         delays = []
-        for here, count in many.items():
-            for there, other in many.items():
+        for here, count in node_counts.items():
+            for there, other in node_counts.items():
                 delays += [one_way_ms(here, there)] * (count * (other - (here == there)))
         return sorted(delays)
 
     def unicast_means_ms(self):
-        """Of each node: the mean delay to all others without any overlay, in order."""
-        many = Counter(self.number.values())
+        """Return each node's mean direct delay to all other nodes, sorted."""
+        node_counts = Counter(self.number.values())
         means = []
-        for here, count in many.items():
-            total = sum(one_way_ms(here, there) * (other - (here == there)) for there, other in many.items())
+        for here, count in node_counts.items():
+            total = sum(
+                one_way_ms(here, there) * (other - (here == there)) for there, other in node_counts.items()
+            )
             means += [total / (len(self.nodes) - 1)] * count
         return sorted(means)
 
 
 class Cube:
-    """No clusters at all: nodes at random in a cube with a mean distance as that of Table 1."""
+    """Nodes without clusters, placed at random in a cube with the same mean delay as the AWS regions."""
 
     def __init__(self, count, *, seed=0, mean_ms=68.0):
         rng = random.Random(seed)
@@ -95,8 +97,8 @@ class Cube:
 
 
 @dataclass(frozen=True)
-class Measured:
-    """Delays over the fastest ways; `means_ms` has that of each source, in order."""
+class OverlayMeasurement:
+    """An overlay's delays over the shortest paths. `means_ms` has the sorted mean of each source."""
 
     mean_ms: float
     p99_ms: float
@@ -106,39 +108,40 @@ class Measured:
 
 
 class Tracker:
-    """As much of a tracker as places nodes: a `Topology`, and what it knows.
+    """The part of a tracker that places nodes: a `Topology` and its knowledge of delays.
 
-    `labels` are names of regions, `reports` what links measured as well, `delays` those between all nodes.
+    `knows` is "labels" for region names only, "reports" for link measurements too, or "delays" for the true
+    delays of all pairs.
     """
 
-    def __init__(self, world, *, knows="labels", **how):
+    def __init__(self, world, *, knows="labels", **options):
         self.world = world
         self.delays = Delays()
         self.knows = knows
         self._reported = {}
         between = self.delays.between if knows != "delays" else self.true_ms
-        self.topology = Topology(between, **how)
+        self.topology = Topology(between, **options)
 
     def true_ms(self, a, b):
-        """Half a round trip: the most that pings can tell."""
+        """Return half of the true round trip, which is the most that pings can reveal."""
         return (self.world.one_way_ms(a, b) + self.world.one_way_ms(b, a)) / 2
 
     def join(self, node):
-        """Placed by its label, and, where links report, what they said until now."""
+        """Add a node, and return the number of nodes whose neighbors changed."""
         self.delays.place(node, self.world.region(node))
-        return self._told(self.topology.join(node))
+        return self._handle_changes(self.topology.join(node))
 
     def leave(self, node):
         changed = self.topology.leave(node)
         self.delays.forget(node)
         self._reported.pop(node, None)
-        return self._told(changed)
+        return self._handle_changes(changed)
 
     def improve(self, times):
-        """As a tracker does every few seconds."""
-        return sum(self._told(self.topology.improve(HOP_MS).changed) > 0 for _ in range(times))
+        """Run `times` rounds of link exchanges, and return how many succeeded."""
+        return sum(self._handle_changes(self.topology.improve(HOP_MS).changed) > 0 for _ in range(times))
 
-    def _told(self, changed):
+    def _handle_changes(self, changed):
         if self.knows == "reports":
             for node in changed:
                 self._report(node)
@@ -154,7 +157,7 @@ class Tracker:
                 self.delays.report(here, there, 2 * self.true_ms(node, peer))
 
     def measured(self, *, hop_ms=HOP_MS, sources=256):
-        """What is true of the overlay, from as many sources of each region."""
+        """Measure the overlay's true delays from a sample of sources."""
         neighbours, delays, means, lengths = self.neighbours(), [], [], []
         for source in self.world.sources(sources):
             routes = fastest(neighbours, self.world.one_way_ms, source, hop_ms)
@@ -164,7 +167,7 @@ class Tracker:
             delays += reached
             lengths += hops(neighbours, source).values()
         delays.sort()
-        return Measured(
+        return OverlayMeasurement(
             sum(delays) / len(delays),
             quantile(delays, 0.99),
             max(lengths),
@@ -173,67 +176,67 @@ class Tracker:
         )
 
     def figures(self):
-        """The same, of all nodes, as the tracker counts."""
+        """Return the delay statistics over all nodes, using the true delays."""
         return figures(list(self.topology), self.neighbours(), self.world.one_way_ms, HOP_MS)
 
     def estimate(self):
-        """What the tracker believes."""
+        """Return the delay statistics that the tracker would estimate."""
         return figures(list(self.topology), self.neighbours(), self.delays.between, HOP_MS)
 
     def neighbours(self):
-        """In an order that is the same in each process; and quicker than asking."""
+        """Return a fast lookup of each node's neighbors, in an order that is the same in every process."""
         lists = {node: sorted(self.topology.neighbours(node)) for node in self.topology}
         return lists.__getitem__
 
     def crossing(self):
-        """The share of links that leave a region."""
+        """Return the fraction of links between different regions."""
         ends = [(a, b) for a in self.topology for b in self.topology.neighbours(a)]
         return sum(self.world.region(a) != self.world.region(b) for a, b in ends) / len(ends)
 
 
-def built(world, **how):
-    """An overlay of all nodes of a world, which came one after another."""
-    tracker = Tracker(world, **how)
+def built(world, **options):
+    """Let all nodes of a model join one after the other, and return the simulator."""
+    tracker = Tracker(world, **options)
     for node in world.nodes:
         tracker.join(node)
     return tracker
 
 
 def flooded(neighbours, one_way_ms, source, hop_ms=HOP_MS, *, silent=frozenset()):
-    """When an item arrives where, and how many copies were sent: each node passes the first on, but not back.
+    """Flood one event, and return its arrival time at each node and the number of copies sent.
 
-    The silent take and pass nothing on.
+    Nodes in `silent` receive the event but do not forward it.
     """
     arrived, copies, order = {}, 0, 0
     events = [(0.0, 0, source, "")]
     while events:
-        at, _, node, sender = heappop(events)
+        arrival_ms, _, node, sender = heappop(events)
         if node in arrived:
             continue
-        arrived[node] = at
+        arrived[node] = arrival_ms
         if node in silent:
             continue
         for peer in neighbours(node):
             if peer != sender:
                 copies += 1
                 order += 1
-                heappush(events, (at + hop_ms + one_way_ms(node, peer), order, peer, node))
+                heappush(events, (arrival_ms + hop_ms + one_way_ms(node, peer), order, peer, node))
     return arrived, copies
 
 
 def largest_part(nodes, neighbours):
-    """How many of these nodes are in the largest part that links among them hold together."""
-    left, most = set(nodes), 0
-    while left:
-        reached = [left.pop()]
+    """Return the size of the largest connected component among `nodes`."""
+    unvisited, largest = set(nodes), 0
+    while unvisited:
+        reached = [unvisited.pop()]
         for node in reached:
-            found = [peer for peer in neighbours(node) if peer in left]
-            left.difference_update(found)
-            reached += found
-        most = max(most, len(reached))
-    return most
+            new_peers = [peer for peer in neighbours(node) if peer in unvisited]
+            unvisited.difference_update(new_peers)
+            reached += new_peers
+        largest = max(largest, len(reached))
+    return largest
 
 
 def zipf(count, power=1.0):
-    """Shares of `count` regions, the first with the most."""
+    """Return Zipf-distributed shares for `count` regions, largest first."""
     return [(rank + 1) ** -power for rank in range(count)]

@@ -1,4 +1,4 @@
-"""Consumers and publishers of an overlay's streams over HTTP, as users have them; each runs until its block ends."""
+"""HTTP consumers and publishers for an overlay's streams. Each runs until its `async with` block ends."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ if TYPE_CHECKING:
     from triplewire.broker.wire.gap_items import Missing
     from triplewire.clients.streams.following import Gap
 
-_AGAIN_S = 0.3
+_RETRY_DELAY_S = 0.3
 
 
 class Reader:
-    """An AsyncStreamConsumer, and what it was given: ids of items, with the markers of gaps in their places."""
+    """A stream consumer that records the IDs of its events in `given`, with gap markers in their places."""
 
     def __init__(self, *urls: str, region: str = "") -> None:
         self.given: list[str | Missing] = []
@@ -31,11 +31,11 @@ class Reader:
         self.reconnections = 0
         settings = StreamSettings(region=region, backoff_longest_s=1.0)
         self._consumer = AsyncStreamConsumer(
-            *urls, settings=settings, on_gap=self.told.append, on_reconnect=self._came_back, commands=True
+            *urls, settings=settings, on_gap=self.told.append, on_reconnect=self._on_reconnect, commands=True
         )
         self._task: asyncio.Task[None] | None = None
 
-    def _came_back(self) -> None:
+    def _on_reconnect(self) -> None:
         self.reconnections += 1
 
     async def __aenter__(self) -> Self:
@@ -49,28 +49,28 @@ class Reader:
 
     async def _follow(self) -> None:
         async for item in self._consumer:
-            what = missing_of(item) or item.event_id
-            self.times[what] = time.monotonic()
-            self.given.append(what)
+            entry = missing_of(item) or item.event_id
+            self.times[entry] = time.monotonic()
+            self.given.append(entry)
 
     @property
     def relay(self) -> str:
-        """Where it follows, or did last."""
+        """URL of the relay that the consumer reads from, or last read from."""
         return self._consumer._following._places.relay or ""
 
     @property
     def ids(self) -> list[str]:
-        """The items without the markers."""
+        """The IDs of the received events, without the gap markers."""
         return [each for each in self.given if isinstance(each, str)]
 
     @property
     def gaps(self) -> list[Missing]:
-        """The markers."""
+        """The received gap markers."""
         return [each for each in self.given if not isinstance(each, str)]
 
 
 class Poster:
-    """Posts one item of `source` after the other to a relay, each again until it is answered; `sent` has their ids."""
+    """Publishes events of `source` at a steady rate, retrying each until it is accepted. `sent` has their IDs."""
 
     def __init__(self, url: str, source: str, per_s: float = 20.0) -> None:
         self.sent: dict[str, list[str]] = {source: []}
@@ -82,7 +82,7 @@ class Poster:
         self._task: asyncio.Task[None] | None = None
 
     async def __aenter__(self) -> Self:
-        self._task = asyncio.create_task(self._post())
+        self._task = asyncio.create_task(self._publish_steadily())
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -90,24 +90,24 @@ class Poster:
         await self._publisher.close()
 
     async def stop(self) -> None:
-        """Post no more; the last one is answered."""
+        """Stop publishing, after the current event has been accepted."""
         self._ends.set()
         assert self._task is not None
         await self._task
 
-    async def _post(self) -> None:
+    async def _publish_steadily(self) -> None:
         sent = self.sent[self._source]
-        begun = time.monotonic()
+        started_at = time.monotonic()
         while not self._ends.is_set():
-            some = items(1, self._source)
-            sent += [item.event_id for item in some]
+            events = items(1, self._source)
+            sent += [item.event_id for item in events]
             while True:
                 try:
-                    await self._publisher.publish(*some)
+                    await self._publisher.publish(*events)
                     break
                 except ClientError:
                     self.refused += 1
-                    await asyncio.sleep(_AGAIN_S)
+                    await asyncio.sleep(_RETRY_DELAY_S)
             with suppress(TimeoutError):
-                next_at = begun + len(sent) / self._per_s
+                next_at = started_at + len(sent) / self._per_s
                 await asyncio.wait_for(self._ends.wait(), max(0.0, next_at - time.monotonic()))

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class Relays:
-    """Relays in processes, linked with the nodes of an overlay in this one."""
+    """Relay processes that join an overlay whose other nodes run in this process."""
 
     def __init__(self, overlay: Overlay) -> None:
         self.running: dict[str, RunningRelay] = {}
@@ -23,7 +23,7 @@ class Relays:
         self._numbers = itertools.count(1)
 
     async def start(self, *settings: str) -> str:
-        """One more; its name."""
+        """Start another relay, and return its node ID."""
         number = next(self._numbers)
         name = f"relay-{number}"
         region = number % len(REGIONS)
@@ -43,9 +43,9 @@ class Relays:
         await asyncio.gather(*(asyncio.to_thread(relay.stop) for relay in self.running.values()))
 
     def region(self, name: str) -> str:
-        """Where it is."""
+        """Return a relay's region."""
         return REGIONS[self._overlay._regions[name]]
 
     def at(self, name: str) -> str:
-        """Where its stream is."""
+        """Return the URL of a relay's stream."""
         return f"{self.running[name].streams}/{STREAM}"

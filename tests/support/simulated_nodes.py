@@ -1,4 +1,4 @@
-"""Nodes without sockets, which do what the tracker says at once: for tests of a tracker's decisions."""
+"""Nodes without sockets that apply instructions instantly, for testing a tracker's decisions."""
 
 from __future__ import annotations
 
@@ -22,32 +22,32 @@ KEY = encoded(_PRIVATE.public_key().public_bytes_raw())
 WALL = 1_800_000_000.0
 
 
-def publishes(node: str, *streams: str, **more: Any) -> dict[str, StreamStatus]:
-    """What a node says of streams that it publishes into, each with the same key."""
+def publishes(node: str, *streams: str, **fields: Any) -> dict[str, StreamStatus]:
+    """Return the stream statuses of a node that publishes in `streams`, all with the same key."""
     return {
-        stream: StreamStatus(publishes=True, key=KEY, proof=encoded(prove(stream, node, _PRIVATE)), **more)
+        stream: StreamStatus(publishes=True, key=KEY, proof=encoded(prove(stream, node, _PRIVATE)), **fields)
         for stream in streams
     }
 
 
-def a_status(node: str, instance: str = "i", region: str = "", **more: Any) -> Status:
-    """A status with something in each place."""
-    streams = more.pop("streams", {"S": StreamStatus()})
+def a_status(node: str, instance: str = "i", region: str = "", **fields: Any) -> Status:
+    """Return a valid node status, with defaults for all fields that are not given."""
+    streams = fields.pop("streams", {"S": StreamStatus()})
     return Status(
         node=node,
         instance=instance,
         region=region,
-        links_at=more.pop("links_at", f"ws://{node}.example:8002/links"),
-        streams_at=more.pop("streams_at", f"http://{node}.example:8001"),
-        capacity=more.pop("capacity", 10_000),
+        links_at=fields.pop("links_at", f"ws://{node}.example:8002/links"),
+        streams_at=fields.pop("streams_at", f"http://{node}.example:8001"),
+        capacity=fields.pop("capacity", 10_000),
         streams=streams,
-        **more,
+        **fields,
     )
 
 
 @dataclass
 class Simulated:
-    """One node: what it has links with in each stream, and the newest instructions that it has taken."""
+    """A simulated node: its links in each stream, and the epoch and counter of its newest instructions."""
 
     name: str
     region: str = ""
@@ -60,32 +60,32 @@ class Simulated:
     more: dict[str, Any] = field(default_factory=dict)
 
     def status(self) -> Status:
-        """How it is now."""
+        """Build the node's current status."""
         streams = {}
         for stream, peers in self.links.items():
             epoch, counter = self.taken.get(stream, ("", 0))
-            said = {
+            rtt_by_peer = {
                 peer: self.rtt_ms(self.name, peer) if self.reaches(self.name, peer) else None
                 for peer in sorted(peers)
             }
-            streams[stream] = StreamStatus(epoch, counter, said, **self.more)
+            streams[stream] = StreamStatus(epoch, counter, rtt_by_peer, **self.more)
         return a_status(self.name, self.instance, self.region, streams=streams)
 
     def take(self, instructions: Instructions) -> None:
-        """Does as it is told; what it would read on the wire is what it reads here."""
-        read = Instructions.read(instructions.encode(), StatusLimits())
-        for stream, one in read.streams.items():
+        """Apply instructions, after a round trip through their JSON encoding."""
+        parsed = Instructions.read(instructions.encode(), StatusLimits())
+        for stream, stream_instructions in parsed.streams.items():
             epoch, counter = self.taken.get(stream, ("", 0))
-            if one.refused:
+            if stream_instructions.refused:
                 self.links.pop(stream, None)
-            elif epoch != read.epoch or one.counter >= counter:
-                self.instructed += epoch != read.epoch or one.counter > counter
-                self.links[stream] = {neighbour.node for neighbour in one.neighbours}
-                self.taken[stream] = (read.epoch, one.counter)
+            elif epoch != parsed.epoch or stream_instructions.counter >= counter:
+                self.instructed += epoch != parsed.epoch or stream_instructions.counter > counter
+                self.links[stream] = {neighbour.node for neighbour in stream_instructions.neighbours}
+                self.taken[stream] = (parsed.epoch, stream_instructions.counter)
 
 
 class World:
-    """A tracker and its nodes, with one clock."""
+    """A tracker's state and its simulated nodes, on one manual clock."""
 
     def __init__(
         self,
@@ -104,7 +104,7 @@ class World:
         self.tracking = self.started(seed)
 
     def started(self, seed: int) -> Tracking:
-        """The tracker, started (anew) with nothing in its memory."""
+        """Start or restart the tracker with an empty state, and return it."""
         self.tracking = Tracking(
             self.config,
             self.key,
@@ -117,34 +117,34 @@ class World:
         return self.tracking
 
     def join(self, name: str, *streams: str, **more: Any) -> Simulated:
-        """A node comes, and tells of itself; S where no stream is named."""
+        """Add a node to `streams`, or to S by default, and send its first status."""
         node = self.nodes[name] = Simulated(name, **more)
         node.links = {stream: set() for stream in streams or ("S",)}
         self.speak(name)
         return node
 
     def speak(self, name: str) -> None:
-        """A node tells its status, and does as it is answered."""
+        """Send a node's status, and apply the reply."""
         node = self.nodes[name]
         node.take(self.tracking.status(node.status(), OPEN, self.now))
 
     def die(self, name: str) -> None:
-        """A node is gone, without a word."""
+        """Remove a node without telling the tracker."""
         del self.nodes[name]
 
     def step(self, seconds: float = 0.05) -> list[str]:
-        """Time passes; those who have to be told something are, and do it; who that was."""
+        """Advance the clock, push the instructions that are due, and return the notified nodes."""
         self.now += seconds
         self.tracking.pass_time(self.now)
-        told = [name for name in self.tracking.due(self.now) if name in self.nodes]
-        for name in told:
+        notified = [name for name in self.tracking.due(self.now) if name in self.nodes]
+        for name in notified:
             instructions = self.tracking.instructions(name)
             if instructions is not None:
                 self.nodes[name].take(instructions)
-        return told
+        return notified
 
     def run(self, seconds: float, *, step_s: float = 0.25, heartbeat_s: float = 3.0) -> None:
-        """Time passes; every node tells its status each heartbeat_s, one after the other."""
+        """Advance the clock while each node sends a status every `heartbeat_s`, staggered."""
         end = self.now + seconds
         while self.now < end:
             self.step(step_s)
@@ -154,15 +154,15 @@ class World:
                     self.speak(name)
 
     def settle(self) -> None:
-        """Until nobody has to be told anything."""
+        """Advance the clock until no notifications are pending."""
         for _ in range(100):
             self.step()
             if not self.tracking.is_pending:
                 return
-        raise AssertionError("the tracker has something to say all the time")
+        raise AssertionError("the tracker never runs out of notifications")
 
     def links(self, stream: str = "S") -> set[frozenset[str]]:
-        """The links that both ends have."""
+        """Return the links that both of their ends have."""
         return {
             frozenset((name, peer))
             for name, node in self.nodes.items()
@@ -171,7 +171,7 @@ class World:
         }
 
     def degrees(self, stream: str = "S") -> dict[str, int]:
-        """How many links each node has in a stream."""
+        """Return each node's number of links in a stream."""
         links = self.links(stream)
         return {
             name: sum(name in link for link in links)

@@ -1,4 +1,4 @@
-"""Trackers and relays run in processes of their own and are killed with SIGKILL. The surviving nodes lose no item."""
+"""Tests that kill tracker and relay processes with SIGKILL, and check that the surviving nodes lose no event."""
 
 from __future__ import annotations
 
@@ -16,37 +16,42 @@ from support.running_tracker import RunningTracker
 
 pytestmark = pytest.mark.slow
 
-NODES = 8
-OTHER = "traffic"
-# Timeouts of a node that a busy machine does not overrun
-PATIENT = {"dial_s": 30.0, "silent_s": 30.0}
-REGISTERED = """PREFIX tw: <urn:triplewire:> PREFIX dct: <http://purl.org/dc/terms/>
+NODE_COUNT = 8
+OTHER_STREAM = "traffic"
+# Node timeouts that are long enough for a busy machine.
+LONG_TIMEOUTS = {"dial_s": 30.0, "silent_s": 30.0}
+REGISTRY_UPDATE = """PREFIX tw: <urn:triplewire:> PREFIX dct: <http://purl.org/dc/terms/>
 INSERT DATA {{ GRAPH <urn:triplewire:registry> {{
   <urn:s:1> dct:identifier "news" ; tw:mayPublish "*" ; tw:tracker (<{0}>) .
   <urn:s:2> dct:identifier "traffic" ; tw:mayPublish "*" ; tw:tracker (<{1}>) .
 }} }}"""
-# A new tracker waits for the nodes that others name. No living node is to count as silent on a busy machine.
-SOON = ("tracker.heartbeat_s=1", "tracker.collect_s=1.5", "tracker.silent_s=30", "tracker.gone_s=30")
+# A new tracker has a short grace period, and no live node may time out on a busy machine.
+TRACKER_SETTINGS = (
+    "tracker.heartbeat_s=1",
+    "tracker.collect_s=1.5",
+    "tracker.silent_s=30",
+    "tracker.gone_s=30",
+)
 
 
-def a_tracker(*settings):
-    # The exchanges of links for better ones are not what is looked at here
-    every = ("tracker.improve_s=0", *SOON, *settings)
-    return RunningTracker.start(*(part for setting in every for part in ("--set", setting)))
+def start_tracker(*settings):
+    # Link exchanges would disturb the comparison of links.
+    all_settings = ("tracker.improve_s=0", *TRACKER_SETTINGS, *settings)
+    return RunningTracker.start(*(part for setting in all_settings for part in ("--set", setting)))
 
 
 @asynccontextmanager
-async def trackers(*settings):
-    """Two of them; those that are alive at the end are ended."""
-    running = await asyncio.gather(*(asyncio.to_thread(a_tracker, *settings) for _ in range(2)))
+async def two_trackers(*settings):
+    """Run two tracker processes until the block ends."""
+    running = await asyncio.gather(*(asyncio.to_thread(start_tracker, *settings) for _ in range(2)))
     try:
         yield running
     finally:
-        await asyncio.gather(*(asyncio.to_thread(one.stop) for one in running))
+        await asyncio.gather(*(asyncio.to_thread(process.stop) for process in running))
 
 
 @asynccontextmanager
-async def a_broker():
+async def running_broker():
     broker = await asyncio.to_thread(RunningBroker.start)
     try:
         yield broker
@@ -54,53 +59,53 @@ async def a_broker():
         await asyncio.to_thread(broker.stop)
 
 
-async def knows_all(asked, overlay):
-    """The tracker has decided, and has the links that the nodes have."""
+async def tracker_matches_overlay(asked, overlay):
+    """Return whether the tracker's grace period is over and it has the same links as the nodes."""
     return not await asked.is_collecting() and await asked.links() == links_of(overlay)
 
 
 async def has_nodes(asked, stream, count):
-    """The tracker has so many nodes in the stream, all of which have four neighbours."""
+    """Return whether the tracker has `count` nodes in the stream, each with four neighbors."""
     return sorted(map(len, (await asked.links(stream)).values())) == [4] * count
 
 
-async def has_nobody(asked, stream=STREAM):
-    """The tracker has no node in the stream."""
+async def has_no_nodes(asked, stream=STREAM):
+    """Return whether the tracker has no node in the stream."""
     return not await asked.links(stream)
 
 
-async def test_a_tracker_dies_and_an_empty_one_takes_its_place():
-    """Nothing is lost without one, nor when one comes that knows nothing, and that one keeps the links.
-
-    Two streams are at all nodes, with a tracker each by the registry: the other stream notices nothing.
-    """
+async def test_killed_tracker_is_replaced_without_losing_events_or_links():
+    """A second stream on the same nodes has its own tracker, and must not be affected."""
     async with (
-        a_broker() as broker,
-        trackers(f"tracker.registry={broker.http}") as running,
-        Overlay(*(one.http for one in running), **PATIENT) as overlay,
+        running_broker() as broker,
+        two_trackers(f"tracker.registry={broker.http}") as running,
+        Overlay(*(one.http for one in running), **LONG_TIMEOUTS) as overlay,
         Asked(running[0].http) as asked,
         Asked(running[1].http) as others,
     ):
-        await register(broker, running)
-        await overlay.grow(NODES)
+        await register_streams(broker, running)
+        await overlay.grow(NODE_COUNT)
         sinks = {name: Recorder() for name in overlay.nodes}
         for name, node in overlay.nodes.items():
-            node.carry(OTHER, sinks[name])
-            node.follow(OTHER, 1)
-        await soon(lambda: has_nodes(others, OTHER, NODES), what="the other stream's tracker")
-        await soon(lambda: has_nodes(asked, STREAM, NODES), what="the stream's tracker")
-        await soon(lambda: has_nobody(asked, OTHER))
-        await soon(lambda: has_nobody(others, STREAM))
-        async with Flow(overlay, "n00", "n03") as flow, Flow(overlay, "n01", stream=OTHER) as unconcerned:
-            links, others_links = links_of(overlay), await others.links(OTHER)
+            node.carry(OTHER_STREAM, sinks[name])
+            node.follow(OTHER_STREAM, 1)
+        await soon(lambda: has_nodes(others, OTHER_STREAM, NODE_COUNT), what="the other stream's tracker")
+        await soon(lambda: has_nodes(asked, STREAM, NODE_COUNT), what="the stream's tracker")
+        await soon(lambda: has_no_nodes(asked, OTHER_STREAM))
+        await soon(lambda: has_no_nodes(others, STREAM))
+        async with (
+            Flow(overlay, "n00", "n03") as flow,
+            Flow(overlay, "n01", stream=OTHER_STREAM) as unconcerned,
+        ):
+            links, others_links = links_of(overlay), await others.links(OTHER_STREAM)
             changes = (await others.figures())["changes_total"]
             port = kill(running[0])
             await asyncio.sleep(3.5)  # the nodes consider a tracker dead after 2.5 s
             assert links_of(overlay) == links
             running[0] = await asyncio.to_thread(
-                a_tracker, f"tracker.port={port}", f"tracker.registry={broker.http}"
+                start_tracker, f"tracker.port={port}", f"tracker.registry={broker.http}"
             )
-            await soon(lambda: knows_all(asked, overlay), "the tracker does not know its nodes")
+            await soon(lambda: tracker_matches_overlay(asked, overlay), "the tracker does not know its nodes")
             lost = links_lost(links, links_of(overlay))
             assert lost <= 0.05 * sum(map(len, links.values())) / 2
             await join(overlay, "late")
@@ -112,18 +117,18 @@ async def test_a_tracker_dies_and_an_empty_one_takes_its_place():
             if name != "n01":
                 await until(lambda: unconcerned.sent["n01"][-1] in sink.times)  # noqa: B023
                 check_whole(sink.ids, unconcerned.sent, who=name)
-        assert await others.links(OTHER) == others_links
+        assert await others.links(OTHER_STREAM) == others_links
         assert (await others.figures())["changes_total"] == changes
 
 
-async def register(broker, running):
-    """Which tracker has which stream."""
-    update = REGISTERED.format(*(one.http for one in running))
+async def register_streams(broker, running):
+    """Assign each stream its own tracker in the registry, and wait until both trackers have read that."""
+    update = REGISTRY_UPDATE.format(*(one.http for one in running))
     async with httpx.AsyncClient(timeout=30) as http:
-        answer = await http.post(f"{broker.http}/update", data={"update": update})
-        assert answer.is_success, answer.text
+        response = await http.post(f"{broker.http}/update", data={"update": update})
+        assert response.is_success, response.text
         for one in running:
-            for place, stream in enumerate((STREAM, OTHER)):
+            for place, stream in enumerate((STREAM, OTHER_STREAM)):
                 wanted = [running[place].http]
                 await soon(lambda: has_trackers(http, one.http, stream, wanted))  # noqa: B023
 
@@ -132,28 +137,29 @@ async def has_trackers(http, url, stream, wanted):
     return (await http.get(f"{url}/streams/{stream}")).json()["trackers"] == wanted
 
 
-async def test_where_the_first_tracker_is_dead_the_next_one_lets_nodes_in(monkeypatch):
-    """Nodes move to the second tracker, and back when the first one returns. Neither move costs an item or a link."""
+async def test_nodes_fail_over_to_the_second_tracker_and_back_without_loss(monkeypatch):
     monkeypatch.setattr("triplewire.gates.relay.node.trackers._BACK_S", 3.0)
     async with (
-        trackers() as running,
-        Overlay(*(one.http for one in running), **PATIENT) as overlay,
+        two_trackers() as running,
+        Overlay(*(one.http for one in running), **LONG_TIMEOUTS) as overlay,
         Asked(running[0].http) as first,
         Asked(running[1].http) as second,
     ):
-        await overlay.grow(NODES)
+        await overlay.grow(NODE_COUNT)
         assert await second.links() == {}
         async with Flow(overlay, "n00", "n03") as flow:
             links = links_of(overlay)
             port = kill(running[0])
             await join(overlay, "early")
-            await soon(lambda: knows_all(second, overlay), "not all nodes are at the next tracker")
-            assert links_lost(links, links_of(overlay)) <= 2  # in which the newcomer took its place
+            await soon(
+                lambda: tracker_matches_overlay(second, overlay), "not all nodes are at the next tracker"
+            )
+            assert links_lost(links, links_of(overlay)) <= 2  # The new node was inserted into two links.
             await join(overlay, "late")
             await overlay.linked()
             links = links_of(overlay)
-            running[0] = await asyncio.to_thread(a_tracker, f"tracker.port={port}")
-            await soon(lambda: knows_all(first, overlay), "not all nodes came back")
+            running[0] = await asyncio.to_thread(start_tracker, f"tracker.port={port}")
+            await soon(lambda: tracker_matches_overlay(first, overlay), "not all nodes came back")
             assert links_lost(links, links_of(overlay)) <= 0.05 * sum(map(len, links.values())) / 2
             await join(overlay, "again")
             await flow.stop()
@@ -169,17 +175,17 @@ async def join(overlay, name):
 @pytest.mark.parametrize(
     ("relay_count", "node_count", "rounds"), [(3, 7, 2), pytest.param(6, 18, 6, marks=pytest.mark.soak)]
 )
-async def test_killed_relays_and_lossy_links_cost_no_item(relay_count, node_count, rounds):
-    """Links lose one parcel in a hundred. In each round a relay and a node are killed and replaced."""
+async def test_killed_relays_and_lossy_links_lose_no_event(relay_count, node_count, rounds):
+    """Links lose one batch in a hundred. In each round, a relay and a node are killed and replaced."""
     async with AsyncExitStack() as stack:
-        tracking = await asyncio.to_thread(a_tracker, "tracker.collect_s=0", "tracker.gone_s=2")
+        tracking = await asyncio.to_thread(start_tracker, "tracker.collect_s=0", "tracker.gone_s=2")
         stack.push_async_callback(asyncio.to_thread, tracking.stop)
         # The nodes have no capacity, so the tracker sends consumers to the relays
         overlay = await stack.enter_async_context(
-            Overlay(tracking.http, delayed=True, lost=0.01, capacity=0, **PATIENT)
+            Overlay(tracking.http, delayed=True, lost=0.01, capacity=0, **LONG_TIMEOUTS)
         )
         relays = await stack.enter_async_context(Relays(overlay))
-        settings = [f"relay.{name}={value}" for name, value in PATIENT.items()]
+        settings = [f"relay.{name}={value}" for name, value in LONG_TIMEOUTS.items()]
         first, *others = await asyncio.gather(*(relays.start(*settings) for _ in range(relay_count)))
         for number in range(node_count):
             await overlay.add(f"n{number:02d}")

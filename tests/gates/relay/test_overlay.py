@@ -1,4 +1,4 @@
-"""Whole overlays: real nodes and a real tracker on one event loop, over real sockets, in simulated time."""
+"""Tests of whole overlays: real nodes and a real tracker on one event loop, over real sockets, in simulated time."""
 
 from __future__ import annotations
 
@@ -11,56 +11,55 @@ from support.resilience import Asked, Flow, links_of, reached
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("simulated_time")]
 
 
-async def publish(overlay, name, some, together=3, apart_s=0.0):
-    """Publish at one node, so many items at a time."""
+async def publish(overlay, name, events, together=3, apart_s=0.0):
+    """Publish events at one node, `together` at a time."""
     await overlay.nodes[name].ready(STREAM)
-    for start in range(0, len(some), together):
-        await overlay.nodes[name].publish(STREAM, some[start : start + together])
+    for start in range(0, len(events), together):
+        await overlay.nodes[name].publish(STREAM, events[start : start + together])
         await asyncio.sleep(apart_s)
 
 
-async def all_have(overlay, sent):
-    """Each node has the items of all other nodes, each chain in order, each item once."""
+async def assert_all_received(overlay, sent):
+    """Wait until each node has all other nodes' events, and check that they came once each and in order."""
     ids = {name: [item.event_id for item in some] for name, some in sent.items()}
     for name in overlay.nodes:
         sink = overlay.sinks[name]
-        others = [one for one in ids if one != name]
-        whole = sum(len(ids[one]) for one in others)
+        others = [publisher for publisher in ids if publisher != name]
+        expected_count = sum(len(ids[publisher]) for publisher in others)
         await until(
-            lambda: len(sink.ids) >= whole,  # noqa: B023
-            what=lambda: f"{name} of {whole}: {overlay.received()}, {overlay.sinks[name].gaps}",  # noqa: B023
+            lambda: len(sink.ids) >= expected_count,  # noqa: B023
+            what=lambda: f"{name} of {expected_count}: {overlay.received()}, {overlay.sinks[name].gaps}",  # noqa: B023
         )
-        for one in others:
-            assert [each for each in sink.ids if each.startswith(one)] == ids[one]
-        assert len(sink.ids) == whole
+        for publisher in others:
+            assert [each for each in sink.ids if each.startswith(publisher)] == ids[publisher]
+        assert len(sink.ids) == expected_count
         assert not sink.gaps
 
 
-def duplicates(overlay):
-    """Copies that were not needed, by item and node."""
+def duplicates_per_event(overlay):
+    """Return the mean number of duplicates that a node received for each event."""
     counted = [node.counted for node in overlay.nodes.values()]
     published = sum(one.published_items for one in counted)
     return sum(one.duplicate_items for one in counted) / published / len(counted)
 
 
-async def test_each_item_is_everywhere_once_and_in_order():
-    """Two publishers: nothing is missing, nothing comes twice; and each node drops d - 2 + 2/N copies of an item."""
+async def test_every_node_gets_every_event_once_and_in_order():
+    """With degree d and N nodes, each node also drops d - 2 + 2/N duplicates of an event."""
     async with tracker(improve_s=100.0) as url, Overlay(url) as overlay:
         await overlay.grow(16)
         sent = {name: items(300, name) for name in ("n00", "n07")}
         await asyncio.gather(*(publish(overlay, name, some) for name, some in sent.items()))
-        await all_have(overlay, sent)
+        await assert_all_received(overlay, sent)
         assert set(overlay.degrees().values()) == {4}
         for name in sent:
-            # A publisher sends one copy for each link, however many nodes follow
+            # A publisher sends one copy per link, whatever the size of the overlay.
             counted = overlay.nodes[name].counted
             assert counted.data_out == 4 * counted.published + 3 * counted.parcels
         await asyncio.sleep(1.0)  # the last duplicates arrive
-        assert duplicates(overlay) == pytest.approx(2 + 2 / 16, abs=0.1)
+        assert duplicates_per_event(overlay) == pytest.approx(2 + 2 / 16, abs=0.1)
 
 
-async def test_one_is_killed_and_nobody_else_misses_anything():
-    """While items are under way; and the others have four neighbours again soon after."""
+async def test_killing_one_node_loses_no_event_at_the_others():
     async with tracker() as url, Overlay(url) as overlay:
         await overlay.grow(16)
         some = items(300, "n00")
@@ -68,12 +67,11 @@ async def test_one_is_killed_and_nobody_else_misses_anything():
         await until(lambda: len(overlay.sinks["n05"].ids) > 60)
         await overlay.lose("n09")
         await publishing
-        await all_have(overlay, {"n00": some})
+        await assert_all_received(overlay, {"n00": some})
         await overlay.linked()
 
 
-async def test_what_links_lose_is_filled_in():
-    """One send in a hundred is lost, and two nodes are killed meanwhile: nobody misses an item."""
+async def test_lossy_links_and_killed_nodes_lose_no_event():
     async with tracker() as url, Overlay(url, lost=0.01) as overlay:
         await overlay.grow(16)
         sent = {name: items(300, name) for name in ("n00", "n03")}
@@ -85,22 +83,20 @@ async def test_what_links_lose_is_filled_in():
             await asyncio.sleep(0.5)
             await overlay.lose(name)
         await asyncio.gather(*publishing)
-        await all_have(overlay, sent)
+        await assert_all_received(overlay, sent)
 
 
-async def test_even_a_third_of_all_sends_may_be_lost():
-    """Then copies of an item are missing at many nodes, and all of them are had from neighbours, who are asked again."""
+async def test_events_are_recovered_when_a_third_of_all_sends_is_lost():
     async with tracker() as url, Overlay(url, lost=0.35, gap_tries=15) as overlay:
         await overlay.grow(8)
         some = items(300, "n00")
         await publish(overlay, "n00", some, together=1, apart_s=0.002)
-        await all_have(overlay, {"n00": some})
+        await assert_all_received(overlay, {"n00": some})
         assert sum(node.counted.wants for node in overlay.nodes.values()) > 0
         assert sum(node.counted.resent for node in overlay.nodes.values()) > 0
 
 
-async def test_a_last_item_that_is_lost_comes_all_the_same():
-    """Nothing follows it: neighbours say what they have when it has been quiet for a moment."""
+async def test_lost_last_event_is_recovered_through_heads():
     async with tracker() as url, Overlay(url) as overlay:
         await overlay.grow(5)
         some = items(20, "n00")
@@ -112,11 +108,10 @@ async def test_a_last_item_that_is_lost_comes_all_the_same():
         await until(lambda: len(overlay.sinks["n03"].ids) == 20)
         for network in overlay.networks.values():
             network.silent.clear()
-        await all_have(overlay, {"n00": some})
+        await assert_all_received(overlay, {"n00": some})
 
 
-async def test_a_newcomer_has_what_was_published_just_before():
-    """And one who was away for a while has what it missed, once and in order."""
+async def test_new_and_returning_nodes_receive_recent_events():
     async with tracker() as url, Overlay(url, linger_s=0.2) as overlay:
         await overlay.grow(5)
         some = items(60, "n00")
@@ -129,21 +124,19 @@ async def test_a_newcomer_has_what_was_published_just_before():
         overlay.nodes["n04"].follow(STREAM, 1)
         await overlay.linked()
         await publish(overlay, "n00", some[40:])
-        await all_have(overlay, {"n00": some})
+        await assert_all_received(overlay, {"n00": some})
 
 
-async def test_a_lone_publisher_is_heard_by_who_comes_later():
-    """There is no neighbour when it publishes: what it sent is kept for the first that comes."""
+async def test_events_of_a_lone_publisher_reach_the_first_node_that_joins():
     async with tracker() as url, Overlay(url) as overlay:
         await overlay.add("n00")
         some = items(30, "n00")
         await publish(overlay, "n00", some)
         await overlay.add("n01")
-        await all_have(overlay, {"n00": some})
+        await assert_all_received(overlay, {"n00": some})
 
 
-async def test_the_publishers_own_node_may_be_killed():
-    """In the middle of its items: what one of the others has, all of them have."""
+async def test_all_nodes_agree_after_the_publishing_node_is_killed():
     async with tracker(improve_s=0) as url, Overlay(url, delayed=True) as overlay:
         await overlay.grow(8)
         some = items(300, "n00")
@@ -165,7 +158,7 @@ async def test_the_publishers_own_node_may_be_killed():
     ("node_count", "replacements"), [(12, 4), pytest.param(64, 32, marks=pytest.mark.soak)]
 )
 async def test_overlay_recovers_while_nodes_are_replaced(node_count, replacements):
-    """Nodes are killed or leave in turn. The overlay stays connected, regains its degree, and loses no item."""
+    """Nodes are killed or leave in turn. The overlay stays connected, regains its degree, and loses no event."""
     async with tracker() as url, Overlay(url, delayed=True) as overlay, Asked(url) as asked:
         await overlay.grow(node_count)
         newcomers = [f"m{number:02d}" for number in range(replacements)]

@@ -1,7 +1,8 @@
-"""A third of the relays is cut from the others and from the tracker, and later it is not.
+"""Tests of a network partition that cuts a third of the relays off from the others and from the tracker, and then heals.
 
-Relays are processes in two network namespaces, consumers and publishers are on both sides, over HTTP.  One stream has relays
-that keep what they must for longer than the cut lasts, and another one relays that do not.
+The relays are processes in two network namespaces, with HTTP consumers and publishers on both sides. The
+relays of one stream cache events for
+longer than the partition lasts, and those of the other stream do not.
 """
 
 from __future__ import annotations
@@ -21,17 +22,17 @@ from support.sites import Site, Sites, trouble
 
 CUT_S = 4.0
 LONG, SHORT = "news", "traffic"
-# How many relays of each stream are at which site; "b" is cut off, "a" has the tracker
-RELAYS = {LONG: {"a": 4, "b": 2}, SHORT: {"a": 2, "b": 1}}
-OPEN = "security.open_to_network=true"
-TRACKER = (
-    OPEN,
+# Relays by stream and site. Site "b" is cut off, and site "a" has the tracker.
+RELAY_COUNTS = {LONG: {"a": 4, "b": 2}, SHORT: {"a": 2, "b": 1}}
+OPEN_SETTING = "security.open_to_network=true"
+TRACKER_SETTINGS = (
+    OPEN_SETTING,
     "tracker.collect_s=0",
     "tracker.heartbeat_s=0.5",
     "tracker.silent_s=2.5",
     "tracker.gone_s=1",
 )
-RELAY = (OPEN, "relay.ping_s=0.5", "relay.silent_s=2", "relay.dial_s=1")
+RELAY_SETTINGS = (OPEN_SETTING, "relay.ping_s=0.5", "relay.silent_s=2", "relay.dial_s=1")
 
 # The cut must outlast these short timeouts, which a busy machine can overrun without any cut.
 pytestmark = pytest.mark.soak
@@ -42,8 +43,8 @@ def options(settings):
 
 
 @dataclass
-class Side:
-    """What of one stream is at one site."""
+class PartitionSide:
+    """The relays, consumers and publisher of one stream at one site."""
 
     site: Site
     relays: list[RunningRelay] = field(default_factory=list)
@@ -51,34 +52,35 @@ class Side:
     poster: Poster | None = None
 
 
-class World:
-    """A tracker, and streams at two sites: relays, a consumer at each and one that the tracker sends, and a publisher."""
+class TwoSiteSetup:
+    """A tracker and two streams at two sites. Each side has a publisher, a consumer per relay, and a redirected consumer."""
 
     def __init__(self, sites: Sites, stack: AsyncExitStack) -> None:
         self.sites = sites
-        self.sides: dict[tuple[str, str], Side] = {}
+        self.sides: dict[tuple[str, str], PartitionSide] = {}
         self._stack = stack
         self._tracker = ""
 
     async def begin(self) -> None:
         site = self.sites["a"]
         tracker = await site.call(
-            RunningTracker.start, *options((*TRACKER, f"tracker.host={site.address}", "tracker.port=0"))
+            RunningTracker.start,
+            *options((*TRACKER_SETTINGS, f"tracker.host={site.address}", "tracker.port=0")),
         )
         self._stack.push_async_callback(asyncio.to_thread, tracker.stop)
         self._tracker = tracker.http
         counts = [
             (stream, letter)
-            for stream, sides in RELAYS.items()
+            for stream, sides in RELAY_COUNTS.items()
             for letter, count in sides.items()
             for _ in range(count)
         ]
         for place in counts:
-            self.sides.setdefault(place, Side(self.sites[place[1]]))
-        await asyncio.gather(*(self._relay(*place) for place in counts))
-        await asyncio.gather(*(self._people(*place) for place in self.sides))
+            self.sides.setdefault(place, PartitionSide(self.sites[place[1]]))
+        await asyncio.gather(*(self._start_relay(*place) for place in counts))
+        await asyncio.gather(*(self._start_clients(*place) for place in self.sides))
 
-    async def _relay(self, stream: str, letter: str) -> None:
+    async def _start_relay(self, stream: str, letter: str) -> None:
         side = self.sides[stream, letter]
         kept = ("relay.kept_s=1", "relay.backfill_s=1") if stream == SHORT else ()
         relay = await side.site.call(
@@ -90,7 +92,7 @@ class World:
                     side.site.address,
                     "--region",
                     letter,
-                    *options((*RELAY, *kept)),
+                    *options((*RELAY_SETTINGS, *kept)),
                 ),
                 streams=(stream,),
             )
@@ -98,7 +100,7 @@ class World:
         self._stack.push_async_callback(asyncio.to_thread, relay.stop)
         side.relays.append(relay)
 
-    async def _people(self, stream: str, letter: str) -> None:
+    async def _start_clients(self, stream: str, letter: str) -> None:
         side = self.sides[stream, letter]
         sent = Reader(f"{self._tracker}/consume/{stream}", region=letter)
         side.readers = [sent, *(Reader(f"{relay.streams}/{stream}") for relay in side.relays)]
@@ -107,15 +109,15 @@ class World:
             await self._stack.enter_async_context(side.site.within(each))
 
     def sent(self, stream: str) -> dict[str, list[str]]:
-        """What was published to it, by who did."""
+        """Return the IDs of the events published in a stream, by publisher."""
         return self.sides[stream, "a"].poster.sent | self.sides[stream, "b"].poster.sent
 
     def readers(self, stream: str) -> list[Reader]:
-        """Of both sides."""
+        """Return the stream's consumers on both sides."""
         return [*self.sides[stream, "a"].readers, *self.sides[stream, "b"].readers]
 
     async def all_hear(self, *streams: str, within_s: float = 30.0) -> None:
-        """Each consumer gets something that is published from now on by both."""
+        """Wait until each consumer has received a new event from both publishers."""
         for stream in streams:
             after = {source: len(ids) for source, ids in self.sent(stream).items()}
             for number, reader in enumerate(self.readers(stream)):
@@ -130,8 +132,8 @@ class World:
 
 
 @dataclass
-class Parted:
-    """What came of it, by stream: what was published, and what each consumer was given; the times of cut and healing."""
+class PartitionOutcome:
+    """The published and received events of each stream, and the times at which the partition began and ended."""
 
     sent: dict[str, dict[str, list[str]]]
     readers: dict[str, dict[str, list[Reader]]]
@@ -139,11 +141,11 @@ class Parted:
     healed: float
 
 
-async def parted() -> Parted:
-    """Two streams, cut in the middle, healed, and silent in the end."""
+async def run_partition() -> PartitionOutcome:
+    """Publish in two streams before, during and after a partition, and return what the consumers received."""
     with Sites() as sites:
         async with AsyncExitStack() as stack:
-            world = World(sites, stack)
+            world = TwoSiteSetup(sites, stack)
             await world.begin()
             await world.all_hear(LONG, SHORT)
             sites.cut("b")
@@ -153,15 +155,15 @@ async def parted() -> Parted:
             healed = time.monotonic()
             await world.all_hear(LONG, SHORT)
             await asyncio.gather(*(side.site.run(side.poster.stop()) for side in world.sides.values()))
-            for stream in RELAYS:
+            for stream in RELAY_COUNTS:
                 lasts = [ids[-1] for ids in world.sent(stream).values()]
                 for reader in world.readers(stream):
                     await until(lambda: all(last in reader.times for last in lasts))  # noqa: B023
-            return Parted(
-                {stream: world.sent(stream) for stream in RELAYS},
+            return PartitionOutcome(
+                {stream: world.sent(stream) for stream in RELAY_COUNTS},
                 {
                     stream: {letter: world.sides[stream, letter].readers for letter in "ab"}
-                    for stream in RELAYS
+                    for stream in RELAY_COUNTS
                 },
                 cut,
                 healed,
@@ -170,14 +172,14 @@ async def parted() -> Parted:
 
 @pytest.fixture(scope="module")
 def outcome():
-    """The same for all tests."""
+    """Run the partition once for all tests of this module."""
     if why := trouble():
         pytest.skip(why)
-    return asyncio.run(parted())
+    return asyncio.run(run_partition())
 
 
-def test_it_was_cut(outcome):
-    """Meanwhile each side had its own items, and none of the other's; whom the tracker sent may be cut off from its relay."""
+def test_each_side_receives_only_its_own_events_during_the_partition(outcome):
+    """The redirected consumer may have been cut off from its relay, and receive nothing."""
     for stream, sides in outcome.readers.items():
         for letter, readers in sides.items():
             for number, reader in enumerate(readers):
@@ -190,8 +192,7 @@ def test_it_was_cut(outcome):
                 assert sources == own or (not number and not sources), f"consumer {number} of {letter}"
 
 
-def test_what_is_kept_long_enough_comes_to_all(outcome):
-    """Every item of both sides to each consumer of both sides, once, in order; nothing is said to be missing."""
+def test_cached_events_reach_all_consumers_after_the_partition(outcome):
     for letter, readers in outcome.readers[LONG].items():
         for number, reader in enumerate(readers):
             who = f"consumer {number} of {letter}, which reconnected {reader.reconnections} times; told {reader.told}"
@@ -200,8 +201,7 @@ def test_what_is_kept_long_enough_comes_to_all(outcome):
             assert not reader.told
 
 
-def test_what_is_kept_no_longer_is_told(outcome):
-    """Each consumer has each item of both publishers or a marker in its place: nothing is left out, in order all the same."""
+def test_expired_events_are_reported_by_gap_markers_after_the_partition(outcome):
     sent = outcome.sent[SHORT]
     for letter, readers in outcome.readers[SHORT].items():
         for reader in readers:
@@ -209,25 +209,25 @@ def test_what_is_kept_no_longer_is_told(outcome):
             assert {gap.missing for gap in reader.told} == {*reader.gaps}
             chains = {gap.chain for gap in reader.gaps}
             for source, ids in sent.items():
-                # Which chain is whose is not told: it is the one that fits
-                given = [numbered(reader.given, ids, chain) for chain in ("", *chains)]
+                # A marker does not name its chain's publisher, so try each chain.
+                given = [sequence_numbers(reader.given, ids, chain) for chain in ("", *chains)]
                 assert any(numbers == [*range(numbers[0], len(ids) + 1)] for numbers in given), (
                     letter,
                     source,
                 )
-        # Where it was published nothing is missing
+        # The publisher's own relay has lost nothing.
         own = f"{SHORT}.{letter}"
         came = [each for each in readers[1].ids if each.startswith(f"{own}-")]
         check_whole(came, {own: sent[own]}, is_late=True)
 
 
-def numbered(given, ids, chain):
-    """The numbers of one publisher's items in their chain, whether they came or are said to be missing."""
-    places = {each: number for number, each in enumerate(ids, 1)}
-    found = []
+def sequence_numbers(given, ids, chain):
+    """Return the sequence numbers of one publisher's events that were delivered or reported as missing."""
+    number_by_id = {each: number for number, each in enumerate(ids, 1)}
+    numbers = []
     for each in given:
         if not isinstance(each, str):
-            found += range(each.first, each.last + 1) if each.chain == chain else ()
-        elif each in places:
-            found.append(places[each])
-    return found
+            numbers += range(each.first, each.last + 1) if each.chain == chain else ()
+        elif each in number_by_id:
+            numbers.append(number_by_id[each])
+    return numbers

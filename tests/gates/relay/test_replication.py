@@ -1,4 +1,4 @@
-"""Streams that other processes have as well: what leaves, what comes, and who is told when."""
+"""Tests of the feed that sends a stream's events to the overlay and stores the overlay's events."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from triplewire.gates.stream.sources import joined
 from triplewire.gates.stream.sources.reader import StreamReader
 from triplewire.gates.stream.stream import open_stream
 
-AGAIN_S = 0.002
+RETRY_DELAY_S = 0.002
 
 
 def ids(items):
@@ -36,13 +36,12 @@ async def carrier():
 
 @pytest.fixture
 async def feed(carrier):
-    made = OverlayFeed(opened(), carrier, AGAIN_S)
+    made = OverlayFeed(opened(), carrier, RETRY_DELAY_S)
     yield made
     await made.close()
 
 
-async def test_what_is_published_leaves_as_the_stream_made_it(feed, carrier):
-    """With its Source-Id and a time; what was there and what came back do not."""
+async def test_stored_events_are_sent_but_duplicates_and_loops_are_not(feed, carrier):
     receipt = await feed.publish([item("a"), item("b"), item("a")], "us")
     assert receipt == (2, 1, 0, 2)
     assert carrier.carried == [entry.item for entry in feed.history]
@@ -53,8 +52,7 @@ async def test_what_is_published_leaves_as_the_stream_made_it(feed, carrier):
     assert feed.counts.carried == 3
 
 
-async def test_more_items_than_are_kept_leave_all_the_same(carrier):
-    """The history is no queue of what leaves."""
+async def test_events_beyond_the_history_size_are_all_sent(carrier):
     feed = OverlayFeed(opened(history_items=2), carrier)
     names = [f"e{number}" for number in range(50)]
     await feed.publish([item(name) for name in names], "us")
@@ -62,15 +60,16 @@ async def test_more_items_than_are_kept_leave_all_the_same(carrier):
     await feed.close()
 
 
-async def test_a_publisher_is_answered_when_its_items_have_left(feed, carrier):
-    """And readers here are not held up by that."""
+async def test_publisher_waits_for_sending_but_local_consumers_do_not(feed, carrier):
     carrier.hold = asyncio.Event()
     heard = []
     feed.listen(heard.append)
     publishing = asyncio.create_task(feed.publish([item("a")], "us"))
     await until(lambda: heard)
     assert not publishing.done()
-    again = asyncio.create_task(feed.publish([item("a")], "us"))  # as one whose connection broke
+    again = asyncio.create_task(
+        feed.publish([item("a")], "us")
+    )  # like a publisher that retries after a broken connection
     await asyncio.sleep(0.01)
     assert not again.done()
     carrier.hold.set()
@@ -78,8 +77,7 @@ async def test_a_publisher_is_answered_when_its_items_have_left(feed, carrier):
     assert ids(carrier.carried) == ["a"]
 
 
-async def test_nothing_is_taken_where_nothing_can_be_carried(feed, carrier):
-    """The publisher hears why."""
+async def test_nothing_is_stored_if_the_replicator_refuses(feed, carrier):
     carrier.refuses = Forbidden("the tracker gave no certificate")
     with pytest.raises(Forbidden, match="certificate"):
         await feed.publish([item("a")], "us")
@@ -88,20 +86,18 @@ async def test_nothing_is_taken_where_nothing_can_be_carried(feed, carrier):
     assert (await feed.publish([item("a")], "us")).taken == 1
 
 
-async def test_what_the_stream_refuses_does_not_leave(feed, carrier):
-    """All or none."""
+async def test_events_that_the_stream_refuses_are_not_sent(feed, carrier):
     with pytest.raises(Forbidden):
         await feed.publish([item("a"), command_item(STREAM_FINISHED, "end")], "us")
     assert carrier.carried == kept(feed) == []
 
 
-async def test_what_was_taken_and_could_not_leave_leaves_later(feed, carrier):
-    """Its publisher is told so; nothing more is taken meanwhile; who sends it again is answered when it has left."""
+async def test_unsent_events_are_retried_and_block_new_ones_meanwhile(feed, carrier):
     carrier.fails = [Overloaded("the disk is full")] + [Overloaded("still")] * 4
     with pytest.raises(Overloaded, match="disk is full"):
         await feed.publish([item("a"), item("b")], "us")
     assert (kept(feed), feed.behind) == (["a", "b"], 2)
-    with pytest.raises(Overloaded, match="2 items of events have not left"):
+    with pytest.raises(Overloaded, match="2 events"):
         await feed.publish([item("a"), item("c")], "us")
     assert kept(feed) == ["a", "b"]
     await until(lambda: not feed.behind)
@@ -109,8 +105,8 @@ async def test_what_was_taken_and_could_not_leave_leaves_later(feed, carrier):
     assert ids(carrier.carried) == ["a", "b", "c"]
 
 
-async def test_what_leaves_later_makes_this_a_publisher_again(feed, carrier):
-    """A carrier may have forgotten that it was one, while a store was slow."""
+async def test_retry_prepares_publishing_again(feed, carrier):
+    """The node may have dropped its chain while the store was slow."""
     forgets, publish, ready = True, carrier.publish, carrier.ready
 
     async def forgetful(stream, items):
@@ -130,18 +126,16 @@ async def test_what_leaves_later_makes_this_a_publisher_again(feed, carrier):
     assert ids(carrier.carried) == ["a"]
 
 
-async def test_an_error_of_the_carrier_s_own_loses_nothing(feed, carrier, caplog):
-    """Whatever it raises."""
+async def test_unexpected_replicator_error_loses_no_event(feed, carrier, caplog):
     carrier.fails = [ValueError("a bug")]
-    with pytest.raises(Exception, match="was taken, and could not leave"):
+    with pytest.raises(Exception, match="could not be sent"):
         await feed.publish([item("a")], "us")
     await until(lambda: not feed.behind)
     assert ids(carrier.carried) == ["a"]
     assert "a bug" in caplog.text
 
 
-async def test_a_publisher_that_gives_up_loses_nothing(feed, carrier):
-    """What was taken leaves, whoever waits for it."""
+async def test_events_of_a_cancelled_publish_are_still_sent(feed, carrier):
     carrier.hold = asyncio.Event()
     publishing = asyncio.create_task(feed.publish([item("a")], "us"))
     await until(lambda: kept(feed))
@@ -153,8 +147,7 @@ async def test_a_publisher_that_gives_up_loses_nothing(feed, carrier):
     assert ids(carrier.carried) == ["a"]
 
 
-async def test_what_another_process_kept_may_have_left_or_not(tmp_path, carrier):
-    """So it leaves once more, when its publisher sends it again; once."""
+async def test_event_stored_by_an_earlier_process_is_sent_once_when_republished(tmp_path, carrier):
     loop = asyncio.get_running_loop()
     config = StreamConfig(keep=True)
     before = open_stream("events", config, loop, folder=tmp_path)
@@ -169,8 +162,7 @@ async def test_what_another_process_kept_may_have_left_or_not(tmp_path, carrier)
     await feed.close()
 
 
-async def test_items_of_others_are_taken_and_not_carried_back(feed, carrier):
-    """With all they have, and this stream's id; what is here already is not taken again."""
+async def test_received_events_are_stored_and_not_sent_back(feed, carrier):
     theirs = [item("a", aggregator_ids=("far",), timestamp="2026-01-01T00:00:00Z"), item("b")]
     await feed.take(theirs, "sensor-1")
     await feed.publish([item("c"), item("a")], "us")
@@ -181,16 +173,14 @@ async def test_items_of_others_are_taken_and_not_carried_back(feed, carrier):
     assert feed.counts.came == 4
 
 
-async def test_items_of_others_that_would_end_a_consumer_are_left_out(feed):
-    """No node vouches for what another lets through."""
+async def test_received_events_that_would_break_consumers_are_dropped(feed):
     bad = Item("bad", "s", "application/json", b"{")
     await feed.take([item("a"), bad, command_item(STREAM_FINISHED, "end"), item("b")], "sensor-1")
     assert kept(feed) == ["a", "b"]
     assert feed.counts.unfit == 1
 
 
-async def test_a_slow_store_holds_up_what_comes(carrier):
-    """Until it has caught up."""
+async def test_received_events_wait_for_an_overloaded_store(carrier):
     inner = opened()
     refusals = iter([Overloaded("behind"), Overloaded("behind")])
     publish = inner.publish
@@ -207,8 +197,7 @@ async def test_a_slow_store_holds_up_what_comes(carrier):
     await feed.close()
 
 
-async def test_a_disk_that_is_full_holds_up_what_comes(tmp_path, carrier, monkeypatch):
-    """Nothing is left out: who gives it waits, so its place in the chain stays, and what comes meanwhile is asked for later."""
+async def test_received_events_wait_while_the_disk_is_full(tmp_path, carrier, monkeypatch):
     inner = open_stream("events", StreamConfig(keep=True), asyncio.get_running_loop(), folder=tmp_path)
     feed = OverlayFeed(inner, carrier)
     append = file.HistoryFile.append
@@ -230,8 +219,7 @@ async def test_a_disk_that_is_full_holds_up_what_comes(tmp_path, carrier, monkey
     await feed.close()
 
 
-async def test_where_nothing_is_taken_the_stream_is_not_there(tmp_path, carrier, monkeypatch):
-    """Who follows goes to another, as with a full disk all that comes is lost here in the end; for a moment it may wait."""
+async def test_stream_is_unavailable_while_received_events_cannot_be_stored(tmp_path, carrier, monkeypatch):
     loop = asyncio.get_running_loop()
     inner = open_stream("events", StreamConfig(keep=True), loop, folder=tmp_path)
     feed = OverlayFeed(inner, carrier, taken_in_s=5.0)
@@ -258,13 +246,12 @@ async def test_where_nothing_is_taken_the_stream_is_not_there(tmp_path, carrier,
             await feed.publish([item("mine")], "us")
     now += 6.0
     assert inner.history.trouble
-    assert feed.is_there(), "nothing that came waits"
+    assert feed.is_there(), "no received event is waiting"
     inner.close()
     await feed.close()
 
 
-async def test_a_gap_is_an_item_of_its_own(feed, carrier):
-    """In its place, once, with the same id at every node; it is not carried."""
+async def test_gap_marker_is_stored_once_in_order_and_not_sent(feed, carrier):
     await feed.take([item("a")], "sensor-1")
     await feed.missing("00112233445566ff", "sensor-1", 4, 9)
     await feed.missing("00112233445566ff", "sensor-1", 4, 9)
@@ -276,8 +263,7 @@ async def test_a_gap_is_an_item_of_its_own(feed, carrier):
     assert carrier.carried == []
 
 
-async def test_who_follows_is_counted(feed, carrier):
-    """Each change is told, as long as the stream is carried; what reads it in this process is one of them."""
+async def test_consumer_count_is_reported_until_the_feed_closes(feed, carrier):
     feed.followed(1)
     feed.followed(1)
     feed.followed(-2)
@@ -295,8 +281,7 @@ async def test_who_follows_is_counted(feed, carrier):
     assert carrier.dropped == ["events"]
 
 
-async def test_the_end_of_a_stream_waits_for_what_leaves(carrier):
-    """What was taken in the last step, too."""
+async def test_close_waits_until_accepted_events_are_sent(carrier):
     inner = opened()
     feed = OverlayFeed(inner, carrier)
     publishing = asyncio.create_task(feed.publish([item("a")], "us"))
@@ -315,45 +300,48 @@ ROUNDS = st.lists(
 
 @given(rounds=ROUNDS, history=st.sampled_from([100, 2048]))
 @settings(max_examples=examples(60))
-def test_whatever_fails_each_item_comes_to_all_once(rounds, history):
-    """Publishers at three nodes at the same time, who send again what was not answered: nothing is lost, nothing twice."""
-    asyncio.run(_all_once(rounds, history))
+def test_every_event_reaches_all_nodes_once_despite_failures(rounds, history):
+    asyncio.run(_check_exactly_once(rounds, history))
 
 
-async def _all_once(rounds, history):
+async def _check_exactly_once(rounds, history):
     overlay = Overlay()
     carriers = [overlay.node() for _ in range(3)]
-    feeds = [OverlayFeed(opened(history_items=history), each, AGAIN_S) for each in carriers]
-    heard = [[] for _ in feeds]
-    for feed, ears in zip(feeds, heard, strict=True):
-        feed.listen(lambda batch, ears=ears: ears.extend(ids(entry.item for entry in batch.entries)))
+    feeds = [OverlayFeed(opened(history_items=history), round_, RETRY_DELAY_S) for round_ in carriers]
+    received_by_node = [[] for _ in feeds]
+    for feed, received_ids in zip(feeds, received_by_node, strict=True):
+        feed.listen(
+            lambda batch, received_ids=received_ids: received_ids.extend(
+                ids(entry.item for entry in batch.entries)
+            )
+        )
     sent = {node: [] for node in range(3)}
     faulty = set()
-    for each in rounds:
+    for round_ in rounds:
         tasks = []
-        for node, count, fault in each:
+        for node, count, fault in round_:
             begin = sum(map(len, sent.values()))
             names = [f"e{begin + number}" for number in range(count)]
             sent[node] += names
             if fault is not None:
                 faulty.add(node)
-            tasks.append(_publish_with(fault, carriers[node], feeds[node], names))
+            tasks.append(_publish_with_fault(fault, carriers[node], feeds[node], names))
         await asyncio.gather(*tasks)
     await until(lambda: not any(feed.behind for feed in feeds))
     everything = {name for names in sent.values() for name in names}
-    await until(lambda: all(everything <= set(ears) for ears in heard))
-    await asyncio.sleep(AGAIN_S)
-    for ears in heard:
-        assert set(ears) == everything
-        assert len(ears) == len(everything)
+    await until(lambda: all(everything <= set(received_ids) for received_ids in received_by_node))
+    await asyncio.sleep(RETRY_DELAY_S)
+    for received_ids in received_by_node:
+        assert set(received_ids) == everything
+        assert len(received_ids) == len(everything)
         for node in set(sent) - faulty:
-            assert [name for name in ears if name in sent[node]] == sent[node]
+            assert [name for name in received_ids if name in sent[node]] == sent[node]
     for feed in feeds:
         await feed.close()
 
 
-async def _publish_with(fault, carrier, feed, names):
-    """As a publisher that goes on until it is answered."""
+async def _publish_with_fault(fault, carrier, feed, names):
+    """Inject a fault, and then retry publishing until it succeeds."""
     items = [item(name) for name in names]
     if fault == "refused":
         carrier.refuses = Overloaded("no tracker")
@@ -369,6 +357,6 @@ async def _publish_with(fault, carrier, feed, names):
             await feed.publish(items, "us")
         except Overloaded:
             carrier.refuses = None
-            await asyncio.sleep(AGAIN_S)
+            await asyncio.sleep(RETRY_DELAY_S)
         else:
             return

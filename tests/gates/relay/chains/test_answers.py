@@ -1,12 +1,11 @@
-"""How much is given again: by node, by the second, and bounded."""
+"""Tests of the per-node limit on resent bytes."""
 
 from __future__ import annotations
 
 from triplewire.gates.relay.chains.neighbours import Allowances
 
 
-def test_a_second_s_worth_at_a_time():
-    """What is used up comes back with time, and never more than for a second."""
+def test_allowance_refills_over_time_up_to_one_second():
     allowances = Allowances(100)
     assert [allowances.take("a", 60, 0.0) for _ in range(3)] == [True, True, False]
     assert not allowances.take("a", 60, 0.1)
@@ -14,8 +13,7 @@ def test_a_second_s_worth_at_a_time():
     assert [allowances.take("a", 60, 99.0) for _ in range(3)] == [True, True, False]
 
 
-def test_each_node_has_its_own_and_they_are_bounded():
-    """Whoever has not asked for longest is forgotten where there are too many."""
+def test_allowances_are_per_node_and_the_oldest_is_evicted():
     allowances = Allowances(1)
     assert all(allowances.take(f"n{number}", 1, 0.0) for number in range(1_001))
     assert not allowances.take("n1000", 1, 0.0)

@@ -1,4 +1,4 @@
-"""The order of each chain: what is delivered when, what is asked of whom, and what is given up."""
+"""Tests of the sequencer: when batches are delivered, which gaps are requested, and which are given up."""
 
 from __future__ import annotations
 
@@ -15,77 +15,75 @@ PATIENCE_S = 0.6  # three times the p99 below
 SOON_S = 0.06
 
 
-def sequencer(**limits):
-    """With a p99 of 200 ms."""
+def make_sequencer(**limits):
+    """Return a sequencer with a p99 delay of 200 ms."""
     return Sequencer(Random(1), SequencerLimits(**limits), p99_ms=200.0)
 
 
-def arrive(into, *parcels, now=0.0):
-    """Several at the same moment; the numbers that are delivered."""
-    return numbers([found for first in parcels for found in into.arrived(unsigned(first), now)])
+def add_batches(into, *sequence_numbers, now=0.0):
+    """Add one single-event batch for each sequence number, and return the numbers that are delivered."""
+    return delivered_numbers(
+        [delivery for first in sequence_numbers for delivery in into.arrived(unsigned(first), now)]
+    )
 
 
-def numbers(deliveries):
-    """Each delivered number; those of markers as a pair."""
-    found = []
-    for each in deliveries:
-        if isinstance(each, GapMarker):
-            found.append((each.first, each.last))
+def delivered_numbers(deliveries):
+    """Return the delivered sequence numbers, with a (first, last) pair for each gap marker."""
+    result = []
+    for delivery in deliveries:
+        if isinstance(delivery, GapMarker):
+            result.append((delivery.first, delivery.last))
         else:
-            assert each.first <= each.parcel.last
-            found += range(each.first, each.parcel.last + 1)
-    return found
+            assert delivery.first <= delivery.parcel.last
+            result += range(delivery.first, delivery.parcel.last + 1)
+    return result
 
 
-def wanted(into, now):
-    """From and to which numbers."""
+def requested_ranges(into, now):
+    """Return the ranges of the resend requests that are due."""
     return [(want.first, want.last) for want in into.wants(now)]
 
 
-def until(into, now):
-    """All that is given up, with what is behind it, when asked for in vain, up to this time."""
-    found = []
+def run_until(into, now):
+    """Advance to `now` without answering any request, and return the numbers that are delivered."""
+    deliveries = []
     while (due := into.due()) is not None and due <= now:
-        found += into.given_up(due)
+        deliveries += into.given_up(due)
         into.wants(due)
-    return numbers(found)
+    return delivered_numbers(deliveries)
 
 
-def test_what_comes_in_order_goes_on_at_once():
-    """And nothing is missing."""
-    into = sequencer()
+def test_batches_in_order_are_delivered_at_once():
+    into = make_sequencer()
 
-    assert arrive(into, 1, 2, 3) == [1, 2, 3]
+    assert add_batches(into, 1, 2, 3) == [1, 2, 3]
     assert into.due() is None
     assert into.position(CHAIN) == 4
 
 
-def test_what_comes_too_early_waits():
-    """For what is before it, and no longer."""
-    into = sequencer()
+def test_early_batches_are_buffered_until_the_gap_is_filled():
+    into = make_sequencer()
 
-    assert arrive(into, 1, 3, 4) == [1]
+    assert add_batches(into, 1, 3, 4) == [1]
     assert (into.held_parcels, into.held_bytes) == (2, 200)
-    assert arrive(into, 2) == [2, 3, 4]
+    assert add_batches(into, 2) == [2, 3, 4]
     assert (into.held_parcels, into.held_bytes, into.due(), into.gaps) == (0, 0, None, 1)
     assert into.wants(10.0) == []
 
 
-def test_a_late_parcel_fills_its_gap_before_it_is_asked_for():
-    """As most do: another way was faster."""
-    into = sequencer()
-    arrive(into, 1, 3)
+def test_gap_filled_in_time_is_never_requested():
+    into = make_sequencer()
+    add_batches(into, 1, 3)
 
     assert into.wants(PATIENCE_S - 0.01) == []
-    assert arrive(into, 2, now=PATIENCE_S - 0.01) == [2, 3]
+    assert add_batches(into, 2, now=PATIENCE_S - 0.01) == [2, 3]
     assert into.wants(PATIENCE_S) == []
     assert into.asked == 0
 
 
-def test_a_gap_is_asked_for_when_all_must_have_come():
-    """Three times the p99 after it was seen."""
-    into = sequencer()
-    arrive(into, 1, 4, now=5.0)
+def test_gap_is_requested_after_three_times_the_p99_delay():
+    into = make_sequencer()
+    add_batches(into, 1, 4, now=5.0)
 
     assert into.due() == pytest.approx(5.0 + PATIENCE_S)
     (want,) = into.wants(5.0 + PATIENCE_S)
@@ -94,20 +92,18 @@ def test_a_gap_is_asked_for_when_all_must_have_come():
 
 
 @pytest.mark.parametrize(("p99_ms", "patience_s"), [(1.0, 0.15), (100.0, 0.3), (1e9, 9.0)])
-def test_the_p99_is_believed_within_bounds(p99_ms, patience_s):
-    """As it is somebody's estimate."""
-    into = sequencer()
+def test_p99_delay_is_clamped(p99_ms, patience_s):
+    into = make_sequencer()
     into.p99_ms = p99_ms
-    arrive(into, 1, 3)
+    add_batches(into, 1, 3)
 
     assert into.p99_ms == p99_ms
     assert into.due() == pytest.approx(patience_s)
 
 
-def test_what_a_neighbour_has_is_asked_for_at_once():
-    """Or nearly, as others may miss the same."""
-    into = sequencer()
-    arrive(into, 1, 4)
+def test_gap_that_a_neighbor_claims_is_requested_promptly():
+    into = make_sequencer()
+    add_batches(into, 1, 4)
     into.heads(CHAIN, 1, 4, "near", 0.1)
 
     assert 0.1 <= into.due() <= 0.1 + SOON_S
@@ -115,10 +111,9 @@ def test_what_a_neighbour_has_is_asked_for_at_once():
     assert (want.first, want.last, want.holders) == (2, 3, {"near"})
 
 
-def test_what_a_neighbour_has_not_is_not_asked_for_sooner():
-    """Its heads are elsewhere."""
-    into = sequencer()
-    arrive(into, 1, 4)
+def test_claim_outside_a_gap_does_not_hasten_its_request():
+    into = make_sequencer()
+    add_batches(into, 1, 4)
 
     into.heads(CHAIN, 4, 4, "near", 0.1)
     into.heads(CHAIN, 3, 2, "empty", 0.1)
@@ -126,10 +121,9 @@ def test_what_a_neighbour_has_not_is_not_asked_for_sooner():
     assert into.due() == pytest.approx(PATIENCE_S)
 
 
-def test_a_lost_tail_is_seen_by_heads():
-    """No later parcel tells of it."""
-    into = sequencer()
-    arrive(into, 1)
+def test_heads_reveal_a_lost_last_batch():
+    into = make_sequencer()
+    add_batches(into, 1)
     into.heads(CHAIN, 1, 1, "a", 1.0)
     assert into.due() is None
 
@@ -137,181 +131,166 @@ def test_a_lost_tail_is_seen_by_heads():
     (want,) = into.wants(1.0 + SOON_S)
 
     assert (want.first, want.last, want.holders, want.proven) == (2, 3, {"b"}, False)
-    assert arrive(into, 2, 3, now=1.2) == [2, 3]
+    assert add_batches(into, 2, 3, now=1.2) == [2, 3]
     assert into.due() is None
 
 
-def test_a_chain_that_was_left_goes_on_with_what_others_have():
-    """Where it stood, if they have that; else behind a marker.  What was held back and wanted before is forgotten."""
-    into = sequencer()
-    arrive(into, 1, 2, 5)
+def test_rejoined_chain_resumes_at_its_position_or_after_a_marker():
+    into = make_sequencer()
+    add_batches(into, 1, 2, 5)
     into.heads(CHAIN, 1, 9, "a", 0.0)
     into.leave()
     assert (into.held_parcels, into.held_bytes, into.due()) == (0, 0, None)
     assert into.position(CHAIN) is None
     into.heads(CHAIN, 2, 7, "b", 1.0, 7)
-    assert arrive(into, 8, now=1.0) == []
-    assert arrive(into, 3, 4, 5, 6, 7, now=1.0) == [3, 4, 5, 6, 7, 8]
+    assert add_batches(into, 8, now=1.0) == []
+    assert add_batches(into, 3, 4, 5, 6, 7, now=1.0) == [3, 4, 5, 6, 7, 8]
 
     into.leave()
     into.leave()
     into.heads(CHAIN, 20, 29, "b", 2.0, 25)
-    assert arrive(into, 20, now=2.0) == [(9, 19), 20]
+    assert add_batches(into, 20, now=2.0) == [(9, 19), 20]
     assert (into.counted.markers, into.counted.lost) == (1, 11)
-    assert wanted(into, 3.0) == [(21, 29)]
+    assert requested_ranges(into, 3.0) == [(21, 29)]
 
 
-def test_places_of_what_was_left_are_bounded():
-    """As those of chains that went."""
-    into = sequencer(chains=2)
+def test_positions_remembered_after_leaving_are_bounded():
+    into = make_sequencer(chains=2)
     for number in range(5):
-        arrive(into, 1)
+        add_batches(into, 1)
         into.arrived(unsigned(1, chain=chain_of(number)), 0.0)
         into.leave()
     assert len(into._left) == 2
 
 
-def test_a_chain_that_only_heads_tell_of():
-    """It begins where the neighbours' items do."""
-    into = sequencer()
+def test_chain_known_only_from_heads_starts_at_the_oldest_claim():
+    into = make_sequencer()
     into.heads(CHAIN, 5, 6, "a", 0.0)
     into.heads(CHAIN, 4, 7, "b", 0.0)
     assert into.position(CHAIN) is None
 
     (want,) = into.wants(SOON_S)
     assert (want.first, want.last, want.holders) == (4, 7, {"a", "b"})
-    assert arrive(into, 5, now=0.1) == []
-    assert arrive(into, 4, 6, 7, now=0.1) == [4, 5, 6, 7]
+    assert add_batches(into, 5, now=0.1) == []
+    assert add_batches(into, 4, 6, 7, now=0.1) == [4, 5, 6, 7]
     assert into.due() is None
 
 
-def test_a_parcel_that_comes_before_the_past_waits_for_it():
-    """What has been asked for is not asked for again before there was time to answer."""
-    into = sequencer()
+def test_later_batch_does_not_repeat_a_request_in_progress():
+    into = make_sequencer()
     into.heads(CHAIN, 1, 3, "a", 0.0)
     into.wants(SOON_S)
 
-    assert arrive(into, 5, now=0.1) == []
+    assert add_batches(into, 5, now=0.1) == []
     into.heads(CHAIN, 1, 5, "a", 0.1)
-    assert wanted(into, 0.2) == []
-    assert arrive(into, 1, 2, 3, 4, now=0.3) == [1, 2, 3, 4, 5]
+    assert requested_ranges(into, 0.2) == []
+    assert add_batches(into, 1, 2, 3, 4, now=0.3) == [1, 2, 3, 4, 5]
 
 
-def test_the_answer_to_what_heads_told_of_is_waited_for_once():
-    """What a parcel behind it proves is asked for again when the first question has had its time, not later."""
-    into = sequencer()
+def test_proving_a_requested_tail_does_not_postpone_its_retry():
+    into = make_sequencer()
     into.heads(CHAIN, 1, 3, "a", 0.0)
     into.wants(SOON_S)
-    arrive(into, 5, now=0.5)
+    add_batches(into, 5, now=0.5)
 
     assert 1.0 * PATIENCE_S <= into.due() <= 1.1 * PATIENCE_S + SOON_S
 
 
-def test_a_tail_that_does_not_come_is_forgotten():
-    """Without a marker; whoever says again that it is there is asked again."""
-    into = sequencer(tries=2)
-    arrive(into, 1)
+def test_unanswered_tail_is_forgotten_without_a_marker():
+    into = make_sequencer(tries=2)
+    add_batches(into, 1)
     for now in (0.0, 100.0):
         into.heads(CHAIN, 1, 3, "a", now)
-        assert wanted(into, now + SOON_S) == [(2, 3)]
-        assert until(into, now + 100.0) == []
+        assert requested_ranges(into, now + SOON_S) == [(2, 3)]
+        assert run_until(into, now + 100.0) == []
         assert (into.due(), into.counted.markers) == (None, 0)
     assert into.counted.forgotten == 2
 
 
-def test_a_signed_parcel_counts_more_than_where_somebody_says_the_chain_begins():
-    """It is delivered, though it is before that."""
-    into = sequencer()
+def test_signed_batch_before_the_claimed_start_is_delivered():
+    into = make_sequencer()
     into.begin(CHAIN, 50, 0.0)
 
-    assert arrive(into, 5, 6) == [5, 6]
+    assert add_batches(into, 5, 6) == [5, 6]
 
 
-def test_a_chain_that_begins_after_a_number():
-    """What others have before it is not wanted."""
-    into = sequencer()
+def test_claimed_events_before_the_set_start_are_not_requested():
+    into = make_sequencer()
     into.heads(CHAIN, 1, 9, "a", 0.0)
     into.begin(CHAIN, 7, 0.0)
 
-    assert wanted(into, SOON_S) == [(8, 9)]
-    assert arrive(into, 9, 8) == [8, 9]
+    assert requested_ranges(into, SOON_S) == [(8, 9)]
+    assert add_batches(into, 9, 8) == [8, 9]
     into.begin(CHAIN, 0, 0.0)
     assert into.position(CHAIN) == 10
 
 
-def test_the_first_parcel_of_a_new_chain_may_come_second():
-    """It is known from where on it is wanted."""
-    into = sequencer()
+def test_first_batch_of_a_new_chain_may_arrive_second():
+    into = make_sequencer()
     into.begin(CHAIN, 0, 0.0)
 
-    assert arrive(into, 2) == []
-    assert arrive(into, 1) == [1, 2]
+    assert add_batches(into, 2) == []
+    assert add_batches(into, 1) == [1, 2]
 
 
-def test_of_a_chain_that_never_was_here_what_is_old_is_not_wanted():
-    """Whoever keeps it, and whatever it says later; the one that says that least is old has the last word."""
-    into = sequencer()
+def test_new_chain_is_requested_from_the_lowest_backfill_start():
+    into = make_sequencer()
     into.heads(CHAIN, 1, 9, "a", 0.0, recent=8)
     into.heads(CHAIN, 1, 9, "b", 0.0, recent=7)
     (want,) = into.wants(SOON_S)
     assert (want.first, want.last) == (7, 9)
     into.heads(CHAIN, 1, 10, "a", 0.1, recent=11)
 
-    assert arrive(into, 8, now=0.2) == []
-    assert arrive(into, 7, 9, 10, now=0.2) == [7, 8, 9, 10]
+    assert add_batches(into, 8, now=0.2) == []
+    assert add_batches(into, 7, 9, 10, now=0.2) == [7, 8, 9, 10]
     into.heads(CHAIN, 1, 12, "a", 0.3, recent=13)
-    assert wanted(into, 0.3 + SOON_S) == [(11, 12)]
+    assert requested_ranges(into, 0.3 + SOON_S) == [(11, 12)]
 
 
-def test_what_was_told_of_when_it_was_too_old_is_no_reason_to_pass_over_what_comes_later():
-    """A neighbour is gone, and comes back when what came meanwhile is old, too."""
-    into = sequencer()
+def test_later_heads_do_not_move_the_backfill_start_forward():
+    into = make_sequencer()
     into.heads(CHAIN, 1, 9, "a", 0.0, recent=10)
     assert into.due() is None
     into.unlinked("a", 1.0)
     into.heads(CHAIN, 1, 12, "a", 100.0, recent=13)
 
-    assert wanted(into, 100.0 + SOON_S) == [(10, 12)]
+    assert requested_ranges(into, 100.0 + SOON_S) == [(10, 12)]
 
 
-def test_what_was_there_and_is_no_more_is_a_gap():
-    """It came, and went before it was put in order: what it proves counts all the same."""
-    into = sequencer(tries=1)
-    arrive(into, 1, 4)
+def test_events_marked_as_published_become_gaps():
+    into = make_sequencer(tries=1)
+    add_batches(into, 1, 4)
     assert into.misses(CHAIN, 2, 2) and into.misses(CHAIN, 5, 5)
     assert not into.misses(CHAIN, 4, 4) and not into.misses(chain_of(1), 1, 1)
     into.passed(CHAIN, 3, 6, 0.0)
     into.passed(CHAIN, 1, 5, 0.0)
 
-    assert until(into, 100.0) == [(2, 3), 4, (5, 6)]
+    assert run_until(into, 100.0) == [(2, 3), 4, (5, 6)]
     into.passed(chain_of(1), 3, 4, 100.0)
-    assert until(into, 200.0) == [(3, 4)]
+    assert run_until(into, 200.0) == [(3, 4)]
     assert (into.position(CHAIN), into.position(chain_of(1)), into.counted.lost) == (7, 5, 6)
 
 
-def test_a_head_of_nothing_tells_what_comes_next():
-    """A neighbour keeps nothing of the chain, but knows where it is."""
-    into = sequencer()
+def test_empty_claim_sets_the_next_expected_event():
+    into = make_sequencer()
     into.heads(CHAIN, 8, 7, "a", 0.0)
 
     assert into.due() is None
-    assert arrive(into, 9) == []
-    assert arrive(into, 8) == [8, 9]
+    assert add_batches(into, 9) == []
+    assert add_batches(into, 8) == [8, 9]
 
 
-def test_without_any_word_the_first_parcel_is_the_first():
-    """What is before it is nobody's business."""
-    into = sequencer()
+def test_unannounced_chain_starts_at_its_first_batch():
+    into = make_sequencer()
 
-    assert arrive(into, 7, 8) == [7, 8]
-    assert arrive(into, 6) == []
+    assert add_batches(into, 7, 8) == [7, 8]
+    assert add_batches(into, 6) == []
     assert into.counted.late == 1
 
 
-def test_a_gap_that_nobody_fills_is_told():
-    """After so many tries, in its place."""
-    into = sequencer(tries=3)
-    arrive(into, 1, 4, 5, 7)
+def test_unfilled_gap_becomes_a_marker_after_the_last_attempt():
+    into = make_sequencer(tries=3)
+    add_batches(into, 1, 4, 5, 7)
     asked = []
     now = 0.0
     given = []
@@ -320,16 +299,15 @@ def test_a_gap_that_nobody_fills_is_told():
         given += into.given_up(now)
         asked += [(want.first, want.tried) for want in into.wants(now)]
 
-    assert numbers(given) == [(2, 3), 4, 5, (6, 6), 7]
+    assert delivered_numbers(given) == [(2, 3), 4, 5, (6, 6), 7]
     assert sorted(asked) == [(2, 0), (2, 1), (2, 2), (6, 0), (6, 1), (6, 2)]
     assert now <= into.longest_s
     assert (into.counted.markers, into.counted.lost, into.asked, into.held_parcels) == (2, 3, 6, 0)
 
 
-def test_each_wait_is_longer_than_the_one_before():
-    """So that a neighbour in trouble is not asked the more for it."""
-    into = sequencer()
-    arrive(into, 1, 3)
+def test_delay_between_gap_requests_grows():
+    into = make_sequencer()
+    add_batches(into, 1, 3)
     times = []
     while (due := into.due()) is not None:
         times.append(due)
@@ -337,49 +315,45 @@ def test_each_wait_is_longer_than_the_one_before():
         into.wants(due)
     waits = [after - before for before, after in zip([0.0, *times], times, strict=False)]
 
-    # first the patience, then five waits, and at the end of the last, which is long enough for any answer, it is given up
+    # The initial wait comes first, then five retry delays. The last is long enough for any reply.
     expected = [PATIENCE_S, *[PATIENCE_S * 1.5**tried for tried in range(4)], 5.0]
     assert [0 <= found / wait - 1 <= 0.1 for found, wait in zip(waits, expected, strict=True)] == [True] * 6
 
 
-def test_a_parcel_that_comes_after_its_gap_was_given_up():
-    """Is dropped and counted: the order would break."""
-    into = sequencer()
-    arrive(into, 1, 3)
-    assert until(into, 100.0) == [(2, 2), 3]
+def test_batch_for_a_reported_gap_is_dropped_and_counted():
+    into = make_sequencer()
+    add_batches(into, 1, 3)
+    assert run_until(into, 100.0) == [(2, 2), 3]
 
-    assert arrive(into, 2, now=100.0) == []
+    assert add_batches(into, 2, now=100.0) == []
     assert into.counted.late == 1
-    assert arrive(into, 4, now=100.0) == [4]
+    assert add_batches(into, 4, now=100.0) == [4]
 
 
-def test_it_still_fills_a_gap_whose_marker_waits():
-    """Nobody has been told yet."""
-    into = sequencer(tries=1)
-    arrive(into, 1, 3)
-    arrive(into, 5, now=0.01)
-    into.heads(CHAIN, 4, 4, "a", 0.02)  # what is behind is asked for first, and given up first
-    assert until(into, PATIENCE_S) == []
-    assert until(into, 0.1 + 1.1 * PATIENCE_S) == []
+def test_batch_still_fills_a_lost_gap_whose_marker_is_not_delivered_yet():
+    into = make_sequencer(tries=1)
+    add_batches(into, 1, 3)
+    add_batches(into, 5, now=0.01)
+    into.heads(CHAIN, 4, 4, "a", 0.02)  # The later gap is requested and given up first.
+    assert run_until(into, PATIENCE_S) == []
+    assert run_until(into, 0.1 + 1.1 * PATIENCE_S) == []
 
-    assert arrive(into, 4, now=1.0) == []
-    assert until(into, 100.0) == [(2, 2), 3, 4, 5]
+    assert add_batches(into, 4, now=1.0) == []
+    assert run_until(into, 100.0) == [(2, 2), 3, 4, 5]
 
 
-def test_no_chain_waits_for_another():
-    """Each has its own order."""
-    into = sequencer()
+def test_gap_in_one_chain_does_not_block_another():
+    into = make_sequencer()
     into.arrived(unsigned(1, chain=chain_of(1)), 0.0)
     into.arrived(unsigned(3, chain=chain_of(1)), 0.0)
 
-    assert numbers(into.arrived(unsigned(1, chain=chain_of(2)), 0.0)) == [1]
-    assert numbers(into.arrived(unsigned(2, chain=chain_of(2)), 0.0)) == [2]
+    assert delivered_numbers(into.arrived(unsigned(1, chain=chain_of(2)), 0.0)) == [1]
+    assert delivered_numbers(into.arrived(unsigned(2, chain=chain_of(2)), 0.0)) == [2]
 
 
-def test_who_has_it_not_is_told_and_the_next_is_asked_at_once():
-    """In the same round, without a try more."""
-    into = sequencer()
-    arrive(into, 1, 3)
+def test_absent_reply_triggers_a_new_request_without_using_an_attempt():
+    into = make_sequencer()
+    add_batches(into, 1, 3)
     (want,) = into.wants(PATIENCE_S)
     assert want.absent == frozenset()
 
@@ -398,10 +372,9 @@ def test_who_has_it_not_is_told_and_the_next_is_asked_at_once():
     assert (want.tried, want.absent) == (1, frozenset())
 
 
-def test_absence_of_what_was_not_asked_for():
-    """Changes nothing."""
-    into = sequencer()
-    arrive(into, 1, 3)
+def test_absent_reply_for_unrequested_events_is_ignored():
+    into = make_sequencer()
+    add_batches(into, 1, 3)
 
     into.absent(CHAIN, 2, 2, "a", 0.1)
     into.absent(chain_of(5), 2, 2, "a", 0.1)
@@ -409,10 +382,9 @@ def test_absence_of_what_was_not_asked_for():
     assert into.wants(0.1) == []
 
 
-def test_what_only_heads_tell_of_is_asked_of_who_said_so():
-    """And forgotten when they have it not, without a marker: it is not proven."""
-    into = sequencer()
-    arrive(into, 1)
+def test_unproven_tail_is_requested_only_from_its_claimants():
+    into = make_sequencer()
+    add_batches(into, 1)
     into.heads(CHAIN, 1, 5, "a", 0.0)
     into.heads(CHAIN, 3, 9, "b", 0.0)
     (want,) = into.wants(SOON_S)
@@ -428,35 +400,32 @@ def test_what_only_heads_tell_of_is_asked_of_who_said_so():
     assert into.counted.markers == 0
 
 
-def test_a_liar_can_not_make_it_pass_over_what_is_yet_to_come():
-    """However far ahead it says that it has items, and however often it does not give them."""
-    into = sequencer()
+def test_false_claims_cannot_make_the_sequencer_skip_future_events():
+    into = make_sequencer()
     into.heads(CHAIN, 2**62, 2**62 + 5, "liar", 0.0)
     now = 0.0
     for first in range(1, 20):
-        assert arrive(into, first, now=now) == [first]
+        assert add_batches(into, first, now=now) == [first]
         into.heads(CHAIN, 1, 2**62, "liar", now)
         now += 1.0
-        assert until(into, now) == []
-    assert until(into, 1_000.0) == []
+        assert run_until(into, now) == []
+    assert run_until(into, 1_000.0) == []
     assert (into.due(), into.counted.markers, into.counted.late) == (None, 0, 0)
 
 
-def test_a_liar_does_not_make_others_be_given_up_sooner():
-    """What it was asked for in vain is asked of others as if for the first time, once it is proven."""
-    into = sequencer(tries=2)
-    arrive(into, 1)
+def test_false_claims_do_not_use_up_the_attempts_of_a_real_gap():
+    into = make_sequencer(tries=2)
+    add_batches(into, 1)
     into.heads(CHAIN, 1, 50, "liar", 0.0)
-    until(into, 1.5)
-    assert arrive(into, 5, now=1.5) == []
+    run_until(into, 1.5)
+    assert add_batches(into, 5, now=1.5) == []
 
     (want,) = [want for want in into.wants(1.5 + PATIENCE_S) if want.proven]
     assert (want.first, want.last, want.tried) == (2, 4, 0)
 
 
-def test_a_long_gap_is_asked_for_in_parts():
-    """The next as soon as one has come; the tries begin anew, as somebody answers."""
-    into = sequencer(want_items=10, tries=2)
+def test_long_gap_is_requested_in_parts():
+    into = make_sequencer(want_items=10, tries=2)
     into.heads(CHAIN, 1, 25, "a", 0.0)
     now, asked, found = 0.0, [], []
     while (due := into.due()) is not None:
@@ -465,29 +434,27 @@ def test_a_long_gap_is_asked_for_in_parts():
             asked.append((want.first, want.last))
             for first in range(want.first, want.last + 1):
                 now += 0.05
-                found += numbers(into.arrived(unsigned(first), now))
+                found += delivered_numbers(into.arrived(unsigned(first), now))
 
     assert asked == [(1, 10), (11, 20), (21, 25)]
     assert found == list(range(1, 26))
     assert now < 25 * 0.05 + 2 * SOON_S
 
 
-def test_an_answer_that_is_under_way_is_waited_for():
-    """It is not asked for again while the beginning of it keeps coming."""
-    into = sequencer()
-    arrive(into, 1, 100)
+def test_gap_is_not_requested_again_while_its_reply_is_arriving():
+    into = make_sequencer()
+    add_batches(into, 1, 100)
     (want,) = into.wants(PATIENCE_S)
     assert (want.first, want.last) == (2, 99)
     for first in range(2, 20):
         now = PATIENCE_S + (first - 1) * 0.5 * PATIENCE_S
-        assert arrive(into, first, now=now) == [first]
+        assert add_batches(into, first, now=now) == [first]
         assert into.wants(now) == []
 
 
-def test_a_gap_is_cut_where_a_neighbours_items_begin():
-    """What is before that is given up by itself, and what is behind it is not."""
-    into = sequencer(want_items=10, tries=1)
-    arrive(into, 1)
+def test_gap_is_split_where_a_claim_starts():
+    into = make_sequencer(want_items=10, tries=1)
+    add_batches(into, 1)
     into.arrived(unsigned(61), 0.0)
     into.heads(CHAIN, 31, 61, "a", 0.0)
 
@@ -499,33 +466,30 @@ def test_a_gap_is_cut_where_a_neighbours_items_begin():
                 if "a" in want.holders:
                     found += into.arrived(unsigned(first), due)
 
-    assert numbers(found) == [(2, 30), *range(31, 62)]
+    assert delivered_numbers(found) == [(2, 30), *range(31, 62)]
 
 
-def test_what_was_cut_and_is_lost_is_one_marker():
-    """Where the parts stand side by side."""
-    into = sequencer(tries=1)
-    arrive(into, 1, 61)
+def test_adjacent_lost_gaps_are_merged_into_one_marker():
+    into = make_sequencer(tries=1)
+    add_batches(into, 1, 61)
     into.heads(CHAIN, 31, 61, "a", 0.0)
 
-    assert until(into, 100.0) == [(2, 60), 61]
+    assert run_until(into, 100.0) == [(2, 60), 61]
     assert (into.counted.markers, into.counted.lost) == (1, 59)
 
 
-def test_it_is_cut_when_it_is_seen_too():
-    """The neighbour had said so before."""
-    into = sequencer(want_items=10)
+def test_new_gap_is_split_at_an_earlier_claim():
+    into = make_sequencer(want_items=10)
     into.begin(CHAIN, 0, 0.0)
     into.heads(CHAIN, 31, 60, "a", 0.0)
     into.arrived(unsigned(61), 0.0)
 
-    assert wanted(into, SOON_S) == [(31, 40)]
-    assert (1, 10) in wanted(into, PATIENCE_S)
+    assert requested_ranges(into, SOON_S) == [(31, 40)]
+    assert (1, 10) in requested_ranges(into, PATIENCE_S)
 
 
-def test_a_parcel_that_overlaps_with_what_was_delivered():
-    """The rest of it is."""
-    into = sequencer()
+def test_overlapping_batch_delivers_only_its_new_events():
+    into = make_sequencer()
     into.begin(CHAIN, 5, 0.0)
     into.arrived(sealed(6, 1), 0.0)
     parcel = sealed(4, 5)
@@ -537,97 +501,89 @@ def test_a_parcel_that_overlaps_with_what_was_delivered():
     assert into.position(CHAIN) == 9
 
 
-def test_what_is_held_back_already():
-    """Is not held back twice."""
-    into = sequencer()
-    arrive(into, 1, 3)
+def test_duplicate_batch_is_not_buffered_twice():
+    into = make_sequencer()
+    add_batches(into, 1, 3)
 
-    assert arrive(into, 3, 3) == []
+    assert add_batches(into, 3, 3) == []
     assert into.held_parcels == 1
-    assert arrive(into, 2) == [2, 3]
+    assert add_batches(into, 2) == [2, 3]
 
 
-def test_what_is_held_back_within_another_parcel():
-    """Is delivered with that one."""
-    into = sequencer()
-    arrive(into, 1, 5)
+def test_buffered_batch_inside_a_larger_one_is_delivered_once():
+    into = make_sequencer()
+    add_batches(into, 1, 5)
     into.arrived(unsigned(4, 3), 0.0)
     assert into.held_parcels == 2
 
-    assert arrive(into, 2, 3) == [2, 3, 4, 5, 6]
+    assert add_batches(into, 2, 3) == [2, 3, 4, 5, 6]
     assert (into.held_parcels, into.held_bytes) == (0, 0)
 
 
 @pytest.mark.parametrize("limits", [{"held_parcels": 3}, {"held_bytes": 300}])
-def test_what_is_held_back_is_bounded(limits):
-    """The oldest gap is given up early then, and told."""
-    into = sequencer(**limits)
-    arrive(into, 1, 3, 5, 7)
+def test_full_buffer_gives_up_the_oldest_gap_early(limits):
+    into = make_sequencer(**limits)
+    add_batches(into, 1, 3, 5, 7)
 
-    assert arrive(into, 9) == [(2, 2), 3]
+    assert add_batches(into, 9) == [(2, 2), 3]
     assert (into.held_parcels, into.held_bytes, into.counted.early, into.counted.markers) == (3, 300, 1, 1)
-    assert arrive(into, 2) == []
-    assert arrive(into, 4, 6, 8) == [4, 5, 6, 7, 8, 9]
+    assert add_batches(into, 2) == []
+    assert add_batches(into, 4, 6, 8) == [4, 5, 6, 7, 8, 9]
 
 
-def test_the_chain_that_holds_back_most_pays():
-    """Not one that waits for a single parcel."""
-    into = sequencer(held_parcels=5)
-    arrive(into, 1, 3)
+def test_chain_with_the_largest_buffer_gives_up_its_gap_first():
+    into = make_sequencer(held_parcels=5)
+    add_batches(into, 1, 3)
     for first in (1, 3, 5, 7, 9):
         found = into.arrived(unsigned(first, chain=chain_of(9)), 0.0)
     assert found == []
 
     found = into.arrived(unsigned(11, chain=chain_of(9)), 0.0)
 
-    assert numbers(found) == [(2, 2), 3]
+    assert delivered_numbers(found) == [(2, 2), 3]
     assert found[0].chain == chain_of(9)
-    assert arrive(into, 2) == [2, 3]
+    assert add_batches(into, 2) == [2, 3]
 
 
-def test_chains_are_bounded():
-    """The one that was idle longest goes, with markers for what it missed; its place stays known."""
-    into = sequencer(chains=2)
-    arrive(into, 1, 3)
+def test_least_recently_used_chain_is_evicted_but_keeps_its_position():
+    into = make_sequencer(chains=2)
+    add_batches(into, 1, 3)
     for number in (1, 2):
         found = into.arrived(unsigned(1, chain=chain_of(number)), float(number))
 
-    assert numbers(found) == [(2, 2), 3, 1]
+    assert delivered_numbers(found) == [(2, 2), 3, 1]
     assert len(into) == 2
     assert into.position(CHAIN) == 4
     assert into.held_parcels == 0
-    assert arrive(into, 2, now=3.0) == []
-    assert arrive(into, 4, now=3.0) == [4]
+    assert add_batches(into, 2, now=3.0) == []
+    assert add_batches(into, 4, now=3.0) == [4]
 
 
-def test_what_a_chain_misses_when_it_goes_is_told():
-    """With what it held back, in order."""
-    into = sequencer(chains=1)
-    arrive(into, 1, 3)
+def test_evicted_chain_delivers_its_markers_and_buffered_batches():
+    into = make_sequencer(chains=1)
+    add_batches(into, 1, 3)
     into.begin(chain_of(1), 0, 1.0)
 
     assert into.due() == 1.0
-    assert numbers(into.given_up(1.0)) == [(2, 2), 3]
+    assert delivered_numbers(into.given_up(1.0)) == [(2, 2), 3]
     assert into.due() is None
 
 
-def test_a_chain_that_has_gone_does_not_begin_anew():
-    """What others still have of it was delivered."""
-    into = sequencer(idle_s=600.0)
-    arrive(into, 1, 2)
+def test_evicted_chain_does_not_request_delivered_events_again():
+    into = make_sequencer(idle_s=600.0)
+    add_batches(into, 1, 2)
     into.begin(chain_of(1), 0, 601.0)
     assert len(into) == 1
 
     into.heads(CHAIN, 1, 2, "a", 602.0)
     assert (into.due(), len(into)) == (None, 1)
     into.heads(CHAIN, 1, 3, "a", 602.0)
-    assert wanted(into, 603.0) == [(3, 3)]
+    assert requested_ranges(into, 603.0) == [(3, 3)]
 
 
-def test_the_words_of_too_many_neighbours():
-    """Are not all kept; nor does a gap become pieces without end."""
-    into = sequencer()
-    arrive(into, 1, 1_000)
+def test_claims_and_gap_splits_are_bounded():
+    into = make_sequencer()
+    add_batches(into, 1, 1_000)
     for number in range(2, 900):
         into.heads(CHAIN, number, 1_000, f"peer {number}", 0.0)
         into.heads(CHAIN, number, 1_000, "peer 2", 0.0)
@@ -635,5 +591,5 @@ def test_the_words_of_too_many_neighbours():
     wants = into.wants(SOON_S)
     assert len(wants) <= 40
     assert max(len(want.holders) for want in wants) <= 32
-    assert arrive(into, *range(2, 1_000)) == list(range(2, 1_001))
+    assert add_batches(into, *range(2, 1_000)) == list(range(2, 1_001))
     assert into.due() is None

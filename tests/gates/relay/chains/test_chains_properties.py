@@ -1,4 +1,4 @@
-"""Any losses, repetitions and detours: each item once and in order, or told by one marker, and nobody waits too long."""
+"""Property tests of the sequencer: under loss, duplication and reordering, each event is delivered once or reported."""
 
 from __future__ import annotations
 
@@ -21,29 +21,29 @@ ROUNDING_S = 1e-6
 
 
 @dataclass(frozen=True)
-class Weather:
-    """How bad it is; all chances from 0 to 1, all delays in seconds."""
+class NetworkConditions:
+    """Parameters of a simulated network. Probabilities are from 0 to 1, and delays are in seconds."""
 
     seed: int
     chains: int
     parcels: int
-    largest: int  # items in a parcel
-    copies: int  # of each parcel over different links
-    loses: float  # a copy on its way
-    longest_s: float  # a copy is on its way
+    largest: int  # maximum events in a batch
+    copies: int  # of each batch, over different links
+    loses: float  # probability that a copy is lost
+    longest_s: float  # maximum delay of a copy
     peers: int
-    keeps: float  # a neighbour gets a parcel and has it
-    deaf: float  # an answer, or a question, is lost
-    says_absent: bool  # else a neighbour that has nothing is silent
-    tells_heads: float  # a neighbour speaks up behind a parcel
-    lies: bool  # one of them tells of what there is not
-    begins: bool  # it is said from where on a chain is wanted
+    keeps: float  # probability that a neighbor has a batch
+    deaf: float  # probability that a request or reply is lost
+    says_absent: bool  # Otherwise a neighbor without the events stays silent.
+    tells_heads: float  # probability that a neighbor sends heads after a batch
+    lies: bool  # One neighbor claims events that do not exist.
+    begins: bool  # Each chain's start is set in advance.
     want_items: int
     held_parcels: int
 
 
-WEATHERS = st.builds(
-    Weather,
+NETWORK_CONDITIONS = st.builds(
+    NetworkConditions,
     seed=st.integers(0, 2**32),
     chains=st.integers(1, 3),
     parcels=st.integers(1, 25),
@@ -64,8 +64,8 @@ WEATHERS = st.builds(
 
 
 @dataclass
-class Told:
-    """What came out of one chain, and the naive rules for it: a set of what has come, and where the order is."""
+class ChainModel:
+    """Reference model of one chain: the events that arrived, were delivered, or were reported as lost."""
 
     come: set[int] = field(default_factory=set)
     delivered: set[int] = field(default_factory=set)
@@ -74,7 +74,7 @@ class Told:
     moved_at: float = 0.0
 
     def take(self, delivery, now):
-        """In order, each once, and a marker only for what has not come."""
+        """Check that a delivery is next in order, and that a marker covers only events that have not arrived."""
         last = delivery.last if isinstance(delivery, GapMarker) else delivery.parcel.last
         assert self.next is None or delivery.first == self.next
         assert delivery.first <= last
@@ -90,34 +90,34 @@ class Told:
         self.moved_at = now
 
     def waits(self):
-        """Whether something has come that is not delivered yet."""
+        """Return whether an event has arrived that has not been delivered yet."""
         return bool(self.come) and self.next is not None and max(self.come) >= self.next
 
 
-class World:
-    """One node between publishers and neighbours; time is a heap of what happens."""
+class SequencerSimulation:
+    """Discrete-event simulation of one sequencer with its publishers and neighbors."""
 
-    def __init__(self, weather):
-        self.weather = weather
-        self.rng = Random(weather.seed)
-        limits = SequencerLimits(want_items=weather.want_items, held_parcels=weather.held_parcels)
-        self.into = Sequencer(Random(weather.seed), limits, p99_ms=P99_MS)
+    def __init__(self, conditions):
+        self.weather = conditions
+        self.rng = Random(conditions.seed)
+        limits = SequencerLimits(want_items=conditions.want_items, held_parcels=conditions.held_parcels)
+        self.into = Sequencer(Random(conditions.seed), limits, p99_ms=P99_MS)
         self.now = 0.0
-        self.told = defaultdict(Told)
+        self.told = defaultdict(ChainModel)
         self.published = {}
-        self.kept = [defaultdict(list) for _ in range(weather.peers)]
+        self.kept = [defaultdict(list) for _ in range(conditions.peers)]
         self.asks = 0
         self._events = []
         self._steps = count()
         self._serial = count()
-        for number in range(weather.chains):
-            self._plan(chain_of(number))
+        for number in range(conditions.chains):
+            self._schedule_chain(chain_of(number))
 
     def run(self):
-        """Until nothing happens any more."""
+        """Run until no event or deadline is left."""
         while self._events or self.into.due() is not None:
             due = self.into.due()
-            assert next(self._steps) < 20_000  # it comes to an end
+            assert next(self._steps) < 20_000  # The simulation must terminate.
             if self._events and (due is None or self._events[0][0] <= due):
                 self.now, _, happens = heapq.heappop(self._events)
                 happens()
@@ -125,43 +125,44 @@ class World:
                 self.now = max(self.now, due)
             self._take(self.into.given_up(self.now))
             for want in self.into.wants(self.now):
-                self._ask(want)
-            self._check()
+                self._answer_request(want)
+            self._check_invariants()
 
-    def _plan(self, chain):
-        weather, first, at = self.weather, 1, 0.0
-        if weather.begins:
+    def _schedule_chain(self, chain):
+        conditions, first, at = self.weather, 1, 0.0
+        if conditions.begins:
             self.into.begin(chain, 0, 0.0)
-        for _ in range(weather.parcels):
-            parcel = unsigned(first, self.rng.randint(1, weather.largest), chain)
+        for _ in range(conditions.parcels):
+            parcel = unsigned(first, self.rng.randint(1, conditions.largest), chain)
             first = parcel.last + 1
             at += self.rng.choice((0.0, 0.01, 0.1))
-            for _ in range(weather.copies):
-                if self.rng.random() >= weather.loses:
-                    self._later(
-                        at + self.rng.uniform(0, weather.longest_s), lambda one=parcel: self._come(one)
+            for _ in range(conditions.copies):
+                if self.rng.random() >= conditions.loses:
+                    self._schedule(
+                        at + self.rng.uniform(0, conditions.longest_s),
+                        lambda one=parcel: self._receive_batch(one),
                     )
-            for peer in range(weather.peers):
-                if self.rng.random() < weather.keeps:
-                    self._later(at, lambda peer=peer, one=parcel: self.kept[peer][chain].append(one))
-                if self.rng.random() < weather.tells_heads:
-                    self._later(at + self.rng.uniform(0, 0.5), lambda peer=peer: self._tell(peer, chain))
+            for peer in range(conditions.peers):
+                if self.rng.random() < conditions.keeps:
+                    self._schedule(at, lambda peer=peer, one=parcel: self.kept[peer][chain].append(one))
+                if self.rng.random() < conditions.tells_heads:
+                    self._schedule(at + self.rng.uniform(0, 0.5), lambda peer=peer: self._tell(peer, chain))
         self.published[chain] = first - 1
 
-    def _later(self, at, happens):
-        heapq.heappush(self._events, (at, next(self._serial), happens))
+    def _schedule(self, at, action):
+        heapq.heappush(self._events, (at, next(self._serial), action))
 
-    def _come(self, parcel):
-        told = self.told[parcel.chain]
-        if told.next is None or parcel.last >= told.next:
-            # What comes too late has not come: its place has passed.
-            passed = 0 if told.next is None else told.next - 1
-            if not told.waits():
-                told.moved_at = self.now
-            told.come.update(range(max(parcel.first, passed + 1), parcel.last + 1))
+    def _receive_batch(self, parcel):
+        model = self.told[parcel.chain]
+        if model.next is None or parcel.last >= model.next:
+            # Events whose position has passed do not count as arrived.
+            passed = 0 if model.next is None else model.next - 1
+            if not model.waits():
+                model.moved_at = self.now
+            model.come.update(range(max(parcel.first, passed + 1), parcel.last + 1))
         self._take(self.into.arrived(parcel, self.now))
-        if told.next is None:
-            told.next = self.into.position(parcel.chain)
+        if model.next is None:
+            model.next = self.into.position(parcel.chain)
 
     def _tell(self, peer, chain):
         if self.weather.lies and peer == 0:
@@ -174,7 +175,7 @@ class World:
             oldest, newest = min(one.first for one in kept), max(one.last for one in kept)
         self.into.heads(chain, oldest, newest, f"peer {peer}", self.now)
 
-    def _ask(self, want):
+    def _answer_request(self, want):
         self.asks += 1
         assert want.first > 0
         assert 0 < want.last - want.first + 1 <= self.weather.want_items
@@ -192,65 +193,63 @@ class World:
         for parcel in sorted(kept, key=lambda one: one.first):
             if parcel.last >= want.first:
                 if at < parcel.first and at <= want.last:
-                    self._lacks(name, want.chain, at, parcel.first - 1, answer_at)
+                    self._send_absent(name, want.chain, at, parcel.first - 1, answer_at)
                 at = parcel.last + 1
                 if parcel.first <= want.last and self.rng.random() >= self.weather.deaf:
-                    self._later(answer_at, lambda one=parcel: self._come(one))
+                    self._schedule(answer_at, lambda one=parcel: self._receive_batch(one))
         if at <= want.last:
-            self._lacks(name, want.chain, at, want.last, answer_at)
+            self._send_absent(name, want.chain, at, want.last, answer_at)
 
-    def _lacks(self, name, chain, first, last, at):
-        """Said behind what it has, as far as there is nothing."""
+    def _send_absent(self, name, chain, first, last, at):
+        """Report a range as absent, just after the resent batches."""
         if self.weather.says_absent:
-            self._later(at + 0.001, lambda: self.into.absent(chain, first, last, name, self.now))
+            self._schedule(at + 0.001, lambda: self.into.absent(chain, first, last, name, self.now))
 
     def _take(self, deliveries):
         for each in deliveries:
             chain = each.chain if isinstance(each, GapMarker) else each.parcel.chain
             self.told[chain].take(each, self.now)
 
-    def _check(self):
+    def _check_invariants(self):
         assert self.into.held_parcels <= self.weather.held_parcels
-        for told in self.told.values():
-            if told.waits():
-                assert self.now - told.moved_at <= self.into.longest_s + ROUNDING_S
+        for model in self.told.values():
+            if model.waits():
+                assert self.now - model.moved_at <= self.into.longest_s + ROUNDING_S
 
 
-def check_end(world):
-    """All that has come was delivered, and whatever is before the last of it was delivered or told."""
-    for chain, told in world.told.items():
-        assert told.delivered == told.come
-        assert not told.delivered & told.marked
-        if told.come:
-            assert told.next == max(told.come) + 1
-            everything = told.delivered | told.marked
-            assert everything == set(range(min(everything), told.next))
+def check_final_state(world):
+    """Check that every arrived event was delivered, and that every earlier one was delivered or reported."""
+    for chain, model in world.told.items():
+        assert model.delivered == model.come
+        assert not model.delivered & model.marked
+        if model.come:
+            assert model.next == max(model.come) + 1
+            everything = model.delivered | model.marked
+            assert everything == set(range(min(everything), model.next))
             if world.weather.begins:
                 assert min(everything) == 1
-        assert max(told.come, default=0) <= world.published[chain]
+        assert max(model.come, default=0) <= world.published[chain]
     assert world.into.held_parcels == world.into.held_bytes == 0
     assert world.into.due() is None
-    assert world.into.counted.lost == sum(len(told.marked) for told in world.told.values())
+    assert world.into.counted.lost == sum(len(model.marked) for model in world.told.values())
 
 
 @settings(max_examples=examples(400), deadline=None)
-@given(WEATHERS)
-def test_each_item_once_or_told(weather):
-    """In any weather."""
-    world = World(weather)
+@given(NETWORK_CONDITIONS)
+def test_every_event_is_delivered_once_or_reported_as_lost(weather):
+    world = SequencerSimulation(weather)
     world.run()
-    check_end(world)
+    check_final_state(world)
     event(
         f"markers: {bool(world.into.counted.markers)}, asked: {bool(world.asks)}, early: {bool(world.into.counted.early)}"
     )
 
 
 @settings(max_examples=examples(150), deadline=None)
-@given(WEATHERS, st.booleans())
-def test_what_a_neighbour_has_is_not_given_up(weather, heads):
-    """Where one has everything and answers, all is delivered, whatever was lost before it got here."""
+@given(NETWORK_CONDITIONS, st.booleans())
+def test_no_gap_is_given_up_if_a_neighbor_has_everything(weather, heads):
     calm = {
-        "peers": max(weather.peers, 2),  # the first may be a liar
+        "peers": max(weather.peers, 2),  # The first may lie.
         "keeps": 1.0,
         "deaf": 0.0,
         "says_absent": True,
@@ -258,26 +257,25 @@ def test_what_a_neighbour_has_is_not_given_up(weather, heads):
         "held_parcels": 1_000,
         "tells_heads": 1.0 if heads else 0.0,
     }
-    world = World(Weather(**{**vars(weather), **calm}))
+    world = SequencerSimulation(NetworkConditions(**{**vars(weather), **calm}))
     world.run()
-    check_end(world)
+    check_final_state(world)
     assert world.into.counted.markers == 0
     for chain, last in world.published.items():
         told = world.told[chain]
         assert told.delivered == set(range(1, max(told.come, default=0) + 1))
         if heads and not weather.lies:
-            # Heads tell of a tail that was lost as well.
+            # Heads also reveal a lost tail.
             assert told.delivered == set(range(1, last + 1))
 
 
 @settings(max_examples=examples(150), deadline=None)
-@given(WEATHERS)
-def test_where_nothing_is_lost_nothing_is_asked_for(weather):
-    """But what heads tell of before it is here."""
+@given(NETWORK_CONDITIONS)
+def test_nothing_is_requested_without_loss(weather):
     calm = {"loses": 0.0, "longest_s": 0.1, "tells_heads": 0.0, "held_parcels": 1_000, "begins": True}
-    world = World(Weather(**{**vars(weather), **calm}))
+    world = SequencerSimulation(NetworkConditions(**{**vars(weather), **calm}))
     world.run()
-    check_end(world)
+    check_final_state(world)
     assert (world.asks, world.into.counted.markers) == (0, 0)
     assert all(
         told.delivered == set(range(1, world.published[chain] + 1)) for chain, told in world.told.items()

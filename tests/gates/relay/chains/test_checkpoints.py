@@ -1,4 +1,4 @@
-"""Where a kept stream stands in its chains, as a file."""
+"""Tests of the file that stores a persistent stream's position in each chain."""
 
 from __future__ import annotations
 
@@ -34,14 +34,13 @@ def open_(tmp_path, clock):
     )
 
 
-def begun(open_, **settings):
-    places = open_(**settings)
-    places.begun()
-    return places
+def open_caught_up(open_, **settings):
+    checkpoints = open_(**settings)
+    checkpoints.begun()
+    return checkpoints
 
 
-def test_a_stream_that_was_never_here_missed_nothing(open_):
-    """What others say counts, until it is known which chains there were: not at a death before that."""
+def test_stream_stays_new_until_its_first_catch_up_finishes(open_):
     assert (open_().is_new, open_().after(A)) == (True, None)
     places = open_()
     places.gave(A, 5)
@@ -53,9 +52,8 @@ def test_a_stream_that_was_never_here_missed_nothing(open_):
     assert (open_().is_new, open_().after(B)) == (False, 0)
 
 
-def test_what_was_taken_is_known_again(open_, clock):
-    """Of its own chain nothing is wanted; of one that was never here all."""
-    places = begun(open_)
+def test_positions_survive_reopening(open_, clock):
+    places = open_caught_up(open_)
     places.gave(A, 5)
     places.own(B)
     clock.now += 1
@@ -69,9 +67,8 @@ def test_what_was_taken_is_known_again(open_, clock):
     assert again.unknown([], 60.0) == []
 
 
-def test_it_is_written_once_a_second_where_something_came(open_, clock, tmp_path):
-    """And now and then while others are there."""
-    places = begun(open_)
+def test_file_is_written_once_a_second_after_changes_and_rarely_otherwise(open_, clock, tmp_path):
+    places = open_caught_up(open_)
     path = tmp_path / "news.places"
     places.gave(A, 2)
     clock.now += 0.5
@@ -86,9 +83,8 @@ def test_it_is_written_once_a_second_where_something_came(open_, clock, tmp_path
         assert (path.read_bytes() != written) == is_written
 
 
-def test_one_that_is_ahead_of_its_stream_is_not_believed(open_):
-    """The stream's history has lost its end, or is another's: all is asked for again."""
-    places = begun(open_, last=10)
+def test_file_ahead_of_its_stream_or_of_another_stream_is_not_trusted(open_):
+    places = open_caught_up(open_, last=10)
     places.gave(A, 5)
     places.took(12)
     places.write()
@@ -98,9 +94,8 @@ def test_one_that_is_ahead_of_its_stream_is_not_believed(open_):
         assert (again.is_new, again.believed, again.after(A)) == (False, False, 0)
 
 
-def test_what_is_not_kept_any_more_is_not_told(open_):
-    """Once the stream has ended."""
-    places = begun(open_)
+def test_frozen_checkpoints_ignore_new_positions(open_):
+    places = open_caught_up(open_)
     places.gave(A, 5)
     places.freeze()
     places.gave(A, 9)
@@ -108,23 +103,21 @@ def test_what_is_not_kept_any_more_is_not_told(open_):
     assert open_().after(A) == 4
 
 
-def test_it_is_bounded(open_):
-    """The chain that was quiet longest goes."""
-    places = begun(open_, most=2)
+def test_least_recently_active_chain_is_evicted(open_):
+    places = open_caught_up(open_, most=2)
     for chain, following in ((A, 2), (B, 2), (A, 3), (C, 2)):
         places.gave(chain, following)
     assert (len(places), places.after(A), places.after(B), places.after(C)) == (2, 2, 0, 1)
 
 
-def test_a_disk_that_fails(open_, tmp_path, caplog):
-    """Reading is an error that says where; writing is tried again, and logged once."""
-    places = begun(open_)
+def test_write_failure_is_logged_once_and_read_failure_names_the_file(open_, tmp_path, caplog):
+    places = open_caught_up(open_)
     places.gave(A, 5)
     draft = tmp_path / "news.places.draft"
     draft.mkdir()
     places.write()
     places.write()
-    assert caplog.text.count("can't be kept") == 1
+    assert caplog.text.count("cannot write") == 1
     draft.rmdir()
     places.write()
     assert open_().after(A) == 4
@@ -135,8 +128,7 @@ def test_a_disk_that_fails(open_, tmp_path, caplog):
 
 
 @given(st.data())
-def test_damage_is_seen(tmp_path_factory, data):
-    """Whatever is cut off, or other than it was: the file is not believed, and nothing is ahead."""
+def test_truncated_or_corrupted_file_is_not_trusted(tmp_path_factory, data):
     path = tmp_path_factory.mktemp("places") / "p"
     chains = data.draw(st.dictionaries(st.binary(min_size=8, max_size=8), st.integers(1, 2**63), max_size=4))
     places = Checkpoints(path, "me", 1, 10)
@@ -158,9 +150,8 @@ def test_damage_is_seen(tmp_path_factory, data):
     assert all(again.after(chain) == 0 for chain in chains)
 
 
-def test_its_form(open_, tmp_path, clock):
-    """As it is written down."""
-    places = begun(open_)
+def test_file_has_the_documented_layout(open_, tmp_path, clock):
+    places = open_caught_up(open_)
     places.gave(A, 5)
     places.write()
     data = (tmp_path / "news.places").read_bytes()

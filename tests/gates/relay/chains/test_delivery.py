@@ -1,4 +1,4 @@
-"""What goes to a sink: one thing at a time, in order, and nothing else waits for it."""
+"""Tests of the queue that delivers batches and gap markers to a sink."""
 
 from __future__ import annotations
 
@@ -21,21 +21,20 @@ KEY = Ed25519PrivateKey.generate()
 CHAIN = b"12345678"
 
 
-def piece(some, first=1, *, since=None):
-    return Piece(seal(CHAIN, first, some, KEY), since or first)
+def make_slice(events, first=1, *, since=None):
+    return Piece(seal(CHAIN, first, events, KEY), since or first)
 
 
-def given_to(sink, most=10, room=lambda: None):
+def make_queue(sink, most=10, room=lambda: None):
     counted = NodeCounts()
     return DeliveryQueue(sink, most, lambda chain: f"of {chain.decode()}", room, counted), counted
 
 
-async def test_pieces_and_markers_keep_their_order():
-    """A piece is its parcel from an item on; a marker is told with its chain in hex."""
+async def test_batches_and_markers_are_delivered_in_order():
     sink = Recorder()
     some = items(5)
-    gives, counted = given_to(sink)
-    gives.put([piece(some[:3], since=2), GapMarker(CHAIN, 4, 8), piece(some[3:], 9)])
+    gives, counted = make_queue(sink)
+    gives.put([make_slice(some[:3], since=2), GapMarker(CHAIN, 4, 8), make_slice(some[3:], 9)])
     await until(lambda: len(sink.ids) == 4)
     assert sink.ids == [item.event_id for item in some[1:]]
     assert sink.gaps == [(CHAIN.hex(), 4, 8)]
@@ -44,11 +43,10 @@ async def test_pieces_and_markers_keep_their_order():
     await gives.close()
 
 
-async def test_a_sink_that_is_overloaded_is_given_the_same_again(monkeypatch):
-    """Nothing is left out; where it fails for another reason it is not asked twice, and a marker says so."""
+async def test_overloaded_sink_is_retried_and_other_failures_become_gaps(monkeypatch):
     monkeypatch.setattr(delivery, "_AGAIN_S", 0.01)
 
-    class Moody(Recorder):
+    class FailingSink(Recorder):
         tries = 0
 
         async def take(self, some, publisher):
@@ -59,53 +57,50 @@ async def test_a_sink_that_is_overloaded_is_given_the_same_again(monkeypatch):
                 raise ValueError("a bug")
             await super().take(some, publisher)
 
-    sink = Moody()
+    sink = FailingSink()
     some = items(3)
-    gives, _ = given_to(sink)
-    gives.put([piece(some[:1]), piece(some[1:2], 2), piece(some[2:], 3)])
+    gives, _ = make_queue(sink)
+    gives.put([make_slice(some[:1]), make_slice(some[1:2], 2), make_slice(some[2:], 3)])
     await until(lambda: len(sink.ids) == 2)
     assert sink.ids == [some[0].event_id, some[2].event_id]
     assert sink.gaps == [(CHAIN.hex(), 2, 2)]
     await gives.close()
 
 
-async def test_whatever_happens_as_there_is_room_what_waits_is_given(caplog):
-    """A failure there is logged, and ends nothing."""
+async def test_failing_capacity_callback_does_not_stop_deliveries(caplog):
 
     def room():
         raise ValueError("a bug")
 
     sink = Recorder()
-    gives, _ = given_to(sink, room=room)
+    gives, _ = make_queue(sink, room=room)
     for number in range(1, 4):
-        gives.put([piece(items(1), number)])
+        gives.put([make_slice(items(1), number)])
         await until(lambda number=number: len(sink.ids) == number)
     assert "a bug" in caplog.text
     await gives.close()
 
 
-async def test_what_is_no_items_is_a_gap():
-    """A publisher may sign anything: nobody dies of it."""
+async def test_signed_batch_with_malformed_events_becomes_a_gap():
     sink = Recorder()
-    gives, counted = given_to(sink)
+    gives, counted = make_queue(sink)
     good = seal(CHAIN, 1, items(2), KEY)
     content = good.data[: good.start] + b"x" * (len(good.data) - good.start - 64)
     bad = type(good)(CHAIN, 1, 2, content + KEY.sign(content), good.start)
-    gives.put([Piece(bad, 1), piece(items(1), 3)])
+    gives.put([Piece(bad, 1), make_slice(items(1), 3)])
     await until(lambda: len(sink.ids) == 1)
     assert sink.gaps == [(CHAIN.hex(), 1, 2)]
     assert counted.gaps == 1
     await gives.close()
 
 
-async def test_room_is_told_when_half_of_the_queue_is_free():
-    """And not before; the queue is full from its bound on."""
+async def test_capacity_callback_runs_once_the_queue_is_half_empty():
     sink = Recorder(may_take=asyncio.Event())
     told = []
-    gives, _ = given_to(sink, 4, lambda: told.append(len(gives)))
+    gives, _ = make_queue(sink, 4, lambda: told.append(len(gives)))
     for number in range(1, 5):
         assert not gives.full
-        gives.put([piece(items(1), number)])
+        gives.put([make_slice(items(1), number)])
     assert gives.full
     await asyncio.sleep(0.02)
     assert not told
@@ -115,16 +110,15 @@ async def test_room_is_told_when_half_of_the_queue_is_free():
     await gives.close()
 
 
-async def test_at_the_end_what_waits_is_given_within_bounds(monkeypatch):
-    """A sink that takes gets all; one that does not is left."""
+async def test_close_drains_the_queue_but_does_not_wait_for_a_stuck_sink(monkeypatch):
     sink = Recorder()
-    gives, _ = given_to(sink)
-    gives.put([piece(items(1), number) for number in range(1, 50)])
+    gives, _ = make_queue(sink)
+    gives.put([make_slice(items(1), number) for number in range(1, 50)])
     await gives.close()
     assert len(sink.ids) == 49
     monkeypatch.setattr(delivery, "_LAST_S", 0.05)
     stuck = Recorder(may_take=asyncio.Event())
-    gives, _ = given_to(stuck)
-    gives.put([piece(items(1))])
+    gives, _ = make_queue(stuck)
+    gives.put([make_slice(items(1))])
     await gives.close()
     assert stuck.ids == []

@@ -1,4 +1,4 @@
-"""What was here before: per chain, in little memory, whatever strangers send."""
+"""Tests of duplicate detection and its memory limits."""
 
 from __future__ import annotations
 
@@ -7,8 +7,7 @@ from support.chained import CHAIN, chain_of
 from triplewire.gates.relay.chains.duplicates import Duplicates
 
 
-def test_what_comes_in_order_is_new_once():
-    """And needs nothing but one number."""
+def test_events_in_order_are_new_only_once():
     duplicates = Duplicates()
 
     assert duplicates.new(CHAIN, 1, 3, 0.0) == [(1, 3)]
@@ -19,7 +18,6 @@ def test_what_comes_in_order_is_new_once():
 
 
 def test_gaps_are_filled_in_any_order():
-    """From their ends, in the middle, or whole."""
     duplicates = Duplicates()
     duplicates.new(CHAIN, 1, 1, 0.0)
     duplicates.new(CHAIN, 10, 10, 0.0)
@@ -34,8 +32,8 @@ def test_gaps_are_filled_in_any_order():
     assert duplicates.seen(CHAIN, 1, 12)
 
 
-def test_a_look_changes_nothing():
-    """As who says so may have forged it."""
+def test_checking_for_duplicates_records_nothing():
+    """The batch may be forged, and must not hide the real one."""
     duplicates = Duplicates()
 
     assert not duplicates.seen(CHAIN, 5, 6)
@@ -46,16 +44,14 @@ def test_a_look_changes_nothing():
     assert duplicates.unseen(CHAIN, 6, 9) == [(7, 9)]
 
 
-def test_the_first_parcel_sets_the_floor():
-    """What is older counts as seen: who comes late does not hear the past."""
+def test_events_before_the_first_batch_count_as_seen():
     duplicates = Duplicates()
     duplicates.new(CHAIN, 100, 101, 0.0)
 
     assert duplicates.new(CHAIN, 98, 99, 0.0) == []
 
 
-def test_unless_it_was_told_from_where():
-    """Then what comes after that is new, and nothing before it."""
+def test_events_after_a_set_start_count_as_new():
     duplicates = Duplicates()
     duplicates.begin(CHAIN, 90, 0.0)
 
@@ -66,8 +62,7 @@ def test_unless_it_was_told_from_where():
     assert duplicates.new(CHAIN, 1, 1, 0.0) == []
 
 
-def test_a_liar_can_not_close_a_chain():
-    """A signed parcel counts, whatever somebody said of where the chain is."""
+def test_false_start_claim_cannot_hide_signed_batches():
     duplicates = Duplicates()
     duplicates.begin(CHAIN, 2**62, 0.0)
 
@@ -76,8 +71,7 @@ def test_a_liar_can_not_close_a_chain():
     assert duplicates.new(CHAIN, 6, 6, 0.0) == [(6, 6)]
 
 
-def test_of_two_that_say_from_where_the_lower_counts():
-    """As long as nothing came."""
+def test_lowest_start_claim_wins():
     duplicates = Duplicates()
     duplicates.begin(CHAIN, 50, 0.0)
     duplicates.begin(CHAIN, 20, 0.0)
@@ -88,8 +82,7 @@ def test_of_two_that_say_from_where_the_lower_counts():
     assert duplicates.unseen(CHAIN, 1, 100) == [(21, 99)]
 
 
-def test_the_chain_that_was_idle_longest_goes():
-    """Where there are too many; what stays of it is its number, so that what is sent again is not new."""
+def test_evicted_chain_still_recognizes_replayed_events():
     duplicates = Duplicates(chains=2)
     for number in range(3):
         duplicates.new(chain_of(number), 1, 5, float(number))
@@ -101,30 +94,28 @@ def test_the_chain_that_was_idle_longest_goes():
     assert duplicates.seen(chain_of(2), 1, 5)
 
 
-def test_chains_that_are_idle_for_long_go():
-    """When others come, or when it is said."""
+def test_idle_chains_expire():
     duplicates = Duplicates(idle_s=600.0)
 
-    def known():
-        """Of what has gone all counts as seen."""
+    def has_gap_by_chain():
+        """Return which chains still have their gap. An evicted chain counts everything as seen."""
         return [not duplicates.seen(chain_of(number), 1, 3) for number in range(3)]
 
     for number, now in ((0, 0.0), (1, 500.0)):
         duplicates.new(chain_of(number), 1, 1, now)
         duplicates.new(chain_of(number), 3, 3, now)
-    assert known() == [True, True, True]
+    assert has_gap_by_chain() == [True, True, True]
     for first in (1, 3):
         duplicates.new(chain_of(2), first, first, 600.0)
-    assert known() == [False, True, True]
+    assert has_gap_by_chain() == [False, True, True]
 
     duplicates.new(chain_of(1), 4, 4, 700.0)
     duplicates.expire(1_200.0)
 
-    assert known() == [False, True, False]
+    assert has_gap_by_chain() == [False, True, False]
 
 
-def test_what_is_remembered_of_chains_that_went_is_bounded():
-    """As many of them as may be known."""
+def test_memory_of_evicted_chains_is_bounded():
     duplicates = Duplicates(chains=2)
     for number in range(5):
         duplicates.new(chain_of(number), 1, 5, float(number))
@@ -132,8 +123,7 @@ def test_what_is_remembered_of_chains_that_went_is_bounded():
     assert [duplicates.seen(chain_of(number), 1, 5) for number in range(5)] == [False, True, True, True, True]
 
 
-def test_the_chain_with_most_gaps_pays():
-    """With its lowest ones; the others keep theirs."""
+def test_gap_limit_evicts_the_lowest_gaps_of_the_chain_with_most():
     duplicates = Duplicates(gaps=10)
     duplicates.new(chain_of(1), 1, 1, 0.0)
     duplicates.new(chain_of(1), 3, 3, 0.0)

@@ -1,4 +1,4 @@
-"""Any ranges in any order, against a set of all numbers."""
+"""Property tests that compare the duplicate filter with a plain set of sequence numbers."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ STEPS = st.lists(
 )
 
 
-class Naive:
-    """One chain: all numbers that count as seen below a bound that no test reaches."""
+class SetModel:
+    """Reference model of one chain, which stores every seen number in a set."""
 
     def __init__(self):
-        self.seen = None  # before the first parcel
+        self.seen = None  # until the first batch
         self.begun = None
 
     def begin(self, after):
@@ -42,8 +42,8 @@ class Naive:
         return found
 
 
-def numbers(ranges):
-    """Each of them; the ranges are in order, not empty, and none touches another."""
+def expand_ranges(ranges):
+    """Check that the ranges are sorted, non-empty and not adjacent, and return their numbers."""
     assert all(first <= last for first, last in ranges)
     assert all(before[1] + 1 < after[0] for before, after in pairwise(ranges))
     return [number for first, last in ranges for number in range(first, last + 1)]
@@ -51,37 +51,36 @@ def numbers(ranges):
 
 @settings(max_examples=examples(500))
 @given(STEPS)
-def test_as_a_set_of_numbers(steps):
-    """What is new, and what is not."""
+def test_filter_agrees_with_a_set_of_numbers(steps):
     duplicates = Duplicates()
-    naive = [Naive() for _ in range(3)]
+    naive = [SetModel() for _ in range(3)]
     for time, (what, which, first, count) in enumerate(steps):
         chain, model, last = chain_of(which), naive[which], first + count - 1
         if what == "begin":
             duplicates.begin(chain, first - 1, time)
             model.begin(first - 1)
         elif what == "look":
-            assert numbers(duplicates.unseen(chain, first, last)) == model.unseen(first, last)
+            assert expand_ranges(duplicates.unseen(chain, first, last)) == model.unseen(first, last)
             assert duplicates.seen(chain, first, last) == (not model.unseen(first, last))
         else:
-            assert numbers(duplicates.new(chain, first, last, time)) == model.new(first, last)
-        assert numbers(duplicates.unseen(chain, 1, 50)) == model.unseen(1, 50)
+            assert expand_ranges(duplicates.new(chain, first, last, time)) == model.new(first, last)
+        assert expand_ranges(duplicates.unseen(chain, 1, 50)) == model.unseen(1, 50)
 
 
 @settings(max_examples=examples(500))
 @given(STEPS, st.integers(1, 3), st.integers(1, 3), st.integers(1, 20))
-def test_within_its_bounds_nothing_is_new_twice(steps, chains, gaps, idle_s):
-    """Where bounds are small more counts as seen, but nothing less, as long as a chain's number is remembered."""
+def test_small_limits_never_make_an_event_new_twice(steps, chains, gaps, idle_s):
     duplicates = Duplicates(chains=chains, gaps=gaps, idle_s=idle_s)
     had = [set() for _ in range(3)]
     for time, (what, which, first, count) in enumerate(steps):
         if what == "begin":
             duplicates.begin(chain_of(which), first - 1, time)
         elif what == "new":
-            found = numbers(duplicates.new(chain_of(which), first, first + count - 1, time))
-            # At most `chains` are known and as many remembered: with two of three, none is forgotten.
+            found = expand_ranges(duplicates.new(chain_of(which), first, first + count - 1, time))
+            # `chains` chains are active and as many are remembered, so with two or more, none of the three is
+            # forgotten.
             assert chains == 1 or not had[which].intersection(found)
             had[which].update(found)
-        # Of each chain of which something came, the last of what is unseen is all that is yet to come
+        # The last unseen range of each started chain is its future, not a gap.
         unseen = [duplicates.unseen(chain_of(number), 1, 50) for number in range(3) if had[number]]
         assert sum(len(ranges) - 1 for ranges in unseen if ranges != [(1, 50)]) <= gaps

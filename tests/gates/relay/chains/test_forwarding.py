@@ -1,4 +1,4 @@
-"""One stream at one node, with links whose other ends are the test."""
+"""Tests of flooding and gap recovery for one stream at one node, with fake links."""
 
 from __future__ import annotations
 
@@ -34,8 +34,8 @@ KEY = Ed25519PrivateKey.generate()
 CHAIN, OTHER = b"12345678", b"abcdefgh"
 
 
-class Here:
-    """The stream at a node with three neighbours, or others, and one chain, which begins or `begun`; without a `source` its own."""
+class ForwarderHarness:
+    """A forwarder with fake links and one certified chain. With an empty `source`, the chain is the node's own."""
 
     def __init__(self, links="abc", *, begun=False, source="a", **settings):
         self.name = f"node {id(self)}"
@@ -62,8 +62,8 @@ class Here:
         return self.forwarding.certified(found, "a.b.c", source, **more)
 
 
-class Wire:
-    """One end of a link; what is said over it is heard at the other one in the next step, as long as there is one."""
+class InMemoryLink:
+    """One end of a link between two harnesses. Messages arrive in the next iteration of the event loop."""
 
     waiting_bytes = 0
     rtt_ms = 1.0
@@ -75,9 +75,9 @@ class Wire:
         self.said = []
 
     def send(self, message):
-        for each in decode(message):
-            self.said.append(each)
-            asyncio.get_running_loop().call_soon(self._arrive, each)
+        for decoded in decode(message):
+            self.said.append(decoded)
+            asyncio.get_running_loop().call_soon(self._arrive, decoded)
 
     send_parcel = send
 
@@ -98,9 +98,9 @@ class Wire:
                 there.absent(message, self.back)
 
 
-def link(one, other):
-    """Two nodes share the stream."""
-    there, here = Wire(other.name, other), Wire(one.name, one)
+def connect_nodes(one, other):
+    """Make two harnesses share the stream, and return the first one's link."""
+    there, here = InMemoryLink(other.name, other), InMemoryLink(one.name, one)
     there.back, here.back = here, there
     one.forwarding.share(there)
     other.forwarding.share(here)
@@ -109,7 +109,7 @@ def link(one, other):
 
 @pytest.fixture
 async def here():
-    found = Here()
+    found = ForwarderHarness()
     yield found
     await found.forwarding.close()
 
@@ -118,8 +118,7 @@ def parcel(first, count=1, chain=CHAIN, key=KEY):
     return seal(chain, first, items(count), key)
 
 
-async def test_a_parcel_goes_on_once_to_all_but_where_it_came_from(here):
-    """The same bytes; a second copy goes nowhere, and is counted."""
+async def test_batch_is_forwarded_once_to_every_neighbor_but_its_sender(here):
     a, b, c = here.links
     one = parcel(1, 3)
     here.forwarding.came(one, a)
@@ -130,8 +129,7 @@ async def test_a_parcel_goes_on_once_to_all_but_where_it_came_from(here):
     assert here.sink.publishers == {"me"}
 
 
-async def test_a_certificate_goes_on_where_it_is_news(here):
-    """Once, and again when it is renewed."""
+async def test_certificate_is_forwarded_only_when_new_or_renewed(here):
     a, b, _ = here.links
     assert (len(a.of(Certified)), len(b.of(Certified))) == (0, 1)
     assert here.certify(CHAIN, expires=time.time() + 50)
@@ -140,8 +138,7 @@ async def test_a_certificate_goes_on_where_it_is_news(here):
     assert len(b.of(Certified)) == 2
 
 
-async def test_a_forged_parcel_ends_its_link_and_hides_nothing(here):
-    """Whether it says that it was asked for or not."""
+async def test_forged_batch_raises_and_does_not_hide_the_real_one(here):
     forged = parcel(1, key=Ed25519PrivateKey.generate())
     for give in (here.forwarding.came, here.forwarding.resent):
         with pytest.raises(ProtocolError, match="not signed"):
@@ -150,8 +147,8 @@ async def test_a_forged_parcel_ends_its_link_and_hides_nothing(here):
     assert here.counted.forged == 2 and here.counted.items == 1
 
 
-async def test_what_was_asked_for_is_not_passed_on_but_news_is(here):
-    """A neighbour can't stop what is new by calling it resent; who says that it has it is not given it."""
+async def test_resent_batch_is_forwarded_only_if_it_is_the_newest(here):
+    """Otherwise a neighbor could stop new events by marking them as resent."""
     a, b, c = here.links
     here.forwarding.came(parcel(1), a)
     here.forwarding.came(parcel(5), a)
@@ -164,9 +161,8 @@ async def test_what_was_asked_for_is_not_passed_on_but_news_is(here):
     assert news not in a.said and news not in b.said and news in c.said
 
 
-async def test_a_newcomer_is_told_what_there_is():
-    """Of each chain what is kept; of one of which nothing is kept, what comes next.  Of what is old that it is."""
-    here = Here(begun=True, kept_bytes=1_200, backfill_s=0.2)
+async def test_new_neighbor_receives_the_cached_ranges():
+    here = ForwarderHarness(begun=True, kept_bytes=1_200, backfill_s=0.2)
     here.certify(OTHER, begun=True)
     here.forwarding.came(parcel(7, 2), here.links[0])
     late = FakeLink("late")
@@ -184,8 +180,7 @@ async def test_a_newcomer_is_told_what_there_is():
     await here.forwarding.close()
 
 
-async def test_certificates_are_for_those_who_need_them(here):
-    """A newcomer is given those of which parcels come at once: of chains that begin, are busy, or are published here; else it asks."""
+async def test_new_neighbor_gets_urgent_certificates_and_must_request_others(here):
     here.certify(OTHER, begun=True)
     here.certify(b"busy....", begun=True)
     here.forwarding.came(parcel(7, chain=b"busy...."), here.links[0])
@@ -214,9 +209,8 @@ async def test_certificates_are_for_those_who_need_them(here):
     assert here.forwarding.lacks(b"ended...") and not here.forwarding.lacks(CHAIN)
 
 
-async def test_certificates_are_given_at_a_bounded_rate():
-    """As all else that is asked for."""
-    here = Here(link_bytes=100)
+async def test_certificate_requests_are_rate_limited():
+    here = ForwarderHarness(link_bytes=100)
     for _ in range(1_000):
         here.forwarding.needed(CHAIN, here.links[1])
     assert 0 < len(here.links[1].of(Certified)) < 200
@@ -224,9 +218,8 @@ async def test_certificates_are_given_at_a_bounded_rate():
     await here.forwarding.close()
 
 
-async def test_a_new_link_of_many_chains_is_a_small_thing():
-    """Ten thousand of them: their heads, and few certificates, however many have not begun."""
-    here = Here("a")
+async def test_new_link_gets_few_certificates_despite_ten_thousand_chains():
+    here = ForwarderHarness("a")
     for number in range(9_999):
         chain = number.to_bytes(8, "big")
         here.certify(chain, begun=bool(number % 2))
@@ -240,9 +233,8 @@ async def test_a_new_link_of_many_chains_is_a_small_thing():
     await here.forwarding.close()
 
 
-async def test_a_chain_that_has_begun_is_passed_on_as_such():
-    """To those who have not spoken of it; one that begins to all, and its items are wanted from the first on."""
-    here = Here()
+async def test_certificate_of_a_running_chain_is_forwarded_as_begun():
+    here = ForwarderHarness()
     a, b, c = here.links
     here.certify(OTHER, begun=True, told={b: Head(3, 2, 3)})
     assert (a.said, b.said) == ([], [Certified("a.b.c")])
@@ -256,9 +248,8 @@ async def test_a_chain_that_has_begun_is_passed_on_as_such():
     await here.forwarding.close()
 
 
-async def test_of_a_chain_that_is_published_here_nobody_elses_word_counts():
-    """A neighbour has heard of it before its first item, and of that it is to begin; newcomers want what is new, all the same."""
-    here = Here("a", source="", backfill_s=0.05)
+async def test_claims_about_the_local_chain_are_ignored():
+    here = ForwarderHarness("a", source="", backfill_s=0.05)
     here.forwarding.share(other := FakeLink("b"))
     here.forwarding.heads(Heads({CHAIN: (1, 0)}), other)
     here.forwarding.publish(parcel(1, 3))
@@ -269,10 +260,9 @@ async def test_of_a_chain_that_is_published_here_nobody_elses_word_counts():
     await here.forwarding.close()
 
 
-async def test_certificates_of_quiet_chains_are_not_for_each_new_link(monkeypatch):
-    """Those of which parcels may be under way are, for a moment."""
+async def test_certificate_of_a_quiet_chain_is_not_sent_to_new_links(monkeypatch):
     monkeypatch.setattr("triplewire.gates.relay.chains.forwarding._BEGINS_S", 0.1)
-    here = Here(begun=True)
+    here = ForwarderHarness(begun=True)
     here.forwarding.heads(Heads({CHAIN: (3, 5)}), here.links[0])
     here.forwarding.share(soon := FakeLink("d"))
     assert soon.said == [Certified("a.b.c", begun=True), Heads({CHAIN: (3, 2)})]
@@ -282,9 +272,8 @@ async def test_certificates_of_quiet_chains_are_not_for_each_new_link(monkeypatc
     await here.forwarding.close()
 
 
-async def test_who_comes_back_to_a_stream_waits_for_nothing_that_is_too_old():
-    """It goes on with what others have by then, and one marker tells of the rest, at once."""
-    here = Here("a", begun=True, backfill_s=0.05)
+async def test_rejoining_node_reports_expired_events_at_once():
+    here = ForwarderHarness("a", begun=True, backfill_s=0.05)
     (a,) = here.links
     here.forwarding.came(parcel(1, 3), a)
     here.forwarding.unshare("a")
@@ -300,9 +289,9 @@ async def test_who_comes_back_to_a_stream_waits_for_nothing_that_is_too_old():
     await here.forwarding.close()
 
 
-async def test_where_a_chain_begins_is_passed_on_before_anything_of_it():
-    """A publisher's new neighbour asks it for the first items, while the next ones go on: the others want the first as well."""
-    here = Here()
+async def test_chain_start_is_announced_before_its_batches_are_forwarded():
+    """A publisher's new neighbor fetches the first events while later ones flow, and its own neighbors need them too."""
+    here = ForwarderHarness()
     a, b, c = here.links
     b.said.clear()
     here.certify(OTHER, begun=True)
@@ -315,7 +304,7 @@ async def test_where_a_chain_begins_is_passed_on_before_anything_of_it():
     here.forwarding.resent(first, a)
     assert b.said == [*told, fourth]
 
-    there = Here("xyz")  # what one of them makes of it
+    there = ForwarderHarness("xyz")  # the view of one of those neighbors
     x, y, _ = there.links
     there.certify(OTHER, begun=True, source="x")
     there.forwarding.heads(Heads({OTHER: (1, 0)}), x)
@@ -327,9 +316,8 @@ async def test_where_a_chain_begins_is_passed_on_before_anything_of_it():
         await each.forwarding.close()
 
 
-async def test_a_chain_of_which_nobody_says_where_it_begins_begins_with_its_first_parcel():
-    """That is passed on as well; or who heard of it sooner says that it begins now."""
-    here = Here(begun=True)
+async def test_unannounced_chain_starts_at_its_first_batch():
+    here = ForwarderHarness(begun=True)
     b = here.links[1]
     fifth = parcel(5)
     here.forwarding.came(fifth, here.links[0])
@@ -344,8 +332,7 @@ async def test_a_chain_of_which_nobody_says_where_it_begins_begins_with_its_firs
     await here.forwarding.close()
 
 
-async def test_the_first_items_may_come_in_any_order_at_any_time(here, monkeypatch):
-    """The chain was certified a while ago; what is overtaken is none that was here already."""
+async def test_first_events_may_arrive_out_of_order_long_after_the_certificate(here, monkeypatch):
     loop = asyncio.get_running_loop()
     now = loop.time
     monkeypatch.setattr(loop, "time", lambda: now() + 60)
@@ -355,11 +342,11 @@ async def test_the_first_items_may_come_in_any_order_at_any_time(here, monkeypat
     assert here.counted.duplicates == 0
 
 
-async def test_what_a_quiet_chain_published_while_two_were_apart_comes():
-    """It is kept, though it is older than what newcomers are given."""
+async def test_events_published_during_a_disconnection_are_recovered():
+    """They are still cached, although they are too old for backfill."""
     settings = {"backfill_s": 0.05, "silent_s": 0.05, "ping_s": 0.05}
-    one, other = Here("", source="", **settings), Here("", **settings)
-    link(one, other)
+    one, other = ForwarderHarness("", source="", **settings), ForwarderHarness("", **settings)
+    connect_nodes(one, other)
     one.forwarding.publish(parcel(1))
     await until(lambda: len(other.sink.ids) == 1)
     other.forwarding.unshare(one.name)
@@ -367,10 +354,10 @@ async def test_what_a_quiet_chain_published_while_two_were_apart_comes():
     await asyncio.sleep(0.15)
     one.forwarding.unshare(other.name)
     assert not one.forwarding.alone
-    link(one, other)
+    connect_nodes(one, other)
     await until(lambda: len(other.sink.ids) == 4, 3)
-    newcomer = Here("", begun=True, **settings)
-    link(one, newcomer)
+    newcomer = ForwarderHarness("", begun=True, **settings)
+    connect_nodes(one, newcomer)
     one.forwarding.publish(parcel(5))
     await until(lambda: len(newcomer.sink.ids) == 1)
     assert not other.sink.gaps and not newcomer.sink.gaps
@@ -378,14 +365,14 @@ async def test_what_a_quiet_chain_published_while_two_were_apart_comes():
         await each.forwarding.close()
 
 
-async def test_what_a_quiet_chain_published_meanwhile_and_nobody_keeps_is_told(monkeypatch):
-    """Its last item is kept where it begins, and by others while there is room: it proves that there were more."""
+async def test_expired_events_from_a_disconnection_are_reported_as_a_gap(monkeypatch):
+    """The chain's newest batch stays cached, and proves that earlier events existed."""
     monkeypatch.setattr(gaps, "_LAST_WAIT_S", 0.1)
     settings = {"kept_s": 0.1, "backfill_s": 0.1, "silent_s": 0.05, "ping_s": 0.05, "gap_tries": 1}
-    one, between, other = (Here("", source=source, **settings) for source in ("", "a", "a"))
+    one, between, other = (ForwarderHarness("", source=source, **settings) for source in ("", "a", "a"))
     other.forwarding.expect(50.0)
-    link(one, other)
-    link(one, between)
+    connect_nodes(one, other)
+    connect_nodes(one, between)
     one.forwarding.publish(parcel(1))
     await until(lambda: len(other.sink.ids) == len(between.sink.ids) == 1)
     other.forwarding.unshare(one.name)
@@ -395,7 +382,7 @@ async def test_what_a_quiet_chain_published_meanwhile_and_nobody_keeps_is_told(m
     await asyncio.sleep(0.15)
     for each in (one, between):
         each.forwarding.tick()
-    link(between, other)
+    connect_nodes(between, other)
     await until(lambda: len(other.sink.ids) == 2, 5)
     assert other.sink.gaps == [(CHAIN.hex(), 2, 4)]
     for each in (one, between, other):
@@ -403,9 +390,8 @@ async def test_what_a_quiet_chain_published_meanwhile_and_nobody_keeps_is_told(m
 
 
 @pytest.mark.parametrize(("is_new", "first"), [(True, 3), (False, 1)])
-async def test_how_much_is_wanted_of_a_chain_that_never_was_here(is_new, first):
-    """What is not too old for a newcomer; and all, where it may have begun while this node was there and apart."""
-    here = Here("ab", kept_s=0.2, backfill_s=0.1)
+async def test_new_member_requests_only_backfill_and_old_member_everything(is_new, first):
+    here = ForwarderHarness("ab", kept_s=0.2, backfill_s=0.1)
     if not is_new:
         await asyncio.sleep(0.11)
     here.certify(OTHER, begun=True)
@@ -414,9 +400,8 @@ async def test_how_much_is_wanted_of_a_chain_that_never_was_here(is_new, first):
     await here.forwarding.close()
 
 
-async def test_what_the_last_neighbour_may_not_have_had_is_kept_for_the_next():
-    """It may have been dead for as long as that is noticed; so may be one that was given it again."""
-    here = Here("a", silent_s=0.2, ping_s=0.1)
+async def test_events_sent_to_a_lost_last_neighbor_are_handed_to_the_next():
+    here = ForwarderHarness("a", silent_s=0.2, ping_s=0.1)
     here.certify(b"mine....", source="")
     here.forwarding.publish(parcel(1, chain=b"mine...."))
     await asyncio.sleep(0.35)
@@ -437,17 +422,16 @@ async def test_what_the_last_neighbour_may_not_have_had_is_kept_for_the_next():
     await here.forwarding.close()
 
 
-async def test_whom_a_lone_publisher_gives_what_nobody_has_knows_that_it_is_not_the_first():
-    """What was before it is told first: there is no gap for a newcomer."""
-    one = Here("a", source="")
+async def test_handover_sends_heads_first_so_that_the_newcomer_sees_no_gap():
+    one = ForwarderHarness("a", source="")
     for number in range(1, 6):
         one.forwarding.publish(parcel(number))
     one.forwarding._kept.expire(asyncio.get_running_loop().time() + 1000)
     await asyncio.sleep(0.01)
     one.forwarding.unshare("a")
     one.forwarding.publish(parcel(6))
-    newcomer = Here("", begun=True)
-    said = link(one, newcomer).said
+    newcomer = ForwarderHarness("", begun=True)
+    said = connect_nodes(one, newcomer).said
     assert [type(each) for each in said if not isinstance(each, Certified)][:2] == [Heads, Parcel]
     await until(lambda: newcomer.sink.ids)
     assert not newcomer.sink.gaps
@@ -455,9 +439,8 @@ async def test_whom_a_lone_publisher_gives_what_nobody_has_knows_that_it_is_not_
         await each.forwarding.close()
 
 
-async def test_what_went_before_a_slow_sink_had_room_for_it_is_asked_for():
-    """It was here already, and is taken again."""
-    here = Here("a", sink_parcels=2, kept_bytes=3_000)
+async def test_deferred_batches_evicted_from_the_cache_are_requested_again():
+    here = ForwarderHarness("a", sink_parcels=2, kept_bytes=3_000)
     here.forwarding.expect(50.0)
     here.sink.may_take = asyncio.Event()
     some = [parcel(number) for number in range(1, 41)]
@@ -484,10 +467,9 @@ async def test_what_went_before_a_slow_sink_had_room_for_it_is_asked_for():
     await here.forwarding.close()
 
 
-async def test_what_went_whole_before_a_slow_sink_had_room_for_it_is_told(monkeypatch):
-    """Nothing follows in its chain, and nobody has it."""
+async def test_deferred_chain_evicted_entirely_is_reported_as_a_gap(monkeypatch):
     monkeypatch.setattr(gaps, "_LAST_WAIT_S", 0.1)
-    here = Here("a", sink_parcels=1, kept_bytes=2_000, gap_tries=1)
+    here = ForwarderHarness("a", sink_parcels=1, kept_bytes=2_000, gap_tries=1)
     here.forwarding.expect(50.0)
     here.certify(OTHER)
     here.sink.may_take = asyncio.Event()
@@ -500,9 +482,8 @@ async def test_what_went_whole_before_a_slow_sink_had_room_for_it_is_told(monkey
     await here.forwarding.close()
 
 
-async def test_what_is_said_while_a_sink_is_too_slow_counts_later():
-    """That there is more of the chain."""
-    here = Here("a", sink_parcels=1)
+async def test_heads_received_while_the_sink_is_full_apply_later():
+    here = ForwarderHarness("a", sink_parcels=1)
     here.sink.may_take = asyncio.Event()
     for number in range(1, 4):
         here.forwarding.came(parcel(number), here.links[0])
@@ -512,10 +493,9 @@ async def test_what_is_said_while_a_sink_is_too_slow_counts_later():
     await here.forwarding.close()
 
 
-async def test_what_is_given_up_is_counted(monkeypatch):
-    """Gaps and their items, what comes too late, and what was spoken of and did not come."""
+async def test_lost_late_and_forgotten_events_are_counted(monkeypatch):
     monkeypatch.setattr(gaps, "_LAST_WAIT_S", 0.1)
-    here = Here("a", gap_tries=1)
+    here = ForwarderHarness("a", gap_tries=1)
     here.forwarding.expect(50.0)
     here.forwarding.came(parcel(1), here.links[0])
     here.forwarding.came(parcel(4), here.links[0])
@@ -528,23 +508,22 @@ async def test_what_is_given_up_is_counted(monkeypatch):
     await here.forwarding.close()
 
 
-async def test_quiet_chains_are_told_once(here):
-    """Half a second after their last parcel, to all neighbours, and then no more."""
+async def test_quiet_chain_is_announced_once_to_all_neighbors(here):
     here.forwarding.came(parcel(1), here.links[0])
     here.forwarding.tick()
     assert not here.links[1].of(Heads)
 
-    def told():
+    def has_announced():
         here.forwarding.tick()
         return here.links[1].of(Heads) == [Heads({CHAIN: (1, 1)})]
 
-    await until(told, 3)
+    await until(has_announced, 3)
     here.forwarding.tick()
     assert all(len(link.of(Heads)) == 1 for link in here.links)
 
 
-async def test_who_misses_something_is_given_it_and_then_told_what_is_not_here(here):
-    """In this order, or it would ask somebody else for what is under way."""
+async def test_resend_reply_has_batches_before_absent_ranges(here):
+    """In the other order, the peer would ask another neighbor for events that are on their way."""
     a = here.links[0]
     there = [parcel(3), parcel(4), parcel(8)]
     for each in there:
@@ -563,8 +542,7 @@ async def test_who_misses_something_is_given_it_and_then_told_what_is_not_here(h
     assert a.said == [Resent(there[0]), Resent(there[1])]
 
 
-async def test_who_asks_for_more_than_anybody_does_is_answered_for_a_part(here):
-    """What is not looked at is not told as absent."""
+async def test_oversized_resend_request_is_answered_in_part(here):
     a = here.links[0]
     for first in (1, 1_000, 1_001, 5_000):
         here.forwarding.came(parcel(first), here.links[1])
@@ -574,8 +552,7 @@ async def test_who_asks_for_more_than_anybody_does_is_answered_for_a_part(here):
     assert a.of(Absent) == [Absent(CHAIN, 2, 999)]
 
 
-async def test_strangers_are_given_only_what_begins_here(here):
-    """A ticket for the stream is enough to ask the origin, and for nothing else."""
+async def test_non_neighbor_is_served_only_the_local_chain(here):
     x = FakeLink("x")
     here.forwarding.came(parcel(1), here.links[0])
     here.forwarding.wanted(Wanted(CHAIN, 1, 1), x)
@@ -587,9 +564,8 @@ async def test_strangers_are_given_only_what_begins_here(here):
     assert len(x.of(Resent)) == 1
 
 
-async def test_resending_is_bounded_by_node():
-    """As much in a second as a queue holds, whether the link is a new one or not; other nodes have their own."""
-    here = Here(link_bytes=20_000)
+async def test_resend_limit_is_per_node_and_survives_reconnection():
+    here = ForwarderHarness(link_bytes=20_000)
     a, b, _ = here.links
     for number in range(1, 101):
         here.forwarding.came(parcel(number), b)
@@ -605,8 +581,7 @@ async def test_resending_is_bounded_by_node():
     await here.forwarding.close()
 
 
-async def test_what_is_missing_is_asked_of_who_has_it_then_of_others_then_of_the_origin(here):
-    """One after the other, as each says that it has it not."""
+async def test_gap_is_requested_from_holders_then_other_neighbors_then_the_origin(here):
     a, b, c = here.links
     here.forwarding.came(parcel(1), a)
     here.forwarding.heads(Heads({CHAIN: (1, 3)}), b)
@@ -626,8 +601,7 @@ async def test_what_is_missing_is_asked_of_who_has_it_then_of_others_then_of_the
     await until(lambda: len(here.sink.ids) == 4)
 
 
-async def test_who_says_that_it_has_everything_and_answers_nothing_is_not_asked_alone(here):
-    """The others are asked as well: they may have what they have not said."""
+async def test_silent_neighbor_that_claims_everything_does_not_block_recovery(here):
     a, b, c = here.links
     here.forwarding.expect(50.0)
     here.forwarding.came(parcel(1), b)
@@ -637,8 +611,7 @@ async def test_who_says_that_it_has_everything_and_answers_nothing_is_not_asked_
     assert Wanted(CHAIN, 2, 2) in a.said
 
 
-async def test_who_is_gone_is_not_waited_for(here):
-    """What was asked of a neighbour whose link ends is asked of another at once."""
+async def test_requests_to_a_lost_neighbor_are_redirected_at_once(here):
     _, b, _ = here.links
     here.forwarding.came(parcel(1), b)
     here.forwarding.heads(Heads({CHAIN: (1, 3)}), b)
@@ -648,9 +621,8 @@ async def test_who_is_gone_is_not_waited_for(here):
     assert any(link.of(Wanted) for link in here.links if link is not b)
 
 
-async def test_chains_are_bounded_and_let_go():
-    """More than there may be are refused; one that has been idle for too long goes, with all that was kept of it."""
-    here = Here(chains=2, chain_idle_s=0.2)
+async def test_chains_beyond_the_limit_are_refused_until_idle_ones_expire():
+    here = ForwarderHarness(chains=2, chain_idle_s=0.2)
     here.forwarding.came(parcel(1), here.links[0])
     assert here.certify(b"second..")
     assert not here.certify(b"third...")
@@ -661,9 +633,8 @@ async def test_chains_are_bounded_and_let_go():
     await here.forwarding.close()
 
 
-async def test_nobody_forgets_a_chain_sooner_than_its_publisher():
-    """What is renewed is alive; and who publishes begins a new one before the last is forgotten elsewhere."""
-    here = Here(chain_idle_s=1.0)
+async def test_local_chain_expires_before_remote_chains():
+    here = ForwarderHarness(chain_idle_s=1.0)
     assert here.certify(b"mine....", source="")
     here.forwarding.publish(parcel(1, chain=b"mine...."))
     await asyncio.sleep(0.8)
@@ -679,8 +650,7 @@ async def test_nobody_forgets_a_chain_sooner_than_its_publisher():
     await here.forwarding.close()
 
 
-async def test_what_is_waited_for_is_told_as_well(here):
-    """Who hears of a chain by one that still waits for its first items wants these, too, and nothing is passed over."""
+async def test_heads_include_events_that_the_node_is_still_waiting_for(here):
     a, *_ = here.links
     here.forwarding.heads(Heads({CHAIN: (1, 5)}), a)
     here.forwarding.came(parcel(6), a)
@@ -688,8 +658,8 @@ async def test_what_is_waited_for_is_told_as_well(here):
     here.forwarding.share(late)
     (heads,) = late.of(Heads)
     assert heads.heads == {CHAIN: (1, 6)}
-    # As it is heard there
-    there = Here()
+    # The view of the node that receives these heads.
+    there = ForwarderHarness()
     there.forwarding.heads(heads, there.links[0])
     there.forwarding.came(parcel(7), there.links[0])
     for number in range(1, 7):
@@ -699,16 +669,15 @@ async def test_what_is_waited_for_is_told_as_well(here):
     await there.forwarding.close()
 
 
-async def test_what_heads_told_of_is_asked_for_over_the_next_link():
-    """A link that ends before anything was asked over it takes its words along: those of the next one are news."""
-    here = Here(gap_tries=1)
+async def test_claimed_events_are_requested_again_over_a_new_link():
+    here = ForwarderHarness(gap_tries=1)
     a, b, c = here.links
     here.forwarding.came(parcel(1), a)
     for link in (b, c):
         here.forwarding.unshare(link.peer)
     here.forwarding.heads(Heads({CHAIN: (1, 5)}), a)
     here.forwarding.unshare("a")
-    await asyncio.sleep(0.1)  # then it was to be asked for
+    await asyncio.sleep(0.1)  # The request would have been due by now.
     again = FakeLink("a")
     here.forwarding.share(again)
     here.forwarding.heads(Heads({CHAIN: (1, 5)}), again)
@@ -717,9 +686,8 @@ async def test_what_heads_told_of_is_asked_for_over_the_next_link():
 
 
 @pytest.mark.parametrize("tries", [1, 5])
-async def test_heads_that_come_before_the_stream_is_shared_count_once_it_is(tries):
-    """The other end may share it a while before this one does, and says what it has only then."""
-    here = Here(gap_tries=tries)
+async def test_heads_received_before_sharing_apply_once_the_stream_is_shared(tries):
+    here = ForwarderHarness(gap_tries=tries)
     a, *others = here.links
     here.forwarding.came(parcel(1), a)
     for link in (a, *others):

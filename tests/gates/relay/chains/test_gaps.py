@@ -1,4 +1,4 @@
-"""When to ask: gaps by the time at which they are due, in memory that is bounded by what is open."""
+"""Tests of the schedule of resend requests."""
 
 from __future__ import annotations
 
@@ -10,20 +10,19 @@ from support.chained import CHAIN
 from triplewire.gates.relay.chains.gaps import Chain, Gap, Schedule
 
 
-def gap(due, first=2, last=3):
-    """One of a chain, proven."""
+def make_gap(due, first=2, last=3):
+    """Return a proven gap that is due at the given time."""
     return Gap(Chain(CHAIN, 0.0), first, last, due, proven=True)
 
 
-def schedule(tries=5):
-    """With a p99 of 100 ms."""
+def make_schedule(tries=5):
+    """Return a schedule with a p99 delay of 100 ms."""
     return Schedule(Random(1), tries, 100.0)
 
 
-def test_the_first_that_is_due_comes_first():
-    """Each at its time, and not before."""
-    times = schedule()
-    gaps = [gap(due) for due in (3.0, 1.0, 2.0)]
+def test_gaps_are_popped_in_order_of_due_time():
+    times = make_schedule()
+    gaps = [make_gap(due) for due in (3.0, 1.0, 2.0)]
     for each in gaps:
         times.put(each)
 
@@ -32,9 +31,8 @@ def test_the_first_that_is_due_comes_first():
     assert [times.pop(3.0) for _ in range(4)] == [gaps[1], gaps[2], gaps[0], None]
 
 
-def test_one_that_is_due_later_than_before_need_not_be_put_again():
-    """It is looked at when it comes up."""
-    times, later = schedule(), gap(1.0)
+def test_postponed_gap_needs_no_new_entry():
+    times, later = make_schedule(), make_gap(1.0)
     times.put(later)
     later.due = 5.0
 
@@ -43,9 +41,8 @@ def test_one_that_is_due_later_than_before_need_not_be_put_again():
     assert times.pop(5.0) is later
 
 
-def test_one_that_is_due_earlier_is_put_again():
-    """And given once at that time."""
-    times, sooner = schedule(), gap(5.0)
+def test_gap_moved_earlier_is_popped_once_at_the_new_time():
+    times, sooner = make_schedule(), make_gap(5.0)
     times.put(sooner)
     sooner.due = 1.0
     times.put(sooner)
@@ -57,10 +54,9 @@ def test_one_that_is_due_earlier_is_put_again():
     assert times.pop(9.0) is sooner
 
 
-def test_what_is_closed_or_lost_is_not_due():
-    """It goes when it comes up."""
-    times = schedule()
-    closed, lost = gap(1.0), gap(2.0)
+def test_closed_and_lost_gaps_are_never_due():
+    times = make_schedule()
+    closed, lost = make_gap(1.0), make_gap(2.0)
     times.put(closed)
     times.put(lost)
     closed.close()
@@ -70,13 +66,12 @@ def test_what_is_closed_or_lost_is_not_due():
     assert times.pop(10.0) is None
 
 
-def test_gaps_that_were_filled_do_not_pile_up():
-    """However many there were, long before they would be due."""
-    times = schedule()
-    still = gap(50.0)
+def test_filled_gaps_do_not_accumulate_in_the_heap():
+    times = make_schedule()
+    still = make_gap(50.0)
     times.put(still)
     for _ in range(20_000):
-        filled = gap(100.0)
+        filled = make_gap(100.0)
         times.put(filled)
         filled.close()
 
@@ -85,9 +80,8 @@ def test_gaps_that_were_filled_do_not_pile_up():
 
 
 @pytest.mark.parametrize("tries", [1, 5, 10_000])
-def test_waits_grow_up_to_a_bound(tries):
-    """Whatever is set."""
-    times = schedule(tries)
+def test_retry_delays_grow_up_to_a_limit(tries):
+    times = make_schedule(tries)
 
     waits = [times.again(tried, 0.0) for tried in range(1, tries + 1)]
 
@@ -97,9 +91,8 @@ def test_waits_grow_up_to_a_bound(tries):
     assert times.patience_s + sum(waits) <= times.longest_s
 
 
-def test_what_is_behind_a_part_that_came():
-    """Has been asked for as often, and of the same."""
-    whole = gap(1.0, 2, 9)
+def test_remainder_of_a_split_gap_keeps_its_request_state():
+    whole = make_gap(1.0, 2, 9)
     whole.tried, whole.absent, whole.asked = 2, {"a"}, 8
 
     rest = whole.behind(6)

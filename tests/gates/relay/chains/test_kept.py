@@ -1,4 +1,4 @@
-"""What a node keeps for its neighbours: the newest parcels, found by their numbers."""
+"""Tests of the cache from which a node answers resend requests."""
 
 from __future__ import annotations
 
@@ -11,14 +11,13 @@ from support.examples import examples
 from triplewire.gates.relay.chains.kept import Kept
 
 
-def heads(kept, since=None):
-    """Of the chains of which there is something."""
-    found = {chain: kept.head(chain, since) for chain in (CHAIN, *map(chain_of, range(8)))}
-    return {chain: head for chain, head in found.items() if head is not None}
+def cached_ranges(cache, since=None):
+    """Return the cached range of each chain that has any batches."""
+    ranges = {chain: cache.head(chain, since) for chain in (CHAIN, *map(chain_of, range(8)))}
+    return {chain: head for chain, head in ranges.items() if head is not None}
 
 
-def test_parcels_are_found_by_their_numbers():
-    """All that have one of them, in order, whichever came first."""
+def test_batches_are_found_by_sequence_number():
     kept = Kept(10_000, 60.0)
     parcels = {first: unsigned(first, 2) for first in (5, 1, 9, 3)}
     for parcel in parcels.values():
@@ -31,8 +30,7 @@ def test_parcels_are_found_by_their_numbers():
     assert kept.head(CHAIN) == (1, 10)
 
 
-def test_the_same_parcel_is_the_same_object():
-    """Nothing is copied to be sent again."""
+def test_cached_batch_is_not_copied():
     kept = Kept(10_000, 60.0)
     parcel = unsigned(1)
     kept.add(parcel, 0.0)
@@ -40,36 +38,33 @@ def test_the_same_parcel_is_the_same_object():
     assert kept.between(CHAIN, 1, 1)[0] is parcel
 
 
-def test_those_that_came_first_go():
-    """Over all chains together, where there are too many bytes; and each at its age."""
+def test_oldest_batches_are_evicted_by_size_and_age():
     kept = Kept(300, 60.0)
     for number in range(4):
         kept.add(unsigned(number + 1, chain=chain_of(number % 2)), float(number))
     assert (len(kept), kept.size) == (3, 300)
-    assert heads(kept) == {chain_of(0): (3, 3), chain_of(1): (2, 4)}
+    assert cached_ranges(kept) == {chain_of(0): (3, 3), chain_of(1): (2, 4)}
 
     kept.expire(61.5)
 
-    assert heads(kept) == {chain_of(0): (3, 3), chain_of(1): (4, 4)}
+    assert cached_ranges(kept) == {chain_of(0): (3, 3), chain_of(1): (4, 4)}
 
 
-def test_the_last_of_a_chain_stays_while_there_is_room():
-    """However old it is, until the next comes; it goes first where there is none."""
+def test_newest_batch_of_a_chain_outlives_the_age_limit():
     kept = Kept(300, 60.0)
     for number in range(3):
         kept.add(unsigned(number + 1, chain=chain_of(number // 2)), 0.0)
     kept.expire(1_000.0)
-    assert (heads(kept), len(kept), kept.size) == ({chain_of(0): (2, 2), chain_of(1): (3, 3)}, 2, 200)
+    assert (cached_ranges(kept), len(kept), kept.size) == ({chain_of(0): (2, 2), chain_of(1): (3, 3)}, 2, 200)
     assert kept.head(chain_of(0), since=999.0) is None
 
     kept.add(unsigned(5, chain=chain_of(0)), 1_000.0)
-    assert (heads(kept), len(kept)) == ({chain_of(0): (5, 5), chain_of(1): (3, 3)}, 2)
+    assert (cached_ranges(kept), len(kept)) == ({chain_of(0): (5, 5), chain_of(1): (3, 3)}, 2)
     kept.add(unsigned(1, 1, chain_of(2), 200), 1_000.0)
-    assert (heads(kept), len(kept)) == ({chain_of(0): (5, 5), chain_of(2): (1, 1)}, 2)
+    assert (cached_ranges(kept), len(kept)) == ({chain_of(0): (5, 5), chain_of(2): (1, 1)}, 2)
 
 
-def test_the_last_of_an_own_chain_stays():
-    """Whatever else there is, and however large it is itself."""
+def test_newest_batch_of_the_local_chain_is_never_evicted():
     kept = Kept(300, 60.0)
     kept.add(unsigned(1), 0.0, own=True)
     kept.add(unsigned(2, size=400), 0.0, own=True)
@@ -83,41 +78,37 @@ def test_the_last_of_an_own_chain_stays():
     assert (len(kept), kept.size) == (0, 0)
 
 
-def test_what_is_too_large_is_not_kept():
-    """And pushes out nothing."""
+def test_oversized_batch_is_not_cached_and_evicts_nothing():
     kept = Kept(300, 60.0)
     kept.add(unsigned(1), 0.0)
     kept.add(unsigned(2, size=301), 0.0)
 
-    assert heads(kept) == {CHAIN: (1, 1)}
+    assert cached_ranges(kept) == {CHAIN: (1, 1)}
 
 
-def test_what_is_kept_already_is_not_kept_twice():
-    """Nor anything that overlaps with it."""
+def test_overlapping_batch_is_not_cached():
     kept = Kept(10_000, 60.0)
     kept.add(unsigned(3, 3), 0.0)
     for first, count in ((3, 3), (1, 3), (5, 2), (4, 1), (1, 10)):
         kept.add(unsigned(first, count), 0.0)
 
     assert len(kept) == 1
-    assert heads(kept) == {CHAIN: (3, 5)}
+    assert cached_ranges(kept) == {CHAIN: (3, 5)}
 
 
-def test_the_head_of_what_is_young():
-    """For who wants only so much of the past."""
+def test_range_can_be_limited_to_recent_batches():
     kept = Kept(10_000, 60.0)
     for number in range(10):
         kept.add(unsigned(number + 1), float(number))
     kept.add(unsigned(1, chain=chain_of(1)), 2.0)
 
-    assert heads(kept, since=7.0) == {CHAIN: (8, 10)}
-    assert heads(kept, since=2.0) == {CHAIN: (3, 10), chain_of(1): (1, 1)}
-    assert heads(kept, since=20.0) == {}
+    assert cached_ranges(kept, since=7.0) == {CHAIN: (8, 10)}
+    assert cached_ranges(kept, since=2.0) == {CHAIN: (3, 10), chain_of(1): (1, 1)}
+    assert cached_ranges(kept, since=20.0) == {}
     assert [kept.recent(CHAIN, since) for since in (2.0, 7.0, 20.0)] == [3, 8, None]
 
 
-def test_a_chain_can_be_forgotten():
-    """With its bytes."""
+def test_removing_a_chain_frees_its_bytes():
     kept = Kept(10_000, 60.0)
     for number in range(6):
         kept.add(unsigned(number + 1, chain=chain_of(number % 2)), 0.0)
@@ -126,13 +117,13 @@ def test_a_chain_can_be_forgotten():
     kept.forget(chain_of(7))
 
     assert (len(kept), kept.size) == (3, 300)
-    assert heads(kept) == {chain_of(1): (2, 6)}
+    assert cached_ranges(kept) == {chain_of(1): (2, 6)}
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("are_old", [True, False])
-def test_many_chains_can_be_forgotten_at_once(are_old):
-    """Forgetting a chain must not scan the parcels of other chains: at this size that would hit the test timeout."""
+def test_removing_many_chains_is_fast(are_old):
+    """Removing a chain must not scan the batches of other chains: at this size that would hit the test timeout."""
     kept = Kept(100_000_000, 60.0)
     for number in range(50_000):
         kept.add(unsigned(1, chain=chain_of(number)), 0.0)
@@ -144,8 +135,8 @@ def test_many_chains_can_be_forgotten_at_once(are_old):
     assert (len(kept), kept.size, kept.head(CHAIN)) == (100_000, 10_000_000, (1, 100_000))
 
 
-class Naive:
-    """A list."""
+class ListModel:
+    """Reference model of the cache, which stores all batches in one list."""
 
     def __init__(self, most_bytes, seconds):
         self.most_bytes, self.seconds, self.entries, self.lasts = most_bytes, seconds, [], []
@@ -190,9 +181,8 @@ class Naive:
         max_size=60,
     ),
 )
-def test_as_a_list(most_bytes, seconds, parcels):
-    """In whatever order they come, and however large they are; of none, the chain is forgotten."""
-    kept, naive, now = Kept(most_bytes, seconds), Naive(most_bytes, seconds), 0.0
+def test_cache_agrees_with_a_list_model(most_bytes, seconds, parcels):
+    kept, naive, now = Kept(most_bytes, seconds), ListModel(most_bytes, seconds), 0.0
     for which, first, count, size, pause in parcels:
         now += pause
         if count:

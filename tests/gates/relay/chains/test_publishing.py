@@ -1,4 +1,4 @@
-"""A node's own chain: numbers, parcels, and who waits for them."""
+"""Tests of numbering, batching and signing a node's own events."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from triplewire.gates.relay.protocol.parcels import ParcelLimits, chain_name, is
 from triplewire.gates.relay.protocol.tickets import decoded
 
 
-def chain_of(sent, **settings_):
+def make_chain(sent, **settings_):
     return PublishingChain("news", "n", RelayConfig(**settings_), NodeCounts(), sent.append)
 
 
@@ -28,12 +28,11 @@ def chain_of(sent, **settings_):
 @given(
     st.lists(st.tuples(st.integers(1, 8), st.integers(0, 600), st.sampled_from([0, 0, 0.002])), max_size=20)
 )
-def test_whatever_is_published_leaves_once_and_in_order(calls):
-    """However it comes: parcels follow each other without a gap, and none is larger than it may be, but for one item."""
+def test_published_events_are_sent_once_in_order_and_within_the_batch_size(calls):
 
     async def publish():
         sent = []
-        chain = chain_of(sent, parcel_s=0.001, parcel_bytes=1_500)
+        chain = make_chain(sent, parcel_s=0.001, parcel_bytes=1_500)
         expected, waiting = [], []
         for count, size, pause_s in calls:
             some = items(count, size=size)
@@ -53,9 +52,8 @@ def test_whatever_is_published_leaves_once_and_in_order(calls):
         following = parcel.last + 1
 
 
-async def test_each_chain_has_a_key_and_proves_it():
-    """It is named by it, and the proof is for this stream and node alone."""
-    one, other = chain_of([]), chain_of([])
+async def test_key_proof_is_valid_only_for_its_stream_node_and_key():
+    one, other = make_chain([]), make_chain([])
     key, proof = decoded(one.key), decoded(one.proof)
     assert (one.name, one.name == other.name) == (chain_name("news", "n", key), False)
     assert is_proven("news", "n", key, proof)
@@ -65,10 +63,9 @@ async def test_each_chain_has_a_key_and_proves_it():
 
 
 @pytest.mark.usefixtures("simulated_time")
-async def test_the_first_of_a_quiet_chain_leaves_at_once():
-    """What follows waits for the others of its parcel."""
+async def test_first_event_after_a_pause_is_sent_at_once_and_later_ones_are_batched():
     sent = []
-    chain = chain_of(sent, parcel_s=0.05)
+    chain = make_chain(sent, parcel_s=0.05)
     first = chain.append(items(1))
     assert len(sent) == 1 and first[0].done()
     second, third = chain.append(items(1)), chain.append(items(2))
@@ -78,10 +75,9 @@ async def test_the_first_of_a_quiet_chain_leaves_at_once():
     assert [parcel.count for parcel in sent] == [1, 3]
 
 
-async def test_flush_does_not_wait():
-    """At the end, what waits leaves at once, and nothing leaves twice."""
+async def test_flush_sends_pending_events_once():
     sent = []
-    chain = chain_of(sent, parcel_s=10)
+    chain = make_chain(sent, parcel_s=10)
     chain.append(items(1))
     left = chain.append(items(1))
     chain.flush()
@@ -90,24 +86,22 @@ async def test_flush_does_not_wait():
     assert len(sent) == 2
 
 
-async def test_what_fits_in_no_parcel_is_told_to_its_publisher_alone(monkeypatch):
-    """Its number is not used up: what follows leaves without a gap."""
+async def test_oversized_event_fails_without_leaving_a_gap(monkeypatch):
     seal = publishing.seal
     monkeypatch.setattr(publishing, "seal", lambda *given: seal(*given, ParcelLimits(items_bytes=1_000)))
     sent = []
-    chain = chain_of(sent)
-    with pytest.raises(EngineError, match="can't leave"):
+    chain = make_chain(sent)
+    with pytest.raises(EngineError, match="cannot send"):
         await all_left(chain.append(items(1, size=2_000)))
     await all_left(chain.append(items(1)))
     assert [parcel.first for parcel in sent] == [1]
 
 
-async def test_a_failure_of_whoever_sends_is_told(caplog):
-    """Nobody waits for ever, and what comes then leaves."""
+async def test_send_failure_is_raised_to_the_publisher_and_later_events_are_sent(caplog):
     sent = []
-    chain = chain_of(sent)
+    chain = make_chain(sent)
     chain._send = lambda _: {}["nothing"]
-    with pytest.raises(EngineError, match="could not leave"):
+    with pytest.raises(EngineError, match="KeyError"):
         await all_left(chain.append(items(1)))
     assert "KeyError" in caplog.text
     chain._send = sent.append

@@ -1,4 +1,4 @@
-"""A kept stream that was away, at one node whose neighbours are the test."""
+"""Tests of how a persistent stream catches up after downtime, with fake neighbors."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ KEY = Ed25519PrivateKey.generate()
 CHAIN, OTHER = b"12345678", b"abcdefgh"
 
 
-def parcel(first, count=1, chain=CHAIN):
+def make_batch(first, count=1, chain=CHAIN):
     return seal(chain, first, items(count), KEY)
 
 
-class Neighbour:
-    """Keeps these parcels of one item each, and answers when it is asked; `newest` is what it remembers."""
+class FakeNeighbor:
+    """A neighbor that answers resend requests from single-event batches. `newest` is the last event that it knows of."""
 
     waiting_bytes = 0
     rtt_ms = 1.0
@@ -67,13 +67,13 @@ class Neighbour:
             self.forwarding.heads(Heads({want.chain: (oldest, self.newest)}), self)
 
 
-def wants(link):
-    """What it was asked for."""
-    return [(each.first, each.last) for each in link.said if isinstance(each, Wanted)]
+def requested_ranges(link):
+    """Return the ranges that were requested over the link."""
+    return [(message.first, message.last) for message in link.said if isinstance(message, Wanted)]
 
 
-class Back:
-    """The stream at a node that has come back."""
+class RestartedNode:
+    """The forwarder of a node that has restarted with the given checkpoints."""
 
     def __init__(self, places, *neighbours):
         self.places = places
@@ -103,10 +103,10 @@ class Back:
         self.forwarding.heads(Heads({chain: (oldest, newest)}), self.links[link])
 
     async def settled(self):
-        """All has been told that is told of its own accord."""
+        """Wait until the catch-up has finished and no gap is open."""
         clock = asyncio.get_running_loop().time
         end = clock() + 30
-        # What came in part is waited for anew
+        # A partial reply restarts the wait for the rest.
         while not self.forwarding._returning._over or self.forwarding._sequencer.due() is not None:
             assert clock() < end
             self.forwarding.tick()
@@ -114,7 +114,7 @@ class Back:
         await asyncio.sleep(0.02)
 
     def said(self):
-        """The markers, without the chain where it is the usual one."""
+        """Return the gap markers: a range for the default chain, and the chain's name for any other."""
         return [(first, last) if chain == CHAIN.hex() else chain for chain, first, last in self.sink.gaps]
 
 
@@ -126,7 +126,7 @@ def _soon(monkeypatch):
 
 @pytest.fixture
 def places_of(tmp_path):
-    """The places of a process that has ended, with its stream at the number `following` of the chain."""
+    """Provide a factory for the checkpoints of an ended process whose next event in the chain is `following`."""
 
     def make(following=None, *, chain=CHAIN, ago_s=1.0, there=True):
         clock = [time.time() - ago_s]
@@ -142,24 +142,22 @@ def places_of(tmp_path):
 
 
 @pytest.mark.usefixtures("simulated_time")
-async def test_the_newest_of_a_neighbour_proves_what_is_missing(places_of):
-    """Another one has what was before it, and does not say so."""
-    kept = [parcel(number) for number in range(1, 9)]
-    link, other = Neighbour("a", kept[7:], 8), Neighbour("b", kept, 8)
-    back = Back(places_of(4), link, other)
+async def test_newest_batch_proves_a_gap_that_another_neighbor_fills(places_of):
+    kept = [make_batch(number) for number in range(1, 9)]
+    link, other = FakeNeighbor("a", kept[7:], 8), FakeNeighbor("b", kept, 8)
+    back = RestartedNode(places_of(4), link, other)
     back.certify()
     back.tell(8, 8)
     await until(lambda: len(back.sink.ids) == 5)
-    assert wants(link)[0] == (8, 8) and (4, 7) in wants(other)
+    assert requested_ranges(link)[0] == (8, 8) and (4, 7) in requested_ranges(other)
     await back.settled()
     assert back.said() == [] and back.places.after(CHAIN) == 8
     await back.forwarding.close()
 
 
 @pytest.mark.usefixtures("simulated_time")
-async def test_what_is_left_of_it_comes_and_the_rest_is_told(places_of):
-    """By a marker that is certain, as what comes after it is signed: then the stream has passed it."""
-    back = Back(places_of(4), Neighbour("a", [parcel(7), parcel(8)], 8))
+async def test_cached_events_are_recovered_and_the_rest_is_reported(places_of):
+    back = RestartedNode(places_of(4), FakeNeighbor("a", [make_batch(7), make_batch(8)], 8))
     back.certify()
     back.tell(7, 8)
     await until(lambda: len(back.sink.ids) == 2)
@@ -170,24 +168,24 @@ async def test_what_is_left_of_it_comes_and_the_rest_is_told(places_of):
 
 
 @pytest.mark.usefixtures("simulated_time")
-async def test_what_nobody_has_is_told_and_not_passed_over(places_of):
-    """There is only a neighbour's word: should it come all the same, it is taken."""
-    back = Back(places_of(4), Neighbour("a", newest=8))
+async def test_unproven_loss_is_reported_but_the_events_are_still_accepted_later(places_of):
+    back = RestartedNode(places_of(4), FakeNeighbor("a", newest=8))
     back.certify()
     back.tell(9, 8)
     await back.settled()
     assert back.said() == [(4, 8)] and back.places.after(CHAIN) == 3
     assert {*back.origin} == {(CHAIN, 8, 8)}
-    back.forwarding.came(parcel(4, 5), back.links[0])
+    back.forwarding.came(make_batch(4, 5), back.links[0])
     await until(lambda: len(back.sink.ids) == 5)
     assert back.places.after(CHAIN) == 8
     await back.forwarding.close()
 
 
 @pytest.mark.usefixtures("simulated_time")
-async def test_a_chain_that_began_meanwhile_is_wanted_whole(places_of):
-    """Not only what neighbours say that they have."""
-    back = Back(places_of(4), Neighbour("a", [parcel(number, chain=OTHER) for number in (3, 4)], 4))
+async def test_chain_started_during_the_downtime_is_requested_from_its_beginning(places_of):
+    back = RestartedNode(
+        places_of(4), FakeNeighbor("a", [make_batch(number, chain=OTHER) for number in (3, 4)], 4)
+    )
     back.certify(OTHER)
     back.tell(4, 4, OTHER)
     await until(lambda: len(back.sink.ids) == 2)
@@ -196,46 +194,45 @@ async def test_a_chain_that_began_meanwhile_is_wanted_whole(places_of):
 
 
 @pytest.mark.usefixtures("simulated_time")
-async def test_who_missed_nothing_asks_for_nothing(places_of):
-    """And hears of no gap; nor does a process whose own chain it was."""
+async def test_node_that_missed_nothing_requests_nothing(places_of):
     places = places_of(9)
     places.own(OTHER)
-    link = Neighbour("a", newest=8)
-    back = Back(places, link)
+    link = FakeNeighbor("a", newest=8)
+    back = RestartedNode(places, link)
     for chain in (CHAIN, OTHER):
         back.certify(chain)
         back.tell(9, 8, chain)
     await back.settled()
-    assert (back.said(), wants(link), back.origin) == ([], [], [])
+    assert (back.said(), requested_ranges(link), back.origin) == ([], [], [])
     await back.forwarding.close()
 
 
 @pytest.mark.usefixtures("simulated_time")
-async def test_a_stream_that_is_new_begins_where_others_are(tmp_path):
-    """What was before that it never had; what begins later is wanted whole."""
+async def test_new_stream_starts_at_the_position_of_its_neighbors(tmp_path):
     places = Checkpoints(tmp_path / "p", "me", 0, 1000)
-    link = Neighbour("a", newest=8)
-    back = Back(places, link)
+    link = FakeNeighbor("a", newest=8)
+    back = RestartedNode(places, link)
     back.certify()
     back.tell(9, 8)
     await back.settled()
-    assert (back.said(), wants(link), places.after(CHAIN), places.after(OTHER)) == ([], [], 8, 0)
-    back.forwarding.came(parcel(9), link)
+    assert (back.said(), requested_ranges(link), places.after(CHAIN), places.after(OTHER)) == ([], [], 8, 0)
+    back.forwarding.came(make_batch(9), link)
     await until(lambda: len(back.sink.ids) == 1)
     await back.forwarding.close()
 
 
 @pytest.mark.parametrize(("ago_s", "there", "is_known", "is_told"), [
     (30, True, True, False),
-    (700, True, True, True),  # chains may have begun and ended that nobody knows any more
-    (30, True, False, True),  # others are new themselves
-    (700, False, True, False),  # nobody else was ever there
+    (700, True, True, True),  # Chains may have started and been forgotten meanwhile.
+    (30, True, False, True),  # The other nodes are new too.
+    (700, False, True, False),  # The node never had neighbors.
 ])  # fmt: skip
 @pytest.mark.usefixtures("simulated_time")
-async def test_what_nobody_knows_of_any_more(places_of, ago_s, there, is_known, is_told):
-    """One marker of the whole stream, between two times."""
+async def test_stream_wide_marker_is_sent_only_if_chains_may_have_been_forgotten(
+    places_of, ago_s, there, is_known, is_told
+):
     left_at = time.time() - ago_s
-    back = Back(places_of(9, ago_s=ago_s, there=there), Neighbour("a", newest=8))
+    back = RestartedNode(places_of(9, ago_s=ago_s, there=there), FakeNeighbor("a", newest=8))
     if is_known:
         back.certify()
         back.tell(9, 8)
@@ -249,10 +246,11 @@ async def test_what_nobody_knows_of_any_more(places_of, ago_s, there, is_known, 
 
 
 @pytest.mark.usefixtures("simulated_time")
-async def test_places_that_can_not_be_believed(tmp_path):
-    """All that others keep is asked for, and it is told that there may have been more."""
+async def test_damaged_checkpoints_request_everything_and_report_a_possible_loss(tmp_path):
     (tmp_path / "p").write_bytes(b"TWSp")
-    back = Back(Checkpoints(tmp_path / "p", "me", 9, 1000), Neighbour("a", [parcel(1), parcel(2)], 2))
+    back = RestartedNode(
+        Checkpoints(tmp_path / "p", "me", 9, 1000), FakeNeighbor("a", [make_batch(1), make_batch(2)], 2)
+    )
     back.certify()
     back.tell(1, 2)
     await back.settled()
@@ -261,9 +259,8 @@ async def test_places_that_can_not_be_believed(tmp_path):
 
 
 @pytest.mark.usefixtures("simulated_time")
-async def test_many_words_are_few_markers(places_of):
-    """A neighbour can say that there was much in many chains."""
-    back = Back(places_of(), Neighbour("a", newest=8))
+async def test_number_of_markers_for_claimed_chains_is_bounded(places_of):
+    back = RestartedNode(places_of(), FakeNeighbor("a", newest=8))
     for number in range(150):
         chain = number.to_bytes(8, "big")
         back.certify(chain)
@@ -274,11 +271,12 @@ async def test_many_words_are_few_markers(places_of):
 
 
 @pytest.mark.usefixtures("simulated_time")
-async def test_left_alone_and_back_among_others(places_of):
-    """The same as after a start: a chain's last items came and went meanwhile."""
-    back = Back(places_of(1), Neighbour("a", newest=0), Neighbour("b", [parcel(2), parcel(3)], 3))
+async def test_reconnection_catches_up_like_a_restart(places_of):
+    back = RestartedNode(
+        places_of(1), FakeNeighbor("a", newest=0), FakeNeighbor("b", [make_batch(2), make_batch(3)], 3)
+    )
     back.certify()
-    back.forwarding.came(parcel(1), back.links[0])
+    back.forwarding.came(make_batch(1), back.links[0])
     await back.settled()
     for link in back.links:
         back.forwarding.unshare(link.peer)
@@ -292,21 +290,20 @@ async def test_left_alone_and_back_among_others(places_of):
 
 
 @pytest.mark.usefixtures("simulated_time")
-async def test_places_are_told_when_the_stream_has_taken_it(tmp_path):
-    """Not before, as it may be kept by nobody then; and not once the stream has ended."""
+async def test_checkpoints_advance_only_after_the_stream_has_stored_the_events(tmp_path):
     carrier, stream = FakeCarrier(), opened()
     places = Checkpoints(tmp_path / "p", "me", 0, 1000)
     feed = OverlayFeed(stream, carrier, places=places)
     assert carrier.places == {feed.name: places}
     given = DeliveryQueue(carrier.sinks[feed.name], 10, lambda _: "", lambda: None, NodeCounts(), places.gave)
-    given.put([Piece(parcel(1, 3), 1), GapMarker(CHAIN, 4, 5), GapMarker(CHAIN, 6, 9, certain=False)])
+    given.put([Piece(make_batch(1, 3), 1), GapMarker(CHAIN, 4, 5), GapMarker(CHAIN, 6, 9, certain=False)])
     await until(lambda: len(stream.history) == 5 and not len(given))
     assert places.after(CHAIN) == 5
     places.write()
     assert not Checkpoints(tmp_path / "p", "me", 4, 1000).believed
     assert Checkpoints(tmp_path / "p", "me", 5, 1000).believed
     stream.close()
-    given.put([Piece(parcel(6), 6)])
+    given.put([Piece(make_batch(6), 6)])
     await until(lambda: not len(given))
     assert places.after(CHAIN) == 5
     await given.close()
@@ -315,12 +312,13 @@ async def test_places_are_told_when_the_stream_has_taken_it(tmp_path):
 
 @settings(max_examples=15, deadline=None)
 @given(st.data())
-def test_each_item_is_there_or_told(tmp_path_factory, data):
-    """Whatever was kept before, however far the places lag, whatever neighbours keep, and whether the chain goes on or not."""
+def test_every_missed_event_is_delivered_or_reported(tmp_path_factory, data):
     newest = data.draw(st.integers(1, 12))
     had = data.draw(st.integers(0, newest))
     following = data.draw(st.integers(1, had + 1))
-    some = st.sets(st.integers(1, newest)).map(lambda kept: kept and kept | {newest})  # the oldest go first
+    some = st.sets(st.integers(1, newest)).map(
+        lambda kept: kept and kept | {newest}
+    )  # The oldest are evicted first.
     neighbours = [data.draw(some) for _ in range(data.draw(st.integers(1, 3)))]
     heads = [data.draw(st.sampled_from(sorted(kept) or [newest + 1])) for kept in neighbours]
     goes_on = data.draw(st.booleans())
@@ -330,13 +328,13 @@ def test_each_item_is_there_or_told(tmp_path_factory, data):
         before.begun()
         before.gave(CHAIN, following)
         before.write()
-        parcels = [parcel(number) for number in range(1, newest + 2)]
+        parcels = [make_batch(number) for number in range(1, newest + 2)]
         number_of = {item.event_id: each.first for each in parcels for item in unpack(each)}
         links = [
-            Neighbour("abc"[at], [parcels[number - 1] for number in kept], newest)
+            FakeNeighbor("abc"[at], [parcels[number - 1] for number in kept], newest)
             for at, kept in enumerate(neighbours)
         ]
-        back = Back(Checkpoints(path, "me", 9, 1000), *links)
+        back = RestartedNode(Checkpoints(path, "me", 9, 1000), *links)
         back.certify()
         for at, oldest in enumerate(heads):
             back.tell(oldest, newest, link=at)

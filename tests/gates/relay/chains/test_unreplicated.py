@@ -1,4 +1,4 @@
-"""What was published where nobody may have heard it."""
+"""Tests of the handover of local events that no other node may have received."""
 
 from __future__ import annotations
 
@@ -25,8 +25,7 @@ def publish(kept, first, now):
     return parcel
 
 
-def test_what_was_published_to_nobody_is_given_to_the_first_that_comes(kept, unheard):
-    """All of it, once."""
+def test_events_published_without_neighbors_are_handed_over_once(kept, unheard):
     assert not unheard and unheard.give(0.0) == []
     some = [publish(kept, number, 0.0) for number in range(1, 5)]
     for parcel in some[1:]:
@@ -36,8 +35,7 @@ def test_what_was_published_to_nobody_is_given_to_the_first_that_comes(kept, unh
     assert not unheard and unheard.give(1.0) == []
 
 
-def test_what_is_too_old_is_given_to_nobody(kept, unheard):
-    """Though the last of a chain is kept on."""
+def test_expired_events_are_not_handed_over(kept, unheard):
     unheard.published(publish(kept, 1, 0.0))
     unheard.published(publish(kept, 2, 50.0))
     kept.expire(70.0)
@@ -48,8 +46,7 @@ def test_what_is_too_old_is_given_to_nobody(kept, unheard):
     assert unheard.give(200.0) == []
 
 
-def test_who_left_may_have_been_dead(kept, unheard):
-    """For so long; what was published before that it had."""
+def test_events_sent_shortly_before_losing_the_last_neighbor_are_handed_over(kept, unheard):
     some = [publish(kept, number, 10.0 * number) for number in range(1, 4)]
     unheard.left(CHAIN, 35.0)
     assert unheard.give(35.0) == some[2:]
@@ -59,8 +56,7 @@ def test_who_left_may_have_been_dead(kept, unheard):
     assert not unheard
 
 
-def test_a_chain_that_is_over_is_nobody_s_business(kept, unheard):
-    """Nor is what was said of one before it, or where nothing is published."""
+def test_removed_or_unrelated_chain_has_nothing_to_hand_over(kept, unheard):
     unheard.left(None, 0.0)
     unheard.left(chain_of(1), 0.0)
     assert not unheard

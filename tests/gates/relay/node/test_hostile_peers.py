@@ -49,32 +49,29 @@ async def attacked(overlay, *, publishes=False, ignored=None):
             await flow.all_have(but=(attacker.name, attacker.chain.hex()) if publishes else ignored)
 
 
-async def a_parcel(wire, chain=None):
-    """One that comes over the link, of that chain if one is named."""
-    await until(lambda: any(chain in {None, one.chain} for one in wire.parcels))
-    return next(one for one in reversed(wire.parcels) if chain in {None, one.chain})
+async def wait_for_batch(wire, chain=None):
+    """Wait for a batch on the link, of `chain` if that is given, and return it."""
+    await until(lambda: any(chain in {None, batch.chain} for batch in wire.parcels))
+    return next(batch for batch in reversed(wire.parcels) if chain in {None, batch.chain})
 
 
-async def test_a_chain_without_a_good_certificate_is_nobodys(three):
-    """Certificates that the attacker signed itself, changed, made of a ticket, or that are for another's chain.
-
-    As nobody passes on what is forged, each ends its link, and no signature more is looked at.
-    """
+async def test_forged_certificates_are_refused_and_close_their_link(three):
+    """The attacker signs certificates itself, alters real ones, and presents a ticket as a certificate."""
     node = three.nodes["n00"]
     async with attacked(three) as attacker:
         attacker.dials = lambda peer: peer != "n00"
         wire = attacker.wires["n00"]
-        await a_parcel(wire)
-        kid = _part(wire.tokens[0], 0)["kid"]
+        await wait_for_batch(wire)
+        kid = _decode_jwt_part(wire.tokens[0], 0)["kid"]
         forger = TrackerKey(Ed25519PrivateKey.generate())
         forger.kid = kid
         key = attacker.public
         later = time.time() + 60
         forged = [
             forger.certificate(STREAM, key, "", attacker.name, "ws://a", later),
-            _changed(wire.tokens[0], key=encoded(key)),
-            _changed(wire.tokens[0], node=attacker.name),
-            _unsigned(wire.tokens[0], key=encoded(key)),
+            _alter_claims(wire.tokens[0], key=encoded(key)),
+            _alter_claims(wire.tokens[0], node=attacker.name),
+            _strip_signature(wire.tokens[0], key=encoded(key)),
         ]
         for count, token in enumerate(forged, 1):
             await wire.say(*[Certified(token)] * 40)
@@ -96,7 +93,7 @@ async def test_a_chain_without_a_good_certificate_is_nobodys(three):
 _JOIN_BOMB = (
     json.dumps({"stream": STREAM, "ticket": "x"}).replace('"x"', "[" * 20_000 + "]" * 20_000).encode()
 )
-NONSENSE = {
+MALFORMED_FRAMES = {
     "random bytes": bytes(range(200, 256)) * 10,
     "nothing": b"",
     "text": "PARCEL",
@@ -112,13 +109,12 @@ NONSENSE = {
 }
 
 
-async def test_nonsense_ends_the_link_it_came_over_and_nothing_else(three):
-    """One thing after the other, each over a link of its own."""
+async def test_malformed_frame_closes_only_its_own_link(three):
     node = three.nodes["n00"]
     async with attacked(three) as attacker:
         attacker.dials = lambda peer: peer != "n00"
         codes = {}
-        for what, frame in NONSENSE.items():
+        for what, frame in MALFORMED_FRAMES.items():
             await attacker.wires["n00"].close()
             await until(lambda: node._links.get("a00") is None)
             wire = attacker.wires["n00"] = await attacker.dial("n00")
@@ -127,13 +123,13 @@ async def test_nonsense_ends_the_link_it_came_over_and_nothing_else(three):
         assert codes.pop("an oversized frame") == 1009
         assert set(codes.values()) == {1002}, codes
         assert (
-            node.counted.misfit >= len(NONSENSE) - 2
-        )  # text and oversized frames are the WebSocket's affair
+            node.counted.misfit >= len(MALFORMED_FRAMES) - 2
+        )  # The WebSocket layer rejects text and oversized frames.
         assert all(wire.is_open for peer, wire in attacker.wires.items() if peer != "n00")
 
 
-async def test_a_publisher_of_gaps_does_not_make_its_hearers_overrun_the_tracker(three):
-    """Every second number is never published: nodes ask for them in vain, and stay members all the while."""
+async def test_publisher_of_gaps_does_not_make_nodes_overload_the_tracker(three):
+    """Every second sequence number is skipped, so the nodes keep asking for the chain's origin."""
     async with attacked(three, publishes=True) as attacker:
         await attacker.certified()
         for wire in attacker.wires.values():
@@ -150,8 +146,7 @@ async def test_a_publisher_of_gaps_does_not_make_its_hearers_overrun_the_tracker
         assert not any(refused.values()), refused
 
 
-async def test_a_flood_of_certificates_takes_what_is_set_and_no_more():
-    """Good ones, of a tracker that the node trusts; each with a first parcel."""
+async def test_flood_of_valid_certificates_is_limited_by_relay_chains():
     async with tracker(improve_s=0) as url, Overlay(url, chains=200) as overlay:
         await overlay.grow(3)
         key = TrackerKey(Ed25519PrivateKey.generate())
@@ -163,31 +158,31 @@ async def test_a_flood_of_certificates_takes_what_is_set_and_no_more():
             later = time.time() + 600
             for _ in range(600):
                 signer = Ed25519PrivateKey.generate()
-                token, chain = certificate_of(key, signer, later)
+                token, chain = make_certificate(key, signer, later)
                 await wire.say(Certified(token), attacker.parcel(1, items(1, "x"), chain=chain, key=signer))
             await until(lambda: overlay.nodes["n00"].counted.certificates_refused >= 300)
             for node in overlay.nodes.values():
                 assert len(node._chains) <= 200
 
 
-def certificate_of(key, signer, expires):
-    """A chain's certificate and its name."""
+def make_certificate(key, signer, expires):
+    """Return a certificate for the signer's chain, and the chain's ID."""
     public = signer.public_key().public_bytes_raw()
     return key.certificate(STREAM, public, "", "x", "ws://x", expires), chain_name(STREAM, "x", public)
 
 
-def _part(token, at):
-    return json.loads(base64.urlsafe_b64decode(token.split(".")[at] + "=="))
+def _decode_jwt_part(token, index):
+    return json.loads(base64.urlsafe_b64decode(token.split(".")[index] + "=="))
 
 
-def _encoded(document):
+def _encode_jwt_part(document):
     return encoded(json.dumps(document).encode())
 
 
-def _changed(token, **claims):
+def _alter_claims(token, **claims):
     head, _, signature = token.split(".")
-    return f"{head}.{_encoded(_part(token, 1) | claims)}.{signature}"
+    return f"{head}.{_encode_jwt_part(_decode_jwt_part(token, 1) | claims)}.{signature}"
 
 
-def _unsigned(token, **claims):
-    return f"{_encoded(_part(token, 0) | {'alg': 'none'})}.{_encoded(_part(token, 1) | claims)}.AA"
+def _strip_signature(token, **claims):
+    return f"{_encode_jwt_part(_decode_jwt_part(token, 0) | {'alg': 'none'})}.{_encode_jwt_part(_decode_jwt_part(token, 1) | claims)}.AA"

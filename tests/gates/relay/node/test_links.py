@@ -1,4 +1,4 @@
-"""Links between two ends in this process, over real sockets."""
+"""Tests of links between two nodes in this process, over real sockets."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ from triplewire.gates.relay.protocol.statuses import Neighbour
 
 pytestmark = pytest.mark.usefixtures("simulated_time")
 
-GOOD = "a.good.ticket"
+VALID_TICKET = "a.good.ticket"
 
 
-class Ends:
-    """The user of one end's links; remembers what happens."""
+class RecordingHandler:
+    """A link handler with its own link manager, which records what happens."""
 
     def __init__(self, name: str, **options):
         settings = {"port": 0, **options.pop("settings", {})}
@@ -45,12 +45,12 @@ class Ends:
     def at(self):
         return f"{self.scheme}://127.0.0.1:{self.links.port}/links"
 
-    def reach(self, other, ticket=GOOD):
+    def reach(self, other, ticket=VALID_TICKET):
         self.targets[other.name] = Neighbour(other.name, other.at, ticket)
         self.links.dial(other.name)
 
     async def admit(self, _peer, ticket):
-        if ticket != GOOD:
+        if ticket != VALID_TICKET:
             raise Unauthorized("the ticket is not good")
 
     def wanted(self, peer):
@@ -71,11 +71,11 @@ class Ends:
         self.missed.append(peer)
 
 
-class Pair:
-    """Two ends, of which a has dialled b."""
+class LinkedPair:
+    """Two handlers, of which `a` has dialed `b`."""
 
     def __init__(self, **options):
-        self.a, self.b = Ends("a", **options), Ends("b", **options)
+        self.a, self.b = RecordingHandler("a", **options), RecordingHandler("b", **options)
 
     async def __aenter__(self):
         await self.a.links.listen()
@@ -90,12 +90,11 @@ class Pair:
 
 @pytest.fixture
 async def pair():
-    async with Pair() as both:
+    async with LinkedPair() as both:
         yield both
 
 
-async def test_messages_arrive_in_order_both_ways(pair):
-    """Whole, as they were sent, and what waits is put together into few frames."""
+async def test_messages_arrive_in_order_in_both_directions_and_in_few_frames(pair):
     sent = [encode(Wanted(bytes(8), number, number)) for number in range(1, 500)]
     for message in sent:
         pair.a.links.get("b").send(message)
@@ -108,8 +107,7 @@ async def test_messages_arrive_in_order_both_ways(pair):
     assert pair.a.counted.control_out == pair.b.counted.data_out == len(sent)
 
 
-async def test_there_is_one_link_for_two(pair):
-    """Where both dial at a time, one link is left, and it is the one that the smaller id dialled."""
+async def test_simultaneous_dials_keep_the_link_of_the_smaller_id(pair):
     pair.b.reach(pair.a)
     for _ in range(3):
         pair.b.links.dial("a")
@@ -120,8 +118,7 @@ async def test_there_is_one_link_for_two(pair):
     await until(lambda: ("a", b"still there") in pair.b.got)
 
 
-async def test_a_link_that_is_lost_is_dialled_again(pair):
-    """At once by who dialled it, as long as it is wanted."""
+async def test_lost_link_is_redialed_while_it_is_wanted(pair):
     old = pair.b.links.get("a")
     old.cut()
     await until(lambda: pair.b.links.get("a") not in {None, old} and pair.a.counted.links_opened == 2)
@@ -133,7 +130,6 @@ async def test_a_link_that_is_lost_is_dialled_again(pair):
 
 
 async def test_round_trips_are_measured_at_both_ends(pair):
-    """From the first moment on."""
     await until(lambda: pair.a.links.get("b").rtt_ms > 0 and pair.b.links.get("a").rtt_ms > 0)
 
 
@@ -142,13 +138,12 @@ async def test_round_trips_are_measured_at_both_ends(pair):
     [
         {},
         {NODE: "a"},
-        {"Authorization": f"Bearer {GOOD}"},
+        {"Authorization": f"Bearer {VALID_TICKET}"},
         {NODE: "a", "Authorization": "Bearer bad"},
-        {NODE: "a", "Authorization": f"Basic {GOOD}"},
+        {NODE: "a", "Authorization": f"Basic {VALID_TICKET}"},
     ],
 )
-async def test_nobody_comes_in_without_a_ticket(pair, headers):
-    """401, with the error as it is everywhere, and counted."""
+async def test_link_without_a_valid_ticket_is_refused_with_401(pair, headers):
     before = pair.b.counted.links_refused
     with pytest.raises(InvalidStatus) as refused:
         await connect(pair.b.at, additional_headers=headers, subprotocols=[SUBPROTOCOL])
@@ -159,17 +154,16 @@ async def test_nobody_comes_in_without_a_ticket(pair, headers):
     assert pair.b.counted.links_refused == before + 1
 
 
-async def test_links_are_bounded():
-    """More than `links` are refused, and strangers' connections have a bound of their own."""
-    async with Pair(settings={"links": 1}) as pair:
-        headers = {NODE: "c", "Authorization": f"Bearer {GOOD}"}
+async def test_links_and_unauthenticated_connections_are_limited():
+    async with LinkedPair(settings={"links": 1}) as pair:
+        headers = {NODE: "c", "Authorization": f"Bearer {VALID_TICKET}"}
         with pytest.raises(InvalidStatus) as refused:
             await connect(pair.b.at, additional_headers=headers, subprotocols=[SUBPROTOCOL])
         assert refused.value.response.status_code == 429
         assert refused.value.response.headers["Retry-After"]
         strangers = [await asyncio.open_connection("127.0.0.1", pair.b.links.port) for _ in range(120)]
         await until(lambda: len(pair.b.links._strangers) == 100)
-        assert await strangers[0][0].read() == b""  # those who came first had to go
+        assert await strangers[0][0].read() == b""  # The oldest connections were aborted.
         pair.a.links.get("b").send(b"still there")
         await until(lambda: pair.b.got)
         for _, stranger in strangers:
@@ -188,13 +182,12 @@ async def test_connection_that_never_finishes_its_request_is_closed(pair):
 
 
 @pytest.mark.parametrize("frame", [b"wrong", "text", 20_000_000])
-async def test_what_is_no_message_ends_the_link_and_nothing_else(pair, frame):
-    """Bytes that are none, text, and what is too large."""
-    headers = {NODE: "c", "Authorization": f"Bearer {GOOD}"}
+async def test_invalid_frame_closes_only_its_own_link(pair, frame):
+    headers = {NODE: "c", "Authorization": f"Bearer {VALID_TICKET}"}
     async with connect(
         pair.b.at, additional_headers=headers, subprotocols=[SUBPROTOCOL], max_size=None
     ) as stranger:
-        if isinstance(frame, int):  # a masked binary frame of that length begins
+        if isinstance(frame, int):  # Send only the header of a masked binary frame of that length.
             stranger.transport.write(b"\x82\xff" + frame.to_bytes(8) + bytes(4))
         else:
             await stranger.send(frame)
@@ -205,10 +198,9 @@ async def test_what_is_no_message_ends_the_link_and_nothing_else(pair, frame):
     await until(lambda: ("a", b"still there") in pair.b.got)
 
 
-async def test_who_is_not_let_in_yet_can_not_fill_the_memory(pair):
-    """Frames that come before the answer to the handshake, and any number of bytes of one, cut the connection."""
+async def test_data_before_admission_aborts_the_connection(pair):
     port = pair.b.links.port
-    head = f"GET /links HTTP/1.1\r\nHost: x\r\n{NODE}: c\r\nAuthorization: Bearer {GOOD}\r\nConnection: Upgrade\r\n"
+    head = f"GET /links HTTP/1.1\r\nHost: x\r\n{NODE}: c\r\nAuthorization: Bearer {VALID_TICKET}\r\nConnection: Upgrade\r\n"
     head += f"Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Protocol: {SUBPROTOCOL}\r\n"
     head += "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n"
     slow = asyncio.Event()
@@ -231,9 +223,8 @@ async def test_who_is_not_let_in_yet_can_not_fill_the_memory(pair):
 
 
 @pytest.mark.slow
-async def test_pings_of_a_peer_that_does_not_read_pile_up_nowhere(pair):
-    """The answers pass by the queue: over a bound the connection is cut."""
-    headers = {NODE: "c", "Authorization": f"Bearer {GOOD}"}
+async def test_pongs_to_a_peer_that_does_not_read_are_bounded(pair):
+    headers = {NODE: "c", "Authorization": f"Bearer {VALID_TICKET}"}
     async with connect(pair.b.at, additional_headers=headers, subprotocols=[SUBPROTOCOL]) as stranger:
         await until(lambda: pair.b.links.get("c"))
         link = pair.b.links.get("c")
@@ -249,9 +240,8 @@ async def test_pings_of_a_peer_that_does_not_read_pile_up_nowhere(pair):
         stranger.transport.abort()
 
 
-async def test_a_peer_that_does_not_read_loses_its_oldest_parcels():
-    """What waits is bounded, control messages are kept, and the newest parcels arrive when it reads again."""
-    async with Pair(settings={"link_bytes": 300_000}) as pair:
+async def test_slow_peer_loses_the_oldest_batches_but_no_control_message():
+    async with LinkedPair(settings={"link_bytes": 300_000}) as pair:
         link = pair.a.links.get("b")
         reading = pair.b.links.get("a")._connection.transport
         reading.pause_reading()
@@ -267,10 +257,9 @@ async def test_a_peer_that_does_not_read_loses_its_oldest_parcels():
         assert pair.b.got[-1][1].endswith(bytes((299 % 256,)) + encode(Leave("news")))
 
 
-async def test_a_peer_that_is_silent_is_noticed():
-    """A link whose other end has frozen is cut, though its socket stays open."""
-    pair = Pair(settings={"ping_s": 0.1, "silent_s": 0.4})
-    pair.b = Ends("b", settings={"ping_s": 100, "silent_s": 100})
+async def test_link_to_a_silent_peer_is_aborted():
+    pair = LinkedPair(settings={"ping_s": 0.1, "silent_s": 0.4})
+    pair.b = RecordingHandler("b", settings={"ping_s": 100, "silent_s": 100})
     async with pair:
         pair.a.targets.clear()
         pair.b.links.get("a")._connection.transport.pause_reading()
@@ -278,9 +267,8 @@ async def test_a_peer_that_is_silent_is_noticed():
         assert pair.a.counted.links_lost == 1
 
 
-async def test_messages_that_come_with_the_handshake_are_not_lost(pair, monkeypatch):
-    """What is sent before the other end's link is there waits for it."""
-    monkeypatch.setattr(links, "_LIVED_S", 0.0)  # these links live for a moment only
+async def test_messages_sent_right_after_the_handshake_are_not_lost(pair, monkeypatch):
+    monkeypatch.setattr(links, "_LIVED_S", 0.0)  # These links are short-lived.
     for number in range(20):
         pair.a.targets.clear()
         pair.b.links.get("a").cut()
@@ -293,23 +281,21 @@ async def test_messages_that_come_with_the_handshake_are_not_lost(pair, monkeypa
         await until(partial(pair.a.got.__contains__, ("b", hi)))
 
 
-async def test_who_is_dialled_when_a_try_has_just_ended_is_dialled():
-    """The one who tried has found that nobody is wanted, and has not been cleared away yet."""
-    a, b = Ends("a"), Ends("b")
+async def test_dial_right_after_a_finished_dial_task_connects():
+    a, b = RecordingHandler("a"), RecordingHandler("b")
     await b.links.listen()
     a.links.dial("b")
-    asyncio.get_running_loop().call_soon(a.reach, b)  # in the step behind that in which the try ends
+    asyncio.get_running_loop().call_soon(a.reach, b)  # runs in the iteration after the first task ends
     await until(lambda: a.links.get("b") and b.links.get("a"))
     await asyncio.gather(a.links.close(), b.links.close())
 
 
-async def test_the_end_does_not_wait_for_who_can_not_be_reached(monkeypatch):
-    """Whoever is tried again later is tried no more, and who has let us in meanwhile is told."""
+async def test_close_does_not_wait_for_unreachable_peers(monkeypatch):
     monkeypatch.setattr(links, "_AGAIN_S", 60.0)
-    a, b = Ends("a"), Ends("b")
+    a, b = RecordingHandler("a"), RecordingHandler("b")
     await a.links.listen()
     for peer in ("b", "c"):
-        a.targets[peer] = Neighbour(peer, "ws://127.0.0.1:9/links", GOOD)
+        a.targets[peer] = Neighbour(peer, "ws://127.0.0.1:9/links", VALID_TICKET)
         a.links.dial(peer)
     await until(lambda: sorted(a.missed) == ["b", "c"])
     b.reach(a)
@@ -322,9 +308,9 @@ async def test_the_end_does_not_wait_for_who_can_not_be_reached(monkeypatch):
     await b.links.close()
 
 
-async def test_a_peer_that_was_heard_while_this_process_slept_is_not_heard_in_the_future(simulated_time):
-    """Its silence would be noticed so much later."""
-    async with Pair(settings={"ping_s": 0.05, "silent_s": 0.5}) as pair:
+async def test_process_stall_does_not_move_the_last_received_time_into_the_future(simulated_time):
+    """Otherwise the peer's silence would be noticed too late."""
+    async with LinkedPair(settings={"ping_s": 0.05, "silent_s": 0.5}) as pair:
         pair.a.targets.clear()
         connection = pair.a.links.get("b")._connection
         for _ in range(3):
@@ -336,16 +322,15 @@ async def test_a_peer_that_was_heard_while_this_process_slept_is_not_heard_in_th
                 assert connection.heard <= connection.loop.time()
 
 
-async def test_how_long_it_took_to_be_let_in_is_no_silence():
-    """Who waited for keys of a tracker is not cut as the link begins."""
-    async with Pair(settings={"ping_s": 0.1, "silent_s": 0.4}) as pair:
+async def test_slow_admission_does_not_count_as_silence():
+    async with LinkedPair(settings={"ping_s": 0.1, "silent_s": 0.4}) as pair:
         slow = asyncio.Event()
 
         async def admit(_peer, _ticket):
             await slow.wait()
 
         pair.b.admit = admit
-        c = Ends("c", settings={"ping_s": 100, "silent_s": 100})
+        c = RecordingHandler("c", settings={"ping_s": 100, "silent_s": 100})
         await c.links.listen()
         c.reach(pair.b)
         await until(lambda: pair.b.links._strangers)
@@ -357,33 +342,31 @@ async def test_how_long_it_took_to_be_let_in_is_no_silence():
         await c.links.close()
 
 
-async def test_who_can_not_be_reached_is_told_and_tried_again():
-    """Nobody is there, then somebody is."""
-    a, b = Ends("a"), Ends("b")
+async def test_unreachable_peer_is_reported_and_retried():
+    a, b = RecordingHandler("a"), RecordingHandler("b")
     await b.links.listen()
     port = b.links.port
     await b.links.close()
-    a.targets["b"] = Neighbour("b", f"ws://127.0.0.1:{port}/links", GOOD)
+    a.targets["b"] = Neighbour("b", f"ws://127.0.0.1:{port}/links", VALID_TICKET)
     a.links.dial("b")
     await until(lambda: len(a.missed) >= 2)
-    b = Ends("b", settings={"port": port})
+    b = RecordingHandler("b", settings={"port": port})
     await b.links.listen()
     await until(lambda: a.links.get("b"))
     await asyncio.gather(a.links.close(), b.links.close())
     assert b.ended == ["a"]
 
 
-async def test_links_over_tls(tmp_path):
-    """With a certificate the port speaks wss, and who dials believes `trust` alone."""
+async def test_tls_link_needs_a_trusted_certificate(tmp_path):
     authority = LocalAuthority(tmp_path)
     import ssl
 
     server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     server.load_cert_chain(authority.certificate, authority.key)
-    async with Pair(tls=server, trust=authority.context()) as pair:
+    async with LinkedPair(tls=server, trust=authority.context()) as pair:
         pair.a.links.get("b").send(b"hello")
         await until(lambda: pair.b.got == [("a", b"hello")])
-        c = Ends("c", tls=server, trust=ssl.create_default_context())
+        c = RecordingHandler("c", tls=server, trust=ssl.create_default_context())
         await c.links.listen()
         c.reach(pair.b)
         await until(lambda: c.missed)
@@ -392,8 +375,7 @@ async def test_links_over_tls(tmp_path):
         await c.links.close()
 
 
-async def test_pages_are_on_the_same_port():
-    """Each with its own rights; all else is not found."""
+async def test_link_port_also_serves_pages():
 
     async def open_page(authorization):
         return "text/plain", f"for {authorization}".encode()
@@ -401,7 +383,7 @@ async def test_pages_are_on_the_same_port():
     async def closed_page(authorization):
         raise Forbidden("not for you")
 
-    end = Ends("a", pages={"/health": open_page, "/metrics": closed_page})
+    end = RecordingHandler("a", pages={"/health": open_page, "/metrics": closed_page})
     await end.links.listen()
     base = f"http://127.0.0.1:{end.links.port}"
     async with httpx.AsyncClient() as http:
@@ -415,18 +397,16 @@ async def test_pages_are_on_the_same_port():
     await end.links.close()
 
 
-async def test_a_link_that_ends_at_once_is_not_dialled_all_the_time(pair):
-    """Somebody who takes each link and cuts it is left alone for longer and longer."""
+async def test_link_that_closes_at_once_is_redialed_with_backoff(pair):
     pair.b.opened = lambda link: link.cut()
     pair.b.links.get("a").cut()
     await asyncio.sleep(1.5)
     assert 2 < pair.a.counted.links_opened < 8
 
 
-async def test_a_held_message_keeps_its_order():
-    """Delays may grow and shrink; what is sent later never arrives earlier, and a lost parcel is lost."""
+async def test_impaired_link_keeps_the_order_under_varying_delays():
 
-    class Bad:
+    class JitteryNetwork:
         def __init__(self):
             self.delays = [0.03, 0.0, 0.02, 0.001, 0.0]
             self.sent = 0
@@ -438,7 +418,7 @@ async def test_a_held_message_keeps_its_order():
         def loses(self, _peer):
             return self.sent % 7 == 0
 
-    async with Pair(create_link=partial(ImpairedLink, Bad())) as pair:
+    async with LinkedPair(create_link=partial(ImpairedLink, JitteryNetwork())) as pair:
         for number in range(50):
             pair.a.links.get("b").send(b"%02d" % number)
         await until(lambda: b"".join(data for _, data in pair.b.got).endswith(b"49"))
@@ -446,8 +426,7 @@ async def test_a_held_message_keeps_its_order():
         assert pair.a.links.get("b").rtt_ms >= 0
 
 
-async def test_goodbye_is_1001_and_nothing_of_what_waits_is_lost(pair):
-    """A node that ends says so, behind all that it had to send."""
+async def test_close_sends_everything_queued_first(pair):
     for number in range(1000):
         pair.a.links.get("b").send_parcel(b"%04d" % number)
     await pair.a.links.close()
@@ -457,8 +436,8 @@ async def test_goodbye_is_1001_and_nothing_of_what_waits_is_lost(pair):
 
 
 @pytest.mark.parametrize("leaving", ["a", "b"])
-async def test_who_leaves_waits_for_a_peer_that_reads_slowly(pair, leaving):
-    """Publishers have been answered for what waits; the end that dialled, and the one that was dialled."""
+async def test_close_waits_for_a_peer_that_reads_slowly(pair, leaving):
+    """Publishers have already been told that the queued events were sent."""
     here, there = (pair.a, pair.b) if leaving == "a" else (pair.b, pair.a)
     transport = there.links.get(leaving)._connection.transport
     transport.pause_reading()
@@ -473,8 +452,7 @@ async def test_who_leaves_waits_for_a_peer_that_reads_slowly(pair, leaving):
     assert (here.counted.links_lost, there.counted.links_lost) == (0, 0)
 
 
-async def test_who_leaves_does_not_wait_for_ever(pair, monkeypatch):
-    """A peer that does not read at all, and a stranger that says nothing, hold up nobody's end."""
+async def test_close_times_out_if_the_peer_does_not_read(pair, monkeypatch):
     monkeypatch.setattr(link, "GOODBYE_S", 0.2)
     pair.b.links.get("a")._connection.transport.pause_reading()
     pair.a.links.get("b").send_parcel(bytes(4_000_000))
@@ -484,13 +462,12 @@ async def test_who_leaves_does_not_wait_for_ever(pair, monkeypatch):
     writer.close()
 
 
-async def test_whatever_fails_as_a_link_is_made_it_is_tried_again(monkeypatch):
-    """A library, or what is to be done with a new link: it is logged, the link is cut, and the next try may be good."""
+async def test_unexpected_error_while_opening_a_link_is_retried(monkeypatch):
     monkeypatch.setattr(links, "_AGAIN_S", 0.01)
-    a, b = Ends("a"), Ends("b")
+    a, b = RecordingHandler("a"), RecordingHandler("b")
     tries, opened = [], a.links._opened
 
-    async def moody(target):
+    async def connect_failing_once(target):
         tries.append(target)
         if len(tries) == 1:
             raise RuntimeError("a bug")
@@ -500,7 +477,7 @@ async def test_whatever_fails_as_a_link_is_made_it_is_tried_again(monkeypatch):
         if len(tries) == 2:
             raise KeyError("another")
 
-    a.links._opened, a.opened = moody, fails_once
+    a.links._opened, a.opened = connect_failing_once, fails_once
     await a.links.listen()
     await b.links.listen()
     a.reach(b)

@@ -1,4 +1,4 @@
-"""Whom a node shares a stream with: what both ends say, in whatever order that comes."""
+"""Tests of the JOIN and LEAVE handshake for one stream, with messages and instructions in any order."""
 
 from __future__ import annotations
 
@@ -35,20 +35,19 @@ async def member():
 
 
 def instruct(member, counter, *peers, epoch="e", **more):
-    """Instructions, and links offered to those of the peers that are given as links."""
+    """Apply instructions that assign `peers`, and offer the stream to those that are given as links."""
     names = [peer if isinstance(peer, str) else peer.peer for peer in peers]
-    wanted = tuple(Neighbour(name, "ws://x:1/links", TICKET) for name in names)
-    taken = member.take(epoch, StreamInstructions(counter, wanted, **more))
-    if taken:
+    neighbors = tuple(Neighbour(name, "ws://x:1/links", TICKET) for name in names)
+    is_applied = member.take(epoch, StreamInstructions(counter, neighbors, **more))
+    if is_applied:
         for peer in peers:
             if not isinstance(peer, str):
                 member.offer(peer)
         member.settle()
-    return taken
+    return is_applied
 
 
-async def test_both_ends_have_to_say_so(member):
-    """Whoever is first: the stream is shared when the second has said it, and each says it once."""
+async def test_stream_is_shared_once_both_ends_have_sent_join(member):
     a, b = FakeLink("a"), FakeLink("b")
     instruct(member, 1, a, "b")
     assert a.said == [Join("news", TICKET)] and "a" not in member.forwarding
@@ -62,8 +61,8 @@ async def test_both_ends_have_to_say_so(member):
     assert member.changed == ["news", "news"]
 
 
-async def test_older_instructions_do_not_count_and_a_new_epoch_does(member):
-    """The same counter counts, as its tickets may be newer."""
+async def test_older_instructions_are_ignored_unless_the_epoch_is_new(member):
+    """Instructions with the same counter apply, because their tickets may be newer."""
     assert instruct(member, 5, "a")
     assert not instruct(member, 4, "b")
     assert instruct(member, 5, "a", "b")
@@ -72,8 +71,7 @@ async def test_older_instructions_do_not_count_and_a_new_epoch_does(member):
     assert (member.status().epoch, member.status().counter) == ("f", 1)
 
 
-async def test_a_refusal_has_its_place_among_instructions(member):
-    """One that comes late does not beat an admission, nor the other way round."""
+async def test_refusals_are_ordered_with_other_instructions(member):
     assert instruct(member, 5, "a")
     assert not instruct(member, 4, refused="not for you")
     assert not member.refused
@@ -84,18 +82,17 @@ async def test_a_refusal_has_its_place_among_instructions(member):
     assert not member.refused
 
 
-async def test_who_has_nobody_to_share_it_with_is_out(member, monkeypatch):
-    """After a moment; not where there is nobody else, as the tracker says."""
+async def test_node_without_neighbors_is_disconnected_unless_it_is_the_only_node(member, monkeypatch):
     now = [1000.0]
     monkeypatch.setattr(member, "_loop", SimpleNamespace(time=lambda: now[0]))
 
-    def is_in_later():
+    def is_connected_later():
         now[0] += 1.0
         return member.is_in
 
     member.begin()
     assert member.is_in
-    assert not is_in_later()  # never instructed
+    assert not is_connected_later()  # never instructed
     a = FakeLink("a")
     member.asked(a)
     for counter, peers, nodes, expected in (
@@ -103,22 +100,21 @@ async def test_who_has_nobody_to_share_it_with_is_out(member, monkeypatch):
         (2, ("b",), 2, False),
         (3, (a, "b"), 3, True),
         (4, ("b",), 2, False),
-        (5, (), 2, False),  # nobody reaches it
+        (5, (), 2, False),  # unreachable for all other nodes
         (6, (), 1, True),
     ):
         instruct(member, counter, *peers, nodes=nodes)
-        assert is_in_later() is expected, counter
+        assert is_connected_later() is expected, counter
     instruct(member, 7, refused="not for you", nodes=0)
-    assert not is_in_later()
+    assert not is_connected_later()
     instruct(member, 8, nodes=1)
-    assert is_in_later()
+    assert is_connected_later()
     member.settle()
     instruct(member, 9, "c", nodes=2)
-    assert member.is_in  # it was until now
+    assert member.is_in  # It was connected until just now.
 
 
-async def test_a_neighbour_is_left_when_the_other_one_has_come(member):
-    """In the same step: never more than are wanted, and never fewer than there can be."""
+async def test_old_neighbor_is_left_when_its_replacement_joins(member):
     a, b, c = FakeLink("a"), FakeLink("b"), FakeLink("c")
     for link in (a, b):
         member.asked(link)
@@ -131,8 +127,7 @@ async def test_a_neighbour_is_left_when_the_other_one_has_come(member):
     assert a.said[-1] == Leave("news")
 
 
-async def test_a_neighbour_is_left_all_the_same_when_nobody_comes(member, monkeypatch):
-    """After a moment, or when the other one can't be reached."""
+async def test_old_neighbor_is_left_if_its_replacement_fails_or_times_out(member, monkeypatch):
     monkeypatch.setattr(membership, "_AGAIN_S", 0.0)
     a, b = FakeLink("a"), FakeLink("b")
     for link in (a, b):
@@ -150,8 +145,7 @@ async def test_a_neighbour_is_left_all_the_same_when_nobody_comes(member, monkey
     assert set(member.forwarding.neighbours) == {"a"}
 
 
-async def test_where_fewer_are_wanted_the_others_go_at_once(member):
-    """There is nobody to wait for."""
+async def test_surplus_neighbors_are_left_at_once(member):
     links = [FakeLink(name) for name in "abcd"]
     for link in links:
         member.asked(link)
@@ -160,8 +154,7 @@ async def test_where_fewer_are_wanted_the_others_go_at_once(member):
     assert set(member.forwarding.neighbours) == {"a", "b"}
 
 
-async def test_somebody_who_is_not_wanted_is_held_and_then_sent_away(member, monkeypatch):
-    """Nothing is shared meanwhile, but it may ask; instructions that come in time let it in."""
+async def test_unassigned_peer_is_sent_leave_after_a_timeout(member, monkeypatch):
     monkeypatch.setattr(membership, "_HELD_S", 0.05)
     x, y = FakeLink("x"), FakeLink("y")
     member.asked(x)
@@ -180,8 +173,7 @@ async def test_somebody_who_is_not_wanted_is_held_and_then_sent_away(member, mon
     assert "y" in member.forwarding
 
 
-async def test_to_begin_again_and_again_costs_a_peer_more_than_us(member, monkeypatch):
-    """Each time it would get all certificates: so it waits a little, and then it is let in."""
+async def test_repeated_joins_to_one_peer_are_rate_limited(member, monkeypatch):
     monkeypatch.setattr(membership, "_AGAIN_S", 0.1)
     a = FakeLink("a")
     instruct(member, 1, a)
@@ -200,8 +192,7 @@ async def test_to_begin_again_and_again_costs_a_peer_more_than_us(member, monkey
     await until(let_in)
 
 
-async def test_after_a_leave_both_begin_anew(member, monkeypatch):
-    """Who was left says JOIN again only when it is instructed again."""
+async def test_join_is_sent_again_after_a_leave_only_with_new_instructions(member, monkeypatch):
     monkeypatch.setattr(membership, "_AGAIN_S", 0.0)
     a = FakeLink("a")
     member.asked(a)
@@ -215,8 +206,7 @@ async def test_after_a_leave_both_begin_anew(member, monkeypatch):
     assert "a" in member.forwarding
 
 
-async def test_who_does_not_come_in_time_is_missed(member):
-    """And is no longer missed when it has come, or is not wanted any more."""
+async def test_neighbor_that_does_not_join_in_time_is_reported_unreachable(member):
     a = FakeLink("a")
     instruct(member, 1, "a", "b")
     assert member.status().neighbours == {}
@@ -232,8 +222,7 @@ async def test_who_does_not_come_in_time_is_missed(member):
     assert member.status().neighbours == {"a": 7.0}
 
 
-async def test_the_end_leaves_everybody(member):
-    """Neighbours, and those who were only held; and what comes later is not taken."""
+async def test_leaving_the_stream_sends_leave_to_all_peers(member):
     a, x = FakeLink("a"), FakeLink("x")
     member.asked(a)
     member.asked(x)

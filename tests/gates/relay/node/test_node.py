@@ -1,4 +1,4 @@
-"""Single nodes among few: who is let in, what is refused, and what a slow sink does to the others."""
+"""Tests of a node in a small overlay: admission, refusals, slow sinks, publishing and shutdown."""
 
 from __future__ import annotations
 
@@ -36,21 +36,21 @@ pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("simulated_time")]
 
 @pytest.fixture
 async def overlay():
-    """Three nodes, each of which is linked with both others."""
+    """Provide three nodes that are all linked with each other."""
     async with tracker() as url, Overlay(url) as three:
         await three.grow(3)
         yield three
 
 
-def trusting(overlay, name) -> TrackerKey:
-    """A tracker's key that this node trusts as it does its tracker's."""
+def add_trusted_key(overlay, name) -> TrackerKey:
+    """Create a tracker key, and make the node trust it."""
     key = TrackerKey(Ed25519PrivateKey.generate())
     overlay.nodes[name]._tracked.keys.add(key.jwks(), "http://a-test")
     return key
 
 
-class Stranger:
-    """A link of a node that does what it likes."""
+class RawPeer:
+    """A link to a node over which the test sends arbitrary messages. `heard` collects the replies."""
 
     def __init__(self, node, name, ticket):
         self._connecting = connect(
@@ -63,14 +63,14 @@ class Stranger:
 
     async def __aenter__(self):
         self.link = await self._connecting
-        self._task = asyncio.create_task(self._hear())
+        self._task = asyncio.create_task(self._receive_messages())
         return self
 
     async def __aexit__(self, *_):
         await self.link.close()
         await asyncio.gather(self._task, return_exceptions=True)
 
-    async def _hear(self):
+    async def _receive_messages(self):
         async for frame in self.link:
             self.heard += decode(frame)
 
@@ -79,10 +79,9 @@ class Stranger:
             await self.link.send(encode(message))
 
 
-async def test_tickets_that_are_not_for_this_pair_are_refused(overlay):
-    """Another's, one for a stream that this node is not in, one that has ended, another tracker's, and none that is a ticket: 401, each counted."""
+async def test_invalid_or_foreign_tickets_are_refused_with_401(overlay):
     node = overlay.nodes["n00"]
-    key = trusting(overlay, "n00")
+    key = add_trusted_key(overlay, "n00")
     later, stranger = time.time() + 600, TrackerKey(Ed25519PrivateKey.generate())
     certificate = key.certificate(STREAM, bytes(32), "", "x", "ws://x", later)
     bad = [
@@ -96,17 +95,16 @@ async def test_tickets_that_are_not_for_this_pair_are_refused(overlay):
     ]
     for ticket in bad:
         with pytest.raises(InvalidStatus) as refused:
-            async with Stranger(node, "x", ticket):
+            async with RawPeer(node, "x", ticket):
                 pass
         assert refused.value.response.status_code == 401
     assert node.counted.links_refused == len(bad)
 
 
-async def test_a_newcomer_whom_nobody_instructed_gets_nothing_and_has_to_go(overlay):
-    """Its ticket is good: it waits for our own instructions, which do not come; the degree stays as it is."""
+async def test_unassigned_peer_with_a_valid_ticket_gets_no_events(overlay):
     node = overlay.nodes["n00"]
-    ticket = trusting(overlay, "n00").ticket(STREAM, "x", "n00", "e", time.time() + 600)
-    async with Stranger(node, "x", ticket) as stranger:
+    ticket = add_trusted_key(overlay, "n00").ticket(STREAM, "x", "n00", "e", time.time() + 600)
+    async with RawPeer(node, "x", ticket) as stranger:
         await stranger.say(Join(STREAM, ticket))
         await overlay.nodes["n01"].ready(STREAM)
         await overlay.nodes["n01"].publish(STREAM, items(5))
@@ -117,31 +115,29 @@ async def test_a_newcomer_whom_nobody_instructed_gets_nothing_and_has_to_go(over
     assert set(neighbours_of(node)) == {"n01", "n02"}
 
 
-async def test_a_ticket_for_one_stream_opens_no_other(overlay):
-    """A link may be there for one stream; what asks for another with the same ticket is told no."""
+async def test_ticket_for_one_stream_does_not_join_another(overlay):
     node = overlay.nodes["n00"]
     node.carry("other", Recorder())
     node.follow("other", 1)
-    ticket = trusting(overlay, "n00").ticket("other", "x", "n00", "e", time.time() + 600)
-    async with Stranger(node, "x", ticket) as stranger:
+    ticket = add_trusted_key(overlay, "n00").ticket("other", "x", "n00", "e", time.time() + 600)
+    async with RawPeer(node, "x", ticket) as stranger:
         await stranger.say(Join(STREAM, ticket))
         await until(lambda: stranger.heard == [Leave(STREAM)])
         assert node.counted.links_refused == 1
 
 
-async def test_forged_parcels_go_nowhere(overlay):
-    """Of no chain, of a chain without a good certificate, and signed by another: counted, and nobody gets them."""
+async def test_forged_and_uncertified_batches_are_counted_and_not_forwarded(overlay):
     node = overlay.nodes["n00"]
     await overlay.nodes["n01"].ready(STREAM)
     await overlay.nodes["n01"].publish(STREAM, items(3, "true"))
     await until(lambda: len(overlay.sinks["n00"].ids) == 3)
     chain = overlay.nodes["n01"]._members[STREAM].own.name
     mine = Ed25519PrivateKey.generate()
-    key = trusting(overlay, "n00")
+    key = add_trusted_key(overlay, "n00")
     later = time.time() + 600
     ticket = key.ticket(STREAM, "x", "n00", "e", later)
     public = mine.public_key().public_bytes_raw()
-    async with Stranger(node, "x", ticket) as stranger:
+    async with RawPeer(node, "x", ticket) as stranger:
         await stranger.say(Join(STREAM, ticket))
         await stranger.say(seal(bytes(8), 1, items(1, "none"), mine))
         await until(lambda: node.counted.uncertified == 1)
@@ -152,30 +148,28 @@ async def test_forged_parcels_go_nowhere(overlay):
         await stranger.say(seal(chain, 4, items(1, "forged"), mine))
         await until(lambda: node.counted.forged == 1)
         await until(lambda: stranger.link.close_code == 1002)
-    # What was forged has not hidden the true one
+    # The forged batch has not hidden the real one.
     await overlay.nodes["n01"].publish(STREAM, items(3, "true"))
     await until(lambda: len(overlay.sinks["n00"].ids) == len(overlay.sinks["n02"].ids) == 6)
     assert all(each.startswith("true") for each in overlay.sinks["n00"].ids + overlay.sinks["n02"].ids)
     assert overlay.nodes["n02"].counted.forged == 0
 
 
-async def test_who_has_shown_no_ticket_is_given_nothing(overlay):
-    """A WANT for a stream that was not joined over this link is not answered."""
+async def test_resend_request_for_an_unjoined_stream_is_ignored(overlay):
     node = overlay.nodes["n00"]
     await node.ready(STREAM)
     await node.publish(STREAM, items(3))
     chain = node._members[STREAM].own.name
     node.carry("other", Recorder())
     node.follow("other", 1)
-    ticket = trusting(overlay, "n00").ticket("other", "x", "n00", "e", time.time() + 600)
-    async with Stranger(node, "x", ticket) as stranger:
+    ticket = add_trusted_key(overlay, "n00").ticket("other", "x", "n00", "e", time.time() + 600)
+    async with RawPeer(node, "x", ticket) as stranger:
         await stranger.say(Wanted(chain, 1, 3))
         await until(lambda: node.counted.misfit == 1)
         assert stranger.heard == []
 
 
-async def test_what_is_said_of_a_chain_waits_for_the_keys_of_its_certificate(overlay, monkeypatch):
-    """The signer's keys are asked for first, and what came behind the certificate keeps its place."""
+async def test_heads_wait_until_the_key_of_their_certificate_is_fetched(overlay, monkeypatch):
     node, later = overlay.nodes["n00"], time.time() + 600
     newer, publisher = TrackerKey(Ed25519PrivateKey.generate()), Ed25519PrivateKey.generate().public_key()
     chain = chain_name(STREAM, "x", publisher.public_bytes_raw())
@@ -186,23 +180,22 @@ async def test_what_is_said_of_a_chain_waits_for_the_keys_of_its_certificate(ove
         node._tracked.keys.add(newer.jwks(), "http://another")
 
     monkeypatch.setattr(node._unverified, "_learn", learn)
-    ticket = trusting(overlay, "n00").ticket(STREAM, "x", "n00", "e", later)
-    async with Stranger(node, "x", ticket) as stranger:
+    ticket = add_trusted_key(overlay, "n00").ticket(STREAM, "x", "n00", "e", later)
+    async with RawPeer(node, "x", ticket) as stranger:
         await stranger.say(Join(STREAM, ticket), Certified(token), Heads({chain: (3, 7)}))
         heads = node._members[STREAM].forwarding._sequencer
         await until(lambda: chain in heads._chains and heads._chains[chain].claims == {"x": (3, 7)})
 
 
-async def test_the_certificate_of_a_chain_that_only_heads_tell_of_is_asked_for(overlay):
-    """Of who told; then what was told counts, and the others hear of the chain as of one that has begun."""
+async def test_heads_of_an_unknown_chain_trigger_a_certificate_request(overlay):
     node, later = overlay.nodes["n00"], time.time() + 600
-    key, mine = trusting(overlay, "n00"), Ed25519PrivateKey.generate()
+    key, mine = add_trusted_key(overlay, "n00"), Ed25519PrivateKey.generate()
     public = mine.public_key().public_bytes_raw()
     chain = chain_name(STREAM, "x", public)
     ticket = key.ticket(STREAM, "x", "n00", "e", later)
     for name in ("n01", "n02"):
         overlay.nodes[name]._tracked.keys.add(key.jwks(), "http://a-test")
-    async with Stranger(node, "x", ticket) as stranger:
+    async with RawPeer(node, "x", ticket) as stranger:
         await stranger.say(Heads({chain: (3, 4)}))
         await stranger.say(Join(STREAM, ticket), Heads({chain: (3, 4)}, {chain: 4}))
         await until(lambda: stranger.heard == [Need((chain,))])
@@ -217,14 +210,13 @@ async def test_the_certificate_of_a_chain_that_only_heads_tell_of_is_asked_for(o
         assert len(node._announced) == 0
 
 
-async def test_a_parcel_of_a_chain_that_is_not_known_has_its_certificate_asked_for(overlay):
-    """Of whom it came from; what came meanwhile is missed, and filled in."""
+async def test_batch_of_an_unknown_chain_triggers_a_certificate_request(overlay):
     node, later = overlay.nodes["n00"], time.time() + 600
-    key, mine = trusting(overlay, "n00"), Ed25519PrivateKey.generate()
+    key, mine = add_trusted_key(overlay, "n00"), Ed25519PrivateKey.generate()
     public = mine.public_key().public_bytes_raw()
     chain = chain_name(STREAM, "x", public)
     ticket = key.ticket(STREAM, "x", "n00", "e", later)
-    async with Stranger(node, "x", ticket) as stranger:
+    async with RawPeer(node, "x", ticket) as stranger:
         await stranger.say(Join(STREAM, ticket), seal(chain, 1, items(1), mine))
         await until(lambda: stranger.heard == [Need((chain,))])
         token = key.certificate(STREAM, public, "", "x", "ws://x:1/links", later)
@@ -233,11 +225,10 @@ async def test_a_parcel_of_a_chain_that_is_not_known_has_its_certificate_asked_f
         assert node.counted.uncertified == 1
 
 
-async def test_a_newcomer_hears_of_more_chains_than_a_queue_holds():
-    """It asks for their certificates as it can read them; the link is not cut, and the others are asked for nothing twice."""
+async def test_new_node_fetches_more_certificates_than_fit_into_a_send_queue():
     async with tracker() as url, Overlay(url, link_bytes=250_000) as overlay:
         one = await overlay.add("n00")
-        key, member, size = trusting(overlay, "n00"), one._members[STREAM], 0
+        key, member, size = add_trusted_key(overlay, "n00"), one._members[STREAM], 0
         for _ in range(700):
             public = Ed25519PrivateKey.generate().public_key().public_bytes_raw()
             token = key.certificate(STREAM, public, "", "x", "ws://x:1/links", time.time() + 600)
@@ -254,8 +245,7 @@ async def test_a_newcomer_hears_of_more_chains_than_a_queue_holds():
         assert late.counted.control_in_bytes < 2 * size
 
 
-async def test_who_needs_certificates_is_given_them(overlay):
-    """A newcomer has those of chains that began before it came, and of what is kept all; who has no ticket has nothing."""
+async def test_certificates_are_sent_only_to_peers_with_a_ticket(overlay):
     one = overlay.nodes["n01"]
     await one.ready(STREAM)
     await one.publish(STREAM, items(3))
@@ -268,15 +258,14 @@ async def test_who_needs_certificates_is_given_them(overlay):
     node = overlay.nodes["n00"]
     node.carry("other", Recorder())
     node.follow("other", 1)
-    ticket = trusting(overlay, "n00").ticket("other", "x", "n00", "e", time.time() + 600)
-    async with Stranger(node, "x", ticket) as stranger:
+    ticket = add_trusted_key(overlay, "n00").ticket("other", "x", "n00", "e", time.time() + 600)
+    async with RawPeer(node, "x", ticket) as stranger:
         await stranger.say(Need((chain,)))
         await until(lambda: node.counted.misfit == 1)
         assert stranger.heard == []
 
 
-async def test_too_much_that_is_signed_by_nobody_knows_whom_ends_its_link_alone(overlay, monkeypatch):
-    """And those whose keys can't be had are refused."""
+async def test_flood_of_tokens_with_unknown_keys_aborts_only_its_link(overlay, monkeypatch):
     node, later = overlay.nodes["n00"], time.time() + 600
 
     async def learn():
@@ -284,29 +273,28 @@ async def test_too_much_that_is_signed_by_nobody_knows_whom_ends_its_link_alone(
         raise ValueError("a bug")
 
     monkeypatch.setattr(node._unverified, "_learn", learn)
-    ticket = trusting(overlay, "n00").ticket(STREAM, "x", "n00", "e", later)
+    ticket = add_trusted_key(overlay, "n00").ticket(STREAM, "x", "n00", "e", later)
     unknown = TrackerKey(Ed25519PrivateKey.generate()).ticket(STREAM, "x", "n00", "e", later)
-    async with Stranger(node, "x", ticket) as stranger:
+    async with RawPeer(node, "x", ticket) as stranger:
         with suppress(ConnectionClosed):
             await stranger.say(*[Join(STREAM, unknown)] * 1_001)
         await until(lambda: node._links.get("x") is None)
     await until(lambda: not len(node._unverified))
-    async with Stranger(node, "x", ticket) as stranger:
+    async with RawPeer(node, "x", ticket) as stranger:
         await stranger.say(Join(STREAM, unknown))
         await until(lambda: stranger.heard == [Leave(STREAM)])
     assert len(neighbours_of(node)) == 2
 
 
-async def test_a_chain_whose_certificate_has_ended_is_refused_while_there_is_a_tracker(overlay):
-    """And counts on while there is none, as nobody can renew it then."""
+async def test_expired_certificate_is_refused_only_while_a_tracker_renews_them(overlay):
     node = overlay.nodes["n00"]
     mine = Ed25519PrivateKey.generate()
-    key = trusting(overlay, "n00")
+    key = add_trusted_key(overlay, "n00")
     ticket = key.ticket(STREAM, "x", "n00", "e", time.time() + 600)
     public = mine.public_key().public_bytes_raw()
     name = chain_name(STREAM, "x", public)
     token = key.certificate(STREAM, public, "", "x", "ws://x:1/links", time.time() + 600)
-    async with Stranger(node, "x", ticket) as stranger:
+    async with RawPeer(node, "x", ticket) as stranger:
         await stranger.say(Join(STREAM, ticket), Certified(token), seal(name, 1, items(1), mine))
         await until(lambda: len(overlay.sinks["n00"].ids) == 1)
         chain = node._members[STREAM].forwarding._chains[name]
@@ -321,8 +309,7 @@ async def test_a_chain_whose_certificate_has_ended_is_refused_while_there_is_a_t
         assert len(overlay.sinks["n00"].ids) == 2
 
 
-async def test_instructions_that_are_old_are_ignored(overlay):
-    """A smaller counter of the same epoch, and an epoch of the tracker that is over."""
+async def test_outdated_instructions_are_ignored(overlay):
     node = overlay.nodes["n00"]
     member = node._members[STREAM]
     epoch, counter = member._epoch, member._counter
@@ -336,8 +323,7 @@ async def test_instructions_that_are_old_are_ignored(overlay):
     assert (member._epoch, member._counter) == (epoch, counter)
 
 
-async def test_a_slow_sink_holds_up_nothing_but_itself():
-    """Its node forwards at once; when it takes again, it gets all that is kept, once and in order."""
+async def test_slow_sink_does_not_delay_forwarding_and_later_gets_everything():
     async with tracker() as url, Overlay(url, sink_parcels=5) as overlay:
         await overlay.grow(3)
         slow = overlay.sinks["n01"]
@@ -357,8 +343,7 @@ async def test_a_slow_sink_holds_up_nothing_but_itself():
         assert not slow.gaps
 
 
-async def test_what_a_slow_sink_was_too_slow_for_is_told_as_a_gap():
-    """Where nobody keeps it any more: the marker stands in its place, and it goes on behind it."""
+async def test_events_evicted_before_a_slow_sink_took_them_become_a_gap():
     async with tracker() as url, Overlay(url, sink_parcels=2, kept_bytes=3_000, gap_tries=2) as overlay:
         await overlay.grow(2)
         slow = overlay.sinks["n01"]
@@ -378,8 +363,7 @@ async def test_what_a_slow_sink_was_too_slow_for_is_told_as_a_gap():
         assert overlay.nodes["n01"].counted.gaps == 1
 
 
-async def test_what_no_neighbour_has_is_asked_of_its_origin():
-    """A node that only the origin could help gets a ticket for one link with it."""
+async def test_events_that_no_neighbor_has_are_fetched_from_the_origin():
     async with tracker(improve_s=100.0) as url, Overlay(url, gap_tries=5) as overlay:
         await overlay.grow(8)
         far = next(name for name in overlay.nodes if name not in neighbours_of(overlay.nodes["n00"]))
@@ -389,14 +373,14 @@ async def test_what_no_neighbour_has_is_asked_of_its_origin():
                 for name in overlay.nodes
                 if name != "n00" and name not in neighbours_of(overlay.nodes["n00"])
             )
-        # Nobody but the origin has it: all others dropped it
+        # Only the origin will have the middle batch.
         await overlay.nodes["n00"].ready(STREAM)
         some = items(12, "n00")
         await overlay.nodes["n00"].publish(STREAM, some[:4])
         await until(lambda: len(overlay.sinks[far].ids) == 4)
         overlay.networks["n00"].silent.update(overlay.nodes)
         await overlay.nodes["n00"].publish(STREAM, some[4:8])
-        # The other parcels hide that the neighbours of the origin have not got these
+        # Stop the other nodes from recovering the gap, so that no neighbor can supply it.
         overlay.networks["n00"].silent.clear()
         for name in overlay.nodes:
             if name not in {"n00", far}:
@@ -408,8 +392,7 @@ async def test_what_no_neighbour_has_is_asked_of_its_origin():
         await until(lambda: "n00" not in {link.peer for link in overlay.nodes[far]._links})
 
 
-async def test_items_that_come_together_share_parcels(overlay):
-    """The first of a quiet chain leaves at once, what follows it within parcel_s leaves together, in its order."""
+async def test_concurrently_published_events_share_batches(overlay):
     node = overlay.nodes["n00"]
     await node.ready(STREAM)
     some = items(200, "n00")
@@ -425,8 +408,7 @@ async def test_items_that_come_together_share_parcels(overlay):
     await until(lambda: len(overlay.sinks["n01"].ids) == 300)
 
 
-async def test_a_publisher_that_gives_up_loses_nothing(overlay):
-    """What it gave has its place, and leaves all the same."""
+async def test_events_of_a_cancelled_publish_are_still_sent(overlay):
     node = overlay.nodes["n00"]
     await node.ready(STREAM)
     await node.publish(STREAM, items(1, "first"))
@@ -437,8 +419,7 @@ async def test_a_publisher_that_gives_up_loses_nothing(overlay):
     await until(lambda: len(overlay.sinks["n01"].ids) == 3)
 
 
-async def test_without_a_tracker_nobody_is_told_that_it_was_published():
-    """Overloaded in time where none answers, NotFound for a stream that is not carried, ShuttingDown at the end."""
+async def test_publishing_fails_without_a_tracker_an_unknown_stream_or_after_close():
     node = Node(RelayConfig(node="lonely", port=0, trackers=("http://127.0.0.1:9",), dial_s=0.3))
     node.carry(STREAM, Recorder())
     await node.start()
@@ -456,8 +437,8 @@ async def test_without_a_tracker_nobody_is_told_that_it_was_published():
     await node.drop(STREAM)
 
 
-async def refused(node, stream=STREAM):
-    """Why nothing can be published; "" where it can."""
+async def get_publish_error(node, stream=STREAM):
+    """Return why the node cannot publish, or "" if it can."""
     try:
         await node.ready(stream)
     except (Forbidden, Overloaded) as error:
@@ -465,35 +446,33 @@ async def refused(node, stream=STREAM):
     return ""
 
 
-async def until_refused(node, why):
-    """Wait until a publisher is told so; until it is let, where that is ""."""
+async def wait_for_publish_error(node, expected):
+    """Wait until the node's publish error contains `expected`, or until publishing works if that is ""."""
     async with asyncio.timeout(30):
-        while (found := await refused(node)) != why and not (why and why in found):  # noqa: ASYNC110
+        while (error := await get_publish_error(node)) != expected and not (expected and expected in error):  # noqa: ASYNC110
             await asyncio.sleep(0.02)
 
 
-async def test_a_refusal_of_the_tracker_is_told_until_it_is_none_any_more(monkeypatch):
-    """The node shares the stream with nobody meanwhile, publishes nothing, and says that it is not there; then all goes on."""
+async def test_node_refused_from_a_stream_is_unavailable_until_readmitted(monkeypatch):
     async with tracker(heartbeat_s=0.5, rejoin_s=0.0) as url, Overlay(url, dial_s=0.4) as overlay:
         await overlay.grow(3)
         node = overlay.nodes["n00"]
         await node.ready(STREAM)
         with monkeypatch.context() as patched:
             patched.setattr(TrackerAccess, "refusal", lambda *_: "not for you")
-            await until_refused(node, "not for you")
+            await wait_for_publish_error(node, "not for you")
             assert not neighbours_of(node)
             with pytest.raises(Forbidden, match="not for you"):
                 await node.publish(STREAM, items(1))
             await until(lambda: not node.is_there(STREAM))
-        await until_refused(node, "")
+        await wait_for_publish_error(node, "")
         await overlay.linked()
         assert node.is_there(STREAM)
         await node.publish(STREAM, items(1))
         await until(lambda: len(overlay.sinks["n01"].ids) == 1)
 
 
-async def test_who_is_turned_away_by_its_tracker_publishes_nothing(monkeypatch):
-    """Its token has ended, or its client may be no node: 401 or 403 to its statuses, whatever it was given before."""
+async def test_node_rejected_by_its_tracker_cannot_publish(monkeypatch):
 
     def turned_away(*_):
         raise Forbidden("no node of ours")
@@ -503,25 +482,24 @@ async def test_who_is_turned_away_by_its_tracker_publishes_nothing(monkeypatch):
         await node.ready(STREAM)
         with monkeypatch.context() as patched:
             patched.setattr(TrackerAccess, "node", staticmethod(turned_away))
-            await until_refused(node, "does not take this node")
+            await wait_for_publish_error(node, "refuses this node")
             assert not node.is_there(STREAM)
-        await until_refused(node, "")
+        await wait_for_publish_error(node, "")
         assert node.is_there(STREAM)
 
 
-async def test_who_may_publish_again_is_let_at_once(monkeypatch):
-    """Its certificate is still the same one."""
+async def test_publishing_resumes_when_the_permission_returns(monkeypatch):
     async with tracker(heartbeat_s=0.5) as url, Overlay(url) as overlay:
         node = await overlay.add("n00")
         await node.ready(STREAM)
         with monkeypatch.context() as patched:
             patched.setattr(TrackerAccess, "publisher", lambda *_: None)
-            await until_refused(node, "does not let this node publish")
-        await until_refused(node, "")
+            await wait_for_publish_error(node, "does not let this node publish")
+        await wait_for_publish_error(node, "")
 
 
-async def test_a_certificate_that_has_ended_is_waited_for_anew(overlay):
-    """Others would not take what is signed by it, as there is a tracker; while there is none, it counts on."""
+async def test_publisher_waits_for_renewal_of_an_expired_certificate(overlay):
+    """Without a tracker, the expired certificate stays in use."""
     late = await overlay.add("late", follows=False, linger_s=1.0)
     await late.ready(STREAM)
     own, talk = late._members[STREAM].own, late._tracked._talks[late._tracked._home]
@@ -531,7 +509,7 @@ async def test_a_certificate_that_has_ended_is_waited_for_anew(overlay):
     talk.answering_since = None
     await late.ready(STREAM)
     assert own.token == "of.long.ago"
-    await until(lambda: own.token != "of.long.ago")  # by the tracker's next answer
+    await until(lambda: own.token != "of.long.ago")  # replaced by the tracker's next reply
     await until(lambda: late.health()["members"] == 0)
     own.token, own.expires = "of.long.ago", time.time() - 60
     talk.answering_since = asyncio.get_running_loop().time() - 100
@@ -540,14 +518,13 @@ async def test_a_certificate_that_has_ended_is_waited_for_anew(overlay):
     assert own.expires > time.time() + 100
 
 
-async def test_a_node_whom_nobody_reaches_is_not_there():
-    """It says that it takes links where it does not; its tracker gives up, and it has no neighbours though others are there."""
+async def test_unreachable_node_becomes_unavailable():
     settings = {"heartbeat_s": 0.5, "unlinked_s": 0.2, "forgive_s": 100.0}
     async with tracker(**settings) as url, Overlay(url, dial_s=0.5) as overlay:
         for name in ("n00", "n01"):
             await overlay.add(name)
         lost = await overlay.add("n02", links_at="ws://127.0.0.1:9/links")
-        assert lost.is_there(STREAM)  # for a moment
+        assert lost.is_there(STREAM)  # during the dial timeout
         member = lost._members[STREAM]
         await until(lambda: member._counter and not member.wanted)
         await until(lambda: not lost.is_there(STREAM))
@@ -557,8 +534,7 @@ async def test_a_node_whom_nobody_reaches_is_not_there():
         assert not lost.is_there("other")
 
 
-async def test_a_node_that_all_have_left_is_not_there():
-    """Also while nobody tells it so; it is again when somebody comes."""
+async def test_node_that_lost_all_neighbors_is_unavailable_until_one_arrives():
     settings = {"heartbeat_s": 0.5, "silent_s": 100.0, "gone_s": 100.0, "unlinked_s": 100.0}
     async with tracker(**settings) as url, Overlay(url, dial_s=0.5) as overlay:
         await overlay.grow(2)
@@ -573,8 +549,7 @@ async def test_a_node_that_all_have_left_is_not_there():
         await node.ready(STREAM)
 
 
-async def test_a_node_that_is_alone_is_there():
-    """There is nobody else; with its tracker or without, and also where nobody follows yet."""
+async def test_only_node_of_a_stream_is_available_even_without_its_tracker():
     async with Overlay(dial_s=0.3) as overlay:
         async with tracker() as url:
             overlay.trackers = (url,)
@@ -583,7 +558,7 @@ async def test_a_node_that_is_alone_is_there():
             node.follow(STREAM, 1)
             assert node.is_there(STREAM)
             await node.ready(STREAM)
-            await asyncio.sleep(0.6)  # twice the time in which it would be none
+            await asyncio.sleep(0.6)  # twice the dial timeout
             assert node.is_there(STREAM)
         await until(lambda: node.health()["tracker_trouble"])
         await asyncio.sleep(0.6)
@@ -591,14 +566,13 @@ async def test_a_node_that_is_alone_is_there():
         await node.ready(STREAM)
 
 
-async def test_a_token_that_is_no_good_any_more_ends_no_link(overlay):
-    """An honest node may show it, or one by a key that is new; a wrong signature is nobody's but the sender's."""
+async def test_expired_token_keeps_the_link_but_a_forged_one_closes_it(overlay):
     node, later = overlay.nodes["n00"], time.time() + 600
-    key = trusting(overlay, "n00")
+    key = add_trusted_key(overlay, "n00")
     forger = TrackerKey(Ed25519PrivateKey.generate())
     forger.kid = key.kid
     ticket = key.ticket(STREAM, "x", "n00", "e", later)
-    async with Stranger(node, "x", ticket) as stranger:
+    async with RawPeer(node, "x", ticket) as stranger:
         ended = time.time() - 60
         await stranger.say(
             Join(STREAM, key.ticket(STREAM, "x", "n00", "e", ended)),
@@ -612,8 +586,7 @@ async def test_a_token_that_is_no_good_any_more_ends_no_link(overlay):
     assert node.counted.links_refused == 2
 
 
-async def test_a_stream_that_is_dropped_is_left_at_once(overlay):
-    """Its neighbours go on without it, and the links end when no stream is shared over them."""
+async def test_removed_stream_is_left_and_its_idle_links_close(overlay):
     await overlay.nodes["n00"].drop(STREAM)
     await until(lambda: "n00" not in neighbours_of(overlay.nodes["n01"]))
     await until(lambda: overlay.nodes["n00"].health()["links"] == 0)
@@ -621,8 +594,7 @@ async def test_a_stream_that_is_dropped_is_left_at_once(overlay):
     assert overlay.nodes["n00"].status([]).carries == ()
 
 
-async def test_what_waits_leaves_before_a_stream_is_dropped(overlay):
-    """Its publisher is answered, and the others have it."""
+async def test_pending_events_are_sent_before_a_stream_is_removed(overlay):
     one = overlay.nodes["n00"]
     await one.ready(STREAM)
     published = [asyncio.create_task(one.publish(STREAM, items(1))) for _ in range(3)]
@@ -633,8 +605,8 @@ async def test_what_waits_leaves_before_a_stream_is_dropped(overlay):
     await until(lambda: len(overlay.sinks["n01"].ids) == 3)
 
 
-async def test_what_is_published_behind_the_linger_time_comes_to_the_others(overlay):
-    """A store may have been slow: the stream has been left between `ready` and `publish`."""
+async def test_publishing_after_the_linger_time_rejoins_the_stream(overlay):
+    """A slow store can delay `publish` until the node has left the stream."""
     late = await overlay.add("late", follows=False, linger_s=1.0)
     await late.ready(STREAM)
     await until(lambda: late.health()["members"] == 0)
@@ -642,8 +614,7 @@ async def test_what_is_published_behind_the_linger_time_comes_to_the_others(over
     await until(lambda: len(overlay.sinks["n01"].ids) == 1)
 
 
-async def test_what_is_published_at_once_comes_to_the_others_before_the_end(overlay):
-    """A process that publishes as soon as it can, and ends: the others have it though no link was there yet."""
+async def test_short_lived_publisher_hands_over_its_events_before_exiting(overlay):
     short = await overlay.add("short", follows=False)
     await short.ready(STREAM)
     await short.publish(STREAM, items(2))
@@ -653,8 +624,7 @@ async def test_what_is_published_at_once_comes_to_the_others_before_the_end(over
     await until(lambda: all(len(overlay.sinks[name].ids) == 2 for name in overlay.nodes))
 
 
-async def test_what_a_dead_neighbour_was_given_comes_to_the_next_before_the_end():
-    """It was sent, and nobody may have it: a process that ends waits a moment for somebody else."""
+async def test_events_sent_to_a_dead_neighbor_reach_the_next_before_shutdown():
     async with tracker() as url, Overlay(url) as overlay:
         await overlay.grow(2)
         node = overlay.nodes["n00"]
@@ -670,8 +640,7 @@ async def test_what_a_dead_neighbour_was_given_comes_to_the_next_before_the_end(
         assert not overlay.sinks["n02"].gaps
 
 
-async def test_a_link_serves_all_streams_of_two_nodes(overlay):
-    """There is one for a pair, and a stream that ends does not end it while another is shared."""
+async def test_one_link_carries_all_streams_of_two_nodes(overlay):
     for name in ("n00", "n01"):
         overlay.nodes[name].carry("more", Recorder())
         overlay.nodes[name].follow("more", 1)
@@ -685,8 +654,7 @@ async def test_a_link_serves_all_streams_of_two_nodes(overlay):
     assert "n01" in neighbours_of(overlay.nodes["n00"])
 
 
-async def test_an_address_that_is_wrong_is_told_as_missing(overlay):
-    """A neighbour who can't be reached is null in the status, and tried again while it is wanted."""
+async def test_neighbor_with_a_wrong_address_is_reported_unreachable(overlay):
     node = overlay.nodes["n00"]
     member = node._members[STREAM]
     wanted = (*member.wanted.values(), Neighbour("zz", "ws://127.0.0.1:9/links", "a.b.c"))
@@ -698,8 +666,7 @@ async def test_an_address_that_is_wrong_is_told_as_missing(overlay):
     assert "zz" not in member.status().neighbours
 
 
-async def test_a_neighbour_who_does_not_come_is_told_as_missing():
-    """Of two the smaller id dials; the other one waits for it, and says so when it has waited too long."""
+async def test_neighbor_that_never_dials_is_reported_unreachable():
     async with tracker() as url, Overlay(url, dial_s=0.4) as overlay:
         node = await overlay.add("n00")
         member = node._members[STREAM]
@@ -711,7 +678,7 @@ async def test_a_neighbour_who_does_not_come_is_told_as_missing():
         assert node.counted.dials_failed == 0
 
 
-async def test_shared_link_carries_only_the_streams_that_both_ends_follow(overlay):
+async def test_shared_link_carries_only_the_streams_that_both_ends_have_joined(overlay):
     sink = Recorder()
     for name, recorder in (("n00", Recorder()), ("n01", sink)):
         overlay.nodes[name].carry("more", recorder)

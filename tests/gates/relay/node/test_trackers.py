@@ -1,4 +1,4 @@
-"""A node and several trackers, which come and go."""
+"""Tests of a node's sessions with several trackers: failover, failback, aliases and bad responses."""
 
 from __future__ import annotations
 
@@ -27,68 +27,72 @@ from triplewire.gates.relay.protocol.tickets import TrackerKey
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("simulated_time")]
 
-NOBODY = "http://127.0.0.1:9"
-_IN = StreamStatus(consumers=1)
+DEAD_TRACKER_URL = "http://127.0.0.1:9"
+_JOINED_STATUS = StreamStatus(consumers=1)
 
 
-def said(node, instance, streams):
-    """A status."""
-    return Status(node, instance, "", "ws://127.0.0.1:1/links", "", 1, dict.fromkeys(streams, _IN))
+def make_status(node, instance, streams):
+    """Return a status in which the node has joined the given streams."""
+    return Status(
+        node=node,
+        instance=instance,
+        links_at="ws://127.0.0.1:1/links",
+        capacity=1,
+        streams=dict.fromkeys(streams, _JOINED_STATUS),
+    )
 
 
-class Told:
-    """A node that remembers what it is told."""
+class RecordingNode:
+    """A stand-in for the node that records the instructions that it receives."""
 
     def __init__(self):
         self.told: list[tuple[str, str, StreamInstructions]] = []
         self.tracked: Trackers
 
     def status(self, streams):
-        return said("a", "i", streams)
+        return make_status("a", "i", streams)
 
     def instructed(self, stream, epoch, instructions, _status):
         self.told.append((stream, epoch, instructions))
 
 
-def tracked_by(*trackers, **settings):
-    """A node's talk with these trackers; what it counts; what it was told."""
-    told, counted = Told(), NodeCounts()
-    talk = Trackers("a", RelayConfig(trackers=trackers, **settings), told, counted)
-    told.tracked = talk
-    return talk, counted, told
+def make_sessions(*trackers, **settings):
+    """Return tracker sessions for the given URLs, with their counters and their recording node."""
+    node, counters = RecordingNode(), NodeCounts()
+    sessions = Trackers("a", RelayConfig(trackers=trackers, **settings), node, counters)
+    node.tracked = sessions
+    return sessions, counters, node
 
 
-async def nodes_of(url, stream=STREAM):
-    """Who is in the stream, as the tracker says."""
+async def fetch_members(url, stream=STREAM):
+    """Return the sorted IDs of a stream's nodes according to a tracker."""
     async with httpx.AsyncClient() as http:
-        found = await http.get(f"{url}/topology/{stream}")
-        return sorted(found.json()["nodes"]) if found.is_success else []
+        response = await http.get(f"{url}/topology/{stream}")
+        return sorted(response.json()["nodes"]) if response.is_success else []
 
 
-async def until_in(url, stream):
-    """Wait until somebody is in a stream at a tracker."""
-    await soon(lambda: nodes_of(url, stream))
+async def wait_for_any_member(url, stream):
+    """Wait until a tracker has at least one node in the stream."""
+    await soon(lambda: fetch_members(url, stream))
 
 
-async def until_nodes(url, expected, within_s=60.0):
-    """Wait until these are in the stream at a tracker."""
+async def wait_for_members(url, expected, within_s=60.0):
+    """Wait until a tracker has exactly the expected nodes in the stream."""
     clock = asyncio.get_running_loop().time
     deadline = clock() + within_s
-    while (found := await nodes_of(url)) != expected:
-        assert clock() < deadline, f"{found}"
+    while (members := await fetch_members(url)) != expected:
+        assert clock() < deadline, f"{members}"
         await asyncio.sleep(0.05)
 
 
-async def test_the_first_tracker_that_answers_is_taken():
-    """A dead tracker at the head of the list is skipped."""
-    async with tracker() as url, Overlay(NOBODY, url) as overlay:
+async def test_dead_first_tracker_is_skipped():
+    async with tracker() as url, Overlay(DEAD_TRACKER_URL, url) as overlay:
         await overlay.grow(3)
         assert overlay.nodes["n00"].health()["tracker"] == url
         await overlay.nodes["n00"].ready(STREAM)
 
 
-async def test_streams_go_to_the_next_tracker_and_come_back(monkeypatch):
-    """When the present one falls silent, and when an earlier one answers again; links stay as they are."""
+async def test_stream_fails_over_and_back_without_changing_its_links(monkeypatch):
     monkeypatch.setattr(tracked, "_DEAD_S", 0.5)
     monkeypatch.setattr(tracked, "_BACK_S", 0.5)
     monkeypatch.setattr(tracked, "_STAYS_S", 1.0)
@@ -98,8 +102,8 @@ async def test_streams_go_to_the_next_tracker_and_come_back(monkeypatch):
             overlay.trackers = (first, second)
             await overlay.grow(4)
             before = {name: set(neighbours_of(node)) for name, node in overlay.nodes.items()}
-            assert await nodes_of(second) == []
-        await until_nodes(second, ["n00", "n01", "n02", "n03"])
+            assert await fetch_members(second) == []
+        await wait_for_members(second, ["n00", "n01", "n02", "n03"])
         assert {name: set(neighbours_of(node)) for name, node in overlay.nodes.items()} == before
         opened = {name: node.counted.links_opened for name, node in overlay.nodes.items()}
         await overlay.add("n04")
@@ -108,8 +112,8 @@ async def test_streams_go_to_the_next_tracker_and_come_back(monkeypatch):
         await overlay.nodes["n00"].publish(STREAM, items(10))
         await until(lambda: len(overlay.sinks["n04"].ids) == 10)
         async with tracker(port=port, improve_s=100.0, collect_s=1.0):
-            await until_nodes(first, ["n00", "n01", "n02", "n03", "n04"])
-            await until_nodes(second, [])
+            await wait_for_members(first, ["n00", "n01", "n02", "n03", "n04"])
+            await wait_for_members(second, [])
             await asyncio.sleep(1.5)
             await overlay.linked()
             await overlay.nodes["n04"].ready(STREAM)
@@ -119,15 +123,14 @@ async def test_streams_go_to_the_next_tracker_and_come_back(monkeypatch):
             assert overlay.nodes[name].counted.links_opened <= count + 1
 
 
-async def test_a_stream_may_have_trackers_of_its_own(monkeypatch):
-    """The registry names them, and any tracker tells; the node itself stays with its first."""
+async def test_stream_moves_to_the_tracker_that_the_registry_names(monkeypatch):
     async with tracker() as home, tracker() as other:
 
         async def trackers_of(_, stream):
             return [other] if stream == "special" else []
 
         monkeypatch.setattr(TrackerClient, "trackers_of", trackers_of)
-        talk, _, told = tracked_by(home)
+        talk, _, told = make_sessions(home)
         talk.start()
         talk.join("special")
         talk.join("plain")
@@ -144,8 +147,8 @@ async def test_a_stream_may_have_trackers_of_its_own(monkeypatch):
         await talk.close()
 
 
-async def test_a_stream_s_trackers_are_asked_for_until_they_are_known(monkeypatch):
-    """Who stays with another one for a hiccup would be in an overlay of its own."""
+async def test_tracker_lookup_is_retried_until_it_succeeds(monkeypatch):
+    """A node that stayed with the wrong tracker would be in a separate overlay."""
     asked = []
     async with tracker() as home, tracker() as other:
 
@@ -157,10 +160,10 @@ async def test_a_stream_s_trackers_are_asked_for_until_they_are_known(monkeypatc
 
         monkeypatch.setattr(TrackerClient, "trackers_of", trackers_of)
         monkeypatch.setattr(tracked, "_FIND_FIRST_S", 0.01)
-        talk, _, _ = tracked_by(home)
+        talk, _, _ = make_sessions(home)
         talk.start()
         talk.join("special")
-        await until_in(other, "special")
+        await wait_for_any_member(other, "special")
         talk.join("left")
         talk.leave("left")
         await talk.close()
@@ -168,8 +171,7 @@ async def test_a_stream_s_trackers_are_asked_for_until_they_are_known(monkeypatc
         assert asked.count("left") == 0
 
 
-async def test_a_stream_goes_where_the_registry_says_now(monkeypatch):
-    """Its list of trackers has changed, and the one where it is may stand in it no more; links stay while others follow."""
+async def test_stream_follows_changes_of_its_registry_trackers(monkeypatch):
     monkeypatch.setattr(tracked, "_BACK_S", 0.3)
     monkeypatch.setattr(tracked, "_STAYS_S", 0.3)
     registered = []
@@ -186,23 +188,22 @@ async def test_a_stream_goes_where_the_registry_says_now(monkeypatch):
         for there, listed in (
             (second, [second, third]),
             (third, [third, second]),
-            (second, [NOBODY, second]),
+            (second, [DEAD_TRACKER_URL, second]),
         ):
             registered[:] = listed
-            await until_nodes(there, names)
-            await until_nodes(before, [])
+            await wait_for_members(there, names)
+            await wait_for_members(before, [])
             before = there
         registered.clear()
-        await until_nodes(home, names)
-        await until_nodes(second, [])
+        await wait_for_members(home, names)
+        await wait_for_members(second, [])
         assert {name: set(neighbours_of(node)) for name, node in overlay.nodes.items()} == neighbours
         await overlay.nodes["n00"].ready(STREAM)
         await overlay.nodes["n00"].publish(STREAM, items(1))
         await until(lambda: len(overlay.sinks["n02"].ids) == 1)
 
 
-async def test_a_list_that_can_not_be_read_is_the_one_before(monkeypatch):
-    """The registry may be away; nobody changes to another overlay for that."""
+async def test_failed_tracker_lookup_keeps_the_previous_list(monkeypatch):
     monkeypatch.setattr(tracked, "_BACK_S", 0.1)
     asked = []
     async with tracker() as home, tracker() as other:
@@ -214,17 +215,16 @@ async def test_a_list_that_can_not_be_read_is_the_one_before(monkeypatch):
             return [other]
 
         monkeypatch.setattr(TrackerClient, "trackers_of", trackers_of)
-        talk, _, _ = tracked_by(home)
+        talk, _, _ = make_sessions(home)
         talk.start()
         talk.join("special")
-        await until_in(other, "special")
+        await wait_for_any_member(other, "special")
         await until(lambda: len(asked) > 5)
         assert talk._at == {"special": other}
         await talk.close()
 
 
-async def test_a_tracker_without_a_registry_takes_back_nothing(monkeypatch):
-    """A node that goes to it, as the one with the registry is dead, stays with its streams where they are."""
+async def test_tracker_without_a_registry_does_not_clear_the_list(monkeypatch):
     monkeypatch.setattr(tracked, "_DEAD_S", 0.3)
     monkeypatch.setattr(tracked, "_BACK_S", 0.3)
     asked = []
@@ -236,17 +236,16 @@ async def test_a_tracker_without_a_registry_takes_back_nothing(monkeypatch):
                 return [other] if talk.url == first else []
 
             monkeypatch.setattr(TrackerClient, "trackers_of", trackers_of)
-            talk, _, _ = tracked_by(first, second)
+            talk, _, _ = make_sessions(first, second)
             talk.start()
             talk.join("special")
-            await until_in(other, "special")
+            await wait_for_any_member(other, "special")
         await until(lambda: asked.count(second) > 3)
         assert talk._at == {"special": other}
         await talk.close()
 
 
-async def test_who_does_not_answer_is_not_asked_about_each_stream(monkeypatch):
-    """It would take so long that nobody went back to a tracker that answers."""
+async def test_failback_skips_lookups_while_the_default_tracker_is_down(monkeypatch):
     asked = []
 
     async def trackers_of(_, stream):
@@ -254,7 +253,7 @@ async def test_who_does_not_answer_is_not_asked_about_each_stream(monkeypatch):
         return []
 
     monkeypatch.setattr(TrackerClient, "trackers_of", trackers_of)
-    talk, _, _ = tracked_by(NOBODY)
+    talk, _, _ = make_sessions(DEAD_TRACKER_URL)
     talk.start()
     for number in range(20):
         talk.join(f"s{number}")
@@ -265,8 +264,8 @@ async def test_who_does_not_answer_is_not_asked_about_each_stream(monkeypatch):
     await talk.close()
 
 
-async def test_a_tracker_of_two_urls_is_told_by_one_of_them(monkeypatch):
-    """The registry calls it otherwise than the settings do: over a second talk it would be told what the first one takes back."""
+async def test_tracker_with_two_urls_gets_only_one_session(monkeypatch):
+    """Two sessions would overwrite each other's statuses."""
     async with tracker(heartbeat_s=0.5) as url:
         alias = url.replace("127.0.0.1", "localhost")
 
@@ -274,16 +273,16 @@ async def test_a_tracker_of_two_urls_is_told_by_one_of_them(monkeypatch):
             return [f"{alias}/"]
 
         monkeypatch.setattr(TrackerClient, "trackers_of", trackers_of)
-        talk, counted, told = tracked_by(url)
+        talk, counted, told = make_sessions(url)
         talk.start()
         talk.join(STREAM)
         await until(lambda: alias in talk._talks)
         await until(lambda: len(told.told) > 3)
-        await until_nodes(url, ["a"])
+        await wait_for_members(url, ["a"])
         assert talk._at == {STREAM: url}
         assert not talk._talks[alias].running
         assert not counted.instructions_ignored
-        # By one who is talked with by accident it is not told
+        # A session that is started under the alias by accident sends no status.
         talk._move(STREAM, alias)
         await until(lambda: talk._at == {STREAM: url})
         assert talk._talks[alias].answering_since is None
@@ -293,8 +292,7 @@ async def test_a_tracker_of_two_urls_is_told_by_one_of_them(monkeypatch):
         assert "triplewire_tracker_joins_total 1.0" in figures
 
 
-async def test_a_tracker_that_is_at_another_url_now_is_told_there(monkeypatch, tmp_path):
-    """It has its key with it; where it was before, it answers no more."""
+async def test_tracker_that_moves_to_another_url_with_its_key_is_followed(monkeypatch, tmp_path):
     monkeypatch.setattr(tracked, "_BACK_S", 0.3)
     registered = []
 
@@ -305,20 +303,19 @@ async def test_a_tracker_that_is_at_another_url_now_is_told_there(monkeypatch, t
     async with tracker() as home:
         async with tracker(data=str(tmp_path)) as first:
             registered.append(first)
-            talk, _, _ = tracked_by(home)
+            talk, _, _ = make_sessions(home)
             talk.start()
             talk.join(STREAM)
-            await until_nodes(first, ["a"])
+            await wait_for_members(first, ["a"])
         async with tracker(data=str(tmp_path)) as second:
             registered[:] = [second]
-            await until_nodes(second, ["a"])
+            await wait_for_members(second, ["a"])
             assert talk.keys.same(second) == [first]
             await talk.close()
 
 
-async def test_what_one_stream_is_told_does_not_depend_on_another_one(caplog):
-    """A failure of ours is logged, and those behind it have their instructions."""
-    talk, _, told = tracked_by("http://a")
+async def test_failure_in_one_stream_does_not_block_instructions_for_others(caplog):
+    talk, _, told = make_sessions("http://a")
     fine = told.instructed
 
     def fails(stream, *more):
@@ -335,10 +332,9 @@ async def test_what_one_stream_is_told_does_not_depend_on_another_one(caplog):
     await talk.close()
 
 
-async def test_a_failure_of_ours_does_not_end_the_talk(caplog):
-    """It is logged; the status is said again, and trackers are gone back to."""
+async def test_unexpected_error_does_not_end_the_status_loop(caplog):
     async with tracker() as url:
-        talk, _, told = tracked_by(url)
+        talk, _, told = make_sessions(url)
         fine, told.status = told.status, lambda _: {}["a bug"]
         talk.start()
         talk.join(STREAM)
@@ -357,8 +353,7 @@ async def test_a_failure_of_ours_does_not_end_the_talk(caplog):
         b"\r\n" + b"[" * 100_000,
     ],
 )
-async def test_an_answer_that_does_not_end_is_none(answer, monkeypatch):
-    """It is read within bounds of bytes and of time."""
+async def test_oversized_or_endless_response_counts_as_a_failure(answer, monkeypatch):
     monkeypatch.setattr(tracker_client, "_WHOLE_S", 0.5)
 
     serving = []
@@ -379,7 +374,7 @@ async def test_an_answer_that_does_not_end_is_none(answer, monkeypatch):
 
     server = await asyncio.start_server(serve, "127.0.0.1", 0)
     url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
-    talk, _, told = tracked_by(url)
+    talk, _, told = make_sessions(url)
     talk.start()
     talk.join(STREAM)
     await until(lambda: talk.health()["tracker_trouble"], 5)
@@ -389,33 +384,30 @@ async def test_an_answer_that_does_not_end_is_none(answer, monkeypatch):
     await asyncio.gather(*serving)
 
 
-async def test_goodbye_is_said():
-    """A node that closes is gone at once, and does not have to be missed."""
+async def test_closing_deregisters_the_node_at_once():
     async with tracker() as url:
-        talk, _, told = tracked_by(url)
+        talk, _, told = make_sessions(url)
         talk.start()
         talk.join(STREAM)
         await until(lambda: told.told)
-        await until_nodes(url, ["a"])
+        await wait_for_members(url, ["a"])
         await talk.close()
-        await until_nodes(url, [], 2)
+        await wait_for_members(url, [], 2)
 
 
-async def test_a_stream_that_is_left_is_left_at_once():
-    """The next status is said at once, without the stream."""
+async def test_leaving_a_stream_is_reported_at_once():
     async with tracker() as url:
-        talk, _, told = tracked_by(url)
+        talk, _, told = make_sessions(url)
         talk.start()
         talk.join(STREAM)
         await until(lambda: told.told)
         talk.leave(STREAM)
-        await until_nodes(url, [], 2)
+        await wait_for_members(url, [], 2)
         await talk.close()
 
 
-async def test_instructions_of_another_tracker_or_epoch_are_ignored():
-    """What is said of a stream that is elsewhere, and what is of an epoch that is over."""
-    talk, counted, told = tracked_by("http://a", "http://b")
+async def test_instructions_of_another_tracker_or_a_past_epoch_are_ignored():
+    talk, counted, told = make_sessions("http://a", "http://b")
     talk._at[STREAM] = "http://a"
     one = {STREAM: StreamInstructions(1)}
     talk.instructed("http://a", Instructions("e1", 3.0, one), None)
@@ -427,10 +419,9 @@ async def test_instructions_of_another_tracker_or_epoch_are_ignored():
     await talk.close()
 
 
-async def test_keys_are_asked_for_when_somebody_shows_a_new_one():
-    """But not again and again, as anybody may show anything."""
+async def test_unknown_signing_key_triggers_one_key_refresh():
     async with tracker() as url:
-        talk, _, _ = tracked_by(NOBODY, url)
+        talk, _, _ = make_sessions(DEAD_TRACKER_URL, url)
         async with httpx.AsyncClient() as http:
             jwks = (await http.get(f"{url}/keys")).json()
         stranger = TrackerKey.open(None)
@@ -449,26 +440,25 @@ async def test_keys_are_asked_for_when_somebody_shows_a_new_one():
                     await talk.ticket(token)
         finally:
             TrackerClient.keys = original
-        assert sorted(asked) == sorted([NOBODY, url])
+        assert sorted(asked) == sorted([DEAD_TRACKER_URL, url])
         assert jwks["keys"][0]["kid"] in talk.keys._keys
         await talk.close()
 
 
-async def test_the_keys_of_the_dead_are_not_waited_for(monkeypatch, simulated_time):
-    """Each time would cost as long as a request may take, and all that newcomers say waits for it."""
+async def test_key_refresh_does_not_wait_for_dead_trackers(monkeypatch, simulated_time):
     monkeypatch.setattr(tracked, "_KEYS_S", 0.0)
     monkeypatch.setattr(tracker_client, "_TIMEOUT_S", 1.0)
 
     async def serve(reader, writer):
         with suppress(ConnectionError):
-            await reader.read()  # it answers nothing
+            await reader.read()  # Never answer.
         writer.close()
 
     server = await asyncio.start_server(serve, "127.0.0.1", 0)
     dead = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
     async with tracker() as url:
         for trackers in ((url, dead), (dead, url)):
-            talk, _, _ = tracked_by(*trackers)
+            talk, _, _ = make_sessions(*trackers)
             talk.start()
             talk.join(STREAM)
             await until(lambda: talk._talks[url].answering_since is not None)  # noqa: B023
@@ -481,8 +471,7 @@ async def test_the_keys_of_the_dead_are_not_waited_for(monkeypatch, simulated_ti
     server.close()
 
 
-async def test_a_tracker_that_talks_nonsense_is_one_that_does_not_answer():
-    """Its answers are read within bounds, what is wrong is told in /health, and it is asked again."""
+async def test_invalid_tracker_response_is_reported_in_health():
 
     async def serve(reader, writer):
         await reader.readuntil(b"\r\n\r\n")
@@ -492,7 +481,7 @@ async def test_a_tracker_that_talks_nonsense_is_one_that_does_not_answer():
 
     server = await asyncio.start_server(serve, "127.0.0.1", 0)
     url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
-    talk, _, told = tracked_by(url)
+    talk, _, told = make_sessions(url)
     talk.start()
     talk.join(STREAM)
     await until(lambda: talk.health()["tracker_trouble"])
@@ -505,16 +494,15 @@ async def test_a_tracker_that_talks_nonsense_is_one_that_does_not_answer():
     await server.wait_closed()
 
 
-async def test_an_id_that_is_in_use_is_told():
-    """Another process is alive under the same id: the tracker refuses, and the node says why."""
+async def test_node_id_in_use_is_reported_as_a_temporary_error():
     async with tracker() as url, Overlay(url) as overlay:
         node = await overlay.add("n00")
         await until(lambda: node.counted.instructions)
-        talk, _, told = tracked_by(url)
-        told.status = lambda streams: said("n00", "other", streams)
+        talk, _, told = make_sessions(url)
+        told.status = lambda streams: make_status("n00", "other", streams)
         talk.start()
         talk.join(STREAM)
         await until(lambda: "409" in talk.trouble(STREAM)[0])
-        assert not talk.trouble(STREAM)[1]  # it may be free in a moment
+        assert not talk.trouble(STREAM)[1]  # The ID may become free soon.
         assert not told.told
         await talk.close()

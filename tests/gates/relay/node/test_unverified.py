@@ -1,4 +1,4 @@
-"""What waits for a tracker's keys."""
+"""Tests of the queue for messages that wait for a tracker's keys."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from triplewire.gates.relay.protocol.messages import Leave
 
 
 class FakeLink:
-    """Is cut, or is told."""
+    """A link that records whether it was aborted."""
 
     peer = "x"
 
@@ -25,8 +25,7 @@ class FakeLink:
         what()
 
 
-async def test_it_is_told_in_its_order_when_the_keys_have_been_asked_for():
-    """Once for all that has come meanwhile; and again for what comes later."""
+async def test_queued_messages_are_replayed_in_order_after_one_key_refresh():
     told, asked, may_learn = [], [], asyncio.Event()
 
     async def learn():
@@ -51,8 +50,7 @@ async def test_it_is_told_in_its_order_when_the_keys_have_been_asked_for():
     assert len(asked) == 2
 
 
-async def test_keys_that_can_not_be_had_hold_up_nothing(caplog):
-    """Whatever goes wrong."""
+async def test_messages_are_replayed_even_if_the_key_refresh_fails(caplog):
     told = []
 
     async def learn():
@@ -65,8 +63,7 @@ async def test_keys_that_can_not_be_had_hold_up_nothing(caplog):
     assert "a bug" in caplog.text
 
 
-async def test_too_much_cuts_its_link():
-    """What was said can be said again over another one."""
+async def test_full_queue_aborts_the_link_that_overflows_it():
     unproven, good, bad = Unverified(asyncio.Event().wait, lambda *_: None), FakeLink(), FakeLink()
     unproven.put(good, Leave("one"))
     for _ in range(1_000):

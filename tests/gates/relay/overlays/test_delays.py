@@ -1,4 +1,4 @@
-"""What is believed of delays: what both ends say, then what regions say, then labels."""
+"""Tests of delay estimates from link measurements, region medians and region labels."""
 
 from __future__ import annotations
 
@@ -14,22 +14,21 @@ from triplewire.gates.relay.overlays.delays import Delays
 
 @pytest.fixture
 def delays():
-    """Four nodes in each of two regions, and one that names none."""
-    found = Delays()
+    """Provide an estimator with four nodes in each of two regions, and one node without a region."""
+    estimator = Delays()
     for number in range(4):
-        found.place(f"eu{number}", "eu")
-        found.place(f"us{number}", "us")
-    found.place("somewhere", "")
-    return found
+        estimator.place(f"eu{number}", "eu")
+        estimator.place(f"us{number}", "us")
+    estimator.place("somewhere", "")
+    return estimator
 
 
-def both(delays, a, b, rtt_ms):
+def report_from_both_ends(delays, a, b, rtt_ms):
     delays.report(a, b, rtt_ms)
     delays.report(b, a, rtt_ms)
 
 
-def test_labels_are_what_is_known_at_first(delays):
-    """The same is near, another one is far, and who names none, or is not known, is far from all."""
+def test_unmeasured_delay_depends_on_region_labels(delays):
     assert delays.between("eu0", "eu1") == 0.1
     assert delays.between("eu0", "us1") == 70.0
     assert delays.between("eu0", "somewhere") == 70.0
@@ -37,14 +36,12 @@ def test_labels_are_what_is_known_at_first(delays):
     assert delays.measured("eu0", "eu1") is None
 
 
-def test_two_nodes_without_a_region_are_not_in_the_same(delays):
-    """Unknown is no place."""
+def test_two_nodes_without_a_region_are_far_apart(delays):
     delays.place("elsewhere", "")
     assert delays.between("elsewhere", "somewhere") == 70.0
 
 
-def test_a_link_is_as_long_as_the_end_says_that_says_more(delays):
-    """Half of that round trip, from both ends."""
+def test_link_delay_is_half_of_the_larger_reported_round_trip(delays):
     delays.report("eu0", "us0", 80.0)
     delays.report("us0", "eu0", 90.0)
 
@@ -52,8 +49,7 @@ def test_a_link_is_as_long_as_the_end_says_that_says_more(delays):
     assert delays.between("eu0", "us0") == delays.between("us0", "eu0") == 45.0
 
 
-def test_who_says_that_it_is_near_gains_nothing(delays):
-    """Neither before the other end has spoken, nor after."""
+def test_one_end_cannot_make_a_link_look_shorter(delays):
     delays.report("us0", "eu0", 0.0)
     assert delays.measured("eu0", "us0") == 0.1
     assert delays.between("eu0", "us0") == 70.0
@@ -62,27 +58,24 @@ def test_who_says_that_it_is_near_gains_nothing(delays):
     assert delays.between("eu0", "us0") == 40.0
 
 
-def test_who_says_that_it_is_far_is_believed(delays):
-    """It can hold pings back anyway, and loses by it."""
+def test_one_end_can_make_a_link_look_longer(delays):
     delays.report("eu1", "eu0", 300.0)
     assert delays.between("eu0", "eu1") == 150.0
     delays.report("eu0", "eu1", 0.2)
     assert delays.between("eu0", "eu1") == 150.0
 
 
-def test_nothing_is_nearer_than_a_region_in_itself(delays):
-    """Two who lie together say no more than that they are neighbours."""
-    both(delays, "eu0", "us0", 0.0)
+def test_delay_is_never_less_than_within_a_region(delays):
+    report_from_both_ends(delays, "eu0", "us0", 0.0)
     assert delays.between("eu0", "us0") == 0.1
 
 
-def test_three_links_of_different_nodes_tell_what_lies_between_two_regions(delays):
-    """Their median; for pairs that were not measured, and for nodes that come."""
-    both(delays, "eu0", "us0", 80.0)
-    both(delays, "eu1", "us1", 84.0)
+def test_median_of_three_independent_links_sets_the_region_delay(delays):
+    report_from_both_ends(delays, "eu0", "us0", 80.0)
+    report_from_both_ends(delays, "eu1", "us1", 84.0)
     assert delays.between("eu3", "us3") == 70.0
 
-    both(delays, "eu2", "us2", 300.0)
+    report_from_both_ends(delays, "eu2", "us2", 300.0)
     delays.place("new", "us")
     assert (
         delays.between("eu3", "us3") == delays.between("us3", "eu3") == delays.between("new", "eu3") == 42.0
@@ -90,41 +83,36 @@ def test_three_links_of_different_nodes_tell_what_lies_between_two_regions(delay
     assert delays.between("eu0", "us0") == 40.0
 
 
-def test_one_node_does_not_decide_what_lies_between_two_regions(delays):
-    """However many links it has."""
+def test_one_node_cannot_set_the_delay_between_two_regions(delays):
     for number in range(4):
-        both(delays, "eu0", f"us{number}", 1.0)
+        report_from_both_ends(delays, "eu0", f"us{number}", 1.0)
     assert delays.between("eu1", "us1") == 70.0
 
 
-def test_what_one_end_alone_says_tells_nothing_of_regions(delays):
-    """Or liars would have it as they like."""
+def test_one_sided_reports_do_not_affect_region_delays(delays):
     for number in range(4):
         delays.report(f"eu{number}", f"us{number}", 1.0)
     delays.place("new", "eu")
     assert delays.between("new", "us0") == 70.0
 
 
-def test_what_lies_between_regions_follows_what_is_measured(delays):
-    """A cable broke."""
+def test_region_delay_follows_new_measurements(delays):
     for rtt_ms in (80.0, 120.0):
         for number in range(3):
-            both(delays, f"eu{number}", f"us{number}", rtt_ms)
+            report_from_both_ends(delays, f"eu{number}", f"us{number}", rtt_ms)
     assert delays.between("eu3", "us3") == 60.0
 
 
-def test_a_region_in_itself_is_measured_as_well(delays):
-    """Some name a continent."""
+def test_delay_within_a_region_is_measured_too(delays):
     for at in range(4, 8):
         delays.place(f"eu{at}", "eu")
     for at in (0, 2, 4):
-        both(delays, f"eu{at}", f"eu{at + 1}", 20.0)
+        report_from_both_ends(delays, f"eu{at}", f"eu{at + 1}", 20.0)
     assert delays.between("eu6", "eu7") == 10.0
 
 
-def test_a_link_that_is_cut_is_a_guess_again(delays):
-    """By what it was, while nothing better is known; what one end alone said is gone."""
-    both(delays, "eu0", "us0", 80.0)
+def test_removed_link_keeps_only_a_measurement_from_both_ends(delays):
+    report_from_both_ends(delays, "eu0", "us0", 80.0)
     delays.report("eu1", "us1", 300.0)
     for number in range(2):
         delays.cut(f"eu{number}", f"us{number}")
@@ -136,9 +124,8 @@ def test_a_link_that_is_cut_is_a_guess_again(delays):
     delays.cut("eu0", "nobody")
 
 
-def test_a_node_that_is_gone_is_forgotten(delays):
-    """What it said, what was said of it, and where it was; it may come back elsewhere."""
-    both(delays, "eu0", "us0", 80.0)
+def test_removed_node_loses_its_reports_and_region(delays):
+    report_from_both_ends(delays, "eu0", "us0", 80.0)
     delays.report("us1", "eu0", 80.0)
     delays.forget("eu0")
     delays.forget("eu0")
@@ -150,8 +137,7 @@ def test_a_node_that_is_gone_is_forgotten(delays):
     assert delays.between("eu0", "us1") == 0.1
 
 
-def test_what_is_said_of_who_is_not_there_counts_for_nothing(delays):
-    """By it, of it, and of oneself."""
+def test_reports_about_unknown_nodes_or_oneself_are_ignored(delays):
     delays.report("eu0", "nobody", 1.0)
     delays.report("nobody", "eu0", 1.0)
     delays.report("eu0", "eu0", 1.0)
@@ -160,38 +146,34 @@ def test_what_is_said_of_who_is_not_there_counts_for_nothing(delays):
 
 
 @pytest.mark.parametrize("rtt_ms", [-0.1, math.nan, math.inf])
-def test_what_is_no_length_of_time_is_refused(delays, rtt_ms):
-    """With what it was."""
-    with pytest.raises(ValueError, match=r"a round trip takes from 0 ms on, not"):
+def test_negative_or_infinite_round_trip_is_refused(delays, rtt_ms):
+    with pytest.raises(ValueError, match=r"round-trip time"):
         delays.report("eu0", "us0", rtt_ms)
 
 
 @pytest.mark.parametrize(("same", "other"), [(0.0, 70.0), (80.0, 70.0), (0.1, math.inf)])
-def test_labels_must_make_sense(same, other):
-    """A delay of nothing would make each link as good as any."""
-    with pytest.raises(ValueError, match="nearer to itself"):
+def test_inconsistent_default_delays_are_refused(same, other):
+    with pytest.raises(ValueError, match="same_region_ms"):
         Delays(same_region_ms=same, other_region_ms=other)
 
 
-def test_memory_is_bounded(monkeypatch):
-    """Regions are names that anybody may make up."""
+def test_number_of_region_pairs_is_bounded(monkeypatch):
     monkeypatch.setattr(module, "REGIONAL", 10)
     delays = Delays()
     for number in range(40):
         for node in (f"a{number}", f"b{number}"):
             delays.place(node, f"region {node}")
-        both(delays, f"a{number}", f"b{number}", 10.0)
+        report_from_both_ends(delays, f"a{number}", f"b{number}", 10.0)
         delays.cut(f"a{number}", f"b{number}")
     assert delays.between("a0", "b0") == 70.0
     assert delays.between("a39", "b39") == 5.0
 
 
 names = st.sampled_from("abcdef")
-said = st.tuples(names, names, st.sampled_from([0.0, 0.2, 30.0, 140.0, 900.0]))
+rtt_reports = st.tuples(names, names, st.sampled_from([0.0, 0.2, 30.0, 140.0, 900.0]))
 
 
-def test_whose_word_alone_makes_a_link_long(delays):
-    """One that says clearly more than the other end, or is the only one to say that it is long; not one that is off by a little."""
+def test_only_a_clearly_longer_report_counts_as_inflating(delays):
     delays.report("eu0", "us0", 60_000.0)
     assert delays.stretches("eu0", "us0")
     assert not delays.stretches("us0", "eu0")
@@ -207,9 +189,8 @@ def test_whose_word_alone_makes_a_link_long(delays):
     assert not delays.stretches("eu0", "us0")
 
 
-@given(st.dictionaries(names, st.sampled_from(["", "eu", "us"])), st.lists(said))
-def test_a_lie_that_is_less_never_brings_a_node_nearer(regions, reports):
-    """Whatever all others say: what x says of its links, halved, puts it nearer to nobody who spoke."""
+@given(st.dictionaries(names, st.sampled_from(["", "eu", "us"])), st.lists(rtt_reports))
+def test_understating_a_round_trip_never_lowers_the_estimate(regions, reports):
     honest, lying = Delays(), Delays()
     for delays in (honest, lying):
         for node in "abcdef":
@@ -230,8 +211,7 @@ def test_a_lie_that_is_less_never_brings_a_node_nearer(regions, reports):
         st.tuples(st.sampled_from(["place", "forget", "report", "cut"]), names, names, st.floats(0, 500))
     )
 )
-def test_it_is_the_same_both_ways_and_more_than_nothing(calls):
-    """And forgetting all of them leaves nothing of their links."""
+def test_estimates_are_symmetric_and_positive(calls):
     delays = Delays()
     for call, node, peer, rtt_ms in calls:
         match call:

@@ -1,4 +1,4 @@
-"""An exchange is kept where the ways become faster, and taken back where not."""
+"""Tests of link exchanges, which are kept only if they shorten the paths."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from triplewire.gates.relay.overlays.paths import fastest
 RING = ["aA", "bB", "Ab", "Ba"]
 
 
-def ring():
-    """Small letters are near to small ones: a ring that goes to and fro."""
+def make_ring():
+    """Return a ring of four nodes that crosses between two regions, lowercase and uppercase, at every link."""
     graph = Graph(2)
     for node in "abAB":
         graph.add(node)
@@ -25,7 +25,7 @@ def ring():
     return graph
 
 
-def between(a, b):
+def delay_by_case(a, b):
     return 1.0 if a.isupper() == b.isupper() else 50.0
 
 
@@ -34,44 +34,45 @@ def links(graph):
 
 
 @pytest.mark.parametrize("judges", [["a", "b", "A", "B"], ["a"]])
-def test_what_is_faster_is_kept(judges):
-    """Two of the four links to and fro became near ones."""
-    graph = ring()
-    improved = exchange(graph, between, judges, lambda: ("a", "A", "b", "B"), hop_ms=0.5)
+def test_faster_exchange_is_kept(judges):
+    graph = make_ring()
+    improved = exchange(graph, delay_by_case, judges, lambda: ("a", "A", "b", "B"), hop_ms=0.5)
     assert links(graph) == {frozenset(pair) for pair in ("ab", "AB", "Ab", "Ba")}
     assert improved.changed == set("abAB")
 
 
-def test_what_brings_nothing_is_taken_back():
-    """Nobody hears of it."""
-    graph = ring()
+def test_exchange_without_gain_is_undone():
+    graph = make_ring()
     improved = exchange(graph, lambda _a, _b: 1.0, graph.nodes, lambda: ("a", "A", "b", "B"), hop_ms=0.5)
     assert links(graph) == {frozenset(pair) for pair in RING}
     assert improved.changed == frozenset()
 
 
-def test_what_tears_it_apart_is_taken_back():
-    """However near the ends are that would be linked."""
+def test_exchange_that_disconnects_the_graph_is_undone():
     graph = Graph(2)
     for node in "abcABC":
         graph.add(node)
     for pair in ("ab", "bc", "cA", "AB", "BC", "Ca"):
         graph.link(*pair)
     before = links(graph)
-    exchange(graph, between, ["a"], lambda: ("a", "C", "c", "A"), hop_ms=0.5)
+    exchange(graph, delay_by_case, ["a"], lambda: ("a", "C", "c", "A"), hop_ms=0.5)
     assert links(graph) == before
 
 
-def test_without_a_proposal_nothing_is_tried():
-    """It is asked for some times, as some are of nodes that may not take part."""
+def test_search_gives_up_after_repeated_failed_proposals():
     asked = []
-    assert exchange(ring(), between, ["a"], lambda: asked.append(1), hop_ms=0.5, most=Most(9)).tries == 0
+    assert (
+        exchange(make_ring(), delay_by_case, ["a"], lambda: asked.append(1), hop_ms=0.5, most=Most(9)).tries
+        == 0
+    )
     assert len(asked) == PROPOSALS
     proposed = iter([None, None, ("a", "A", "b", "B")])
-    assert exchange(ring(), between, ["a"], lambda: next(proposed), hop_ms=0.5, most=Most(9)).changed
+    assert exchange(
+        make_ring(), delay_by_case, ["a"], lambda: next(proposed), hop_ms=0.5, most=Most(9)
+    ).changed
 
 
-def circle(count=8, degree=2):
+def make_cycle(count=8, degree=2):
     graph = Graph(degree)
     for number in range(count):
         graph.add(str(number))
@@ -80,50 +81,51 @@ def circle(count=8, degree=2):
     return graph
 
 
-def looked(graph, judges, proposed, *most):
-    found = iter(proposed)
+def count_attempts_and_searches(graph, judges, proposed, *most):
+    proposals = iter(proposed)
     improved = exchange(
-        graph, lambda _a, _b: 1.0, judges, lambda: next(found, None), hop_ms=0.5, most=Most(*most)
+        graph, lambda _a, _b: 1.0, judges, lambda: next(proposals, None), hop_ms=0.5, most=Most(*most)
     )
     return improved.tries, improved.looks
 
 
-def test_most_tries_are_looked_at_from_four_nodes():
-    """The first one from all judges; before there is any, all is looked at as it is."""
-    turned = ("0", "1", "4", "5")  # the same ring again: nobody is faster
-    assert looked(circle(), [str(number) for number in range(8)], 3 * [turned], 9) == (
+def test_attempts_after_the_first_search_from_only_four_nodes():
+    turned = ("0", "1", "4", "5")  # This gives the same ring again, so nothing gets faster.
+    assert count_attempts_and_searches(
+        make_cycle(), [str(number) for number in range(8)], 3 * [turned], 9
+    ) == (
         3,
         8 + 8 + 2 * 4,
     )
-    # Four that do not judge: they are looked at as they are, too
-    assert looked(circle(), ["2", "6"], 3 * [turned], 9) == (3, 2 + 4 + 4 + 2 + 2 * 4)
+    # The four nodes are not sources here, so they also need a search before the exchange.
+    assert count_attempts_and_searches(make_cycle(), ["2", "6"], 3 * [turned], 9) == (
+        3,
+        2 + 4 + 4 + 2 + 2 * 4,
+    )
 
 
-def test_it_ends_when_enough_was_looked_at():
-    """But not before one was tried."""
+def test_search_budget_ends_the_round_after_at_least_one_attempt():
     turned = 9 * [("0", "1", "4", "5")]
     nodes = [str(number) for number in range(8)]
-    assert looked(circle(), nodes, turned, 9, 1) == (1, 16)
-    assert looked(circle(), nodes, turned, 9, 17) == (2, 20)
-    assert looked(circle(), nodes, turned, 1) == (1, 16)
+    assert count_attempts_and_searches(make_cycle(), nodes, turned, 9, 1) == (1, 16)
+    assert count_attempts_and_searches(make_cycle(), nodes, turned, 9, 17) == (2, 20)
+    assert count_attempts_and_searches(make_cycle(), nodes, turned, 1) == (1, 16)
 
 
-def test_it_ends_when_one_is_kept():
-    """Its links have to be measured before it is worth to try others."""
+def test_round_ends_at_the_first_kept_exchange():
     asked = []
 
     def propose():
         asked.append(1)
         return ("a", "A", "b", "B")
 
-    assert exchange(ring(), between, ["a"], propose, hop_ms=0.5, most=Most(9)).tries == 1
+    assert exchange(make_ring(), delay_by_case, ["a"], propose, hop_ms=0.5, most=Most(9)).tries == 1
     assert asked == [1]
 
 
-def test_sums_are_those_of_the_fastest_ways():
-    """As Dijkstra's algorithm has them elsewhere."""
+def test_delay_sum_agrees_with_the_shortest_routes():
     rng = random.Random(1)
-    graph = circle(20, degree=4)
+    graph = make_cycle(20, degree=4)
     for number in range(0, 20, 3):
         graph.link(str(number), str((number + 9) % 20))
     ms = {frozenset((a, b)): rng.uniform(1, 50) for a in graph.peers for b in graph.peers[a]}

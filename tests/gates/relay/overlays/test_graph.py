@@ -1,4 +1,4 @@
-"""The links themselves: slots, what changed, and which nodes reach each other."""
+"""Tests of the overlay graph: free slots, change tracking and connected components."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from triplewire.gates.relay.overlays.graph import Graph
 names = st.sampled_from("abcdefgh")
 
 
-def graph_of(*links, degree=4):
+def make_graph(*links, degree=4):
     graph = Graph(degree)
     for link in links:
         for node in link:
@@ -23,18 +23,16 @@ def graph_of(*links, degree=4):
     return graph
 
 
-def test_a_node_is_open_while_it_has_a_slot():
-    """A link takes one of each end."""
-    graph = graph_of("ab", "ac", degree=2)
+def test_node_is_open_while_it_has_a_free_slot():
+    graph = make_graph("ab", "ac", degree=2)
     assert graph.free("a") == 0
     assert list(graph.open) == ["b", "c"]
     graph.unlink("a", "b")
     assert list(graph.open) == ["b", "c", "a"]
 
 
-def test_whose_lists_are_others_is_told_once():
-    """Who lost a neighbour and has it again has not changed, nor has who is gone."""
-    graph = graph_of("ab", "cd", "x")
+def test_changed_nodes_are_reported_once_and_only_for_net_changes():
+    graph = make_graph("ab", "cd", "x")
     graph.changed()
     graph.cross("a", "b", "c", "d")
     graph.link("x", "a")
@@ -48,9 +46,8 @@ def test_whose_lists_are_others_is_told_once():
     assert graph.changed() == frozenset()
 
 
-def test_a_node_is_taken_out_with_its_links():
-    """The last in the list takes its place."""
-    graph = graph_of("ab", "ac", "d")
+def test_removing_a_node_removes_its_links():
+    graph = make_graph("ab", "ac", "d")
     assert graph.remove("a") == ["b", "c"]
     assert graph.nodes == ["d", "b", "c"]
     assert graph.peers == {"b": [], "c": [], "d": []}
@@ -58,25 +55,22 @@ def test_a_node_is_taken_out_with_its_links():
     assert graph.nodes == ["c", "b"]
 
 
-def test_lists_may_be_compared_with_what_was_reported():
-    """And not with what they were."""
-    graph = graph_of("ab", "cd")
+def test_changes_can_be_measured_against_reported_neighbors():
+    graph = make_graph("ab", "cd")
     graph.suppose({"a": ["b"], "c": ["x"]})
     assert graph.changed() == set("bcd")
 
 
-def test_a_part_that_is_found_to_be_whole_ends_the_search():
-    """Of the other not more is seen than was needed to tell that they are two."""
+def test_component_search_stops_once_a_small_component_is_complete():
     chain = [f"{at:03}" for at in range(300)]
-    graph = graph_of(("x", "y"), *pairwise(chain))
+    graph = make_graph(("x", "y"), *pairwise(chain))
     small, large = graph.parts(["x", "000"])
     assert small == ["x", "y"]
     assert len(large) < 10
 
 
 @given(st.lists(st.tuples(names, names)), st.lists(names, unique=True))
-def test_parts_are_who_reaches_whom(links, roots):
-    """As spreading out from each root tells."""
+def test_components_agree_with_a_plain_breadth_first_search(links, roots):
     graph = Graph(8)
     for name in "abcdefgh":
         graph.add(name)

@@ -1,4 +1,4 @@
-"""Overlays are made better while nothing else happens, in turns, within a tenth of the time, and not for ever."""
+"""Tests of when overlays get rounds of link exchanges, and how much time these may take."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from triplewire.gates.relay.overlays.overlays import Improving
 CONFIG = TrackerConfig(improve_s=2.0, improve_nodes=100)
 
 
-def overlay(nodes=20, **more):
-    found = {
+def make_overlay(nodes=20, **more):
+    defaults = {
         "collecting": None,
         "disturbed": 0.0,
         "degree": 4,
@@ -22,109 +22,100 @@ def overlay(nodes=20, **more):
         "rest": SearchBackoff(),
         "is_measuring": lambda _: False,
     }
-    return SimpleNamespace(**{**found, **more})
+    return SimpleNamespace(**{**defaults, **more})
 
 
-def run(improving, overlays, seconds, *, start=0.0, changes=lambda _: False, tries=1):  # noqa: PLR0913
-    """How often each had its turn, with a look every 50 ms; in a turn so many exchanges are tried, each judged from all."""
+def count_rounds(scheduler, overlays, seconds, *, start=0.0, changes=lambda _: False, tries=1):  # noqa: PLR0913
+    """Run the scheduler every 50 ms, with `tries` attempts per round, and return each overlay's number of rounds."""
     turns = dict.fromkeys(overlays, 0)
     for step in range(int(seconds * 20)):
         now = start + step / 20
-        found = improving.turn(overlays, now)
-        if found is not None:
-            name = next(name for name, one in overlays.items() if one is found)
+        picked = scheduler.turn(overlays, now)
+        if picked is not None:
+            name = next(name for name, one in overlays.items() if one is picked)
             turns[name] += 1
-            tried = min(tries, improving.most(found)[0])
-            looks = min(len(found.members), 32) * (tried + 1)
+            tried = min(tries, scheduler.most(picked)[0])
+            looks = min(len(picked.members), 32) * (tried + 1)
             changed = frozenset("abcd") if changes(turns[name]) else frozenset()
-            improving.tried(found, Improved(changed, tried, looks), now)
+            scheduler.tried(picked, Improved(changed, tried, looks), now)
     return turns
 
 
-def test_nothing_is_tried_where_nodes_have_just_come():
-    """Until improve_s later."""
+def test_recently_changed_overlay_gets_no_round():
     improving = Improving(CONFIG)
-    streams = {"S": overlay(disturbed=10.0)}
+    streams = {"S": make_overlay(disturbed=10.0)}
     assert improving.turn(streams, 11.9) is None
     assert not improving.is_busy
     assert improving.turn(streams, 13.0) is streams["S"]
     assert improving.is_busy
 
 
-def test_streams_that_are_left_alone():
-    """Those that collect, in which all are linked anyway, and which are too large; and all, where it is switched off."""
+def test_tiny_large_and_collecting_overlays_get_no_rounds():
     streams = {
-        "collects": overlay(collecting=True),
-        "small": overlay(5),
-        "large": overlay(101),
-        "first": overlay(6),
-        "last": overlay(100),
+        "collects": make_overlay(collecting=True),
+        "small": make_overlay(5),
+        "large": make_overlay(101),
+        "first": make_overlay(6),
+        "last": make_overlay(100),
     }
-    turns = run(Improving(CONFIG), streams, 10, start=10.0)
+    turns = count_rounds(Improving(CONFIG), streams, 10, start=10.0)
     assert {name for name, count in turns.items() if count} == {"first", "last"}
-    assert not any(run(Improving(replace(CONFIG, improve_s=0.0)), streams, 10, start=10.0).values())
+    assert not any(count_rounds(Improving(replace(CONFIG, improve_s=0.0)), streams, 10, start=10.0).values())
 
 
-def test_streams_have_their_turns():
-    """None waits for another to be at rest."""
-    streams = {name: overlay(50) for name in "abcd"}
-    turns = run(Improving(CONFIG), streams, 20, start=10.0)
+def test_streams_get_rounds_in_turn():
+    streams = {name: make_overlay(50) for name in "abcd"}
+    turns = count_rounds(Improving(CONFIG), streams, 20, start=10.0)
     assert max(turns.values()) - min(turns.values()) <= 1
 
 
-def test_turns_take_a_part_of_the_time():
-    """Where much was looked at, the next one comes later."""
-    small = run(Improving(CONFIG), {"S": overlay(10)}, 2, start=10.0)["S"]
-    assert 20 <= small <= 40  # at about each look
-    streams = {"S": overlay(100)}
-    # 64 looks at 100 nodes take about 5 ms, and 224 more than three times as long
-    turns = run(Improving(CONFIG), streams, 30, start=10.0, changes=lambda _: True)["S"]
+def test_expensive_rounds_are_followed_by_longer_pauses():
+    small = count_rounds(Improving(CONFIG), {"S": make_overlay(10)}, 2, start=10.0)["S"]
+    assert 20 <= small <= 40  # at about every check
+    streams = {"S": make_overlay(100)}
+    # 64 searches over 100 nodes take about 5 ms, and 224 take more than three times as long.
+    turns = count_rounds(Improving(CONFIG), streams, 30, start=10.0, changes=lambda _: True)["S"]
     assert 250 <= turns <= 350
-    fewer = run(Improving(CONFIG), streams, 30, start=50.0, changes=lambda _: True, tries=6)["S"]
+    fewer = count_rounds(Improving(CONFIG), streams, 30, start=50.0, changes=lambda _: True, tries=6)["S"]
     assert 100 <= fewer <= 180
 
 
-def test_a_turn_is_short():
-    """About 10 ms, with any number of nodes; with many there is time for some tries all the same."""
+def test_round_budget_shrinks_with_the_overlay_size():
     for count, tries, looks in ((6, 24, 2083), (16, 64, 781), (64, 64, 195), (256, 64, 64)):
-        most = Improving(CONFIG).most(overlay(count))
+        most = Improving(CONFIG).most(make_overlay(count))
         assert (most[0], round(most[1])) == (tries, looks)
 
 
-def test_where_many_links_are_to_be_measured_nothing_is_tried():
-    """Until that was done."""
+def test_overlay_that_is_measuring_new_links_gets_no_round():
     measuring = []
-    streams = {"S": overlay(is_measuring=lambda now: measuring.append(now) or now < 10.5)}
-    assert run(Improving(CONFIG), streams, 0.5, start=10.0)["S"] == 0
+    streams = {"S": make_overlay(is_measuring=lambda now: measuring.append(now) or now < 10.5)}
+    assert count_rounds(Improving(CONFIG), streams, 0.5, start=10.0)["S"] == 0
     assert measuring
-    assert run(Improving(CONFIG), streams, 0.5, start=10.5)["S"] > 0
+    assert count_rounds(Improving(CONFIG), streams, 0.5, start=10.5)["S"] > 0
 
 
-def test_a_turn_in_which_nothing_could_be_tried_counts():
-    """Where all nodes are spared there is rest as well."""
-    improving, streams = Improving(CONFIG), {"S": overlay(10)}
+def test_round_without_any_attempt_counts_toward_the_pause():
+    improving, streams = Improving(CONFIG), {"S": make_overlay(10)}
     for number in range(40):
         found = improving.turn(streams, 10.0 + number)
         improving.tried(found, Improved(frozenset(), 0, 10), 10.0 + number)
     assert streams["S"].rest.until > 300.0
 
 
-def test_it_comes_to_rest():
-    """When so many tries have changed nothing; and begins again when nodes come, or minutes later."""
+def test_overlay_pauses_after_failed_attempts_until_a_change_or_timeout():
     improving = Improving(CONFIG)
-    streams = {"S": overlay(10)}
-    assert run(improving, streams, 60, start=10.0)["S"] == 40
+    streams = {"S": make_overlay(10)}
+    assert count_rounds(improving, streams, 60, start=10.0)["S"] == 40
     assert not improving.is_busy
-    assert run(improving, streams, 200, start=70.0)["S"] == 0
+    assert count_rounds(improving, streams, 200, start=70.0)["S"] == 0
     streams["S"].disturbed, streams["S"].rest = 270.0, SearchBackoff()  # as a join does
-    assert run(improving, streams, 60, start=270.0)["S"] == 40
-    assert run(improving, streams, 400, start=330.0)["S"] == 40
+    assert count_rounds(improving, streams, 60, start=270.0)["S"] == 40
+    assert count_rounds(improving, streams, 400, start=330.0)["S"] == 40
 
 
-def test_a_stream_that_has_ended_meanwhile_has_no_turn():
-    """Whatever was planned."""
+def test_stream_that_has_ended_loses_its_queued_round():
     improving = Improving(CONFIG)
-    streams = {"a": overlay(), "b": overlay()}
+    streams = {"a": make_overlay(), "b": make_overlay()}
     first = improving.turn(streams, 10.0)
     improving.tried(first, Improved(frozenset(), 1, 40), 10.0)
     streams.clear()

@@ -1,4 +1,4 @@
-"""Tickets and certificates are made when they are wanted, last long enough, and a chain is one node's alone."""
+"""Tests of signing, caching and renewing tickets and certificates."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class Clock:
         return self.now
 
 
-def issuing():
+def make_issuer():
     clock = Clock()
     key = TrackerKey.open(None, clock)
     keys = TrackerKeys()
@@ -30,18 +30,17 @@ def issuing():
     return Issuing(key, "S", "epoch", LIFE_S, clock, Counts()), clock, keys
 
 
-def certificate(issuer, key=KEY, publisher="p", node="n", proof=None):
+def issue_certificate(issuer, key=KEY, publisher="p", node="n", proof=None):
     proof = proof or encoded(prove("S", node, PRIVATE[KEYS.index(key)]))
     return issuer.certificate(key, proof, publisher, node, "ws://n/links")
 
 
-def chain(key=KEY, node="n"):
+def chain_id_of(key=KEY, node="n"):
     return chain_name("S", node, decoded(key)).hex()
 
 
-def test_both_ends_have_the_same_ticket():
-    """It is signed once."""
-    issuer, clock, keys = issuing()
+def test_both_ends_get_the_same_ticket_signed_once():
+    issuer, clock, keys = make_issuer()
     token = issuer.ticket("a", "b")
     assert issuer.ticket("b", "a") == token
     assert issuer._counts.signed == 1
@@ -50,9 +49,8 @@ def test_both_ends_have_the_same_ticket():
     assert said.expires == clock.now + LIFE_S
 
 
-def test_a_ticket_lasts_for_half_its_life_at_least():
-    """Whenever it is asked for."""
-    issuer, clock, keys = issuing()
+def test_ticket_is_always_valid_for_at_least_half_its_lifetime():
+    issuer, clock, keys = make_issuer()
     for _ in range(50):
         said = keys.ticket(issuer.ticket("a", "b"), clock.now)
         assert LIFE_S / 2 <= said.expires - clock.now <= LIFE_S
@@ -60,17 +58,15 @@ def test_a_ticket_lasts_for_half_its_life_at_least():
     assert issuer._counts.signed == 1 + 50 * 17 // 151
 
 
-def test_a_clock_that_was_set_back():
-    """What is good for longer than it should be is made anew."""
-    issuer, clock, keys = issuing()
+def test_ticket_is_renewed_after_the_clock_is_set_back():
+    issuer, clock, keys = make_issuer()
     issuer.ticket("a", "b")
     clock.now -= 3600
     assert keys.ticket(issuer.ticket("a", "b"), clock.now).expires == clock.now + LIFE_S
 
 
-def test_a_ticket_that_was_let_go_is_made_anew():
-    """And nothing is kept of those who are no neighbours."""
-    issuer, clock, _ = issuing()
+def test_discarded_ticket_is_signed_again():
+    issuer, clock, _ = make_issuer()
     first = issuer.ticket("a", "b")
     issuer.let_go("b", "a")
     clock.now += 1
@@ -78,95 +74,88 @@ def test_a_ticket_that_was_let_go_is_made_anew():
     issuer.let_go("x", "y")
 
 
-def test_a_certificate_is_made_anew_at_half_its_life_or_when_it_says_something_else():
-    """And else it is the same, so that nodes look at it once."""
-    issuer, clock, keys = issuing()
-    first = certificate(issuer)
-    assert certificate(issuer) == first
+def test_certificate_is_renewed_at_half_its_lifetime_or_when_its_claims_change():
+    issuer, clock, keys = make_issuer()
+    first = issue_certificate(issuer)
+    assert issue_certificate(issuer) == first
     clock.now += 100
-    other = certificate(issuer, publisher="q")
+    other = issue_certificate(issuer, publisher="q")
     assert keys.certificate(other, clock.now).publisher == "q"
     clock.now += LIFE_S / 2 + 1
-    newer = certificate(issuer, publisher="q")
+    newer = issue_certificate(issuer, publisher="q")
     assert newer != other
     assert keys.certificate(newer, clock.now).expires == clock.now + LIFE_S
-    assert issuer.origin(chain()) == "n"
+    assert issuer.origin(chain_id_of()) == "n"
 
 
-def test_nobody_has_a_certificate_of_anothers_chain():
-    """With another's key at another node, or another key at the same node, it is another chain."""
-    issuer, clock, keys = issuing()
+def test_chain_id_differs_for_each_node_and_key():
+    issuer, clock, keys = make_issuer()
     chains = {
-        keys.certificate(certificate(issuer, key, node=node), clock.now).chain.hex()
+        keys.certificate(issue_certificate(issuer, key, node=node), clock.now).chain.hex()
         for key in (KEY, OTHER)
         for node in "nm"
     }
-    assert chains == {chain(key, node) for key in (KEY, OTHER) for node in "nm"}
+    assert chains == {chain_id_of(key, node) for key in (KEY, OTHER) for node in "nm"}
     assert len(chains) == 4
 
 
-def test_who_does_not_prove_to_have_the_key_has_no_certificate():
-    """Each time that one is made anew; what the true node has goes on."""
-    issuer, clock, _ = issuing()
-    true, wrong = certificate(issuer), encoded(prove("S", "n", PRIVATE[1]))
-    assert certificate(issuer, proof=wrong) == true  # it was made before, and is known to all
-    assert certificate(issuer, proof=wrong, publisher="thief") == ""
+def test_wrong_key_proof_gets_no_new_certificate():
+    issuer, clock, _ = make_issuer()
+    true, wrong = issue_certificate(issuer), encoded(prove("S", "n", PRIVATE[1]))
+    assert issue_certificate(issuer, proof=wrong) == true  # The existing certificate is public anyway.
+    assert issue_certificate(issuer, proof=wrong, publisher="thief") == ""
     clock.now += LIFE_S / 2 + 1
     for proof in (wrong, encoded(prove("T", "n", PRIVATE[0])), encoded(prove("S", "m", PRIVATE[0]))):
-        assert certificate(issuer, proof=proof) == ""
+        assert issue_certificate(issuer, proof=proof) == ""
     assert issuer._counts.unproven == 4
-    assert issuer.origin(chain()) == "n"
-    assert certificate(issuer) not in {"", true}
+    assert issuer.origin(chain_id_of()) == "n"
+    assert issue_certificate(issuer) not in {"", true}
 
 
-def test_what_a_node_could_not_prove_is_not_verified_again(monkeypatch):
-    """Its statuses say it all the time; another proof is, and the true one is taken."""
+def test_repeated_wrong_proof_is_verified_only_once(monkeypatch):
     monkeypatch.setattr("triplewire.gates.relay.overlays.issuing._MOST_REFUSED", 2)
-    issuer, _, _ = issuing()
+    issuer, _, _ = make_issuer()
     wrong = encoded(prove("S", "n", PRIVATE[1]))
     for _ in range(10):
-        assert certificate(issuer, proof=wrong) == ""
+        assert issue_certificate(issuer, proof=wrong) == ""
     assert (issuer._counts.proofs, issuer._counts.unproven) == (1, 10)
-    assert certificate(issuer)
+    assert issue_certificate(issuer)
     assert issuer._counts.proofs == 2
     for node in "mop":
-        assert certificate(issuer, node=node, proof=wrong) == ""
+        assert issue_certificate(issuer, node=node, proof=wrong) == ""
     assert [*issuer._refused] == ["o", "p"]
     assert issuer._counts.proofs == 5
 
 
-def test_a_node_has_so_many_chains_at_a_time():
-    """Others are not held up by it."""
-    issuer, clock, _ = issuing()
+def test_chains_per_node_are_limited():
+    issuer, clock, _ = make_issuer()
     for key in KEYS[:64]:
-        assert certificate(issuer, key)
-    assert certificate(issuer, KEYS[64]) == ""
-    assert certificate(issuer, KEYS[65], node="m")
+        assert issue_certificate(issuer, key)
+    assert issue_certificate(issuer, KEYS[64]) == ""
+    assert issue_certificate(issuer, KEYS[65], node="m")
     clock.now += LIFE_S + LEEWAY_S
-    assert certificate(issuer, KEYS[64])
-    assert issuer.origin(chain(KEYS[0])) is None
+    assert issue_certificate(issuer, KEYS[64])
+    assert issuer.origin(chain_id_of(KEYS[0])) is None
 
 
-def test_a_clock_that_was_ahead_holds_up_no_chains():
-    """Chains that expire in a year, as it seemed, are let go of, so that who restarts has room for others."""
-    issuer, clock, _ = issuing()
+def test_certificates_from_a_clock_that_was_ahead_do_not_block_new_ones():
+    issuer, clock, _ = make_issuer()
     clock.now += 365 * 86_400
     for key in KEYS[:64]:
-        assert certificate(issuer, key)
+        assert issue_certificate(issuer, key)
     clock.now -= 365 * 86_400
-    assert certificate(issuer, KEYS[64])
-    assert certificate(issuer, KEYS[64])
+    assert issue_certificate(issuer, KEYS[64])
+    assert issue_certificate(issuer, KEYS[64])
 
 
-def test_the_chains_of_all_are_so_many_and_no_more(monkeypatch):
-    """Who comes under other names again and again displaces the oldest; who is there has its own anew."""
+def test_chains_per_stream_are_limited_by_evicting_the_oldest(monkeypatch):
     monkeypatch.setattr("triplewire.gates.relay.overlays.issuing._MOST_CHAINS_OF_ALL", 100)
-    issuer, _, _ = issuing()
-    assert certificate(issuer)
+    issuer, _, _ = make_issuer()
+    assert issue_certificate(issuer)
     for number in range(1, 1000):
-        assert certificate(issuer, node=f"n{number}")
+        assert issue_certificate(issuer, node=f"n{number}")
         if number % 50 == 0:
-            assert certificate(issuer)
-            assert issuer.origin(chain()) == "n"
+            assert issue_certificate(issuer)
+            assert issuer.origin(chain_id_of()) == "n"
     assert len(issuer._chains) <= 100
     assert sum(issuer._held.values()) == len(issuer._chains)

@@ -1,4 +1,4 @@
-"""Fastest ways, against Bellman and Ford, and the figures that are made of them."""
+"""Tests of shortest routes, compared with Bellman-Ford, and of the delay statistics."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from triplewire.gates.relay.overlays.paths import Figures, Route, fastest, figur
 LINE = {"a": ["b"], "b": ["a", "c"], "c": ["b"], "lone": []}
 
 
-def one(here, there):
+def unit_delay(here, there):
     return 1.0
 
 
-def by_relaxing(links, source, hop_ms):
-    """Bellman and Ford: every link, as often as there are nodes."""
+def bellman_ford(links, source, hop_ms):
+    """Return the shortest delays from `source`, by relaxing every link once for each node."""
     delays = {source: 0.0}
     for _ in links:
         for node, peers in links.items():
@@ -38,10 +38,9 @@ def graphs(draw):
 
 
 @given(graphs(), st.sampled_from([0.0, 0.5, 20.0]))
-def test_no_way_is_faster(links, hop_ms):
-    """And none is made up: each leads over links, and takes as long as they do."""
+def test_routes_agree_with_bellman_ford_and_follow_real_links(links, hop_ms):
     routes = fastest(links.__getitem__, lambda a, b: links[a][b], "0", hop_ms)
-    expected = by_relaxing(links, "0", hop_ms)
+    expected = bellman_ford(links, "0", hop_ms)
 
     assert {node: route.delay_ms for node, route in routes.items()} == pytest.approx(expected)
     for node, route in routes.items():
@@ -52,8 +51,7 @@ def test_no_way_is_faster(links, hop_ms):
     assert [route.delay_ms for route in routes.values()] == sorted(expected.values())
 
 
-def test_a_way_back_may_be_slower():
-    """Delays have a direction."""
+def test_delays_may_differ_by_direction():
     delays = {("a", "b"): 1.0, ("b", "a"): 5.0}
     there = fastest(lambda node: "ab".replace(node, ""), lambda a, b: delays[a, b], "a")
     back = fastest(lambda node: "ab".replace(node, ""), lambda a, b: delays[a, b], "b")
@@ -62,9 +60,8 @@ def test_a_way_back_may_be_slower():
     assert back["a"].delay_ms == 5.0
 
 
-def test_what_is_not_reached_has_no_way():
-    """No route, no way and no hops."""
-    routes = fastest(LINE.__getitem__, one, "a", 0.5)
+def test_unreachable_node_has_no_route():
+    routes = fastest(LINE.__getitem__, unit_delay, "a", 0.5)
 
     assert "lone" not in routes
     assert way(routes, "lone") == []
@@ -72,21 +69,19 @@ def test_what_is_not_reached_has_no_way():
     assert hops(LINE.__getitem__, "a") == {"a": 0, "b": 1, "c": 2}
 
 
-def test_figures_are_of_ordered_pairs_that_reach_each_other():
-    """Four at one link, two at two; each link takes 1 ms and the relay 0.5."""
-    found = figures(list(LINE), LINE.__getitem__, one, 0.5)
+def test_statistics_cover_ordered_pairs_of_connected_nodes():
+    """Four pairs are one link apart and two are two apart. A link takes 1 ms, and forwarding 0.5 ms."""
+    found = figures(list(LINE), LINE.__getitem__, unit_delay, 0.5)
 
     assert found == Figures(mean_ms=2.0, p50_ms=1.5, p99_ms=3.0, most_ms=3.0, diameter_hops=2, pairs=6)
 
 
 @pytest.mark.parametrize("nodes", [[], ["lone"]])
-def test_without_a_pair_all_is_nothing(nodes):
-    """And nobody divides by it."""
-    assert figures(nodes, LINE.__getitem__, one) == Figures(0.0, 0.0, 0.0, 0.0, 0, 0)
+def test_statistics_are_zero_without_any_pair(nodes):
+    assert figures(nodes, LINE.__getitem__, unit_delay) == Figures(0.0, 0.0, 0.0, 0.0, 0, 0)
 
 
-def test_some_sources_are_nearly_as_good_as_all():
-    """The same seed takes the same ones."""
+def test_sampled_statistics_are_reproducible_and_close_to_the_full_ones():
     rng = random.Random(1)
     ring = {str(at): {str((at + by) % 60): rng.uniform(1, 9) for by in (-7, -1, 1, 7)} for at in range(60)}
 
@@ -103,8 +98,7 @@ def test_some_sources_are_nearly_as_good_as_all():
 
 
 @given(st.lists(st.integers(0, 99), min_size=1), st.sampled_from([0.0, 0.01, 0.5, 0.99, 1.0]))
-def test_a_quantile_is_the_least_that_enough_are_not_above(values, share):
-    """As by its definition."""
+def test_quantile_matches_its_definition(values, share):
     ordered = sorted(values)
     expected = next(v for v in ordered if sum(o <= v for o in ordered) >= share * len(ordered) - 1e-9)
     assert quantile(ordered, share) == expected

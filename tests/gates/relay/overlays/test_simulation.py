@@ -1,4 +1,4 @@
-"""What the tracker's overlays are worth, on delays that were measured between 16 regions, with up to 2,048 nodes."""
+"""Simulations of overlay quality with up to 2,048 nodes, using delays that were measured between 16 regions."""
 
 from __future__ import annotations
 
@@ -12,37 +12,35 @@ from triplewire.gates.relay.overlays.paths import quantile
 
 pytestmark = pytest.mark.slow
 
-MANY = 2048
+LARGE_NODE_COUNT = 2048
 
 
 @cache
-def many():
-    return built(Regions(MANY, seed=5), choice="detour", seed=5)
+def large_overlay():
+    return built(Regions(LARGE_NODE_COUNT, seed=5), choice="detour", seed=5)
 
 
 def mean(values):
     return sum(values) / len(values)
 
 
-def test_two_thousand_nodes_hear_each_other_about_as_fast_as_without_an_overlay():
-    """With four links each, half a millisecond for each hop, and a region's name as all that is known."""
-    measured = many().measured(sources=128)
+def test_large_overlay_is_nearly_as_fast_as_unicast():
+    """The tracker knows only region labels. Each node has four links, and forwarding takes 0.5 ms."""
+    measured = large_overlay().measured(sources=128)
 
     assert measured.mean_ms <= 75
     assert measured.p99_ms <= 170
-    assert measured.mean_ms <= 1.12 * mean(many().world.unicast_ms())
+    assert measured.mean_ms <= 1.12 * mean(large_overlay().world.unicast_ms())
 
 
-def test_no_node_is_much_worse_off_than_without_an_overlay():
-    """What spread is left is geography."""
-    means, unicast = many().measured(sources=128).means_ms, many().world.unicast_means_ms()
+def test_spread_of_node_delays_is_close_to_that_of_unicast():
+    means, unicast = large_overlay().measured(sources=128).means_ms, large_overlay().world.unicast_means_ms()
     spread = quantile(means, 0.95) / quantile(means, 0.05)
     assert spread <= 1.1 * quantile(unicast, 0.95) / quantile(unicast, 0.05)
 
 
 @pytest.mark.parametrize(("count", "tries", "rdp"), [(16, 160, 1.2), (64, 192, 1.12)])
-def test_a_small_network_becomes_as_good_by_exchanging_links(count, tries, rdp):
-    """With what regions and links tell; each of three."""
+def test_link_exchanges_bring_a_small_overlay_close_to_unicast(count, tries, rdp):
     for seed in range(3):
         world = Regions(count, seed=seed)
         tracker = built(world, knows="reports", seed=seed)
@@ -53,8 +51,8 @@ def test_a_small_network_becomes_as_good_by_exchanging_links(count, tries, rdp):
 
 
 @pytest.mark.parametrize("choice", ["detour", "uniform"])
-def test_what_the_tracker_believes_is_what_an_item_takes(choice):
-    """It has half round trips, and delays differ by direction; the mean is within 3.5 %, and that of most nodes is."""
+def test_estimated_delays_match_simulated_flooding(choice):
+    """The tracker only knows half round trips, while true delays differ by direction."""
     tracker = built(Regions(128, seed=2), knows="reports", choice=choice)
     estimate, neighbours, true = tracker.estimate(), tracker.neighbours(), []
     for source in tracker.world.nodes:
@@ -65,9 +63,8 @@ def test_what_the_tracker_believes_is_what_an_item_takes(choice):
     assert estimate.p99_ms == pytest.approx(quantile(sorted(true), 0.99), rel=0.05)
 
 
-def test_survivors_still_hear_each_other():
-    """A fifth of all is gone at once, or a whole region, and nobody has mended anything."""
-    tracker, rng = many(), random.Random(1)
+def test_overlay_stays_connected_after_losing_a_fifth_or_a_region():
+    tracker, rng = large_overlay(), random.Random(1)
     nodes, neighbours = tracker.world.nodes, tracker.neighbours()
     alive = rng.sample(nodes, len(nodes) * 4 // 5)
     assert largest_part(alive, neighbours) >= 0.997 * len(alive)
@@ -76,8 +73,7 @@ def test_survivors_still_hear_each_other():
         assert largest_part(alive, neighbours) >= 0.995 * len(alive)
 
 
-def test_it_lasts():
-    """Every node is replaced four times over: whole at each step, all slots taken, and as fast as in the beginning."""
+def test_overlay_stays_connected_and_fast_under_churn():
     world, rng = Regions(256, seed=3), random.Random(3)
     tracker = built(world, knows="reports", seed=3)
     before, after = tracker.measured().mean_ms, []
@@ -93,8 +89,7 @@ def test_it_lasts():
     assert mean(after) <= 1.05 * before
 
 
-def test_most_honest_nodes_hear_all_beside_many_who_pass_nothing_on():
-    """A fifth of 64 is silent; who is left out is found by its gaps."""
+def test_honest_nodes_get_nearly_all_events_when_a_fifth_does_not_forward():
     missed = total = 0
     for seed in range(5):
         world, rng = Regions(64, seed=seed), random.Random(seed)

@@ -1,4 +1,4 @@
-"""Who is linked with whom: newcomers, leavers, restarts, links that can't be made, and exchanges."""
+"""Tests of the topology: joins, leaves, restarts, blocked pairs and link exchanges."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ from triplewire.gates.relay.overlays.exchanges import Most
 from triplewire.gates.relay.overlays.topology import REFUSED, Topology
 
 
-def far(here, there):
-    """Nothing is known: all are as far."""
+def uniform_delay(here, there):
+    """Return the same delay for all pairs."""
     return 70.0
 
 
-def by_region(here, there):
-    """Names begin with their region."""
+def delay_by_region(here, there):
+    """Return the delay between two nodes whose names start with their region."""
     return 0.1 if here[0] == there[0] else 70.0
 
 
-def joined(count, between=far, **how):
-    topology = Topology(between, **how)
+def make_topology(count, between=uniform_delay, **options):
+    topology = Topology(between, **options)
     for number in range(count):
         topology.join(f"n{number}")
     return topology
@@ -37,8 +37,8 @@ def links_of(topology):
     return {frozenset((a, b)) for a in topology for b in topology.neighbours(a)}
 
 
-def check(topology, degree=4):
-    """Simple, connected, symmetrical, and every slot taken that can be."""
+def check_invariants(topology, degree=4):
+    """Check that the graph is simple, connected and symmetric, and that all possible slots are filled."""
     count = len(topology)
     for node in topology:
         peers = topology.neighbours(node)
@@ -50,49 +50,47 @@ def check(topology, degree=4):
     assert largest_part(topology, topology.neighbours) == count
 
 
-def matched(nodes, linked):
-    """Whether all of them can be paired without those who are linked."""
+def has_perfect_matching(nodes, linked):
+    """Return whether the nodes can all be paired without using a pair that is already linked."""
     if not nodes:
         return True
     first, *others = nodes
     return any(
-        frozenset((first, other)) not in linked and matched([n for n in others if n != other], linked)
+        frozenset((first, other)) not in linked
+        and has_perfect_matching([n for n in others if n != other], linked)
         for other in others
     )
 
 
 @pytest.mark.parametrize("count", range(6))
-def test_a_few_are_linked_with_all(count):
-    """Up to one more than the degree."""
-    topology = joined(count)
+def test_small_overlay_is_a_complete_graph(count):
+    topology = make_topology(count)
     assert len(topology) == count
     assert links_of(topology) == {frozenset(pair) for pair in combinations(topology, 2)}
 
 
 @pytest.mark.parametrize("degree", [2, 3, 4, 5, 6, 7])
 @pytest.mark.parametrize("choice", ["detour", "uniform"])
-def test_every_slot_is_taken_while_nodes_come_and_go(degree, choice):
-    """All the way up, through replacements, and down to nobody."""
+def test_all_slots_stay_filled_while_nodes_join_and_leave(degree, choice):
     rng = random.Random(degree)
-    topology = Topology(by_region, degree=degree, choice=choice, seed=7)
+    topology = Topology(delay_by_region, degree=degree, choice=choice, seed=7)
     names = [f"{rng.choice('abc')}{number}" for number in range(60)]
     for name in names[:40]:
         topology.join(name)
-        check(topology, degree)
+        check_invariants(topology, degree)
     for name in names[40:]:
         topology.leave(rng.choice(list(topology)))
-        check(topology, degree)
+        check_invariants(topology, degree)
         topology.join(name)
-        check(topology, degree)
+        check_invariants(topology, degree)
     while len(topology):
         topology.leave(rng.choice(list(topology)))
-        check(topology, degree)
+        check_invariants(topology, degree)
 
 
 @pytest.mark.parametrize("choice", ["detour", "uniform"])
 @pytest.mark.slow
-def test_joins_and_leaves_among_two_thousand_nodes_affect_few(choice):
-    """At most the newcomer and four others; a leave tells four, and two more only where no pairs can be made."""
+def test_join_or_leave_in_a_large_overlay_changes_few_nodes(choice):
     world = Regions(2048)
     tracker = built(world, choice=choice)
 
@@ -104,21 +102,20 @@ def test_joins_and_leaves_among_two_thousand_nodes_affect_few(choice):
         linked = links_of_among(topology, peers)
         world.take_over(f"new-{number}", gone)
         changed = tracker.leave(gone)
-        assert changed == 4 or not matched(sorted(peers), linked)
+        assert changed == 4 or not has_perfect_matching(sorted(peers), linked)
         assert changed <= 8
         told[changed] += 1
         assert tracker.join(f"new-{number}") == 5
     assert told[4] >= 480
-    check(topology)
+    check_invariants(topology)
 
 
 def links_of_among(topology, nodes):
     return {frozenset((a, b)) for a in nodes for b in topology.neighbours(a) & nodes}
 
 
-def test_a_join_answers_whose_lists_changed():
-    """And only these: nobody else's list is other than before."""
-    topology = joined(30)
+def test_join_and_leave_return_exactly_the_changed_nodes():
+    topology = make_topology(30)
     before = {node: topology.neighbours(node) for node in topology}
     changed = topology.join("new")
     assert changed == {"new"} | {node for node in before if topology.neighbours(node) != before[node]}
@@ -131,9 +128,8 @@ def test_a_join_answers_whose_lists_changed():
     assert topology.neighbours("new") == frozenset()
 
 
-def test_the_first_one_is_told_that_it_is_alone():
-    """It is among those who are told, as always."""
-    topology = Topology(far)
+def test_first_node_is_reported_as_changed():
+    topology = Topology(uniform_delay)
     assert topology.join("first") == {"first"}
     assert topology.leave("first") == frozenset()
 
@@ -155,8 +151,7 @@ print([(n, sorted(t.neighbours(n))) for n in t])
 """
 
 
-def test_the_same_seed_and_calls_make_the_same_overlay_in_every_process():
-    """Whatever order a set of strings has there."""
+def test_same_seed_builds_the_same_overlay_under_any_hash_seed():
     answers = {
         subprocess.run(
             [sys.executable, "-c", PROGRAM],
@@ -171,16 +166,15 @@ def test_the_same_seed_and_calls_make_the_same_overlay_in_every_process():
     assert len(answers.pop()) > 1000
 
 
-def test_another_seed_makes_another_overlay():
-    """Or there would be nothing random in it."""
-    assert links_of(joined(30, seed=1)) != links_of(joined(30, seed=2))
+def test_different_seeds_build_different_overlays():
+    assert links_of(make_topology(30, seed=1)) != links_of(make_topology(30, seed=2))
 
 
-def test_the_published_choice_links_all_pairs_alike():
-    """Over 600 overlays of 12, each pair 4/11 of the times: within five standard deviations; early joiners are no exception."""
+def test_uniform_choice_links_all_pairs_equally_often():
+    """In 600 overlays of 12 nodes, each pair is linked 4/11 of the time, within five standard deviations."""
     runs = 600
     counts = Counter(
-        link for seed in range(runs) for link in links_of(joined(12, seed=seed, choice="uniform"))
+        link for seed in range(runs) for link in links_of(make_topology(12, seed=seed, choice="uniform"))
     )
     expected = runs * 4 / 11
     deviation = (runs * 4 / 11 * 7 / 11) ** 0.5
@@ -188,9 +182,8 @@ def test_the_published_choice_links_all_pairs_alike():
     assert all(abs(count - expected) < 5 * deviation for count in counts.values())
 
 
-def test_near_ones_are_linked_more_often_and_regions_stay_together():
-    """Most links stay in their region, and some leave each."""
-    topology = Topology(by_region)
+def test_most_links_stay_in_their_region_and_every_region_has_outside_links():
+    topology = Topology(delay_by_region)
     for number in range(300):
         topology.join(f"{'abcdef'[number % 6]}{number}")
     links = links_of(topology)
@@ -199,18 +192,17 @@ def test_near_ones_are_linked_more_often_and_regions_stay_together():
     assert {region for link in crossing for region in (node[0] for node in link)} == set("abcdef")
 
 
-def restarted(topology, **how):
-    return Topology(by_region, seed=99, **how)
+def make_restarted(topology, **how):
+    return Topology(delay_by_region, seed=99, **how)
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_after_a_restart_links_are_kept(seed):
-    """In whatever order reports come, and where a few say nothing and one reports links to unknown nodes."""
-    old = Topology(by_region, seed=seed)
+def test_reported_links_survive_a_restart(seed):
+    old = Topology(delay_by_region, seed=seed)
     rng = random.Random(seed)
     for number in range(200):
         old.join(f"{rng.choice('abcdefgh')}{number}")
-    new = restarted(old)
+    new = make_restarted(old)
     nodes = list(old)
     rng.shuffle(nodes)
     for node in nodes[4:]:
@@ -219,26 +211,24 @@ def test_after_a_restart_links_are_kept(seed):
         new.adopt(node, [])
     changed = new.settle()
 
-    check(new)
+    check_invariants(new)
     kept = links_of(old) & links_of(new)
     assert len(kept) == len(links_of(old))
-    # Those who said nothing have links again, and the others have lost one that there is not.
+    # Nodes that reported nothing have links again, and the others have lost their link to an unknown node.
     assert changed == set(nodes)
 
 
-def test_whoever_reported_what_it_has_is_told_nothing():
-    """A restart of the tracker changes nothing where all is well."""
-    old = joined(50)
-    new = restarted(old)
+def test_restart_with_complete_reports_changes_no_node():
+    old = make_topology(50)
+    new = make_restarted(old)
     for node in old:
         new.adopt(node, sorted(old.neighbours(node)))
     assert new.settle() == frozenset()
     assert links_of(new) == links_of(old)
 
 
-def test_what_waits_for_a_node_is_dropped_when_it_is_settled():
-    """Until then links are waited for, whoever reports them first; none is made before."""
-    topology = Topology(far)
+def test_adopted_links_are_created_only_by_repair():
+    topology = Topology(uniform_delay)
     topology.adopt("a", ["b", "c"])
     topology.adopt("b", [])
     assert topology.neighbours("a") == frozenset()
@@ -251,10 +241,9 @@ def test_what_waits_for_a_node_is_dropped_when_it_is_settled():
 
 
 @pytest.mark.parametrize("is_first", [True, False])
-def test_a_false_report_costs_nobody_a_link(is_first):
-    """Not even where the liar is the first to report, and names everybody."""
-    old = joined(40)
-    new = restarted(old)
+def test_false_report_displaces_no_real_link(is_first):
+    old = make_topology(40)
+    new = make_restarted(old)
     reports = [(node, old.neighbours(node)) for node in old]
     reports.insert(0 if is_first else len(reports), ("liar", list(old)))
     for node, reported in reports:
@@ -262,17 +251,16 @@ def test_a_false_report_costs_nobody_a_link(is_first):
         assert all(len(new.neighbours(peer)) <= 4 for peer in new)
     new.settle()
 
-    check(new)
-    # The liar comes like any newcomer: in between two links.
+    check_invariants(new)
+    # The liar joins like any new node, by insertion into two links.
     assert len(links_of(old) - links_of(new)) == 2
 
 
-def test_who_lies_in_the_middle_of_a_streams_life_takes_nobodys_links():
-    """Some of those who are there tell what they have, others do not come to it, and four name one victim."""
+def test_false_reports_in_a_running_overlay_cannot_target_a_victim():
     beside = 0
     for seed in range(40):
         rng = random.Random(seed)
-        topology = Topology(by_region, seed=seed)
+        topology = Topology(delay_by_region, seed=seed)
         nodes = [f"{'abc'[number % 3]}{number}" for number in range(24)]
         for node in nodes:
             topology.join(node)
@@ -284,40 +272,37 @@ def test_who_lies_in_the_middle_of_a_streams_life_takes_nobodys_links():
                 topology.adopt(node, sorted(topology.neighbours(node)))
         topology.settle()
 
-        check(topology)
-        # Each liar comes like any newcomer: in between two links that it does not choose
+        check_invariants(topology)
+        # Each liar is inserted into two links that it does not choose.
         assert len(before - links_of(topology)) <= 2 * 4
         beside += sum(node.startswith("liar") for node in topology.neighbours(victim))
-    # 4 of 27 would be beside anybody; were they believed, 2 would be beside the victim each time
+    # By chance, 4 of 27 neighbors are liars. If their reports counted, the victim would have 2 each time.
     assert beside <= 40
 
 
-def test_who_is_alone_comes_like_a_newcomer():
-    """Two hundred that report nothing are linked as if they had come one after another."""
-    topology = Topology(by_region, seed=3)
+def test_nodes_that_report_no_links_are_placed_like_new_nodes():
+    topology = Topology(delay_by_region, seed=3)
     for number in range(200):
         topology.adopt(f"{'abcd'[number % 4]}{number}", [])
     assert topology.settle() == set(topology)
-    check(topology)
+    check_invariants(topology)
     crossing = [link for link in links_of(topology) if len({node[0] for node in link}) == 2]
     assert len(crossing) < len(links_of(topology)) / 3
 
 
-def test_settling_connects_what_is_apart():
-    """Two rings of which nobody has a slot free."""
-    topology = Topology(far, degree=2)
+def test_repair_connects_components_without_free_slots():
+    topology = Topology(uniform_delay, degree=2)
     for ring in ("abcd", "efgh"):
         for at, node in enumerate(ring):
             topology.adopt(node, [ring[at - 1], ring[(at + 1) % 4]])
     assert topology.settle()
-    check(topology, 2)
+    check_invariants(topology, 2)
     assert len(links_of(topology)) == 8
 
 
 @pytest.mark.parametrize("degree", [3, 4])
-def test_a_link_that_cannot_be_made_is_not_asked_for_again(degree):
-    """Both get others, at most two more hear of it, and all slots are taken; until it is forgiven."""
-    topology = joined(30, degree=degree)
+def test_blocked_pair_gets_other_neighbors_and_stays_apart(degree):
+    topology = make_topology(30, degree=degree)
     for node in list(topology):
         peer = min(topology.neighbours(node))
         changed = topology.refuse(node, peer)
@@ -325,16 +310,15 @@ def test_a_link_that_cannot_be_made_is_not_asked_for_again(degree):
         assert peer not in topology.neighbours(node)
         topology.leave("n29" if node != "n29" else "n28")
         assert peer not in topology.neighbours(node)
-        check(topology, degree)
+        check_invariants(topology, degree)
         topology.forgive(peer, node)
         topology.join("n29")
         topology.join("n28")
-        check(topology, degree)
+        check_invariants(topology, degree)
 
 
-def test_two_who_refused_each_other_are_paired_when_it_is_forgiven():
-    """There is nobody else."""
-    topology = joined(2)
+def test_only_two_nodes_are_linked_again_after_unblocking():
+    topology = make_topology(2)
     assert topology.refuse("n0", "n1") == {"n0", "n1"}
     assert topology.settle() == frozenset()
     assert topology.neighbours("n0") == frozenset()
@@ -342,9 +326,8 @@ def test_two_who_refused_each_other_are_paired_when_it_is_forgiven():
     assert topology.settle() == {"n0", "n1"}
 
 
-def test_refusing_what_is_no_link_changes_nothing():
-    """It is remembered; of oneself and of strangers it is not."""
-    topology = joined(2)
+def test_blocking_oneself_or_an_unknown_node_changes_nothing():
+    topology = make_topology(2)
     assert topology.refuse("n0", "n0") == frozenset()
     assert topology.refuse("n0", "nobody") == frozenset()
     topology.leave("n1")
@@ -352,9 +335,8 @@ def test_refusing_what_is_no_link_changes_nothing():
     assert topology.neighbours("n0") == {"n1"}
 
 
-def test_so_many_refusals_are_remembered_and_no_more():
-    """The oldest are forgiven, on both sides."""
-    topology = joined(REFUSED + 20, degree=2)
+def test_oldest_blocks_of_a_node_are_lifted_beyond_the_limit():
+    topology = make_topology(REFUSED + 20, degree=2)
     for number in range(1, REFUSED + 20):
         topology.refuse("n0", f"n{number}")
         assert topology.neighbours("n0") or number > REFUSED - 2
@@ -365,8 +347,7 @@ def test_so_many_refusals_are_remembered_and_no_more():
     assert topology.neighbours("n0")
 
 
-def test_an_exchange_is_kept_where_delays_become_less():
-    """All nodes keep their degree, four hear of each, and in the end all is much faster."""
+def test_exchanges_keep_the_degree_and_lower_the_mean_delay():
     world = Regions(32, seed=4)
     tracker = built(world, choice="uniform", knows="delays")
     before = tracker.figures().mean_ms
@@ -375,7 +356,7 @@ def test_an_exchange_is_kept_where_delays_become_less():
         changed = tracker.topology.improve().changed
         assert len(changed) in {0, 4}
         if changed:
-            check(tracker.topology)
+            check_invariants(tracker.topology)
             assert tracker.figures().mean_ms < mean_ms
         else:
             assert tracker.figures().mean_ms == pytest.approx(mean_ms)
@@ -383,31 +364,27 @@ def test_an_exchange_is_kept_where_delays_become_less():
 
 
 @pytest.mark.parametrize("count", range(6))
-def test_where_all_are_linked_nothing_can_be_exchanged(count):
-    """There is no other link to be had."""
-    assert joined(count).improve(most=Most(5)).changed == frozenset()
+def test_complete_graph_has_no_exchanges(count):
+    assert make_topology(count).improve(most=Most(5)).changed == frozenset()
 
 
-def test_a_larger_network_is_judged_from_some_nodes():
-    """It stays whole, and becomes no slower."""
+def test_exchanges_evaluated_from_a_sample_improve_a_large_overlay():
     world = Regions(100, seed=4)
     tracker = built(world, choice="uniform", knows="delays")
     before = tracker.figures().mean_ms
     for _ in range(10):
         tracker.topology.improve(most=Most(2))
-    check(tracker.topology)
+    check_invariants(tracker.topology)
     assert tracker.figures().mean_ms < before
 
 
 @pytest.mark.parametrize("wrong", [{"degree": 1}, {"sampled": 0}, {"choice": "best"}])
-def test_what_makes_no_overlay_is_refused(wrong):
-    """With what is possible."""
-    with pytest.raises(ValueError, match="a degree from 2 on"):
-        Topology(far, **wrong)
+def test_invalid_topology_options_are_refused(wrong):
+    with pytest.raises(ValueError, match="degree"):
+        Topology(uniform_delay, **wrong)
 
 
-def test_leaving_between_adopting_and_settling():
-    """Slots stay free for what is still to be reported."""
+def test_leave_before_repair_keeps_slots_free_for_later_reports():
     nodes = [f"n{number:02}" for number in range(32)]
     first = Topology(lambda _, __: 1.0, seed=1)
     for node in nodes:

@@ -1,4 +1,4 @@
-"""Any sequence of calls keeps the overlay whole, and what it answers is what changed."""
+"""Stateful property test: any sequence of calls keeps the topology's invariants and reports every change."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from triplewire.gates.relay.overlays.topology import Topology
 names = st.integers(0, 13).map(lambda number: f"{'abc'[number % 3]}{number}")
 
 
-def between(here, there):
+def delay_by_region(here, there):
     return 0.1 if here[0] == there[0] else 40.0 + 10 * abs(ord(here[0]) - ord(there[0]))
 
 
-class Overlay(RuleBasedStateMachine):
-    """Beside it: who is there, what lists were told, and who was refused to whom.
+class TopologyMachine(RuleBasedStateMachine):
+    """Runs random calls on a topology, and tracks the neighbors that each node would have been told.
 
-    Told lists are what nodes would have.  A list that changed without anybody being told of it is found by that.
+    A change that the topology does not report makes these differ from the real neighbors.
     """
 
     @initialize(
@@ -29,7 +29,7 @@ class Overlay(RuleBasedStateMachine):
     )
     def begin(self, degree, choice, seed):
         self.degree = degree
-        self.topology = Topology(between, degree=degree, choice=choice, seed=seed, sampled=4)
+        self.topology = Topology(delay_by_region, degree=degree, choice=choice, seed=seed, sampled=4)
         self.told = {}
         self.refused = set()
         self.is_adopting = False
@@ -114,12 +114,12 @@ class Overlay(RuleBasedStateMachine):
             assert largest_part(topology, topology.neighbours) == count
 
 
-TestOverlay = Overlay.TestCase
+TestOverlay = TopologyMachine.TestCase
 TestOverlay.settings = settings(max_examples=examples(100), stateful_step_count=30, deadline=None)
 
 
-def test_few_nodes_are_all_linked_where_fewer_are_sampled():
-    topology = Topology(between, degree=6, seed=1, sampled=4)
+def test_small_overlay_is_complete_even_with_a_small_sample_size():
+    topology = Topology(delay_by_region, degree=6, seed=1, sampled=4)
     for node in ("a6", "a0", "c2", "c5", "b1", "a3", "b4"):
         topology.join(node)
     assert {len(topology.neighbours(node)) for node in topology} == {6}

@@ -1,45 +1,42 @@
-"""Pairs that can't be linked are given up, and nobody can choose neighbours by saying so."""
+"""Tests of blocking pairs that cannot link, and of the limits that keep a node from choosing its neighbors that way."""
 
 from __future__ import annotations
 
 from triplewire.gates.relay.overlays.unlinked import Unlinked
 
-AFTER_S, FORGIVE_S, MOST = 10.0, 60.0, 3
+AFTER_S, FORGIVE_S, BURST = 10.0, 60.0, 3
 
 
-def unlinked():
-    return Unlinked(AFTER_S, FORGIVE_S, MOST)
+def make_detector():
+    return Unlinked(AFTER_S, FORGIVE_S, BURST)
 
 
-def part(found, one, other, now):
-    """Both say that they could not reach each other; whether they are given up."""
+def report_mutually_unreachable(detector, one, other, now):
+    """Let both nodes report twice that they cannot reach each other, and return whether the pair is blocked."""
     given_up = [
-        found.heard(here, [there], {there: None}, now) for here, there in 2 * [(one, other), (other, one)]
+        detector.heard(here, [there], {there: None}, now) for here, there in 2 * [(one, other), (other, one)]
     ]
     return any(given_up)
 
 
-def test_a_pair_that_can_not_be_reached_is_given_up_at_once():
-    """Where one end has tried, and the other has no link either; not by one status alone."""
-    found = unlinked()
+def test_unreachable_pair_is_blocked_after_two_reports():
+    found = make_detector()
     assert found.heard("a", ["b"], {"b": None}, 0.0) == []
     assert found.heard("b", ["a"], {}, 0.1) == []
     assert found.heard("a", ["b"], {"b": None}, 0.2) == ["b"]
-    assert found.heard("b", ["a"], {}, 0.3) == []  # it was forgotten at both ends
+    assert found.heard("b", ["a"], {}, 0.3) == []  # The reports of both ends were cleared.
 
 
-def test_a_link_that_broke_has_time_to_come_back():
-    """Both lack it, and neither has given up."""
-    found = unlinked()
+def test_broken_link_is_blocked_only_after_the_timeout():
+    found = make_detector()
     for now in (0.0, 3.0, 6.0, 9.0):
         assert found.heard("a", ["b"], {}, now) == []
         assert found.heard("b", ["a"], {}, now) == []
     assert found.heard("a", ["b"], {}, 10.0) == ["b"]
 
 
-def test_a_link_that_came_back_is_as_new():
-    """What was before is forgotten."""
-    found = unlinked()
+def test_recovered_link_resets_the_timeout():
+    found = make_detector()
     found.heard("a", ["b"], {}, 0.0)
     found.heard("b", ["a"], {}, 0.0)
     found.heard("a", ["b"], {"b": 1.0}, 9.0)
@@ -47,9 +44,8 @@ def test_a_link_that_came_back_is_as_new():
     assert found.heard("a", ["b"], {}, 12.0) == []
 
 
-def test_one_end_alone_is_believed_later():
-    """Twice as long where it has not tried in vain."""
-    found = unlinked()
+def test_one_sided_report_takes_longer_to_block_a_pair():
+    found = make_detector()
     for now in (0.0, 5.0, 10.0, 15.0):
         assert found.heard("a", ["b"], {}, now) == []
     assert found.heard("a", ["b"], {}, 20.0) == ["b"]
@@ -58,9 +54,8 @@ def test_one_end_alone_is_believed_later():
     assert found.heard("c", ["b"], {"b": None}, 10.0) == ["b"]
 
 
-def test_one_end_alone_is_believed_some_times():
-    """And then once in half a minute."""
-    found = unlinked()
+def test_one_sided_reports_are_rate_limited():
+    found = make_detector()
     peers = ["b", "c", "d", "e"]
     said = dict.fromkeys(peers)
     assert found.heard("a", peers, said, 0.0) == []
@@ -69,29 +64,26 @@ def test_one_end_alone_is_believed_some_times():
     assert found.heard("a", ["e", "f"], {"e": None, "f": None}, AFTER_S + 30.0) == ["e"]
 
 
-def test_what_both_ends_say_is_believed_some_times():
-    """It counts for both, as neither is known to be at fault; who has used up what it may keeps its neighbours, and others do not."""
-    found = unlinked()
-    assert all(part(found, "a", peer, 0.0) for peer in "bcd")
-    assert not part(found, "a", "e", 1.0)
-    assert not part(found, "e", "a", 20.0)
-    assert all(part(found, "e", peer, 20.0) for peer in "fb")
-    assert part(found, "e", "a", 30.0)
-    assert not part(found, "a", "c", 31.0)
-    assert not part(found, "e", "c", 31.0)
+def test_mutual_reports_count_against_the_limits_of_both_nodes():
+    found = make_detector()
+    assert all(report_mutually_unreachable(found, "a", peer, 0.0) for peer in "bcd")
+    assert not report_mutually_unreachable(found, "a", "e", 1.0)
+    assert not report_mutually_unreachable(found, "e", "a", 20.0)
+    assert all(report_mutually_unreachable(found, "e", peer, 20.0) for peer in "fb")
+    assert report_mutually_unreachable(found, "e", "a", 30.0)
+    assert not report_mutually_unreachable(found, "a", "c", 31.0)
+    assert not report_mutually_unreachable(found, "e", "c", 31.0)
 
 
-def test_who_leaves_and_comes_back_is_not_believed_more_often():
-    """Others could be had for neighbours by it."""
-    found = unlinked()
-    assert all(part(found, "a", peer, 0.0) for peer in "bcd")
+def test_rejoining_does_not_reset_the_block_limit():
+    found = make_detector()
+    assert all(report_mutually_unreachable(found, "a", peer, 0.0) for peer in "bcd")
     found.forget("a")
-    assert not part(found, "a", "e", 1.0)
+    assert not report_mutually_unreachable(found, "a", "e", 1.0)
 
 
-def test_a_pair_is_forgiven_once():
-    """After a while."""
-    found = unlinked()
+def test_expired_block_is_returned_once():
+    found = make_detector()
     found.heard("a", ["b"], {"b": None}, 0.0)
     found.heard("b", ["a"], {"a": None}, 0.0)
     assert found.heard("b", ["a"], {"a": None}, 1.0) == ["a"]
@@ -100,9 +92,8 @@ def test_a_pair_is_forgiven_once():
     assert found.forgiven(100.0) == []
 
 
-def test_who_is_gone_is_forgotten():
-    """So that one who comes under the same name is not blamed."""
-    found = unlinked()
+def test_removed_node_loses_its_missing_link_reports():
+    found = make_detector()
     found.heard("a", ["b"], {"b": None}, 0.0)
     found.heard("b", ["a"], {"a": None}, 0.0)
     found.forget("a")
@@ -111,9 +102,8 @@ def test_who_is_gone_is_forgotten():
     assert found.heard("a", ["b"], {"b": None}, 3.0) == ["b"]
 
 
-def test_neighbours_that_one_has_no_more_are_not_counted():
-    """What was said of them is of no meaning any more."""
-    found = unlinked()
+def test_reports_about_former_neighbors_are_dropped():
+    found = make_detector()
     found.heard("a", ["b"], {}, 0.0)
     found.heard("a", ["c"], {"c": 1.0}, 5.0)
     assert found.heard("a", ["b"], {}, 30.0) == []

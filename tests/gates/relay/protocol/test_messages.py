@@ -1,4 +1,4 @@
-"""What nodes say to each other: round trips, and an error for whatever is none."""
+"""Tests of encoding and decoding link messages, and of the errors for malformed ones."""
 
 from __future__ import annotations
 
@@ -58,16 +58,14 @@ TOKEN = "aa.bb.cc"
 
 @settings(max_examples=examples(300))
 @given(st.lists(MESSAGES, min_size=1, max_size=6))
-def test_what_is_said_is_heard(messages):
-    """Each alone, and all back to back, in order."""
+def test_messages_round_trip_alone_and_combined(messages):
     encoded = [encode(message) for message in messages]
 
     assert [found for data in encoded for found in decode(data)] == messages
     assert decode(b"".join(encoded)) == messages
 
 
-def test_a_parcel_is_passed_on_as_it_came():
-    """Without a copy in, or out."""
+def test_lone_batch_is_decoded_and_encoded_without_a_copy():
     frame = sealed().data
 
     (parcel,) = decode(frame)
@@ -76,16 +74,14 @@ def test_a_parcel_is_passed_on_as_it_came():
     assert next(frames([frame])) is frame
 
 
-def test_where_nothing_is_kept():
-    """A chain's head says which number comes next; it may be that all is too old for a newcomer."""
+def test_heads_with_empty_ranges_round_trip():
     message = Heads({CHAIN: (8, 7), chain_of(1): (1, 0), chain_of(2): (3, 7)}, {chain_of(2): 8})
 
     assert decode(encode(message)) == [message]
 
 
 @given(st.lists(st.binary(min_size=1, max_size=60), max_size=30), st.integers(1, 100), st.integers(1, 8))
-def test_messages_are_put_together(encoded, joined, most):
-    """In their order, as few frames as the limits let; nothing is put to what is larger alone."""
+def test_messages_are_coalesced_into_as_few_frames_as_the_limits_allow(encoded, joined, most):
     found = list(frames(encoded, LinkLimits(joined_bytes=joined, messages=most)))
 
     assert b"".join(found) == b"".join(encoded)
@@ -101,8 +97,7 @@ def test_messages_are_put_together(encoded, joined, most):
             assert size + len(rest[0]) > joined or count == most
 
 
-def test_many_heads_are_several_messages():
-    """Each within what is read."""
+def test_many_heads_are_split_into_several_messages():
     heads = {chain_of(number): (2**60, MOST - 1) for number in range(4_500)}
     recent = {chain_of(number): 2**62 for number in range(0, 4_500, 2)}
 
@@ -117,16 +112,14 @@ def test_many_heads_are_several_messages():
 
 @settings(max_examples=examples(500))
 @given(st.binary(max_size=80))
-def test_any_bytes(data):
-    """Are messages that say the same again, or a ProtocolError."""
+def test_arbitrary_bytes_decode_consistently_or_raise_protocol_error(data):
     with suppress(ProtocolError):
         assert decode(b"".join(map(encode, decode(data)))) == decode(data)
 
 
 @settings(max_examples=examples(500))
 @given(st.lists(MESSAGES, min_size=1, max_size=3), st.data())
-def test_messages_that_were_damaged(messages, data):
-    """A byte changed, or the end lost: another message, or a ProtocolError."""
+def test_damaged_frame_raises_nothing_but_protocol_error(messages, data):
     frame = bytearray(b"".join(map(encode, messages)))
     frame[data.draw(st.integers(0, len(frame) - 1))] = data.draw(st.integers(0, 255))
     del frame[data.draw(st.integers(1, len(frame))) :]
@@ -134,11 +127,11 @@ def test_messages_that_were_damaged(messages, data):
         decode(bytes(frame))
 
 
-def _said(kind, data):
+def _control_message(kind, data):
     return bytes((kind,)) + varint(len(data)) + data
 
 
-def _head(*numbers):
+def _chain_with_numbers(*numbers):
     return CHAIN + b"".join(map(varint, numbers))
 
 
@@ -146,46 +139,45 @@ def _head(*numbers):
     ("frame", "why"),
     [
         (b"", "without a message"),
-        (b"\x00", "message 1 at byte 0: 0 is no type"),
-        (b"\x0b\x00", "11 is no type"),
-        (encode(Leave("s")) + b"\xff", "message 2 at byte 3: 255 is no type"),
-        (b"\x04", "length at byte 1: the bytes end"),
+        (b"\x00", r"message 1 at byte 0: .*type 0"),
+        (b"\x0b\x00", "type 11"),
+        (encode(Leave("s")) + b"\xff", "message 2 at byte 3: .*type 255"),
+        (b"\x04", "length at byte 1: .*truncated"),
         (b"\x04\x05abcd", "length: 1 bytes of 5 are missing"),
-        (_said(4, b"x" * 201), "length: 201 bytes; 200 are read"),
-        (_said(4, b""), "stream: '' is no name"),
-        (_said(4, b"a/b"), "stream: 'a/b' is no name"),
-        (_said(4, b"\xff"), "byte 0 is not UTF-8"),
-        (_said(2, b"a.b"), "token: 'a.b' is no JWT"),
-        (_said(2, b"a.b.c.d"), "is no JWT"),
-        (_said(3, b"{"), "not JSON"),
-        (_said(3, b"[" * 150), "nested too deeply|not JSON"),
-        (_said(3, b"[]"), "expected a JSON object"),
-        (_said(3, b'{"ticket":"a.b.c"}'), "stream: is required"),
-        (_said(3, b'{"stream":5,"ticket":"a.b.c"}'), "stream: input should be a valid string"),
-        (_said(3, b'{"stream":"\\ud800","ticket":"a.b.c"}'), "is no name of a stream"),
-        (_said(3, b'{"stream":"s","ticket":"\\ud800"}'), "is no JWT"),
-        (_said(3, b'{"stream":"s","ticket":null}'), "ticket: input should be a valid string"),
-        (_said(5, CHAIN[:3]), "chain: 5 bytes of 8 are missing"),
-        (_said(5, _head(1, 1)), "recent at byte 10: the bytes end"),
-        (_said(5, _head(0, 0, 1)), "from 0 up to the one before 1"),
-        (_said(5, _head(MOST, 1, 1)), f"from {MOST} up to the one before {MOST + 2}"),
-        (_said(5, _head(1, 0, 2) * 2), "is there twice"),
-        (_said(9, b""), "0 chains; 1 to 200 are read"),
-        (_said(9, CHAIN + b"x"), "chain: 7 bytes of 8 are missing"),
-        (_said(10, b"a.b"), "token: 'a.b' is no JWT"),
-        (_said(6, _head(0, 1)), "0 to 1 is no range"),
-        (_said(6, _head(2, 1)), "2 to 1 is no range"),
-        (_said(7, _head(1, 2, 3)), "last: 1 bytes behind it"),
-        (_said(7, b""), "chain: 8 bytes"),
-        (b"\x08", "a parcel begins with"),
-        (b"\x08" + sealed(1, 2).data, "1 to 1 items, not 2"),
-        (sealed(1, 2).data, "1 to 1 items, not 2"),
+        (_control_message(4, b"x" * 201), "length: 201 bytes.* 200"),
+        (_control_message(4, b""), "stream: ''"),
+        (_control_message(4, b"a/b"), "stream: 'a/b'"),
+        (_control_message(4, b"\xff"), "byte 0 is not UTF-8"),
+        (_control_message(2, b"a.b"), "token: 'a.b'.*JWT"),
+        (_control_message(2, b"a.b.c.d"), "JWT"),
+        (_control_message(3, b"{"), "not JSON"),
+        (_control_message(3, b"[" * 150), "nested too deeply|not JSON"),
+        (_control_message(3, b"[]"), "expected a JSON object"),
+        (_control_message(3, b'{"ticket":"a.b.c"}'), "stream: is required"),
+        (_control_message(3, b'{"stream":5,"ticket":"a.b.c"}'), "stream: input should be a valid string"),
+        (_control_message(3, b'{"stream":"\\ud800","ticket":"a.b.c"}'), "stream name"),
+        (_control_message(3, b'{"stream":"s","ticket":"\\ud800"}'), "JWT"),
+        (_control_message(3, b'{"stream":"s","ticket":null}'), "ticket: input should be a valid string"),
+        (_control_message(5, CHAIN[:3]), "chain: 5 bytes of 8 are missing"),
+        (_control_message(5, _chain_with_numbers(1, 1)), "recent at byte 10: .*truncated"),
+        (_control_message(5, _chain_with_numbers(0, 0, 1)), "heads: 0 to 0"),
+        (_control_message(5, _chain_with_numbers(MOST, 1, 1)), f"heads: {MOST} to {MOST + 1}"),
+        (_control_message(5, _chain_with_numbers(1, 0, 2) * 2), "twice"),
+        (_control_message(9, b""), "need: 0 chains"),
+        (_control_message(9, CHAIN + b"x"), "chain: 7 bytes of 8 are missing"),
+        (_control_message(10, b"a.b"), "token: 'a.b'.*JWT"),
+        (_control_message(6, _chain_with_numbers(0, 1)), "0 to 1.*range"),
+        (_control_message(6, _chain_with_numbers(2, 1)), "2 to 1.*range"),
+        (_control_message(7, _chain_with_numbers(1, 2, 3)), "last: 1 unexpected"),
+        (_control_message(7, b""), "chain: 8 bytes"),
+        (b"\x08", "starts with the byte 1"),
+        (b"\x08" + sealed(1, 2).data, "count: .*not 2"),
+        (sealed(1, 2).data, "count: .*not 2"),
         (encode(Leave("s")) * 6, "byte 15: more than 5 messages"),
-        (bytes(1_100), "a frame of 1100 bytes; 1099 are read"),
+        (bytes(1_100), "1100 bytes.* 1099"),
     ],
 )
-def test_what_is_no_message(frame, why):
-    """The error says what is wrong, and where."""
+def test_malformed_frame_error_names_the_problem_and_position(frame, why):
     limits = LinkLimits(
         ParcelLimits(items=1, items_bytes=998), control_bytes=200, messages=5, joined_bytes=300
     )
@@ -194,14 +186,13 @@ def test_what_is_no_message(frame, why):
         decode(frame, limits)
 
 
-def test_too_many_heads():
-    """Short as they are."""
+def test_too_many_heads_or_certificate_requests_are_refused():
     heads = b"".join(chain_of(number) + b"\x01\x00\x01" for number in range(1_501))
 
     with pytest.raises(ProtocolError, match="more than 1500"):
-        decode(_said(5, heads))
-    with pytest.raises(ProtocolError, match="201 chains; 1 to 200"):
-        decode(_said(9, b"".join(map(chain_of, range(MOST_NEEDED + 1)))))
+        decode(_control_message(5, heads))
+    with pytest.raises(ProtocolError, match="201 chains"):
+        decode(_control_message(9, b"".join(map(chain_of, range(MOST_NEEDED + 1)))))
 
 
 @pytest.mark.parametrize(
@@ -229,14 +220,12 @@ def test_too_many_heads():
     ],
     ids=repr,
 )
-def test_what_would_not_be_understood_is_not_said(message):
-    """Whoever made it hears of it."""
+def test_encoding_an_invalid_message_raises_value_error(message):
     with pytest.raises(ValueError, match=r".{10}"):
         encode(message)
 
 
-def test_the_largest_parcel_can_be_sent_again():
-    """In a frame that is read."""
+def test_largest_batch_fits_into_a_frame_when_resent():
     limits = LinkLimits(ParcelLimits(items=1, items_bytes=400), control_bytes=10, joined_bytes=10)
     parcel = sealed(2**40, 1, body=b"x" * 300)
 
@@ -244,7 +233,6 @@ def test_the_largest_parcel_can_be_sent_again():
     assert LINK_LIMITS.frame_bytes > 16 * 1024 * 1024
 
 
-def test_secrets_are_not_shown():
-    """Tokens and tickets are not for logs."""
+def test_repr_hides_tokens_and_batch_data():
     assert TOKEN not in repr([Certified(TOKEN), Join("s", TOKEN)])
     assert len(repr(Resent(unsigned(1, size=10_000)))) < 200

@@ -1,4 +1,4 @@
-"""Parcels: sealed once, read without a look at the items, and the same bytes all the way."""
+"""Tests of signing, reading and verifying batches."""
 
 from __future__ import annotations
 
@@ -25,24 +25,23 @@ from triplewire.gates.relay.protocol.parcels import (
     verify,
 )
 
-PUBLIC = KEY.public_key()
+PUBLIC_KEY = KEY.public_key()
 
 
 @given(first=st.integers(1, MOST - 60), count=st.integers(1, 50), chain=st.binary(min_size=8, max_size=8))
-def test_what_was_sealed_comes_back(first, count, chain):
-    """With its numbers, its items and its signature."""
+def test_signed_batch_round_trips(first, count, chain):
     sent = items(first, count)
 
     parcel = read(seal(chain, first, sent, KEY).data)
 
     assert (parcel.chain, parcel.first, parcel.count, parcel.last) == (chain, first, count, first + count - 1)
-    assert verify(parcel, PUBLIC)
+    assert verify(parcel, PUBLIC_KEY)
     assert unpack(parcel) == sent
     assert parcel.items == b"".join(map(encode_item, sent))
 
 
-def test_one_item_costs_80_bytes():
-    """Up to the number 2^28 - 1, at the size of an item of the public transport of Helsinki."""
+def test_batch_of_one_event_adds_80_bytes():
+    """This holds below sequence number 2^28, for events of the size of Helsinki's public transport feed."""
     sent = Item("e" * 36, "src", "text/turtle", b"x" * 200)
 
     parcel = seal(CHAIN, 2**28 - 1, [sent], KEY)
@@ -50,15 +49,13 @@ def test_one_item_costs_80_bytes():
     assert len(parcel.data) - len(encode_item(sent)) == 80
 
 
-def test_nothing_is_copied_on_the_way():
-    """What is passed on is the very object that came."""
+def test_reading_a_lone_batch_does_not_copy_it():
     data = sealed(7, 3).data
 
     assert read(data).data is data
 
 
-def test_parcels_that_stand_back_to_back():
-    """Each says where it ends."""
+def test_consecutive_batches_are_read_one_by_one():
     first, second = sealed(1, 2), sealed(3, 1)
     data = first.data + second.data
 
@@ -68,14 +65,12 @@ def test_parcels_that_stand_back_to_back():
     assert (found, again, end) == (first, second, len(data))
 
 
-def test_another_key_is_seen():
-    """A parcel is its chain's, or nobody's."""
+def test_verification_fails_with_another_key():
     assert not verify(sealed(), Ed25519PrivateKey.generate().public_key())
 
 
 @given(st.data())
-def test_no_bit_can_be_changed(data):
-    """It is no parcel then, or its signature is not good."""
+def test_any_flipped_bit_is_detected(data):
     sent = bytearray(sealed(300, 2).data)
     at = data.draw(st.integers(0, 8 * len(sent) - 1))
     sent[at // 8] ^= 1 << at % 8
@@ -85,60 +80,56 @@ def test_no_bit_can_be_changed(data):
     except ProtocolError:
         return
 
-    assert not verify(found, PUBLIC)
+    assert not verify(found, PUBLIC_KEY)
 
 
-def test_a_signature_for_something_else_is_none():
-    """What is signed has the purpose in front."""
+def test_signature_without_the_batch_prefix_is_invalid():
     parcel = sealed()
     content = parcel.data[:-64]
 
     forged = read(content + KEY.sign(content))
 
-    assert not verify(forged, PUBLIC)
+    assert not verify(forged, PUBLIC_KEY)
 
 
-def _raw(first=1, count=1, length=0, rest=bytes(64)):
+def _raw_batch(first=1, count=1, length=0, rest=bytes(64)):
     return MARK + CHAIN + varint(first) + varint(count) + varint(length) + rest
 
 
 @pytest.mark.parametrize(
     ("data", "why"),
     [
-        (b"", "begins with the byte 1"),
-        (b"\x02" + bytes(100), "begins with the byte 1"),
-        (MARK + CHAIN[:5], "first at byte 9: the bytes end"),
-        (_raw(first=0), "first: .* from 1 on"),
-        (_raw(count=0), "count: a parcel has 1 to 10 items, not 0"),
-        (_raw(count=11), "count: a parcel has 1 to 10 items, not 11"),
-        (_raw(first=MOST), "count: .*must be less than"),
-        (_raw(first=MOST - 3, count=4), "count: .*must be less than"),
-        (_raw(length=1001), "length: the items have 1001 bytes; 1000 are read"),
-        (_raw(rest=bytes(63)), "1 bytes of its items and signature are missing"),
-        (_raw(length=5), "5 bytes of its items and signature are missing"),
-        (_raw(rest=bytes(65)), "1 bytes behind its signature"),
+        (b"", "with the byte 1"),
+        (b"\x02" + bytes(100), "with the byte 1"),
+        (MARK + CHAIN[:5], "first at byte 9: .*truncated"),
+        (_raw_batch(first=0), "first: .*not from 0"),
+        (_raw_batch(count=0), "count: .*1 to 10.*not 0"),
+        (_raw_batch(count=11), "count: .*1 to 10.*not 11"),
+        (_raw_batch(first=MOST), "count: .*must be less than"),
+        (_raw_batch(first=MOST - 3, count=4), "count: .*must be less than"),
+        (_raw_batch(length=1001), "length: .*1001.*1000"),
+        (_raw_batch(rest=bytes(63)), "truncated batch: 1 bytes"),
+        (_raw_batch(length=5), "truncated batch: 5 bytes"),
+        (_raw_batch(rest=bytes(65)), "1 bytes follow"),
     ],
 )
-def test_what_is_no_parcel(data, why):
-    """The error says what is wrong, and where."""
+def test_malformed_batch_error_names_the_field(data, why):
     with pytest.raises(ProtocolError, match=why):
         read(data, ParcelLimits(items=10, items_bytes=1_000))
 
 
 @given(st.binary(max_size=200))
-def test_any_bytes(data):
-    """Are a parcel, or a ProtocolError."""
+def test_arbitrary_bytes_are_a_batch_or_raise_protocol_error(data):
     for some in (data, MARK + CHAIN + data):
         with suppress(ProtocolError):
             assert read(some).data == some
 
 
 @pytest.mark.parametrize("count", [1, 3])
-def test_items_that_are_not_as_many_as_it_says(count):
-    """Its publisher's fault, as it is signed."""
+def test_wrong_event_count_is_refused_when_unpacking(count):
     parcel = replace(sealed(1, 2), count=count)
 
-    with pytest.raises(ProtocolError, match=f"a parcel of {count} items has 2"):
+    with pytest.raises(ProtocolError, match=f"{count} events"):
         unpack(parcel)
 
 
@@ -151,9 +142,8 @@ def test_items_that_are_not_as_many_as_it_says(count):
         (encode_item(items(1, 1)[0]) + b"Event", "the empty line behind them is missing"),
     ],
 )
-def test_what_has_no_items(wire, why):
-    """Whatever stands before the mistake."""
-    parcel = read(_raw(count=2, length=len(wire), rest=wire + bytes(64)))
+def test_malformed_events_are_refused_when_unpacking(wire, why):
+    parcel = read(_raw_batch(count=2, length=len(wire), rest=wire + bytes(64)))
 
     with pytest.raises(ProtocolError, match=why):
         unpack(parcel)
@@ -163,14 +153,12 @@ def test_what_has_no_items(wire, why):
     ("chain", "first", "count"),
     [(CHAIN[:7], 1, 1), (CHAIN, 0, 1), (CHAIN, 1, 0), (CHAIN, MOST, 1), (CHAIN, 1, 11)],
 )
-def test_what_can_not_be_sealed(chain, first, count):
-    """Nobody would read it."""
+def test_signing_an_invalid_batch_raises_value_error(chain, first, count):
     with pytest.raises(ValueError, match=r"chain|first|count"):
         seal(chain, first, items(1, count), KEY, ParcelLimits(items=10))
 
 
-def test_the_largest_parcel_is_within_its_limit():
-    """The bytes of a whole one."""
+def test_largest_batch_is_within_the_size_limit():
     limits = ParcelLimits(items=10, items_bytes=85)
 
     parcel = seal(CHAIN, MOST - 1, items(1, 1), KEY, limits)
@@ -179,8 +167,7 @@ def test_the_largest_parcel_is_within_its_limit():
     assert len(parcel.data) <= limits.bytes
 
 
-def test_a_parcel_is_a_noun():
-    """Equal where its bytes are, and short in a log."""
+def test_batches_compare_by_value_and_have_a_short_repr():
     assert sealed() == read(sealed().data)
     assert isinstance(sealed(), Parcel)
     assert len(repr(sealed(1, 50))) < 200

@@ -1,4 +1,4 @@
-"""How often somebody may do something."""
+"""Tests of the keyed rate limiter."""
 
 from __future__ import annotations
 
@@ -8,16 +8,14 @@ from hypothesis import strategies as st
 from triplewire.gates.relay.protocol.rate_limits import RateLimits
 
 
-def test_so_much_at_once_and_then_a_steady_rate():
-    """Each for itself."""
+def test_each_key_gets_a_burst_and_then_a_steady_rate():
     paces = RateLimits(2.0, 3)
     assert [paces.may("a", 0.0) for _ in range(4)] == [True, True, True, False]
     assert paces.may("b", 0.0)
     assert [paces.may("a", moment) for moment in (1.9, 2.0, 2.1, 4.0)] == [False, True, False, True]
 
 
-def test_what_was_spent_otherwise_counts():
-    """Also where it is more than may be at once."""
+def test_charge_may_exceed_the_burst():
     paces = RateLimits(1.0, 2)
     paces.spend("a", 10, 0.0)
     assert not paces.may("a", 8.9)
@@ -26,8 +24,7 @@ def test_what_was_spent_otherwise_counts():
     assert len(paces) == 1
 
 
-def test_without_a_step_there_is_no_limit():
-    """And nothing is kept."""
+def test_zero_interval_disables_the_limit():
     paces = RateLimits(0.0, 1)
     assert all(paces.may("a", 0.0) for _ in range(1000))
     assert len(paces) == 0
@@ -38,8 +35,7 @@ def test_without_a_step_there_is_no_limit():
     st.floats(0.1, 2.0),
     st.integers(1, 5),
 )
-def test_nobody_does_it_more_often_than_that(asked, step_s, at_once):
-    """In any time: what may be at once, and what the rate allows; and who has used up nothing is not remembered."""
+def test_no_key_exceeds_its_burst_plus_rate_in_any_window(asked, step_s, at_once):
     paces = RateLimits(step_s, at_once)
     now = 0.0
     did = {name: [] for name in "abc"}

@@ -1,4 +1,4 @@
-"""What nodes and trackers tell each other comes over the wire as it was, and anything else is refused with its place."""
+"""Tests of encoding and validating statuses and instructions."""
 
 from __future__ import annotations
 
@@ -58,8 +58,7 @@ statuses = st.builds(
 
 
 @given(statuses)
-def test_a_status_comes_as_it_was_sent(status):
-    """Whatever it says."""
+def test_status_round_trips(status):
     assert Status.read(status.node, status.encode(), LIMITS) == status
 
 
@@ -87,40 +86,37 @@ instructions = st.builds(
 
 
 @given(instructions)
-def test_instructions_come_as_they_were_sent(sent):
-    """In one line, as an event's data has to be."""
+def test_instructions_round_trip_on_one_line(sent):
     body = sent.encode()
     assert b"\n" not in body
     assert Instructions.read(body, LIMITS) == sent
     assert Instructions.read(body.decode(), LIMITS) == sent
 
 
-def test_a_tickets_text_is_in_no_log():
-    """Neither does a certificate's stand in what Python shows of instructions."""
+def test_repr_of_instructions_hides_tickets_and_certificates():
     said = Instructions("e", 3.0, {"S": StreamInstructions(1, (Neighbour("n", "ws://h", "tkt"),), "crt")})
     assert "tkt" not in repr(said)
     assert "crt" not in repr(said)
 
 
-def test_one_neighbour_alone():
-    """As an answer of its own."""
+def test_single_neighbor_round_trips_and_is_validated():
     neighbour = Neighbour("n", "ws://h:1/links", "t")
     assert Neighbour.read(json.dumps(neighbour.document())) == neighbour
     with pytest.raises(ProtocolError, match=r"^links_at: expected a URL"):
         Neighbour.read(b'{"node": "n", "links_at": "http://h", "ticket": ""}')
 
 
-def changed(path, value):
-    """A good status but for one member."""
+def status_with_field(path, value):
+    """Return an encoded status whose field at `path` is set to `value`, or removed if that is `...`."""
     document = json.loads(a_status("n", streams={"S": StreamStatus("e", 1, {"m": 1.0})}).encode())
-    *above, last = path
-    found = document
-    for name in above:
-        found = found[name]
+    *parent_path, last = path
+    parent = document
+    for name in parent_path:
+        parent = parent[name]
     if value is ...:
-        del found[last]
+        del parent[last]
     else:
-        found[last] = value
+        parent[last] = value
     return json.dumps(document).encode()
 
 
@@ -181,10 +177,9 @@ def changed(path, value):
         (["streams", "S", "neighbours", "m"], 10**400, "streams.S.neighbours.m: input should be"),
     ],
 )
-def test_what_is_wrong_is_said_with_its_place(path, value, said):
-    """So that whoever writes a node finds it."""
+def test_invalid_status_error_names_the_field(path, value, said):
     with pytest.raises(MalformedRequest, match="^" + re.escape(said)):
-        Status.read("n", changed(path, value), LIMITS)
+        Status.read("n", status_with_field(path, value), LIMITS)
 
 
 @pytest.mark.parametrize(
@@ -198,14 +193,12 @@ def test_what_is_wrong_is_said_with_its_place(path, value, said):
         (b"[" + b"[]," * 60_000 + b"1]", "the JSON has more than"),
     ],
 )
-def test_what_is_no_object_is_said_so(body, said):
-    """And bodies that would take long are not read at all."""
+def test_body_that_is_not_a_small_json_object_is_refused(body, said):
     with pytest.raises(MalformedRequest, match="^" + re.escape(said)):
         Status.read("n", body, LIMITS)
 
 
-def test_more_than_a_status_may_say():
-    """Streams, and neighbours in each."""
+def test_too_many_streams_or_neighbors_are_refused():
     many = {f"s{number}": StreamStatus() for number in range(9)}
     with pytest.raises(MalformedRequest, match=r"^streams: expected at most 8"):
         Status.read("n", a_status("n", streams=many).encode(), LIMITS)
@@ -215,8 +208,7 @@ def test_more_than_a_status_may_say():
 
 
 @pytest.mark.parametrize("node", ["", ".", "..", "a/b", "a b", "x" * 65, "é"])
-def test_a_nodes_id_is_part_of_urls(node):
-    """So it has to be one."""
+def test_invalid_node_id_is_refused(node):
     with pytest.raises(MalformedRequest, match=r"^node: expected a node ID"):
         Status.read(node, a_status("n").encode(), LIMITS)
 
@@ -238,12 +230,12 @@ def test_optional_fields_get_defaults_and_unknown_fields_are_ignored():
 
 def test_error_for_a_key_with_a_lone_surrogate_can_be_encoded():
     with pytest.raises(MalformedRequest) as raised:
-        Status.read("n", changed(["streams", "\ud800"], {}), LIMITS)
+        Status.read("n", status_with_field(["streams", "\ud800"], {}), LIMITS)
     assert str(raised.value).encode().startswith(b"streams.")
 
 
-anything = any_json(words)
-PLACES = [
+json_values = any_json(words)
+FIELD_PATHS = [
     [name]
     for name in (
         "instance",
@@ -265,20 +257,19 @@ PLACES = [
 ]
 
 
-def refusal(read, body, error):
-    """Why a body was refused; None where it was read."""
+def error_message(read, body, error):
+    """Return the message of the error that parsing `body` raises, or None."""
     try:
         read(body)
-    except error as found:
-        return str(found)
+    except error as raised:
+        return str(raised)
     return None
 
 
-@given(st.sampled_from(PLACES), anything)
-def test_any_json_in_any_place_is_a_status_or_an_error_that_can_be_sent(path, value):
-    """And never anything else."""
-    body = changed(path, value)
-    said = refusal(lambda body: Status.read("n", body, LIMITS), body, MalformedRequest)
+@given(st.sampled_from(FIELD_PATHS), json_values)
+def test_any_json_in_any_field_gives_a_status_or_an_encodable_error(path, value):
+    body = status_with_field(path, value)
+    said = error_message(lambda body: Status.read("n", body, LIMITS), body, MalformedRequest)
     if said is None:
         status = Status.read("n", body, LIMITS)
         assert Status.read("n", status.encode(), LIMITS) == status
@@ -287,9 +278,8 @@ def test_any_json_in_any_place_is_a_status_or_an_error_that_can_be_sent(path, va
         assert len(said) < 500
 
 
-@given(anything)
-def test_any_json_is_refused_or_instructions(value):
-    """By ProtocolError: a tracker's bytes are no request."""
+@given(json_values)
+def test_any_json_as_stream_instructions_is_parsed_or_raises_protocol_error(value):
     body = json.dumps({"epoch": "e", "heartbeat_s": 3, "streams": {"S": value}})
-    said = refusal(lambda body: Instructions.read(body, LIMITS), body, ProtocolError)
+    said = error_message(lambda body: Instructions.read(body, LIMITS), body, ProtocolError)
     assert said is None or said.startswith("streams.S")

@@ -1,4 +1,4 @@
-"""Only what a known tracker has signed for this purpose, and what has not expired, is believed."""
+"""Tests of signing and verifying tickets and certificates, and of the tracker's key file."""
 
 from __future__ import annotations
 
@@ -25,38 +25,36 @@ from triplewire.gates.relay.protocol.tickets import (
 )
 
 NOW = 1_800_000_000.0
-T1 = "http://one:8003"
+TRACKER_URL = "http://one:8003"
 PRIVATE = Ed25519PrivateKey.generate()
 TRACKER = TrackerKey(PRIVATE, lambda: NOW)
 NODE_KEY = Ed25519PrivateKey.generate().public_key()
 
 
-def known(*trackers, remembered=100):
+def trusted_keys(*trackers, remembered=100):
     keys = TrackerKeys(remembered)
     for number, tracker in enumerate(trackers or (TRACKER,), 1):
         keys.add(tracker.jwks(), f"http://{number}")
     return keys
 
 
-def a_ticket(tracker=TRACKER, expires=NOW + 300):
+def make_ticket(tracker=TRACKER, expires=NOW + 300):
     return tracker.ticket("S", "b", "a", "epoch", expires)
 
 
-def a_certificate(tracker=TRACKER, expires=NOW + 300):
+def make_certificate(tracker=TRACKER, expires=NOW + 300):
     return tracker.certificate(
         "S", NODE_KEY.public_bytes_raw(), "client", "node", "ws://node:8002/links", expires
     )
 
 
-def test_a_ticket_is_for_two_nodes_and_a_stream():
-    """Whichever of the two shows it."""
-    ticket = known().ticket(a_ticket(), NOW)
+def test_ticket_names_two_nodes_and_a_stream():
+    ticket = trusted_keys().ticket(make_ticket(), NOW)
     assert (ticket.stream, ticket.nodes, ticket.expires) == ("S", {"a", "b"}, NOW + 300)
 
 
-def test_a_certificate_says_whose_a_chain_is():
-    """And by which key its parcels are signed."""
-    found = known().certificate(a_certificate(), NOW)
+def test_certificate_names_the_publisher_node_and_key():
+    found = trusted_keys().certificate(make_certificate(), NOW)
     chain = chain_name("S", "node", NODE_KEY.public_bytes_raw())
     assert (found.stream, found.chain, found.publisher, found.node) == ("S", chain, "client", "node")
     assert found.links_at == "ws://node:8002/links"
@@ -64,18 +62,17 @@ def test_a_certificate_says_whose_a_chain_is():
     assert found.expires == NOW + 300
 
 
-def test_neither_can_be_taken_for_the_other():
-    """They differ in typ, and in aud."""
-    keys = known()
-    with pytest.raises(Unauthorized, match="no tw-link"):
-        keys.ticket(a_certificate(), NOW)
-    with pytest.raises(Unauthorized, match="no tw-chain"):
-        keys.certificate(a_ticket(), NOW)
+def test_ticket_and_certificate_are_not_interchangeable():
+    keys = trusted_keys()
+    with pytest.raises(Unauthorized, match="tw-link"):
+        keys.ticket(make_certificate(), NOW)
+    with pytest.raises(Unauthorized, match="tw-chain"):
+        keys.certificate(make_ticket(), NOW)
 
 
-def forged(header=None, claims=None, key=PRIVATE, algorithm="EdDSA"):
-    """A ticket but for something."""
-    good = {
+def altered_ticket(header=None, claims=None, key=PRIVATE, algorithm="EdDSA"):
+    """Return a ticket with changed header fields, claims or key. A claim set to `...` is removed."""
+    defaults = {
         "iss": "triplewire-tracker",
         "aud": "triplewire-links",
         "iat": NOW,
@@ -84,10 +81,10 @@ def forged(header=None, claims=None, key=PRIVATE, algorithm="EdDSA"):
         "nodes": ["a", "b"],
         "epoch": "e",
     }
-    good.update(claims or {})
-    said = {name: value for name, value in good.items() if value is not ...}
+    defaults.update(claims or {})
+    payload = {name: value for name, value in defaults.items() if value is not ...}
     headers = {"kid": TRACKER.kid, "typ": "tw-link+jwt", **(header or {})}
-    return jwt.encode(said, key, algorithm=algorithm, headers=headers)
+    return jwt.encode(payload, key, algorithm=algorithm, headers=headers)
 
 
 @pytest.mark.parametrize(
@@ -117,38 +114,36 @@ def forged(header=None, claims=None, key=PRIVATE, algorithm="EdDSA"):
         ({}, {"nodes": ["a", 1]}),
     ],
 )
-def test_what_is_signed_and_still_no_ticket(header, claims):
-    """Of another type, for others, without its time, or of no two nodes."""
+def test_signed_ticket_with_an_invalid_header_or_claim_is_refused(header, claims):
     with pytest.raises(Unauthorized):
-        known().ticket(forged(header, claims), NOW)
+        trusted_keys().ticket(altered_ticket(header, claims), NOW)
 
 
-def test_a_signed_ticket_is_taken():
-    """What the others are like but for one thing."""
-    assert known().ticket(forged(), NOW).nodes == {"a", "b"}
+def test_unaltered_ticket_is_accepted():
+    assert trusted_keys().ticket(altered_ticket(), NOW).nodes == {"a", "b"}
 
 
-def test_algorithms_that_are_not_the_keys():
-    """None at all, a secret that everybody knows, other kinds of keys under the tracker's name."""
-    unsigned = forged(key=None, algorithm="none")
-    secret = forged(key=PRIVATE.public_key().public_bytes_raw().hex(), algorithm="HS256")
-    elliptic = forged(key=ec.generate_private_key(ec.SECP256R1()), algorithm="ES256")
-    large = forged(key=rsa.generate_private_key(public_exponent=65537, key_size=2048), algorithm="RS256")
-    for token in (unsigned, secret, elliptic, large, forged(key=Ed25519PrivateKey.generate())):
+def test_ticket_signed_with_another_algorithm_or_key_is_refused():
+    unsigned = altered_ticket(key=None, algorithm="none")
+    secret = altered_ticket(key=PRIVATE.public_key().public_bytes_raw().hex(), algorithm="HS256")
+    elliptic = altered_ticket(key=ec.generate_private_key(ec.SECP256R1()), algorithm="ES256")
+    large = altered_ticket(
+        key=rsa.generate_private_key(public_exponent=65537, key_size=2048), algorithm="RS256"
+    )
+    for token in (unsigned, secret, elliptic, large, altered_ticket(key=Ed25519PrivateKey.generate())):
         with pytest.raises(Unauthorized):
-            known().ticket(token, NOW)
+            trusted_keys().ticket(token, NOW)
 
 
 @given(st.integers(0, 2**32), st.integers(1, 255))
-def test_one_byte_that_is_another(at, change):
-    """Wherever it is: a token is whole or nothing."""
-    token = a_ticket()
+def test_ticket_with_one_changed_byte_is_refused(at, change):
+    token = make_ticket()
     raw = bytearray(token.encode())
     raw[at % len(raw)] ^= change
     other = raw.decode("latin-1")
-    keys = known()
+    keys = trusted_keys()
     if _same_bytes(token, other):
-        return  # the last character of a part in base64 has bits that say nothing
+        return  # The last character of a base64 part has unused bits.
     with pytest.raises(Unauthorized):
         keys.ticket(other, NOW)
 
@@ -164,48 +159,46 @@ def _same_bytes(token, other):
 
 
 @pytest.mark.parametrize("token", ["", "x", "a.b.c", "a." * 5000, "\ud800", "é.é.é"])
-def test_what_is_no_token(token):
-    """An error, as for any other."""
+def test_malformed_token_is_refused(token):
     with pytest.raises(Unauthorized):
-        known().ticket(token, NOW)
+        trusted_keys().ticket(token, NOW)
 
 
-def test_a_remembered_token_expires_too():
-    """By the clock of whoever reads it, which may be a little late."""
-    keys = known()
-    token = a_ticket()
+def test_cached_ticket_expires_after_the_allowed_clock_skew():
+    keys = trusted_keys()
+    token = make_ticket()
     assert keys.ticket(token, NOW) is keys.ticket(token, NOW + 300 + LEEWAY_S - 1)
     with pytest.raises(Unauthorized, match="expired"):
         keys.ticket(token, NOW + 300 + LEEWAY_S)
 
 
-def test_so_many_are_remembered_and_no_more(monkeypatch):
-    """Those that were asked for last, and whose key was looked at once."""
-    keys = known(remembered=2)
-    first, second, third = (a_ticket(expires=NOW + life) for life in (10, 20, 30))
+def test_token_cache_evicts_the_least_recently_used(monkeypatch):
+    keys = trusted_keys(remembered=2)
+    first, second, third = (make_ticket(expires=NOW + life) for life in (10, 20, 30))
     said = keys.ticket(first, NOW)
     keys.ticket(second, NOW)
     assert keys.ticket(first, NOW) is said
-    keys.ticket(third, NOW)  # the second is let go of
+    keys.ticket(third, NOW)  # evicts the second
     assert keys.ticket(first, NOW) is said
     found = keys.ticket(second, NOW)
     assert keys.ticket(second, NOW) is found
 
 
-def test_a_wrong_signature_is_told_from_all_else_that_is_wrong():
-    """By a known key it is forged; what has expired, is by an unknown key or of another kind may come from anybody."""
-    keys = known()
+def test_only_a_wrong_signature_for_a_known_key_counts_as_forged():
+    keys = trusted_keys()
     stranger = Ed25519PrivateKey.generate()
-    secret = forged(key=PRIVATE.public_key().public_bytes_raw().hex(), algorithm="HS256")
-    for token in (forged(key=stranger), secret):
+    secret = altered_ticket(key=PRIVATE.public_key().public_bytes_raw().hex(), algorithm="HS256")
+    for token in (altered_ticket(key=stranger), secret):
         with pytest.raises(Forged):
             keys.ticket(token, NOW)
     for token in (
-        forged({"kid": "another"}, key=stranger),
-        forged(claims={"exp": NOW - LEEWAY_S}, key=stranger),  # nobody's time is spent on its signature
-        forged(claims={"exp": NOW - LEEWAY_S}),
-        forged(claims={"stream": ".."}),
-        a_certificate(),
+        altered_ticket({"kid": "another"}, key=stranger),
+        altered_ticket(
+            claims={"exp": NOW - LEEWAY_S}, key=stranger
+        ),  # The expiry is checked before the signature.
+        altered_ticket(claims={"exp": NOW - LEEWAY_S}),
+        altered_ticket(claims={"stream": ".."}),
+        make_certificate(),
         "a.b.c",
     ):
         with pytest.raises(Unauthorized) as refused:
@@ -213,36 +206,34 @@ def test_a_wrong_signature_is_told_from_all_else_that_is_wrong():
         assert not isinstance(refused.value, Forged)
 
 
-def test_a_trackers_new_key_and_the_one_before():
-    """What the old one has signed is about until it expires; the one before that is let go of."""
+def test_previous_tracker_key_stays_trusted_for_one_rotation():
     first, second, third = (TrackerKey.open(None, lambda: NOW) for _ in range(3))
     keys = TrackerKeys()
-    keys.add(first.jwks(), T1)
-    keys.add(second.jwks(), T1)
-    keys.add(second.jwks(), T1)  # asked for again
-    assert keys.ticket(a_ticket(first), NOW)
-    assert keys.ticket(a_ticket(second), NOW)
-    keys.add(third.jwks(), T1)
-    assert not keys.knows(a_ticket(first))
-    assert keys.knows(a_ticket(second))
-    assert keys.knows(a_ticket(third))
+    keys.add(first.jwks(), TRACKER_URL)
+    keys.add(second.jwks(), TRACKER_URL)
+    keys.add(second.jwks(), TRACKER_URL)  # fetched again
+    assert keys.ticket(make_ticket(first), NOW)
+    assert keys.ticket(make_ticket(second), NOW)
+    keys.add(third.jwks(), TRACKER_URL)
+    assert not keys.knows(make_ticket(first))
+    assert keys.knows(make_ticket(second))
+    assert keys.knows(make_ticket(third))
 
 
-def test_a_tracker_of_several_urls():
-    """It has the same key under each, as long as it has it under one; others do not get its kid for theirs."""
+def test_urls_that_share_a_key_are_aliases_and_key_ids_cannot_be_stolen():
     keys, other = TrackerKeys(), TrackerKey.open(None)
-    keys.add(TRACKER.jwks(), T1)
+    keys.add(TRACKER.jwks(), TRACKER_URL)
     keys.add(TRACKER.jwks(), "http://two")
     keys.add(other.jwks(), "http://three")
-    assert (keys.same(T1), keys.same("http://two")) == (["http://two"], [T1])
+    assert (keys.same(TRACKER_URL), keys.same("http://two")) == (["http://two"], [TRACKER_URL])
     assert keys.same("http://three") == keys.same("http://unknown") == []
     for _ in range(2):
-        keys.add(TrackerKey.open(None).jwks(), T1)
-    assert keys.knows(a_ticket())
+        keys.add(TrackerKey.open(None).jwks(), TRACKER_URL)
+    assert keys.knows(make_ticket())
     assert keys.same("http://two") == []
     for _ in range(2):
         keys.add(TrackerKey.open(None).jwks(), "http://two")
-    assert not keys.knows(a_ticket())
+    assert not keys.knows(make_ticket())
     mine = TrackerKey.open(None).jwks()
     mine["keys"][0]["kid"] = TRACKER.kid
     with pytest.raises(ProtocolError, match="thumbprint"):
@@ -264,17 +255,15 @@ def test_a_tracker_of_several_urls():
         {"keys": [TRACKER.jwks()["keys"][0]] * 17},
     ],
 )
-def test_what_is_no_set_of_keys(jwks):
-    """Or has none of ours."""
+def test_invalid_jwk_set_is_refused(jwks):
     with pytest.raises(ProtocolError):
-        TrackerKeys().add(jwks, T1)
+        TrackerKeys().add(jwks, TRACKER_URL)
 
 
-def test_a_public_key_as_everybody_reads_it():
-    """RFC 8037: PyJWT's own reader verifies by it; keys of other kinds beside it are passed over."""
+def test_exported_jwk_set_is_standard_and_other_key_types_are_ignored():
     jwks = json.loads(json.dumps(TRACKER.jwks()))
     claims = jwt.decode(
-        a_ticket(),
+        make_ticket(),
         jwt.PyJWK(jwks["keys"][0]).key,
         algorithms=["EdDSA"],
         audience="triplewire-links",
@@ -283,12 +272,11 @@ def test_a_public_key_as_everybody_reads_it():
     assert claims["nodes"] == ["a", "b"]
     assert set(jwks["keys"][0]) == {"kty", "crv", "x", "use", "alg", "kid"}
     keys = TrackerKeys()
-    keys.add(json.dumps({"keys": [{"kty": "EC", "crv": "P-256"}, *jwks["keys"]]}), T1)
-    assert keys.knows(a_ticket())
+    keys.add(json.dumps({"keys": [{"kty": "EC", "crv": "P-256"}, *jwks["keys"]]}), TRACKER_URL)
+    assert keys.knows(make_ticket())
 
 
-def test_a_key_outlives_the_process(tmp_path):
-    """In a file that nobody else can read."""
+def test_key_is_stored_in_a_private_file(tmp_path):
     directory = tmp_path / "made" / "here"
     first = TrackerKey.open(directory)
     file = directory / "tracker-key.pem"
@@ -304,43 +292,38 @@ def test_a_key_outlives_the_process(tmp_path):
 @pytest.mark.parametrize(
     "content", [b"", b"no key", b"-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n"]
 )
-def test_a_file_that_is_no_key(tmp_path, content):
-    """Stops the start, and is left as it is."""
+def test_invalid_key_file_is_a_config_error_and_stays_untouched(tmp_path, content):
     file = tmp_path / "tracker-key.pem"
     file.write_bytes(content)
-    with pytest.raises(ConfigError, match="no private key"):
+    with pytest.raises(ConfigError, match="private key"):
         TrackerKey.open(tmp_path)
     assert file.read_bytes() == content
 
 
-def test_a_key_of_another_kind(tmp_path):
-    """Is not the tracker's."""
+def test_key_file_of_another_type_is_a_config_error(tmp_path):
     from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
     other = ec.generate_private_key(ec.SECP256R1())
     pem = other.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
     (tmp_path / "tracker-key.pem").write_bytes(pem)
-    with pytest.raises(ConfigError, match="no Ed25519 key"):
+    with pytest.raises(ConfigError, match="Ed25519 key"):
         TrackerKey.open(tmp_path)
 
 
-def test_a_place_where_no_key_can_be_kept(tmp_path):
-    """Is said with the setting's name."""
+def test_unusable_key_directory_error_names_the_setting(tmp_path):
     (tmp_path / "file").touch()
     with pytest.raises(ConfigError, match=r"^tracker\.data: "):
         TrackerKey.open(tmp_path / "file")
 
 
 @given(st.binary(max_size=40))
-def test_base64url_without_padding(data):
-    """There and back."""
+def test_base64url_round_trips_without_padding(data):
     assert decoded(encoded(data)) == data
     assert "=" not in encoded(data)
 
 
 @given(st.text(max_size=40))
-def test_any_text_is_base64url_or_refused(word):
-    """By ValueError alone."""
+def test_decoding_arbitrary_text_raises_nothing_but_value_error(word):
     try:
         decoded(word)
     except ValueError:

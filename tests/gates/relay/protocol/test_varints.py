@@ -1,4 +1,4 @@
-"""Numbers in as few bytes as they need, and in no other form."""
+"""Tests of the varint encoding."""
 
 from __future__ import annotations
 
@@ -11,8 +11,7 @@ from triplewire.gates.relay.protocol.parcels import MOST, read_varint, varint
 
 
 @given(st.integers(0, MOST), st.binary(max_size=3), st.binary(max_size=3))
-def test_a_number_comes_back(number, before, behind):
-    """Wherever it stands, and nothing of what is around it."""
+def test_varint_round_trips_at_any_offset(number, before, behind):
     written = varint(number)
 
     found, end = read_varint(before + written + behind, len(before), "number")
@@ -22,8 +21,7 @@ def test_a_number_comes_back(number, before, behind):
 
 
 @given(st.binary(max_size=12))
-def test_no_number_has_two_forms(data):
-    """What can be read is what would be written."""
+def test_each_number_has_only_one_encoding(data):
     try:
         number, end = read_varint(data, 0, "number")
     except ProtocolError:
@@ -35,21 +33,19 @@ def test_no_number_has_two_forms(data):
 @pytest.mark.parametrize(
     ("data", "why"),
     [
-        (b"", "end before"),
-        (b"\xff\xff", "end before"),
-        (b"\x80\x00", "longer than need be"),
+        (b"", "truncated"),
+        (b"\xff\xff", "truncated"),
+        (b"\x80\x00", "longer"),
         (b"\xff" * 9, "greater"),
         (b"\x80" * 9 + b"\x01", "greater"),
     ],
 )
-def test_what_is_none(data, why):
-    """And which number it should have been."""
+def test_malformed_varint_error_names_the_field(data, why):
     with pytest.raises(ProtocolError, match=f"count at byte 0: .*{why}"):
         read_varint(data, 0, "count")
 
 
 @pytest.mark.parametrize("number", [-1, MOST + 1])
-def test_what_can_not_be_written(number):
-    """Below 0, and above the most."""
+def test_number_out_of_range_cannot_be_encoded(number):
     with pytest.raises(ValueError, match="is not a number from 0"):
         varint(number)

@@ -1,4 +1,4 @@
-"""Who may do what at a tracker: tokens, permissions and the registry together."""
+"""Tests of authorization at a tracker, with tokens, permissions and the registry together."""
 
 from __future__ import annotations
 
@@ -27,14 +27,14 @@ scopes = ["publish"]
 [clients.admin]
 scopes = ["admin"]
 """
-EVERYTHING = frozenset(Scope)
+ALL_SCOPES = frozenset(Scope)
 
 
-class Registry:
-    """One that says what the test has it say."""
+class FakeRegistry:
+    """A registry whose streams and publishers the test sets."""
 
     def __init__(self):
-        self.streams = None  # all
+        self.streams = None  # None allows every stream.
         self.publishers = {}
 
     def takes(self, stream):
@@ -46,12 +46,12 @@ class Registry:
 
 @pytest.fixture
 def registry():
-    return Registry()
+    return FakeRegistry()
 
 
 @pytest.fixture
 def world(tmp_path):
-    """A world with permissions of some clients."""
+    """Provide an authority with the clients of `PERMISSIONS`."""
     path = tmp_path / "permissions.toml"
     path.write_text(PERMISSIONS)
     made = World(tmp_path / "security")
@@ -66,13 +66,12 @@ def access(world, registry):
     return TrackerAccess(world.guarded, registry)
 
 
-async def who(world, access, client, life_s=60):
-    token = world.tokens.issue(client, EVERYTHING, life_s).token
+async def authenticate_client(world, access, client, life_s=60):
+    token = world.tokens.issue(client, ALL_SCOPES, life_s).token
     return await access.of(f"Bearer {token}")
 
 
-async def test_without_security_everybody_may_everything(registry):
-    """And nobody has a name."""
+async def test_without_security_every_client_may_do_everything(registry):
     access = TrackerAccess(OpenAuthority(), registry)
     asks = await access.of(None)
 
@@ -87,16 +86,14 @@ async def test_without_security_everybody_may_everything(registry):
 
 
 @pytest.mark.parametrize("header", [None, "Basic YTpi", "Bearer", "Bearer x.y.z"])
-async def test_a_stranger_is_refused(access, header):
-    """By 401 and a challenge."""
+async def test_missing_or_malformed_token_is_refused_with_a_challenge(access, header):
     with pytest.raises(Unauthorized) as caught:
         await access.of(header)
     assert caught.value.challenge.startswith("Bearer")
 
 
-async def test_a_node_of_a_client(world, access):
-    """It may be where its client may follow, and publishes where that may publish."""
-    relay = await who(world, access, "relay")
+async def test_node_has_the_stream_rights_of_its_client(world, access):
+    relay = await authenticate_client(world, access, "relay")
 
     access.node("eu-1", relay, None)
     assert (access.refusal("news", relay), access.publisher("news", relay)) == ("", "relay")
@@ -104,36 +101,33 @@ async def test_a_node_of_a_client(world, access):
     assert "may not follow" in access.refusal("secrets", relay)
 
 
-async def test_who_may_only_publish_is_no_node(world, access):
-    """A node forwards, and so sees, everything of a stream."""
-    sensor = await who(world, access, "sensor")
+async def test_client_without_the_subscribe_scope_cannot_run_a_node(world, access):
+    """A node forwards, and therefore sees, all events of a stream."""
+    sensor = await authenticate_client(world, access, "sensor")
 
     with pytest.raises(Forbidden, match="subscribe"):
         access.node("s", sensor, None)
     assert access.refusal("news", sensor)
 
 
-async def test_a_node_is_its_clients_while_it_is_alive(world, access):
-    """Another client can't speak for it; its own can, with a new token, too."""
-    relay, again = [await who(world, access, "relay") for _ in "12"]
-    other = await who(world, access, "other-relay")
+async def test_live_node_belongs_to_its_client(world, access):
+    relay, again = [await authenticate_client(world, access, "relay") for _ in "12"]
+    other = await authenticate_client(world, access, "other-relay")
 
     access.node("n", again, relay)
-    with pytest.raises(Forbidden, match="another client's"):
+    with pytest.raises(Forbidden, match="another client"):
         access.node("n", other, relay)
     access.node("n", other, None)
 
 
-def test_two_issuers_clients_of_one_name_are_two():
-    """Whose name it is belongs to the name."""
-    one, two = (Access("relay", EVERYTHING, issuer=issuer) for issuer in ("https://a", "https://b"))
+def test_clients_with_the_same_name_from_different_issuers_differ():
+    one, two = (Access("relay", ALL_SCOPES, issuer=issuer) for issuer in ("https://a", "https://b"))
     with pytest.raises(Forbidden):
         TrackerAccess.node("n", one, two)
 
 
-async def test_the_registry_says_who_publishes(world, access, registry):
-    """Of those whom the permissions let."""
-    relay = await who(world, access, "relay")
+async def test_publishing_needs_both_permission_and_a_registry_entry(world, access, registry):
+    relay = await authenticate_client(world, access, "relay")
     registry.publishers = {"news": {"sensor"}, "traffic": {"relay"}}
 
     assert access.publisher("news", relay) is None
@@ -142,30 +136,27 @@ async def test_the_registry_says_who_publishes(world, access, registry):
     assert access.publisher("news", relay) == "relay"
 
 
-async def test_a_stream_that_the_registry_refuses(world, access, registry):
-    """Nobody is a node of it."""
-    relay = await who(world, access, "relay")
+async def test_stream_that_the_registry_refuses_admits_no_node(world, access, registry):
+    relay = await authenticate_client(world, access, "relay")
     registry.streams = {"traffic"}
 
     assert "registry" in access.refusal("news", relay)
     assert access.refusal("traffic", relay) == ""
 
 
-async def test_a_token_that_has_run_out(world, access):
-    """What was said by it does not hold any more."""
-    relay = await who(world, access, "relay", life_s=5)
+async def test_expired_token_loses_all_rights(world, access):
+    relay = await authenticate_client(world, access, "relay", life_s=5)
     assert access.refusal("news", relay) == ""
     world.clock.now += 5
 
     assert "expired" in access.refusal("news", relay)
     assert access.publisher("news", relay) is None
     with pytest.raises(Unauthorized, match="expired"):
-        await who(world, access, "relay", life_s=-1)
+        await authenticate_client(world, access, "relay", life_s=-1)
 
 
-async def test_permissions_that_change(world, access):
-    """Hold at once, for what was said before as well; whoever listens is told."""
-    relay = await who(world, access, "relay")
+async def test_changed_permissions_apply_at_once_and_notify_listeners(world, access):
+    relay = await authenticate_client(world, access, "relay")
     told = []
     end = access.listen(lambda: told.append(access.publisher("news", relay)))
     world.write(PERMISSIONS.replace('publish = ["news"]', "publish = []"))
@@ -175,9 +166,10 @@ async def test_permissions_that_change(world, access):
     end()
 
 
-async def test_who_sees_which_overlay(world, access):
-    """Those that one may follow; administrators see all, and the figures."""
-    relay, sensor, admin = [await who(world, access, client) for client in ("relay", "sensor", "admin")]
+async def test_clients_see_only_their_streams_and_admins_see_all(world, access):
+    relay, sensor, admin = [
+        await authenticate_client(world, access, client) for client in ("relay", "sensor", "admin")
+    ]
     streams = ["news", "secrets", "traffic"]
 
     assert access.visible(streams, relay) == ["news", "traffic"]
@@ -193,32 +185,28 @@ async def test_who_sees_which_overlay(world, access):
         access.administer(relay)
 
 
-def test_the_settings_of_an_open_tracker():
-    """Nobody is asked."""
+def test_disabled_security_gives_an_open_authority():
     judged = judging(SecurityConfig())
     assert isinstance(judged.authority, OpenAuthority)
     assert judged.reread()
 
 
-def test_a_closed_tracker_needs_an_issuer():
-    """And one that can be trusted."""
+def test_enabled_security_needs_an_https_issuer():
     with pytest.raises(ConfigError, match=r"security\.provider at a tracker"):
         judging(SecurityConfig(enabled=True))
     with pytest.raises(ConfigError, match=r"security\.provider must be an https: URL"):
         judging(SecurityConfig(enabled=True, issuer="http://broker.example"))
 
 
-async def test_no_token_but_the_issuers_is_good(world, tmp_path):
-    """Not one that says it is of another, nor one of the issuer's name without its keys."""
+async def test_token_of_another_issuer_is_refused(world, tmp_path):
     settings = SecurityConfig(enabled=True, issuer="https://127.0.0.1:1", provider_timeout_s=1)
     authority = judging(settings).authority
-    token = world.tokens.issue("relay", EVERYTHING, 60).token
+    token = world.tokens.issue("relay", ALL_SCOPES, 60).token
     with pytest.raises(Unauthorized, match="another issuer's"):
         await authority.access(token)
 
 
-def test_rights_hold_without_a_file():
-    """Without permissions everybody whom the issuer knows may do all but administer."""
+def test_without_a_permissions_file_clients_get_all_scopes_but_admin():
     judged = judging(SecurityConfig(enabled=True, provider="https://provider.example"))
     granted = judged.authority._permissions.of("anybody", provider=True)
-    assert granted == (EVERYTHING - {Scope.ADMIN}, Rights())
+    assert granted == (ALL_SCOPES - {Scope.ADMIN}, Rights())

@@ -1,4 +1,4 @@
-"""The tracker's paths, in this process: what they answer, and that every error has the flat form."""
+"""Tests of the tracker's HTTP routes, in this process."""
 
 from __future__ import annotations
 
@@ -34,8 +34,8 @@ from triplewire.gates.relay.tracker.tracking import Tracking
 SETTINGS = TrackerConfig(collect_s=0.0, improve_s=0.0, statuses_per_s=1000.0, status_bytes=4096)
 
 
-class Tokens:
-    """An authority whose tokens are clients' names: some may do more than others."""
+class NameAuthority:
+    """An authority whose tokens are simply the names of three clients with different rights."""
 
     def __init__(self):
         self.accesses = {
@@ -68,8 +68,8 @@ class Clock:
         return self.now
 
 
-class Served:
-    """A tracker, its client, and its clock."""
+class TrackerHarness:
+    """A tracker application with an HTTP client and a manual clock."""
 
     def __init__(self, authority=None, limits=None, **settings):
         config = replace(Config(), tracker=replace(SETTINGS, **settings), limits=limits or Config().limits)
@@ -107,24 +107,23 @@ class Served:
 
 
 @asynccontextmanager
-async def served(authority=None, limits=None, **settings):
-    found = Served(authority, limits, **settings)
-    async with found.http:
-        yield found
+async def running_harness(authority=None, limits=None, **settings):
+    harness = TrackerHarness(authority, limits, **settings)
+    async with harness.http:
+        yield harness
 
 
-def is_flat(answer, status, code):
-    """SEPA's error object."""
-    assert answer.status_code == status, answer.text
-    body = answer.json()
+def assert_error(response, status, code):
+    """Check that a response is an error in SEPA's format, and return its description."""
+    assert response.status_code == status, response.text
+    body = response.json()
     assert set(body) == {"error", "status_code", "error_description"}
     assert (body["error"], body["status_code"]) == (code, status)
     return body["error_description"]
 
 
-async def test_a_status_is_answered_by_what_the_node_shall_have():
-    """As JSON that no cache keeps."""
-    async with served() as tracker:
+async def test_status_is_answered_with_uncacheable_instructions():
+    async with running_harness() as tracker:
         await tracker.crowd(5)
         answer = await tracker.put(a_status("n0", number=2))
         assert answer.headers["content-type"].startswith("application/json")
@@ -145,18 +144,17 @@ async def test_a_status_is_answered_by_what_the_node_shall_have():
         ("n", b"{", "the body is not JSON"),
         ("n", b"{}", "instance: is required"),
         ("n", b"[1]", "the body: expected a JSON object"),
-        ("a b", b"{}", "is no node's id"),
+        ("a b", b"{}", "node ID"),
     ],
 )
-async def test_what_is_no_status(node, body, said):
-    """Is said with its place, and changes nothing."""
-    async with served() as tracker:
+async def test_invalid_status_is_refused_with_400_and_registers_nothing(node, body, said):
+    async with running_harness() as tracker:
         answer = await tracker.http.put(f"/nodes/{node}", content=body)
-        assert said in is_flat(answer, 400, "bad_request")
+        assert said in assert_error(answer, 400, "bad_request")
         assert tracker.tracking.state()["nodes"] == 0
 
 
-MEMBERS = (
+STATUS_FIELDS = (
     "instance",
     "number",
     "region",
@@ -172,17 +170,16 @@ MEMBERS = (
 @settings(
     max_examples=examples(60), suppress_health_check=[HealthCheck.function_scoped_fixture], deadline=None
 )
-@given(member=st.sampled_from(MEMBERS), value=any_json())
-def test_any_json_is_a_status_or_is_refused_by_400(member, value):
-    """Never by 500, whatever stands where."""
+@given(member=st.sampled_from(STATUS_FIELDS), value=any_json())
+def test_any_json_in_a_status_field_gives_200_or_400(member, value):
 
     async def check():
-        async with served() as tracker:
+        async with running_harness() as tracker:
             document = json.loads(a_status("n").encode())
             document[member] = value
             answer = await tracker.http.put("/nodes/n", content=json.dumps(document).encode())
             if answer.status_code != 200:
-                is_flat(
+                assert_error(
                     answer, 400, "bad_request" if answer.json()["error"] != "too_complex" else "too_complex"
                 )
 
@@ -191,32 +188,29 @@ def test_any_json_is_a_status_or_is_refused_by_400(member, value):
 
 @settings(max_examples=examples(40), deadline=None)
 @given(body=st.binary(max_size=200))
-def test_any_bytes_are_refused_by_400(body):
-    """They are no status."""
+def test_arbitrary_bytes_as_a_status_give_400(body):
 
     async def check():
-        async with served() as tracker:
-            is_flat(await tracker.http.put("/nodes/n", content=body), 400, "bad_request")
+        async with running_harness() as tracker:
+            assert_error(await tracker.http.put("/nodes/n", content=body), 400, "bad_request")
 
     asyncio.run(check())
 
 
-async def test_a_body_that_is_too_large():
-    """It is not read to its end."""
-    async with served() as tracker:
+async def test_oversized_or_compressed_status_is_refused():
+    async with running_harness() as tracker:
         answer = await tracker.http.put("/nodes/n", content=b" " * 5000)
-        assert "tracker.status_bytes" in is_flat(answer, 413, "too_large")
+        assert "tracker.status_bytes" in assert_error(answer, 413, "too_large")
         answer = await tracker.http.put("/nodes/n", content=b"x", headers={"Content-Encoding": "gzip"})
-        is_flat(answer, 415, "unsupported_media_type")
+        assert_error(answer, 415, "unsupported_media_type")
 
 
-async def test_a_node_that_speaks_too_often():
-    """Is told when to come back, and nobody else is."""
-    async with served(statuses_per_s=2.0) as tracker:
+async def test_too_frequent_statuses_give_429_for_that_node_only():
+    async with running_harness(statuses_per_s=2.0) as tracker:
         for _ in range(2):
             assert (await tracker.put(a_status("a"))).status_code == 200
         answer = await tracker.put(a_status("a"))
-        is_flat(answer, 429, "too_many_requests")
+        assert_error(answer, 429, "too_many_requests")
         assert answer.headers["retry-after"] == "1"
         assert (await tracker.put(a_status("b"))).status_code == 200
         tracker.clock.now += 1
@@ -224,16 +218,15 @@ async def test_a_node_that_speaks_too_often():
 
 
 @asynccontextmanager
-async def elsewhere(tracker):
-    """A client of the same tracker at another address."""
+async def client_at_another_address(tracker):
+    """Provide an in-process client of the same tracker whose requests carry another source address."""
     transport = httpx.ASGITransport(tracker.tracker.app, client=("192.0.2.1", 1))
     async with httpx.AsyncClient(transport=transport, base_url="http://t") as http:
         yield http
 
 
-async def test_rubbish_under_a_nodes_name_does_not_silence_it():
-    """Nor does asking in its name: what comes from elsewhere has its own measure."""
-    async with served(statuses_per_s=2.0) as tracker, elsewhere(tracker) as stranger:
+async def test_requests_from_another_address_do_not_use_up_a_nodes_rate_limit():
+    async with running_harness(statuses_per_s=2.0) as tracker, client_at_another_address(tracker) as stranger:
         assert (await tracker.put(a_status("a"))).status_code == 200
         for code in (400, 400, 429, 429):
             assert (await stranger.put("/nodes/a", content=b"rubbish")).status_code == code
@@ -241,16 +234,15 @@ async def test_rubbish_under_a_nodes_name_does_not_silence_it():
             answer = await stranger.get("/nodes/a/instructions?instance=x")
             assert answer.status_code == code
         assert (await tracker.put(a_status("a"))).status_code == 200
-        is_flat(await tracker.get("/nodes/a/instructions?instance=x"), 409, "node_in_use")
+        assert_error(await tracker.get("/nodes/a/instructions?instance=x"), 409, "node_in_use")
 
 
-async def test_a_status_that_takes_long_counts_as_more_than_one():
-    """By the streams that it names, and by the proofs that are verified for it: each once, where they are wrong as well."""
-    async with served(statuses_per_s=10.0, status_bytes=262_144) as tracker:
+async def test_status_with_many_streams_or_proofs_counts_as_several():
+    async with running_harness(statuses_per_s=10.0, status_bytes=262_144) as tracker:
         named = a_status("n", carries=tuple(f"s{number}" for number in range(1000)), streams={})
         assert (await tracker.put(named)).status_code == 200
-        is_flat(await tracker.put(named), 429, "too_many_requests")
-        streams = publishes("x", *(f"s{number}" for number in range(90)))  # another's proofs
+        assert_error(await tracker.put(named), 429, "too_many_requests")
+        streams = publishes("x", *(f"s{number}" for number in range(90)))  # another node's proofs
         for code in (200, 429):
             assert (await tracker.put(a_status("p", streams=streams))).status_code == code
         assert tracker.tracking.counted.proofs == 90
@@ -261,10 +253,9 @@ async def test_a_status_that_takes_long_counts_as_more_than_one():
         assert tracker.tracking.counted.unproven == 540
 
 
-async def test_a_registry_that_has_not_been_read_turns_nobody_away():
-    """A tracker that starts together with its broker, where what is not registered is refused: nobody hears of streams yet."""
+async def test_unread_registry_refuses_no_node_and_gives_no_instructions():
     settings = {"registry": "http://127.0.0.1:1", "unregistered": "refuse"}
-    async with served(**settings) as tracker:
+    async with running_harness(**settings) as tracker:
         status = a_status("a", streams=publishes("a", "news", "other"))
         for _ in range(2):
             answer = await tracker.put(status)
@@ -285,36 +276,33 @@ async def test_a_registry_that_has_not_been_read_turns_nobody_away():
         assert said["news"]["certificate"]
 
 
-async def test_another_process_under_the_same_name():
-    """Is refused while the first is alive."""
-    async with served() as tracker:
+async def test_second_process_with_the_same_node_id_gets_409():
+    async with running_harness() as tracker:
         assert (await tracker.put(a_status("a", "1"))).status_code == 200
-        is_flat(await tracker.put(a_status("a", "2")), 409, "node_in_use")
-        is_flat(await tracker.http.delete("/nodes/a", params={"instance": "2"}), 409, "node_in_use")
+        assert_error(await tracker.put(a_status("a", "2")), 409, "node_in_use")
+        assert_error(await tracker.http.delete("/nodes/a", params={"instance": "2"}), 409, "node_in_use")
         assert (await tracker.http.delete("/nodes/a", params={"instance": "1"})).status_code == 204
         assert (await tracker.put(a_status("a", "2"))).status_code == 200
-        is_flat(
+        assert_error(
             await tracker.http.delete("/nodes/a"), 400, "bad_request"
-        )  # who does not know that is not the node
+        )  # Only the node itself knows its instance.
         for _ in range(2):
             assert (await tracker.http.delete("/nodes/a", params={"instance": "2"})).status_code == 204
         assert tracker.tracking.state()["nodes"] == 0
 
 
-async def test_instructions_are_for_a_process_that_is_there():
-    """A stream of them begins with a status."""
-    async with served() as tracker:
-        is_flat(await tracker.get("/nodes/a/instructions?instance=1"), 404, "not_found")
+async def test_instruction_stream_needs_a_registered_instance():
+    async with running_harness() as tracker:
+        assert_error(await tracker.get("/nodes/a/instructions?instance=1"), 404, "not_found")
         await tracker.put(a_status("a", "1"))
-        is_flat(await tracker.get("/nodes/a/instructions?instance=2"), 409, "node_in_use")
-        is_flat(await tracker.get("/nodes/a/instructions"), 400, "bad_request")
+        assert_error(await tracker.get("/nodes/a/instructions?instance=2"), 409, "node_in_use")
+        assert_error(await tracker.get("/nodes/a/instructions"), 400, "bad_request")
         tracker.tracker.close()
-        is_flat(await tracker.get("/nodes/a/instructions?instance=1"), 503, "shutting_down")
+        assert_error(await tracker.get("/nodes/a/instructions?instance=1"), 503, "shutting_down")
 
 
-async def test_a_ticket_to_the_origin_of_a_chain():
-    """As one neighbour."""
-    async with served() as tracker:
+async def test_origin_route_returns_the_publishing_node_with_a_ticket():
+    async with running_harness() as tracker:
         await tracker.put(a_status("p", streams=publishes("p", "S")))
         await tracker.put(a_status("q"))
         found = (
@@ -322,15 +310,14 @@ async def test_a_ticket_to_the_origin_of_a_chain():
         ).json()
         assert (found["node"], found["links_at"]) == ("p", "ws://p.example:8002/links")
         assert found["ticket"].count(".") == 2
-        is_flat(await tracker.get("/nodes/q/origin?stream=S&chain=00"), 404, "not_found")
-        is_flat(await tracker.get("/nodes/x/origin?stream=S&chain=00"), 403, "forbidden")
-        is_flat(await tracker.get("/nodes/q/origin?stream=S"), 400, "bad_request")
+        assert_error(await tracker.get("/nodes/q/origin?stream=S&chain=00"), 404, "not_found")
+        assert_error(await tracker.get("/nodes/x/origin?stream=S&chain=00"), 403, "forbidden")
+        assert_error(await tracker.get("/nodes/q/origin?stream=S"), 400, "bad_request")
 
 
-async def test_a_consumer_is_sent_on():
-    """To a node's stream port, with its query but for what is meant for the tracker."""
-    async with served() as tracker:
-        is_not_now(await tracker.get("/consume/S/stream"))
+async def test_consumer_is_redirected_with_its_query_parameters():
+    async with running_harness() as tracker:
+        assert_retry_later(await tracker.get("/consume/S/stream"))
         await tracker.put(a_status("a", region="eu"))
         await tracker.put(a_status("b", region="us"))
         for way in ("stream", "compressed", "priority", "long-polling"):
@@ -341,17 +328,16 @@ async def test_a_consumer_is_sent_on():
             assert answer.headers["triplewire-node"] == "b"
         answer = await tracker.http.head("/consume/S/stream?avoid=b&avoid=c&region=us")
         assert (answer.status_code, answer.headers["location"]) == (307, "http://a.example:8001/S/stream")
-        is_not_now(await tracker.get("/consume/S/stream?avoid=a&avoid=b"))
+        assert_retry_later(await tracker.get("/consume/S/stream?avoid=a&avoid=b"))
         assert tracker.tracker.state()["refused"] == {"no_node": 2}
-        is_flat(await tracker.get("/consume/S/publish"), 404, "not_found")
-        is_flat(await tracker.get("/consume/a b/stream"), 400, "bad_request")
+        assert_error(await tracker.get("/consume/S/publish"), 404, "not_found")
+        assert_error(await tracker.get("/consume/a b/stream"), 400, "bad_request")
         many = "&".join(f"avoid=n{number}" for number in range(40))
-        is_flat(await tracker.get(f"/consume/S/stream?{many}"), 400, "bad_request")
+        assert_error(await tracker.get(f"/consume/S/stream?{many}"), 400, "bad_request")
 
 
-async def test_one_consumer_does_not_fill_the_nodes_that_it_is_sent_to():
-    """Who asks all the time, and never goes there, would send all others to the one that it avoids."""
-    async with served() as tracker, elsewhere(tracker) as attacker:
+async def test_one_client_cannot_make_nodes_look_full_by_requesting_redirects():
+    async with running_harness() as tracker, client_at_another_address(tracker) as attacker:
         await tracker.crowd(4, capacity=200)
         nodes = [tracker.tracking.nodes.get(f"n{number}") for number in range(4)]
         for _ in range(50):
@@ -367,34 +353,31 @@ async def test_one_consumer_does_not_fill_the_nodes_that_it_is_sent_to():
         assert nodes[0].sent == 1
 
 
-def is_not_now(answer):
-    """What a consumer of any kind comes back after: no 4xx, and no body that it would take for items."""
-    assert (answer.status_code, answer.headers["retry-after"], answer.content) == (503, "1", b"")
+def assert_retry_later(response):
+    """Check for a 503 without a body, which every kind of consumer retries and none parses as events."""
+    assert (response.status_code, response.headers["retry-after"], response.content) == (503, "1", b"")
 
 
-async def test_a_consumer_that_asks_too_often_comes_back():
-    """Others are told that it was they."""
+async def test_rate_limited_consumer_gets_503_instead_of_429():
     limits = replace(Config().limits, address_requests_s=1.0, address_burst=2)
-    async with served(limits=limits) as tracker:
+    async with running_harness(limits=limits) as tracker:
         await tracker.put(a_status("a"))
         assert (await tracker.get("/consume/S/stream")).status_code == 307
-        is_not_now(await tracker.get("/consume/S/stream"))
-        is_not_now(await tracker.http.head("/consume/S/stream"))
-        is_flat(await tracker.get("/streams"), 429, "too_many_requests")
+        assert_retry_later(await tracker.get("/consume/S/stream"))
+        assert_retry_later(await tracker.http.head("/consume/S/stream"))
+        assert_error(await tracker.get("/streams"), 429, "too_many_requests")
         assert tracker.tracker.state()["refused"] == {"too_many_requests": 3}
 
 
-async def test_an_error_of_ours_is_no_item(monkeypatch):
-    """To a consumer; it comes back as well."""
-    async with served() as tracker:
+async def test_internal_error_for_a_consumer_has_no_body(monkeypatch):
+    async with running_harness() as tracker:
         monkeypatch.setattr(tracker.tracking.redirects, "best", lambda *_, **__: 1 / 0)
         answer = await tracker.get("/consume/S/stream")
         assert (answer.status_code, answer.content) == (500, b"")
 
 
-async def test_what_overlays_look_like():
-    """One, all, and how many are in each."""
-    async with served() as tracker:
+async def test_topology_and_stream_routes_describe_the_overlays():
+    async with running_harness() as tracker:
         assert (await tracker.get("/streams")).json() == {"streams": []}
         await tracker.crowd(3)
         await tracker.put(a_status("n0", streams={"S": StreamStatus(consumers=7), "T": StreamStatus()}))
@@ -411,14 +394,13 @@ async def test_what_overlays_look_like():
         assert set(everything["streams"]) == {"S", "T"}
         listed = (await tracker.get("/streams")).json()["streams"]
         assert [(stream["stream"], stream["nodes"]) for stream in listed] == [("S", 3), ("T", 1)]
-        is_flat(await tracker.get("/topology/U"), 404, "not_found")
-        is_flat(await tracker.get("/topology/a b"), 400, "bad_request")
+        assert_error(await tracker.get("/topology/U"), 404, "not_found")
+        assert_error(await tracker.get("/topology/a b"), 400, "bad_request")
         assert (await tracker.http.head("/topology/S")).status_code == 200
 
 
-async def test_while_nodes_only_tell_what_they_have_it_is_said():
-    """After a start there are no links yet, and no delays: that is not how it is."""
-    async with served(collect_s=4.0) as tracker:
+async def test_topology_and_latency_report_the_grace_period():
+    async with running_harness(collect_s=4.0) as tracker:
         await tracker.crowd(3)
         one = (await tracker.get("/topology/S")).json()
         assert one["collecting"] is True
@@ -432,10 +414,9 @@ async def test_while_nodes_only_tell_what_they_have_it_is_said():
         assert (figures["collecting"], figures["pairs"]) == (False, 6)
 
 
-async def test_a_stream_that_ends_while_its_reader_is_looked_up():
-    """Is not there, and the answer has the others."""
-    tokens = Tokens()
-    async with served(tokens) as tracker:
+async def test_stream_that_ends_during_authentication_is_left_out():
+    tokens = NameAuthority()
+    async with running_harness(tokens) as tracker:
         access = tokens.access
         for path, streams in (
             ("/streams", lambda body: [one["stream"] for one in body["streams"]]),
@@ -452,9 +433,8 @@ async def test_a_stream_that_ends_while_its_reader_is_looked_up():
             assert streams(answer.json()) == ["T"]
 
 
-async def test_a_picture_is_a_second_old_at_most():
-    """Many who look at it cost no more than one."""
-    async with served() as tracker:
+async def test_topology_is_cached_for_one_second():
+    async with running_harness() as tracker:
         await tracker.crowd(2)
         assert len((await tracker.get("/topology/S")).json()["nodes"]) == 2
         await tracker.crowd(3)
@@ -463,9 +443,8 @@ async def test_a_picture_is_a_second_old_at_most():
         assert len((await tracker.get("/topology/S")).json()["nodes"]) == 3
 
 
-async def test_how_long_items_take():
-    """All pairs, from one, from one to another with the way."""
-    async with served() as tracker:
+async def test_latency_route_gives_statistics_delays_and_paths():
+    async with running_harness() as tracker:
         await tracker.crowd(12)
         figures = (await tracker.get("/latency?stream=S")).json()
         assert figures["pairs"] == 12 * 11
@@ -479,16 +458,15 @@ async def test_how_long_items_take():
         assert (await tracker.put(a_status("n0"))).json()["streams"]["S"]["p99_ms"] == round(
             figures["p99_ms"], 3
         )
-        is_flat(await tracker.get("/latency"), 400, "bad_request")
-        is_flat(await tracker.get("/latency?stream=S&to=n7"), 400, "bad_request")
-        is_flat(await tracker.get("/latency?stream=T"), 404, "not_found")
-        is_flat(await tracker.get("/latency?stream=S&from=x"), 404, "not_found")
-        is_flat(await tracker.get("/latency?stream=S&from=n0&to=x"), 404, "not_found")
+        assert_error(await tracker.get("/latency"), 400, "bad_request")
+        assert_error(await tracker.get("/latency?stream=S&to=n7"), 400, "bad_request")
+        assert_error(await tracker.get("/latency?stream=T"), 404, "not_found")
+        assert_error(await tracker.get("/latency?stream=S&from=x"), 404, "not_found")
+        assert_error(await tracker.get("/latency?stream=S&from=n0&to=x"), 404, "not_found")
 
 
-async def test_health_and_figures():
-    """Where nobody has to say who they are, all of it is told."""
-    async with served() as tracker:
+async def test_health_and_metrics_show_everything_without_security():
+    async with running_harness() as tracker:
         await tracker.crowd(3)
         await tracker.get("/consume/S/stream")
         await tracker.get("/topology/U")
@@ -514,25 +492,22 @@ async def test_health_and_figures():
         ("GET", "/docs", 404, "not_found"),
     ],
 )
-async def test_what_is_not_there(method, path, status, code):
-    """Has the same form as all else."""
-    async with served() as tracker:
+async def test_unknown_path_or_method_gives_an_error_in_sepa_format(method, path, status, code):
+    async with running_harness() as tracker:
         answer = await tracker.http.request(method, path)
-        is_flat(answer, status, code)
+        assert_error(answer, status, code)
         assert status != 405 or answer.headers["allow"]
 
 
-async def test_an_error_of_ours_tells_nothing_of_itself(caplog):
-    """The log has it."""
-    async with served() as tracker:
+async def test_internal_error_is_logged_but_not_revealed(caplog):
+    async with running_harness() as tracker:
         tracker.tracking.overlays.names = lambda: 1 / 0
-        assert is_flat(await tracker.get("/streams"), 500, "internal_error") == "internal error"
+        assert assert_error(await tracker.get("/streams"), 500, "internal_error") == "internal error"
     assert "ZeroDivisionError" in caplog.text
 
 
-async def test_pages_of_any_origin_may_ask():
-    """Tokens come in a header that no page sends by itself."""
-    async with served() as tracker:
+async def test_cors_allows_any_origin():
+    async with running_harness() as tracker:
         await tracker.crowd(1)
         answer = await tracker.http.get("/consume/S/stream", headers={"Origin": "http://page.example"})
         assert answer.headers["access-control-allow-origin"] == "*"
@@ -546,12 +521,11 @@ async def test_pages_of_any_origin_may_ask():
         assert "authorization" in answer.headers["access-control-allow-headers"].lower()
 
 
-# With tokens
+# With security enabled.
 
 
-async def test_nobody_without_a_token():
-    """But for the keys, and for whether the tracker is well."""
-    async with served(Tokens()) as tracker:
+async def test_only_keys_and_basic_health_are_served_without_a_token():
+    async with running_harness(NameAuthority()) as tracker:
         for path in (
             "/streams",
             "/topology",
@@ -561,47 +535,44 @@ async def test_nobody_without_a_token():
             "/metrics",
         ):
             answer = await tracker.get(path)
-            is_flat(answer, 401, "invalid_grant")
+            assert_error(answer, 401, "invalid_grant")
             assert answer.headers["www-authenticate"].startswith("Bearer")
-        is_flat(await tracker.put(a_status("a")), 401, "invalid_grant")
-        is_flat(await tracker.http.delete("/nodes/a"), 401, "invalid_grant")
-        is_flat(await tracker.get("/nodes/a/instructions?instance=i"), 401, "invalid_grant")
-        is_flat(await tracker.get("/health", "nobody"), 401, "invalid_grant")
+        assert_error(await tracker.put(a_status("a")), 401, "invalid_grant")
+        assert_error(await tracker.http.delete("/nodes/a"), 401, "invalid_grant")
+        assert_error(await tracker.get("/nodes/a/instructions?instance=i"), 401, "invalid_grant")
+        assert_error(await tracker.get("/health", "nobody"), 401, "invalid_grant")
         assert (await tracker.get("/health")).json() == {"status": "ok"}
         assert (await tracker.get("/health", "ann")).json() == {"status": "ok"}
         assert (await tracker.get("/health", "root")).json()["nodes"] == 0
         assert (await tracker.get("/keys")).status_code == 200
 
 
-async def test_a_node_is_its_clients():
-    """While it is alive; others neither tell of it, nor end it, nor hear its instructions."""
-    async with served(Tokens()) as tracker:
+async def test_another_client_cannot_act_for_a_live_node():
+    async with running_harness(NameAuthority()) as tracker:
         assert (await tracker.put(a_status("a"), "ann")).status_code == 200
-        is_flat(await tracker.put(a_status("a"), "bob"), 403, "forbidden")
-        is_flat(await tracker.get("/nodes/a/instructions?instance=i", "bob"), 403, "forbidden")
+        assert_error(await tracker.put(a_status("a"), "bob"), 403, "forbidden")
+        assert_error(await tracker.get("/nodes/a/instructions?instance=i", "bob"), 403, "forbidden")
         headers = {"Authorization": "Bearer bob"}
-        is_flat(await tracker.http.delete("/nodes/a", headers=headers), 403, "forbidden")
+        assert_error(await tracker.http.delete("/nodes/a", headers=headers), 403, "forbidden")
         assert tracker.tracking.nodes.get("a").who.client == "ann"
 
 
-async def test_everybody_sees_what_they_may_follow():
-    """And administrators all."""
+async def test_clients_see_only_the_streams_that_they_may_consume():
     both = {"S": StreamStatus(), "T": StreamStatus()}
-    async with served(Tokens()) as tracker:
+    async with running_harness(NameAuthority()) as tracker:
         await tracker.put(a_status("a", streams=both), "ann")
         for token, visible in (("bob", {"S"}), ("ann", {"S", "T"}), ("root", {"S", "T"})):
             listed = (await tracker.get("/streams", token)).json()["streams"]
             assert {stream["stream"] for stream in listed} == visible
             assert set((await tracker.get("/topology", token)).json()["streams"]) == visible
         for path in ("/topology/T", "/latency?stream=T", "/consume/T/stream"):
-            is_flat(await tracker.get(path, "bob"), 403, "forbidden")
-        is_flat(await tracker.get("/metrics", "bob"), 403, "insufficient_scope")
+            assert_error(await tracker.get(path, "bob"), 403, "forbidden")
+        assert_error(await tracker.get("/metrics", "bob"), 403, "insufficient_scope")
         assert (await tracker.get("/metrics", "root")).status_code == 200
 
 
-async def test_who_may_not_publish_has_no_certificate():
-    """And who may not follow is told why it is not in the stream."""
-    async with served(Tokens()) as tracker:
+async def test_client_without_publish_rights_gets_no_certificate():
+    async with running_harness(NameAuthority()) as tracker:
         said = (await tracker.put(a_status("a", streams=publishes("a", "S", "T")), "bob")).json()["streams"]
         assert said["S"]["certificate"] == ""
         assert "may not follow" in said["T"]["refused"]
@@ -609,10 +580,9 @@ async def test_who_may_not_publish_has_no_certificate():
         assert said["streams"]["S"]["certificate"]
 
 
-async def test_rights_that_change_hold_at_once():
-    """Whoever may not follow any more leaves the overlay, without its next status."""
-    tokens = Tokens()
-    async with served(tokens) as tracker, tracker.tracker.running():
+async def test_revoked_right_removes_the_node_from_the_overlay_at_once():
+    tokens = NameAuthority()
+    async with running_harness(tokens) as tracker, tracker.tracker.running():
         await tracker.put(a_status("a"), "ann")
         await tracker.put(a_status("b"), "bob")
         assert set(tracker.tracking.topology("S")["nodes"]) == {"a", "b"}
@@ -625,9 +595,8 @@ async def test_rights_that_change_hold_at_once():
     assert tokens.changed == []
 
 
-async def test_a_node_can_not_be_taken_by_a_body_that_comes_late():
-    """Whose node it is, is looked at when the status is there: it may be another's by then."""
-    async with served(Tokens()) as tracker:
+async def test_slow_status_upload_cannot_take_over_another_clients_node():
+    async with running_harness(NameAuthority()) as tracker:
         begun, go_on = asyncio.Event(), asyncio.Event()
 
         async def body():
@@ -641,23 +610,21 @@ async def test_a_node_can_not_be_taken_by_a_body_that_comes_late():
         assert (await tracker.put(a_status("a", "anns"), "ann")).status_code == 200
         tracker.tracking.nodes.unlisten(tracker.tracking.nodes.listen("a", "anns"), tracker.clock.now)
         go_on.set()
-        is_flat(await late, 403, "forbidden")
+        assert_error(await late, 403, "forbidden")
         assert tracker.tracking.nodes.get("a").who.client == "ann"
 
 
-async def test_questions_do_not_cost_a_node_its_heartbeat():
-    """Nor do those who ask in its name, where nobody has to say who they are."""
-    async with served(statuses_per_s=2.0) as tracker:
+async def test_origin_requests_do_not_use_up_the_status_rate_limit():
+    async with running_harness(statuses_per_s=2.0) as tracker:
         assert (await tracker.put(a_status("a"))).status_code == 200
         for _ in range(10):
             answer = await tracker.get("/nodes/a/origin?stream=S&chain=00")
-        is_flat(answer, 429, "too_many_requests")
+        assert_error(answer, 429, "too_many_requests")
         assert (await tracker.put(a_status("a"))).status_code == 200
 
 
-async def test_bodies_are_held_within_what_all_may_have():
-    """And count as what the client has sent."""
-    async with served() as tracker:
+async def test_status_body_counts_against_the_memory_and_client_quotas():
+    async with running_harness() as tracker:
         held, received = [], []
         app = tracker.tracker.app
 
@@ -673,19 +640,17 @@ async def test_bodies_are_held_within_what_all_may_have():
         assert received == [("", "127.0.0.1", len(status))]
 
 
-async def test_what_the_registry_says_is_asked_as_all_else():
-    """Within what an address may ask, and only by the names that streams can have."""
+async def test_stream_route_validates_the_name_and_is_rate_limited():
     limits = replace(Config().limits, address_requests_s=1.0, address_burst=3)
-    async with served(limits=limits) as tracker:
+    async with running_harness(limits=limits) as tracker:
         assert (await tracker.get("/streams/S")).json()["registered"] is False
-        is_flat(await tracker.get("/streams/a b"), 400, "bad_request")
+        assert_error(await tracker.get("/streams/a b"), 400, "bad_request")
         assert (await tracker.get("/streams/S")).status_code == 200
-        is_flat(await tracker.get("/streams/S"), 429, "too_many_requests")
+        assert_error(await tracker.get("/streams/S"), 429, "too_many_requests")
 
 
-async def test_pictures_of_many_streams():
-    """The topology lists every stream, also after the cached copy has expired."""
-    async with served(streams=2000) as tracker:
+async def test_topology_lists_a_thousand_streams_also_after_the_cache_expires():
+    async with running_harness(streams=2000) as tracker:
         for number in range(1000):
             tracker.tracking.status(
                 a_status(f"n{number}", streams={f"S{number}": StreamStatus()}), OPEN, tracker.clock.now

@@ -1,4 +1,4 @@
-"""A closed broker, a tracker that takes its tokens, and those who want something of it; all in processes of their own."""
+"""Tests of a tracker process that accepts the tokens of a secured broker process."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from triplewire.broker.rights import Scope
 
 pytestmark = pytest.mark.slow
 
-CLOSED = (
+PROTECTED_ROUTES = (
     ("PUT", "/nodes/n"),
     ("DELETE", "/nodes/n"),
     ("GET", "/nodes/n/instructions?instance=i"),
@@ -39,31 +39,31 @@ def site(tmp_path_factory):
         yield ClosedSite(stack, tmp_path_factory.mktemp("closed") / "site")
 
 
-def refused(answer, status, code):
-    """The flat form, and RFC 6750's header."""
-    assert answer.status_code == status, answer.text
-    assert set(answer.json()) == {"error", "status_code", "error_description"}
-    assert (answer.json()["error"], answer.json()["status_code"]) == (code, status)
+def assert_refused(response, status, code):
+    """Check for an error in SEPA's format, with the challenge header of RFC 6750 where it applies."""
+    assert response.status_code == status, response.text
+    assert set(response.json()) == {"error", "status_code", "error_description"}
+    assert (response.json()["error"], response.json()["status_code"]) == (code, status)
     if code != "forbidden":
-        assert answer.headers["www-authenticate"].startswith("Bearer")
+        assert response.headers["www-authenticate"].startswith("Bearer")
 
 
-@pytest.mark.parametrize(("method", "path"), CLOSED)
-def test_a_stranger_gets_nothing(site, method, path):
-    """Whatever is asked for, and before anything else of the request is looked at."""
+@pytest.mark.parametrize(("method", "path"), PROTECTED_ROUTES)
+def test_protected_route_gives_401_without_a_valid_token(site, method, path):
     answer = site.ask(method, path)
 
     if method == "HEAD":
         assert (answer.status_code, "www-authenticate" in answer.headers) == (401, True)
     else:
-        refused(answer, 401, "invalid_request")
+        assert_refused(answer, 401, "invalid_request")
     if method != "HEAD":
-        refused(site.ask(method, path, headers={"Authorization": "Bearer x.y.z"}), 401, "invalid_request")
+        assert_refused(
+            site.ask(method, path, headers={"Authorization": "Bearer x.y.z"}), 401, "invalid_request"
+        )
 
 
 @pytest.mark.parametrize("path", ["/", "/health", "/keys"])
-def test_what_is_open(site, path):
-    """The page, whether it is well, and the public keys; strangers are told no more than that."""
+def test_page_health_and_keys_are_public(site, path):
     answer = site.ask("GET", path)
 
     assert answer.status_code == 200
@@ -74,16 +74,14 @@ def test_what_is_open(site, path):
         assert told["registry"]["problems"] == []
 
 
-def test_a_client_without_the_scope_is_no_node(site):
-    """403, as RFC 6750 has it."""
-    refused(site.put("n", "sensor", "news"), 403, "insufficient_scope")
-    refused(site.ask("GET", "/topology/news", "sensor"), 403, "insufficient_scope")
-    refused(site.ask("GET", "/metrics", "relay"), 403, "insufficient_scope")
+def test_missing_scope_gives_403(site):
+    assert_refused(site.put("n", "sensor", "news"), 403, "insufficient_scope")
+    assert_refused(site.ask("GET", "/topology/news", "sensor"), 403, "insufficient_scope")
+    assert_refused(site.ask("GET", "/metrics", "relay"), 403, "insufficient_scope")
     assert site.ask("GET", "/metrics", "admin").status_code == 200
 
 
-def test_a_node_is_where_its_client_may_be(site):
-    """The others of its streams are refused, one by one, with the reason."""
+def test_node_is_refused_only_from_the_streams_that_its_client_may_not_join(site):
     streams = site.put("eu-1", "relay", "news", "secrets", "traffic").raise_for_status().json()["streams"]
 
     assert {name: bool(one["refused"]) for name, one in streams.items()} == {
@@ -96,20 +94,18 @@ def test_a_node_is_where_its_client_may_be(site):
     assert "registry" in other["unregistered"]["refused"]
 
 
-def test_a_node_is_its_clients(site):
-    """While it is alive, another client can neither speak for it nor listen in its place."""
+def test_another_client_cannot_act_for_a_live_node(site):
     site.put("mine", "relay", "news").raise_for_status()
 
-    refused(site.put("mine", "other", "traffic"), 403, "forbidden")
-    refused(site.ask("GET", "/nodes/mine/instructions?instance=i", "other"), 403, "forbidden")
-    refused(site.ask("DELETE", "/nodes/mine?instance=i", "other"), 403, "forbidden")
+    assert_refused(site.put("mine", "other", "traffic"), 403, "forbidden")
+    assert_refused(site.ask("GET", "/nodes/mine/instructions?instance=i", "other"), 403, "forbidden")
+    assert_refused(site.ask("DELETE", "/nodes/mine?instance=i", "other"), 403, "forbidden")
     assert site.ask("DELETE", "/nodes/mine?instance=i", "relay").status_code == 204
     site.put("mine", "other", "traffic").raise_for_status()
     assert site.ask("DELETE", "/nodes/mine?instance=i", "other").status_code == 204
 
 
-def test_who_sees_which_overlay(site):
-    """Those that one may follow; an administrator all."""
+def test_clients_see_only_their_streams_and_admins_see_all(site):
     site.put("eu-2", "relay", "news", "traffic").raise_for_status()
     for path in (
         "/topology/traffic",
@@ -117,7 +113,7 @@ def test_who_sees_which_overlay(site):
         "/consume/traffic/stream",
         "/streams/traffic",
     ):
-        refused(site.ask("GET", path, "reader"), 403, "forbidden")
+        assert_refused(site.ask("GET", path, "reader"), 403, "forbidden")
     assert [one["stream"] for one in site.ask("GET", "/streams", "reader").json()["streams"]] == ["news"]
     assert set(site.ask("GET", "/topology", "reader").json()["streams"]) == {"news"}
     assert set(site.ask("GET", "/topology", "admin").json()["streams"]) == {"news", "traffic"}
@@ -128,8 +124,7 @@ def test_who_sees_which_overlay(site):
     )
 
 
-def test_any_tracker_tells_of_the_others(site):
-    """As the registry has them, in order."""
+def test_stream_route_lists_the_registered_trackers_in_order(site):
     told = site.ask("GET", "/streams/news", "reader").json()
 
     assert told == {
@@ -141,48 +136,46 @@ def test_any_tracker_tells_of_the_others(site):
     }
 
 
-def certificate(site, client, stream, node):
-    """What a node of a client is given for its chain in a stream."""
-    said = site.put(node, client, stream, is_publisher=True).raise_for_status().json()["streams"][stream]
-    assert said["refused"] == ""
-    return said["certificate"]
+def request_certificate(site, client, stream, node):
+    """Return the certificate that a client's node gets for its chain in a stream."""
+    instructions = (
+        site.put(node, client, stream, is_publisher=True).raise_for_status().json()["streams"][stream]
+    )
+    assert instructions["refused"] == ""
+    return instructions["certificate"]
 
 
-def test_a_publisher_that_is_taken_out_gets_no_further_certificate(site):
-    """Of the registry, by one who may; who may not, changes nothing."""
-    assert certificate(site, "relay", "news", "p-1")
-    assert certificate(site, "other", "news", "p-2") == ""
-    assert certificate(site, "other", "traffic", "p-3")
+def test_publisher_removed_from_the_registry_gets_no_more_certificates(site):
+    assert request_certificate(site, "relay", "news", "p-1")
+    assert request_certificate(site, "other", "news", "p-2") == ""
+    assert request_certificate(site, "other", "traffic", "p-3")
     taken = f"{PREFIXES} DELETE DATA {{ GRAPH <{GRAPH}> {{ <urn:s:news> tw:mayPublish 'relay' }} }}"
     assert site.broker.update(taken, site.broker.headers("relay")).status_code == 403
-    assert certificate(site, "relay", "news", "p-1")
+    assert request_certificate(site, "relay", "news", "p-1")
     assert site.broker.update(taken, site.broker.headers("keeper")).status_code == 200
     try:
-        site.broker.wait(lambda: certificate(site, "relay", "news", "p-1") == "")
+        site.broker.wait(lambda: request_certificate(site, "relay", "news", "p-1") == "")
     finally:
         back = taken.replace("DELETE", "INSERT")
         assert site.broker.update(back, site.broker.headers("keeper")).status_code == 200
-    site.broker.wait(lambda: certificate(site, "relay", "news", "p-1"))
+    site.broker.wait(lambda: request_certificate(site, "relay", "news", "p-1"))
 
 
-def test_a_forged_token(site, tmp_path):
-    """All in it is right but the key."""
+def test_token_signed_with_another_key_is_refused(site, tmp_path):
     token = World(tmp_path).tokens.issue("relay", frozenset(Scope), 60).token
     forged = site.ask("GET", "/streams", headers={"Authorization": f"Bearer {token}"})
-    refused(forged, 401, "invalid_grant")
+    assert_refused(forged, 401, "invalid_grant")
 
 
-def test_a_token_for_others(site):
-    """A tracker with another audience does not take it."""
+def test_token_for_another_audience_is_refused(site):
     running = site.started("security.provider_audience=others")
     with httpx.Client(base_url=running.http, timeout=30) as http:
         answer = http.get("/streams", headers=site.broker.headers("relay"))
-        refused(answer, 401, "invalid_grant")
+        assert_refused(answer, 401, "invalid_grant")
         assert "audience" in answer.json()["error_description"]
 
 
-def test_a_token_ends(tmp_path_factory):
-    """A tracker that knows only the issuer refuses an expired token, and writes no files."""
+def test_tracker_with_only_an_issuer_refuses_expired_tokens_and_writes_no_files(tmp_path_factory):
     with ExitStack() as stack:
         directory = tmp_path_factory.mktemp("short")
         settings = (f"security.issuer={ISSUER}", "security.token_s=1")
@@ -202,6 +195,6 @@ def test_a_token_ends(tmp_path_factory):
         )
         time.sleep(3.1)  # the lifetime and the leeway, in whole seconds
         answer = http.get("/streams")
-        refused(answer, 401, "invalid_grant")
+        assert_refused(answer, 401, "invalid_grant")
         assert "expired" in answer.json()["error_description"]
         assert not (directory / "nothing-is-kept-here").exists()

@@ -1,4 +1,4 @@
-"""`triplewire tracker` as a process of its own, over real sockets."""
+"""Tests of `triplewire tracker` as a separate process, over real sockets."""
 
 from __future__ import annotations
 
@@ -20,20 +20,22 @@ from triplewire.gates.relay.protocol.statuses import Instructions, StatusLimits
 
 pytestmark = pytest.mark.slow
 
-NOW = ("--set", "tracker.collect_s=0")
+NO_GRACE_PERIOD = ("--set", "tracker.collect_s=0")
 
 
 @pytest.fixture(scope="module")
 def running():
-    """One for the tests of this module."""
-    found = RunningTracker.start(*NOW, "--set", "tracker.silent_s=600", "--set", "tracker.gone_s=0.3")
-    yield found
-    assert found.stop() == 0
+    """Provide one tracker process for all tests of this module."""
+    process = RunningTracker.start(
+        *NO_GRACE_PERIOD, "--set", "tracker.silent_s=600", "--set", "tracker.gone_s=0.3"
+    )
+    yield process
+    assert process.stop() == 0
 
 
 @pytest.fixture
 def tracker(running):
-    """The same, without nodes at the end."""
+    """Provide the shared tracker, and remove the test's nodes afterwards."""
     yield running
     with httpx.Client(base_url=running.http, timeout=30) as http:
         for node in "ab":
@@ -53,8 +55,8 @@ async def put(http, status):
     return Instructions.read(answer.content, StatusLimits())
 
 
-async def put_soon(http, status):
-    """When the tracker has noticed that the process before is gone."""
+async def put_when_id_is_free(http, status):
+    """Send a status once the tracker has noticed that the node's previous process is gone."""
     async with asyncio.timeout(30):
         while (await http.put(f"/nodes/{status.node}", content=status.encode())).status_code in {409, 429}:  # noqa: ASYNC110
             await asyncio.sleep(0.2)
@@ -62,25 +64,24 @@ async def put_soon(http, status):
 
 
 @asynccontextmanager
-async def listening(http, node, instance="i"):
-    """The events of a node's instructions."""
-    async with http.stream("GET", f"/nodes/{node}/instructions", params={"instance": instance}) as answer:
-        assert answer.status_code == 200
-        assert answer.headers["content-type"].startswith("text/event-stream")
+async def instruction_events(http, node, instance="i"):
+    """Open a node's instruction stream, and provide an iterator over its instructions."""
+    async with http.stream("GET", f"/nodes/{node}/instructions", params={"instance": instance}) as response:
+        assert response.status_code == 200
+        assert response.headers["content-type"].startswith("text/event-stream")
 
         async def events():
-            async for line in answer.aiter_lines():
+            async for line in response.aiter_lines():
                 if line.startswith("data: "):
                     yield Instructions.read(line.removeprefix("data: "), StatusLimits())
 
         yield events()
 
 
-async def test_a_nodes_neighbours_are_told_as_they_change(tracker):
-    """Within a moment, on a stream that stays open."""
+async def test_neighbor_changes_are_pushed_over_the_instruction_stream(tracker):
     async with client(tracker.http) as http:
         await put(http, a_status("a"))
-        async with listening(http, "a") as events:
+        async with instruction_events(http, "a") as events:
             async with asyncio.timeout(30):
                 assert (await anext(events)).streams["S"].neighbours == ()
                 await put(http, a_status("b"))
@@ -88,27 +89,25 @@ async def test_a_nodes_neighbours_are_told_as_they_change(tracker):
             assert (neighbour.node, neighbour.links_at) == ("b", "ws://b.example:8002/links")
 
 
-async def test_a_node_whose_process_ends_is_gone_soon(tracker):
-    """Long before it would be missed for its silence; and its name is free."""
+async def test_node_whose_instruction_stream_closes_is_removed_soon(tracker):
     async with client(tracker.http) as http:
         await put(http, a_status("a"))
         await put(http, a_status("b"))
-        async with client(tracker.http) as other, listening(other, "b") as events:
+        async with client(tracker.http) as other, instruction_events(other, "b") as events:
             await anext(events)
             answer = await http.put("/nodes/b", content=a_status("b", "another").encode())
             assert answer.json()["error"] == "node_in_use"
-        told = await put_soon(http, a_status("b", "another"))
+        told = await put_when_id_is_free(http, a_status("b", "another"))
         assert [neighbour.node for neighbour in told.streams["S"].neighbours] == ["a"]
-        async with client(tracker.http) as other, listening(other, "b", "another") as events:
+        async with client(tracker.http) as other, instruction_events(other, "b", "another") as events:
             await anext(events)
-        async with asyncio.timeout(30), listening(http, "a") as events:
-            async for told in events:  # "b" was seen to be gone, and "a" is told
+        async with asyncio.timeout(30), instruction_events(http, "a") as events:
+            async for told in events:  # The tracker notices that "b" is gone, and notifies "a".
                 if not told.streams["S"].neighbours:
                     break
 
 
-async def test_what_is_no_http_and_what_is_too_large(tracker):
-    """Is answered and closed; the tracker goes on."""
+async def test_malformed_and_oversized_requests_do_not_stop_the_tracker(tracker):
     host, port = tracker.http.removeprefix("http://").split(":")
     for request in (b"nonsense\r\n\r\n", b"PUT /nodes/a HTTP/1.1\r\nHost: t\r\nContent-Length: x\r\n\r\n"):
         reader, writer = await asyncio.open_connection(host, int(port))
@@ -125,12 +124,11 @@ async def test_what_is_no_http_and_what_is_too_large(tracker):
         assert (await http.get("/health")).json()["status"] == "ok"
 
 
-async def test_the_end_of_a_tracker_ends_its_streams():
-    """At once and with 0, and they end as answers should."""
-    running = RunningTracker.start(*NOW)
+async def test_shutdown_ends_instruction_streams_cleanly():
+    running = RunningTracker.start(*NO_GRACE_PERIOD)
     async with client(running.http) as http:
         await put(http, a_status("a"))
-        async with listening(http, "a") as events:
+        async with instruction_events(http, "a") as events:
             await anext(events)
             stopping = asyncio.create_task(asyncio.to_thread(running.stop))
             async with asyncio.timeout(30):
@@ -139,8 +137,7 @@ async def test_the_end_of_a_tracker_ends_its_streams():
             assert await stopping == 0
 
 
-async def test_its_key_is_kept(tmp_path):
-    """With --data; nodes have to learn nothing new when it is back."""
+async def test_signing_key_survives_a_restart_with_data(tmp_path):
     keys = []
     for _ in range(2):
         running = RunningTracker.start("--data", str(tmp_path))
@@ -153,8 +150,7 @@ async def test_its_key_is_kept(tmp_path):
     assert keys[0] == keys[1]
 
 
-def test_over_tls(tmp_path):
-    """With tls.certificate the port speaks nothing else."""
+def test_tracker_with_a_certificate_serves_only_https(tmp_path):
     authority = LocalAuthority(tmp_path)
     certificate = ["--set", f"tls.certificate={authority.certificate}", "--set", f"tls.key={authority.key}"]
     process = preloaded.Popen(

@@ -1,4 +1,4 @@
-"""Delays through an overlay are worked out beside the loop, seldom, and as Dijkstra would."""
+"""Tests of computing and caching an overlay's delay estimates."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ from triplewire.gates.relay.tracker import estimates
 from triplewire.gates.relay.tracker.estimates import Estimates
 
 
-class Counting:
-    """Counts how often something is worked out."""
+class ComputationCounter:
+    """Counts the calls that compute statistics and routes."""
 
     def __init__(self, monkeypatch):
         self.figures = self.fastest = 0
@@ -35,10 +35,10 @@ class Counting:
 
 @pytest.fixture
 def counting(monkeypatch):
-    return Counting(monkeypatch)
+    return ComputationCounter(monkeypatch)
 
 
-def a_world(count=20):
+def make_world(count=20):
     world = World()
     for number in range(count):
         world.join(f"n{number}", region=f"r{number % 3}")
@@ -46,18 +46,16 @@ def a_world(count=20):
     return world, Estimates(world.tracking.overlays, world.config, lambda: world.now)
 
 
-async def test_figures_are_those_of_the_overlay():
-    """From all nodes where they are few."""
-    world, found = a_world()
+async def test_statistics_of_a_small_overlay_use_all_nodes():
+    world, found = make_world()
     links = world.tracking.overlays.there("S").links()
     assert await found.figures("S") == figures(
         list(links), links.__getitem__, lambda a, b: links[a][b], world.config.hop_ms
     )
 
 
-async def test_they_are_worked_out_seldom(counting):
-    """When something has changed, figures_s later; else a minute later, as delays change, too."""
-    world, found = a_world()
+async def test_statistics_are_recomputed_only_when_stale(counting):
+    world, found = make_world()
     for _ in range(5):
         await found.figures("S")
     world.join("new")
@@ -74,18 +72,16 @@ async def test_they_are_worked_out_seldom(counting):
     assert counting.figures == 3
 
 
-async def test_many_who_ask_at_once_wait_for_one(counting):
-    """Not each for its own."""
-    _, found = a_world()
+async def test_concurrent_requests_share_one_computation(counting):
+    _, found = make_world()
     await asyncio.gather(
         *(found.figures("S") for _ in range(20)), *(found.routes("S", "n3") for _ in range(20))
     )
     assert (counting.figures, counting.fastest) == (1, 1)
 
 
-async def test_ways_from_a_node():
-    """As they are for some seconds; None where the node is not there."""
-    world, found = a_world()
+async def test_routes_follow_the_links_and_are_none_for_an_unknown_node():
+    world, found = make_world()
     routes = await found.routes("S", "n0")
     assert set(routes) == {f"n{number}" for number in range(20)}
     path = way(routes, "n9")
@@ -99,9 +95,8 @@ async def test_ways_from_a_node():
     assert "n9" not in await found.routes("S", "n0")
 
 
-async def test_ways_of_many_nodes_are_not_all_kept(counting):
-    """Those that were asked for last."""
-    _, found = a_world()
+async def test_route_cache_evicts_the_oldest_source(counting):
+    _, found = make_world()
     for number in range(17):
         await found.routes("S", f"n{number}")
     await found.routes("S", "n16")
@@ -110,9 +105,8 @@ async def test_ways_of_many_nodes_are_not_all_kept(counting):
     assert counting.fastest == 18
 
 
-async def test_an_overlay_is_copied_once_for_many_sources(monkeypatch):
-    """Within some seconds; and again for a node that was not there yet."""
-    world, found = a_world()
+async def test_link_snapshot_is_shared_between_sources(monkeypatch):
+    world, found = make_world()
     overlay = world.tracking.overlays.there("S")
     copies = []
     links = type(overlay).links
@@ -133,8 +127,7 @@ async def test_an_overlay_is_copied_once_for_many_sources(monkeypatch):
     assert not found._routes
 
 
-async def test_links_of_so_many_streams_are_kept_and_no_more():
-    """Those that were asked for last."""
+async def test_number_of_link_snapshots_is_bounded():
     world = World()
     world.join("a", *(f"S{number}" for number in range(9)))
     found = Estimates(world.tracking.overlays, world.config, lambda: world.now)
@@ -143,9 +136,8 @@ async def test_links_of_so_many_streams_are_kept_and_no_more():
     assert list(found._copies) == ["S5", "S6", "S7", "S8"]
 
 
-async def test_so_many_wait_and_no_more():
-    """The others are told to come back; what is known is answered all the same."""
-    world, found = a_world()
+async def test_too_many_waiting_requests_raise_overloaded():
+    world, found = make_world()
     await found.figures("S")
     asked = [asyncio.ensure_future(found.routes("S", f"n{number % 20}")) for number in range(200)]
     await asyncio.sleep(0)
@@ -157,17 +149,15 @@ async def test_so_many_wait_and_no_more():
     await found.refresh()
 
 
-async def test_a_stream_that_ends_meanwhile_ends_nothing_else(monkeypatch):
-    """The others' delays are estimated all the same."""
-    world, found = a_world()
+async def test_refresh_skips_a_stream_that_has_ended(monkeypatch):
+    world, found = make_world()
     monkeypatch.setattr(world.tracking.overlays, "names", lambda: ["gone", "S"])
     await found.refresh()
     assert set(found._figures) == {"S"}
 
 
-async def test_a_stream_that_is_not_there():
-    """Or not any more: nothing is kept of it."""
-    world, found = a_world(3)
+async def test_unknown_stream_raises_not_found_and_ended_streams_are_evicted():
+    world, found = make_world(3)
     with pytest.raises(NotFound):
         await found.figures("T")
     with pytest.raises(NotFound):
@@ -179,24 +169,21 @@ async def test_a_stream_that_is_not_there():
     assert found._figures == {}
 
 
-async def test_nodes_are_told_what_was_estimated():
-    """So that they know when an item must have come."""
-    world, found = a_world()
+async def test_instructions_include_the_estimated_p99_delay():
+    world, found = make_world()
     await found.refresh()
     p99_ms = (await found.figures("S")).p99_ms
     assert world.tracking.instructions("n0").streams["S"].p99_ms == round(p99_ms, 3) > 0
 
 
-async def test_of_large_overlays_some_nodes_are_asked():
-    """As many as the setting says."""
-    world, _ = a_world(80)
+async def test_statistics_of_a_large_overlay_use_a_sample_of_sources():
+    world, _ = make_world(80)
     found = Estimates(world.tracking.overlays, replace(world.config, figures_sources=4), lambda: world.now)
     assert (await found.figures("S")).pairs == 4 * 79
 
 
-async def test_a_stream_that_is_there_again_is_another_one():
-    """Its figures are not those of before, whatever numbers its changes have."""
-    world, found = a_world(6)
+async def test_recreated_stream_gets_new_statistics():
+    world, found = make_world(6)
     await found.figures("S")
     names = list(world.nodes)
     for name in names:
@@ -210,9 +197,9 @@ async def test_a_stream_that_is_there_again_is_another_one():
     assert overlay.p99_ms > 0
 
 
-async def test_a_node_that_lies_makes_nobody_wait():
-    """What is told of delays is bounded: who says that its links take a minute would have all wait for what they miss."""
-    world, found = a_world(6)
+async def test_p99_delay_in_instructions_is_capped():
+    """Otherwise a node that reports very slow links would make all nodes wait long for missing events."""
+    world, found = make_world(6)
     world.nodes["n0"].rtt_ms = lambda _, __: 60_000.0
     for _ in range(2):
         for name in world.nodes:

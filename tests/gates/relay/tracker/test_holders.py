@@ -1,4 +1,4 @@
-"""Each name counts for one of those that hold it."""
+"""Tests of charging shared names to the quota of one of their holders."""
 
 from __future__ import annotations
 
@@ -9,8 +9,7 @@ def counts(holders):
     return [holders.count(who) for who in "ab"]
 
 
-def test_a_name_counts_for_who_held_it_first():
-    """And for the next where that lets go of it; nothing is kept of what nobody holds."""
+def test_name_is_charged_to_its_earliest_current_holder():
     holders = Holders()
     holders.hold("n", "a")
     holders.hold("n", "b")

@@ -1,4 +1,4 @@
-"""Streams of instructions: the newest state and no other, one stream a node, and an end for each."""
+"""Tests of the server-sent event streams that push instructions to nodes."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from triplewire.gates.relay.protocol.statuses import Instructions, StatusLimits
 from triplewire.gates.relay.tracker.listeners import Listeners
 
 
-class Listening:
-    """One request, whose client reads when the test says so."""
+class FakeAsgiClient:
+    """The client side of one instruction stream. The test controls when it reads and when it disconnects."""
 
     def __init__(self, stream):
         self.sent = []
@@ -40,7 +40,7 @@ class Listening:
         self.arrived.set()
 
     async def until(self, count):
-        """So many messages have come."""
+        """Wait until `count` ASGI messages have been sent."""
         async with asyncio.timeout(30):
             while len(self.sent) < count:
                 self.arrived.clear()
@@ -57,7 +57,7 @@ class Listening:
         ]
 
 
-class Served:
+class StreamsHarness:
     def __init__(self, **settings):
         self.world = World()
         self.world.join("a")
@@ -67,24 +67,23 @@ class Served:
         self.opened = []
 
     def open(self, node="a", instance="1"):
-        self.opened.append(Listening(self.listeners.open(node, instance)))
+        self.opened.append(FakeAsgiClient(self.listeners.open(node, instance)))
         return self.opened[-1]
 
 
 @asynccontextmanager
-async def served(**settings):
-    found = Served(**settings)
+async def running_harness(**settings):
+    harness = StreamsHarness(**settings)
     try:
-        yield found
+        yield harness
     finally:
-        for listening in found.opened:
+        for listening in harness.opened:
             listening.task.cancel()
-        await asyncio.gather(*(listening.task for listening in found.opened), return_exceptions=True)
+        await asyncio.gather(*(listening.task for listening in harness.opened), return_exceptions=True)
 
 
-async def test_what_holds_now_comes_first_and_then_what_changes():
-    """As events of one line each."""
-    async with served() as tracker:
+async def test_stream_sends_the_current_instructions_and_then_changes():
+    async with running_harness() as tracker:
         listening = tracker.open()
         await listening.until(2)
         headers = dict(listening.sent[0]["headers"])
@@ -97,9 +96,8 @@ async def test_what_holds_now_comes_first_and_then_what_changes():
         assert all(body.endswith(b"\n\n") and body.count(b"\n") == 2 for body in listening.bodies())
 
 
-async def test_who_does_not_read_has_one_state_waiting():
-    """The newest, however many there were."""
-    async with served() as tracker:
+async def test_slow_reader_gets_only_the_newest_instructions():
+    async with running_harness() as tracker:
         listening = tracker.open()
         await listening.until(2)
         listening.reads.clear()
@@ -116,9 +114,8 @@ async def test_who_does_not_read_has_one_state_waiting():
         assert {one.node for one in found[-1].streams["S"].neighbours} == {"b", "c", "d", "e"}
 
 
-async def test_who_hangs_up_listens_no_more():
-    """And is gone, if it does not come back."""
-    async with served() as tracker:
+async def test_node_that_disconnects_is_removed_after_a_timeout():
+    async with running_harness() as tracker:
         listening = tracker.open()
         await listening.until(2)
         assert len(tracker.listeners) == 1
@@ -133,9 +130,8 @@ async def test_who_hangs_up_listens_no_more():
         assert tracker.world.tracking.nodes.get("a") is None
 
 
-async def test_a_newer_stream_takes_the_place_of_the_older():
-    """A node that has lost its connection and does not know yet has two for a moment, and is not gone."""
-    async with served() as tracker:
+async def test_new_stream_replaces_the_old_one_without_removing_the_node():
+    async with running_harness() as tracker:
         first = tracker.open()
         await first.until(2)
         second = tracker.open()
@@ -152,9 +148,8 @@ async def test_a_newer_stream_takes_the_place_of_the_older():
         assert len(tracker.listeners) == 1
 
 
-async def test_the_stream_of_a_node_that_is_gone_ends():
-    """So that it tells its status again; also where another process has its name."""
-    async with served() as tracker:
+async def test_stream_ends_when_its_node_is_removed_or_replaced():
+    async with running_harness() as tracker:
         listening = tracker.open()
         await listening.until(2)
         tracker.world.tracking.remove("a", tracker.world.now)
@@ -172,18 +167,16 @@ async def test_the_stream_of_a_node_that_is_gone_ends():
         assert tracker.world.tracking.nodes.get("a").listening == 0
 
 
-async def test_a_sign_of_life():
-    """Where nothing changes for long."""
-    async with served(keep_alive_s=0.01) as tracker:
+async def test_idle_stream_sends_keep_alive_comments():
+    async with running_harness(keep_alive_s=0.01) as tracker:
         listening = tracker.open()
         await listening.until(5)
         assert len(listening.instructions()) == 1
         assert set(listening.bodies()[1:]) == {b": still here\n\n"}
 
 
-async def test_who_never_reads_is_cut():
-    """After send_s."""
-    async with served(send_s=0.02) as tracker:
+async def test_client_that_never_reads_is_aborted():
+    async with running_harness(send_s=0.02) as tracker:
         listening = tracker.open()
         await listening.until(2)
         listening.reads.clear()
@@ -194,9 +187,8 @@ async def test_who_never_reads_is_cut():
         assert len(tracker.listeners) == 0
 
 
-async def test_all_end_with_the_tracker():
-    """And none begins."""
-    async with served() as tracker:
+async def test_close_ends_all_streams_and_refuses_new_ones():
+    async with running_harness() as tracker:
         listening = tracker.open()
         await listening.until(2)
         tracker.listeners.close()
@@ -206,9 +198,8 @@ async def test_all_end_with_the_tracker():
             tracker.listeners.open("a", "1")
 
 
-async def test_only_a_node_that_has_told_its_status():
-    """As the process that it was."""
-    async with served() as tracker:
+async def test_stream_needs_a_registered_instance():
+    async with running_harness() as tracker:
         with pytest.raises(NotFound):
             tracker.listeners.open("b", "1")
         with pytest.raises(Conflict):
@@ -216,9 +207,8 @@ async def test_only_a_node_that_has_told_its_status():
         assert len(tracker.listeners) == 0
 
 
-async def test_a_stream_ends_with_its_node_also_where_the_node_is_back():
-    """The same process at another address: it opens another one, and is alive as long as that is open."""
-    async with served() as tracker:
+async def test_stream_ends_even_if_its_removed_node_has_registered_again():
+    async with running_harness() as tracker:
         listening = tracker.open()
         await listening.until(2)
         tracker.world.tracking.remove("a", tracker.world.now)

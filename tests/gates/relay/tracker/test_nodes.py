@@ -1,4 +1,4 @@
-"""Which nodes are alive, whose their names are, and how often they may speak."""
+"""Tests of the tracker's node table: timeouts, ownership of IDs, rate limits and load."""
 
 from __future__ import annotations
 
@@ -19,13 +19,12 @@ from triplewire.gates.relay.tracker.nodes import Nodes
 CONFIG = TrackerConfig(silent_s=8.0, gone_s=2.0, nodes=3, statuses_per_s=10.0)
 
 
-def nodes(**settings):
+def make_table(**settings):
     return Nodes(replace(CONFIG, **settings), Delays())
 
 
-def test_who_is_silent_is_gone():
-    """After silent_s without a status."""
-    found = nodes()
+def test_node_without_a_status_for_silent_s_is_dead():
+    found = make_table()
     found.tell(a_status("a"), OPEN, 0.0)
     found.tell(a_status("b"), OPEN, 5.0)
     found.tell(a_status("a", number=2), OPEN, 6.0)
@@ -35,9 +34,8 @@ def test_who_is_silent_is_gone():
     assert found.gone(14.0) == ["b", "a"]
 
 
-def test_while_nobody_looked_nobody_was_silent():
-    """A process that stood still has read nothing meanwhile; what was before that counts."""
-    found = nodes()
+def test_tracker_stall_does_not_count_as_silence():
+    found = make_table()
     assert found.gone(0.0) == []
     for name, now in (("a", 0.0), ("b", 1.0), ("c", 2.0)):
         found.tell(a_status(name), OPEN, now)
@@ -52,9 +50,8 @@ def test_while_nobody_looked_nobody_was_silent():
     assert found.gone(66.0) == ["b"]
 
 
-def test_who_listens_no_more_is_gone_soon():
-    """Unless it opens another stream of instructions, or has one still."""
-    found = nodes()
+def test_node_without_an_instruction_stream_is_dead_after_gone_s():
+    found = make_table()
     for name in ("a", "b", "c"):
         found.tell(a_status(name), OPEN, 0.0)
         found.listen(name, "i")
@@ -66,9 +63,8 @@ def test_who_listens_no_more_is_gone_soon():
     assert found.gone(3.0) == ["a"]
 
 
-def test_a_name_is_one_processs_as_long_as_that_is_alive():
-    """It is alive while it listens; before it has listened, until it is silent for too long."""
-    found = nodes()
+def test_node_id_belongs_to_one_process_while_that_is_alive():
+    found = make_table()
     found.tell(a_status("a", "1"), OPEN, 0.0)
     with pytest.raises(Conflict, match="another process") as refused:
         found.is_taken(a_status("a", "2"), OPEN)
@@ -84,16 +80,14 @@ def test_a_name_is_one_processs_as_long_as_that_is_alive():
     assert not found.is_taken(a_status("b", "2"), OPEN)
 
 
-def test_a_process_that_moves_comes_anew():
-    """Others were told where it takes links."""
-    found = nodes()
+def test_node_with_a_new_link_url_must_be_replaced():
+    found = make_table()
     found.tell(a_status("a"), OPEN, 0.0)
     assert found.is_taken(a_status("a", links_at="ws://elsewhere/links"), OPEN)
 
 
-def test_there_are_so_many_and_no_more():
-    """Those that are there may go on."""
-    found = nodes()
+def test_new_nodes_beyond_tracker_nodes_are_refused():
+    found = make_table()
     for name in ("a", "b", "c"):
         assert not found.is_taken(a_status(name), OPEN)
         found.tell(a_status(name), OPEN, 0.0)
@@ -104,9 +98,8 @@ def test_there_are_so_many_and_no_more():
     assert not found.is_taken(a_status("d"), OPEN)
 
 
-def test_a_client_has_so_many_nodes_and_no_more():
-    """Whatever it calls them; others have theirs, and where nobody has to say who they are all have what there is."""
-    found = nodes(client_nodes=2, nodes=100)
+def test_new_nodes_beyond_tracker_client_nodes_are_refused():
+    found = make_table(client_nodes=2, nodes=100)
     ann, bob = Access("ann"), Access("bob")
     for name in ("a", "b"):
         assert not found.is_taken(a_status(name), ann)
@@ -125,15 +118,14 @@ def test_a_client_has_so_many_nodes_and_no_more():
         for who in (OPEN, Access(f"client-{number}")):
             assert not found.is_taken(a_status(f"n{number}{who.client}"), who)
             found.tell(a_status(f"n{number}{who.client}"), who, 0.0)
-    free = nodes(client_nodes=0, nodes=100)
+    free = make_table(client_nodes=0, nodes=100)
     for number in range(50):
         assert not free.is_taken(a_status(f"n{number}"), ann)
         free.tell(a_status(f"n{number}"), ann, 0.0)
 
 
-def test_a_late_status_changes_nothing():
-    """One that came after a newer one of the same process; a node that does not count is always heard."""
-    found = nodes()
+def test_late_status_is_ignored():
+    found = make_table()
     found.tell(a_status("a", number=7, region="eu"), OPEN, 0.0)
     for number in (6, 7):
         node, is_new = found.tell(a_status("a", number=number, region="us"), OPEN, 1.0)
@@ -145,9 +137,8 @@ def test_a_late_status_changes_nothing():
     assert found.tell(a_status("a", number=0), OPEN, 2.0)[1]
 
 
-def test_a_node_may_speak_so_often():
-    """What a second allows may come at once; leaving does not buy it more."""
-    found = nodes()
+def test_status_rate_is_limited_per_node_even_after_removal():
+    found = make_table()
     for _ in range(10):
         found.speaks("a", OPEN, 0.0)
     with pytest.raises(TooManyRequests, match=r"10 times a second \(tracker\.statuses_per_s\)"):
@@ -161,17 +152,16 @@ def test_a_node_may_speak_so_often():
         found.speaks("a", OPEN, step / 10)
 
 
-def test_a_client_may_speak_as_often_as_all_its_nodes():
-    """Names that it makes up buy it nothing; its nodes come within seconds of each other, and others are heard meanwhile."""
-    found = nodes(nodes=100, client_nodes=100)
+def test_client_status_rate_grows_only_with_its_live_nodes():
+    found = make_table(nodes=100, client_nodes=100)
     ann, bob = Access("ann"), Access("bob")
     taken = 0
     for number in range(1000):
         with contextlib.suppress(TooManyRequests):
             found.speaks(f"made-up-{number}", ann, number / 1000)
             taken += 1
-    assert 18 <= taken <= 21  # ten at once, and ten in this second
-    with pytest.raises(TooManyRequests, match="the client 'ann' speaks for its nodes more than 10 times"):
+    assert 18 <= taken <= 21  # a burst of ten, and ten more in this second
+    with pytest.raises(TooManyRequests, match=r"client 'ann'.*tracker\.statuses_per_s"):
         found.speaks("a", ann, 0.999)
     found.speaks("b", bob, 1.0)
 
@@ -195,9 +185,8 @@ def test_a_client_may_speak_as_often_as_all_its_nodes():
         found.speaks("n1", bob, now)
 
 
-def test_what_is_said_elsewhere_under_a_nodes_name_takes_nothing_from_it():
-    """Names are known to all who see the overlay; the node is heard, and may ask."""
-    found = nodes()
+def test_rate_limits_are_separate_for_each_site():
+    found = make_table()
     for _ in range(10):
         found.speaks("a", OPEN, 0.0, "192.0.2.1")
         found.asks("a", 0.0, "192.0.2.1")
@@ -212,26 +201,23 @@ def test_what_is_said_elsewhere_under_a_nodes_name_takes_nothing_from_it():
     found.asks("a", 0.0, "198.51.100.7")
 
 
-def test_those_who_spoke_long_ago_are_forgotten():
-    """Nothing is kept of strangers."""
-    found = nodes(statuses_per_s=1.0)
+def test_rate_limiter_forgets_idle_nodes():
+    found = make_table(statuses_per_s=1.0)
     for number in range(1000):
         found.speaks(f"n{number}", OPEN, number / 100)
     assert len(found._statuses) <= 101
 
 
-def test_one_status_in_ten_seconds_may_be_allowed():
-    """A rate below one a second works, too."""
-    found = nodes(statuses_per_s=0.1)
+def test_status_rate_may_be_below_one_per_second():
+    found = make_table(statuses_per_s=0.1)
     found.speaks("a", OPEN, 0.0)
     with pytest.raises(TooManyRequests):
         found.speaks("a", OPEN, 9.0)
     found.speaks("a", OPEN, 10.0)
 
 
-def test_alive_as_this_process():
-    """Or it is said why not."""
-    found = nodes()
+def test_require_instance_raises_for_an_unknown_node_or_another_process():
+    found = make_table()
     with pytest.raises(NotFound, match="status first"):
         found.alive("a", "i")
     found.tell(a_status("a"), OPEN, 0.0)
@@ -240,9 +226,8 @@ def test_alive_as_this_process():
         found.alive("a", "j")
 
 
-def test_who_would_join_a_stream():
-    """By the newest status, and as long as it is alive."""
-    found = nodes()
+def test_offered_streams_follow_the_newest_status():
+    found = make_table()
     found.tell(a_status("a", carries=("S", "T")), OPEN, 0.0)
     found.tell(a_status("b", carries=("S",)), OPEN, 0.0)
     assert (found.carriers("S"), found.carriers("T"), found.carriers("U")) == (["a", "b"], ["a"], [])
@@ -253,8 +238,7 @@ def test_who_would_join_a_stream():
     assert not found._carriers
 
 
-def test_who_may_not_follow_a_stream_does_not_carry_it():
-    """Names of streams are free, too: they would push out those of others."""
+def test_stream_that_a_node_may_not_join_is_not_recorded_as_offered():
 
     class Judge(Everybody):
         may = frozenset("ST")
@@ -273,9 +257,8 @@ def test_who_may_not_follow_a_stream_does_not_carry_it():
     assert (found.carriers("S"), found.carriers("U")) == ([], ["b"])
 
 
-def test_how_far_a_place_is():
-    """By its region's name, as long as a node is there."""
-    found = nodes()
+def test_consumer_delay_depends_on_the_region():
+    found = make_table()
     found.tell(a_status("a", region="eu"), OPEN, 0.0)
     found.tell(a_status("b", region="us"), OPEN, 0.0)
     assert found.far_ms("eu", "a") < found.far_ms("eu", "b")
@@ -285,9 +268,8 @@ def test_how_far_a_place_is():
     assert found.far_ms("us", "a") == found.far_ms("us", "b")
 
 
-def test_how_full_a_node_is():
-    """All its streams together, and who was sent there since it told."""
-    found = nodes()
+def test_load_counts_all_streams_and_recent_redirects():
+    found = make_table()
     streams = {"S": StreamStatus(consumers=30), "T": StreamStatus(consumers=10)}
     node, _ = found.tell(a_status("a", capacity=100, streams=streams), OPEN, 0.0)
     assert node.load == 0.4
@@ -298,9 +280,8 @@ def test_how_full_a_node_is():
     assert found.tell(a_status("b", capacity=0), OPEN, 0.0)[0].load >= 1.0
 
 
-def test_who_says_that_it_is_empty_has_those_who_were_sent_to_it():
-    """For a while, whatever it says and however often; and it is believed to take so many and no more."""
-    found = nodes(capacity=1000)
+def test_redirects_count_as_load_even_if_the_node_reports_none():
+    found = make_table(capacity=1000)
     node, _ = found.tell(a_status("a", capacity=2**53 - 1), OPEN, 0.0)
     for number in range(100):
         node.sent += 1
@@ -315,21 +296,17 @@ def test_who_says_that_it_is_empty_has_those_who_were_sent_to_it():
     assert node.load == 0.4
 
 
-def test_what_is_asked_does_not_count_as_a_heartbeat():
-    """Who asks too often for the origins of chains, or is asked to by others' doing, can still say that it is alive."""
-    found = nodes()
+def test_other_requests_do_not_use_up_the_status_rate_limit():
+    found = make_table()
     for _ in range(10):
         found.asks("a", 0.0)
-    with pytest.raises(
-        TooManyRequests, match=r"asks more than 10 times a second \(tracker\.statuses_per_s\)"
-    ):
+    with pytest.raises(TooManyRequests, match=r"request.*tracker\.statuses_per_s"):
         found.asks("a", 0.0)
     found.speaks("a", OPEN, 0.0)
 
 
-def test_a_status_that_takes_long_counts_as_many():
-    """Who has said so much is heard later."""
-    found = nodes()
+def test_expensive_status_delays_the_next_one():
+    found = make_table()
     found.speaks("a", OPEN, 0.0)
     found.spends("a", OPEN, 0, 0.0)
     found.speaks("b", OPEN, 0.0)
@@ -340,9 +317,8 @@ def test_a_status_that_takes_long_counts_as_many():
     found.speaks("b", OPEN, 2.1)
 
 
-def test_so_many_streams_of_one_node_are_carried_and_no_more():
-    """And so many of all: nobody fills the table with names."""
-    found = nodes(node_streams=2, streams=3, nodes=100)
+def test_offered_streams_are_limited_per_node_and_in_total():
+    found = make_table(node_streams=2, streams=3, nodes=100)
     found.tell(a_status("a", carries=("A", "B", "C")), OPEN, 0.0)
     assert [bool(found.carriers(stream)) for stream in "ABC"] == [True, True, False]
     for number in range(50):
@@ -354,8 +330,7 @@ def test_so_many_streams_of_one_node_are_carried_and_no_more():
     assert not found._carriers
 
 
-def test_the_names_that_one_client_makes_up_leave_room_for_others():
-    """It carries so many more than it may begin; what others carry already, and what is registered, it may carry as well."""
+def test_streams_that_one_client_invents_leave_room_for_other_clients():
 
     class Judge(Everybody):
         @staticmethod
@@ -381,9 +356,8 @@ def test_the_names_that_one_client_makes_up_leave_room_for_others():
     assert len(found._carriers) == 16
 
 
-def test_a_stream_of_instructions_is_of_the_node_that_opened_it():
-    """One that outlives its node, as that comes anew at another place, is not taken for one of the new node."""
-    found = nodes()
+def test_end_of_an_old_instruction_stream_does_not_affect_the_new_record():
+    found = make_table()
     found.tell(a_status("a"), OPEN, 0.0)
     before = found.listen("a", "i")
     found.remove("a")

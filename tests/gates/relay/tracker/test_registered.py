@@ -1,4 +1,4 @@
-"""What the registry's RDF says: streams, publishers, trackers in order; and what of it counts for nothing."""
+"""Tests of parsing the registry's RDF, including invalid statements."""
 
 from __future__ import annotations
 
@@ -17,15 +17,14 @@ PREFIXES = (
 ONE, TWO = "http://one.example:8003", "https://two.example"
 
 
-def told(turtle):
-    """The reading of a text of Turtle."""
+def parse_turtle(turtle):
+    """Return the registry entries and problems of a Turtle text."""
     quads = pyoxigraph.parse(PREFIXES + turtle, format=RdfFormat.TURTLE)
     return read([(quad.subject, quad.predicate, quad.object) for quad in quads])
 
 
-def test_a_stream_with_all_there_is():
-    """Title, publishers, trackers in their order, degree."""
-    streams, problems = told(
+def test_entry_has_title_publishers_ordered_trackers_and_degree():
+    streams, problems = parse_turtle(
         f'<urn:s> dct:identifier "traffic" ; dct:title "Traffic"@en ; tw:mayPublish "a", "b" ;'
         f" tw:tracker ( <{TWO}/> <{ONE}> ) ; tw:degree 6 ."
     )
@@ -34,9 +33,8 @@ def test_a_stream_with_all_there_is():
     assert problems == []
 
 
-def test_who_is_not_named_may_not_publish():
-    """A stream without publishers takes nobody's items; a star lets in all whom the permissions let."""
-    streams, _ = told(
+def test_stream_without_publishers_is_closed_and_a_star_opens_it():
+    streams, _ = parse_turtle(
         '<urn:a> dct:identifier "closed" . <urn:b> dct:identifier "open" ; tw:mayPublish "*", "a" .'
     )
 
@@ -44,9 +42,8 @@ def test_who_is_not_named_may_not_publish():
     assert streams["open"].publishers is None
 
 
-def test_what_is_no_stream_is_passed_over():
-    """Whatever else stands in the graph."""
-    assert told('<urn:a> dct:title "A document" ; dct:creator <urn:b> .') == ({}, [])
+def test_resource_without_an_identifier_is_ignored():
+    assert parse_turtle('<urn:a> dct:title "A document" ; dct:creator <urn:b> .') == ({}, [])
 
 
 @pytest.mark.parametrize(
@@ -70,9 +67,8 @@ def test_what_is_no_stream_is_passed_over():
         'tw:degree "\u0664"',
     ],
 )
-def test_a_line_that_cant_be_read_counts_for_nothing(line):
-    """It is a problem with the stream's name; what else is said of the stream holds."""
-    streams, problems = told(f'<urn:s> dct:identifier "s" ; tw:mayPublish "a" ; {line} .')
+def test_invalid_tracker_list_or_degree_is_reported_and_ignored(line):
+    streams, problems = parse_turtle(f'<urn:s> dct:identifier "s" ; tw:mayPublish "a" ; {line} .')
 
     assert streams == {"s": Registered("s", publishers=frozenset("a"))}
     assert len(problems) == 1
@@ -80,17 +76,15 @@ def test_a_line_that_cant_be_read_counts_for_nothing(line):
 
 
 @pytest.mark.parametrize("text", ["<urn:a>", '""', f'"{"x" * 257}"'])
-def test_a_name_is_a_text(text):
-    """Not empty, not longer than a client's."""
-    streams, problems = told(f'<urn:s> dct:identifier "s" ; tw:mayPublish {text} .')
+def test_invalid_publisher_name_is_reported_and_ignored(text):
+    streams, problems = parse_turtle(f'<urn:s> dct:identifier "s" ; tw:mayPublish {text} .')
 
     assert streams == {"s": Registered("s")}
     assert len(problems) == 1
 
 
-def test_a_stream_that_is_described_twice_is_closed():
-    """Nobody knows which of the two is right."""
-    streams, problems = told(
+def test_stream_described_twice_has_no_publishers():
+    streams, problems = parse_turtle(
         '<urn:a> dct:identifier "s" ; tw:mayPublish "*" . <urn:b> dct:identifier "s" ; tw:mayPublish "b" .'
     )
 
@@ -98,23 +92,20 @@ def test_a_stream_that_is_described_twice_is_closed():
     assert "twice" in problems[0]
 
 
-def test_a_subject_with_two_names_is_passed_over():
-    """It describes neither."""
-    streams, problems = told('<urn:a> dct:identifier "s", "t" ; tw:mayPublish "*" .')
+def test_resource_with_two_identifiers_is_ignored():
+    streams, problems = parse_turtle('<urn:a> dct:identifier "s", "t" ; tw:mayPublish "*" .')
 
     assert streams == {}
     assert "more than one" in problems[0]
 
 
-def test_a_tracker_named_twice_is_asked_once():
-    """At its first place; a slash at the end makes no other of it."""
-    streams, _ = told(f'<urn:a> dct:identifier "s" ; tw:tracker ( <{ONE}> <{TWO}> <{ONE}/> ) .')
+def test_repeated_tracker_is_listed_once():
+    streams, _ = parse_turtle(f'<urn:a> dct:identifier "s" ; tw:tracker ( <{ONE}> <{TWO}> <{ONE}/> ) .')
 
     assert streams["s"].trackers == (ONE, TWO)
 
 
-def test_rows_as_triples():
-    """Those that are none are left out."""
+def test_rows_that_are_not_triples_are_dropped():
     good = {"s": BlankNode("a"), "p": NIL, "o": Literal("x")}
     assert triples_of(
         [good, {"s": Literal("x"), "p": NIL, "o": NIL}, {"p": NIL, "o": NIL}, {"s": NIL, "p": NIL}]
@@ -126,8 +117,7 @@ _TERMS = _NODES | st.sampled_from([Literal("s"), Literal("*"), Literal("4"), Lit
 
 
 @given(st.lists(st.tuples(_NODES, st.sampled_from(PREDICATES), _TERMS), max_size=40), st.randoms())
-def test_whatever_is_there_is_read(triples, rng):
-    """In whatever order: always the same, never an error, never a stream that nobody named."""
+def test_arbitrary_triples_parse_the_same_in_any_order(triples, rng):
     streams, problems = read(triples)
     rng.shuffle(triples)
     again, others = read(triples)
@@ -139,8 +129,7 @@ def test_whatever_is_there_is_read(triples, rng):
         assert len(set(stream.trackers)) == len(stream.trackers) <= 16
 
 
-def test_two_lists_of_trackers_are_a_problem_though_the_first_is_empty():
-    """As they are the other way round."""
+def test_two_tracker_lists_are_a_problem_even_if_one_is_empty():
     stream = NamedNode("urn:s")
     lists = [(stream, TRACKER, head) for head in (NIL, BlankNode("a"))]
     _, (problem,) = read([(stream, PREDICATES[0], Literal("s")), *lists])

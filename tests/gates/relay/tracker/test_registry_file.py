@@ -1,4 +1,4 @@
-"""The registry in a file: what was kept is what is read, and what can't be read is nothing."""
+"""Tests of the tracker's local copy of the registry."""
 
 from __future__ import annotations
 
@@ -17,8 +17,7 @@ TRIPLES = [
 ]
 
 
-def test_what_was_kept(tmp_path):
-    """Lists hold together; the file is its owner's alone; the next one takes its place."""
+def test_triples_round_trip_through_a_private_file(tmp_path):
     file = RegistryFile(tmp_path / "new")
     assert file.load() is None
     file.keep(TRIPLES)
@@ -30,15 +29,13 @@ def test_what_was_kept(tmp_path):
 
 
 @pytest.mark.parametrize("content", [b"<urn:s> <urn:p>", b"\xff\xfe", b"<a> <b> <c> ."])
-def test_what_cant_be_read_is_nothing(tmp_path, caplog, content):
-    """And is told."""
+def test_unparsable_file_is_logged_and_ignored(tmp_path, caplog, content):
     (tmp_path / NAME).write_bytes(content)
     assert RegistryFile(tmp_path).load() is None
-    assert "can't be read" in caplog.text
+    assert "cannot read" in caplog.text
 
 
-def test_what_cant_be_written_is_told(tmp_path, caplog):
-    """The tracker goes on."""
+def test_write_failure_is_logged(tmp_path, caplog):
     (tmp_path / "file").write_text("")
     RegistryFile(tmp_path / "file").keep(TRIPLES)
-    assert "can't be kept" in caplog.text
+    assert "cannot write" in caplog.text

@@ -1,4 +1,4 @@
-"""The registry and real relays: who stands in it publishes, and who is taken out does not, at once; nobody else minds."""
+"""Test that real relay processes enforce the registry's list of publishers."""
 
 from __future__ import annotations
 
@@ -13,19 +13,19 @@ from support.running_relay import RunningRelay
 from triplewire.broker.errors import BrokerRefused
 from triplewire.clients.streams import AsyncStreamConsumer, AsyncStreamPublisher, new_item
 
-TAKEN_OUT = f"{PREFIXES} DELETE DATA {{ GRAPH <{GRAPH}> {{ <urn:s:weather> tw:mayPublish 'other' }} }}"
+REMOVE_PUBLISHER = f"{PREFIXES} DELETE DATA {{ GRAPH <{GRAPH}> {{ <urn:s:weather> tw:mayPublish 'other' }} }}"
 
 
 @pytest.fixture
 def site(tmp_path):
     with ExitStack() as stack:
         made = ClosedSite(stack, tmp_path / "site")
-        made.tracker = made.started("tracker.heartbeat_s=0.5")  # relays ask as often
+        made.tracker = made.started("tracker.heartbeat_s=0.5")  # so that the relays learn of changes quickly
         yield made
 
 
-def relay(site, identity):
-    """A relay of a client, whose own stream port is open on this machine."""
+def start_relay(site, identity):
+    """Start a relay with the given client identity. Its own stream port needs no token."""
     broker = site.broker
     running = RunningRelay.start(
         *("--tracker", site.tracker.http, "--identity", identity, "--url", broker.running.https),
@@ -38,8 +38,8 @@ def relay(site, identity):
     return running
 
 
-async def refusal_of(publisher):
-    """Why an item is not taken; None where it is."""
+async def try_publish(publisher):
+    """Publish an event, and return the refusal, or None if it was accepted."""
     try:
         await publisher.publish(new_item("urn:test", "text/plain", b"late"))
     except BrokerRefused as error:
@@ -48,9 +48,10 @@ async def refusal_of(publisher):
 
 
 @pytest.mark.slow
-async def test_a_publisher_that_is_taken_out_is_refused(site):
-    """What it published before has come; then 403, and what others are let publish goes on."""
-    one, two = await asyncio.gather(*(asyncio.to_thread(relay, site, name) for name in ("other", "another")))
+async def test_publisher_removed_from_the_registry_gets_403(site):
+    one, two = await asyncio.gather(
+        *(asyncio.to_thread(start_relay, site, name) for name in ("other", "another"))
+    )
     got = []
 
     async def follow():
@@ -66,17 +67,17 @@ async def test_a_publisher_that_is_taken_out_is_refused(site):
         ):
             await allowed.publish(new_item("urn:test", "text/plain", b"early"))
             await until(lambda: b"early" in got)
-            refused = await refusal_of(never)
+            refused = await try_publish(never)
             assert refused is not None
             assert refused.status == 403
-            assert site.broker.update(TAKEN_OUT, site.broker.headers("keeper")).status_code == 200
+            assert site.broker.update(REMOVE_PUBLISHER, site.broker.headers("keeper")).status_code == 200
 
             async def is_out():
-                refused = await refusal_of(allowed)
+                refused = await try_publish(allowed)
                 return refused is not None and refused.status == 403
 
             async with asyncio.timeout(30):
-                while not await is_out():  # noqa: ASYNC110 - it has no event
+                while not await is_out():  # noqa: ASYNC110 - there is no event to wait for
                     await asyncio.sleep(0.05)
     finally:
         following.cancel()

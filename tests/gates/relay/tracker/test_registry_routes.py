@@ -1,4 +1,4 @@
-"""What any tracker tells of a stream's trackers."""
+"""Tests of `GET /streams/{stream}`, which returns a stream's registry entry."""
 
 from __future__ import annotations
 
@@ -16,26 +16,26 @@ from triplewire.gates.relay.tracker.app import Tracker
 from triplewire.gates.relay.tracker.registered import Registered
 from triplewire.gates.relay.tracker.tracking import Tracking
 
-AT = ("http://one.example", "http://two.example")
+TRACKER_URLS = ("http://one.example", "http://two.example")
 
 
-class Registry:
-    """One stream."""
+class FakeRegistry:
+    """A registry with the single stream `traffic`."""
 
     known = True
 
     def of(self, stream):
-        return Registered("traffic", "Traffic", None, AT, 6) if stream == "traffic" else None
+        return Registered("traffic", "Traffic", None, TRACKER_URLS, 6) if stream == "traffic" else None
 
     def trackers(self, stream):
-        return AT if stream == "traffic" else ()
+        return TRACKER_URLS if stream == "traffic" else ()
 
     def degree(self, stream):
         return 6 if stream == "traffic" else 0
 
 
-class Guards:
-    """An authority for which `follower` is a token."""
+class SingleTokenAuthority:
+    """An authority that accepts only the token `follower`."""
 
     def known(self, _):
         return None
@@ -48,31 +48,30 @@ class Guards:
 
 @pytest.fixture
 def client():
-    """A client of a tracker with these parts."""
+    """Provide a factory for HTTP clients of a tracker with the given authority."""
 
-    def of(authority):
-        config, key, access = Config(), TrackerKey.open(None), TrackerAccess(authority, Registry())
+    def make_client(authority):
+        config, key, access = Config(), TrackerKey.open(None), TrackerAccess(authority, FakeRegistry())
         tracker = Tracker(
             config,
             Tracking(config.tracker, key, now=0.0, judge=access),
             key=key,
             access=access,
-            registry=Registry(),
+            registry=FakeRegistry(),
             quotas=Quotas(config.limits),
         )
         return httpx.AsyncClient(transport=httpx.ASGITransport(tracker.app), base_url="http://tracker")
 
-    return of
+    return make_client
 
 
-async def test_the_trackers_of_a_stream(client):
-    """In order, with what else is registered; of one that is not, that."""
+async def test_stream_route_returns_the_registry_entry(client):
     async with client(OpenAuthority()) as http:
         assert (await http.get("/streams/traffic")).json() == {
             "stream": "traffic",
             "registered": True,
             "title": "Traffic",
-            "trackers": [*AT],
+            "trackers": [*TRACKER_URLS],
             "degree": 6,
         }
         other = (await http.get("/streams/other")).json()
@@ -81,18 +80,16 @@ async def test_the_trackers_of_a_stream(client):
         assert (await http.head("/streams/traffic")).status_code == 200
 
 
-async def test_a_registry_that_was_not_read_yet_tells_nothing(client, monkeypatch):
-    """503, as who took that for none would be in an overlay of its own."""
-    monkeypatch.setattr(Registry, "known", False)
+async def test_stream_route_gives_503_until_the_registry_is_read(client, monkeypatch):
+    monkeypatch.setattr(FakeRegistry, "known", False)
     async with client(OpenAuthority()) as http:
         answer = await http.get("/streams/traffic")
         assert (answer.status_code, answer.json()["error"]) == (503, "overloaded")
         assert answer.headers["retry-after"]
 
 
-async def test_those_who_may_not_follow_it_are_not_told(client):
-    """401 without a token, 403 without the right."""
-    async with client(Guards()) as http:
+async def test_stream_route_needs_a_token_with_rights_to_the_stream(client):
+    async with client(SingleTokenAuthority()) as http:
         answer = await http.get("/streams/traffic")
         assert (answer.status_code, answer.headers["www-authenticate"]) == (401, "Bearer")
         assert set(answer.json()) == {"error", "status_code", "error_description"}

@@ -1,4 +1,4 @@
-"""What a tracker decides: who is told what, who is gone, what outlives a restart, and whom nobody can harm."""
+"""Tests of a tracker's decisions, with simulated nodes: joins, restarts, failed links, permissions and abuse."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ pytestmark = pytest.mark.slow
 DEGREE = 4
 
 
-def crowd(count, *, regions=4, **settings):
+def make_overlay(count, *, regions=4, **settings):
     world = World(**settings)
     for number in range(count):
         world.join(f"n{number:03}", region=f"r{number % regions}")
@@ -30,18 +30,17 @@ def crowd(count, *, regions=4, **settings):
     return world
 
 
-def keys_of(world):
+def trusted_keys(world):
     keys = TrackerKeys()
     keys.add(world.key.jwks(), "http://t")
     return keys
 
 
-def instructions(world, name, stream="S"):
+def stream_instructions(world, name, stream="S"):
     return world.tracking.instructions(name).streams[stream]
 
 
-def test_the_first_node_has_no_neighbours_and_the_second_has_the_first():
-    """The second hears of it at once, the first soon."""
+def test_first_two_nodes_become_neighbors():
     world = World()
     world.join("a")
     assert world.nodes["a"].taken["S"][0] == world.tracking.epoch
@@ -53,22 +52,20 @@ def test_the_first_node_has_no_neighbours_and_the_second_has_the_first():
     assert world.nodes["a"].links["S"] == {"b"}
 
 
-def test_all_have_as_many_neighbours_as_they_should():
-    """And both ends were told the same."""
-    world = crowd(40)
+def test_all_nodes_get_the_full_degree_with_symmetric_links():
+    world = make_overlay(40)
     assert set(world.degrees().values()) == {DEGREE}
     for name, node in world.nodes.items():
         assert node.links["S"] == {next(iter(link - {name})) for link in world.links() if name in link}
 
 
-def test_a_ticket_is_for_the_two_and_the_same_at_both_ends():
-    """It names the stream, and lasts at least half its life."""
-    world = crowd(8)
-    keys = keys_of(world)
+def test_both_ends_of_a_link_get_the_same_valid_ticket():
+    world = make_overlay(8)
+    keys = trusted_keys(world)
     world.now += 200
     found = {}
     for name in world.nodes:
-        for neighbour in instructions(world, name).neighbours:
+        for neighbour in stream_instructions(world, name).neighbours:
             ticket = keys.ticket(neighbour.ticket, WALL + world.now)
             assert ticket.nodes == {name, neighbour.node}
             assert ticket.stream == "S"
@@ -78,11 +75,10 @@ def test_a_ticket_is_for_the_two_and_the_same_at_both_ends():
 
 
 def test_tickets_are_renewed_without_a_new_counter():
-    """What a node shall have has not changed."""
-    world = crowd(8)
-    before = instructions(world, "n000")
+    world = make_overlay(8)
+    before = stream_instructions(world, "n000")
     world.now += world.config.ticket_s / 2 + 1
-    after = instructions(world, "n000")
+    after = stream_instructions(world, "n000")
     assert after.counter == before.counter
     assert {neighbour.node for neighbour in after.neighbours} == {
         neighbour.node for neighbour in before.neighbours
@@ -92,7 +88,7 @@ def test_tickets_are_renewed_without_a_new_counter():
     )
 
 
-def test_each_join_notifies_few_nodes():
+def test_join_notifies_at_most_five_other_nodes():
     """The number does not grow with the size of the overlay."""
     world = World()
     told = Counter()
@@ -100,7 +96,7 @@ def test_each_join_notifies_few_nodes():
         node = Simulated(f"n{number}", f"r{number % 16}", links={"S": set()})
         world.tracking.status(node.status(), OPEN, world.now)
         world.now += 0.001
-        # No heartbeats here: nobody may be gone meanwhile
+        # No heartbeats are sent, so the clock must not advance enough for a timeout.
         due = world.tracking.due(world.now + world.config.debounce_s)
         for name in due:
             world.tracking.instructions(name)
@@ -110,9 +106,8 @@ def test_each_join_notifies_few_nodes():
     assert {len(node["neighbours"]) for node in topology.values()} == {DEGREE}
 
 
-def test_a_leave_is_told_to_few():
-    """To those that were linked with it, at most."""
-    world = crowd(60)
+def test_leave_notifies_few_nodes():
+    world = make_overlay(60)
     neighbours = world.nodes["n010"].links["S"]
     world.die("n010")
     world.tracking.remove("n010", world.now)
@@ -125,8 +120,7 @@ def test_a_leave_is_told_to_few():
     assert set(world.degrees().values()) == {DEGREE}
 
 
-def test_changes_are_told_when_nothing_more_changes():
-    """A crowd that comes at once has each hear of it once, and in any case in time."""
+def test_notifications_are_debounced_up_to_a_maximum_delay():
     world = World()
     world.join("n")
     world.settle()
@@ -137,7 +131,7 @@ def test_changes_are_told_when_nothing_more_changes():
     told = world.tracking.due(world.now + world.config.debounce_s)
     assert len(told) == len(set(told)) > 0
     world.settle()
-    for number in range(10, 60):  # and so on, and on
+    for number in range(10, 60):  # Nodes keep joining.
         world.join(f"m{number}")
         world.now += 0.05
         world.tracking.pass_time(world.now)
@@ -147,26 +141,24 @@ def test_changes_are_told_when_nothing_more_changes():
     assert all(world.now - first <= world.config.debounce_most_s + 0.05 for first, _ in waiting)
 
 
-def test_a_stream_is_left_by_not_naming_it():
-    """Its others get other neighbours, and the streams of the node that it still names notice nothing."""
+def test_node_leaves_a_stream_by_omitting_it_from_its_status():
     world = World()
     for number in range(12):
         world.join(f"n{number}", "S", "T")
         world.settle()
     node = world.nodes["n5"]
-    counter = instructions(world, "n5", "T").counter
+    counter = stream_instructions(world, "n5", "T").counter
     del node.links["S"]
     world.speak("n5")
     world.settle()
     assert set(world.tracking.instructions("n5").streams) == {"T"}
-    assert instructions(world, "n5", "T").counter == counter
+    assert stream_instructions(world, "n5", "T").counter == counter
     assert set(world.degrees("S").values()) == {DEGREE}
     assert "n5" not in world.degrees("S")
 
 
-def test_who_is_silent_is_gone_and_mended_around():
-    """A node that dies without a word is noticed within silent_s, and its neighbours are told soon after."""
-    world = crowd(30)
+def test_silent_node_is_removed_and_its_neighbors_get_new_links():
+    world = make_overlay(30)
     world.run(6)
     world.die("n007")
     began = world.now
@@ -178,8 +170,7 @@ def test_who_is_silent_is_gone_and_mended_around():
     assert world.tracking.counted.gone == 1
 
 
-def test_nothing_is_left_of_a_stream_whose_last_node_is_gone():
-    """Nor of nodes: no overlay, no pair, no delay."""
+def test_no_state_remains_after_the_last_node_is_gone():
     world = World()
     for number in range(20):
         world.join(f"n{number}", f"S{number % 3}", "T", region=f"r{number}")
@@ -200,40 +191,38 @@ def test_nothing_is_left_of_a_stream_whose_last_node_is_gone():
         tracking.topology("T")
 
 
-def test_another_process_under_the_same_name():
-    """Is refused while the one before is alive, and comes anew when that has ended."""
-    world = crowd(10)
+def test_new_process_gets_a_node_id_only_after_the_old_one_has_ended():
+    world = make_overlay(10)
     world.tracking.nodes.listen("n003", "1")
     again = Simulated("n003", instance="2", links={"S": set()})
     with pytest.raises(Conflict):
         world.tracking.status(again.status(), OPEN, world.now)
     assert world.tracking.nodes.get("n003").status.instance == "1"
     world.tracking.nodes.unlisten(world.tracking.nodes.get("n003"), world.now)
-    before = instructions(world, "n003").counter
+    before = stream_instructions(world, "n003").counter
     world.nodes["n003"] = again
     world.speak("n003")
     assert world.tracking.nodes.get("n003").status.instance == "2"
-    assert instructions(world, "n003").counter > before
+    assert stream_instructions(world, "n003").counter > before
     world.settle()
     assert set(world.degrees().values()) == {DEGREE}
 
 
-def test_a_node_that_takes_links_elsewhere_comes_anew():
-    """So that its neighbours are told where."""
-    world = crowd(6)
+def test_neighbors_learn_of_a_changed_link_url():
+    world = make_overlay(6)
     moved = replace(world.nodes["n000"].status(), links_at="ws://moved:1/links")
     world.tracking.status(moved, OPEN, world.now)
     world.settle()
     for name in ("n001", "n002", "n003", "n004", "n005"):
-        for neighbour in instructions(world, name).neighbours:
+        for neighbour in stream_instructions(world, name).neighbours:
             assert neighbour.node != "n000" or neighbour.links_at == "ws://moved:1/links"
 
 
-# After a restart
+# Restarts and failover.
 
 
-def restart(world, *, together_s=3.0):
-    """The tracker starts with nothing; the nodes notice, one after the other within a heartbeat."""
+def restart_tracker(world, *, together_s=3.0):
+    """Restart the tracker, let each node report within `together_s`, and return the previous links."""
     before = world.links()
     world.started(seed=2)
     step_s = together_s / len(world.nodes)
@@ -244,11 +233,10 @@ def restart(world, *, together_s=3.0):
 
 
 @pytest.mark.parametrize("count", [3, 16, 64])
-def test_a_restart_keeps_links(count):
-    """At least 95 of 100: the nodes keep what they have, tell of it, and are believed."""
-    world = crowd(count, collect_s=4.0, seed=5)
+def test_tracker_restart_keeps_at_least_95_percent_of_the_links(count):
+    world = make_overlay(count, collect_s=4.0, seed=5)
     world.run(5)
-    before = restart(world)
+    before = restart_tracker(world)
     assert world.links() == before
     for _ in range(200):
         world.step()
@@ -262,9 +250,8 @@ def test_a_restart_keeps_links(count):
     }
 
 
-def test_newcomers_wait_while_a_tracker_that_has_just_started_collects():
-    """Then they are linked with those that were there."""
-    world = crowd(16, collect_s=4.0)
+def test_new_nodes_wait_for_the_end_of_the_grace_period():
+    world = make_overlay(16, collect_s=4.0)
     world.run(5)
     world.started(seed=3)
     world.join("new")
@@ -276,9 +263,8 @@ def test_newcomers_wait_while_a_tracker_that_has_just_started_collects():
     assert set(world.degrees().values()) == {DEGREE}
 
 
-def test_a_restart_while_a_node_dies():
-    """Nobody waits for it for longer than its links are told of."""
-    world = crowd(24, collect_s=4.0)
+def test_grace_period_ends_once_a_dead_node_is_no_longer_reported():
+    world = make_overlay(24, collect_s=4.0)
     world.run(5)
     world.started(seed=4)
     world.die("n011")
@@ -287,23 +273,22 @@ def test_a_restart_while_a_node_dies():
     world.run(4.5)
     assert world.tracking.state()["collecting"] == 1
     for node in world.nodes.values():
-        node.links["S"].discard("n011")  # as they notice by themselves
+        node.links["S"].discard("n011")  # The nodes notice the dead link themselves.
     world.run(4.0)
     world.settle()
     assert world.tracking.state()["collecting"] == 0
     assert set(world.degrees().values()) == {DEGREE}
 
 
-def test_nodes_that_come_over_from_another_tracker_one_by_one_keep_their_links():
-    """So long as some are still missing, nobody is told anything; newcomers wait, too, and not for ever."""
-    world = crowd(24)
+def test_nodes_that_fail_over_one_by_one_keep_their_links():
+    world = make_overlay(24)
     before = world.links()
     world.started(seed=5)
     for name in world.nodes:
         world.run(1.0, heartbeat_s=1e9)
         world.speak(name)
         assert world.links() == before
-        for other in world.nodes:  # heartbeats of those who are here
+        for other in world.nodes:  # heartbeats of the nodes that have arrived
             if world.tracking.nodes.get(other) is not None:
                 world.speak(other)
     world.run(4.0)
@@ -311,8 +296,8 @@ def test_nodes_that_come_over_from_another_tracker_one_by_one_keep_their_links()
     assert len(world.links() & before) >= 0.95 * len(before)
 
 
-def come_over(world, *, before=(), together_s=4.0, count=None):
-    """Nodes go to another tracker one after the other, where some others may be already."""
+def fail_over(world, *, before=(), together_s=4.0, count=None):
+    """Move the nodes one by one to a new tracker that already has the nodes `before`. Return the previous links."""
     links = world.links()
     old, nodes = list(world.nodes), dict(world.nodes)
     world.started(seed=9)
@@ -327,21 +312,19 @@ def come_over(world, *, before=(), together_s=4.0, count=None):
     return links
 
 
-def test_nodes_come_over_to_a_tracker_where_a_newcomer_is_already():
-    """They keep their links, and the newcomer has neighbours soon after the last of them has come."""
-    world = crowd(24)
-    links = come_over(world, before=["new"])
+def test_failover_to_a_tracker_that_has_a_node_keeps_the_links():
+    world = make_overlay(24)
+    links = fail_over(world, before=["new"])
     world.run(2.0)
     world.settle()
-    assert len(world.links() & links) >= 0.9 * len(links)  # the newcomer steps in between two pairs
+    assert len(world.links() & links) >= 0.9 * len(links)  # The new node is inserted into two links.
     assert set(world.degrees().values()) == {DEGREE}
     assert world.tracking.state()["links"] == 2 * 25
 
 
-def test_a_node_that_leaves_while_others_come_over():
-    """Leaves nothing behind."""
-    world = crowd(12, return_s=9.0)
-    come_over(world, before=["x", "a"], count=9)
+def test_nodes_that_leave_during_a_failover_leave_no_links_behind():
+    world = make_overlay(12, return_s=9.0)
+    fail_over(world, before=["x", "a"], count=9)
     assert world.tracking.state()["collecting"] == 1
     for name in ("a", "x", "n003"):
         world.die(name)
@@ -353,9 +336,8 @@ def test_a_node_that_leaves_while_others_come_over():
     assert world.tracking.state()["links"] == 2 * 8
 
 
-def test_nobody_can_have_a_stream_wait_for_long_again_and_again():
-    """By naming links with nodes that do not come: once, and for return_s."""
-    world = crowd(10, return_s=5.0)
+def test_false_reports_cannot_start_grace_periods_repeatedly():
+    world = make_overlay(10, return_s=5.0)
 
     def lie(name):
         status = a_status(name, streams={"S": StreamStatus("elsewhere", 1, {"nobody": 1.0})})
@@ -370,8 +352,8 @@ def test_nobody_can_have_a_stream_wait_for_long_again_and_again():
     assert lie("liar2") == 1
 
 
-def cut_off(world, seconds):
-    """Nobody reaches the tracker, and it reaches nobody."""
+def isolate_tracker(world, seconds):
+    """Let time pass without any contact between the tracker and its nodes."""
     for _ in range(int(seconds * 4)):
         world.now += 0.25
         world.tracking.pass_time(world.now)
@@ -379,11 +361,10 @@ def cut_off(world, seconds):
 
 
 @pytest.mark.parametrize("count", [2, 64])
-def test_nodes_that_come_back_keep_their_links(count):
-    """All were silent, as nobody reached the tracker, which goes on: they tell of its own instructions."""
-    world = crowd(count)
+def test_nodes_that_return_after_an_outage_keep_their_links(count):
+    world = make_overlay(count)
     before, epoch = world.links(), world.tracking.epoch
-    cut_off(world, 12.0)
+    isolate_tracker(world, 12.0)
     assert not len(world.tracking.nodes)
     world.run(8.0)
     assert world.tracking.epoch == epoch
@@ -392,9 +373,8 @@ def test_nodes_that_come_back_keep_their_links(count):
     assert not world.tracking.state()["collecting"]
 
 
-def test_some_that_come_back_keep_the_links_among_them():
-    """The others had others meanwhile."""
-    world = crowd(40)
+def test_returning_half_of_the_nodes_keeps_its_internal_links():
+    world = make_overlay(40)
     apart = dict(list(world.nodes.items())[:20])
     among = {link for link in world.links() if link <= apart.keys()}
     for name in apart:
@@ -410,9 +390,8 @@ def test_some_that_come_back_keep_the_links_among_them():
     assert set(world.degrees().values()) == {DEGREE}
 
 
-def test_a_tracker_that_stood_still_changes_nothing():
-    """What nodes told it meanwhile has not been read yet when time passes again."""
-    world = crowd(40)
+def test_tracker_stall_removes_no_node_and_changes_no_link():
+    world = make_overlay(40)
     before = world.links()
     changes = world.tracking.counted.changes
     world.now += 60.0
@@ -423,9 +402,8 @@ def test_a_tracker_that_stood_still_changes_nothing():
     assert (world.tracking.counted.gone, world.tracking.counted.changes) == (0, changes)
 
 
-def test_newcomers_do_not_prolong_the_time_that_others_are_waited_for():
-    """Only who has links can be one of those."""
-    world = crowd(12)
+def test_new_nodes_without_links_do_not_extend_the_grace_period():
+    world = make_overlay(12)
     assert lie(world)
     began = world.now
     while lie(world):
@@ -434,12 +412,11 @@ def test_newcomers_do_not_prolong_the_time_that_others_are_waited_for():
     assert 9.0 <= world.now - began <= 12.0
     world.run(1.0)
     world.settle()
-    assert min(world.degrees().values()) >= DEGREE - 1  # the liar has links, too
+    assert min(world.degrees().values()) >= DEGREE - 1  # The liar holds some slots too.
 
 
-def test_nodes_that_never_come_over_are_given_up():
-    """When nobody has come for ten seconds."""
-    world = crowd(12)
+def test_grace_period_ends_ten_seconds_after_the_last_arrival():
+    world = make_overlay(12)
     gone = {f"n{number:03}" for number in range(4)}
     world.started(seed=6)
     stay = [name for name in world.nodes if name not in gone]
@@ -455,9 +432,8 @@ def test_nodes_that_never_come_over_are_given_up():
     assert set(world.degrees().values()) == {DEGREE}
 
 
-def test_as_long_as_some_come_over_the_others_are_waited_for():
-    """But not for longer than return_s."""
-    world = crowd(12, return_s=20.0)
+def test_arrivals_extend_the_grace_period_up_to_return_s():
+    world = make_overlay(12, return_s=20.0)
     nodes, world.nodes = world.nodes, {}
     world.started(seed=6)
     for name in list(nodes)[:5]:
@@ -469,23 +445,22 @@ def test_as_long_as_some_come_over_the_others_are_waited_for():
 
 
 def lie(world, name="liar"):
-    """A node comes that names one which is nowhere; whether the stream waits for that."""
+    """Add a node that reports a link to an unknown node, and return whether the stream is in a grace period."""
     status = a_status(name, streams={"S": StreamStatus("elsewhere", 1, {"nobody": 1.0})})
     world.tracking.status(status, OPEN, world.now)
     return world.tracking.state()["collecting"] == 1
 
 
-def test_who_was_told_its_neighbours_keeps_them_while_others_are_waited_for():
-    """And its certificate.  It hears who has died, as far as it is linked with that, and newcomers have links soon after."""
-    world = crowd(16)
+def test_existing_members_keep_their_instructions_during_a_grace_period():
+    world = make_overlay(16)
     world.nodes["n003"].more = {"publishes": True, "key": KEY, "proof": publishes("n003", "S")["S"].proof}
     world.run(4.0)
-    before = {name: instructions(world, name) for name in world.nodes}
+    before = {name: stream_instructions(world, name) for name in world.nodes}
     assert before["n003"].certificate
     assert lie(world)
     for name in world.nodes:
         world.speak(name)
-        assert instructions(world, name) == replace(before[name], nodes=17)
+        assert stream_instructions(world, name) == replace(before[name], nodes=17)
     world.join("new")
     assert "S" not in world.tracking.instructions("new").streams
     gone = next(name for name in before if name not in world.nodes["n003"].links["S"] | {"n003"})
@@ -494,7 +469,7 @@ def test_who_was_told_its_neighbours_keeps_them_while_others_are_waited_for():
     world.die(gone)
     world.step(0.2)
     for name in before.keys() & world.nodes.keys():
-        told = instructions(world, name)
+        told = stream_instructions(world, name)
         assert world.nodes[name].links["S"] == {one.node for one in told.neighbours}
         assert gone not in world.nodes[name].links["S"]
         assert (told.counter > before[name].counter) == (name in bereaved)
@@ -504,8 +479,7 @@ def test_who_was_told_its_neighbours_keeps_them_while_others_are_waited_for():
     assert set(world.degrees().values()) == {DEGREE}
 
 
-def test_a_degree_that_changes_while_others_are_waited_for():
-    """Nobody loses a link by that which it was told to have."""
+def test_degree_change_during_a_grace_period_keeps_the_links():
     degrees = {"S": 4}
     world = World(degree=lambda stream: degrees[stream])
     for number in range(16):
@@ -519,32 +493,30 @@ def test_a_degree_that_changes_while_others_are_waited_for():
     assert world.links() == before
     world.run(12.0)
     world.settle()
-    assert len(before - world.links()) <= 2  # the liar stepped in
+    assert len(before - world.links()) <= 2  # The liar was inserted into two links.
     assert set(world.degrees().values()) == {5}
 
 
-def test_a_stream_that_waited_in_vain_from_the_beginning_is_not_had_wait_soon_again():
-    """Where the first node names one that is nowhere, too; where all came, those who come over later are waited for."""
+def test_grace_period_that_timed_out_is_not_repeated_soon():
     world = World()
     assert lie(world)
     world.join("a")
     world.run(6.0)
-    assert lie(world)  # it goes on with it
+    assert lie(world)  # The liar keeps reporting.
     world.run(5.0)
     assert not world.tracking.state()["collecting"]
     assert not lie(world, "liar2")
     assert lie(World())
-    world = crowd(8)
+    world = make_overlay(8)
     assert not world.tracking.state()["collecting"]
     assert lie(world)
 
 
-# Links that can't be made
+# Links that cannot be established.
 
 
-def test_two_that_can_not_reach_each_other_get_others():
-    """All have as many links as before, and the two are not paired again for a while."""
-    world = crowd(30, forgive_s=30.0)
+def test_pair_that_cannot_link_gets_other_neighbors():
+    world = make_overlay(30, forgive_s=30.0)
     a = "n004"
     b = min(world.nodes[a].links["S"])
     apart = {a, b}
@@ -557,9 +529,8 @@ def test_two_that_can_not_reach_each_other_get_others():
     assert set(world.degrees().values()) == {DEGREE}
 
 
-def test_a_small_network_tries_again():
-    """Where there was nobody else to give them, they are neighbours again later."""
-    world = crowd(3, forgive_s=20.0)
+def test_blocked_pair_in_a_small_overlay_is_retried_later():
+    world = make_overlay(3, forgive_s=20.0)
     for node in world.nodes.values():
         node.reaches = lambda one, other: {one, other} != {"n000", "n001"}
     world.run(7)
@@ -571,9 +542,8 @@ def test_a_small_network_tries_again():
 
 
 @pytest.mark.parametrize("is_believed_by_others", [False, True])
-def test_who_refuses_everybody_is_not_believed_for_long(is_believed_by_others):
-    """It can't go through all others to be near to one of them: also where these say the same, as it takes no links."""
-    world = crowd(40, refusals=3, unlinked_s=1.0)
+def test_node_that_refuses_every_link_gets_few_new_neighbors(is_believed_by_others):
+    world = make_overlay(40, refusals=3, unlinked_s=1.0)
     seen = set()
     for name, node in world.nodes.items():
         if is_believed_by_others or name == "n000":
@@ -585,9 +555,8 @@ def test_who_refuses_everybody_is_not_believed_for_long(is_believed_by_others):
     assert len(seen) <= DEGREE + 3 + 1
 
 
-def test_several_who_refuse_all_but_one_do_not_surround_it():
-    """Nor do they cost the others their links."""
-    world = crowd(64)
+def test_nodes_that_refuse_all_but_a_victim_cannot_surround_it():
+    world = make_overlay(64)
     before = world.links()
     victim, liars = "n005", {f"e{number}" for number in range(6)}
     for name in liars:
@@ -603,9 +572,8 @@ def test_several_who_refuse_all_but_one_do_not_surround_it():
     assert len(world.links() & before) >= 0.5 * len(before)
 
 
-def test_one_that_nobody_reaches_costs_the_others_few_links():
-    """It tells a wrong address, say: those whom it was given keep it, as with one that says nothing."""
-    world = crowd(64)
+def test_unreachable_node_causes_few_link_changes():
+    world = make_overlay(64)
     for node in world.nodes.values():
         node.reaches = lambda one, other: "wrong" not in {one, other}
     world.join("wrong", region="r1", reaches=lambda *_: False)
@@ -620,9 +588,8 @@ def test_one_that_nobody_reaches_costs_the_others_few_links():
 
 
 @pytest.mark.parametrize(("count", "few"), [(12, 4), (64, 32), (64, 16)])
-def test_parts_that_do_not_reach_each_other_are_linked_in_themselves(count, few):
-    """Each within seconds: all of them say so, and each may so often."""
-    world = crowd(count, regions=1)
+def test_each_side_of_a_partition_becomes_connected(count, few):
+    world = make_overlay(count, regions=1)
     parts = set(list(world.nodes)[:few]), set(list(world.nodes)[few:])
     for node in world.nodes.values():
         node.reaches = lambda one, other: (one in parts[0]) == (other in parts[0])
@@ -637,11 +604,10 @@ def test_parts_that_do_not_reach_each_other_are_linked_in_themselves(count, few)
         assert reached == part
 
 
-# Who lies, floods, repeats
+# False, excessive and repeated statuses.
 
 
-def test_a_node_that_claims_to_be_near_gains_no_link():
-    """Its 0 is contradicted by the other end: where the newcomers step in is as if it had told the truth."""
+def test_node_that_understates_its_round_trips_gains_nothing():
 
     def links_of(claimed):
         world = World(seed=11)
@@ -660,9 +626,8 @@ def test_a_node_that_claims_to_be_near_gains_no_link():
     assert liar[0] == DEGREE
 
 
-def test_a_status_of_old_instructions_says_nothing_of_links():
-    """Neither do those of another epoch, nor of a counter that nobody was given."""
-    world = crowd(10, unlinked_s=1.0)
+def test_links_in_a_status_for_other_instructions_are_ignored():
+    world = make_overlay(10, unlinked_s=1.0)
     name = "n003"
     epoch, counter = world.nodes[name].taken["S"]
     for said in ((epoch, counter - 1), ("another", counter), (epoch, counter + 1)):
@@ -675,9 +640,8 @@ def test_a_status_of_old_instructions_says_nothing_of_links():
     assert world.tracking.counted.refused_pairs == 0
 
 
-def test_a_status_that_comes_again_changes_nothing():
-    """One that was overtaken by a newer one, or was recorded and sent once more, is answered with what holds now."""
-    world = crowd(10)
+def test_late_status_changes_nothing_and_gets_the_current_instructions():
+    world = make_overlay(10)
     old = replace(world.nodes["n003"].status(), number=1, streams={})
     new = replace(world.nodes["n003"].status(), number=2)
     world.tracking.status(new, OPEN, world.now)
@@ -687,8 +651,7 @@ def test_a_status_that_comes_again_changes_nothing():
     assert "n003" in world.tracking.topology("S")["nodes"]
 
 
-def test_so_many_nodes_and_streams_and_no_more():
-    """Those that are there go on."""
+def test_nodes_and_streams_beyond_the_limits_are_refused():
     world = World(nodes=3, streams=2)
     world.join("a", "S", "T")
     refused = world.tracking.status(
@@ -702,11 +665,11 @@ def test_so_many_nodes_and_streams_and_no_more():
     world.speak("a")
 
 
-# Who may do what
+# Permissions.
 
 
-class Strict(Everybody):
-    """S is for everybody, T for ann alone, who alone may publish."""
+class OnlyAnnPolicy(Everybody):
+    """A policy under which any client may join S, but only ann may join T or publish."""
 
     allowed = frozenset({"ann"})
 
@@ -717,26 +680,24 @@ class Strict(Everybody):
         return who.client if who.client in self.allowed else None
 
 
-def publishing(name, client="ann", streams=("S",)):
+def publisher_status(name, client="ann", streams=("S",)):
     return a_status(name, streams=publishes(name, *streams)), Access(client)
 
 
-def test_a_stream_that_a_node_may_not_be_in():
-    """It is told why, and is in the others."""
-    world = World(judge=Strict())
-    status, who = publishing("a", "bob", streams=("S", "T"))
+def test_refused_stream_does_not_affect_the_nodes_other_streams():
+    world = World(judge=OnlyAnnPolicy())
+    status, who = publisher_status("a", "bob", streams=("S", "T"))
     found = world.tracking.status(status, who, world.now).streams
     assert found["T"].refused == "not for you"
     assert (found["S"].refused, found["S"].certificate) == ("", "")
     assert world.tracking.overlays.names() == ["S"]
 
 
-def test_a_certificate_is_for_who_may_publish():
-    """It says who, where and by which key; and is the same until it is half over."""
-    world = World(judge=Strict())
-    status, who = publishing("a")
+def test_publisher_gets_a_certificate_that_is_renewed_at_half_its_lifetime():
+    world = World(judge=OnlyAnnPolicy())
+    status, who = publisher_status("a")
     certificate = world.tracking.status(status, who, world.now).streams["S"].certificate
-    said = keys_of(world).certificate(certificate, WALL + world.now)
+    said = trusted_keys(world).certificate(certificate, WALL + world.now)
     assert (said.publisher, said.node, said.chain, said.links_at) == (
         "ann",
         "a",
@@ -748,25 +709,23 @@ def test_a_certificate_is_for_who_may_publish():
     assert world.tracking.status(status, who, world.now).streams["S"].certificate != certificate
 
 
-def test_who_is_let_publish_no_longer_hears_of_it_at_once():
-    """And who may not be where it is has to go, without waiting for its next status."""
-    judge = Strict()
+def test_revoked_rights_are_pushed_without_waiting_for_a_status():
+    judge = OnlyAnnPolicy()
     world = World(judge=judge)
-    status, who = publishing("a", streams=("S", "T"))
+    status, who = publisher_status("a", streams=("S", "T"))
     world.tracking.status(status, who, world.now)
-    assert instructions(world, "a", "T").certificate
+    assert stream_instructions(world, "a", "T").certificate
     judge.allowed = frozenset()
     world.tracking.judge(world.now)
     assert world.tracking.due(world.now + 1) == ["a"]
-    assert instructions(world, "a", "T").refused == "not for you"
-    assert instructions(world, "a", "S").certificate == ""
+    assert stream_instructions(world, "a", "T").refused == "not for you"
+    assert stream_instructions(world, "a", "S").certificate == ""
     assert world.tracking.overlays.names() == ["S"]
 
 
-def test_who_has_anothers_key_has_no_certificate_for_its_chain():
-    """Not under its name either, at a tracker where that is free: it has to prove that it has the private key."""
-    world = World(judge=Strict())
-    status, _ = publishing("n05")
+def test_stolen_public_key_gets_no_certificate_without_a_valid_proof():
+    world = World(judge=OnlyAnnPolicy())
+    status, _ = publisher_status("n05")
     said = status.streams["S"]
     thief = Access("ann")
     of_another = publishes("mallory", "S")["S"].proof
@@ -777,11 +736,10 @@ def test_who_has_anothers_key_has_no_certificate_for_its_chain():
     assert world.tracking.status(status, thief, world.now).streams["S"].certificate
 
 
-def test_the_newer_one_of_a_refusal_and_an_admission_counts():
-    """Whichever comes first: they bear numbers of one sequence, also where nothing has changed between."""
-    judge = Strict()
+def test_refusals_and_admissions_are_numbered_in_one_sequence():
+    judge = OnlyAnnPolicy()
     world = World(judge=judge)
-    status, who = publishing("a", streams=("T",))
+    status, who = publisher_status("a", streams=("T",))
     numbers = []
     for allowed in ({"ann"}, (), {"ann"}, ()):
         judge.allowed = allowed
@@ -794,15 +752,14 @@ def test_the_newer_one_of_a_refusal_and_an_admission_counts():
     assert max(admitted) < min(refused[2:])
 
 
-class Late(Strict):
-    """One that comes to know what decides, as a registry that is read when its broker is back."""
+class UnloadedPolicy(OnlyAnnPolicy):
+    """A policy whose registry has not been read yet."""
 
     known = False
 
 
-def test_nothing_is_decided_before_it_is_known_what_decides():
-    """However long that takes: nodes keep their links, and publishers their certificates; then each stream has its own degree."""
-    judge, degrees = Late(), {}
+def test_nothing_changes_until_the_registry_is_read():
+    judge, degrees = UnloadedPolicy(), {}
     judge.known = True
     world = World(judge=judge, degree=lambda _: degrees.get("S", 0), collect_s=4.0)
     degrees["S"] = 6
@@ -817,51 +774,50 @@ def test_nothing_is_decided_before_it_is_known_what_decides():
     judge.known, degrees["S"] = False, 0
     world.started(seed=2)
     world.run(60)
-    status, who = publishing("p")
+    status, who = publisher_status("p")
     assert not world.tracking.status(status, who, world.now).streams
     world.tracking.remove("p", world.now)
-    refused, who = publishing("b", "bob", streams=("T",))
+    refused, who = publisher_status("b", "bob", streams=("T",))
     assert world.tracking.status(refused, who, world.now).streams["T"].refused
     assert world.links() == before
     assert counters == {name: node.instructed for name, node in world.nodes.items()}
 
     judge.known, degrees["S"] = True, 6
     world.tracking.judge(world.now)
-    assert not world.tracking.status(replace(status, instance="2"), who, world.now).streams  # it collects
+    assert not world.tracking.status(
+        replace(status, instance="2"), who, world.now
+    ).streams  # still in the grace period
     world.tracking.remove("p", world.now)
     world.run(6)
     world.settle()
     assert world.links() == before
 
 
-def test_a_node_is_told_how_many_are_in_the_stream():
-    """Who has no neighbours knows by it whether it is the only one."""
+def test_instructions_include_the_number_of_nodes_in_the_stream():
     world = World()
     world.join("a")
-    assert instructions(world, "a").nodes == 1
+    assert stream_instructions(world, "a").nodes == 1
     world.join("b", "S", "T")
-    assert (instructions(world, "a").nodes, instructions(world, "b", "T").nodes) == (2, 1)
+    assert (stream_instructions(world, "a").nodes, stream_instructions(world, "b", "T").nodes) == (2, 1)
 
 
-def test_a_chain_is_its_nodes_alone_and_of_one_stream():
-    """Another node that says to have the same key gets a certificate for another chain; others know chains by their names alone."""
+def test_same_key_gives_a_different_chain_for_each_node_and_stream():
     world = World()
-    keys = keys_of(world)
+    keys = trusted_keys(world)
     chains = {
         keys.certificate(one.certificate, WALL + world.now).chain
         for name in "ab"
-        for one in world.tracking.status(*publishing(name, streams="ST"), world.now).streams.values()
+        for one in world.tracking.status(*publisher_status(name, streams="ST"), world.now).streams.values()
     }
     assert len(chains) == 4
 
 
-def test_a_ticket_to_the_origin_of_a_chain():
-    """For a node of the stream, and to one that is there."""
-    world = crowd(12)
-    world.tracking.status(*publishing("p"), world.now)
+def test_only_members_get_a_ticket_to_the_origin_of_a_chain():
+    world = make_overlay(12)
+    world.tracking.status(*publisher_status("p"), world.now)
     chain = chain_name("S", "p", decoded(KEY)).hex()
     found = world.tracking.origin("n002", "S", chain)
-    ticket = keys_of(world).ticket(found.ticket, WALL + world.now)
+    ticket = trusted_keys(world).ticket(found.ticket, WALL + world.now)
     assert (found.node, found.links_at) == ("p", "ws://p.example:8002/links")
     assert (ticket.stream, ticket.nodes) == ("S", {"n002", "p"})
     for name, stream, asked, error in (
@@ -877,11 +833,10 @@ def test_a_ticket_to_the_origin_of_a_chain():
         world.tracking.origin("n002", "S", "ab" * 8)
 
 
-# Consumers
+# Redirects of consumers.
 
 
-def test_consumers_go_to_nodes_of_the_stream_and_else_to_those_that_carry_it():
-    """Not to one that is to be avoided, that serves nobody, or whose client may not follow."""
+def test_consumers_go_to_members_and_otherwise_to_offering_nodes():
     world = World()
     assert world.tracking.redirects.best("S") is None
     carrier = a_status("carrier", streams={}, carries=("S",))
@@ -900,8 +855,7 @@ def test_consumers_go_to_nodes_of_the_stream_and_else_to_those_that_carry_it():
     assert (world.tracking.counted.sent, world.tracking.counted.not_sent) == (5, 2)
 
 
-def test_a_node_that_nobody_reaches_comes_last():
-    """It has room, and nothing to give; a full one is better, and one that would join."""
+def test_node_without_links_is_chosen_last():
     world = World()
     for number in range(12):
         world.join(f"n{number:03}", reaches=lambda *pair: "bad" not in pair, more={"consumers": 500})
@@ -918,8 +872,7 @@ def test_a_node_that_nobody_reaches_comes_last():
     assert best("S", avoid=["carrier"])[0] != "bad"
 
 
-def test_nodes_that_have_just_come_are_sent_to():
-    """Nobody has a link yet."""
+def test_members_are_chosen_even_if_none_has_links_yet():
     world = World()
     for name in "ab":
         world.tracking.status(a_status(name), OPEN, world.now)
@@ -927,8 +880,7 @@ def test_nodes_that_have_just_come_are_sent_to():
     assert {world.tracking.redirects.best("S")[0] for _ in range(40)} == {"a", "b"}
 
 
-def test_a_full_node_comes_after_one_that_would_join():
-    """And where all are full, the one that is over by the least is named."""
+def test_offering_node_is_preferred_to_a_full_member():
     world = World()
     world.tracking.status(a_status("member", capacity=2), OPEN, world.now)
     world.tracking.status(a_status("carrier", streams={}, carries=("S",), capacity=3), OPEN, world.now)
@@ -937,9 +889,8 @@ def test_a_full_node_comes_after_one_that_would_join():
     assert Counter(sent[5:]) == {"member": 2, "carrier": 3}
 
 
-def test_a_crowd_of_consumers_is_spread_over_the_near_ones():
-    """Also in a network that is too large to look at all of it for each."""
-    world = crowd(400, regions=4, silent_s=1000.0)
+def test_consumers_are_spread_over_near_nodes_in_a_large_overlay():
+    world = make_overlay(400, regions=4, silent_s=1000.0)
     sent = Counter(world.tracking.redirects.best("S", "r1")[0] for _ in range(1000))
     near = {f"n{number:03}" for number in range(400) if number % 4 == 1}
     assert set(sent) <= near
@@ -947,12 +898,11 @@ def test_a_crowd_of_consumers_is_spread_over_the_near_ones():
     assert max(sent.values()) <= 25
 
 
-# What is shown
+# Topology, degree and delays.
 
 
-def test_the_topology_as_a_client_sees_it():
-    """Each link at both ends, with the same delay."""
-    world = crowd(10)
+def test_topology_lists_each_link_at_both_ends_with_the_same_delay():
+    world = make_overlay(10)
     found = world.tracking.topology("S")
     assert (found["stream"], found["epoch"], found["degree"]) == ("S", world.tracking.epoch, DEGREE)
     nodes = found["nodes"]
@@ -970,8 +920,7 @@ def test_the_topology_as_a_client_sees_it():
     }
 
 
-def test_a_streams_own_degree():
-    """Where the registry says one."""
+def test_registry_sets_the_degree_of_a_stream():
     world = World(degree=lambda stream: 3 if stream == "T" else 0)
     for number in range(12):
         world.join(f"n{number}", "S", "T")
@@ -980,8 +929,7 @@ def test_a_streams_own_degree():
     assert set(world.degrees("T").values()) == {3}
 
 
-def test_a_degree_that_changes():
-    """Nodes keep the neighbours that they have, as far as that goes."""
+def test_degree_change_keeps_as_many_links_as_possible():
     degrees = {"S": 4}
     world = World(degree=lambda stream: degrees[stream])
     for number in range(20):
@@ -1000,15 +948,14 @@ def test_a_degree_that_changes():
     for name in world.nodes:
         world.speak(name)
     degrees["S"] = 5
-    world.tracking.judge(world.now)  # while it collects
+    world.tracking.judge(world.now)  # during the grace period
     world.run(3)
     world.settle()
     assert set(world.degrees().values()) == {5}
 
 
-def test_measured_delays_are_half_of_what_both_ends_say():
-    """And are forgotten with the link."""
-    world = crowd(6)
+def test_link_delay_is_half_of_the_larger_reported_round_trip():
+    world = make_overlay(6)
     for node in world.nodes.values():
         node.rtt_ms = lambda one, _: 40.0 if one == "n000" else 10.0
     for name in world.nodes:
@@ -1018,8 +965,7 @@ def test_measured_delays_are_half_of_what_both_ends_say():
     assert world.tracking.topology("S")["nodes"]["n001"]["neighbours"].get("n002", 5.0) == 5.0
 
 
-def test_what_both_ends_say_of_a_link_counts_at_once():
-    """Or the one that speaks first could tell less than is true, for a while; one that says nothing at all is not waited for."""
+def test_round_trip_counts_once_both_ends_report_or_after_a_timeout():
     for first, other in (("a", "b"), ("b", "a")):
         world = World()
         world.join("a", region="eu", rtt_ms=lambda _, __: 0.001)
@@ -1034,7 +980,7 @@ def test_what_both_ends_say_of_a_link_counts_at_once():
     for name in ("a", "b"):
         world.join(name, region="eu", rtt_ms=lambda _, __: 300.0)
     world.settle()
-    world.nodes["b"].rtt_ms = lambda _, __: 0.0  # nothing was measured
+    world.nodes["b"].rtt_ms = lambda _, __: 0.0  # not measured yet
     for _ in range(5):
         assert world.tracking.overlays.delays.between("a", "b") == 0.1
         world.run(1.0)
@@ -1043,25 +989,25 @@ def test_what_both_ends_say_of_a_link_counts_at_once():
     assert world.tracking.overlays.delays.between("a", "b") == 150.0
 
 
-def exchanges(world, seconds):
-    """When links were exchanged, and of which nodes, while time passes."""
+def record_exchanges(world, seconds):
+    """Let time pass, and return the time and the nodes of each link exchange."""
     overlay = world.tracking.overlays.there("S")
-    found, improve = [], type(overlay).improve
+    exchanged, improve = [], type(overlay).improve
 
     def improving(most, now):
         improved = improve(overlay, most, now)
         if improved.changed:
-            found.append((now, improved.changed))
+            exchanged.append((now, improved.changed))
         return improved
 
-    world.tracking.overlays._overlays["S"] = Watched(overlay, improving)
+    world.tracking.overlays._overlays["S"] = OverlayProxy(overlay, improving)
     world.run(seconds, step_s=0.05)
     world.tracking.overlays._overlays["S"] = overlay
-    return found
+    return exchanged
 
 
-class Watched:
-    """An overlay, but for one method."""
+class OverlayProxy:
+    """A proxy for an overlay that replaces its `improve` method."""
 
     def __init__(self, overlay, improve):
         self._overlay, self.improve = overlay, improve
@@ -1070,10 +1016,9 @@ class Watched:
         return getattr(self._overlay, name)
 
 
-def test_several_exchanges_are_under_way_at_the_same_time():
-    """But none with a node of another one, until half a second later: its links have to be measured; and not of all nodes at once."""
-    world = crowd(48, improve_s=0.5, choice="uniform")
-    found = exchanges(world, 10)
+def test_exchanges_within_half_a_second_involve_different_nodes():
+    world = make_overlay(48, improve_s=0.5, choice="uniform")
+    found = record_exchanges(world, 10)
     pairs = [(one, other) for one, other in itertools.combinations(found, 2) if other[0] - one[0] < 0.49]
     assert len(pairs) > 10
     assert all(one[1].isdisjoint(other[1]) for one, other in pairs)
@@ -1081,16 +1026,15 @@ def test_several_exchanges_are_under_way_at_the_same_time():
         assert sum(len(nodes) for moment, nodes in found if now - 0.49 < moment <= now) <= 48 / 4 + 3
 
 
-def test_an_exchange_counts_less_where_both_ends_say_the_same():
-    """Who lies that its links are long would be given others all the time; others become as good as they can."""
-    world = crowd(24, improve_s=0.5, choice="uniform")
+def test_exchange_costs_a_node_more_if_only_it_reports_the_link_as_slow():
+    world = make_overlay(24, improve_s=0.5, choice="uniform")
     for node in world.nodes.values():
         node.rtt_ms = lambda one, other: (
             59_999.0 if one == "n007" else 10.0 + abs(int(one[1:]) - int(other[1:]))
         )
     for name in world.nodes:
         world.speak(name)
-    found = Counter(name for _, nodes in exchanges(world, 20) for name in nodes)
+    found = Counter(name for _, nodes in record_exchanges(world, 20) for name in nodes)
     spent = world.tracking.overlays.there("S")._exchanged._until
     step_s = 300 / (4 * DEGREE)
     assert found["n007"] > 3
@@ -1100,38 +1044,34 @@ def test_an_exchange_counts_less_where_both_ends_say_the_same():
     assert all(spent[name] - world.now < 0.75 * found[name] * step_s for name in honest)
 
 
-def test_an_estimate_is_told_with_what_else_is_told():
-    """0 until there is one."""
-    world = crowd(6)
-    assert instructions(world, "n000").p99_ms == 0.0
+def test_instructions_carry_the_p99_delay_once_it_is_estimated():
+    world = make_overlay(6)
+    assert stream_instructions(world, "n000").p99_ms == 0.0
     world.tracking.overlays.there("S").p99_ms = 123.457
-    assert instructions(world, "n000").p99_ms == 123.457
+    assert stream_instructions(world, "n000").p99_ms == 123.457
 
 
-def test_links_get_better_when_nothing_else_happens():
-    """One exchange at a time, in small networks; nothing changes while nodes come and go, or where it is switched off."""
-    world = crowd(24, improve_s=1.0, choice="uniform")
+def test_links_are_exchanged_only_in_overlays_up_to_improve_nodes():
+    world = make_overlay(24, improve_s=1.0, choice="uniform")
     world.run(60)
     assert world.tracking.counted.improvements > 0
     assert set(world.degrees().values()) == {DEGREE}
-    large = crowd(24, improve_s=1.0, improve_nodes=10)
+    large = make_overlay(24, improve_s=1.0, improve_nodes=10)
     large.run(20)
     assert large.tracking.counted.improvements == 0
 
 
-def test_the_same_calls_make_the_same_overlay():
-    """With the same seed; another seed makes another one."""
-    first, again, other = crowd(50, seed=1), crowd(50, seed=1), crowd(50, seed=2)
+def test_same_seed_and_calls_build_the_same_overlay():
+    first, again, other = make_overlay(50, seed=1), make_overlay(50, seed=1), make_overlay(50, seed=2)
     assert first.links() == again.links() != other.links()
     assert first.tracking.epoch == again.tracking.epoch != other.tracking.epoch
 
 
-# What nobody can do to the others
+# Limits on the harm that one node or client can do.
 
 
-def test_who_leaves_while_others_tell_what_they_have_costs_no_links():
-    """After a start of the tracker: what is free then is not given to others, as it may only not have been told yet."""
-    world = crowd(64, collect_s=4.0, seed=5)
+def test_leave_during_the_grace_period_costs_no_other_links():
+    world = make_overlay(64, collect_s=4.0, seed=5)
     world.run(5)
     before = world.links()
     world.started(seed=2)
@@ -1151,9 +1091,8 @@ def test_who_leaves_while_others_tell_what_they_have_costs_no_links():
     assert set(world.degrees().values()) == {DEGREE}
 
 
-def test_who_comes_and_goes_all_the_time_is_let_in_seldom():
-    """Its neighbours are told each time; so it comes in some times at once, and then once in rejoin_s."""
-    world = crowd(20, rejoin_s=5.0, silent_s=1000.0)
+def test_node_that_keeps_rejoining_is_rate_limited():
+    world = make_overlay(20, rejoin_s=5.0, silent_s=1000.0)
     before = world.tracking.counted.changes
     for _ in range(300):  # ten times a second, for half a minute
         world.join("x")
@@ -1166,18 +1105,17 @@ def test_who_comes_and_goes_all_the_time_is_let_in_seldom():
     for _ in range(2):
         world.tracking.remove("x", world.now)
         world.join("x")
-    assert "S" not in world.tracking.instructions("x").streams  # it keeps what it has
+    assert "S" not in world.tracking.instructions("x").streams  # so that it keeps its links
     world.join("y")
     assert "S" in world.tracking.instructions("y").streams
     world.run(6.0)
-    assert len(instructions(world, "x").neighbours) == DEGREE
+    assert len(stream_instructions(world, "x").neighbours) == DEGREE
     world.run(60.0)
     assert not len(world.tracking._returns)
 
 
-def test_a_client_that_comes_under_another_name_each_time_is_let_in_as_seldom():
-    """Names are free: its nodes come in together as many at once as it may have and some, and then some in rejoin_s."""
-    world = crowd(20, rejoin_s=5.0, client_nodes=10)
+def test_client_that_rejoins_under_new_node_ids_is_rate_limited():
+    world = make_overlay(20, rejoin_s=5.0, client_nodes=10)
     ann, bob = Access("ann"), Access("bob")
     for number in range(6):
         world.tracking.status(a_status(f"idle{number}", streams={}), ann, world.now)
@@ -1201,8 +1139,7 @@ def test_a_client_that_comes_under_another_name_each_time_is_let_in_as_seldom():
     assert not len(world.tracking._of_clients)
 
 
-def test_a_clients_nodes_that_all_come_back_are_not_put_off():
-    """They keep their links, so nobody gets others by it, however often."""
+def test_nodes_that_return_together_with_their_links_are_not_rate_limited():
     world = World(client_nodes=12)
     names = [f"n{number}" for number in range(12)]
     ann = Access("ann")
@@ -1220,18 +1157,17 @@ def test_a_clients_nodes_that_all_come_back_are_not_put_off():
             world.step(0.25)
         told = {name: world.tracking.instructions(name) for name in names}
         assert all(len(one.streams["S"].neighbours) == DEGREE for one in told.values())
-        cut_off(world, 9.0)
+        isolate_tracker(world, 9.0)
         assert not len(world.tracking.nodes)
     assert world.tracking.counted.put_off == 0
 
 
-def test_leaving_one_stream_again_and_again():
-    """The same, and its other streams notice nothing."""
+def test_rejoining_one_stream_is_rate_limited_without_affecting_others():
     world = World(rejoin_s=5.0, silent_s=1000.0)
     for number in range(12):
         world.join(f"n{number}", "S", "T")
     world.settle()
-    counters = {name: instructions(world, name, "T").counter for name in world.nodes}
+    counters = {name: stream_instructions(world, name, "T").counter for name in world.nodes}
     for _ in range(100):
         del world.nodes["n3"].links["S"]
         world.speak("n3")
@@ -1239,11 +1175,10 @@ def test_leaving_one_stream_again_and_again():
         world.speak("n3")
         world.step(0.1)
     assert world.tracking.counted.joins <= 2 * 12 + 5 + 2
-    assert counters == {name: instructions(world, name, "T").counter for name in world.nodes}
+    assert counters == {name: stream_instructions(world, name, "T").counter for name in world.nodes}
 
 
-def test_one_node_can_not_take_all_streams_for_itself():
-    """It is told so, and others' streams have room."""
+def test_streams_per_node_are_limited():
     world = World(node_streams=3, streams=5)
     names = [f"S{number}" for number in range(10)]
     said = world.tracking.status(
@@ -1255,8 +1190,7 @@ def test_one_node_can_not_take_all_streams_for_itself():
     assert sorted(world.tracking.overlays.names()) == ["S0", "S1", "S2", "T", "U"]
 
 
-def test_one_client_can_not_take_all_streams_for_itself():
-    """However many nodes it has; what others have begun it may be in, and begin what is registered, where no more may come."""
+def test_unregistered_streams_per_client_are_limited():
 
     class Judge(Everybody):
         @staticmethod
@@ -1287,11 +1221,10 @@ def test_one_client_can_not_take_all_streams_for_itself():
     assert not any(one.refused for one in said("o", "", *"abcdef").values())
 
 
-def test_consumers_are_judged_where_they_are_sent_and_nowhere_else():
-    """A burst of consumers costs one question each, however many nodes there are."""
+def test_redirect_checks_the_permission_of_only_the_chosen_node():
     asked = []
 
-    class Asked(Strict):
+    class Asked(OnlyAnnPolicy):
         def refusal(self, stream, who):
             asked.append(who)
             return super().refusal(stream, who)
@@ -1307,7 +1240,7 @@ def test_consumers_are_judged_where_they_are_sent_and_nowhere_else():
     assert all(int(name[1:]) % 4 for name in sent)
     assert len(asked) == 20
     asked.clear()
-    world.judge.allowed = frozenset()  # whoever was let carry it may be so no longer
+    world.judge.allowed = frozenset()  # The offering nodes lose their permission.
     assert (
         world.tracking.redirects.best("T", avoid=[f"n{number}" for number in range(40) if number != 5])
         is None
@@ -1315,9 +1248,8 @@ def test_consumers_are_judged_where_they_are_sent_and_nowhere_else():
     assert len(asked) == 1
 
 
-def test_what_is_forgiven_is_looked_at_some_times_a_second():
-    """All that is settled by it is gone through: a crowd of liars must not have that done for each of them."""
-    world = crowd(30, forgive_s=5.0, refusals=100, unlinked_s=0.1)
+def test_expired_blocks_trigger_a_repair_at_most_twice_a_second():
+    world = make_overlay(30, forgive_s=5.0, refusals=100, unlinked_s=0.1)
     overlay = world.tracking.overlays.there("S")
     settled = []
     settle = overlay._topology.settle
@@ -1329,9 +1261,8 @@ def test_what_is_forgiven_is_looked_at_some_times_a_second():
     assert 1 <= len(settled) <= 5
 
 
-def test_whoever_says_that_its_links_are_long_can_not_go_through_all_others():
-    """It would be given others for them again and again; that is done so often, and then once in a while."""
-    world = crowd(48, improve_s=0.5)
+def test_node_that_reports_slow_links_gets_a_limited_number_of_exchanges():
+    world = make_overlay(48, improve_s=0.5)
     for node in world.nodes.values():
         node.rtt_ms = lambda one, _: 59_999.0 if one == "n007" else 20.0
     seen = set(world.nodes["n007"].links["S"])
@@ -1342,11 +1273,10 @@ def test_whoever_says_that_its_links_are_long_can_not_go_through_all_others():
     assert len(seen) <= DEGREE + most * (1 + 60 / 300) + 1
 
 
-def test_nodes_that_may_not_be_sent_to_hold_up_nobody():
-    """However many of them say that they carry a stream: each is judged once, for a consumer for whom there is nobody."""
+def test_redirect_checks_each_forbidden_node_about_once():
     asked = []
 
-    class Asked(Strict):
+    class Asked(OnlyAnnPolicy):
         def refusal(self, stream, who):
             asked.append(who)
             return super().refusal(stream, who)

@@ -1,4 +1,4 @@
-"""Whatever nodes do, in whatever order: the tracker's books agree, each node is told what holds, and nothing is left behind."""
+"""Stateful property test: whatever nodes do, the tracker's state stays consistent and leaks nothing."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ names = st.sampled_from(NAMES)
 streams = st.sets(st.sampled_from(STREAMS))
 
 
-class Nodes(RuleBasedStateMachine):
-    """A tracker, and nodes that come, go, die, lie, and can't reach each other."""
+class TrackerMachine(RuleBasedStateMachine):
+    """A tracker with nodes that join, leave, die, lie, and fail to reach each other."""
 
     @initialize(seed=st.integers(0, 1000), collect_s=st.sampled_from([0.0, 4.0]))
     def begin(self, seed, collect_s):
@@ -32,7 +32,7 @@ class Nodes(RuleBasedStateMachine):
 
     @rule(name=names, wanted=streams, region=st.sampled_from(["", "eu", "us"]))
     def be_in(self, name, wanted, region):
-        """A node comes, or is in other streams than before."""
+        """Add a node, or change the streams that it has joined."""
         if name not in self.world.nodes:
             node = self.world.join(name, *wanted or {"S"}, region=region)
             node.reaches = lambda one, other: frozenset((one, other)) not in self.apart
@@ -48,7 +48,7 @@ class Nodes(RuleBasedStateMachine):
     @precondition(lambda self: self.world.nodes)
     @rule(data=st.data())
     def say_goodbye(self, data):
-        """A node leaves all."""
+        """Let a node deregister from the tracker."""
         name = data.draw(st.sampled_from(sorted(self.world.nodes)))
         self.world.die(name)
         self.world.tracking.remove(name, self.world.now)
@@ -56,17 +56,17 @@ class Nodes(RuleBasedStateMachine):
     @precondition(lambda self: self.world.nodes)
     @rule(data=st.data())
     def die(self, data):
-        """A node falls silent."""
+        """Let a node fall silent."""
         self.world.die(data.draw(st.sampled_from(sorted(self.world.nodes))))
 
     @rule(seconds=st.sampled_from([0.02, 0.3, 3.0, 12.0]))
     def wait(self, seconds):
-        """Time passes, with heartbeats."""
+        """Let time pass, with heartbeats."""
         self.world.run(seconds, step_s=min(seconds, 0.25))
 
     @rule(one=names, other=names)
     def part(self, one, other):
-        """Two can't reach each other, or can again."""
+        """Make two nodes unreachable for each other, or reachable again."""
         if one != other:
             self.apart ^= {frozenset((one, other))}
 
@@ -78,7 +78,7 @@ class Nodes(RuleBasedStateMachine):
         data=st.data(),
     )
     def lie(self, name, stream, epoch, counter, data):
-        """Any status at all, of a node that is there."""
+        """Send an arbitrary stream status for an existing node."""
         if name in self.world.nodes and stream in self.world.nodes[name].links:
             said = data.draw(
                 st.dictionaries(
@@ -94,20 +94,20 @@ class Nodes(RuleBasedStateMachine):
 
     @rule(seed=st.integers(0, 1000))
     def restart(self, seed):
-        """The tracker begins anew, with nothing."""
+        """Restart the tracker with an empty state."""
         self.world.started(seed)
         self.counters = {}
 
     @invariant()
     def books_agree(self):
-        """Links have two ends, nobody has too many, and what is kept is of who is there."""
+        """Check that links are symmetric and within the degree, and that only live nodes have state."""
         if not hasattr(self, "world"):
             return
         tracking = self.world.tracking
         pairs = set()
         for stream in tracking.overlays.names():
             nodes = tracking.topology(stream)["nodes"]
-            assert nodes, "a stream without nodes is let go of"
+            assert nodes, "a stream without nodes is removed"
             for name, node in nodes.items():
                 assert len(node["neighbours"]) <= DEGREE
                 for peer in node["neighbours"]:
@@ -118,7 +118,7 @@ class Nodes(RuleBasedStateMachine):
 
     @invariant()
     def counters_only_grow(self):
-        """For each node in each stream, also over leaving and coming back; and with each list there is another one."""
+        """Check that a node's counter in a stream never decreases, and increases whenever its neighbors change."""
         if not hasattr(self, "world"):
             return
         for name in self.world.tracking.nodes:
@@ -130,7 +130,7 @@ class Nodes(RuleBasedStateMachine):
                 self.counters[name, stream] = (one.counter, told)
 
     def teardown(self):
-        """When it is quiet everybody has what the tracker says, and when all are gone nothing is left."""
+        """Check that all nodes converge on the tracker's topology, and that no state remains after they are gone."""
         if not hasattr(self, "world"):
             return
         world = self.world
@@ -160,12 +160,11 @@ class Nodes(RuleBasedStateMachine):
         assert not tracking.overlays.delays._rtts
 
 
-TestNodes = Nodes.TestCase
+TestNodes = TrackerMachine.TestCase
 TestNodes.settings = settings(max_examples=examples(30), stateful_step_count=25, deadline=None)
 
 
-def test_a_storm_of_comings_and_goings_leaves_a_whole_overlay():
-    """A tenth of the nodes replaced each few seconds, for minutes: connected at each look, and all degrees are back."""
+def test_overlay_stays_connected_under_heavy_churn():
     world = World(seed=3, improve_s=0.0)
     rng = random.Random(3)
     for number in range(64):

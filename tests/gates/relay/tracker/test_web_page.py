@@ -1,4 +1,4 @@
-"""The tracker's page on the wire: its frame, its files, and what it may do."""
+"""Tests of how the tracker serves its web page and the page's files."""
 
 from __future__ import annotations
 
@@ -15,15 +15,14 @@ from triplewire.gates.web.assets import assets
 
 @pytest.fixture
 async def http():
-    """A client of an application with the page's routes."""
+    """Provide a client of an application with the page's routes."""
     app = FastAPI()
     app.include_router(page_routes())
     async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://tracker") as client:
         yield client
 
 
-async def test_the_page_may_run_its_own_modules_only(http):
-    """And talk to nobody but its tracker."""
+async def test_content_security_policy_allows_only_the_pages_own_files(http):
     answer = await http.get("/")
 
     assert answer.status_code == 200
@@ -38,8 +37,7 @@ async def test_the_page_may_run_its_own_modules_only(http):
     assert (again.status_code, again.content) == (304, b"")
 
 
-async def test_all_that_it_names_is_there(http):
-    """What the frame links to, and what modules import; from nowhere else."""
+async def test_every_referenced_file_is_served_and_no_other(http):
     page = (await http.get("/")).text
     named = set(re.findall(r'(?:href|src)="([^"]+)"', page))
     seen = set()
@@ -58,8 +56,7 @@ async def test_all_that_it_names_is_there(http):
     assert seen == overlay_assets().by_path.keys()
 
 
-def test_what_is_shared_is_the_brokers_own():
-    """The same bytes, and no file of the one hides one of the other."""
+def test_shared_files_are_identical_to_those_of_the_brokers_page():
     theirs = {path.rpartition("/")[2]: asset.content for path, asset in assets().by_path.items()}
     ours = {path.rpartition("/")[2]: asset.content for path, asset in overlay_assets().by_path.items()}
     own = {entry.name for entry in files("triplewire.gates.relay.tracker").joinpath("page").iterdir()}
@@ -71,8 +68,7 @@ def test_what_is_shared_is_the_brokers_own():
 @pytest.mark.parametrize(
     "word", ["innerHTML", "outerHTML", "insertAdjacentHTML", "eval(", "http:", "https:", ".style."]
 )
-def test_no_text_becomes_markup(word):
-    """Nor is anything fetched from elsewhere."""
+def test_scripts_use_no_unsafe_html_apis_or_external_urls(word):
     page = files("triplewire.gates.relay.tracker").joinpath("page")
     for entry in page.iterdir():
         assert word not in entry.read_text(encoding="utf-8"), entry.name
