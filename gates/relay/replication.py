@@ -108,12 +108,9 @@ class OverlayFeed(FeedWrapper):
     ) -> None:
         """Wrap `feed` and register it with the replicator.
 
-        Args:
-            feed: Feed that stores both local and received events.
-            replicator: Node that exchanges the events.
-            retry_delay_s: First delay before unsent events are retried. It doubles with each failure.
-            checkpoints: Position in each chain, if the stream is persistent.
-            store_timeout_s: The stream counts as unavailable while storing received events takes longer than this.
+        `feed` stores both local and received events. If the stream is persistent, `checkpoints` holds its position in
+        each chain. Unsent events are first retried after `retry_delay_s`, and the delay doubles with each failure.
+        The stream counts as unavailable while storing received events takes longer than `store_timeout_s`.
         """
         super().__init__(feed)
         self.counts = ReplicationCounts()
