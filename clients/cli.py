@@ -1,6 +1,7 @@
-"""The command line.  Exit codes: 0 well, 1 the broker refused or problems were found, 2 usage, 3 can't connect.
+"""The entry point of the `triplewire` command.
 
-`SECTIONS` names each command's module, which is imported when the command is used.
+Exit codes: 0 success, 1 the broker refused or problems were found, 2 wrong usage, 3 cannot connect, 130 interrupted.
+`COMMAND_SECTIONS` names each command's module, which is imported when the command is used.
 """
 
 from __future__ import annotations
@@ -22,9 +23,9 @@ from triplewire.broker.errors import (
 )
 from triplewire.clients.commands.help import Lazy, LazyGroup
 
-REFUSED, USAGE, UNREACHABLE, INTERRUPTED = 1, 2, 3, 130
-UNAUTHORIZED = 401
-_LOG_IN = "; give --identity NAME, which `triplewire login` registers, or --token-file FILE"
+REFUSED, USAGE, EXIT_UNREACHABLE, EXIT_INTERRUPTED = 1, 2, 3, 130
+HTTP_UNAUTHORIZED = 401
+_LOGIN_HINT = "; give --identity NAME, which `triplewire login` registers, or --token-file FILE"
 _SERVER_COMMANDS = "triplewire.broker.server.commands"
 
 SECTIONS = {
@@ -36,10 +37,10 @@ SECTIONS = {
     },
     "Data": {
         "query": Lazy(".query", "Evaluate a SPARQL query"),
-        "update": Lazy(".query", "Make a SPARQL update"),
+        "update": Lazy(".query", "Execute a SPARQL update"),
         "subscribe": Lazy(".subscribe", "Print changes in the results of a query"),
         "load": Lazy(".load", "Load RDF files"),
-        "explain": Lazy(".query", "Tell what a subscription to a query costs"),
+        "explain": Lazy(".query", "Show what a subscription to a query costs"),
     },
     "Streams": {
         "publish": Lazy(".streams.publish", "Publish events to a stream"),
@@ -54,7 +55,7 @@ SECTIONS = {
         "register": Lazy(".login", "Register a client"),
         "login": Lazy(".login", "Get a token"),
         "logout": Lazy(".login", "Revoke the token"),
-        "keys": Lazy(f"{_SERVER_COMMANDS}.keys", "Make a certificate for a first try"),
+        "keys": Lazy(f"{_SERVER_COMMANDS}.keys", "Create a TLS certificate for testing"),
     },
     "Tools": {
         "top": Lazy(".top", "Show load, latency and queues"),
@@ -66,65 +67,65 @@ SECTIONS = {
     },
 }
 
-# Commands and options that have a better name by now; they go on working.
+# Commands and options that have been renamed. The old names keep working.
 OLDER = ("token", "--chunk-least", "--chunk-most", "--anew")
 
 
 def installed_version() -> str:
-    """The package's version, by the name of its metadata: to load importlib.metadata takes as long as all the rest."""
+    """Return the package's version from its dist-info folder. Importing `importlib.metadata` would double start-up time."""
     for folder in sys.path:
-        for found in Path(folder or ".").glob("triplewire-*.dist-info"):
-            return found.name.removeprefix("triplewire-").removesuffix(".dist-info")
+        for dist_info in Path(folder or ".").glob("triplewire-*.dist-info"):
+            return dist_info.name.removeprefix("triplewire-").removesuffix(".dist-info")
     return "unknown"
 
 
 @click.command(cls=LazyGroup, sections=SECTIONS, context_settings={"help_option_names": ["-h", "--help"]})
 @click.version_option(installed_version(), prog_name="triplewire")
 def cli() -> None:
-    """A SPARQL event broker and its clients.  `triplewire COMMAND --help` has the options, and an example."""
+    """A SPARQL event broker and its clients. Run `triplewire COMMAND --help` for a command's options and an example."""
 
 
 def main() -> None:
-    """Run the command that the process was started with, and end the process."""
+    """Run the command in `sys.argv`, and exit with its exit code."""
     sys.exit(run(sys.argv[1:]))
 
 
 def run(arguments: list[str]) -> int:
-    """Run a command and return its exit code; errors are one line on standard error."""
+    """Run a command and return its exit code. An error is printed as one line on standard error."""
     if arguments and not arguments[0].startswith("-"):
-        import logging  # noqa: PLC0415 - the help logs nothing
+        import logging  # noqa: PLC0415 - --help does not need it
 
-        # Only our own lines tell of errors: the library's warnings would tell them twice.
+        # The commands report errors themselves. The library's warnings would repeat them.
         logging.getLogger("triplewire.clients").addHandler(logging.NullHandler())
     try:
-        # Not cli.main(): it would make every closed pipe an exit code of 1.
+        # cli.main() would turn every closed pipe into exit code 1.
         with cli.make_context("triplewire", arguments) as context:
             result = cli.invoke(context)
         sys.stdout.flush()
-    except click.exceptions.Exit as done:
-        return done.exit_code
+    except click.exceptions.Exit as exit_request:
+        return exit_request.exit_code
     except click.UsageError as error:
         error.show()
         return USAGE
     except (click.Abort, KeyboardInterrupt):
-        return INTERRUPTED
+        return EXIT_INTERRUPTED
     except BrokenPipeError:
-        # The reader has what it wanted (`| head`).  Python would complain once more when it flushes at its end.
+        # The reader has closed the pipe, as `head` does. Keep Python from failing again when it flushes at exit.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return 0
     except ConfigError as error:
-        return _failed(error, USAGE)
+        return _report_error(error, USAGE)
     except ConnectionLost as error:
-        return _failed(error, UNREACHABLE)
+        return _report_error(error, EXIT_UNREACHABLE)
     except BrokerRefused as error:
-        return _failed(error, REFUSED, _LOG_IN if error.status == UNAUTHORIZED else "")
+        return _report_error(error, REFUSED, _LOGIN_HINT if error.status == HTTP_UNAUTHORIZED else "")
     except (BrokerError, ClientError, JournalDamaged, ProfileError, click.ClickException, OSError) as error:
-        return _failed(error, REFUSED)
+        return _report_error(error, REFUSED)
     return result if isinstance(result, int) else 0
 
 
-def _failed(error: Exception, code: int, hint: str = "") -> int:
-    from .prefixes import escaped  # noqa: PLC0415 - the help needs none of it
+def _report_error(error: Exception, code: int, hint: str = "") -> int:
+    from .prefixes import escaped  # noqa: PLC0415 - --help does not need it
 
     message = error.message if isinstance(error, click.ClickException) else str(error)
     print(f"triplewire: {escaped(' '.join(message.split()))}{hint}", file=sys.stderr)

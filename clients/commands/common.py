@@ -1,4 +1,4 @@
-"""What the commands share: options, texts from arguments or files, terminals, signals."""
+"""Options and helpers that several commands share."""
 
 from __future__ import annotations
 
@@ -26,13 +26,13 @@ DEFAULT_URL = "http://localhost:8000"
 
 
 def checked_by(check: Callable[[Any], object]) -> Callable[[click.Context, click.Parameter, Any], Any]:
-    """A callback of click's that makes wrong usage of a value for which `check` raises ValueError."""
+    """Return a click callback that reports a usage error if `check` raises `ValueError` for the value."""
 
     def callback(_: click.Context, parameter: click.Parameter, value: Any) -> Any:
         try:
-            for each in value if parameter.nargs == -1 else [value]:
-                if each is not None:
-                    check(each)
+            for argument in value if parameter.nargs == -1 else [value]:
+                if argument is not None:
+                    check(argument)
         except ValueError as error:
             raise click.BadParameter(str(error)) from error
         return value
@@ -43,7 +43,7 @@ def checked_by(check: Callable[[Any], object]) -> Callable[[click.Context, click
 def broker_url_option(
     help_text: str, name: str = "url", check: Callable[[str], object] = Addresses.of
 ) -> Callable[[C], C]:
-    """`--url` as the argument `name`, from the environment where it is not given."""
+    """Return a decorator that adds `--url`, with `TRIPLEWIRE_URL` as its fallback, as the parameter `name`."""
     return click.option(
         "--url",
         name,
@@ -58,13 +58,13 @@ def broker_url_option(
 
 
 def url_option(command: C) -> C:
-    """`--url`, as most commands have it."""
+    """Add the usual `--url` option to a command."""
     return broker_url_option("The broker, or one SPARQL endpoint.")(command)
 
 
 @dataclass(frozen=True, slots=True)
 class Access:
-    """How a command proves who asks, and whom it believes: the options of `access_options`."""
+    """The credentials and TLS options that were given on the command line."""
 
     identity: str | None = None
     token: str | None = field(default=None, repr=False)
@@ -72,7 +72,7 @@ class Access:
     insecure: bool = False
 
     def settings(self, settings: ClientSettings | None = None) -> ClientSettings:
-        """The client's settings with what was said of certificates."""
+        """Return `settings`, or the default settings, with the TLS options applied."""
         settings = settings or ClientSettings()
         return replace(
             settings,
@@ -80,25 +80,25 @@ class Access:
             verify=settings.verify and not self.insecure,
         )
 
-    def authorization(self, at: Addresses) -> Authorization | None:
-        """Where tokens for that broker come from; None for none."""
+    def authorization(self, addresses: Addresses) -> Authorization | None:
+        """Return the source of tokens for a broker, or None if no token or identity was given."""
         if self.token is not None or self.identity is None:
             return self.bearer()
-        return self.credentials(at)
+        return self.credentials(addresses)
 
     def bearer(self) -> Authorization | None:
-        """The token that was given, None where none was."""
+        """Return a function that supplies the given token, or None if no token was given."""
         token = self.token
         return None if token is None else lambda: token
 
-    def credentials(self, at: Addresses) -> ClientCredentials:
-        """The identity's tokens at that broker."""
-        assert self.identity is not None  # whoever asks has required the option
-        return ClientCredentials(self.identity, at.register, at.token, settings=self.settings())
+    def credentials(self, addresses: Addresses) -> ClientCredentials:
+        """Return the OAuth credentials of the given identity at a broker."""
+        assert self.identity is not None  # The calling command requires the option.
+        return ClientCredentials(self.identity, addresses.register, addresses.token, settings=self.settings())
 
 
 def access_options(command: C) -> C:
-    """`--identity`, `--token`, `--token-file`, `--ca` and `--insecure`, as one argument `access`."""
+    """Add `--identity`, `--token`, `--token-file`, `--ca` and `--insecure`, passed to the command as `access`."""
 
     @functools.wraps(command)
     def with_access(*args: Any, token: str | None, token_file: Path | None, **given: Any) -> object:
@@ -108,7 +108,7 @@ def access_options(command: C) -> C:
             with token_file.open(encoding="utf-8", errors="replace") as lines:
                 token = lines.readline(65_536).strip()
         if token is not None and not (token.isascii() and token.isprintable() and token):
-            raise click.UsageError("the token is empty, or has characters that no token has")
+            raise click.UsageError("the token is empty, or contains invalid characters")
         access = Access(given.pop("identity"), token, given.pop("ca"), given.pop("insecure"))
         return command(*args, access=access, **given)
 
@@ -119,7 +119,7 @@ def access_options(command: C) -> C:
             envvar="TRIPLEWIRE_TOKEN",
             show_envvar=True,
             metavar="TOKEN",
-            help="A bearer token.  Other users can see the command line: the variable and --token-file are safer.",
+            help="A bearer token. Other users can see the command line: the variable and --token-file are safer.",
         ),
         click.option(
             "--token-file",
@@ -128,19 +128,19 @@ def access_options(command: C) -> C:
         ),
         *_tls_options(),
     )
-    made: C = with_options(options, with_access)
-    return made
+    decorated: C = with_options(options, with_access)
+    return decorated
 
 
 def login_options(command: C) -> C:
-    """`--identity`, which must be given, `--ca` and `--insecure`, as one argument `access`."""
+    """Add a required `--identity`, `--ca` and `--insecure`, passed to the command as `access`."""
 
     @functools.wraps(command)
     def with_access(*args: Any, identity: str, ca: str | None, insecure: bool, **given: Any) -> object:
         return command(*args, access=Access(identity, None, ca, insecure), **given)
 
-    made: C = with_options((_identity_option(required=True), *_tls_options()), with_access)
-    return made
+    decorated: C = with_options((_identity_option(required=True), *_tls_options()), with_access)
+    return decorated
 
 
 def _identity_option(*, required: bool) -> Callable[..., Any]:
@@ -150,12 +150,12 @@ def _identity_option(*, required: bool) -> Callable[..., Any]:
         show_envvar=True,
         required=required,
         metavar="NAME",
-        help="Client ID.  It is registered at the broker when it is first used, and its secret is kept.",
+        help="Client ID. It is registered at the broker on first use, and its secret is stored.",
     )
 
 
 def with_options(options: tuple[Callable[..., Any], ...], command: Any) -> Any:
-    """The command with these options, which its help lists in this order."""
+    """Apply click option decorators to `command`, so that its help lists them in the given order."""
     for option in reversed(options):
         command = option(command)
     return command
@@ -173,13 +173,13 @@ def _tls_options() -> tuple[Callable[..., Any], ...]:
         click.option(
             "--insecure",
             is_flag=True,
-            help="Accept any certificate.  Whoever is between you and the broker can then read everything.",
+            help="Accept any certificate. Anyone on the network path can then read the traffic.",
         ),
     )
 
 
 def sparql_arguments(command: C) -> C:
-    """A SPARQL text as the argument, or `-f FILE`."""
+    """Add the argument for a SPARQL text, and `-f FILE` as its alternative."""
     command = click.argument("sparql", required=False)(command)
     return click.option(
         "-f",
@@ -191,26 +191,29 @@ def sparql_arguments(command: C) -> C:
 
 
 def dataset_options(command: C) -> C:
-    """`--default-graph` and `--named-graph` (SPARQL 1.1 Protocol, 2.1.4)."""
-    for name, what in (("named", "Add a named graph to"), ("default", "Add a graph to the default graph of")):
+    """Add `--default-graph` and `--named-graph` (SPARQL 1.1 Protocol, 2.1.4)."""
+    for name, action in (
+        ("named", "Add a named graph to"),
+        ("default", "Add a graph to the default graph of"),
+    ):
         command = click.option(
             f"--{name}-graph",
             f"{name}_graphs",
             metavar="IRI",
             multiple=True,
-            help=f"{what} the dataset that is queried.",
+            help=f"{action} the dataset that is queried.",
         )(command)
     return command
 
 
 def sparql_text(sparql: str | None, file: IO[bytes] | None) -> str:
-    """The one text that was given.
+    """Return the SPARQL text from the argument or from the file.
 
     Raises:
-        click.UsageError: there are none, or two.
+        click.UsageError: Neither or both were given.
     """
     if (sparql is None) == (file is None):
-        raise click.UsageError("give the SPARQL as an argument or in a file with -f, one of the two")
+        raise click.UsageError("give the SPARQL either as an argument or in a file with -f")
     if file is None:
         assert sparql is not None
         return sparql
@@ -221,18 +224,18 @@ def sparql_text(sparql: str | None, file: IO[bytes] | None) -> str:
 
 
 def is_terminal() -> bool:
-    """Whether a person looks at what we print."""
+    """Return whether standard output is a terminal."""
     return sys.stdout.isatty()
 
 
 def until_signal(work: Coroutine[Any, Any, None]) -> None:
-    """Run `work` until it ends, or Ctrl-C or SIGTERM cancels it, which is how such commands are meant to end."""
+    """Run the coroutine `work` until it ends, or until Ctrl-C or SIGTERM cancels it, which is a normal exit."""
 
     async def cancelable() -> None:
         main = asyncio.current_task()
         assert main is not None
-        for number in (signal.SIGINT, signal.SIGTERM):
-            asyncio.get_running_loop().add_signal_handler(number, main.cancel)
+        for signal_number in (signal.SIGINT, signal.SIGTERM):
+            asyncio.get_running_loop().add_signal_handler(signal_number, main.cancel)
         with suppress(asyncio.CancelledError):
             await work
 
@@ -240,5 +243,5 @@ def until_signal(work: Coroutine[Any, Any, None]) -> None:
 
 
 def say_lost(error: Exception | None) -> None:
-    """Say that a connection is lost, None where the stream has ended, and is opened again."""
+    """Print that the connection was lost and is being reopened. `error` is None if the stream ended normally."""
     print(f"triplewire: {error or 'the stream has ended'}; connecting again", file=sys.stderr)

@@ -1,4 +1,4 @@
-"""Groups of commands that are imported when they are used, and examples in their help."""
+"""A click group that imports its commands on demand, and the examples in help texts."""
 
 from __future__ import annotations
 
@@ -10,27 +10,29 @@ import click
 
 
 class Lazy(NamedTuple):
-    """A command that is not imported yet: its module, absolute or relative to this package, and its line in the list."""
+    """A command that is not yet imported: its module (absolute, or relative to this package) and its summary."""
 
     module: str
     help: str
 
 
 class LazyGroup(click.Group):
-    """Commands below headings; `help` and `version` import none of them."""
+    """A click group that lists its commands under headings, without importing them for `--help` or `--version`."""
 
     def __init__(self, *, sections: Mapping[str, Mapping[str, Lazy]], **attributes: object) -> None:
-        super().__init__(**attributes)  # type: ignore[arg-type]  # click's own
+        super().__init__(**attributes)  # type: ignore[arg-type]  # click types them individually
         self._sections = sections
-        self._lazy = {name: lazy for commands in sections.values() for name, lazy in commands.items()}
+        self._commands_by_name = {
+            name: lazy for commands in sections.values() for name, lazy in commands.items()
+        }
 
     def list_commands(self, ctx: click.Context) -> list[str]:  # noqa: ARG002 - click's signature
-        """In the order of the help."""
-        return list(self._lazy)
+        """Return the names of the commands, in the order of the help."""
+        return list(self._commands_by_name)
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:  # noqa: ARG002
-        """Import it; None where there is none of this name."""
-        lazy = self._lazy.get(cmd_name)
+        """Import and return the command `cmd_name`, or None if it does not exist."""
+        lazy = self._commands_by_name.get(cmd_name)
         if lazy is None:
             return None
         command = getattr(import_module(lazy.module, __package__), cmd_name)
@@ -40,25 +42,25 @@ class LazyGroup(click.Group):
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        """Names the nearest command where there is none of this name."""
-        if args and args[0] not in self._lazy and not args[0].startswith("-"):
+        """Find the command that `args` names. If there is none, fail and suggest the most similar name."""
+        if args and args[0] not in self._commands_by_name and not args[0].startswith("-"):
             import difflib  # noqa: PLC0415
 
-            near = difflib.get_close_matches(args[0], self._lazy, 1)
-            ctx.fail(f"No such command {args[0]!r}." + (f" Did you mean {near[0]!r}?" if near else ""))
+            similar = difflib.get_close_matches(args[0], self._commands_by_name, 1)
+            ctx.fail(f"No such command {args[0]!r}." + (f" Did you mean {similar[0]!r}?" if similar else ""))
         return super().resolve_command(ctx, args)
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:  # noqa: ARG002
-        """Each section with its commands."""
+        """Write the list of commands, grouped by section."""
         formatter.write("\nCommands:\n")
-        width = max(map(len, self._lazy))
+        width = max(map(len, self._commands_by_name))
         for heading, commands in self._sections.items():
             with formatter.section(heading):
                 formatter.write_dl([(name.ljust(width), lazy.help) for name, lazy in commands.items()])
 
 
 def commands_below(group: click.Group) -> Iterator[tuple[str, click.Command]]:
-    """The commands of a group by their names, imported."""
+    """Import the commands of a group, and yield each with its name."""
     context = click.Context(group)
     for name in group.list_commands(context):
         command = group.get_command(context, name)
@@ -67,6 +69,6 @@ def commands_below(group: click.Group) -> Iterator[tuple[str, click.Command]]:
 
 
 def example(*commands: str) -> str:
-    """The end of a command's help: what one types, line by line."""
+    """Format example command lines as the epilog of a help text."""
     heading = "Example:" if len(commands) == 1 else "Examples:"
     return "\b\n" + "\n".join([heading, *(f"  {command}" for command in commands)])

@@ -1,4 +1,4 @@
-"""`triplewire jsap check`."""
+"""The command `triplewire jsap check`."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def jsap() -> None:
 @jsap.command(short_help="List the problems of a profile", epilog=example("triplewire jsap check rooms.jsap"))
 @click.argument("file", type=click.Path(exists=True, dir_okay=False))
 def check(file: str) -> int:
-    """List the problems of a profile.  The exit code is 1 if one of them is an error rather than a warning."""
+    """List the problems of a profile. The exit code is 1 if one of them is an error rather than a warning."""
     problems = problems_of(file)
     for problem in problems:
         print(f"{file}: {problem}")

@@ -1,4 +1,4 @@
-"""`triplewire load`: files into a broker, or into the directory of one that is not running."""
+"""The command `triplewire load`, which loads RDF files into a running broker or into a data directory."""
 
 from __future__ import annotations
 
@@ -26,11 +26,10 @@ from .common import Access, access_options, url_option
 from .help import example
 from .rdf_files import EXTENSIONS, FORMATS, format_of, rdf_bytes
 
-_URGENCY = 6  # a load lets everybody else's updates go first
+_LOAD_URGENCY = 6  # Lets other clients' updates go first.
 Graph: TypeAlias = str | None  # None is the default graph
 
-# About 10,000 triples, and a broker's default bound for one SPARQL text is above it; other updates get their turn
-# between two batches.
+# About 10,000 triples, which is below a broker's default limit on a SPARQL text. Other updates run between batches.
 BATCH_BYTES = 1_000_000
 
 
@@ -45,7 +44,7 @@ BATCH_BYTES = 1_000_000
 @click.option(
     "--engine",
     type=click.Choice(["memory", "disk"]),
-    help="With --data: store.engine of the broker.  [as the directory is; memory for a new one]",
+    help="With --data: store.engine of the broker.  [the directory's current engine; memory for a new one]",
 )
 @click.option(
     "--graph", metavar="IRI", help="Put triples that name no graph into this one, not the default graph."
@@ -78,23 +77,25 @@ def load(  # noqa: PLR0913, PLR0917 - one for each option
 ) -> None:
     """Load RDF files: N-Triples, N-Quads, Turtle, TriG, RDF/XML and JSON-LD, also gzipped.
 
-    A running broker gets a file in batches, each an update of its own: subscribers are notified of each, and after an
-    error the earlier batches stay.  Triples that share a blank node go together, at the end of the file.
+    A running broker receives a file in batches. Each batch is a separate update: subscribers are notified of
+    each, and
+    after an error the earlier batches stay. Triples that share a blank node are sent together, at the end of
+    the file.
 
-    --data is much faster, and loads a file as a whole or not at all.
+    --data is much faster, and loads each file completely or not at all.
     """
-    formats = {file: _format(file, format_) for file in files}
+    formats = {file: _choose_format(file, format_) for file in files}
     with _progress(files) as advance:
         if data is not None:
-            _offline(formats, data, engine, graph, advance)
+            _load_into_directory(formats, data, engine, graph, advance)
         else:
-            settings = access.settings(ClientSettings(urgency=_URGENCY))
+            settings = access.settings(ClientSettings(urgency=_LOAD_URGENCY))
             authorization = access.authorization(Addresses.of(url))
             with SparqlClient(url, settings=settings, authorization=authorization) as client:
-                _online(formats, client, graph, batch_bytes, advance)
+                _load_into_broker(formats, client, graph, batch_bytes, advance)
 
 
-def _online(
+def _load_into_broker(
     formats: dict[Path, RdfFormat],
     client: SparqlClient,
     graph: str | None,
@@ -111,10 +112,10 @@ def _online(
                     loaded += batch.count
         except (SyntaxError, Unaddressable, EOFError, gzip.BadGzipFile) as error:
             raise click.ClickException(
-                f"{file}: {_told(error)}; {loaded} triples were loaded before"
+                f"{file}: {_describe_parse_error(error)}; {loaded} triples were loaded before"
             ) from error
         except (KeyboardInterrupt, ClientError):
-            print(f"{file}: {loaded} triples were loaded before it ended", file=sys.stderr)
+            print(f"{file}: {loaded} triples were loaded before the interruption", file=sys.stderr)
             raise
     print(f"{loaded} triples loaded", file=sys.stderr)
 
@@ -128,37 +129,37 @@ def _send(client: SparqlClient, batch: Batch) -> None:
         client.update(batch.insert_data())
 
 
-def _offline(
+def _load_into_directory(
     formats: dict[Path, RdfFormat],
     data: Path,
     engine: str | None,
     graph: str | None,
     advance: Callable[[int], None],
 ) -> None:
-    # Here, so that the other commands load no engine.
+    # Imported here, so that loading into a running broker does not import the store.
     from triplewire.broker.dataset.offline import OfflineLoad  # noqa: PLC0415
 
-    with OfflineLoad(data, engine) as into:
+    with OfflineLoad(data, engine) as loader:
         for file, format_ in formats.items():
             try:
                 with rdf_bytes(file, advance) as source:
-                    into.load(source, format_, file.resolve().as_uri(), graph)
+                    loader.load(source, format_, file.resolve().as_uri(), graph)
             except (SyntaxError, EOFError, gzip.BadGzipFile) as error:
-                raise click.ClickException(f"{file}: {_told(error)}") from error
+                raise click.ClickException(f"{file}: {_describe_parse_error(error)}") from error
     print(f"loaded into {data}", file=sys.stderr)
 
 
-def _format(file: Path, named: str | None) -> RdfFormat:
-    format_ = FORMATS[named] if named is not None else format_of(file)
+def _choose_format(file: Path, format_name: str | None) -> RdfFormat:
+    format_ = FORMATS[format_name] if format_name is not None else format_of(file)
     if format_ is None:
         raise click.UsageError(
-            f"{file}: neither its extension nor its text tells the format: give --format; extensions are {EXTENSIONS}"
+            f"{file}: cannot detect the format from the extension or the content: give --format; extensions are {EXTENSIONS}"
         )
     return format_
 
 
-def _told(error: Exception) -> str:
-    """What a parser says; of a remote context it names its own settings only."""
+def _describe_parse_error(error: Exception) -> str:
+    """Return the parser's message. For a remote JSON-LD context, which the parser explains badly, return our own."""
     if "remote context" in str(error):
         return "its @context is a document on the Web, which is not fetched: write the context into the file"
     return str(error)
@@ -175,36 +176,36 @@ def _progress(files: tuple[Path, ...]) -> Iterator[Callable[[int], None]]:
 
 
 class Unaddressable(ValueError):
-    """A graph is named by a blank node, which no request can name."""
+    """A graph is named by a blank node, so no request to a broker can address it."""
 
 
 @dataclass(slots=True)
 class Batch:
-    """N-Triples lines by graph, and their size together."""
+    """The N-Triples lines of one request, grouped by graph."""
 
     lines: dict[Graph, list[str]] = field(default_factory=lambda: defaultdict(list))
     size: int = 0
     count: int = 0
 
     def add(self, graph: Graph, line: str) -> None:
-        """Put a line in."""
+        """Add one N-Triples line to `graph`."""
         self.lines[graph].append(line)
         self.size += len(line) + 1
         self.count += 1
 
     def merge(self, other: Batch) -> None:
-        """Put all of another one in."""
+        """Add all lines of another batch."""
         for graph, lines in other.lines.items():
             self.lines[graph] += lines
         self.size += other.size
         self.count += other.count
 
     def triples(self, graph: Graph) -> bytes:
-        """One graph's part as N-Triples."""
+        """Return the lines of one graph as an N-Triples document."""
         return "\n".join([*self.lines[graph], ""]).encode()
 
     def insert_data(self) -> str:
-        """All of it as one update."""
+        """Return the whole batch as an INSERT DATA update."""
         parts = []
         for graph, lines in self.lines.items():
             triples = "\n".join(lines)
@@ -213,21 +214,21 @@ class Batch:
 
 
 def batches(quads: Iterable[Quad], into: Graph = None, size: int = BATCH_BYTES) -> Iterator[Batch]:
-    """The quads as batches of bounded size that tear no blank node apart; those of the default graph go into `into`.
+    """Split quads into batches of about `size` characters. Triples of the default graph go into the graph `into`.
 
-    A label means one node within one request only: sent in two requests it would be two nodes.  So quads without blank
-    nodes go out as they come, and those with them are kept until the document ends, joined with all quads that they share
-    a blank node with (union-find), and each such component goes out whole.  What is kept is the part with blank nodes; a
-    component larger than a batch makes a larger batch.
+    A blank node label identifies a node only within one request, so quads that share a blank node must stay together.
+    Quads without blank nodes are yielded as they arrive. The others are held until the document ends, and
+    grouped into
+    connected components with union-find. A component that is larger than `size` makes a larger batch.
 
     Raises:
-        Unaddressable: a graph is named by a blank node.
+        BlankGraphNameError: A graph is named by a blank node.
     """
     batch = Batch()
-    components = _Components()
+    components = _BlankNodeComponents()
     for quad in quads:
-        graph, line = _graph(quad, into), f"{quad.triple} ."
-        nodes = tuple(_blank_nodes(quad.subject, quad.object))
+        graph, line = _target_graph(quad, into), f"{quad.triple} ."
+        nodes = tuple(_find_blank_nodes(quad.subject, quad.object))
         if nodes:
             components.add(nodes, graph, line)
             continue
@@ -244,51 +245,51 @@ def batches(quads: Iterable[Quad], into: Graph = None, size: int = BATCH_BYTES) 
         yield batch
 
 
-class _Components:
-    """Lines, kept together with those that share a blank node with them."""
+class _BlankNodeComponents:
+    """A union-find structure that groups the lines that are connected through blank nodes."""
 
     def __init__(self) -> None:
         self._parents: dict[BlankNode, BlankNode] = {}
         self._members: dict[BlankNode, Batch] = {}
 
     def add(self, nodes: tuple[BlankNode, ...], graph: Graph, line: str) -> None:
-        """Put in a line with these blank nodes, at least one."""
-        root = self._root(nodes[0])
+        """Add a line that contains the blank nodes `nodes`, of which there is at least one."""
+        root = self._find_root(nodes[0])
         for node in nodes[1:]:
-            root = self._join(root, self._root(node))
+            root = self._union(root, self._find_root(node))
         self._members[root].add(graph, line)
 
     def __iter__(self) -> Iterator[Batch]:
         return iter(self._members.values())
 
-    def _root(self, node: BlankNode) -> BlankNode:
+    def _find_root(self, node: BlankNode) -> BlankNode:
         if node not in self._parents:
             self._parents[node] = node
             self._members[node] = Batch()
         while self._parents[node] != node:
-            # Path halving: a list of a million cells is a chain as long.
+            # Path halving, because a long RDF list forms an equally long chain.
             self._parents[node] = self._parents[self._parents[node]]
             node = self._parents[node]
         return node
 
-    def _join(self, one: BlankNode, other: BlankNode) -> BlankNode:
-        if one == other:
-            return one
-        small, large = sorted((one, other), key=lambda node: self._members[node].count)
+    def _union(self, first: BlankNode, second: BlankNode) -> BlankNode:
+        if first == second:
+            return first
+        small, large = sorted((first, second), key=lambda node: self._members[node].count)
         self._parents[small] = large
         self._members[large].merge(self._members.pop(small))
         return large
 
 
-def _blank_nodes(*terms: Term) -> Iterator[BlankNode]:
+def _find_blank_nodes(*terms: Term) -> Iterator[BlankNode]:
     for term in terms:
         if isinstance(term, BlankNode):
             yield term
         elif isinstance(term, Triple):
-            yield from _blank_nodes(term.subject, term.object)
+            yield from _find_blank_nodes(term.subject, term.object)
 
 
-def _graph(quad: Quad, into: Graph) -> Graph:
+def _target_graph(quad: Quad, into: Graph) -> Graph:
     name = quad.graph_name
     if isinstance(name, DefaultGraph):
         return into

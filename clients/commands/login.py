@@ -1,4 +1,4 @@
-"""`triplewire register`, `login` and `logout`: an identity at a broker, and its tokens."""
+"""The commands `triplewire register`, `login` and `logout`, which manage a client's identity and tokens."""
 
 from __future__ import annotations
 
@@ -24,8 +24,9 @@ from .help import example
 def register(url: str, access: Access) -> None:
     """Register a client at a broker.
 
-    Its secret is kept in ~/.config/triplewire/credentials.json (or below $XDG_CONFIG_HOME), which only you can read.  Most
-    brokers register a name only once.
+    The secret is stored in ~/.config/triplewire/credentials.json (or under $XDG_CONFIG_HOME), which only you
+    can read.
+    Most brokers register a name only once.
     """
     client_id = access.credentials(Addresses.of(url)).register()
     print(f"{access.identity} is registered at {url}, as client {client_id}", file=sys.stderr)
@@ -34,14 +35,14 @@ def register(url: str, access: Access) -> None:
 @click.command(epilog=example("triplewire login --identity ann"))
 @url_option
 @login_options
-@click.option("--show", is_flag=True, help="Print the token.  Whoever has it can do what you can.")
+@click.option("--show", is_flag=True, help="Print the token. Anyone who has it gets your rights.")
 def login(url: str, access: Access, *, show: bool) -> None:
-    """Get a token, and keep it for the other commands.  A name that is not registered yet is registered.
+    """Get a token and store it for the other commands, registering the name first if necessary.
 
-    You need this only to check that it works: commands with --identity log in when they have to.
+    You need this only to check that logging in works: commands with --identity log in by themselves.
     """
     token = access.credentials(Addresses.of(url)).token()
-    print(f"{access.identity} has a token at {url}, {_until(token)}", file=sys.stderr)
+    print(f"{access.identity} has a token at {url}, {_describe_expiry(token)}", file=sys.stderr)
     if show:
         print(token.text)
 
@@ -69,24 +70,24 @@ def get(url: str, access: Access) -> None:
     "--forget", is_flag=True, help="Delete the secret and the token here, without asking the broker."
 )
 def logout(url: str, access: Access, *, forget: bool) -> None:
-    """Revoke the token.  The secret is kept, so that you can log in again."""
-    at = Addresses.of(url)
-    credentials = access.credentials(at)
-    done = credentials.forget() if forget else credentials.revoke(at.revoke)
-    print(f"{access.identity} {_OUTCOMES[forget, done]} at {url}", file=sys.stderr)
+    """Revoke the token. The secret is kept, so that you can log in again."""
+    addresses = Addresses.of(url)
+    credentials = access.credentials(addresses)
+    existed = credentials.forget() if forget else credentials.revoke(addresses.revoke)
+    print(f"{access.identity} {_LOGOUT_MESSAGES[forget, existed]} at {url}", file=sys.stderr)
 
 
-_OUTCOMES = {
-    (False, True): "has no token any more",
+_LOGOUT_MESSAGES = {
+    (False, True): "is logged out",
     (False, False): "had no token",
     (True, True): "is forgotten",
     (True, False): "was not known",
 }
 
 
-def _until(token: Token) -> str:
+def _describe_expiry(token: Token) -> str:
     if math.isinf(token.expires_at):
-        return "good until it is revoked"
-    left_s = token.expires_at - time.monotonic()
-    end = datetime.fromtimestamp(time.time() + left_s, UTC).astimezone()
-    return f"good until {end.isoformat(sep=' ', timespec='seconds')} ({left_s:.0f} s)"
+        return "valid until it is revoked"
+    remaining_s = token.expires_at - time.monotonic()
+    end = datetime.fromtimestamp(time.time() + remaining_s, UTC).astimezone()
+    return f"valid until {end.isoformat(sep=' ', timespec='seconds')} ({remaining_s:.0f} s)"

@@ -1,4 +1,4 @@
-"""`triplewire mcp`: a broker as tools of a language model."""
+"""The command `triplewire mcp`, which offers a broker as tools for a language model."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from triplewire.clients.mcp.server import BrokerServer
 
 
-_OURS = frozenset({"mcp", "mcp_types", "jsonschema"})  # what the extra brings
+_EXTRA_PACKAGES = frozenset({"mcp", "mcp_types", "jsonschema"})  # The packages of the extra `agents`.
 
 
 @click.command(epilog=example("triplewire mcp --url http://localhost:8000 --read-only"))
@@ -83,7 +83,7 @@ def mcp(  # noqa: PLR0913 - one for each option
 ) -> None:
     """Serve a broker to language models by the Model Context Protocol.
 
-    The command needs the extra `agents`.  With stdio, the model's program starts the command, which uses the credentials
+    The command needs the extra `agents`. With stdio, the model's program starts the command, which uses the credentials
     given here.  With http, each request uses its own bearer token; a request without one uses the credentials given here,
     which is allowed at a loopback address only.
     """
@@ -91,30 +91,32 @@ def mcp(  # noqa: PLR0913 - one for each option
         from triplewire.clients.mcp.serving import Place, over_http, over_stdio  # noqa: PLC0415 - it needs the extra
     except ModuleNotFoundError as error:
         missing = (error.name or "").partition(".")[0]
-        if missing not in _OURS:
+        if missing not in _EXTRA_PACKAGES:
             raise
         raise click.ClickException(
             f"this needs the Model Context Protocol, and {missing} is not installed: pip install 'triplewire[agents]'"
         ) from error
-    place = Place(host, port, hosts, origins)
-    own_url = profile is None or context.get_parameter_source("url") is not ParameterSource.DEFAULT
-    broker = _broker(url if own_url else None, profile, streams_url, access, limits, read_only=read_only)
-    if transport == "http" and not place.is_local and broker.has_credentials:
+    listener = Place(host, port, hosts, origins)
+    has_explicit_url = profile is None or context.get_parameter_source("url") is not ParameterSource.DEFAULT
+    broker = _create_server(
+        url if has_explicit_url else None, profile, streams_url, access, limits, read_only=read_only
+    )
+    if transport == "http" and not listener.is_local and broker.has_credentials:
         raise click.UsageError(
-            f"whoever reaches {host} would act with your token: give no credentials, or listen at a loopback address"
+            f"anyone who can reach {host} would act with your token: give no credentials, or listen at a loopback address"
         )
     if transport == "stdio":
         over_stdio(broker)
     else:
-        over_http(broker, place, _say_ready)
+        over_http(broker, listener, _print_ready)
 
 
-def _broker(  # noqa: PLR0913 - what the options say
+def _create_server(  # noqa: PLR0913 - one for each option
     url: str | None,
     profile: str | None,
     streams_url: str | None,
     access: Access,
-    given: tuple[str, ...],
+    limit_options: tuple[str, ...],
     *,
     read_only: bool,
 ) -> BrokerServer:
@@ -122,9 +124,9 @@ def _broker(  # noqa: PLR0913 - what the options say
     from triplewire.clients.mcp.link import Addressing, streams_beside  # noqa: PLC0415 - it needs the extra
     from triplewire.clients.mcp.server import BrokerServer  # noqa: PLC0415 - it needs the extra
 
-    limits = Limits.of(given)
+    limits = Limits.of(limit_options)
     if profile is None:
-        assert url is not None  # without a profile it counts
+        assert url is not None  # Without a profile, --url always applies.
         application, settings = None, access.settings()
         authorization = access.authorization(Addresses.of(url))
         base = url
@@ -143,6 +145,6 @@ def _broker(  # noqa: PLR0913 - what the options say
     return broker
 
 
-def _say_ready(url: str) -> None:
+def _print_ready(url: str) -> None:
     print(f"mcp        {url}")
     print("ready", flush=True)

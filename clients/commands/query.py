@@ -1,4 +1,4 @@
-"""`triplewire query`, `update` and `explain`: the commands that take one SPARQL text and end."""
+"""The commands `triplewire query`, `update` and `explain`, which each take one SPARQL text."""
 
 from __future__ import annotations
 
@@ -39,9 +39,9 @@ FORMATS = {
     "nquads": media.N_QUADS,
     "trig": media.TRIG,
 }
-# For programs that read our output: whichever of the two can be made of the answer.
-PIPED = f"{media.TSV.media_type}, {media.N_TRIPLES.media_type};q=0.9"
-_WHOLE = "full: "  # how the broker says that a query is evaluated again
+# For pipes: TSV for rows, N-Triples for graphs.
+PIPE_ACCEPT_HEADER = f"{media.TSV.media_type}, {media.N_TRIPLES.media_type};q=0.9"
+_FULL_EVALUATION_PREFIX = "full: "  # Starts the explanation of a query that needs full evaluation.
 
 
 @click.command(
@@ -63,36 +63,36 @@ def query(  # noqa: PLR0913, PLR0917 - one for each option
 ) -> None:
     """Evaluate a SPARQL query.
 
-    A terminal shows a table.  A pipe or file gets TSV (true or false for ASK), or N-Triples for CONSTRUCT and DESCRIBE;
+    A terminal shows a table. A pipe or file gets TSV (true or false for ASK), or N-Triples for CONSTRUCT and DESCRIBE;
     --format chooses another format.
     """
     text = sparql_text(sparql, file)
-    asked = Query(text, default_graphs, named_graphs)
+    request = Query(text, default_graphs, named_graphs)
     authorization = access.authorization(Addresses.of(url))
     with SparqlClient(url, settings=access.settings(), authorization=authorization) as client:
         if format_ is None and is_terminal():
-            _show(client.query(asked), Prefixes.of(text))
+            _print_table(client.query(request), Prefixes.of(text))
             return
-        accept = FORMATS[format_].media_type if format_ is not None else PIPED
-        last = b""
-        with client.download(asked, accept) as chunks:
+        accept = FORMATS[format_].media_type if format_ is not None else PIPE_ACCEPT_HEADER
+        last_chunk = b""
+        with client.download(request, accept) as chunks:
             for chunk in chunks:
                 sys.stdout.buffer.write(chunk)
-                last = chunk or last
-        if format_ is None and not last.endswith(b"\n"):
-            sys.stdout.buffer.write(b"\n")  # a lone true or false
+                last_chunk = chunk or last_chunk
+        if format_ is None and not last_chunk.endswith(b"\n"):
+            sys.stdout.buffer.write(b"\n")  # The result of ASK has no newline.
 
 
-def _show(answer: Answer, prefixes: Prefixes) -> None:
+def _print_table(results: Answer, prefixes: Prefixes) -> None:
     from rich.console import Console  # noqa: PLC0415 - for terminals only
     from rich.table import Table  # noqa: PLC0415 - for terminals only
     from rich.text import Text  # noqa: PLC0415 - for terminals only
 
-    if isinstance(answer, Bindings):
-        names, rows = answer.vars, answer.rows
+    if isinstance(results, Bindings):
+        names, rows = results.vars, results.rows
     else:
         names = ("subject", "predicate", "object")
-        rows = tuple((triple.subject, triple.predicate, triple.object) for triple in answer)
+        rows = tuple((triple.subject, triple.predicate, triple.object) for triple in results)
     if names == ("boolean",):
         print("true" if "true" in str(rows[0][0]) else "false")
         return
@@ -128,14 +128,14 @@ def update(  # noqa: PLR0913, PLR0917 - one for each option
     file: IO[bytes] | None,
     access: Access,
 ) -> None:
-    """Make a SPARQL update.
+    """Execute a SPARQL update.
 
-    When the command ends with 0, the change is made and the notifications are on their way to the subscribers.
+    Exit code 0 means that the update is applied and its notifications are on their way to the subscribers.
     """
-    made = Update(sparql_text(sparql, file), using, using_named)
+    request = Update(sparql_text(sparql, file), using, using_named)
     authorization = access.authorization(Addresses.of(url))
     with SparqlClient(url, settings=access.settings(), authorization=authorization) as client:
-        client.update(made)
+        client.update(request)
 
 
 @click.command(
@@ -143,18 +143,18 @@ def update(  # noqa: PLR0913, PLR0917 - one for each option
 )
 @sparql_arguments
 def explain(sparql: str | None, file: IO[bytes] | None) -> None:
-    """Tell what a subscription to a query would cost: which changes affect it, and what the broker evaluates then.
+    """Show what a subscription to a query would cost: which changes affect it, and what the broker then evaluates.
 
-    No broker is asked.  The prefixes are those of the query and the default ones.
+    The command does not contact a broker. It knows the query's own prefixes and the default ones.
     """
     from triplewire.broker.config import SparqlConfig  # noqa: PLC0415 - the other commands load no engine
     from triplewire.spu.analysis.analysis import analyse  # noqa: PLC0415 - the other commands load no engine
     from triplewire.spu.explanation import explanation  # noqa: PLC0415 - the other commands load no engine
 
     config = SparqlConfig()
-    known = partial(analyse, base_iri=config.base_iri, prefixes=config.prefixes)
-    found = explanation(Query(sparql_text(sparql, file)), known)
-    reason = found.followed.removeprefix(_WHOLE)
-    print(f"{'re-evaluated' if reason != found.followed else 'incremental'}: {reason}")
-    for pattern in found.touched_by:
+    analyze_query = partial(analyse, base_iri=config.base_iri, prefixes=config.prefixes)
+    report = explanation(Query(sparql_text(sparql, file)), analyze_query)
+    reason = report.followed.removeprefix(_FULL_EVALUATION_PREFIX)
+    print(f"{'re-evaluated' if reason != report.followed else 'incremental'}: {reason}")
+    for pattern in report.touched_by:
         print(f"affected by {pattern}")

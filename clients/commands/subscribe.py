@@ -1,4 +1,4 @@
-"""`triplewire subscribe`: rows as they come, until told to stop."""
+"""The command `triplewire subscribe`, which prints a query's results and their changes."""
 
 from __future__ import annotations
 
@@ -33,13 +33,13 @@ from .common import (
 )
 from .help import example
 
-_GREEN, _RED, _PLAIN = "\x1b[32m", "\x1b[31m", "\x1b[0m"
+_GREEN, _RED, _RESET_COLOR = "\x1b[32m", "\x1b[31m", "\x1b[0m"
 
 
 class Printer(Callbacks):
-    """The callbacks of `triplewire subscribe`; with prefixes it prints in color and shortens IRIs.
+    """The callbacks of `triplewire subscribe`. With `prefixes`, rows are printed in color and IRIs are shortened.
 
-    `stopped` is set when there is no more to print, and `error` is why, if it is not that `count` was reached.
+    `stopped` is set after `count` notifications or after a failure, which is then stored in `error`.
     """
 
     def __init__(
@@ -60,23 +60,23 @@ class Printer(Callbacks):
         self.error: Exception | None = None
 
     def told(self, event: Event) -> Iterator[Told]:
-        """One call for each event, whatever it is."""
+        """Route every kind of event to the same handler."""
         yield self._tell, event
 
     def _tell(self, event: Event) -> None:
         if self.stopped.is_set():
             return
         try:
-            self._print(event)
-        except OSError as error:  # nobody reads any more
+            self._print_event(event)
+        except OSError as error:  # The reader has closed the pipe.
             self._stop(error)
 
-    def _print(self, event: Event) -> None:
+    def _print_event(self, event: Event) -> None:
         match event:
             case FirstResults(_, notification):
-                self._notification(notification)
+                self._print_notification(notification)
             case Changed(_, notification):
-                self._notification(notification)
+                self._print_notification(notification)
                 if self._left is not None:
                     self._left -= 1
             case Failed(_, error):
@@ -90,17 +90,17 @@ class Printer(Callbacks):
         self.error = error
         self.stopped.set()
 
-    def _notification(self, notification: Notification) -> None:
+    def _print_notification(self, notification: Notification) -> None:
         if self._as_json:
-            self._lines([encode_broker(notification)])
+            self._write_lines([encode_broker(notification)])
             return
         delta = notification.delta
         if delta.vars != self._vars:
             self._vars = delta.vars
-            self._lines(["\t".join(["#", *(f"?{name}" for name in delta.vars)])])
-        # What leaves comes first: a changed value reads as old, then new.
-        self._lines(self._rows("-", _RED, delta.removed))
-        self._lines(self._rows("+", _GREEN, delta.added))
+            self._write_lines(["\t".join(["#", *(f"?{name}" for name in delta.vars)])])
+        # Removed rows come first, so that a changed value reads as old, then new.
+        self._write_lines(self._rows("-", _RED, delta.removed))
+        self._write_lines(self._rows("+", _GREEN, delta.added))
 
     def _rows(self, sign: str, color: str, rows: Counter[Row]) -> Iterator[str]:
         for row in rows.elements():
@@ -108,23 +108,23 @@ class Printer(Callbacks):
                 yield "\t".join([sign, *("" if term is None else str(term) for term in row)])
             else:
                 cells = ("" if term is None else self._prefixes.short(term) for term in row)
-                yield color + "\t".join([sign, *cells]) + _PLAIN
+                yield color + "\t".join([sign, *cells]) + _RESET_COLOR
 
-    def _lines(self, lines: Iterable[str]) -> None:
+    def _write_lines(self, lines: Iterable[str]) -> None:
         for line in lines:
             self._out.write(line + "\n")
         self._out.flush()
 
 
 def _http(url: str) -> str:
-    """Where tokens for a WebSocket URL come from: the same host and port, where a broker's HTTP port serves both."""
+    """Convert a WebSocket URL to the HTTP URL of the same host and port, from which tokens are requested."""
     if not url.startswith("ws"):
         return url
     parts = urlsplit(url)
     return f"{'https' if parts.scheme == 'wss' else 'http'}://{parts.netloc}"
 
 
-def _bindings(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> dict[str, str]:
+def _parse_bindings(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> dict[str, str]:
     bindings = {}
     for text in given:
         name, equals, value = text.partition("=")
@@ -151,7 +151,7 @@ def _bindings(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> 
     "values",
     metavar="VAR=VALUE",
     multiple=True,
-    callback=_bindings,
+    callback=_parse_bindings,
     help="With --jsap: a forced binding.",
 )
 @click.option("--alias", metavar="NAME", help="Name the subscription in the broker's log.")
@@ -184,10 +184,10 @@ def subscribe(  # noqa: PLR0913 - one for each option
 ) -> None:
     """Subscribe to a query: print its results, then each row that is added (+) or removed (-).
 
-    The first line names the variables.  Tabs separate the columns, and terms are written as in SPARQL.  After a lost
-    connection the command connects again, and prints only what changed meanwhile.
+    The first line names the variables. Tabs separate the columns, and terms are written as in SPARQL. After a lost
+    connection the command reconnects, and prints only what changed meanwhile.
 
-    Ctrl-C (or SIGTERM) unsubscribes and ends with 0.
+    Ctrl-C or SIGTERM unsubscribes and exits with 0.
     """
     if profile is None:
         if query_id is not None or values:
@@ -198,17 +198,17 @@ def subscribe(  # noqa: PLR0913 - one for each option
         if query_id is None or sparql is not None or file is not None:
             raise click.UsageError("with --jsap, --id names the query, and no SPARQL is given")
         application = Application(profile)
-        to = application.subscription(query_id, values)
-        query, settings = to.operation, access.settings(application.settings(None))
+        request = application.subscription(query_id, values)
+        query, settings = request.operation, access.settings(application.settings(None))
         authorization = application.authorization(access.bearer(), access.identity, settings)
         if context.get_parameter_source("url") is ParameterSource.DEFAULT:
-            url = to.url
+            url = request.url
     subscriber = AsyncSubscriber(
         url,
         settings=settings,
         authorization=authorization,
         on_disconnect=say_lost,
-        on_reconnect=_say_connected,
+        on_reconnect=_report_reconnect,
     )
     prefixes = Prefixes.of(query.sparql) if is_terminal() and not as_json else None
     until_signal(
@@ -230,5 +230,5 @@ async def _follow(subscriber: AsyncSubscriber, query: Query, alias: str | None, 
         raise printer.error
 
 
-def _say_connected(_: None) -> None:
+def _report_reconnect(_: None) -> None:
     print("triplewire: connected again", file=sys.stderr)

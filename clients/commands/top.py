@@ -1,4 +1,4 @@
-"""`triplewire top`: a broker's load, latencies and queues, on a screen that is refreshed."""
+"""The command `triplewire top`, which shows a broker's load, latencies and queues."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ from .help import example
 from .top_figures import Interval, MetricsClient, Reading
 
 _QUANTILES = (0.5, 0.9, 0.99)
-_KINDS = 8
-# What is counted, and the histogram that tells how long it took.
-_WORK = (
+_MAX_SUBSCRIPTION_KINDS = 8
+# For each row: its label, its counter, and the histogram of its durations.
+_RATE_ROWS = (
     ("updates", "triplewire_updates_total", "triplewire_update_seconds"),
     ("queries", "triplewire_queries_total", "triplewire_query_seconds"),
     ("waiting in queue", "triplewire_core_wait_seconds_count", "triplewire_core_wait_seconds"),
@@ -34,108 +34,110 @@ _WORK = (
 )
 
 
-def lines(between: Interval, url: str) -> Iterator[str]:
-    """The lines of the screen."""
-    now = between.now
-    yield _head(now, url)
+def lines(interval: Interval, url: str) -> Iterator[str]:
+    """Yield the lines of the screen for one interval."""
+    now = interval.now
+    yield _format_title(now, url)
     yield ""
-    yield f"{'':<20}{'a second':>10}" + "".join(f"{f'p{part * 100:g}':>10}" for part in _QUANTILES)
-    for what, counter, histogram in _WORK:
-        times = [between.quantile(part, histogram) if histogram else None for part in _QUANTILES]
-        shown = "".join(f"{duration(each) if each is not None else '':>10}" for each in times)
-        yield f"{what:<20}{number(between.rate(counter)):>10}{shown}".rstrip()
-    yield f"{'errors':<20}{number(between.rate('triplewire_errors_total')):>10}{_errors(between)}"
+    yield f"{'':<20}{'per second':>10}" + "".join(f"{f'p{part * 100:g}':>10}" for part in _QUANTILES)
+    for label, counter, histogram in _RATE_ROWS:
+        times = [interval.quantile(part, histogram) if histogram else None for part in _QUANTILES]
+        quantile_cells = "".join(
+            f"{duration(seconds) if seconds is not None else '':>10}" for seconds in times
+        )
+        yield f"{label:<20}{number(interval.rate(counter)):>10}{quantile_cells}".rstrip()
+    yield f"{'errors':<20}{number(interval.rate('triplewire_errors_total')):>10}{_format_errors(interval)}"
     yield ""
-    yield from _holdings(between)
+    yield from _format_gauges(interval)
 
 
-def _head(now: Reading, url: str) -> str:
+def _format_title(now: Reading, url: str) -> str:
     releases = now.by("triplewire_build_info", "version")
     release = next(iter(releases), ("",))[0]
     uptime = duration(now.value("triplewire_uptime_seconds") or 0.0)
-    return f"triplewire {escaped(release)} at {escaped(url)}: {_state(now)}, up for {uptime}"
+    return f"triplewire {escaped(release)} at {escaped(url)}: {_format_health(now)}, up for {uptime}"
 
 
-def _state(now: Reading) -> str:
+def _format_health(now: Reading) -> str:
     if not now.value("triplewire_healthy"):
         return "STUCK"
     failing = [escaped(part) for (part,), fails in now.by("triplewire_problem", "part").items() if fails]
-    return f"NOT WELL ({', '.join(failing)})" if failing else "well"
+    return f"UNHEALTHY ({', '.join(failing)})" if failing else "healthy"
 
 
-def _errors(between: Interval) -> str:
-    by_status = sorted(between.rates("triplewire_errors_total", "status").items())
+def _format_errors(interval: Interval) -> str:
+    by_status = sorted(interval.rates("triplewire_errors_total", "status").items())
     return "".join(f"   {escaped(status)}: {number(rate)}" for status, rate in by_status)
 
 
-def _holdings(between: Interval) -> Iterator[str]:
-    now = between.now
+def _format_gauges(interval: Interval) -> Iterator[str]:
+    now = interval.now
 
     def count(name: str) -> str:
         return number(now.value(f"triplewire_{name}"))
 
     limit, active = count("requests_waiting_limit"), count("queries_active")
     yield f"queue          {count('requests_waiting')} of {limit}, {active} queries active"
-    held, units = count("subscriptions"), count("units")
-    yield f"subscriptions  {held} to {units} queries, {count('subscriptions_away')} disconnected"
+    subscriptions, units = count("subscriptions"), count("units")
+    yield f"subscriptions  {subscriptions} to {units} queries, {count('subscriptions_away')} disconnected"
     yield from _kinds(now)
-    slow = between.rates("triplewire_slow_subscribers_total", "outcome")
+    slow = interval.rates("triplewire_slow_subscribers_total", "outcome")
     yield (
-        f"subscribers    {count('subscribers')} connected; slow ones a second: "
+        f"subscribers    {count('subscribers')} connected; slow ones per second: "
         f"{number(slow.get('composed', 0.0))} coalesced, {number(slow.get('closed', 0.0))} closed"
     )
     yield f"dataset        {count('dataset_quads')} quads, {count('dataset_dead_quads')} deleted and not freed"
     if now.value("triplewire_journal_bytes") is not None:
-        yield _journal(now)
+        yield _format_journal(now)
     if now.value("triplewire_following_connected") is not None:
         state = "connected" if now.value("triplewire_following_connected") else "NOT CONNECTED"
         yield f"leader         {state}, {duration(now.value('triplewire_following_lag_seconds') or 0.0)} behind"
-    consumers, lanes = count("stream_consumers"), count("stream_lanes")
+    consumers, encodings = count("stream_consumers"), count("stream_lanes")
     yield (
-        f"streams        {count('streams')}, {consumers} consumers in {lanes} encodings, "
-        f"{count('stream_workers')} workers, {size(between.rate('triplewire_stream_items_bytes_total'))}/s"
+        f"streams        {count('streams')}, {consumers} consumers in {encodings} encodings, "
+        f"{count('stream_workers')} workers, {size(interval.rate('triplewire_stream_items_bytes_total'))}/s"
     )
-    yield _process(between)
+    yield _format_process(interval)
 
 
 def _kinds(now: Reading) -> Iterator[str]:
-    held = now.by("triplewire_subscriptions_by_kind", "followed", "form")
-    most = sorted(held.items(), key=lambda one: (-one[1], one[0]))
-    for kind, subscriptions in most[:_KINDS]:
+    counts = now.by("triplewire_subscriptions_by_kind", "followed", "form")
+    ranked = sorted(counts.items(), key=lambda entry: (-entry[1], entry[0]))
+    for kind, subscriptions in ranked[:_MAX_SUBSCRIPTION_KINDS]:
         if subscriptions:
             yield f"  {escaped(' '.join(kind)):<24}{number(subscriptions):>10}"
 
 
-def _journal(now: Reading) -> str:
+def _format_journal(now: Reading) -> str:
     def value(name: str) -> float | None:
         return now.value(f"triplewire_journal_{name}")
 
     free = value("free_bytes")
-    room = "" if free is None else f", {size(free)} free"
+    free_space = "" if free is None else f", {size(free)} free"
     followers, behind = number(value("followers")), number(value("followers_behind_records"))
     return (
-        f"journal        {size(value('bytes'))}, {size(value('unsynced_bytes'))} not synced{room}; "
+        f"journal        {size(value('bytes'))}, {size(value('unsynced_bytes'))} not synced{free_space}; "
         f"{followers} followers, {behind} records behind"
     )
 
 
-def _process(between: Interval) -> str:
-    now = between.now
-    busy = between.rate("process_cpu_seconds_total")
+def _format_process(interval: Interval) -> str:
+    now = interval.now
+    busy = interval.rate("process_cpu_seconds_total")
     cpu = "-" if busy is None else f"{busy * 100:.0f} %"
-    files, most = number(now.value("process_open_fds")), number(now.value("process_max_fds"))
-    return f"process        {cpu} of a core, {size(now.value('process_resident_memory_bytes'))}, {files} of {most} files"
+    files, max_files = number(now.value("process_open_fds")), number(now.value("process_max_fds"))
+    return f"process        {cpu} of a core, {size(now.value('process_resident_memory_bytes'))}, {files} of {max_files} files"
 
 
 def number(value: float | None) -> str:
-    """With as many digits as matter; - for none."""
+    """Format a number with its significant digits, or `-` for None."""
     if value is None:
         return "-"
     return f"{value:,.0f}" if value >= 100 or value == int(value) else f"{value:.2g}"
 
 
 def duration(seconds: float) -> str:
-    """In the unit that suits."""
+    """Format a duration in a suitable unit."""
     if seconds < 1e-3:
         return f"{seconds * 1e6:.0f} us"
     if seconds < 1:
@@ -147,7 +149,7 @@ def duration(seconds: float) -> str:
 
 
 def size(value: float | None) -> str:
-    """Bytes, in the unit that suits; - for none."""
+    """Format a number of bytes in a suitable unit, or `-` for None."""
     if value is None:
         return "-"
     for unit in ("B", "KiB", "MiB", "GiB"):
@@ -157,9 +159,9 @@ def size(value: float | None) -> str:
     return f"{value:.3g} TiB"
 
 
-# What a terminal is told: another screen and no cursor, the way back, the first line, the rest of a line, and of all.
-_BEGIN, _END = "\x1b[?1049h\x1b[?25l", "\x1b[?25h\x1b[?1049l"
-_HOME, _REST_OF_LINE, _REST = "\x1b[H", "\x1b[K", "\x1b[J"
+# ANSI escape sequences. Full screen is the alternate screen with a hidden cursor.
+_ENTER_FULL_SCREEN, _LEAVE_FULL_SCREEN = "\x1b[?1049h\x1b[?25l", "\x1b[?25h\x1b[?1049l"
+_CURSOR_HOME, _CLEAR_REST_OF_LINE, _CLEAR_REST_OF_SCREEN = "\x1b[H", "\x1b[K", "\x1b[J"
 
 
 @click.command(epilog=example("triplewire top --once"))
@@ -173,53 +175,53 @@ _HOME, _REST_OF_LINE, _REST = "\x1b[H", "\x1b[K", "\x1b[J"
     metavar="SECONDS",
     help="Time between two readings.",
 )
-@click.option("--once", is_flag=True, help="Print the figures of one interval, and end.")
+@click.option("--once", is_flag=True, help="Print the metrics of one interval, and exit.")
 def top(url: str, interval: float, once: bool, access: Access) -> None:
     """Show a broker's rates, latencies, queue, subscriptions, journal and streams, until Ctrl-C.
 
-    The figures come from /metrics.  With authentication enabled, the client needs the scope admin.
+    The numbers come from /metrics. With authentication enabled, the client needs the scope admin.
     """
     authorization = access.authorization(Addresses.of(url))
-    # What comes too late is asked for again anyway.
+    # No retries, because the next interval reads the metrics again anyway.
     settings = access.settings(ClientSettings(timeout_s=10.0, retries=0))
     client = MetricsClient(url, settings=settings, authorization=authorization)
     try:
-        before = _read(client)
+        before = _read_metrics(client)
         if once:
             time.sleep(interval)
-            print("\n".join(lines(Interval(before, _read(client)), url)))
+            print("\n".join(lines(Interval(before, _read_metrics(client)), url)))
         else:
-            _watch(client, before, url, interval)
+            _refresh_forever(client, before, url, interval)
     finally:
         client.close()
 
 
-def _watch(client: MetricsClient, before: Reading, url: str, interval: float) -> None:
-    """Until Ctrl-C; a broker that has gone may come back."""
+def _refresh_forever(client: MetricsClient, before: Reading, url: str, interval: float) -> None:
+    """Refresh the display until Ctrl-C, and keep trying while the broker is unreachable."""
     on_screen = is_terminal()
-    show = _draw if on_screen else _print
+    show = _draw_screen if on_screen else _print_lines
     if on_screen:
-        sys.stdout.write(_BEGIN)
+        sys.stdout.write(_ENTER_FULL_SCREEN)
     try:
-        shown: list[str] = [f"reading {escaped(url)} every {interval:g} s"]
-        show(shown)
+        screen_lines: list[str] = [f"reading {escaped(url)} every {interval:g} s"]
+        show(screen_lines)
         while True:
             time.sleep(interval)
             try:
-                now = _read(client)
+                now = _read_metrics(client)
             except ConnectionLost as error:
-                show([f"{escaped(str(error))}; trying again", "", *(shown if on_screen else [])])
+                show([f"{escaped(str(error))}; trying again", "", *(screen_lines if on_screen else [])])
                 continue
-            shown = list(lines(Interval(before, now), url))
+            screen_lines = list(lines(Interval(before, now), url))
             before = now
-            show(shown)
+            show(screen_lines)
     finally:
         if on_screen:
-            sys.stdout.write(_END)
+            sys.stdout.write(_LEAVE_FULL_SCREEN)
             sys.stdout.flush()
 
 
-def _read(client: MetricsClient) -> Reading:
+def _read_metrics(client: MetricsClient) -> Reading:
     try:
         return client.read()
     except BrokerRefused as error:
@@ -229,13 +231,13 @@ def _read(client: MetricsClient) -> Reading:
         raise
 
 
-def _draw(shown: list[str]) -> None:
-    """On the whole screen, as much of it as there is room for."""
+def _draw_screen(screen_lines: list[str]) -> None:
+    """Redraw the terminal with as much of the text as fits."""
     width, height = shutil.get_terminal_size()
-    fitting = [line[:width] + _REST_OF_LINE for line in shown[:height]]
-    sys.stdout.write(_HOME + "\r\n".join(fitting) + _REST)
+    fitting = [line[:width] + _CLEAR_REST_OF_LINE for line in screen_lines[:height]]
+    sys.stdout.write(_CURSOR_HOME + "\r\n".join(fitting) + _CLEAR_REST_OF_SCREEN)
     sys.stdout.flush()
 
 
-def _print(shown: list[str]) -> None:
-    print("\n".join([*shown, ""]), flush=True)
+def _print_lines(screen_lines: list[str]) -> None:
+    print("\n".join([*screen_lines, ""]), flush=True)

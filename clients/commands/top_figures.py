@@ -1,4 +1,4 @@
-"""A broker's /metrics, read again and again: figures, what is counted each second, and quantiles between two readings."""
+"""Read a broker's /metrics, and compute rates and quantiles between two readings."""
 
 from __future__ import annotations
 
@@ -22,17 +22,17 @@ Labels: TypeAlias = "frozenset[tuple[str, str]]"
 
 @dataclass(frozen=True, slots=True)
 class Reading:
-    """All samples of one moment, by name and labels; `at` is on a clock that only goes on, in seconds."""
+    """All samples of one reading of /metrics, by name and labels. `taken_at` is a monotonic time in seconds."""
 
     samples: Mapping[str, Mapping[Labels, float]]
     at: float
 
     @classmethod
     def of(cls, text: str, at: float) -> Reading:
-        """The samples of a metrics page.
+        """Parse a page in Prometheus's text format.
 
         Raises:
-            BrokerMisbehaved: it is not one, or not a broker's.
+            BrokerMisbehaved: The text is malformed, or is not from a Triplewire broker.
         """
         samples: dict[str, dict[Labels, float]] = {}
         try:
@@ -40,56 +40,61 @@ class Reading:
                 for sample in family.samples:
                     samples.setdefault(sample.name, {})[frozenset(sample.labels.items())] = sample.value
         except (ValueError, KeyError, IndexError) as error:
-            raise BrokerMisbehaved(f"what came is no page of metrics: {error!s:.200}") from error
+            raise BrokerMisbehaved(f"the response is not a page of metrics: {error!s:.200}") from error
         if "triplewire_healthy" not in samples:
             raise BrokerMisbehaved("the metrics there are not those of a Triplewire broker")
         return cls(samples, at)
 
     def value(self, name: str, **labels: str) -> float | None:
-        """The sum of a figure's samples that have these labels; None where there is none."""
-        wanted = labels.items()
-        found = [value for has, value in self.samples.get(name, {}).items() if wanted <= has]
-        return sum(found) if found else None
+        """Return the sum of the samples of metric `name` that have `labels`, or None if there are none."""
+        required_labels = labels.items()
+        values = [
+            value
+            for sample_labels, value in self.samples.get(name, {}).items()
+            if required_labels <= sample_labels
+        ]
+        return sum(values) if values else None
 
     def by(self, name: str, *labels: str) -> dict[tuple[str, ...], float]:
-        """A figure by the values of some of its labels."""
-        found: dict[tuple[str, ...], float] = {}
-        for has, value in self.samples.get(name, {}).items():
-            known = dict(has)
-            key = tuple(known.get(label, "") for label in labels)
-            found[key] = found.get(key, 0.0) + value
-        return found
+        """Return the sums of the samples of metric `name`, grouped by the values of `labels`."""
+        totals: dict[tuple[str, ...], float] = {}
+        for sample_labels, value in self.samples.get(name, {}).items():
+            label_values = dict(sample_labels)
+            key = tuple(label_values.get(label, "") for label in labels)
+            totals[key] = totals.get(key, 0.0) + value
+        return totals
 
 
 @dataclass(frozen=True, slots=True)
 class Interval:
-    """What happened from one reading to the next."""
+    """The interval between two readings of a broker's metrics."""
 
     before: Reading
     now: Reading
 
     @property
     def seconds(self) -> float:
-        """How long that is."""
+        """The length of the interval."""
         return self.now.at - self.before.at
 
     def rate(self, name: str, **labels: str) -> float | None:
-        """A counter each second; None where it is not there, or the broker has begun anew."""
+        """Return a counter's increase per second, or None if the counter is missing or the broker has restarted."""
         before, now = self.before.value(name, **labels), self.now.value(name, **labels)
         if before is None or now is None or now < before or self.seconds <= 0:
             return None
         return (now - before) / self.seconds
 
     def rates(self, name: str, label: str) -> dict[str, float]:
-        """A counter each second by one of its labels, where it has risen."""
+        """Return a counter's increase per second for each value of `label`, omitting those that did not increase."""
         before = self.before.by(name, label)
-        risen = {key: value - before.get(key, 0.0) for key, value in self.now.by(name, label).items()}
-        return {key[0]: more / self.seconds for key, more in risen.items() if more > 0}
+        increases = {key: value - before.get(key, 0.0) for key, value in self.now.by(name, label).items()}
+        return {key[0]: increase / self.seconds for key, increase in increases.items() if increase > 0}
 
     def quantile(self, part: float, name: str) -> float | None:
-        """Below which so much of what a histogram counted meanwhile lies, in its unit; None where that is nothing.
+        """Estimate a quantile of the observations that a histogram got in this interval, or return None if it got none.
 
-        As Prometheus does it: evenly spread within a bucket, and at most the highest limit that there is.
+        As in Prometheus, values are assumed to be spread evenly within a bucket, and to end at the highest
+        finite bound.
         """
         before, now = self.before.by(f"{name}_bucket", "le"), self.now.by(f"{name}_bucket", "le")
         counts = sorted((float(key[0]), value - before.get(key, 0.0)) for key, value in now.items())
@@ -107,7 +112,7 @@ class Interval:
 
 
 class MetricsClient:
-    """Reads the metrics of one broker."""
+    """A client that reads the /metrics page of one broker."""
 
     def __init__(
         self,
@@ -122,17 +127,17 @@ class MetricsClient:
         self._driver = HttpDriver(settings)
 
     def read(self) -> Reading:
-        """The figures of this moment.
+        """Fetch the current metrics.
 
         Raises:
-            ConnectionLost: the broker can't be reached.
-            BrokerRefused: it shows them to administrators only, or has none.
-            BrokerMisbehaved: what came is not a broker's metrics.
+            ConnectionLost: The broker is unreachable.
+            BrokerRefused: The client lacks the scope admin, or the server has no metrics.
+            BrokerMisbehaved: The response is not a broker's metrics.
         """
         call = Call("GET", self._url, safe=True)
         reply = self._driver.run(self._flows.exchange(call, "text/plain; version=0.0.4"))
         return Reading.of(reply.body.decode("utf-8", "replace"), time.monotonic())
 
     def close(self) -> None:
-        """Let go of the connection."""
+        """Close the connection."""
         self._driver.close()

@@ -1,4 +1,4 @@
-"""`triplewire config`: the settings, as the broker has them."""
+"""The command `triplewire config`, which prints the default or the effective settings."""
 
 from __future__ import annotations
 
@@ -15,16 +15,20 @@ from triplewire.clients.commands.help import example
     "--config",
     "config_path",
     type=click.Path(path_type=Path),
-    help="Print what holds with this settings file.",
+    help="Print the effective settings with this settings file.",
 )
 @click.option(
-    "--engine-jpar", type=click.Path(path_type=Path), help="And with the settings of a SEPA engine."
+    "--engine-jpar", type=click.Path(path_type=Path), help="Also apply the settings of a SEPA engine."
 )
 @click.option(
-    "--endpoint-jpar", type=click.Path(path_type=Path), help="And with the SPARQL endpoint of a SEPA engine."
+    "--endpoint-jpar",
+    type=click.Path(path_type=Path),
+    help="Also apply the SPARQL endpoint of a SEPA engine.",
 )
-@click.option("--set", "settings", metavar="SECTION.KEY=VALUE", multiple=True, help="And with this setting.")
-@click.option("--effective", is_flag=True, help="Print what holds now, with the environment's settings.")
+@click.option(
+    "--set", "settings", metavar="SECTION.KEY=VALUE", multiple=True, help="Also apply this setting."
+)
+@click.option("--effective", is_flag=True, help="Print the effective settings, including the environment's.")
 def config(
     config_path: Path | None,
     engine_jpar: Path | None,
@@ -35,15 +39,17 @@ def config(
 ) -> None:
     """Print every setting with its default and its meaning, as a file for `triplewire serve --config`.
 
-    With any of the options, print the values that `triplewire serve` would use with the same options.  Those that differ
+    With any of the options, print the values that `triplewire serve` would use with the same options. Those that differ
     from the default are marked.
     """
     if not (effective or config_path or engine_jpar or endpoint_jpar or settings):
         print(files("triplewire.conf").joinpath("broker.toml").read_text(encoding="utf-8"), end="")
         return
-    # Here, so that the file alone needs none of it.
+    # Imported here, because printing the default file needs neither.
     from triplewire.broker.config import Config, load  # noqa: PLC0415
     from triplewire.broker.config.toml import as_toml  # noqa: PLC0415
 
-    found = load(config_path, overrides=settings, engine_jpar=engine_jpar, endpoint_jpar=endpoint_jpar)
-    print(as_toml(found, Config()), end="")
+    effective_config = load(
+        config_path, overrides=settings, engine_jpar=engine_jpar, endpoint_jpar=endpoint_jpar
+    )
+    print(as_toml(effective_config, Config()), end="")

@@ -1,4 +1,4 @@
-"""`triplewire journal`: looking at what a broker keeps in its directory, and taking it elsewhere."""
+"""The command `triplewire journal`, which inspects, restores and backs up a broker's data directory."""
 
 from __future__ import annotations
 
@@ -24,61 +24,59 @@ def journal() -> None:
     """Verify, print, restore and back up the journal in a broker's data directory, also while it runs."""
 
 
-@journal.command(
-    short_help="Read every byte, and list what is there", epilog=example("triplewire journal verify data")
-)
+@journal.command(short_help="Check all files for damage", epilog=example("triplewire journal verify data"))
 @_directory
 def verify(directory: Path) -> int:
-    """Read every byte, and list what is there.  The exit code is 1 if something is damaged."""
+    """Check all snapshots and segments for damage, and list them. The exit code is 1 if one is damaged."""
     from triplewire.broker.journal import inspection  # noqa: PLC0415 - so that other commands load no engine
 
     report = inspection.verify(directory)
     for snapshot in report.snapshots:
-        print(_snapshot_line(snapshot))
+        print(_format_snapshot_report(snapshot))
     for segment in report.segments:
-        print(_segment_line(segment))
+        print(_format_segment_report(segment))
     if not report.problems:
         print(f"whole: {len(report.snapshots)} snapshots, {len(report.segments)} segments")
     return 1 if report.problems else 0
 
 
-def _snapshot_line(report: SnapshotReport) -> str:
+def _format_snapshot_report(report: SnapshotReport) -> str:
     if report.problem:
         return f"snapshot {report.sequence}: {report.problem}"
     return f"snapshot {report.sequence}: {report.quads} quads, {report.size} bytes"
 
 
-def _segment_line(report: SegmentReport) -> str:
-    torn = f", and {report.torn_bytes} of a record that is not whole" if report.torn_bytes else ""
+def _format_segment_report(report: SegmentReport) -> str:
+    torn = f", and {report.torn_bytes} of an incomplete record" if report.torn_bytes else ""
     if report.problem:
         return f"segment {report.path.name}: {report.problem}"
-    held = f"records {report.first} to {report.last}" if report.last >= report.first else "no record"
-    return f"segment {report.path.name}: {held}, {report.size} bytes{torn}"
+    records = f"records {report.first} to {report.last}" if report.last >= report.first else "no record"
+    return f"segment {report.path.name}: {records}, {report.size} bytes{torn}"
 
 
 @journal.command(
     short_help="Print the changes in order", epilog=example("triplewire journal dump data --after 1000")
 )
 @_directory
-@click.option("--after", default=0, show_default=True, metavar="N", help="Begin after this record.")
+@click.option("--after", default=0, show_default=True, metavar="N", help="Start after this record.")
 @click.option("--to", "up_to", type=int, metavar="N", help="End with this record.")
 @click.option("--format", "format_", type=click.Choice(["text", "json"]), default="text", show_default=True)
 def dump(directory: Path, after: int, up_to: int | None, format_: str) -> None:
-    """Print the changes in order, deleted quads with - and inserted ones with +; or a JSON object for each."""
+    """Print the changes in order: deleted quads with - and inserted quads with +, or one JSON object per record."""
     from triplewire.broker.journal import inspection  # noqa: PLC0415
 
     for record in inspection.dump(directory, after, up_to):
-        sys.stdout.write(_as_text(record) if format_ == "text" else _as_json(record))
+        sys.stdout.write(_format_as_text(record) if format_ == "text" else _format_as_json(record))
 
 
-def _time(record: Record) -> str:
-    moment = datetime.fromtimestamp(record.time_ms / 1000, UTC)
-    return moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")
+def _format_record_time(record: Record) -> str:
+    timestamp = datetime.fromtimestamp(record.time_ms / 1000, UTC)
+    return timestamp.isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
-def _as_text(record: Record) -> str:
-    by = f" by {record.client}" if record.client else ""
-    parts = [f"# {record.sequence} {_time(record)}{by}\n"]
+def _format_as_text(record: Record) -> str:
+    author = f" by {record.client}" if record.client else ""
+    parts = [f"# {record.sequence} {_format_record_time(record)}{author}\n"]
     parts += [f"- GRAPH {graph}\n" for graph in record.dropped]
     parts += [f"- {line}\n" for line in record.deleted.decode().splitlines()]
     parts += [f"+ {line}\n" for line in record.inserted.decode().splitlines()]
@@ -86,10 +84,10 @@ def _as_text(record: Record) -> str:
     return "".join(parts)
 
 
-def _as_json(record: Record) -> str:
+def _format_as_json(record: Record) -> str:
     document = {
         "sequence": record.sequence,
-        "time": _time(record),
+        "time": _format_record_time(record),
         "client": record.client,
         "added": record.inserted.decode().splitlines(),
         "removed": record.deleted.decode().splitlines(),
@@ -100,7 +98,7 @@ def _as_json(record: Record) -> str:
 
 
 @journal.command(
-    short_help="Write the dataset of a time to a file",
+    short_help="Write the current or an earlier dataset to a file",
     epilog=example("triplewire journal restore data noon.nq --at 2026-05-04T12:00:00Z"),
 )
 @_directory
@@ -111,29 +109,29 @@ def _as_json(record: Record) -> str:
     help="A time, as 2026-05-04T10:00:00Z (local without a zone), or the number of a record.",
 )
 def restore(directory: Path, out: Path, at: str | None) -> None:
-    """Write the dataset to an N-Quads file, as it is now or was at a time."""
+    """Write the dataset to an N-Quads file, as it is now or as it was at an earlier time."""
     from triplewire.broker.journal import backup  # noqa: PLC0415
 
-    done = backup.restore(directory, out, None if at is None else _moment(at))
-    print(f"{out}: {done.quads} quads, as after record {done.sequence}", file=sys.stderr)
-    if done.doubt:
+    result = backup.restore(directory, out, None if at is None else _parse_time_or_sequence(at))
+    print(f"{out}: {result.quads} quads, as after record {result.sequence}", file=sys.stderr)
+    if result.doubt:
         print(
-            f"that may not be what you mean: {done.doubt}.  `triplewire journal dump` tells the times of all records;"
+            f"that may not be what you mean: {result.doubt}.  `triplewire journal dump` shows the times of all records;"
             " --at takes a record's number, too",
             file=sys.stderr,
         )
 
 
-def _moment(text: str) -> Moment:
+def _parse_time_or_sequence(text: str) -> Moment:
     if text.isascii() and text.isdigit() and len(text) != len("20260504"):
         return int(text)
     try:
-        moment = datetime.fromisoformat(text)
+        timestamp = datetime.fromisoformat(text)
     except ValueError as error:
         raise click.BadParameter(
             f"{text} is neither a time nor the number of a record", param_hint="--at"
         ) from error
-    return moment if moment.tzinfo is not None else moment.astimezone()
+    return timestamp if timestamp.tzinfo is not None else timestamp.astimezone()
 
 
 @journal.command(
@@ -143,8 +141,8 @@ def _moment(text: str) -> Moment:
 @_directory
 @click.argument("out", type=click.Path(path_type=Path))
 def backup(directory: Path, out: Path) -> None:
-    """Copy the dataset to a new directory, which `serve --data` can start on.  The copy is verified."""
+    """Copy the dataset to a new directory, which `serve --data` can start on. The copy is verified."""
     from triplewire.broker.journal.backup import back_up  # noqa: PLC0415
 
-    done = back_up(directory, out)
-    print(f"{out}: up to record {done.sequence}, {done.size} bytes", file=sys.stderr)
+    result = back_up(directory, out)
+    print(f"{out}: up to record {result.sequence}, {result.size} bytes", file=sys.stderr)

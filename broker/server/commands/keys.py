@@ -1,4 +1,4 @@
-"""`triplewire keys`: a certificate authority and a certificate of one's own, for trying TLS."""
+"""The command `triplewire keys`, which creates a certificate authority and a server certificate for testing TLS."""
 
 from __future__ import annotations
 
@@ -19,21 +19,23 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from triplewire.clients.commands.help import example
 
-_AUTHORITY_DAYS = 3650
-# Apple's clients take none that is good for longer.
-_SERVER_DAYS = 825
-_EARLIER = timedelta(hours=1)  # clients whose clock is behind take it at once
-_LOCAL = ("localhost", "127.0.0.1", "::1")
-_NAME_CHARS = 64  # of a common name (RFC 5280, A.1)
-_FILES = ("ca.pem", "ca.key", "server.pem", "server.key")
+_CA_VALIDITY_DAYS = 3650
+# Apple's clients reject certificates that are valid for longer.
+_SERVER_VALIDITY_DAYS = 825
+_BACKDATING = timedelta(hours=1)  # For clients whose clock is slow.
+_LOCAL_HOST_NAMES = ("localhost", "127.0.0.1", "::1")
+_NAME_CHARS = 64  # RFC 5280, A.1
+_FILE_NAMES = ("ca.pem", "ca.key", "server.pem", "server.key")
 
 
 @click.group()
 def keys() -> None:
-    """Make a certificate for TLS, for a first try."""
+    """Create a TLS certificate for testing."""
 
 
-@keys.command(short_help="Make an authority and a certificate", epilog=example("triplewire keys init tls"))
+@keys.command(
+    short_help="Create a certificate authority and a certificate", epilog=example("triplewire keys init tls")
+)
 @click.argument("directory", metavar="DIR", type=click.Path(file_okay=False, path_type=Path))
 @click.option(
     "--host",
@@ -43,48 +45,48 @@ def keys() -> None:
     help="Another name or address of the broker, for the certificate.",
 )
 def init(directory: Path, hosts: tuple[str, ...]) -> None:
-    """Make a certificate authority and a certificate for this host.  No file is overwritten."""
-    there = [name for name in _FILES if os.path.lexists(directory / name)]
-    if there:
-        raise click.ClickException(f"{directory} has {', '.join(there)} already; nothing was changed")
-    names = list(dict.fromkeys([*_LOCAL, *_own_name(), *hosts]))
-    made = _make(names)
+    """Create a certificate authority and a certificate for this host. No file is overwritten."""
+    existing = [name for name in _FILE_NAMES if os.path.lexists(directory / name)]
+    if existing:
+        raise click.ClickException(f"{directory} has {', '.join(existing)} already; nothing was changed")
+    names = list(dict.fromkeys([*_LOCAL_HOST_NAMES, *_usable_host_names(), *hosts]))
+    contents = _generate_files(names)
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-    for name, content in made.items():
+    for name, content in contents.items():
         _write(directory / name, content, private=name.endswith(".key"))
-    print(_advice(directory.resolve(), names))
+    print(_format_instructions(directory.resolve(), names))
 
 
-def _own_name() -> list[str]:
-    """This host's name, where it is one that a certificate can have."""
+def _usable_host_names() -> list[str]:
+    """Return this host's name in a list, or an empty list if a certificate cannot contain that name."""
     name = socket.gethostname()
     try:
-        _alternative(name)
+        _to_alternative_name(name)
     except click.BadParameter:
         return []
     return [name]
 
 
 @dataclass(frozen=True, slots=True)
-class _Pair:
-    """A certificate and the key it is of."""
+class _CertifiedKey:
+    """A private key and its certificate."""
 
     certificate: x509.Certificate
     key: ec.EllipticCurvePrivateKey
 
 
-def _make(names: list[str]) -> dict[str, bytes]:
-    """The contents of _FILES."""
+def _generate_files(names: list[str]) -> dict[str, bytes]:
+    """Generate a certificate authority and a server certificate, and return the content of each file by name."""
     authority = _authority()
     server = _server(authority, names)
-    ca, ca_key = _pem(authority)
-    certificate, key = _pem(server)
+    ca, ca_key = _encode_pem(authority)
+    certificate, key = _encode_pem(server)
     return {"ca.pem": ca, "ca.key": ca_key, "server.pem": certificate + ca, "server.key": key}
 
 
-def _authority() -> _Pair:
+def _authority() -> _CertifiedKey:
     key = ec.generate_private_key(ec.SECP256R1())
-    # A serial number in the name: clients that know an older one must not take this for it
+    # A random number in the name keeps clients from confusing this authority with an earlier one.
     name = _name(f"Triplewire {x509.random_serial_number():x}")
     usage = x509.KeyUsage(
         digital_signature=False,
@@ -99,28 +101,30 @@ def _authority() -> _Pair:
     )
     identifier = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
     certificate = (
-        _begun(name, name, key, _AUTHORITY_DAYS)
+        _begun(name, name, key, _CA_VALIDITY_DAYS)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(usage, critical=True)
         .add_extension(identifier, critical=False)
         .sign(key, hashes.SHA256())
     )
-    return _Pair(certificate, key)
+    return _CertifiedKey(certificate, key)
 
 
-def _server(authority: _Pair, names: list[str]) -> _Pair:
+def _server(authority: _CertifiedKey, names: list[str]) -> _CertifiedKey:
     key = ec.generate_private_key(ec.SECP256R1())
     issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(authority.key.public_key())
     certificate = (
-        _begun(_name(names[0]), authority.certificate.subject, key, _SERVER_DAYS)
+        _begun(_name(names[0]), authority.certificate.subject, key, _SERVER_VALIDITY_DAYS)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-        .add_extension(x509.SubjectAlternativeName([_alternative(name) for name in names]), critical=False)
+        .add_extension(
+            x509.SubjectAlternativeName([_to_alternative_name(name) for name in names]), critical=False
+        )
         .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)
         .add_extension(issuer, critical=False)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
         .sign(authority.key, hashes.SHA256())
     )
-    return _Pair(certificate, key)
+    return _CertifiedKey(certificate, key)
 
 
 def _begun(
@@ -133,8 +137,8 @@ def _begun(
         .issuer_name(issuer)
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
-        .not_valid_before(now - _EARLIER)
-        .not_valid_after(now - _EARLIER + timedelta(days=days))
+        .not_valid_before(now - _BACKDATING)
+        .not_valid_after(now - _BACKDATING + timedelta(days=days))
     )
 
 
@@ -142,50 +146,52 @@ def _name(text: str) -> x509.Name:
     return x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, text[:_NAME_CHARS])])
 
 
-def _alternative(name: str) -> x509.GeneralName:
-    """A name or an address; names that are not ASCII as IDNA has them.
+def _to_alternative_name(name: str) -> x509.GeneralName:
+    """Convert a host name or IP address to a subject alternative name. Non-ASCII names are encoded with IDNA.
 
     Raises:
-        click.BadParameter: it is neither.
+        click.BadParameter: `name` is neither a host name nor an address.
     """
     try:
         return x509.IPAddress(ipaddress.ip_address(name))
     except ValueError:
         pass
     try:
-        return x509.DNSName(name.encode("idna").decode("ascii") if not name.isascii() else _dns(name))
+        return x509.DNSName(
+            name.encode("idna").decode("ascii") if not name.isascii() else _validate_dns_name(name)
+        )
     except ValueError as error:
         raise click.BadParameter(f"{name!r} is neither a name nor an address", param_hint="--host") from error
 
 
-def _dns(name: str) -> str:
+def _validate_dns_name(name: str) -> str:
     labels = name.removeprefix("*.").split(".")
     if not all(label and label.replace("-", "").replace("_", "").isalnum() for label in labels):
         raise ValueError(name)
     return name
 
 
-def _pem(pair: _Pair) -> tuple[bytes, bytes]:
+def _encode_pem(pair: _CertifiedKey) -> tuple[bytes, bytes]:
     certificate = pair.certificate.public_bytes(Encoding.PEM)
     return certificate, pair.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
 
 
 def _write(path: Path, content: bytes, *, private: bool) -> None:
-    # O_EXCL: neither another's file nor a link that waits there
+    # O_EXCL refuses an existing file, and does not follow a symbolic link.
     mode = 0o600 if private else 0o644
     fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, mode)
     with os.fdopen(fd, "wb") as file:
         file.write(content)
 
 
-def _advice(directory: Path, names: list[str]) -> str:
+def _format_instructions(directory: Path, names: list[str]) -> str:
     ca = directory / "ca.pem"
     return f"""\
-# A certificate for {", ".join(names)}; it is good for {_SERVER_DAYS} days.
-# Into broker.toml:
+# A certificate for {", ".join(names)}; it is valid for {_SERVER_VALIDITY_DAYS} days.
+# Add to broker.toml:
 [tls]
 certificate = {json.dumps(str(directory / "server.pem"))}
 key = {json.dumps(str(directory / "server.key"))}
 
-# Clients need {ca}: --ca or TRIPLEWIRE_CA for ours, --cacert for curl.
-# Whoever has {directory / "ca.key"} can make certificates that they believe: keep it elsewhere, or delete it."""
+# Clients need {ca}: --ca or TRIPLEWIRE_CA for triplewire, --cacert for curl.
+# Anyone who has {directory / "ca.key"} can issue certificates that those clients trust: keep it elsewhere, or delete it."""

@@ -1,4 +1,4 @@
-"""`triplewire relay`: a server for streams that others have, too; with two URLs, `triplewire mirror` by its older name."""
+"""The command `triplewire relay`, which runs a relay. With two URLs, it is the older name of `triplewire mirror`."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ C = TypeVar("C", bound="Callable[..., object]")
 
 @dataclass(frozen=True, slots=True)
 class Overlay:
-    """What was said of the overlay: the options of `overlay_options`."""
+    """The command-line options that configure a relay's part in an overlay."""
 
     trackers: tuple[str, ...] = ()
     streams: tuple[str, ...] = ()
@@ -40,17 +40,17 @@ class Overlay:
         return self != Overlay()
 
     def overrides(self, access: StreamAccess) -> list[str]:
-        """The same as settings; `access` is how this process is known to the trackers.
+        """Convert the options to `section.key=value` settings. `access` has the relay's credentials for the trackers.
 
         Raises:
-            click.UsageError: it can't be known so.
+            click.UsageError: `access` has a token or `--insecure`, which trackers do not support.
         """
-        given = {
+        values = {
             "relay.trackers": ",".join(self.trackers) or None,
             "relay.node": self.node,
             "relay.region": self.region,
             "relay.host": self.host,
-            # With tokens the streams are for the network over TLS only
+            # With authentication, only the TLS ports listen on the network.
             "stream.host": None if self.secure else self.host,
             "tls.host": self.host,
             "stream.port": self.stream_port,
@@ -58,25 +58,25 @@ class Overlay:
             "relay.streams_at": self.streams_at,
             "relay.links_at": self.links_at,
             "security.enabled": "true" if self.secure else None,
-            **_identity(access),
+            **_identity_settings(access),
             **{f"streams.{stream}.overlay": "true" for stream in self.streams},
         }
-        return as_overrides(given, self.settings)
+        return as_overrides(values, self.settings)
 
 
 def overlay_options(command: C) -> C:
-    """All of them, as one argument `overlay`."""
+    """Add the overlay options to a command, passed to it as one argument `overlay`."""
 
     @functools.wraps(command)
     def with_overlay(*args: Any, **given: Any) -> object:
         overlay = Overlay(**{name: given.pop(name) for name in Overlay.__slots__})
         return command(*args, overlay=overlay, **given)
 
-    options: C = with_options(_OPTIONS, with_overlay)
+    options: C = with_options(_OVERLAY_OPTIONS, with_overlay)
     return options
 
 
-_OPTIONS = (
+_OVERLAY_OPTIONS = (
     click.option(
         "--tracker", "trackers", metavar="URL", multiple=True, help="Tracker to ask; repeat it for fallbacks."
     ),
@@ -121,12 +121,12 @@ _OPTIONS = (
 def relay(
     from_url: str | None, to_url: str | None, *, access: StreamAccess, state: str | None, overlay: Overlay
 ) -> None:
-    """Run a relay, until Ctrl-C or SIGTERM: a server for streams that other relays and brokers have, too.
+    """Run a relay, until Ctrl-C or SIGTERM: a server that shares streams with other relays and brokers.
 
-    Events that are published at one of them reach the consumers of all.  --tracker and --stream say which streams, and
-    who knows the other relays.  The broker at --url registers the --identity, and the trackers check it.
+    Events that are published at one of them reach the consumers of all. --stream names the streams, and --tracker the
+    server that knows the other relays. The broker at --url registers the --identity, and the trackers check it.
 
-    With FROM_URL and TO_URL the command does what `triplewire mirror` does.
+    With FROM_URL and TO_URL the command does the same as `triplewire mirror`.
     """
     if from_url is None or to_url is None:
         if from_url is not None or state is not None or not overlay:
@@ -135,33 +135,33 @@ def relay(
     elif overlay:
         raise click.UsageError("FROM_URL and TO_URL exclude the options of an overlay: --tracker and so on")
     else:
-        from triplewire.clients.commands.streams.mirror import run_mirror  # noqa: PLC0415 - a relay loads no clients of streams
+        from triplewire.clients.commands.streams.mirror import run_mirror  # noqa: PLC0415 - a relay does not need the stream clients
 
         run_mirror(from_url, to_url, access, state)
 
 
 def _serve(overlay: Overlay, access: StreamAccess) -> None:
-    """Serve until told to stop."""
+    """Load the settings and run the relay until it is stopped."""
     from triplewire.broker import config  # noqa: PLC0415 - the help loads no server
     from triplewire.broker.server.relay import run  # noqa: PLC0415 - the help loads no server
 
-    found = config.load(path=overlay.config_path, overrides=overlay.overrides(access))
+    settings = config.load(path=overlay.config_path, overrides=overlay.overrides(access))
     ports = {
-        "--stream-port": (found.stream.host, found.stream.port),
-        "--link-port": (found.relay.host, found.relay.port),
+        "--stream-port": (settings.stream.host, settings.stream.port),
+        "--link-port": (settings.relay.host, settings.relay.port),
     }
     with ports_in_use(ports):
-        run(found)
+        run(settings)
 
 
-def _identity(access: StreamAccess) -> dict[str, str | None]:
-    who = access.access
-    if who.token is not None or who.insecure:
+def _identity_settings(access: StreamAccess) -> dict[str, str | None]:
+    options = access.access
+    if options.token is not None or options.insecure:
         raise click.UsageError(
             "--token and --insecure are for FROM_URL and TO_URL; trackers know an --identity"
         )
     return {
-        "relay.identity": who.identity,
-        "relay.login": access.broker_url if who.identity else None,
-        "relay.ca": who.ca_file,
+        "relay.identity": options.identity,
+        "relay.login": access.broker_url if options.identity else None,
+        "relay.ca": options.ca_file,
     }

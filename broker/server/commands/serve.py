@@ -1,4 +1,4 @@
-"""`triplewire serve` and `tracker`: the commands that run a server, and what `relay` shares with them."""
+"""The commands `triplewire serve` and `tracker`, and the options that `relay` shares with them."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ set_option = click.option(
 @click.option(
     "--data",
     metavar="DIR",
-    help="Keep the dataset in this directory.  Without it, the data ends with the process.",
+    help="Store the dataset in this directory. Without it, the data is lost on exit.",
 )
 @click.option("--follow", metavar="URL", help="Replicate the dataset of this broker.")
 @click.option("--memory", is_flag=True, help="Keep the dataset in memory only.")
@@ -58,7 +58,7 @@ set_option = click.option(
     "--endpoint-jpar", type=click.Path(path_type=Path), help="Read the SPARQL endpoint of a SEPA engine."
 )
 @click.option(
-    "--repair", is_flag=True, help="Start without the damaged part of the journal, and keep that beside it."
+    "--repair", is_flag=True, help="Set the damaged part of the journal aside, and start without it."
 )
 @set_option
 def serve(  # noqa: PLR0913 - one for each option
@@ -83,7 +83,7 @@ def serve(  # noqa: PLR0913 - one for each option
     """Run a broker, until Ctrl-C or SIGTERM."""
     if memory and data is not None:
         raise click.UsageError("--data and --memory exclude each other")
-    given = {
+    option_values = {
         "http.host": None if secure else host,
         "websocket.host": None if secure else host,
         "stream.host": None if secure else host,
@@ -101,23 +101,23 @@ def serve(  # noqa: PLR0913 - one for each option
     from triplewire.broker import config  # noqa: PLC0415 - the help loads no server
     from triplewire.broker.server import app  # noqa: PLC0415 - the help loads no server
 
-    found = config.load(
+    loaded = config.load(
         path=config_path,
-        overrides=as_overrides(given, settings),
+        overrides=as_overrides(option_values, settings),
         engine_jpar=engine_jpar,
         endpoint_jpar=endpoint_jpar,
     )
     ports = {
-        "--http-port": (found.http.host, found.http.port),
-        "--ws-port": (found.websocket.host, found.websocket.port),
-        "--stream-port": (found.stream.host, found.stream.port),
+        "--http-port": (loaded.http.host, loaded.http.port),
+        "--ws-port": (loaded.websocket.host, loaded.websocket.port),
+        "--stream-port": (loaded.stream.host, loaded.stream.port),
     }
-    if found.tls.certificate:
-        ports["--https-port"] = (found.tls.host, found.tls.https_port)
-        ports["--wss-port"] = (found.tls.host, found.tls.wss_port)
-        ports["--set tls.stream_port"] = (found.tls.host, found.tls.stream_port)
+    if loaded.tls.certificate:
+        ports["--https-port"] = (loaded.tls.host, loaded.tls.https_port)
+        ports["--wss-port"] = (loaded.tls.host, loaded.tls.wss_port)
+        ports["--set tls.stream_port"] = (loaded.tls.host, loaded.tls.stream_port)
     with ports_in_use(ports):
-        app.run(found, repair=repair)
+        app.run(loaded, repair=repair)
 
 
 @click.command(epilog=example("triplewire tracker --data tracker"))
@@ -138,10 +138,11 @@ def tracker(  # noqa: PLR0913 - one for each option
 ) -> None:
     """Run a tracker, until Ctrl-C or SIGTERM.
 
-    A tracker tells the relays of a stream which few others to connect to, and sends consumers to a relay near them.  No
+    A tracker tells each relay of a stream which neighbors to connect to, and redirects consumers to a nearby
+    relay. No
     events pass through it.
     """
-    given = {
+    option_values = {
         "tracker.host": host,
         "tracker.port": port,
         "tracker.data": data,
@@ -150,29 +151,32 @@ def tracker(  # noqa: PLR0913 - one for each option
     from triplewire.broker import config  # noqa: PLC0415 - the help loads no server
     from triplewire.broker.server.tracker import run  # noqa: PLC0415 - the help loads no server
 
-    found = config.load(path=config_path, overrides=as_overrides(given, settings))
-    with ports_in_use({"--port": (found.tracker.host, found.tracker.port)}):
-        run(found)
+    loaded = config.load(path=config_path, overrides=as_overrides(option_values, settings))
+    with ports_in_use({"--port": (loaded.tracker.host, loaded.tracker.port)}):
+        run(loaded)
 
 
-def as_overrides(given: Mapping[str, object], settings: tuple[str, ...]) -> list[str]:
-    """The options that were given, by their settings' names, and then those of --set, which count more."""
-    return [*(f"{path}={value}" for path, value in given.items() if value is not None), *settings]
+def as_overrides(option_values: Mapping[str, object], settings: tuple[str, ...]) -> list[str]:
+    """Return `section.key=value` strings for the options that were given, followed by those of --set, which win."""
+    return [*(f"{path}={value}" for path, value in option_values.items() if value is not None), *settings]
 
 
 @contextmanager
 def ports_in_use(options: Mapping[str, tuple[str, int]]) -> Iterator[None]:
-    """Where the block fails because a port is in use, name those that are; `options` has host and port of each option.
+    """Turn an "address in use" error into a message that names the busy ports and their options.
+
+    Args:
+        options: The host and port that each command-line option controls.
 
     Raises:
-        click.ClickException: one is in use.
+        click.ClickException: A port is in use.
     """
     try:
         yield
     except OSError as error:
         if error.errno != errno.EADDRINUSE:
             raise
-        taken = {option: port for option, (host, port) in options.items() if _is_taken(host, port)}
+        taken = {option: port for option, (host, port) in options.items() if _is_port_in_use(host, port)}
         if not taken:
             raise
         ports = ", ".join(map(str, taken.values()))
@@ -183,12 +187,12 @@ def ports_in_use(options: Mapping[str, tuple[str, int]]) -> Iterator[None]:
         ) from error
 
 
-def _is_taken(host: str, port: int) -> bool:
+def _is_port_in_use(host: str, port: int) -> bool:
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
-    with socket.socket(family, socket.SOCK_STREAM) as one:
-        one.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    with socket.socket(family, socket.SOCK_STREAM) as probe:
+        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
-            one.bind((host, port))
+            probe.bind((host, port))
         except OSError as error:
             return error.errno == errno.EADDRINUSE
     return False

@@ -1,1 +1,1 @@
-"""The commands for streams and relays."""
+"""The commands that publish, consume and mirror streams."""

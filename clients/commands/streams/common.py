@@ -1,4 +1,4 @@
-"""What the commands about streams share: options, and messages about gaps."""
+"""Options and gap messages that the stream commands share."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from triplewire.clients.streams.following import Gap
 from triplewire.clients.streams.settings import StreamSettings
 
 C = TypeVar("C", bound="Callable[..., object]")
-_LAST_MOMENT: Final = 253_402_300_799  # the end of the year 9999
+_MAX_UNIX_TIME: Final = 253_402_300_799  # the end of the year 9999
 
 checked_stream = checked_by(published_url)
 state_option = click.option(
@@ -33,26 +33,26 @@ state_option = click.option(
 
 @dataclass(frozen=True, slots=True)
 class StreamAccess:
-    """How a command proves who asks, and whom it believes: the options of `stream_options`."""
+    """The credentials and TLS options of a stream command, and the URL of the broker that issues its tokens."""
 
     access: Access = field(repr=False)
     broker_url: str
 
     @property
     def settings(self) -> StreamSettings:
-        """The client's settings, with what was said of certificates."""
+        """The stream client's settings, with the TLS options applied."""
         return StreamSettings(ca_file=self.access.ca_file, verify=not self.access.insecure)
 
     @property
     def authorization(self) -> Authorization | None:
-        """Where tokens come from; None for none."""
+        """The source of tokens, or None if no token or identity was given."""
         return self.access.authorization(Addresses.of(self.broker_url))
 
 
 def stream_options(command: C) -> C:
-    """`access_options` and `--url`, as one argument `access`.
+    """Add the options of `access_options` and `--url`, passed to the command as `access`.
 
-    A stream's URL does not tell where its broker's HTTP port is.
+    `--url` is needed because a stream's URL does not reveal the HTTP port that issues tokens.
     """
 
     @functools.wraps(command)
@@ -66,27 +66,27 @@ def stream_options(command: C) -> C:
     return options
 
 
-def _moment(seconds: int) -> str:
-    return datetime.fromtimestamp(min(seconds, _LAST_MOMENT), UTC).isoformat()
+def _format_time(seconds: int) -> str:
+    return datetime.fromtimestamp(min(seconds, _MAX_UNIX_TIME), UTC).isoformat()
 
 
 def say_gap(gap: Gap) -> None:
-    """That items may be missing, or surely are."""
+    """Print a warning that events were missed, or may have been."""
     if gap.missing is not None:
         chain, publisher, first, last = gap.missing
         if chain == ANY_CHAIN:
-            between = f"{_moment(first)} and {_moment(last)}"
-            print(f"triplewire: items may be missing that were published between {between}", file=sys.stderr)
+            between = f"{_format_time(first)} and {_format_time(last)}"
+            print(f"triplewire: events may be missing that were published between {between}", file=sys.stderr)
             return
-        count, of = last - first + 1, f" of {escaped(publisher)}" if publisher else ""
-        which = f"{first} to {last}" if first < last else str(first)
+        count, of_publisher = last - first + 1, f" of {escaped(publisher)}" if publisher else ""
+        numbers = f"{first} to {last}" if first < last else str(first)
         print(
-            f"triplewire: {count} {'items are' if count > 1 else 'item is'} missing: {which} of the chain"
-            f" {escaped(chain)}{of}",
+            f"triplewire: {count} {'events are' if count > 1 else 'event is'} missing: {numbers} of the chain"
+            f" {escaped(chain)}{of_publisher}",
             file=sys.stderr,
         )
         return
     print(
-        f"triplewire: items may be missing between {escaped(gap.last_seen)} and {escaped(gap.first.event_id)}",
+        f"triplewire: events may be missing between {escaped(gap.last_seen)} and {escaped(gap.first.event_id)}",
         file=sys.stderr,
     )

@@ -1,4 +1,4 @@
-"""`triplewire consume`: the items of a stream, as they come."""
+"""The command `triplewire consume`, which prints the events of a stream."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from triplewire.clients.streams.filters import filters_of
 from .common import StreamAccess, checked_stream, say_gap, state_option, stream_options
 
 
-def _filters(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> list[tuple[str, str]]:
+def _parse_filters(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> list[tuple[str, str]]:
     pairs = [(name, value) for name, _, value in (text.partition("=") for text in given)]
     try:
         filters_of(pairs)
@@ -31,17 +31,17 @@ def _filters(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> l
 
 @click.command(epilog=example("triplewire consume http://localhost:8001/events --filter event-type=alarm"))
 @stream_options
-@click.option("--last-seen", metavar="ID", help="Begin after the event with this ID.")
+@click.option("--last-seen", metavar="ID", help="Start after the event with this ID.")
 @state_option
 @click.option(
     "--filter",
     "filters",
     metavar="NAME=VALUE",
     multiple=True,
-    callback=_filters,
+    callback=_parse_filters,
     help="Print only events that match: source, application, event-type, vocabulary (beginning of an IRI), triple (as `* <http://p> ?v`) or ask (SPARQL).",
 )
-@click.option("--filter-here", is_flag=True, help="Filter here, for servers that can't.")
+@click.option("--filter-here", is_flag=True, help="Filter in this process, for servers that cannot filter.")
 @click.option(
     "--format",
     "form",
@@ -50,7 +50,7 @@ def _filters(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> l
     show_default=True,
     help="What to print of each event.",
 )
-@click.option("--count", type=click.IntRange(1), metavar="N", help="End after N events.")
+@click.option("--count", type=click.IntRange(1), metavar="N", help="Exit after N events.")
 @click.option("--region", default="", metavar="NAME", help="Your region: a tracker chooses a relay near it.")
 @click.argument("stream_url", callback=checked_stream)
 @click.argument("others", metavar="[OTHER_URL]...", nargs=-1, callback=checked_stream)
@@ -67,15 +67,17 @@ def consume(  # noqa: PLR0913 - one for each option
     count: int | None,
     region: str,
 ) -> None:
-    """Print the events of a stream as they come, until Ctrl-C or SIGTERM.
+    """Print the events of a stream as they arrive, until Ctrl-C or SIGTERM.
 
-    STREAM_URL is a stream's, or a tracker's (/consume/NAME), which redirects to a relay.  After a lost connection the
-    command connects again, to another relay or OTHER_URL if need be, and continues after the last event.  Filters of
-    different names must all match; of several with the same name, one must.
+    STREAM_URL is the URL of a stream, or of a tracker (/consume/NAME), which redirects to a relay. After a
+    lost connection
+    the command reconnects, to another relay or OTHER_URL if necessary, and continues after the last event.
+    Filters with
+    different names must all match; of several with the same name, one must match.
     """
     urls = [stream_url, *others]
     if filters and not filter_here:
-        urls = [_with_parameters(url, filters) for url in urls]
+        urls = [_add_query_parameters(url, filters) for url in urls]
     consumer = AsyncStreamConsumer(
         *urls,
         settings=replace(access.settings, region=region),
@@ -86,40 +88,40 @@ def consume(  # noqa: PLR0913 - one for each option
         on_gap=say_gap,
         on_disconnect=say_lost,
     )
-    until_signal(_print(consumer, form, count))
+    until_signal(_print_events(consumer, form, count))
 
 
-def _with_parameters(url: str, parameters: list[tuple[str, str]]) -> str:
+def _add_query_parameters(url: str, parameters: list[tuple[str, str]]) -> str:
     parts = urlsplit(followed_url(url))
     query = "&".join(filter(None, (parts.query, urlencode(parameters))))
     return urlunsplit((parts.scheme, parts.netloc, parts.path, query, ""))
 
 
-async def _print(consumer: AsyncStreamConsumer, form: str, count: int | None) -> None:
-    left = count
-    for_people = is_terminal()
+async def _print_events(consumer: AsyncStreamConsumer, form: str, count: int | None) -> None:
+    remaining = count
+    to_terminal = is_terminal()
     async with consumer:
-        async for item in consumer:
-            _put(_printed(item, form), for_people=for_people)
-            left = None if left is None else left - 1
-            if left == 0:
+        async for event in consumer:
+            _write_output(_encode_event(event, form), to_terminal=to_terminal)
+            remaining = None if remaining is None else remaining - 1
+            if remaining == 0:
                 consumer.done()
                 return
 
 
-def _printed(item: Item, form: str) -> bytes:
+def _encode_event(event: Item, form: str) -> bytes:
     match form:
         case "items":
-            return encode_item(item)
+            return encode_item(event)
         case "ldjson":
-            return encode_lines([item])
+            return encode_lines([event])
         case _:
-            return item.body + b"\n"
+            return event.body + b"\n"
 
 
-def _put(data: bytes, *, for_people: bool) -> None:
-    if for_people:
-        # A terminal obeys control characters: whoever wrote the item must not steer it.
+def _write_output(data: bytes, *, to_terminal: bool) -> None:
+    if to_terminal:
+        # Escape control characters, so that a publisher cannot control the terminal.
         lines = data.decode(errors="replace").replace("\r\n", "\n").split("\n")
         text = "\n".join(map(escaped, lines))
         print(text.rstrip("\n"), end="\n\n", flush=True)

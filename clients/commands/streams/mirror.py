@@ -1,4 +1,4 @@
-"""`triplewire mirror`: what comes in one stream is published to another."""
+"""The command `triplewire mirror`, which republishes the events of one stream to another."""
 
 from __future__ import annotations
 
@@ -28,16 +28,17 @@ from .common import StreamAccess, checked_stream, say_gap, state_option, stream_
 @click.argument("from_url", callback=checked_stream)
 @click.argument("to_url", callback=checked_stream)
 def mirror(from_url: str, to_url: str, *, access: StreamAccess, state: str | None) -> None:
-    """Copy the events of one stream to another as they come, until Ctrl-C or SIGTERM.
+    """Copy the events of one stream to another as they arrive, until Ctrl-C or SIGTERM.
 
-    Events keep their IDs, so repeating one changes nothing, and none is lost when a connection breaks.  A token is sent to
-    both servers.
+    Events keep their IDs, so a repeated event is dropped as a duplicate, and none is lost when a connection
+    breaks. The
+    token is sent to both servers.
     """
     run_mirror(from_url, to_url, access, state)
 
 
 def run_mirror(from_url: str, to_url: str, access: StreamAccess, state: str | None) -> None:
-    """Copy until Ctrl-C or SIGTERM; an event is at the other server before it is kept as the last."""
+    """Copy events until Ctrl-C or SIGTERM. The checkpoint advances only after the target has accepted an event."""
     settings = access.settings
     consumer = AsyncStreamConsumer(
         followed_url(from_url, "priority"),
@@ -64,14 +65,15 @@ async def copy_items(
     settings: StreamSettings,
     on_lost: Callable[[ClientError], object],
 ) -> None:
-    """Publish what comes, as many items at a time as have come, until the consumer ends.
+    """Publish the consumer's events, batch by batch, until the consumer ends.
 
-    What can't be published is tried again, and `on_lost` is told; more is read when it has been taken, and only then
-    does it count as had.
+    If publishing fails temporarily, `on_lost` is called and the batch is retried. The next batch is read only
+    after the
+    target has accepted this one.
 
     Raises:
-        BrokerRefused: one of the servers answered with an error of ours (4xx).
-        ClientError: what the consumer raises.
+        BrokerRefused: One of the servers rejected a request with a 4xx status.
+        ClientError: The consumer failed.
     """
     backoff = create_backoff(settings)
     async for batch in consumer.batches():

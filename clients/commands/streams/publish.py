@@ -1,4 +1,4 @@
-"""`triplewire publish`: items into a stream."""
+"""The command `triplewire publish`, which publishes events to a stream."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from triplewire.clients.streams.publisher import StreamPublisher
 
 from .common import StreamAccess, checked_stream, stream_options
 
-_PIECE = 256 * 1024
+_READ_CHUNK_BYTES = 256 * 1024
 
 
 @click.command(
@@ -42,12 +42,13 @@ def publish(
     compressed: bool,
     **given: Any,
 ) -> None:
-    """Publish events to a stream, from FILE or standard input, as they come.
+    """Publish events to a stream from FILE or standard input, as they arrive.
 
-    FILE holds events in the stream format: a head of lines, an empty line, a body.  With --syntax it holds a body alone,
-    and the event gets a new ID and the present time.
+    FILE contains events in the stream format: header lines, an empty line, and a body. With --syntax it
+    contains only a
+    body, and the event gets a new ID and the current time.
     """
-    source = _source(**given)
+    reader = _source(**given)
     count = 0
     with StreamPublisher(
         stream_url,
@@ -57,10 +58,10 @@ def publish(
         compressed=compressed,
     ) as publisher:
         try:
-            # What has come, however little: a pipe may be slow.
-            while data := file.read1(_PIECE):  # type: ignore[attr-defined]  # click opens it buffered
-                count += _published(publisher, source.feed(data))
-            count += _published(publisher, source.finish())
+            # read1 returns whatever is available, so that events from a slow pipe are not delayed.
+            while data := file.read1(_READ_CHUNK_BYTES):  # type: ignore[attr-defined]  # click opens it buffered
+                count += _published(publisher, reader.feed(data))
+            count += _published(publisher, reader.finish())
         except ItemError as error:
             raise click.ClickException(
                 f"{file.name}: {error}; published before that: {_counted(count)}"
@@ -72,10 +73,10 @@ def _counted(count: int) -> str:
     return f"{count} event{'' if count == 1 else 's'}"
 
 
-def _published(publisher: StreamPublisher, items: list[Item]) -> int:
-    if items:
-        publisher.publish(*items)
-    return len(items)
+def _published(publisher: StreamPublisher, events: list[Item]) -> int:
+    if events:
+        publisher.publish(*events)
+    return len(events)
 
 
 def _source(
@@ -85,65 +86,67 @@ def _source(
         if source is not None or event_type is not None or application is not None or lines:
             raise click.UsageError("--source, --type, --application and --lines need --syntax")
         return ItemReader()
-    kind = Lines if lines else Whole
+    reader_class = Lines if lines else Whole
     try:
-        return kind(source or socket.gethostname(), syntax, application_id=application, event_type=event_type)
+        return reader_class(
+            source or socket.gethostname(), syntax, application_id=application, event_type=event_type
+        )
     except ItemError as error:
         raise click.UsageError(str(error)) from error
 
 
-class _Bodies:
-    """Makes items of bodies, which all get the same headers but for the id and the time.
+class _BodyReader:
+    """Base class of readers that wrap raw bodies in events, which differ only in their ID and timestamp.
 
-    As an `ItemReader`, it takes bytes as they come, and raises ItemError where they make no item.
+    Like `ItemReader`, a reader is fed bytes as they arrive, and raises `ItemError` if they make no valid event.
     """
 
     def __init__(
         self, source_id: str, syntax: str, *, application_id: str | None = None, event_type: str | None = None
     ) -> None:
-        """Raises ItemError: there can be no item with these."""
-        self._item = partial(
+        """Raise `ItemError` if the given header values are invalid."""
+        self._create_event = partial(
             new_item, source_id, syntax, application_id=application_id, event_type=event_type
         )
-        self._item(b"")
+        self._create_event(b"")
         self._rest = bytearray()
 
-    def _keep(self, data: bytes) -> None:
+    def _append_to_buffer(self, data: bytes) -> None:
         self._rest += data
         if len(self._rest) > PUBLISHED.body_bytes:
             raise ItemError(f"longer than {PUBLISHED.body_bytes} bytes", "body")
 
 
-class Whole(_Bodies):
-    """All is one body."""
+class Whole(_BodyReader):
+    """A reader that turns its entire input into the body of one event."""
 
     def feed(self, data: bytes) -> list[Item]:
-        """The items that end in these bytes."""
-        self._keep(data)
+        """Buffer `data`. No event is complete before the input ends."""
+        self._append_to_buffer(data)
         return []
 
     def finish(self) -> list[Item]:
-        """Those that end with the last byte."""
-        return [self._item(bytes(self._rest))]
+        """Return the event, at the end of the input."""
+        return [self._create_event(bytes(self._rest))]
 
 
-class Lines(_Bodies):
-    """Each line that is not empty is a body, without its end (LF or CRLF)."""
+class Lines(_BodyReader):
+    """A reader that turns each non-empty line, without its LF or CRLF, into the body of an event."""
 
     def feed(self, data: bytes) -> list[Item]:
-        """The items that end in these bytes."""
-        whole, newline, rest = data.rpartition(b"\n")
+        """Return the events for the lines that `data` completes."""
+        complete_lines, newline, partial_line = data.rpartition(b"\n")
         if not newline:
-            self._keep(data)
+            self._append_to_buffer(data)
             return []
-        lines = bytes(self._rest + whole).split(b"\n")
+        lines = bytes(self._rest + complete_lines).split(b"\n")
         self._rest.clear()
-        self._keep(rest)
+        self._append_to_buffer(partial_line)
         return self._items(lines)
 
     def finish(self) -> list[Item]:
-        """Those that end with the last byte."""
+        """Return the event for an unterminated last line, if there is one."""
         return self._items([bytes(self._rest)])
 
     def _items(self, lines: list[bytes]) -> list[Item]:
-        return [self._item(body) for line in lines if (body := line.removesuffix(b"\r"))]
+        return [self._create_event(body) for line in lines if (body := line.removesuffix(b"\r"))]
