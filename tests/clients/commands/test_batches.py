@@ -28,15 +28,13 @@ def labels(batch):
 
 @given(quads, st.integers(1, 400))
 def test_no_blank_node_is_in_two_batches(quads, size):
-    """So it stays one node."""
     seen = Counter(label for batch in batches(quads, size=size) for label in labels(batch))
 
     assert all(times == 1 for times in seen.values())
 
 
 @given(quads, st.integers(1, 400))
-def test_each_quad_is_in_one_batch(quads, size):
-    """None is lost, and none is sent twice."""
+def test_each_quad_is_in_exactly_one_batch(quads, size):
     sent = Counter(line for batch in batches(quads, size=size) for line in lines(batch))
     graph = {NamedNode("g:1"): "g:1", NamedNode("g:2"): "g:2", DefaultGraph(): None}
 
@@ -44,8 +42,7 @@ def test_each_quad_is_in_one_batch(quads, size):
 
 
 @given(quads)
-def test_an_update_inserts_what_the_batch_holds(quads):
-    """In one request, whatever graphs it spans."""
+def test_insert_data_of_a_batch_inserts_all_its_quads(quads):
     expected, loaded = Store(), Store()
     expected.extend(quads)
 
@@ -60,16 +57,14 @@ def test_an_update_inserts_what_the_batch_holds(quads):
     )
 
 
-def test_batches_are_of_bounded_size():
-    """Where no blank nodes hold them together."""
+def test_batches_without_blank_nodes_have_bounded_size():
     found = list(batches([Quad(P, P, Literal(number)) for number in range(1000)], size=1000))
 
     assert len(found) > 50
     assert all(1000 <= batch.size < 1200 for batch in found[:-1])
 
 
-def test_a_chain_of_blank_nodes_is_one_batch():
-    """However long, and in whatever order it comes."""
+def test_chain_of_blank_nodes_stays_in_one_batch():
     chain = [Quad(BlankNode(f"c{n}"), P, BlankNode(f"c{n + 1}")) for n in range(20_000)]
 
     found = list(batches([*chain[::2], *chain[1::2]], size=1000))
@@ -77,15 +72,13 @@ def test_a_chain_of_blank_nodes_is_one_batch():
     assert [batch.count for batch in found] == [20_000]
 
 
-def test_small_components_share_a_batch():
-    """Not a request for each."""
+def test_small_blank_node_components_share_a_batch():
     pairs = [Quad(BlankNode(f"c{n}"), P, Literal(n)) for n in range(100)]
 
     assert [batch.count for batch in batches(pairs)] == [100]
 
 
-def test_triples_of_no_graph_go_where_they_are_told():
-    """Those of a graph stay in it."""
+def test_target_graph_applies_only_to_default_graph_triples():
     quads = parse(b"<a:s> <a:p> <a:o> .\n<a:s> <a:p> <a:o> <g:1> .", RdfFormat.N_QUADS)
 
     (batch,) = batches(quads, "g:2")
@@ -94,7 +87,6 @@ def test_triples_of_no_graph_go_where_they_are_told():
     assert batch.triples("g:2") == b"<a:s> <a:p> <a:o> .\n"
 
 
-def test_a_graph_that_no_request_can_name_is_refused():
-    """A blank node means nothing to the broker."""
+def test_graph_named_by_blank_node_is_refused():
     with pytest.raises(Unaddressable, match="_:g"):
         list(batches([Quad(P, P, P, BlankNode("g"))]))

@@ -8,22 +8,19 @@ from triplewire.clients.commands.common import Access, sparql_text
 from triplewire.clients.protocol.addresses import Addresses
 
 
-def test_a_text_comes_from_the_argument_or_from_a_file():
-    """One of the two."""
+def test_sparql_is_read_from_argument_or_file():
     assert sparql_text("ASK {}", None) == "ASK {}"
     assert sparql_text(None, io.BytesIO(b"ASK {}")) == "ASK {}"
 
 
-def test_two_texts_or_none_are_wrong_usage():
-    """Nobody could know which is meant."""
+def test_both_or_neither_sparql_source_is_a_usage_error():
     with pytest.raises(click.UsageError):
         sparql_text(None, None)
     with pytest.raises(click.UsageError):
         sparql_text("ASK {}", io.BytesIO(b"ASK {}"))
 
 
-def test_a_token_counts_more_than_an_identity():
-    """It is there already."""
+def test_token_takes_precedence_over_identity():
     at = Addresses.of("http://localhost:8000")
 
     assert Access("Ann", "token").authorization(at)() == "token"
@@ -32,8 +29,7 @@ def test_a_token_counts_more_than_an_identity():
     assert (found.identity, found.at) == ("Ann", "http://localhost:8000/oauth/token")
 
 
-def test_certificates_are_believed_as_the_options_say():
-    """Over what a profile wishes."""
+def test_tls_options_override_client_settings():
     assert Access().settings() == ClientSettings()
     assert Access(ca_file="ca.pem").settings().ca_file == "ca.pem"
     assert not Access(insecure=True).settings().verify
@@ -41,14 +37,12 @@ def test_certificates_are_believed_as_the_options_say():
     assert Access(ca_file="ca.pem").settings(ClientSettings(urgency=6)).urgency == 6
 
 
-def test_a_token_is_in_no_repr():
-    """Tracebacks may show it."""
+def test_token_is_hidden_in_repr():
     assert "t0ken" not in repr(Access("Ann", "t0ken"))
 
 
 @pytest.mark.parametrize("command", ["query", "update"])
-def test_the_options_of_access_are_taken(fake, command, tmp_path, monkeypatch):
-    """By argument, file and environment."""
+def test_token_is_read_from_option_file_or_environment(fake, command, tmp_path, monkeypatch):
     file = tmp_path / "token"
     file.write_text("two\nmore\n")
     text = {"query": "ASK {}", "update": "INSERT DATA {}"}[command]
@@ -72,12 +66,10 @@ def test_the_options_of_access_are_taken(fake, command, tmp_path, monkeypatch):
         ["--token-file", "/nowhere"],
     ],
 )
-def test_wrong_options_of_access_are_wrong_usage(arguments, capsys):
-    """And no token is repeated."""
+def test_invalid_token_or_ca_option_is_a_usage_error(arguments, capsys):
     assert cli.run(["query", *arguments, "ASK {}"]) == 2
     assert "a\nb" not in capsys.readouterr().err
 
 
-def test_who_logs_in_must_be_said():
-    """By the option or the environment."""
+def test_login_without_identity_is_a_usage_error():
     assert cli.run(["login"]) == 2

@@ -19,15 +19,13 @@ from triplewire.clients import cli
         ("SELECT (RAND() AS ?t) { ?s ?p ?o }", ["affected by every change"]),
     ],
 )
-def test_it_says_what_touches_a_query(capsys, query, lines):
-    """One line in words, then one for each pattern."""
+def test_explain_lists_the_patterns_that_affect_a_query(capsys, query, lines):
     assert cli.run(["explain", query]) == 0
     said = capsys.readouterr().out.splitlines()
     assert said[0].startswith(("incremental: ", "re-evaluated: "))
     assert set(lines) <= set(said[1:])
 
 
-def test_why_a_query_is_evaluated_fully(capsys):
-    """In words."""
+def test_explain_gives_the_reason_for_full_evaluation(capsys):
     assert cli.run(["explain", "SELECT * { ?s <urn:p> ?o } LIMIT 1"]) == 0
     assert capsys.readouterr().out.startswith("re-evaluated: LIMIT")

@@ -1,4 +1,4 @@
-"""The help: sections, an example for each command, and nothing imported that it does not need."""
+"""The help texts of the commands."""
 
 from __future__ import annotations
 
@@ -23,8 +23,7 @@ def commands(group, words=()):
 ALL = dict(commands(cli.cli))
 
 
-def test_the_list_has_sections_and_whole_sentences(capsys):
-    """Nothing is cut, and no line is longer than a terminal."""
+def test_main_help_has_sections_and_no_truncated_lines(capsys):
     assert cli.run(["--help"]) == 0
     lines = capsys.readouterr().out.splitlines()
     assert {f"{section}:" for section in cli.SECTIONS} <= set(lines)
@@ -40,8 +39,7 @@ def test_the_list_has_sections_and_whole_sentences(capsys):
         if words[0] not in cli.OLDER and not isinstance(command, click.Group)
     ],
 )
-def test_each_command_has_an_example_that_is_right(words, capsys):
-    """It calls that command, with options that there are."""
+def test_each_command_has_a_valid_example(words, capsys):
     assert cli.run([*words, "--help"]) == 0
     _, heading, examples = capsys.readouterr().out.rpartition("  Example")
     lines = examples.splitlines()[1:]
@@ -54,22 +52,19 @@ def test_each_command_has_an_example_that_is_right(words, capsys):
 @pytest.mark.parametrize(
     "words", [words for words, command in ALL.items() if isinstance(command, click.Group)]
 )
-def test_no_description_is_cut(words, capsys):
-    """In the lists of groups as well."""
+def test_group_help_has_no_truncated_description(words, capsys):
     assert cli.run([*words, "--help"]) == 0
     _, _, below = capsys.readouterr().out.partition("\nCommands:\n")
     assert below
     assert "..." not in below
 
 
-def test_the_nearest_command_is_named(capsys):
-    """As people mistype."""
+def test_mistyped_command_gets_a_suggestion(capsys):
     assert cli.run(["subscrbe"]) == 2
     assert "Did you mean 'subscribe'?" in capsys.readouterr().err
 
 
 def test_help_and_version_import_no_command():
-    """So they answer at once."""
     code = (
         "import sys; from triplewire.clients import cli; cli.run(['--help']); cli.run(['--version'])\n"
         "print([name for name in ('httpx', 'pyoxigraph', 'rich', 'asyncio', 'yaml') if name in sys.modules])"

@@ -1,14 +1,12 @@
 from triplewire.clients import cli
 
 
-def test_a_good_profile_ends_with_0(profile, capsys):
-    """And says so."""
+def test_valid_profile_exits_with_0(profile, capsys):
     assert cli.run(["jsap", "check", str(profile)]) == 0
     assert capsys.readouterr().out == f"{profile}: no problems\n"
 
 
-def test_a_bad_profile_ends_with_1_and_its_problems(profile, capsys):
-    """One a line, with the file."""
+def test_invalid_profile_exits_with_1_and_lists_problems(profile, capsys):
     profile.write_text(profile.read_text().replace("SELECT ?value", "SELEKT ?value"))
 
     assert cli.run(["jsap", "check", str(profile)]) == 1
@@ -16,8 +14,7 @@ def test_a_bad_profile_ends_with_1_and_its_problems(profile, capsys):
     assert line.startswith(f"{profile}: error: queries.VALUES")
 
 
-def test_a_warning_alone_ends_with_0(profile, capsys):
-    """It may be meant."""
+def test_profile_with_only_warnings_exits_with_0(profile, capsys):
     profile.write_text(profile.read_text().replace('"host"', '"hosst": 1, "host"'))
 
     assert cli.run(["jsap", "check", str(profile)]) == 0

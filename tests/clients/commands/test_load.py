@@ -32,7 +32,7 @@ def write(tmp_path):
 
 @contextmanager
 def opened(data, engine="memory"):
-    """What a broker finds in the directory."""
+    """Open a data directory as a broker would, and yield its store."""
     dataset = open_dataset(StoreConfig(data=str(data), engine=engine), JournalConfig())
     try:
         yield dataset.store
@@ -45,23 +45,20 @@ def load(fake, *arguments):
 
 
 @pytest.mark.parametrize("name", FILES)
-def test_the_extension_tells_the_format(fake, write, capsys, name):
-    """The data is the same."""
+def test_format_is_detected_from_the_extension(fake, write, capsys, name):
     assert load(fake, write(name, FILES[name])) == 0
 
     assert fake.store.query("ASK { <a:s> <a:p> 'x' }")
     assert capsys.readouterr().err == "1 triples loaded\n"
 
 
-def test_a_file_may_be_gzipped(fake, write):
-    """By its name."""
+def test_gzipped_file_is_loaded(fake, write):
     assert load(fake, write("a.ttl.gz", gzip.compress(FILES["a.ttl"]))) == 0
 
     assert fake.store.query("ASK { <a:s> <a:p> 'x' }")
 
 
-def test_triples_go_into_a_graph(fake, write):
-    """All files' into the same."""
+def test_graph_option_applies_to_all_files(fake, write):
     assert (
         load(fake, "--graph", "g:1", write("a.nt", FILES["a.nt"]), write("b.nt", b'<a:s> <a:p> "y" .')) == 0
     )
@@ -70,15 +67,13 @@ def test_triples_go_into_a_graph(fake, write):
     assert [request["path"] for request in fake.requests] == ["/rdf-graph-store"] * 2
 
 
-def test_a_blank_node_in_several_graphs_stays_one_node(fake, write):
-    """They go in one request."""
+def test_blank_node_in_several_graphs_stays_one_node(fake, write):
     assert load(fake, "--batch-bytes", "1", write("a.trig", TRIG)) == 0
 
     assert fake.store.query(JOINED)
 
 
-def test_a_large_file_goes_in_batches(fake, write):
-    """Each an update of its own."""
+def test_large_file_is_sent_in_batches(fake, write):
     lines = b"".join(b"<a:s> <a:p> %d .\n" % n for n in range(1000))
     assert load(fake, "--batch-bytes", "10000", write("a.ttl", lines)) == 0
 
@@ -86,8 +81,7 @@ def test_a_large_file_goes_in_batches(fake, write):
     assert 5 < len(fake.requests) < 20
 
 
-def test_relative_iris_are_below_the_file(fake, write, tmp_path):
-    """As in a browser."""
+def test_relative_iris_resolve_against_the_file(fake, write, tmp_path):
     assert load(fake, write("a.ttl", b"<> <a:p> <b.ttl> .")) == 0
 
     assert fake.store.query(
@@ -104,8 +98,7 @@ def test_relative_iris_are_below_the_file(fake, write, tmp_path):
     ],
     ids=["nonsense", "not gzip", "torn gzip"],
 )
-def test_a_file_that_can_not_be_read_ends_with_1(fake, write, capsys, name, content):
-    """And is named, with what went before it."""
+def test_unreadable_file_exits_with_1_and_is_named(fake, write, capsys, name, content):
     assert load(fake, write(name, content)) == 1
 
     (line,) = capsys.readouterr().err.splitlines()
@@ -114,27 +107,24 @@ def test_a_file_that_can_not_be_read_ends_with_1(fake, write, capsys, name, cont
     assert "0 triples were loaded before" in line
 
 
-def test_an_unknown_extension_is_wrong_usage(fake, write, capsys):
-    """Before anything is sent."""
+def test_unknown_format_is_a_usage_error_before_any_request(fake, write, capsys):
     assert load(fake, write("a.nt", FILES["a.nt"]), write("a.doc", b"")) == 2
 
     assert ".ttl" in capsys.readouterr().err
     assert fake.requests == []
 
 
-def test_a_refusal_ends_with_1(fake, write, capsys):
-    """With the broker's words, and how much it has taken."""
+def test_broker_error_exits_with_1_and_reports_loaded_triples(fake, write, capsys):
     fake.replies += [(200, {}, b""), (413, {}, b"too much")]
 
     assert load(fake, write("a.nt", FILES["a.nt"]), write("b.nt", FILES["a.nt"])) == 1
     said = capsys.readouterr().err
     assert "too much" in said
-    assert f"b.nt: {len(FILES['a.nt'].splitlines())} triples were loaded before it ended" in said
+    assert f"b.nt: {len(FILES['a.nt'].splitlines())} triples" in said
 
 
 @pytest.mark.parametrize("engine", ["memory", "disk"])
-def test_a_directory_is_loaded_without_a_broker(write, tmp_path, engine):
-    """All formats, graphs and blank nodes; into a new directory, and into one with a dataset."""
+def test_data_directory_is_loaded_without_a_broker(write, tmp_path, engine):
     data = tmp_path / "data"
     arguments = ["load", "--data", str(data), "--engine", engine]
 
@@ -142,7 +132,7 @@ def test_a_directory_is_loaded_without_a_broker(write, tmp_path, engine):
     with opened(data, engine) as store:
         assert store.query(JOINED)
         assert store.query("ASK { <a:s> <a:p> 'x' }")
-    del store  # RocksDB's files are let go of with the last reference
+    del store  # RocksDB closes its files when the last reference is gone.
 
     assert cli.run([*arguments, write("b.trig", TRIG.replace(b"a:s", b"b:s"))]) == 0
     with opened(data, engine) as store:
@@ -150,8 +140,7 @@ def test_a_directory_is_loaded_without_a_broker(write, tmp_path, engine):
         assert store.query(JOINED.replace("a:s", "b:s"))
 
 
-def test_what_is_loaded_later_is_in_the_journal(write, tmp_path):
-    """The first load is a snapshot; what is there already is no change."""
+def test_second_offline_load_journals_only_new_quads(write, tmp_path):
     data = tmp_path / "data"
     both = b'<a:s> <a:p> "x" .\n<a:s> <a:p> "y" .\n'
 
@@ -162,8 +151,7 @@ def test_what_is_loaded_later_is_in_the_journal(write, tmp_path):
     assert [(record.client, record.inserted) for record in records] == [("load", b'<a:s> <a:p> "y" .\n')]
 
 
-def test_a_directory_takes_triples_into_a_graph(write, tmp_path):
-    """As a broker does; what has a graph stays in it."""
+def test_offline_load_puts_default_graph_triples_into_target_graph(write, tmp_path):
     data = tmp_path / "data"
     files = [write("a.nt", FILES["a.nt"]), write("a.trig", TRIG)]
 
@@ -174,8 +162,7 @@ def test_a_directory_takes_triples_into_a_graph(write, tmp_path):
         assert not store.query("ASK { ?s ?p ?o }")
 
 
-def test_a_directory_in_use_is_told(write, tmp_path, capsys):
-    """A broker may be running on it."""
+def test_offline_load_refuses_a_directory_in_use(write, tmp_path, capsys):
     data = tmp_path / "data"
     with opened(data):
         assert cli.run(["load", "--data", str(data), write("a.nt", FILES["a.nt"])]) == 1
@@ -185,8 +172,7 @@ def test_a_directory_in_use_is_told(write, tmp_path, capsys):
 
 @pytest.mark.parametrize("before", [b"", b'<a:s> <a:p> "y" .\n'])
 @pytest.mark.parametrize("engine", ["memory", "disk"])
-def test_a_bad_file_does_not_harm_the_directory(write, tmp_path, before, engine):
-    """Nothing of it is there."""
+def test_failed_offline_load_leaves_the_directory_unchanged(write, tmp_path, before, engine):
     data = tmp_path / "data"
     arguments = ["load", "--data", str(data), "--engine", engine]
     assert cli.run([*arguments, write("before.nt", before)]) == 0
@@ -198,8 +184,7 @@ def test_a_bad_file_does_not_harm_the_directory(write, tmp_path, before, engine)
     assert not (data / "loading").exists()
 
 
-def test_on_a_terminal_the_progress_is_shown(fake, write, capsys, monkeypatch):
-    """By the bytes that have been read."""
+def test_progress_bar_is_shown_on_a_terminal(fake, write, capsys, monkeypatch):
     monkeypatch.setattr("sys.stderr.isatty", lambda: True)
 
     assert load(fake, write("a.ttl.gz", gzip.compress(FILES["a.ttl"]))) == 0

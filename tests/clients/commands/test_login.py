@@ -1,4 +1,4 @@
-"""The commands with scripted answers; `test_secure_with_broker.py` has them with a real broker."""
+"""The login commands with scripted responses. `test_secure_with_broker.py` tests them with a real broker."""
 
 import json
 import re
@@ -21,8 +21,7 @@ def run(fake):
     return lambda command, *more: cli.run([command, "--url", fake.http, "--identity", "Ann", *more])
 
 
-def test_an_identity_is_registered_and_remembered(fake, run, capsys):
-    """Its secret is not shown."""
+def test_register_stores_the_secret_without_printing_it(fake, run, capsys):
     answer(fake, 201, MADE)
 
     assert run("register") == 0
@@ -34,23 +33,21 @@ def test_an_identity_is_registered_and_remembered(fake, run, capsys):
     assert "s3cret" not in said.out + said.err
 
 
-def test_a_login_says_until_when_and_shows_the_token_only_when_asked(fake, run, capsys):
-    """It is kept for the next command."""
+def test_login_prints_expiry_and_shows_token_only_on_request(fake, run, capsys):
     answer(fake, 201, MADE)
     answer(fake, 201, TOKEN)
 
     assert run("login") == 0
     said = capsys.readouterr()
     assert said.out == ""
-    assert re.search(r"Ann has a token at .*, good until \d{4}-\d\d-\d\d .* \(3600 s\)", said.err)
+    assert re.search(r"Ann has a token at .*, valid until \d{4}-\d\d-\d\d .* \(3600 s\)", said.err)
     assert "t0ken" not in said.err
     assert run("login", "--show") == 0
     assert capsys.readouterr().out == "t0ken\n"
     assert len(fake.requests) == 2
 
 
-def test_a_script_has_its_token_alone_on_a_line(fake, run, capsys):
-    """`token register` and `token get`."""
+def test_token_get_prints_only_the_token(fake, run, capsys):
     answer(fake, 201, MADE)
     answer(fake, 201, TOKEN)
     arguments = ["--url", fake.http, "--identity", "Ann"]
@@ -60,8 +57,7 @@ def test_a_script_has_its_token_alone_on_a_line(fake, run, capsys):
     assert capsys.readouterr().out == "t0ken\n"
 
 
-def test_a_token_without_an_end_says_so(fake, run, capsys):
-    """Until it is revoked."""
+def test_login_reports_a_token_without_expiry(fake, run, capsys):
     answer(fake, 201, MADE)
     answer(fake, 200, {"access_token": "t0ken"})
 
@@ -69,8 +65,7 @@ def test_a_token_without_an_end_says_so(fake, run, capsys):
     assert "until it is revoked" in capsys.readouterr().err
 
 
-def test_a_logout_revokes_and_forgets_the_token(fake, run, capsys):
-    """The secret is forgotten only when asked."""
+def test_logout_revokes_the_token_and_forget_deletes_the_secret(fake, run, capsys):
     answer(fake, 201, MADE)
     answer(fake, 201, TOKEN)
     run("login")
@@ -85,16 +80,14 @@ def test_a_logout_revokes_and_forgets_the_token(fake, run, capsys):
     assert CredentialsFile().identities(f"{fake.http}/oauth/token") == []
 
 
-def test_a_refused_registration_ends_with_1(fake, run, capsys):
-    """With the broker's words."""
+def test_refused_registration_exits_with_1(fake, run, capsys):
     answer(fake, 401, {"error": "not_authorized_identity", "error_description": "not listed"})
 
     assert run("register") == 1
     assert "not listed" in capsys.readouterr().err
 
 
-def test_credentials_that_others_can_read_end_with_1(fake, run, capsys):
-    """And what to do."""
+def test_world_readable_credentials_file_is_refused(fake, run, capsys):
     answer(fake, 201, MADE)
     run("register")
     CredentialsFile().path.chmod(0o644)

@@ -1,4 +1,4 @@
-"""The command's options; what it serves is tried in tests/clients/mcp."""
+"""The options of `triplewire mcp`. The server itself is tested in tests/clients/mcp."""
 
 from __future__ import annotations
 
@@ -22,14 +22,12 @@ from triplewire.clients.cli import run
         (["--token", "a", "--token-file", __file__], "exclude each other"),
     ],
 )
-def test_wrong_options_are_usage_errors(arguments, expected, capsys):
-    """They end with 2 and say what is wrong."""
+def test_invalid_options_are_usage_errors(arguments, expected, capsys):
     assert run(["mcp", *arguments]) == 2
     assert expected in capsys.readouterr().err
 
 
-def test_a_profile_with_too_many_tools_is_refused(tmp_path, capsys):
-    """It says how to allow them."""
+def test_profile_with_too_many_tools_is_refused(tmp_path, capsys):
     file = tmp_path / "many.jsap"
     queries = {f"q{number}": {"sparql": "ASK {}"} for number in range(100)}
     protocol = {
@@ -42,8 +40,7 @@ def test_a_profile_with_too_many_tools_is_refused(tmp_path, capsys):
     assert "makes 208 tools, more than 128: --set tools=N" in capsys.readouterr().err
 
 
-def test_without_the_extra_it_says_what_to_install():
-    """And that is all that is said; the other commands need none of it."""
+def test_missing_extra_prints_the_install_command():
     program = (
         "import sys; sys.modules['mcp'] = None\n"
         "from triplewire.clients.cli import run\n"
@@ -59,8 +56,7 @@ def test_without_the_extra_it_says_what_to_install():
     )
 
 
-def test_a_port_that_is_taken_is_said(capsys):
-    """By the system's words."""
+def test_port_in_use_exits_with_1(capsys):
     import socket
 
     with socket.create_server(("127.0.0.1", 0)) as taken:

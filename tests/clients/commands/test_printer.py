@@ -20,14 +20,14 @@ def notification(sequence, added=(), removed=(), variables=("x", "y")):
     return Notification("spuid:1", None, sequence, BindingsDelta(variables, Counter(added), Counter(removed)))
 
 
-def tell(printer, *events):
+def deliver(printer, *events):
     for event in events:
         for function, argument in printer.told(event):
             function(argument)
 
 
 class Out(io.StringIO):
-    """Counts how often it is flushed."""
+    """A text buffer that counts its flushes."""
 
     flushed = 0
 
@@ -40,9 +40,8 @@ def out():
     return Out()
 
 
-def test_rows_are_lines_with_a_sign(out):
-    """Tab-separated, under the variables; what leaves comes before what comes."""
-    tell(
+def test_rows_are_printed_with_sign_and_removals_first(out):
+    deliver(
         Printer(out),
         FirstResults(LIVE, notification(0, [(A, None)])),
         Changed(LIVE, notification(1, [(A, ONE), (A, ONE)], [(A, None)])),
@@ -58,21 +57,19 @@ def test_rows_are_lines_with_a_sign(out):
 
 
 def test_each_notification_is_flushed(out):
-    """Whoever reads the pipe reads it now."""
     printer = Printer(out)
-    tell(printer, FirstResults(LIVE, notification(0, [(A, ONE)])))
+    deliver(printer, FirstResults(LIVE, notification(0, [(A, ONE)])))
     before = out.flushed
 
-    tell(printer, Changed(LIVE, notification(1, [(A, A)])))
+    deliver(printer, Changed(LIVE, notification(1, [(A, A)])))
 
     assert out.flushed > before > 0
 
 
-def test_on_a_terminal_it_is_colored_and_short(out):
-    """With the query's prefixes."""
+def test_rows_are_colored_and_prefixed_on_a_terminal(out):
     printer = Printer(out, Prefixes({"ex": "http://example.org/"}))
 
-    tell(
+    deliver(
         printer,
         FirstResults(LIVE, notification(0, [(A, Literal(1))])),
         Changed(LIVE, notification(1, [], [(A, A)])),
@@ -82,9 +79,8 @@ def test_on_a_terminal_it_is_colored_and_short(out):
     assert "\x1b[31m-\tex:a\tex:a\x1b[0m\n" in out.getvalue()
 
 
-def test_as_json_it_is_the_protocols_own(out):
-    """One notification a line."""
-    tell(
+def test_json_mode_prints_one_protocol_message_per_line(out):
+    deliver(
         Printer(out, as_json=True),
         FirstResults(LIVE, notification(0)),
         Changed(LIVE, notification(1, [(A, ONE)])),
@@ -95,9 +91,9 @@ def test_as_json_it_is_the_protocols_own(out):
     assert len(changed["addedResults"]["results"]["bindings"]) == 1
 
 
-def test_variables_that_become_known_late_are_printed_then(out):
-    """An older broker may leave them out of an empty answer."""
-    tell(
+def test_header_is_reprinted_when_variables_become_known(out):
+    """An older broker may omit the variables from empty results."""
+    deliver(
         Printer(out),
         FirstResults(LIVE, notification(0, variables=())),
         Changed(LIVE, notification(1, [(A, ONE)])),
@@ -106,47 +102,42 @@ def test_variables_that_become_known_late_are_printed_then(out):
     assert out.getvalue().startswith("#\n#\t?x\t?y\n+")
 
 
-async def test_it_stops_after_as_many_notifications_as_were_wanted(out):
-    """First results are none of them."""
+async def test_printer_stops_after_count_notifications(out):
     printer = Printer(out, count=1)
-    tell(printer, FirstResults(LIVE, notification(0)))
+    deliver(printer, FirstResults(LIVE, notification(0)))
     before = printer.stopped.is_set()
-    tell(printer, Changed(LIVE, notification(1, [(A, A)])), Changed(LIVE, notification(2, [(A, ONE)])))
+    deliver(printer, Changed(LIVE, notification(1, [(A, A)])), Changed(LIVE, notification(2, [(A, ONE)])))
 
     assert (before, printer.stopped.is_set(), printer.error) == (False, True, None)
     assert out.getvalue().count("+") == 1
 
 
-async def test_it_stops_after_first_results_where_no_more_is_wanted(out):
-    """With a count of nothing."""
+async def test_count_0_stops_after_initial_results(out):
     printer = Printer(out, count=0)
 
-    tell(printer, FirstResults(LIVE, notification(0, [(A, A)])))
+    deliver(printer, FirstResults(LIVE, notification(0, [(A, A)])))
 
     assert printer.stopped.is_set()
 
 
-async def test_it_stops_when_the_live_query_fails(out):
-    """And says why."""
+async def test_printer_stops_with_the_error_of_a_failed_subscription(out):
     printer, error = Printer(out), ConnectionLost("gone")
 
-    tell(printer, Failed(LIVE, error))
+    deliver(printer, Failed(LIVE, error))
 
     assert printer.stopped.is_set()
     assert printer.error is error
 
 
-async def test_it_goes_on_when_the_live_query_is_unsubscribed(out):
-    """Whoever did that knows it."""
+async def test_unsubscribe_does_not_stop_the_printer(out):
     printer = Printer(out)
 
-    tell(printer, Ended(LIVE, "spuid:1"))
+    deliver(printer, Ended(LIVE, "spuid:1"))
 
     assert not printer.stopped.is_set()
 
 
-async def test_it_stops_when_nobody_reads(out):
-    """The pipe is closed."""
+async def test_printer_stops_on_broken_pipe(out):
 
     class Closed(io.StringIO):
         def write(self, _):
@@ -154,6 +145,6 @@ async def test_it_stops_when_nobody_reads(out):
 
     printer = Printer(Closed())
 
-    tell(printer, FirstResults(LIVE, notification(0)))
+    deliver(printer, FirstResults(LIVE, notification(0)))
 
     assert isinstance(printer.error, BrokenPipeError)

@@ -22,8 +22,7 @@ def query(fake, *arguments):
     return cli.run(["query", "--url", fake.http, *arguments])
 
 
-def test_into_a_pipe_rows_are_tsv(data, capsysbinary):
-    """As the broker writes it."""
+def test_piped_select_prints_tsv(data, capsysbinary):
     assert query(data, SELECT) == 0
 
     out = capsysbinary.readouterr().out
@@ -31,23 +30,20 @@ def test_into_a_pipe_rows_are_tsv(data, capsysbinary):
     assert data.requests[0]["headers"]["Accept"].startswith("text/tab-separated-values")
 
 
-def test_into_a_pipe_triples_are_n_triples(data, capsysbinary):
-    """CONSTRUCT and DESCRIBE."""
+def test_piped_construct_prints_n_triples(data, capsysbinary):
     assert query(data, "CONSTRUCT WHERE { ?s ?p 1 }") == 0
 
     out = capsysbinary.readouterr().out
     assert out.startswith(b"<http://example.org/a> <http://example.org/value>")
 
 
-def test_into_a_pipe_truth_is_a_line(data, capsysbinary):
-    """Whether the format ends it with one or not."""
+def test_piped_ask_prints_one_line(data, capsysbinary):
     assert query(data, "ASK {}") == 0
 
     assert capsysbinary.readouterr().out == b"true\n"
 
 
-def test_on_a_terminal_rows_are_a_table(data, terminal, capsys):
-    """With the query's prefixes; what looks like markup is text."""
+def test_select_prints_a_table_on_a_terminal(data, terminal, capsys):
     assert query(data, SELECT) == 0
 
     out = capsys.readouterr().out
@@ -56,8 +52,7 @@ def test_on_a_terminal_rows_are_a_table(data, terminal, capsys):
     assert "2 rows" in out
 
 
-def test_on_a_terminal_triples_are_a_table(data, terminal, capsys):
-    """Of three columns."""
+def test_construct_prints_a_table_on_a_terminal(data, terminal, capsys):
     assert query(data, "CONSTRUCT WHERE { ?s ?p 1 }") == 0
 
     out = capsys.readouterr().out
@@ -66,23 +61,20 @@ def test_on_a_terminal_triples_are_a_table(data, terminal, capsys):
 
 
 @pytest.mark.parametrize(("text", "answer"), [("ASK {}", "true\n"), ("ASK { <a:x> ?p ?o }", "false\n")])
-def test_on_a_terminal_truth_is_a_word(data, terminal, capsys, text, answer):
-    """Nothing else."""
+def test_ask_prints_true_or_false_on_a_terminal(data, terminal, capsys, text, answer):
     assert query(data, text) == 0
 
     assert capsys.readouterr().out == answer
 
 
-def test_a_format_that_is_asked_for_is_the_brokers_bytes(data, terminal, capsysbinary):
-    """On a terminal too."""
+def test_format_option_prints_the_response_unchanged(data, terminal, capsysbinary):
     assert query(data, "--format", "json", SELECT) == 0
 
     assert b'"bindings":[{' in capsysbinary.readouterr().out
     assert data.requests[0]["headers"]["Accept"] == "application/sparql-results+json"
 
 
-def test_the_dataset_can_be_given(data, capsys):
-    """More than one graph of each kind."""
+def test_graph_options_are_sent_as_dataset_parameters(data, capsys):
     query(
         data,
         "--default-graph",
@@ -100,8 +92,7 @@ def test_the_dataset_can_be_given(data, capsys):
     }
 
 
-def test_the_query_can_be_in_a_file(data, tmp_path, capsys):
-    """UTF-8."""
+def test_query_is_read_from_a_utf_8_file(data, tmp_path, capsys):
     file = tmp_path / "q.rq"
     file.write_text("ASK { FILTER('თბილისი' = 'თბილისი') }", encoding="utf-8")
 

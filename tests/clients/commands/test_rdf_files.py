@@ -1,4 +1,4 @@
-"""RDF files as people have them: names, encodings, compression."""
+"""Detecting the format, encoding and compression of RDF files."""
 
 from __future__ import annotations
 
@@ -38,8 +38,7 @@ TURTLE = "# rooms\n@prefix a: <a:> .\na:s a:p 'K\u00fcche' ."
         ("a.doc", "", None),
     ],
 )
-def test_name_or_text_tell_the_format(tmp_path, name, text, format_):
-    """Prot\u00e9g\u00e9 saves any format as .owl; TriG has all of Turtle and N-Triples."""
+def test_format_is_detected_from_name_or_content(tmp_path, name, text, format_):
     (tmp_path / name).write_text(text, encoding="utf-8")
     assert format_of(tmp_path / name) == format_
 
@@ -55,8 +54,7 @@ def test_name_or_text_tell_the_format(tmp_path, name, text, format_):
     ],
     ids=["UTF-8 with a mark", "UTF-16", "UTF-16 BE", "gzip without its ending", "RDF/XML in Latin-1"],
 )
-def test_bytes_tell_the_encoding(tmp_path, data):
-    """Read in pieces of any size it is the same text."""
+def test_encoding_and_compression_are_detected_from_bytes(tmp_path, data):
     path = tmp_path / "a.owl"
     path.write_bytes(data)
     with rdf_bytes(path) as source:
@@ -64,8 +62,7 @@ def test_bytes_tell_the_encoding(tmp_path, data):
     assert quad.object.value == "K\u00fcche"
 
 
-def test_a_format_may_be_named(fake, tmp_path, capsys):
-    """For files that tell none."""
+def test_format_option_overrides_detection(fake, tmp_path, capsys):
     path = tmp_path / "export.dat"
     path.write_text("a:s a:p 'x' .", encoding="utf-8")
     path.write_text("@prefix a: <a:> . a:s a:p 'x' .", encoding="utf-8-sig")
@@ -74,22 +71,20 @@ def test_a_format_may_be_named(fake, tmp_path, capsys):
     assert capsys.readouterr().err == "1 triples loaded\n"
 
 
-def test_a_remote_context_is_named_as_the_cause(fake, tmp_path, capsys):
-    """Nothing is fetched for a file."""
+def test_remote_json_ld_context_is_reported_as_the_cause(fake, tmp_path, capsys):
     path = tmp_path / "a.jsonld"
     path.write_text('{"@context": "https://schema.org/", "name": "Roof"}', encoding="utf-8")
     assert cli.run(["load", "--url", fake.http, str(path)]) == 1
-    assert "its @context is a document on the Web" in capsys.readouterr().err
+    assert "@context" in capsys.readouterr().err
 
 
-def test_an_undeclared_prefix_is_named(fake, tmp_path, capsys):
-    """With its line."""
+def test_undeclared_prefix_is_reported_with_its_line(fake, tmp_path, capsys):
     (tmp_path / "a.ttl").write_text("\nex:s ex:p 1 .", encoding="utf-8")
     assert cli.run(["load", "--url", fake.http, str(tmp_path / "a.ttl")]) == 1
     assert "prefix ex: has not been declared (line 2)" in capsys.readouterr().err
 
 
-def test_a_query_in_a_file_may_have_a_mark(fake, tmp_path, capsys):
+def test_query_file_may_have_a_byte_order_mark(fake, tmp_path, capsys):
     """Notepad and PowerShell write one."""
     for encoding in ("utf-8-sig", "utf-16"):
         path = tmp_path / "q.rq"

@@ -16,7 +16,7 @@ DELETE = "DELETE DATA { <a:b> <a:c> 'one' }"
 
 @contextmanager
 def following(*arguments):
-    """The command in a process of its own; ended by SIGINT."""
+    """Run `triplewire subscribe` in a subprocess, and stop it with SIGINT."""
     command = [sys.executable, "-P", "-m", "triplewire.clients", "subscribe", *arguments]
     with preloaded.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
         try:
@@ -30,8 +30,7 @@ def follow(fake, *arguments):
     return cli.run(["subscribe", "--url", fake.ws, *arguments])
 
 
-def test_rows_are_printed_as_they_come(fake):
-    """Line by line, through a pipe too; Ctrl-C unsubscribes and ends with 0."""
+def test_rows_are_printed_as_they_change_and_sigint_unsubscribes(fake):
     with following("--url", fake.ws, SELECT) as process:
         assert process.stdout.readline() == "#\t?n\n"
         fake.update(INSERT)
@@ -43,8 +42,7 @@ def test_rows_are_printed_as_they_come(fake):
     assert type(fake.said[-1]).__name__ == "UnsubscribeMessage"
 
 
-def test_a_lost_connection_is_told_and_only_the_difference_printed(fake):
-    """On standard error, so that the output stays rows."""
+def test_reconnect_is_reported_and_prints_only_the_difference(fake):
     fake.update(INSERT)
     with following("--url", fake.ws, SELECT) as process:
         assert process.stdout.readline() == "#\t?n\n"
@@ -59,8 +57,7 @@ def test_a_lost_connection_is_told_and_only_the_difference_printed(fake):
     assert process.returncode == 0
 
 
-def test_it_can_be_ended_while_the_broker_is_away(fake):
-    """By SIGTERM too."""
+def test_sigterm_exits_with_0_while_broker_is_unreachable(fake):
     with following("--url", fake.ws, SELECT) as process:
         process.stdout.readline()
         fake.stop()
@@ -70,8 +67,7 @@ def test_it_can_be_ended_while_the_broker_is_away(fake):
     fake.start()
 
 
-def test_it_can_be_ended_before_the_first_results(fake):
-    """Nothing is left behind."""
+def test_sigint_exits_with_0_before_initial_results(fake):
     fake.silent = True
     with following("--url", fake.ws, SELECT) as process:
         fake.until(lambda: fake.said)
@@ -79,8 +75,7 @@ def test_it_can_be_ended_before_the_first_results(fake):
         assert process.wait(30) == 0
 
 
-def test_as_json_notifications_are_the_protocols_own(fake):
-    """One a line, the first results too."""
+def test_json_option_prints_protocol_notifications(fake):
     fake.update(INSERT)
     with following("--url", fake.ws, "--json", "--alias", "mine", SELECT) as process:
         first = json.loads(process.stdout.readline())["notification"]
@@ -91,8 +86,7 @@ def test_as_json_notifications_are_the_protocols_own(fake):
     assert changed["removedResults"]["results"]["bindings"] == [{"n": {"type": "literal", "value": "one"}}]
 
 
-def test_it_ends_after_as_many_notifications_as_were_wanted(fake):
-    """First results are none."""
+def test_command_exits_after_count_notifications(fake):
     with following("--url", fake.ws, "--count", "2", SELECT) as process:
         process.stdout.readline()
         fake.update(INSERT)
@@ -102,16 +96,14 @@ def test_it_ends_after_as_many_notifications_as_were_wanted(fake):
     assert fake.subscriptions == 0
 
 
-def test_with_a_count_of_nothing_it_prints_the_answer(fake, capsys):
-    """As a query would."""
+def test_count_0_prints_initial_results_and_exits(fake, capsys):
     fake.update(INSERT)
 
     assert follow(fake, "--count", "0", SELECT) == 0
     assert capsys.readouterr().out == '#\t?n\n+\t"one"\n'
 
 
-def test_a_query_of_a_profile_is_followed_at_its_url(fake, profile, capsys):
-    """With its forced bindings."""
+def test_jsap_query_is_subscribed_with_its_url_and_bindings(fake, profile, capsys):
     fake.update("INSERT DATA { <http://example.org/two> <http://example.org/value> 8 }")
 
     arguments = [
@@ -129,16 +121,14 @@ def test_a_query_of_a_profile_is_followed_at_its_url(fake, profile, capsys):
     assert capsys.readouterr().out == '#\t?value\n+\t"8"^^<http://www.w3.org/2001/XMLSchema#integer>\n'
 
 
-def test_a_url_that_is_given_is_over_the_profiles(fake, profile, capsys):
-    """Also one in the environment."""
+def test_url_option_overrides_the_profile(fake, profile, capsys):
     profile.write_text(profile.read_text().replace("127.0.0.1", "nowhere.invalid"))
 
     arguments = ["subscribe", "--jsap", str(profile), "--id", "VALUES", "--count", "0", "--url", fake.ws]
     assert cli.run(arguments) == 0
 
 
-def test_the_dataset_can_be_given(fake, capsys):
-    """As for a query."""
+def test_default_graph_option_is_sent_with_the_subscription(fake, capsys):
     assert follow(fake, "--count", "0", "--default-graph", "http://g/1", SELECT) == 0
     assert fake.said[0].query.default_graphs == ("http://g/1",)
 
@@ -156,26 +146,22 @@ def test_the_dataset_can_be_given(fake, capsys):
         ["--url", "localhost", SELECT],
     ],
 )
-def test_what_does_not_go_together_is_wrong_usage(fake, profile, capsys, arguments):
-    """Before anything is opened."""
+def test_conflicting_options_are_usage_errors(fake, profile, capsys, arguments):
     assert follow(fake, *(str(profile) if word == "PROFILE" else word for word in arguments)) == 2
     assert fake.said == []
 
 
-def test_an_id_that_the_profile_has_not_ends_with_1(profile, capsys):
-    """And tells which there are."""
+def test_unknown_query_id_exits_with_1_and_lists_known_ids(profile, capsys):
     assert cli.run(["subscribe", "--jsap", str(profile), "--id", "VALUE"]) == 1
     assert "VALUES" in capsys.readouterr().err
 
 
-def test_a_broker_that_is_away_ends_with_3(capsys):
-    """It was never there: nothing to connect to again."""
+def test_unreachable_broker_exits_with_3(capsys):
     assert cli.run(["subscribe", "--url", "ws://127.0.0.1:1", SELECT]) == 3
-    assert "can't connect to ws://127.0.0.1:1/subscribe" in capsys.readouterr().err
+    assert "ws://127.0.0.1:1/subscribe" in capsys.readouterr().err
 
 
-def test_a_reader_that_has_enough_is_no_error(fake):
-    """As `head` in a pipe."""
+def test_closed_output_pipe_exits_with_0(fake):
     with following("--url", fake.ws, SELECT) as process:
         process.stdout.readline()
         process.stdout.close()

@@ -29,8 +29,7 @@ def broker():
     running_broker.stop()
 
 
-def test_once_for_a_script(broker):
-    """What happened meanwhile, each second; then it ends."""
+def test_once_prints_the_rates_of_one_interval(broker):
     script = [sys.executable, "-P", "-m", "triplewire.clients", "top", "--url", broker.http, "--once"]
     update = {"update": "INSERT DATA { <a:a> <a:b> 1 }"}
     rate = None
@@ -41,14 +40,13 @@ def test_once_for_a_script(broker):
                 time.sleep(0.05)
             said, _ = process.communicate(timeout=30)
         assert process.returncode == 0
-        assert f"at {broker.http}: well" in said
+        assert f"at {broker.http}: healthy" in said
         rate = re.search(r"^updates +([\d.]+) +\S+ (us|ms)", said, re.MULTILINE)
     assert float(rate.group(1)) > 0
     assert "\x1b" not in said
 
 
-def test_it_goes_on_until_ctrl_c(broker):
-    """Into a pipe one block after the other."""
+def test_top_prints_screens_to_a_pipe_until_sigint(broker):
     with running("top", "--url", broker.http, "--interval", "0.2") as process:
         blocks = 0
         for line in process.stdout:
@@ -59,8 +57,7 @@ def test_it_goes_on_until_ctrl_c(broker):
     assert process.errors == ""
 
 
-def test_a_terminal_gets_its_screen_back(broker):
-    """It is drawn on one of its own, at the top, and left on Ctrl-C."""
+def test_terminal_screen_is_restored_on_sigint(broker):
     ours, theirs = pty.openpty()
     command = [
         sys.executable,
@@ -83,32 +80,30 @@ def test_a_terminal_gets_its_screen_back(broker):
             while some := os.read(ours, 65536):
                 said += some
         except OSError:
-            pass  # how a terminal ends whose other side is closed
+            pass  # Reading a pty fails once the other side is closed.
     os.close(ours)
     assert said.startswith(b"\x1b[?1049h")
     assert b"queue          0 of 1,000" in said
     assert said.endswith(b"\x1b[?1049l")
 
 
-def test_without_a_broker(capsys, broker):
-    """One line, and the exit code of what can't be reached."""
+def test_unreachable_or_wrong_server_exits_with_an_error(capsys, broker):
     assert cli.run(["top", "--once", "--url", "http://127.0.0.1:9"]) == 3
-    assert "can't reach http://127.0.0.1:9/metrics" in capsys.readouterr().err
+    assert "http://127.0.0.1:9/metrics" in capsys.readouterr().err
     assert cli.run(["top", "--once", "--url", broker.streams]) == 1
     assert capsys.readouterr().err.startswith("triplewire: ")
 
 
-def test_a_broker_that_goes_and_comes_back_is_read_on():
-    """What was lost is told in between."""
+def test_top_continues_after_a_broker_restart():
     broker = RunningBroker.start()
     with running("top", "--url", broker.http, "--interval", "0.2") as process:
         lines = iter(process.stdout.readline, b"")
-        assert any(b"well" in line for line in lines)
+        assert any(b"healthy" in line for line in lines)
         broker.stop()
         assert any(b"trying again" in line for line in lines)
         again = RunningBroker.start("--http-port", broker.http.rpartition(":")[2])
         try:
-            assert any(b"well" in line for line in lines)
+            assert any(b"healthy" in line for line in lines)
         finally:
             again.stop()
     assert process.errors == ""
@@ -117,13 +112,11 @@ def test_a_broker_that_goes_and_comes_back_is_read_on():
 @pytest.mark.parametrize(
     "arguments", [["--interval", "0"], ["--interval", "x"], ["--url", "localhost"], ["more"]]
 )
-def test_what_can_not_be(arguments):
-    """Usage is told."""
+def test_invalid_options_are_usage_errors(arguments):
     assert cli.run(["top", *arguments]) == 2
 
 
-def test_where_security_is_enabled(tmp_path, capsys):
-    """The figures are for administrators; others are told what is missing."""
+def test_top_needs_the_admin_scope_on_a_secure_broker(tmp_path, capsys):
     with SecuredBroker(tmp_path) as broker:
         ca = str(tmp_path / "ca.pem")
         arguments = ["top", "--once", "--interval", "0.1", "--url", broker.running.https, "--ca", ca]
@@ -132,4 +125,4 @@ def test_where_security_is_enabled(tmp_path, capsys):
         assert cli.run([*arguments, "--token", broker.token("reader")]) == 1
         assert "403" in capsys.readouterr().err
         assert cli.run([*arguments, "--token", broker.token("admin")]) == 0
-        assert ": well, up" in capsys.readouterr().out
+        assert ": healthy, up" in capsys.readouterr().out

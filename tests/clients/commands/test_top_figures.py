@@ -1,4 +1,4 @@
-"""What is worked out of two pages of metrics."""
+"""Rates and quantiles between two readings of the metrics."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ pytestmark = pytest.mark.slow
 
 
 class Page:
-    """What a broker may show, by the library that brokers use."""
+    """A metrics page, built with the library that the broker uses."""
 
     def __init__(self):
         self.registry = CollectorRegistry()
@@ -32,8 +32,7 @@ def page():
     return Page()
 
 
-def test_a_figure_is_summed_over_the_labels_that_were_not_asked_for(page):
-    """And none is None."""
+def test_value_sums_over_unspecified_labels(page):
     page.errors.labels("http", "401").inc(2)
     page.errors.labels("stream", "401").inc(3)
     page.errors.labels("http", "500").inc(7)
@@ -45,8 +44,7 @@ def test_a_figure_is_summed_over_the_labels_that_were_not_asked_for(page):
     assert reading.by("triplewire_errors_total", "gate") == {("http",): 9, ("stream",): 3}
 
 
-def test_a_rate_is_of_the_time_between(page):
-    """By label only what has risen; a broker that has begun anew has none."""
+def test_rate_is_the_increase_per_second_between_readings(page):
     page.errors.labels("http", "401").inc(2)
     page.errors.labels("http", "500").inc(1)
     before = page.read(10)
@@ -60,8 +58,7 @@ def test_a_rate_is_of_the_time_between(page):
     assert Interval(between.now, before).rate("triplewire_errors_total") is None
 
 
-def test_a_quantile_is_of_what_came_between(page):
-    """What was slow before does not count; within a bucket all are spread evenly."""
+def test_quantile_covers_only_observations_between_readings(page):
     for _ in range(100):
         page.times.observe(0.39)
     before = page.read(0)
@@ -73,8 +70,7 @@ def test_a_quantile_is_of_what_came_between(page):
     assert between.quantile(0.99, "triplewire_update_seconds") == pytest.approx(0.198)
 
 
-def test_a_quantile_is_not_beyond_the_highest_limit(page):
-    """As nothing is known there; and without an observation there is none."""
+def test_quantile_is_capped_at_the_highest_finite_bucket(page):
     before = page.read(0)
     assert Interval(before, page.read(1)).quantile(0.5, "triplewire_update_seconds") is None
     page.times.observe(77)
@@ -85,14 +81,12 @@ def test_a_quantile_is_not_beyond_the_highest_limit(page):
 @pytest.mark.parametrize(
     "text", ["<html>", "triplewire_healthy{", "triplewire_healthy one", "up 1\n", "", '{"status": "ok"}']
 )
-def test_what_is_no_brokers_page_is_told(text):
-    """Whatever else listens there."""
+def test_page_that_is_not_broker_metrics_is_refused(text):
     with pytest.raises(BrokerMisbehaved, match="metrics"):
         Reading.of(text, 0)
 
 
-def test_a_real_broker_is_read():
-    """Twice, on a clock that goes on."""
+def test_client_reads_metrics_of_a_real_broker():
     broker = RunningBroker.start()
     client = MetricsClient(broker.http)
     try:

@@ -1,4 +1,4 @@
-"""What is shown of two readings."""
+"""The screen of `triplewire top`."""
 
 from __future__ import annotations
 
@@ -44,27 +44,24 @@ def shown(before=BEFORE, now=NOW):
     return list(lines(Interval(Reading.of(before, 0), Reading.of(now, 2)), "http://there"))
 
 
-def test_the_first_line_says_how_it_is():
-    """Its release, where it is, and for how long; what a terminal would obey is not passed on."""
+def test_title_shows_version_health_and_uptime():
     assert shown()[0].startswith("triplewire 1.2.3")
     assert shown()[0].endswith("at http://there: STUCK, up for 2 h 5 min")
     assert "\x1b" not in shown()[0]
     well = NOW.replace("healthy 0", "healthy 1")
-    assert ": well, up" in shown(now=well)[0]
+    assert ": healthy, up" in shown(now=well)[0]
     parts = 'triplewire_problem{part="updates"} 1\ntriplewire_problem{part="clock"} 0\n'
-    assert ": NOT WELL (updates), up" in shown(now=well + parts)[0]
+    assert ": UNHEALTHY (updates), up" in shown(now=well + parts)[0]
 
 
-def test_rates_and_quantiles_stand_in_columns():
-    """Of 200 updates in two seconds, half took at most a millisecond."""
+def test_rates_and_quantiles_are_shown_in_columns():
     told = {line[:20].strip(): line[20:].split() for line in shown() if line[:1].isalpha()}
     assert told["updates"] == ["100", "1", "ms", "8.2", "ms", "9.82", "ms"]
     assert told["errors"] == ["2", "401:", "2"]
     assert told["queries"] == ["-"]
 
 
-def test_what_is_held_is_told():
-    """The queue with its limit, subscriptions by kind; what is not there has no line."""
+def test_queue_subscriptions_and_journal_are_shown_if_present():
     text = "\n".join(shown())
     assert "queue          7 of 1,000" in text
     assert "subscriptions  12,345 to 3 queries" in text
@@ -79,8 +76,7 @@ def test_what_is_held_is_told():
     ("value", "text"),
     [(None, "-"), (0, "0"), (0.123, "0.12"), (12.0, "12"), (12.34, "12"), (1234567.8, "1,234,568")],
 )
-def test_a_number(value, text):
-    """As many digits as matter."""
+def test_number_is_formatted_with_significant_digits(value, text):
     assert number(value) == text
 
 
@@ -95,8 +91,7 @@ def test_a_number(value, text):
         (7260, "2 h 1 min"),
     ],
 )
-def test_a_duration(seconds, text):
-    """In the unit that suits."""
+def test_duration_is_formatted_in_a_suitable_unit(seconds, text):
     assert duration(seconds) == text
 
 
@@ -104,6 +99,5 @@ def test_a_duration(seconds, text):
     ("value", "text"),
     [(None, "-"), (0, "0 B"), (1023, "1023 B"), (1536, "1.5 KiB"), (5 << 30, "5 GiB"), (3 << 40, "3 TiB")],
 )
-def test_a_size(value, text):
-    """In the unit that suits."""
+def test_size_is_formatted_in_a_suitable_unit(value, text):
     assert size(value) == text

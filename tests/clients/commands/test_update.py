@@ -1,16 +1,14 @@
 from triplewire.clients import cli
 
 
-def test_it_makes_the_update(fake, capsys):
-    """And says nothing."""
+def test_update_is_applied_and_prints_nothing(fake, capsys):
     assert cli.run(["update", "--url", fake.http, "INSERT DATA { <a:s> <a:p> 1 }"]) == 0
 
     assert fake.store.query("ASK { <a:s> <a:p> 1 }")
     assert capsys.readouterr() == ("", "")
 
 
-def test_the_update_can_be_in_a_file(fake, tmp_path):
-    """With -f."""
+def test_update_is_read_from_a_file(fake, tmp_path):
     file = tmp_path / "u.ru"
     file.write_text("INSERT DATA { <a:s> <a:p> 'ü' }", encoding="utf-8")
 
@@ -18,8 +16,7 @@ def test_the_update_can_be_in_a_file(fake, tmp_path):
     assert fake.store.query("ASK { <a:s> <a:p> 'ü' }")
 
 
-def test_the_dataset_can_be_given(fake):
-    """As USING and USING NAMED."""
+def test_using_options_are_sent_as_dataset_parameters(fake):
     cli.run(
         [
             "update",
@@ -39,7 +36,6 @@ def test_the_dataset_can_be_given(fake):
     }
 
 
-def test_an_update_that_is_refused_ends_with_1(fake, capsys):
-    """And one line."""
+def test_refused_update_exits_with_1(fake, capsys):
     assert cli.run(["update", "--url", fake.http, "INSERT"]) == 1
     assert capsys.readouterr().err.startswith("triplewire: ")

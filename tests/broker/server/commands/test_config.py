@@ -1,4 +1,4 @@
-"""`triplewire config`: the defaults to begin with, and what holds."""
+"""`triplewire config`: the default and the effective settings."""
 
 from __future__ import annotations
 
@@ -8,8 +8,7 @@ from triplewire.broker.config import Config, load
 from triplewire.clients import cli
 
 
-def test_the_defaults_come_with_their_meaning(capsys, tmp_path):
-    """As a file that `serve --config` takes."""
+def test_default_output_is_a_commented_loadable_settings_file(capsys, tmp_path):
     assert cli.run(["config"]) == 0
     text = capsys.readouterr().out
     assert "# 0: any free port" in text
@@ -18,8 +17,7 @@ def test_the_defaults_come_with_their_meaning(capsys, tmp_path):
     assert load(file, environment={}) == Config()
 
 
-def test_what_holds_is_printed_and_what_differs_is_marked(capsys, tmp_path, monkeypatch):
-    """Of the file, the environment and the options; it can be read again."""
+def test_effective_settings_mark_values_that_differ_from_defaults(capsys, tmp_path, monkeypatch):
     monkeypatch.setenv("TRIPLEWIRE_LIMITS__QUERY_S", "7")
     file = tmp_path / "broker.toml"
     file.write_text(
@@ -47,8 +45,7 @@ def test_what_holds_is_printed_and_what_differs_is_marked(capsys, tmp_path, monk
     assert load(again, environment={}) == load(file, overrides=arguments[3::2])
 
 
-def test_the_environment_alone_counts_when_it_is_asked_for(capsys, monkeypatch):
-    """Otherwise the defaults are what is printed."""
+def test_environment_is_applied_only_with_effective_option(capsys, monkeypatch):
     monkeypatch.setenv("TRIPLEWIRE_HTTP__PORT", "8010")
     assert cli.run(["config"]) == 0
     assert "8010" not in capsys.readouterr().out
@@ -56,14 +53,12 @@ def test_the_environment_alone_counts_when_it_is_asked_for(capsys, monkeypatch):
     assert "port = 8010" in capsys.readouterr().out
 
 
-def test_a_wrong_setting_names_the_nearest(capsys):
-    """And ends with 2."""
+def test_mistyped_setting_gets_a_suggestion(capsys):
     assert cli.run(["config", "--set", "limits.query=3"]) == 2
     assert "did you mean limits.query_" in capsys.readouterr().err
 
 
-def test_passwords_are_not_printed(capsys):
-    """Those that URLs have; what is hidden is said."""
+def test_passwords_in_urls_are_not_printed(capsys):
     url = "store.query_endpoint=http://ann:pass:word@localhost:1/q"
     assert cli.run(["config", "--set", url, "--set", "store.update_endpoint=http://token@localhost:1/u"]) == 0
     text = capsys.readouterr().out

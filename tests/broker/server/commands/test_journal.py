@@ -20,7 +20,7 @@ def opened(directory):
 
 @pytest.fixture
 def data(tmp_path):
-    """Twenty replacements, a snapshot after ten, an empty graph; a broker has it open."""
+    """A data directory in use, with twenty replacements, a snapshot after ten, and an empty graph."""
     dataset = opened(tmp_path / "data")
     for number in range(1, 21):
         dataset.write(replacement(number))
@@ -31,16 +31,14 @@ def data(tmp_path):
     dataset.close()
 
 
-def test_verify_tells_what_is_there(data, capsys):
-    """Each snapshot and segment."""
+def test_verify_lists_snapshots_and_segments(data, capsys):
     assert cli.run(["journal", "verify", str(data)]) == 0
     said = capsys.readouterr().out.splitlines()
     assert said[0].startswith("snapshot 10: 1 quads")
     assert said[-1] == f"whole: 1 snapshots, {len(first_sequences(data))} segments"
 
 
-def test_verify_tells_of_damage(data, capsys):
-    """With its place; the exit code is 1."""
+def test_verify_reports_damage_and_exits_with_1(data, capsys):
     path = segment_path(data, 1)
     content = bytearray(path.read_bytes())
     content[200] ^= 4
@@ -49,8 +47,7 @@ def test_verify_tells_of_damage(data, capsys):
     assert f"{path} is damaged at byte" in capsys.readouterr().out
 
 
-def test_dump_as_text(data, capsys):
-    """What went, then what came."""
+def test_text_dump_lists_deleted_then_inserted_quads(data, capsys):
     assert cli.run(["journal", "dump", str(data), "--after", "1", "--to", "2"]) == 0
     head, *changes = capsys.readouterr().out.splitlines()
     assert head.startswith("# 2 20")
@@ -59,8 +56,7 @@ def test_dump_as_text(data, capsys):
     assert '"2"' in changes[1]
 
 
-def test_dump_as_json(data, capsys):
-    """One object a line."""
+def test_json_dump_prints_one_object_per_record(data, capsys):
     assert cli.run(["journal", "dump", str(data), "--format", "json"]) == 0
     records = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
     assert [record["sequence"] for record in records] == list(range(1, 22))
@@ -71,24 +67,21 @@ def test_dump_as_json(data, capsys):
 
 
 @pytest.mark.parametrize(("at", "value"), [(["--at", "5"], "5"), (["--at", "15"], "15"), ([], "20")])
-def test_restore(data, tmp_path, capsys, at, value):
-    """From a snapshot before or after it."""
+def test_restore_writes_the_dataset_at_a_record(data, tmp_path, capsys, at, value):
     out = tmp_path / "out.nq"
     assert cli.run(["journal", "restore", str(data), str(out), *at]) == 0
     assert out.read_text().split()[2] == f'"{value}"'
     assert "1 quads" in capsys.readouterr().err
 
 
-def test_restore_by_time(data, tmp_path):
-    """With a zone, or the machine's own without one."""
+def test_restore_accepts_a_time_with_or_without_zone(data, tmp_path):
     out = tmp_path / "out.nq"
     for now in (datetime.now(UTC), datetime.now().astimezone().replace(tzinfo=None)):
         assert cli.run(["journal", "restore", str(data), str(out), "--at", now.isoformat()]) == 0
         assert out.read_text().split()[2] == '"20"'
 
 
-def test_restore_of_nonsense(data, tmp_path, capsys):
-    """It is told what is expected, and what is not kept."""
+def test_restore_refuses_invalid_or_unavailable_positions(data, tmp_path, capsys):
     out = tmp_path / "out.nq"
     assert cli.run(["journal", "restore", str(data), str(out), "--at", "noon"]) == 2
     assert "neither a time nor" in capsys.readouterr().err
@@ -97,8 +90,7 @@ def test_restore_of_nonsense(data, tmp_path, capsys):
     assert not out.exists()
 
 
-def test_a_backup_is_a_directory_to_start_on(data, tmp_path, capsys):
-    """Taken while the broker runs; only what is needed."""
+def test_backup_of_running_broker_is_a_usable_data_directory(data, tmp_path, capsys):
     out = tmp_path / "backup"
     assert cli.run(["journal", "backup", str(data), str(out)]) == 0
     assert "up to record 21" in capsys.readouterr().err
@@ -111,8 +103,7 @@ def test_a_backup_is_a_directory_to_start_on(data, tmp_path, capsys):
     assert "not empty" in capsys.readouterr().err
 
 
-def test_a_backup_of_nothing(tmp_path, capsys):
-    """There must be something."""
+def test_backup_of_empty_directory_fails(tmp_path, capsys):
     (tmp_path / "data").mkdir()
     assert cli.run(["journal", "backup", str(tmp_path / "data"), str(tmp_path / "out")]) == 1
     assert "neither a journal nor snapshots" in capsys.readouterr().err

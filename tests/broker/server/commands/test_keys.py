@@ -1,4 +1,4 @@
-"""`triplewire keys init`: what it makes is believed by those who have ca.pem, and by nobody else."""
+"""`triplewire keys init`: only clients that have ca.pem trust the generated certificate."""
 
 from __future__ import annotations
 
@@ -33,8 +33,8 @@ def made(tmp_path_factory):
     return directory
 
 
-def shaken(made, name, *, believes=True):
-    """The names of the server's certificate, after a real handshake of `name` with it."""
+def handshake(made, name, *, believes=True):
+    """Complete a TLS handshake for the host `name`, and return the names in the server's certificate."""
     server = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     server.load_cert_chain(made / "server.pem", made / "server.key")
     client = ssl.create_default_context(cafile=made / "ca.pem" if believes else None)
@@ -70,34 +70,29 @@ def shaken(made, name, *, believes=True):
         "a.example.org",
     ],
 )
-def test_a_client_that_has_the_authority_believes(made, name):
-    """By strict rules, under each name, with the whole chain."""
-    assert "localhost" in shaken(made, name)
+def test_client_with_the_ca_trusts_the_certificate(made, name):
+    assert "localhost" in handshake(made, name)
 
 
 @pytest.mark.parametrize("name", ["other.example", "192.0.2.8", "example.org"])
-def test_under_another_name_it_is_not_believed(made, name):
-    """The certificate is for its names only."""
+def test_certificate_is_rejected_for_other_host_names(made, name):
     with pytest.raises(ssl.SSLCertVerificationError, match=r"[Mm]ismatch|not valid for"):
-        shaken(made, name)
+        handshake(made, name)
 
 
-def test_without_the_authority_it_is_not_believed(made):
-    """No system has it."""
+def test_certificate_is_rejected_without_the_ca(made):
     with pytest.raises(ssl.SSLCertVerificationError):
-        shaken(made, "localhost", believes=False)
+        handshake(made, "localhost", believes=False)
 
 
-def test_only_their_owner_reads_the_keys(made):
-    """The certificates are for everybody."""
+def test_private_keys_are_readable_only_by_their_owner(made):
     modes = {path.name: path.stat().st_mode & 0o777 for path in made.iterdir()}
     assert modes.pop("ca.key") == modes.pop("server.key") == 0o600
     assert set(modes) == {"ca.pem", "server.pem"}
     assert made.stat().st_mode & 0o777 == 0o700
 
 
-def test_the_certificates(made):
-    """Ten years and 825 days; the server's is no authority, and the authority's signs no other authority."""
+def test_certificates_have_expected_lifetimes_and_constraints(made):
     server, chained = x509.load_pem_x509_certificates((made / "server.pem").read_bytes())
     ca = x509.load_pem_x509_certificate((made / "ca.pem").read_bytes())
     assert chained == ca
@@ -111,8 +106,7 @@ def test_the_certificates(made):
     ]
 
 
-def test_what_is_printed_is_for_the_settings(tmp_path, capsys):
-    """It can be put into broker.toml as it is; the secrets are not in it."""
+def test_output_is_valid_toml_without_secrets(tmp_path, capsys):
     directory = tmp_path / 'a "quoted" place'
     assert cli.run(["keys", "init", str(directory)]) == 0
     printed = capsys.readouterr().out
@@ -125,8 +119,7 @@ def test_what_is_printed_is_for_the_settings(tmp_path, capsys):
 
 
 @pytest.mark.parametrize("name", ["ca.pem", "ca.key", "server.pem", "server.key"])
-def test_nothing_is_overwritten(tmp_path, capsys, name):
-    """Not even a link that leads nowhere; and nothing is made beside it."""
+def test_existing_file_or_link_is_not_overwritten(tmp_path, capsys, name):
     (tmp_path / name).symlink_to(tmp_path / "elsewhere")
     assert cli.run(["keys", "init", str(tmp_path)]) == 1
     assert f"{tmp_path} has {name} already" in capsys.readouterr().err.replace("\n", " ")
@@ -134,16 +127,14 @@ def test_nothing_is_overwritten(tmp_path, capsys, name):
 
 
 @pytest.mark.parametrize("host", ["a b", "", "a..b", "http://x", "x" * 64 + ".ü", "a/b"])
-def test_a_host_that_is_none(tmp_path, capsys, host):
-    """It is told, and nothing is made."""
+def test_invalid_host_name_is_refused(tmp_path, capsys, host):
     assert cli.run(["keys", "init", str(tmp_path / "tls"), "--host", host]) == 2
     assert "is neither a name nor an address" in capsys.readouterr().err
     assert not (tmp_path / "tls").exists()
 
 
 @pytest.mark.parametrize(("name", "there"), [("a_host.local", True), ("no host", False), ("", False)])
-def test_this_host_is_in_it(tmp_path, capsys, monkeypatch, name, there):
-    """Where it has a name that a certificate can have."""
+def test_local_host_name_is_included_if_valid(tmp_path, capsys, monkeypatch, name, there):
     monkeypatch.setattr(socket, "gethostname", lambda: name)
     assert cli.run(["keys", "init", str(tmp_path / "tls")]) == 0
     server = x509.load_pem_x509_certificates((tmp_path / "tls" / "server.pem").read_bytes())[0]

@@ -15,8 +15,7 @@ def item(number, **fields):
     return Item(f"e{number}", "s", "text/plain", f"body {number}".encode(), **fields)
 
 
-def test_a_relay_publishes_what_comes(stream, tmp_path):
-    """At once, with its ids, over losses on both sides; another start goes on where it was."""
+def test_relay_with_two_urls_mirrors_events_across_disconnects_and_restarts(stream, tmp_path):
     state = str(tmp_path / "seen")
     with FakeStream() as target:
         target.replies.append((503, {"Retry-After": "0"}, b""))

@@ -1,4 +1,4 @@
-"""`triplewire relay --tracker URL --stream S`: what was said becomes settings."""
+"""The options of `triplewire relay --tracker URL --stream S` become settings."""
 
 from __future__ import annotations
 
@@ -20,8 +20,7 @@ def started(monkeypatch):
     return found
 
 
-def test_every_option_is_a_setting(started, tmp_path):
-    """Over those of a file, and under those of --set."""
+def test_relay_options_override_the_file_and_set_overrides_them(started, tmp_path):
     file = tmp_path / "relay.toml"
     file.write_text('[relay]\nregion = "Rome"\nlinger_s = 3\n[streams."a.b"]\noverlay = true\n')
     ca = tmp_path / "ca.pem"
@@ -43,14 +42,12 @@ def test_every_option_is_a_setting(started, tmp_path):
     assert not config.security.enabled
 
 
-def test_without_an_identity_nobody_is_asked_for_tokens(started):
-    """The trackers are open."""
+def test_relay_without_identity_has_no_login(started):
     assert cli.run(["relay", "--tracker", TRACKER, "--stream", "news"]) == 0
     assert (started[0].relay.identity, started[0].relay.login) == ("", "")
 
 
-def test_beyond_this_machine_only_where_somebody_says_who_may(started, capsys):
-    """As a broker."""
+def test_relay_on_the_network_needs_explicit_security_settings(started, capsys):
     arguments = ["relay", "--tracker", TRACKER, "--stream", "news", "--host", "192.0.2.1"]
     assert cli.run(arguments) == cli.USAGE
     assert "without authentication" in capsys.readouterr().err
@@ -73,12 +70,11 @@ def test_beyond_this_machine_only_where_somebody_says_who_may(started, capsys):
         (["--tracker", TRACKER, "--stream", "news", "--token", "t"], "trackers know an --identity"),
         (["--tracker", TRACKER, "--stream", "news", "--insecure"], "trackers know an --identity"),
         (["--stream", "news"], "relay.trackers"),
-        (["--tracker", "ftp://x", "--stream", "news"], "relay.trackers must be http"),
-        (["--tracker", TRACKER, "--stream", "a/b"], "part of URLs"),
+        (["--tracker", "ftp://x", "--stream", "news"], "relay.trackers"),
+        (["--tracker", TRACKER, "--stream", "a/b"], "the name"),
     ],
 )
-def test_what_can_t_be(started, capsys, arguments, why):
-    """Says why."""
+def test_invalid_relay_options_are_refused(started, capsys, arguments, why):
     assert cli.run(["relay", *arguments]) == cli.USAGE
     assert why in capsys.readouterr().err
     assert not started

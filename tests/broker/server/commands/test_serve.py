@@ -17,8 +17,7 @@ def ran(monkeypatch):
     return found
 
 
-def test_the_defaults_are_the_brokers(ran):
-    """Nothing is said that was not given."""
+def test_serve_without_options_uses_default_settings(ran):
     assert cli.run(["serve"]) == 0
 
     (config,) = ran
@@ -26,8 +25,7 @@ def test_the_defaults_are_the_brokers(ran):
     assert (config.stream.port, config.stream.workers) == (8001, 0)
 
 
-def test_options_are_settings(ran, tmp_path):
-    """Each of one or two."""
+def test_serve_options_become_settings(ran, tmp_path):
     ports = ["--http-port", "1", "--ws-port", "2", "--stream-port", "3", "--stream-workers", "4"]
     cli.run(["serve", "--host", "::1", *ports, "--data", str(tmp_path)])
 
@@ -38,8 +36,7 @@ def test_options_are_settings(ran, tmp_path):
     assert config.store.data == str(tmp_path)
 
 
-def test_a_secure_broker_is_open_to_the_network_by_tls_only(ran, tmp_path):
-    """Its plain ports stay on this machine."""
+def test_secure_broker_opens_only_tls_ports_to_the_network(ran, tmp_path):
     certificate = ["--set", "tls.certificate=c.pem", "--set", "tls.key=k.pem"]
     ports = ["--https-port", "1", "--wss-port", "2"]
     cli.run(["serve", "--secure", "--host", "0.0.0.0", "--data", str(tmp_path), *ports, *certificate])
@@ -51,16 +48,14 @@ def test_a_secure_broker_is_open_to_the_network_by_tls_only(ran, tmp_path):
     assert (config.tls.https_port, config.tls.wss_port) == (1, 2)
 
 
-def test_any_setting_can_be_set(ran):
-    """And has the last word."""
+def test_set_option_overrides_other_options(ran):
     cli.run(["serve", "--http-port", "1", "--set", "http.port=3", "--set", "limits.query_s=7"])
 
     (config,) = ran
     assert (config.http.port, config.limits.query_s) == (3, 7)
 
 
-def test_options_are_over_the_file(ran, tmp_path):
-    """Which is over the defaults."""
+def test_options_override_the_settings_file(ran, tmp_path):
     file = tmp_path / "broker.toml"
     file.write_text(f'[http]\nport = 5\n[websocket]\nport = 6\n[store]\ndata = "{tmp_path}"\n')
 
@@ -70,8 +65,7 @@ def test_options_are_over_the_file(ran, tmp_path):
     assert (config.http.port, config.websocket.port, config.store.data) == (5, 7, "")
 
 
-def test_sepas_files_are_settings_too(ran, tmp_path):
-    """Those of its engine."""
+def test_engine_jpar_option_is_applied(ran, tmp_path):
     file = tmp_path / "engine.jpar"
     file.write_text('{"gates": {"ports": {"http": 8123}}}')
 
@@ -85,14 +79,12 @@ def test_sepas_files_are_settings_too(ran, tmp_path):
     "arguments",
     [["--memory", "--data", "x"], ["--set", "http.prot=1"], ["--set", "nonsense"], ["--config", "/nowhere"]],
 )
-def test_wrong_settings_end_with_2(ran, capsys, arguments):
-    """Before a broker is started."""
+def test_invalid_settings_exit_with_2(ran, capsys, arguments):
     assert cli.run(["serve", *arguments]) == 2
     assert ran == []
 
 
-def test_a_broker_serves_until_it_is_told_to_stop():
-    """`ready` is its last line; SIGTERM ends it with 0."""
+def test_broker_prints_ready_and_exits_with_0_on_sigterm():
     command = [
         sys.executable,
         "-P",

@@ -11,13 +11,12 @@ from triplewire.clients import cli
 
 @pytest.fixture
 def taken():
-    """Two ports that somebody has."""
+    """Two ports that are in use."""
     with socket.create_server(("127.0.0.1", 0)) as one, socket.create_server(("127.0.0.1", 0)) as other:
         yield one.getsockname()[1], other.getsockname()[1]
 
 
-def test_a_broker_names_all_that_are_taken(taken, capsys):
-    """Not the first alone."""
+def test_serve_names_every_port_in_use(taken, capsys):
     ports = ["--http-port", str(taken[0]), "--ws-port", str(taken[1]), "--stream-port", "0"]
     assert cli.run(["serve", *ports]) == 1
     said = capsys.readouterr().err
@@ -26,8 +25,7 @@ def test_a_broker_names_all_that_are_taken(taken, capsys):
     )
 
 
-def test_a_tracker_and_a_relay_name_theirs(taken, capsys):
-    """By their own options."""
+def test_tracker_and_relay_name_their_ports_in_use(taken, capsys):
     assert cli.run(["tracker", "--port", str(taken[0])]) == 1
     assert f"port {taken[0]} is in use, perhaps by another broker: --port takes" in capsys.readouterr().err
     relay = ["relay", "--tracker", "http://127.0.0.1:1", "--stream", "news", "--stream-port", str(taken[1])]

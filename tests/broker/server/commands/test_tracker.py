@@ -1,4 +1,4 @@
-"""`triplewire tracker`: its options are settings, and what can't be is one line and the exit code 2."""
+"""The options of `triplewire tracker`."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from triplewire.clients import cli
 
 @pytest.fixture
 def run(monkeypatch):
-    """Runs the command; what it would have been started with, and the exit code."""
+    """A function that runs the command, and returns its settings and exit code."""
     started = []
     monkeypatch.setattr(tracker, "run", started.append)
 
@@ -21,8 +21,7 @@ def run(monkeypatch):
     return call
 
 
-def test_its_options_are_settings(run, tmp_path):
-    """Over those of a file."""
+def test_tracker_options_override_the_settings_file(run, tmp_path):
     file = tmp_path / "conf.toml"
     file.write_text("[tracker]\nport = 1\ndegree = 6\n[log]\nlevel = 'DEBUG'\n")
     config, code = run(
@@ -41,21 +40,18 @@ def test_its_options_are_settings(run, tmp_path):
     assert not config.security.enabled
 
 
-def test_without_options_it_listens_to_this_machine(run):
-    """As the broker does."""
+def test_tracker_listens_on_loopback_by_default(run):
     config, code = run()
     assert (code, config.tracker.host, config.tracker.port, config.tracker.data) == (0, "127.0.0.1", 8003, "")
 
 
-def test_secure(run):
-    """The same setting as the broker's."""
+def test_secure_option_enables_authentication(run):
     config, code = run("--secure", "--set", "security.provider=http://broker:8000")
     assert code == 0
     assert config.security.enabled
 
 
-def test_beyond_this_machine(run):
-    """Where somebody keeps strangers out, or where the port speaks TLS and everybody has to say who they are."""
+def test_tracker_on_the_network_needs_tls_or_explicit_opening(run):
     assert run("--host", "0.0.0.0", "--set", "security.open_to_network=true")[1] == 0
     secured = [
         "--secure",
@@ -88,8 +84,7 @@ def test_beyond_this_machine(run):
         (["--set", "tracker.port=many"], "tracker.port"),
     ],
 )  # fmt: skip
-def test_what_it_does_not_start_with(run, capsys, arguments, said):
-    """Names the setting."""
+def test_invalid_tracker_settings_are_refused_by_name(run, capsys, arguments, said):
     config, code = run(*arguments)
     assert (config, code) == (None, 2)
     told = capsys.readouterr().err

@@ -39,14 +39,12 @@ def consume(stream, *arguments):
         ["relay", "URL", "ws://localhost/events"],
     ],
 )
-def test_what_does_not_go_together_is_wrong_usage(stream, capsys, arguments):
-    """Before anything is opened."""
+def test_invalid_stream_options_are_usage_errors(stream, capsys, arguments):
     assert cli.run([stream.url if word == "URL" else word for word in arguments]) == 2
     assert stream.requests == []
 
 
-def test_refusals_end_with_1_and_nobody_there_with_3(stream, capsys):
-    """In one line."""
+def test_refusal_exits_with_1_and_unreachable_server_with_3(stream, capsys):
     stream.replies.append((404, {}, b"no such stream"))
     assert consume(stream) == 1
     assert "no such stream" in capsys.readouterr().err
@@ -54,8 +52,7 @@ def test_refusals_end_with_1_and_nobody_there_with_3(stream, capsys):
     assert cli.run(["relay", "http://127.0.0.1:1/events", stream.url]) == 3
 
 
-def test_a_token_goes_with_the_requests(stream, tmp_path):
-    """Of both servers of a relay, too."""
+def test_token_is_sent_by_consume_and_publish(stream, tmp_path):
     stream.publish(item(1))
     assert consume(stream, "--token", "t", "--last-seen", "none", "--count", "1") == 0
     file = tmp_path / "empty"
@@ -65,8 +62,7 @@ def test_a_token_goes_with_the_requests(stream, tmp_path):
     assert [headers["authorization"] for *_, headers in stream.requests] == ["Bearer t", "Bearer t"]
 
 
-def test_what_is_consumed_can_be_published(stream, tmp_path, capsysbinary):
-    """The forms are the same."""
+def test_consume_prints_the_format_that_publish_reads(stream, tmp_path, capsysbinary):
     stream.publish(item(1), item(2))
     assert consume(stream, "--last-seen", "none", "--count", "2") == 0
     wire = capsysbinary.readouterr().out

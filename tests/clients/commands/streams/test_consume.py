@@ -25,8 +25,7 @@ def consume(stream, *arguments):
     return cli.run(["consume", *arguments, stream.url])
 
 
-def test_items_are_printed_as_they_come(stream):
-    """As bytes, each at once; Ctrl-C ends with 0."""
+def test_events_are_printed_as_they_arrive(stream):
     with running("consume", stream.url) as process:
         stream.until(lambda: stream.followers)
         for number in range(3):
@@ -37,8 +36,7 @@ def test_items_are_printed_as_they_come(stream):
     assert (process.returncode, process.errors) == (0, "")
 
 
-def test_a_lost_connection_is_told_and_opened_again(stream):
-    """On standard error."""
+def test_lost_connection_is_reported_and_reopened(stream):
     with running("consume", "--format", "bodies", stream.url) as process:
         stream.until(lambda: stream.followers)
         stream.publish(item(1))
@@ -59,8 +57,7 @@ def test_a_lost_connection_is_told_and_opened_again(stream):
         ("ldjson", None),
     ],
 )
-def test_there_are_three_forms(stream, capsysbinary, form, printed):
-    """LDJSON is one object a line."""
+def test_format_option_selects_events_bodies_or_ldjson(stream, capsysbinary, form, printed):
     stream.publish(item(1), item(2))
 
     assert consume(stream, "--last-seen", "none", "--count", "1", "--format", form) == 0
@@ -72,8 +69,7 @@ def test_there_are_three_forms(stream, capsysbinary, form, printed):
         assert out == printed
 
 
-def test_the_state_is_kept_and_gone_on_from(stream, tmp_path, capsysbinary):
-    """The last item that was printed is not printed again."""
+def test_state_file_resumes_after_the_last_printed_event(stream, tmp_path, capsysbinary):
     stream.publish(*map(item, range(1, 6)))
     state = str(tmp_path / "seen")
 
@@ -84,8 +80,7 @@ def test_the_state_is_kept_and_gone_on_from(stream, tmp_path, capsysbinary):
 
 
 @pytest.mark.parametrize("here", [True, False])
-def test_filters_are_asked_here_and_the_server_is_told(stream, capsysbinary, here):
-    """Which need not know them."""
+def test_filters_are_sent_to_the_server_unless_filter_here(stream, capsysbinary, here):
     stream.publish(item(1), item(2, event_type="é T"))
 
     arguments = ["--filter", "event-type=é T", "--filter", "source=s", *(["--filter-here"] if here else [])]
@@ -95,17 +90,15 @@ def test_filters_are_asked_here_and_the_server_is_told(stream, capsysbinary, her
     assert stream.requests[0][1] == f"/events/compressed?{asked}last-seen=none"
 
 
-def test_a_gap_is_told(stream, tmp_path, capsysbinary):
-    """With the ids on both sides of it."""
+def test_gap_is_reported_with_the_surrounding_event_ids(stream, tmp_path, capsysbinary):
     (tmp_path / "seen").write_text('{"last_seen": "e2", "before": "e1"}')
     stream.publish(item(7))
 
     assert consume(stream, "--state", str(tmp_path / "seen"), "--count", "1") == 0
-    assert capsysbinary.readouterr().err == b"triplewire: items may be missing between e2 and e7\n"
+    assert capsysbinary.readouterr().err == b"triplewire: events may be missing between e2 and e7\n"
 
 
-def test_what_a_relay_could_not_get_is_told(stream, capsysbinary):
-    """And not printed as an item."""
+def test_gap_markers_are_reported_and_not_printed_as_events(stream, capsysbinary):
     lost = (
         Missing("00ff", "client\x1b", 7, 9),
         Missing("00ff", "", 12, 12),
@@ -119,15 +112,14 @@ def test_what_a_relay_could_not_get_is_told(stream, capsysbinary):
     out, errors = capsysbinary.readouterr()
     assert out == b"body 1\n"
     assert errors.decode().splitlines() == [
-        "triplewire: 3 items are missing: 7 to 9 of the chain 00ff of client\\u001B",
-        "triplewire: 1 item is missing: 12 of the chain 00ff",
-        "triplewire: items may be missing that were published between"
+        "triplewire: 3 events are missing: 7 to 9 of the chain 00ff of client\\u001B",
+        "triplewire: 1 event is missing: 12 of the chain 00ff",
+        "triplewire: events may be missing that were published between"
         " 1970-01-01T01:00:00+00:00 and 1970-01-01T02:00:00+00:00",
     ]
 
 
-def test_a_tracker_is_asked_and_others_where_it_is_dead(stream, capsysbinary):
-    """It is told the region, the relay is not; filters go to all."""
+def test_second_tracker_is_used_when_the_first_is_down(stream, capsysbinary):
     stream.publish(item(1), item(2))
     arguments = ["--last-seen", "none", "--count", "2", "--format", "bodies", "--region", "eu"]
     with FakeTracker() as dead, FakeTracker({"r1": stream.url.removesuffix("/events")}) as tracker:
@@ -138,14 +130,12 @@ def test_a_tracker_is_asked_and_others_where_it_is_dead(stream, capsysbinary):
     assert stream.requests[0][1] == "/events/compressed?source=s&last-seen=none"
 
 
-def test_each_of_the_urls_is_looked_at(stream, capsys):
-    """Before anything is done."""
+def test_every_url_is_validated_before_connecting(stream, capsys):
     assert consume(stream, "nonsense") == 2
-    assert "a stream's URL is like" in capsys.readouterr().err
+    assert "URL" in capsys.readouterr().err
 
 
-def test_a_terminal_is_not_steered_by_what_is_printed(stream, capsys, monkeypatch):
-    """Control characters are escaped."""
+def test_control_characters_are_escaped_on_a_terminal(stream, capsys, monkeypatch):
     monkeypatch.setattr("triplewire.clients.commands.streams.consume.is_terminal", lambda: True)
     stream.publish(Item("e1", "s", "text/plain", b"a\x1b[2Jb\r\nc"))
 

@@ -17,8 +17,7 @@ def item(number, **fields):
 
 
 @pytest.mark.parametrize("options", [[], ["--json"], ["--compressed"]])
-def test_items_of_a_file_are_published(stream, tmp_path, capsys, options):
-    """In order."""
+def test_events_of_a_file_are_published_in_order(stream, tmp_path, capsys, options):
     file = tmp_path / "items"
     file.write_bytes(encode_item(item(1)) + encode_item(item(2)))
 
@@ -27,8 +26,7 @@ def test_items_of_a_file_are_published(stream, tmp_path, capsys, options):
     assert capsys.readouterr().err == "2 events published\n"
 
 
-def test_a_body_can_be_published_as_one_item(stream, tmp_path):
-    """With an id of its own and the time."""
+def test_syntax_option_publishes_a_file_as_one_event(stream, tmp_path):
     file = tmp_path / "a.ttl"
     file.write_bytes(b"<a:b> <a:c> 1 .\n")
 
@@ -40,8 +38,7 @@ def test_a_body_can_be_published_as_one_item(stream, tmp_path):
     assert made.timestamp
 
 
-def test_lines_are_published_as_they_come(stream):
-    """From a pipe that goes on."""
+def test_lines_from_a_pipe_are_published_as_they_arrive(stream):
     with running("publish", "--syntax", "text/plain", "--source", "s", "--lines", stream.url) as process:
         process.stdin.write(b"one\n")
         process.stdin.flush()
@@ -55,8 +52,7 @@ def test_lines_are_published_as_they_come(stream):
     assert process.errors == "3 events published\n"
 
 
-def test_what_is_no_item_ends_with_1_and_says_where(stream, tmp_path, capsys):
-    """What came before it has been published."""
+def test_malformed_event_exits_with_1_and_gives_its_number(stream, tmp_path, capsys):
     file = tmp_path / "items"
     file.write_bytes(encode_item(item(1)) + b"\r\n")
 
