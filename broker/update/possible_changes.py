@@ -189,12 +189,8 @@ class CandidateReader:
                 graph_name = (
                     default_graph if isinstance(graph, DefaultGraph) else _constant_or_wildcard(graph)
                 )
-                yield QuadPattern(
-                    _constant_or_wildcard(subject),
-                    _constant_or_wildcard(predicate),
-                    _constant_or_wildcard(object_),
-                    self._graph_or_wildcard(graph_name),
-                )  # type: ignore[arg-type]  # only IRIs can be in the positions that need them
+                s, p, o = map(_constant_or_wildcard, (subject, predicate, object_))
+                yield QuadPattern(s, p, o, self._graph_or_wildcard(graph_name))  # type: ignore[arg-type]  # only IRIs are in the positions that need them
 
     def _changes_to_quads(self, quads: Iterable[Quad]) -> Candidates:
         patterns = [
