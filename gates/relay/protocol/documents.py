@@ -34,7 +34,7 @@ _JSON_TYPE_ERRORS = {
     "tuple_type": "expected a JSON array",
 }
 
-_get_adapter: Callable[[type[Any]], TypeAdapter[Any]] = cache(TypeAdapter)
+_get_adapter: Callable[..., TypeAdapter[Any]] = cache(TypeAdapter)
 
 
 def is_node_id(name: str) -> bool:
