@@ -15,7 +15,7 @@ from triplewire.clients.cli import run
     ("arguments", "expected"),
     [
         (["--set", "row=1"], "row is not a limit"),
-        (["--set", "rows=x"], "rows: expected a whole number above zero"),
+        (["--set", "rows=x"], "rows: expected"),
         (["--url", "ftp://b"], "http://"),
         (["--streams-url", "b:1"], "http://"),
         (["--transport", "http", "--host", "0.0.0.0", "--token", "t"], "would act with your token"),

@@ -57,4 +57,4 @@ def test_malformed_event_exits_with_1_and_gives_its_number(stream, tmp_path, cap
     file.write_bytes(encode_item(item(1)) + b"\r\n")
 
     assert cli.run(["publish", stream.url, str(file)]) == 1
-    assert "item 2" in capsys.readouterr().err
+    assert "event 2" in capsys.readouterr().err
