@@ -96,15 +96,15 @@ class Publishing:
         """
         reader = self._create_reader(request, continuous=False)
         events: list[Item] = []
-        body_bytes = 0
+        reserved_bytes = 0
         try:
             async for data in self._iter_decoded_body(request, body):
-                body_bytes += len(data)
-                if body_bytes > self._config.body_bytes:
+                if reserved_bytes + len(data) > self._config.body_bytes:
                     raise RequestTooLarge(
                         f"the body is over {self._config.body_bytes} bytes (stream.body_bytes)"
                     )
                 self._held.hold(len(data))
+                reserved_bytes += len(data)
                 events += reader.feed(data)
             events += reader.finish()
             for event in events:
@@ -114,7 +114,7 @@ class Publishing:
         except ItemError as error:
             raise MalformedRequest(str(error)) from error
         finally:
-            self._held.size -= min(body_bytes, self._held.size)
+            self._held.size -= reserved_bytes
 
     async def publish_on(
         self, feed: Feed, request: StreamRequest, body: Body, publisher: str, on_bytes_received: BytesCallback

@@ -176,3 +176,14 @@ def test_body_budget_admits_one_oversized_body_and_rejects_more():
     budget.hold(60)
     budget.hold(40)
     assert budget.size == 100
+
+
+async def test_refused_request_does_not_release_the_budget_of_others():
+    async with serving(limits={"bodies_bytes": 1000}) as port:
+        pending = await port.connect()
+        await pending.ask("POST", "/events/publish", f"Content-Type: {JSON}", "Content-Length: 2000")
+        pending.writer.write(b" " * 900)
+        await until(lambda: port.server._publish_handler._held.size == 900)
+
+        event = item(1, b"x" * 500)
+        assert [await port.post([event]) for _ in range(3)] == [503, 503, 503]
