@@ -21,7 +21,6 @@ from triplewire.broker.sparql.long_values import LongValues
 from triplewire.broker.sparql.prologue import declarations, end_of_declarations
 
 from .operations import Data, Load, Modify, Operation, OperationReader
-from .plain_data import plain_data_quads as plain_data_quads  # noqa: PLC0414 - re-exported
 from .plan import Solving, UpdatePlan
 from .restriction import restricted
 from .templates import Template

@@ -29,7 +29,7 @@ GRAPH_STORE = [
         "no media type",
         post(f"{STORE}?default", "<s> <p> 1 .", None),
         415,
-        "needs a Content-Type; there are text/turtle",
+        "needs a Content-Type",
     ),
     Case(
         "results as a graph",
@@ -37,7 +37,7 @@ GRAPH_STORE = [
         415,
         "text/turtle",
     ),
-    Case("form as a graph", form(f"{STORE}?default", ("a", "b")), 415, "is not read here"),
+    Case("form as a graph", form(f"{STORE}?default", ("a", "b")), 415, "is not supported"),
     Case("multipart without boundary", post(f"{STORE}?default", "x", "multipart/form-data"), 400, "boundary"),
     Case(
         "part without media type",

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pyoxigraph import Literal, NamedNode, Quad, RdfFormat, Store, serialize
 
-from triplewire.broker.update.planner import plain_data_quads
+from triplewire.broker.update.plain_data import plain_data_quads
 from triplewire.clients.historic.loading.insert_data import UnloadableLine, insert_data
 
 TEXTS = st.text(max_size=20) | st.sampled_from(

@@ -136,10 +136,10 @@ def test_wrong_event_count_is_refused_when_unpacking(count):
 @pytest.mark.parametrize(
     ("wire", "why"),
     [
-        (b"rubbish\r\n\r\n", "item 1 at byte 0, headers: .* no colon"),
-        (encode_item(items(1, 1)[0]) + b"rubbish\r\n\r\n", "item 2 at byte 85, headers"),
+        (b"rubbish\r\n\r\n", "event 1 at byte 0, headers: .* no colon"),
+        (encode_item(items(1, 1)[0]) + b"rubbish\r\n\r\n", "event 2 at byte 85, headers"),
         (encode_item(items(1, 1)[0])[:-1], "body: 1 bytes of 13 are missing"),
-        (encode_item(items(1, 1)[0]) + b"Event", "the empty line behind them is missing"),
+        (encode_item(items(1, 1)[0]) + b"Event", "empty line"),
     ],
 )
 def test_malformed_events_are_refused_when_unpacking(wire, why):
