@@ -1,7 +1,8 @@
-"""Which of very many queries of one shape a row belongs to: by their constants, and by the numbers they compare with.
+"""An index that finds the instances of a query template to which a row belongs.
 
-A query has one set of constants, found by a hash.  Of those that compare a column with a number, as `?v > 30`, the ones
-that a row meets are together in a list that is sorted by the numbers.
+An instance is found by a hash of its parameter values. Instances that also compare a column with a number, as
+in `?v > 30`,
+are sorted by that number, so that those which a row satisfies form one slice of a list.
 """
 
 from __future__ import annotations
@@ -22,12 +23,12 @@ from .numbers import NEAR, Number, asked, holds, number
 
 @dataclass(slots=True)
 class Case:
-    """One query of a shape: its constants, its columns of the general query, and their names; what its rows meet.
+    """One query of a query template: its parameter values, its columns, and the conditions that its rows satisfy.
 
-    It is looked up so often that it knows its hash.
+    Instances are dictionary keys on the hot path, so the hash is cached.
     """
 
-    _hash: int = field(init=False, repr=False)  # the first to be compared
+    _hash: int = field(init=False, repr=False)  # first, so that equality compares it first
     constants: tuple[Term, ...]
     columns: tuple[Variable | Term, ...]
     names: tuple[str, ...]
@@ -45,155 +46,157 @@ ONLY_INSTANCE = Case((), (), ())
 
 
 class Cases:
-    """Those that are wanted."""
+    """Index of a query template's subscribed instances, by parameter values and numeric conditions."""
 
-    def __init__(self, lifted: Sequence[str]) -> None:
-        """`lifted` are the columns that hold a row's constants."""
-        self._lifted = tuple(lifted)
-        # Most often there is one of the same constants; then it stands here itself.
-        self._by_constants: dict[tuple[Term | None, ...], Case | _Alike] = {}
+    def __init__(self, parameters: Sequence[str]) -> None:
+        """Create an empty index. `parameters` names the columns that hold a row's parameter values."""
+        self._parameters = tuple(parameters)
+        # Usually one instance has given parameter values, and is then stored without a bucket.
+        self._by_constants: dict[tuple[Term | None, ...], Case | _InstanceBucket] = {}
 
-    def add(self, case: Case) -> None:
-        """Want one more; each is added once."""
-        there = self._by_constants.get(case.constants)
-        if there is None and not case.conditions:
-            self._by_constants[case.constants] = case
+    def add(self, instance: Case) -> None:
+        """Add an instance that is not in the index yet."""
+        entry = self._by_constants.get(instance.constants)
+        if entry is None and not instance.conditions:
+            self._by_constants[instance.constants] = instance
             return
-        if not isinstance(there, _Alike):
-            alike = _Alike()
-            if there is not None:
-                alike.add(there)
-            there = self._by_constants[case.constants] = alike
-        there.add(case)
+        if not isinstance(entry, _InstanceBucket):
+            bucket = _InstanceBucket()
+            if entry is not None:
+                bucket.add(entry)
+            entry = self._by_constants[instance.constants] = bucket
+        entry.add(instance)
 
-    def remove(self, case: Case) -> None:
-        """Want it no longer."""
-        there = self._by_constants[case.constants]
-        if isinstance(there, _Alike):
-            there.remove(case)
-            if there:
+    def remove(self, instance: Case) -> None:
+        """Remove an instance from the index."""
+        entry = self._by_constants[instance.constants]
+        if isinstance(entry, _InstanceBucket):
+            entry.remove(instance)
+            if entry:
                 return
-        del self._by_constants[case.constants]
+        del self._by_constants[instance.constants]
 
-    def of(self, row: Row, places: Mapping[str, int]) -> Iterable[Case]:
-        """Those that the row belongs to."""
-        constants = tuple([row[places[name]] for name in self._lifted]) if self._lifted else ()
-        there = self._by_constants.get(constants)
-        if there is None:
+    def of(self, row: Row, column_indexes: Mapping[str, int]) -> Iterable[Case]:
+        """Return the instances to which a row of the template belongs."""
+        values = tuple([row[column_indexes[name]] for name in self._parameters]) if self._parameters else ()
+        entry = self._by_constants.get(values)
+        if entry is None:
             return ()
-        return there.of(row, places) if isinstance(there, _Alike) else (there,)
+        return entry.of(row, column_indexes) if isinstance(entry, _InstanceBucket) else (entry,)
 
 
-class _Alike:
-    """Cases of the same constants."""
+class _InstanceBucket:
+    """The instances that have the same parameter values."""
 
     def __init__(self) -> None:
-        self._plain: dict[Case, None] = {}
-        self._compared: dict[tuple[str, str], _Sorted] = {}
+        self._unconditional: dict[Case, None] = {}
+        self._by_comparison: dict[tuple[str, str], _ThresholdIndex] = {}
 
     def __bool__(self) -> bool:
-        return bool(self._plain or self._compared)
+        return bool(self._unconditional or self._by_comparison)
 
-    def add(self, case: Case) -> None:
-        if not case.conditions:
-            self._plain[case] = None
+    def add(self, instance: Case) -> None:
+        if not instance.conditions:
+            self._unconditional[instance] = None
             return
-        self._compared.setdefault(_comparison(case), _Sorted()).add(case)
+        self._by_comparison.setdefault(_comparison_key(instance), _ThresholdIndex()).add(instance)
 
-    def remove(self, case: Case) -> None:
-        if not case.conditions:
-            del self._plain[case]
+    def remove(self, instance: Case) -> None:
+        if not instance.conditions:
+            del self._unconditional[instance]
             return
-        found = self._compared[_comparison(case)]
-        found.remove(case)
-        if not found:
-            del self._compared[_comparison(case)]
+        thresholds = self._by_comparison[_comparison_key(instance)]
+        thresholds.remove(instance)
+        if not thresholds:
+            del self._by_comparison[_comparison_key(instance)]
 
-    def of(self, row: Row, places: Mapping[str, int]) -> Iterator[Case]:
-        yield from self._plain
-        for (name, operator), found in self._compared.items():
-            for case in found.met(row[places[name]], operator):
-                if len(case.conditions) == 1 or all(
-                    holds(row[places[variable.value]], operator, with_)
-                    for variable, operator, with_ in case.conditions[1:]
+    def of(self, row: Row, column_indexes: Mapping[str, int]) -> Iterator[Case]:
+        yield from self._unconditional
+        for (name, operator), thresholds in self._by_comparison.items():
+            for instance in thresholds.met(row[column_indexes[name]], operator):
+                if len(instance.conditions) == 1 or all(
+                    holds(row[column_indexes[variable.value]], operator, threshold)
+                    for variable, operator, threshold in instance.conditions[1:]
                 ):
-                    yield case
+                    yield instance
 
 
-def _comparison(case: Case) -> tuple[str, str]:
-    """By what it is found: the first of its conditions."""
-    variable, operator, _ = case.conditions[0]
+def _comparison_key(instance: Case) -> tuple[str, str]:
+    """Return the variable and operator of an instance's first condition, by which the instance is indexed."""
+    variable, operator, _ = instance.conditions[0]
     return variable.value, operator
 
 
-class _Sorted:
-    """Cases whose first condition compares the same column in the same way, by the number."""
+class _ThresholdIndex:
+    """Instances whose first condition compares the same column with the same operator, indexed by the threshold."""
 
     def __init__(self) -> None:
-        self._exact = _List()  # integers and decimals
-        self._doubles = _List()
-        self._odd: dict[Case, None] = {}
+        self._exact_thresholds = _SortedThresholds()  # integers and decimals
+        self._double_thresholds = _SortedThresholds()
+        self._unsortable_instances: dict[Case, None] = {}
 
     def __bool__(self) -> bool:
-        return bool(self._exact.cases or self._doubles.cases or self._odd)
+        return bool(
+            self._exact_thresholds.cases or self._double_thresholds.cases or self._unsortable_instances
+        )
 
-    def add(self, case: Case) -> None:
-        found = _number(case)
-        if found is None:
-            self._odd[case] = None
-        elif found.exact is not None:
-            self._exact.add(found.exact, case)
+    def add(self, instance: Case) -> None:
+        threshold = _parse_threshold(instance)
+        if threshold is None:
+            self._unsortable_instances[instance] = None
+        elif threshold.exact is not None:
+            self._exact_thresholds.add(threshold.exact, instance)
         else:
-            self._doubles.add(found.near, case)
+            self._double_thresholds.add(threshold.near, instance)
 
-    def remove(self, case: Case) -> None:
-        found = _number(case)
-        if found is None:
-            del self._odd[case]
-        elif found.exact is not None:
-            self._exact.remove(found.exact, case)
+    def remove(self, instance: Case) -> None:
+        threshold = _parse_threshold(instance)
+        if threshold is None:
+            del self._unsortable_instances[instance]
+        elif threshold.exact is not None:
+            self._exact_thresholds.remove(threshold.exact, instance)
         else:
-            self._doubles.remove(found.near, case)
+            self._double_thresholds.remove(threshold.near, instance)
 
     def met(self, term: Term | None, operator: str) -> Iterator[Case]:
-        """Those whose condition `term` meets."""
-        for case in self._odd:
-            if holds(term, operator, case.conditions[0].number):
-                yield case
+        """Yield the instances whose first condition `term` satisfies."""
+        for instance in self._unsortable_instances:
+            if holds(term, operator, instance.conditions[0].number):
+                yield instance
         try:
             value = number(term)
         except ValueError:
-            for case in (*self._exact.cases, *self._doubles.cases):
-                if asked(term, operator, case.conditions[0].number):
-                    yield case
+            for instance in (*self._exact_thresholds.cases, *self._double_thresholds.cases):
+                if asked(term, operator, instance.conditions[0].number):
+                    yield instance
             return
         if value is None:
             return
         if value.exact is not None:
-            yield from self._exact.met(value.exact, operator)
+            yield from self._exact_thresholds.met(value.exact, operator)
         else:
-            yield from self._exact.met_nearly(value.near, operator, term)
-        yield from self._doubles.met_nearly(value.near, operator, term)
+            yield from self._exact_thresholds.met_nearly(value.near, operator, term)
+        yield from self._double_thresholds.met_nearly(value.near, operator, term)
 
 
-class _List:
-    """Cases sorted by a number."""
+class _SortedThresholds:
+    """Instances sorted by the number that their first condition compares with."""
 
     def __init__(self) -> None:
         self.numbers: list[Any] = []
         self.cases: list[Case] = []
 
-    def add(self, value: Any, case: Case) -> None:
-        place = bisect_right(self.numbers, value)
-        self.numbers.insert(place, value)
-        self.cases.insert(place, case)
+    def add(self, value: Any, instance: Case) -> None:
+        index = bisect_right(self.numbers, value)
+        self.numbers.insert(index, value)
+        self.cases.insert(index, instance)
 
-    def remove(self, value: Any, case: Case) -> None:
-        place = self.cases.index(case, bisect_left(self.numbers, value))
-        del self.numbers[place], self.cases[place]
+    def remove(self, value: Any, instance: Case) -> None:
+        index = self.cases.index(instance, bisect_left(self.numbers, value))
+        del self.numbers[index], self.cases[index]
 
     def met(self, value: Any, operator: str) -> Sequence[Case]:
-        """Those with `value operator number`."""
+        """Return the instances for which `value operator threshold` is true."""
         if not self.cases:
             return ()
         first, last = bisect_left(self.numbers, value), bisect_right(self.numbers, value)
@@ -209,7 +212,7 @@ class _List:
         return self.cases[first:last]
 
     def met_nearly(self, value: float, operator: str, term: Term | None) -> Iterator[Case]:
-        """The same for a double; what is near is looked at one by one."""
+        """Yield the instances for which `value operator threshold` is true, checking close thresholds individually."""
         if not self.cases:
             return
         margin = abs(value) * NEAR if math.isfinite(value) else 0.0
@@ -219,13 +222,13 @@ class _List:
             yield from self.cases[:first]
         elif operator in {"<", "<="}:
             yield from self.cases[last:]
-        for case in self.cases[first:last]:
-            if holds(term, operator, case.conditions[0].number):
-                yield case
+        for instance in self.cases[first:last]:
+            if holds(term, operator, instance.conditions[0].number):
+                yield instance
 
 
-def _number(case: Case) -> Number | None:
+def _parse_threshold(instance: Case) -> Number | None:
     try:
-        return number(case.conditions[0].number)
+        return number(instance.conditions[0].number)
     except ValueError:
         return None

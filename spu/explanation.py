@@ -1,4 +1,4 @@
-"""In words: how the answer to a query is followed, and why so."""
+"""Descriptions for `/explain` and `triplewire explain` of how a query is evaluated and which changes affect it."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from triplewire.spu.units.choice import chosen
 from triplewire.spu.units.unit import Spu
 
 EVERY_CHANGE = "every change"
-# How often an answer is looked at whose next change by time is not foreseen, if nothing else is set.
+# The default interval between evaluations of a query whose next change with time cannot be predicted.
 EVERY_S = 10.0
-_UNITS = ((86400, "d"), (3600, "h"), (60, "min"), (1, "s"))
+_DURATION_UNITS = ((86400, "d"), (3600, "h"), (60, "min"), (1, "s"))
 
 
 def explained(analysis: Analysis | None, unit: Spu | None) -> str:
@@ -29,63 +29,78 @@ def explained(analysis: Analysis | None, unit: Spu | None) -> str:
     return analysis.describe_full_evaluation() if unit is None else unit.describe(analysis)
 
 
-def by_time(timing: Timing | None, every_s: float) -> str:
-    """When time alone changes the answer, or may: at moments, when an hour begins, or whenever it is looked at."""
+def by_time(timing: Timing | None, poll_interval_s: float) -> str:
+    """Describe when time alone changes a query's results, as a suffix for its description. Return "" if it never does."""
     if timing is None:
         return ""
-    found = [f"NOW() is ?{name}{_later(after)}" for name, after in sorted(timing.turnings) if timing.sources]
-    found += [f"a new {part} begins" for part in sorted({period.part for period in timing.periods})]
-    words = f"; changes with time when {' or '.join(found)}" if found else ""
-    return words if timing.foreseen else f"{words}; looked at every {every_s:g} s"
+    events = [
+        f"NOW() is ?{name}{_format_offset(offset_ns)}"
+        for name, offset_ns in sorted(timing.turnings)
+        if timing.sources
+    ]
+    events += [f"a new {part} begins" for part in sorted({period.part for period in timing.periods})]
+    text = f"; changes with time when {' or '.join(events)}" if events else ""
+    return text if timing.foreseen else f"{text}; evaluated every {poll_interval_s:g} s"
 
 
-def _later(after: int) -> str:
-    if not after:
+def _format_offset(offset_ns: int) -> str:
+    if not offset_ns:
         return ""
-    seconds = abs(after) / 10**9
-    size, name = next((size, name) for size, name in _UNITS if seconds % size == 0 or size == 1)
-    return f" {'+' if after > 0 else '-'} {seconds / size:g} {name}"
+    seconds = abs(offset_ns) / 10**9
+    size, name = next((size, name) for size, name in _DURATION_UNITS if seconds % size == 0 or size == 1)
+    return f" {'+' if offset_ns > 0 else '-'} {seconds / size:g} {name}"
 
 
-def explain(analysis: Analysis, analyse: Callable[[Query], Analysis], every_s: float = EVERY_S) -> str:
-    """The same for a query that nobody holds."""
-    choice = chosen(analysis, analyse, sys.maxsize)
-    time = by_time(analysis.timing, every_s)
+def explain(
+    analysis: Analysis, analyze_query: Callable[[Query], Analysis], poll_interval_s: float = EVERY_S
+) -> str:
+    """Describe in one line how the broker would evaluate a subscription to an analyzed query."""
+    choice = chosen(analysis, analyze_query, sys.maxsize)
+    time_suffix = by_time(analysis.timing, poll_interval_s)
     if choice is None:
-        return f"{explained(analysis, None)}{time}"
-    words = f"{explained(choice.analysis, choice.unit)}{time}"
-    lifted = analysis.lifted if choice.key != analysis.query else None
-    if lifted is None:
-        return words
-    differ = [str(constant) for constant in lifted.constants]
-    differ += [f"{variable} {operator} {number}" for variable, operator, number in lifted.conditions]
-    return f"{words}; shared by all that differ in {', '.join(differ)}"
+        return f"{explained(analysis, None)}{time_suffix}"
+    text = f"{explained(choice.analysis, choice.unit)}{time_suffix}"
+    parameterized = analysis.lifted if choice.key != analysis.query else None
+    if parameterized is None:
+        return text
+    differences = [str(constant) for constant in parameterized.constants]
+    differences += [
+        f"{variable} {operator} {number}" for variable, operator, number in parameterized.conditions
+    ]
+    return f"{text}; shared by queries that differ only in {', '.join(differences)}"
 
 
 @dataclass(frozen=True, slots=True)
-class Explanation:
-    """The way in which a query is followed, and the patterns of the quads that touch it, in which `_` is anything."""
+class QueryExplanation:
+    """The explanation of a query. The field names are keys in the JSON of `/explain`.
+
+    Attributes:
+        followed: A description of how the query's results are kept up to date.
+        touched_by: The patterns of the quads that affect the query, in which `_` matches any term.
+    """
 
     followed: str
     touched_by: tuple[str, ...]
 
 
 def explanation(
-    query: Query, analyse: Callable[[Query], Analysis] | None, every_s: float = EVERY_S
-) -> Explanation:
-    """Of a query that nobody holds; without `analyse`, where queries are not analysed."""
-    if analyse is None:
-        return Explanation(explained(None, None), (EVERY_CHANGE,))
-    found = analyse(query)
-    patterns = [EVERY_CHANGE] if found.anything else map(_pattern, found.occurrences)
-    return Explanation(explain(found, analyse, every_s), tuple(dict.fromkeys(patterns)))
+    query: Query, analyze_query: Callable[[Query], Analysis] | None, poll_interval_s: float = EVERY_S
+) -> QueryExplanation:
+    """Explain a query without subscribing to it. `analyze_query` is None if the broker does not analyze queries."""
+    if analyze_query is None:
+        return QueryExplanation(explained(None, None), (EVERY_CHANGE,))
+    analysis = analyze_query(query)
+    patterns = [EVERY_CHANGE] if analysis.anything else map(_format_pattern, analysis.occurrences)
+    return QueryExplanation(explain(analysis, analyze_query, poll_interval_s), tuple(dict.fromkeys(patterns)))
 
 
-def _pattern(occurrence: Occurrence) -> str:
+def _format_pattern(occurrence: Occurrence) -> str:
     if occurrence.graphs.named is None:
-        where = "in any graph" if occurrence.graphs.unnamed else "in any named graph"
+        graphs_text = "in any graph" if occurrence.graphs.unnamed else "in any named graph"
     else:
         names = [f"<{graph.value}>" for graph in sorted(occurrence.graphs.named, key=str)]
-        where = "in " + " or ".join([*(["the default graph"] if occurrence.graphs.unnamed else []), *names])
-    places = (occurrence.subject, occurrence.predicate, occurrence.object)
-    return " ".join([*("_" if place is None else str(place) for place in places), where])
+        graphs_text = "in " + " or ".join(
+            [*(["the default graph"] if occurrence.graphs.unnamed else []), *names]
+        )
+    terms = (occurrence.subject, occurrence.predicate, occurrence.object)
+    return " ".join([*("_" if term is None else str(term) for term in terms), graphs_text])

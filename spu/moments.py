@@ -1,7 +1,8 @@
-"""Times that are stored, by the moment at which NOW() passes each, or is so much later or earlier than it.
+"""The deadlines at which comparisons of stored timestamps with NOW() can flip.
 
-Moments are in ns since 1970.  They are kept by the second: a time that is replaced again and again, as that of a sensor is,
-can be taken out, and only those of one second are looked through.
+Deadlines are in nanoseconds since 1970, and are bucketed by second. That makes it cheap to remove a
+timestamp, which a sensor
+replaces constantly, and only one bucket has to be searched for the next deadline.
 """
 
 from __future__ import annotations
@@ -22,118 +23,126 @@ _TIME = re.compile(
     r"(?P<zone>Z|(?P<sign>[+-])(?P<ahead_h>\d\d):(?P<ahead_m>\d\d))?",
     re.ASCII,
 )
-# One with a zone, in whole ns: what Oxigraph says of such is known.
-_EXACT = re.compile(
+# A timestamp with a zone and at most nanosecond precision, which Python can compare exactly as Oxigraph does.
+_EXACT_TIMESTAMP_PATTERN = re.compile(
     r"\d{4}-\d\d-\d\dT(?:[01]\d|2[0-3]):[0-5]\d:[0-5]\d(?:\.\d{1,9})?(?:Z|[+-](?:0\d|1[0-3]):[0-5]\d)",
     re.ASCII,
 )
 _DATE_TIME = NamedNode("http://www.w3.org/2001/XMLSchema#dateTime")
 _FIRST_DAY = date(1970, 1, 1).toordinal()
-# A time without a zone may be that of any.  Oxigraph compares it with others only where that makes no difference.
-_ANY_ZONE = (-14 * 3600 * SECOND, 14 * 3600 * SECOND)
-_SPARE = 1000
+# A timestamp without a zone can be in any zone. Oxigraph compares it only if the zone makes no difference.
+_EXTREME_ZONE_OFFSETS_NS = (-14 * 3600 * SECOND, 14 * 3600 * SECOND)
+_MAX_STALE_HEAP_ENTRIES = 1000
 
 
-def turns(term: Term, later: Collection[int]) -> Iterator[int]:
-    """When comparisons of a time with NOW() can turn: those with NOW() being `later` than it by one of these.
+def turns(term: Term, offsets_ns: Collection[int]) -> Iterator[int]:
+    """Yield the times at which a comparison of NOW() with a timestamp plus one of `offsets_ns` can flip.
 
-    At such a moment both are equal, and right after it they are not.  What is no time has none.
+    These are the instant at which both sides are equal, and the next nanosecond. A term that is not a
+    timestamp has none.
     """
-    found = _TIME.fullmatch(term.value) if isinstance(term, Literal) else None
-    moment = None if found is None else _moment(found)
-    if found is None or moment is None:
+    match = _TIME.fullmatch(term.value) if isinstance(term, Literal) else None
+    timestamp_ns = None if match is None else _moment(match)
+    if match is None or timestamp_ns is None:
         return
-    for more in later:
-        for edge in (0,) if found["zone"] else _ANY_ZONE:
-            yield moment + more + edge
-            yield moment + more + edge + 1
+    for offset_ns in offsets_ns:
+        for zone_offset_ns in (0,) if match["zone"] else _EXTREME_ZONE_OFFSETS_NS:
+            yield timestamp_ns + offset_ns + zone_offset_ns
+            yield timestamp_ns + offset_ns + zone_offset_ns + 1
 
 
 @lru_cache(maxsize=4096)
 def exactly(term: Term | None) -> int | None:
-    """The moment that a time is, for whoever compares it; None where only Oxigraph can tell, or it is none."""
-    if not isinstance(term, Literal) or term.datatype != _DATE_TIME or _EXACT.fullmatch(term.value) is None:
+    """Return a timestamp in nanoseconds since 1970, or None if it is none or only Oxigraph can compare it."""
+    if (
+        not isinstance(term, Literal)
+        or term.datatype != _DATE_TIME
+        or _EXACT_TIMESTAMP_PATTERN.fullmatch(term.value) is None
+    ):
         return None
-    found = _TIME.fullmatch(term.value)
-    return None if found is None else _moment(found)
+    match = _TIME.fullmatch(term.value)
+    return None if match is None else _moment(match)
 
 
-def _moment(found: re.Match[str]) -> int | None:
+def _moment(match: re.Match[str]) -> int | None:
     try:
-        days = date.fromisoformat(found["date"]).toordinal() - _FIRST_DAY
+        days = date.fromisoformat(match["date"]).toordinal() - _FIRST_DAY
     except ValueError:  # there is no such day
         return None
-    minutes = (days * 24 + int(found["hours"] or 0)) * 60 + int(found["minutes"] or 0)
-    if found["sign"]:
-        ahead = int(found["ahead_h"]) * 60 + int(found["ahead_m"])
-        minutes += ahead if found["sign"] == "-" else -ahead
-    return (minutes * 60 + int(found["seconds"] or 0)) * SECOND + int(f"{found['part'] or 0:0<9}")
+    minutes = (days * 24 + int(match["hours"] or 0)) * 60 + int(match["minutes"] or 0)
+    if match["sign"]:
+        zone_minutes = int(match["ahead_h"]) * 60 + int(match["ahead_m"])
+        minutes += zone_minutes if match["sign"] == "-" else -zone_minutes
+    return (minutes * 60 + int(match["seconds"] or 0)) * SECOND + int(f"{match['part'] or 0:0<9}")
 
 
 class Moments:
-    """Each time once, by the next of its moments."""
+    """Priority queue of distinct timestamps, ordered by the next deadline of each."""
 
-    def __init__(self, later: Collection[int]) -> None:
-        """See `turns`."""
-        self._later = tuple(later)
+    def __init__(self, offsets_ns: Collection[int]) -> None:
+        """Create an empty queue for comparisons of NOW() with a timestamp plus each of `offsets_ns`."""
+        self._offsets_ns = tuple(offsets_ns)
         self._seconds: dict[int, dict[Term, int]] = {}
-        self._order: list[int] = []  # a heap of seconds, some of which are gone
+        self._order: list[int] = []  # the keys of the buckets, some of them stale
         self._next: int | None = None
-        self._is_known = True  # whether `_next` is the first
+        self._is_earliest_valid = True
 
-    def add(self, time: Term, now: int) -> None:
-        """A time is there; `now` is the moment up to which all have been taken."""
-        moment = self._after(time, now)
-        if moment is None:
+    def add(self, time: Term, now_ns: int) -> None:
+        """Add a timestamp with its first deadline after `now_ns`, if it has one."""
+        deadline_ns = self._next_deadline_after(time, now_ns)
+        if deadline_ns is None:
             return
-        second = moment // SECOND
+        second = deadline_ns // SECOND
         if second not in self._seconds:
             self._seconds[second] = {}
             heappush(self._order, second)
-        self._seconds[second][time] = moment
-        if self._is_known and (self._next is None or moment < self._next):
-            self._next = moment
+        self._seconds[second][time] = deadline_ns
+        if self._is_earliest_valid and (self._next is None or deadline_ns < self._next):
+            self._next = deadline_ns
 
-    def remove(self, time: Term, now: int) -> None:
-        """A time is there no longer."""
-        moment = self._after(time, now)
-        times = None if moment is None else self._seconds.get(moment // SECOND)
-        if moment is None or times is None or times.pop(time, None) is None:
+    def remove(self, timestamp: Term, now_ns: int) -> None:
+        """Remove a timestamp that is no longer in the dataset."""
+        deadline_ns = self._next_deadline_after(timestamp, now_ns)
+        bucket = None if deadline_ns is None else self._seconds.get(deadline_ns // SECOND)
+        if deadline_ns is None or bucket is None or bucket.pop(timestamp, None) is None:
             return
-        self._is_known = self._is_known and moment != self._next
-        if not times:
-            del self._seconds[moment // SECOND]
-            if len(self._order) > 2 * len(self._seconds) + _SPARE:
+        self._is_earliest_valid = self._is_earliest_valid and deadline_ns != self._next
+        if not bucket:
+            del self._seconds[deadline_ns // SECOND]
+            if len(self._order) > 2 * len(self._seconds) + _MAX_STALE_HEAP_ENTRIES:
                 self._order = list(self._seconds)
                 heapify(self._order)
 
-    def _after(self, time: Term, now: int) -> int | None:
-        return min((moment for moment in turns(time, self._later) if moment > now), default=None)
+    def _next_deadline_after(self, timestamp: Term, now_ns: int) -> int | None:
+        return min(
+            (deadline_ns for deadline_ns in turns(timestamp, self._offsets_ns) if deadline_ns > now_ns),
+            default=None,
+        )
 
     @property
     def next(self) -> int | None:
-        """The first moment that is to come."""
-        if not self._is_known:
+        """The earliest deadline in the queue, or None if the queue is empty."""
+        if not self._is_earliest_valid:
             while self._order and self._order[0] not in self._seconds:
                 heappop(self._order)
             self._next = min(self._seconds[self._order[0]].values()) if self._order else None
-            self._is_known = True
+            self._is_earliest_valid = True
         return self._next
 
-    def take(self, now: int) -> list[Term]:
-        """The times whose moment has come by `now`; they are to be added again, as they may have another one."""
-        found: list[Term] = []
-        while (first := self.next) is not None and first <= now:
+    def take(self, now_ns: int) -> list[Term]:
+        """Remove and return the timestamps that are due. The caller adds them again, as they may have later deadlines."""
+        due_timestamps: list[Term] = []
+        while (earliest_ns := self.next) is not None and earliest_ns <= now_ns:
             second = self._order[0]
             while second not in self._seconds:
                 heappop(self._order)
                 second = self._order[0]
-            times = self._seconds[second]
-            due = [time for time, moment in times.items() if moment <= now]
-            for time in due:
-                del times[time]
-            found += due
-            if not times:
+            bucket = self._seconds[second]
+            due_in_bucket = [timestamp for timestamp, deadline_ns in bucket.items() if deadline_ns <= now_ns]
+            for timestamp in due_in_bucket:
+                del bucket[timestamp]
+            due_timestamps += due_in_bucket
+            if not bucket:
                 del self._seconds[second]
-            self._is_known = False
-        return found
+            self._is_earliest_valid = False
+        return due_timestamps

@@ -1,10 +1,16 @@
-"""How time passes for a unit: which moment its answers are of, and when time alone can change them next.
+"""The clock of a query group: the time that its results refer to, and when time alone can change them next.
 
-Where a query compares stored times with NOW(), an answer changes only when the moment of one has come, and only in rows
-that its quad could change, too, by coming or going.  For without those quads no comparison turns meanwhile.  So the passing
-of time is asked of a unit like an update that writes the quads again: `before` as of the moment before, `after` as of now.
+If a query compares stored timestamps with NOW(), its results change only when one of those timestamps is due,
+and only in
+rows that adding or removing the timestamp's quad could change too, because no other comparison flips. So the
+passing of time
+is presented to the SPU as an update that writes those quads again: `before_write` runs at the old time, and
+`after_write`
+at the new time.
 
-All evaluations of a unit are as of its own moment, which goes on with each request that looks at it.
+Every evaluation of an SPU uses the group's own time as NOW(). That time advances with each request that
+involves the group,
+but never past a deadline that a tick has not processed yet.
 """
 
 from __future__ import annotations
@@ -24,188 +30,214 @@ from triplewire.spu.analysis.timing import Source, Timing, sources_of
 from .moments import SECOND, Moments
 from .numbers import XSD
 
-_MOST = 20_000  # quads of one moment; beyond, the answer is evaluated whole
-_FEW = 100  # times of one thing
+_MOST = 20_000  # with more quads due at once, the query is fully evaluated
+_MAX_TIMESTAMPS_PER_SUBJECT = 100  # with more, the timestamps are read by a query and not by a lookup
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 class ClockDependence:
-    """Lives on the core thread, but for `read`."""
+    """The value of NOW() for one query group, and its next deadline. Only `read_timestamps` runs off the core."""
 
     def __init__(
         self,
         timing: Timing,
-        analyse: Callable[[Query], Analysis],
-        every_s: float,
-        plan: Callable[[int], None],
+        analyze: Callable[[Query], Analysis],
+        poll_interval_s: float,
+        schedule: Callable[[int], None],
     ) -> None:
-        """What is not foreseen is looked at `every_s`; `plan` is told a moment that is earlier than those before."""
+        """Create a clock.
+
+        Args:
+            timing: The way in which the group's results depend on time.
+            analyze: The function that analyzes a query.
+            poll_interval_s: The interval between evaluations if changes cannot be predicted.
+            schedule: A function that is called with each new deadline that is earlier than the scheduled one.
+        """
         self.now = 0
         self.timing = timing
-        self._analyse = analyse
-        self._every = int(every_s * SECOND)
-        self._plan = plan
-        self.first: int | None = None  # the moment that was planned; read on any thread
-        self._moments = Moments(timing.later)
-        self._look: int | None = None
-        self._stops = 0
-        self.has_read = False  # the times that were there
+        self._analyze = analyze
+        self._poll_interval_ns = int(poll_interval_s * SECOND)
+        self._schedule = schedule
+        self.first: int | None = None  # any thread may read it
+        self._deadlines = Moments(timing.later)
+        self._full_evaluation_at_ns: int | None = None
+        self._pause_count = 0
+        self.has_read = False  # whether the stored timestamps have been read
 
     @property
     def next(self) -> int | None:
-        """When the answer can change next by time alone; None: never, or not as long as the unit's moment stands."""
-        if self._stops:
+        """The next time at which the results can change without a write, or None if there is none or the clock is paused."""
+        if self._pause_count:
             return None
-        return min((one for one in (self._moments.next, self._look) if one is not None), default=None)
+        return min(
+            (
+                deadline
+                for deadline in (self._deadlines.next, self._full_evaluation_at_ns)
+                if deadline is not None
+            ),
+            default=None,
+        )
 
-    def go_on(self, now: int) -> None:
-        """The present moment is `now`, by the clock; the unit's is the same, unless something is due before."""
-        if self._stops or now <= self.now:
+    def go_on(self, now_ns: int) -> None:
+        """Advance the clock to `now_ns`, unless it is paused or a deadline before that has not been processed."""
+        if self._pause_count or now_ns <= self.now:
             return
-        first = self.next
-        if first is None or now < first:
-            self.arrive(now)
+        deadline_ns = self.next
+        if deadline_ns is None or now_ns < deadline_ns:
+            self.arrive(now_ns)
 
     def arrive(self, now: int) -> None:
-        """The unit's moment is `now`."""
+        """Set the clock to `now_ns` unconditionally."""
         self.now = now
-        if self._look is None:
-            self._look = self._next_look()
+        if self._full_evaluation_at_ns is None:
+            self._full_evaluation_at_ns = self._next_full_evaluation_ns()
 
     def stop(self) -> None:
-        """Let the unit's moment stand, as first results are worked out as of it."""
-        self._stops += 1
+        """Stop the clock while initial results for its current time are evaluated in the background."""
+        self._pause_count += 1
 
-    def begin_again(self, now: int) -> None:
-        """The clock has gone back: what was passed is to come again."""
-        self._moments = Moments(self.timing.later)
-        self._look = now
+    def begin_again(self, now_ns: int) -> None:
+        """Drop all deadlines and schedule a full evaluation, because the system clock was set back."""
+        self._deadlines = Moments(self.timing.later)
+        self._full_evaluation_at_ns = now_ns
         self.has_read = False
         self.planned(anew=True)
 
     def start(self) -> None:
-        """They are there."""
-        self._stops -= 1
+        """Undo one call of `pause`."""
+        self._pause_count -= 1
         self.planned()
 
     def planned(self, *, anew: bool = False) -> None:
-        """Say when there is something to do, where that is earlier than was said; or `anew`, as that was forgotten."""
+        """Schedule the next deadline if it is earlier than the scheduled one, or in any case if `force` is true."""
         if anew:
             self.first = None
-        due = self.next
-        if due is not None and (self.first is None or due < self.first):
-            self.first = due
-            self._plan(due)
+        deadline_ns = self.next
+        if deadline_ns is not None and (self.first is None or deadline_ns < self.first):
+            self.first = deadline_ns
+            self._schedule(deadline_ns)
 
-    # --- times ------------------------------------------------------------------------------------------------------
+    # --- stored timestamps ---------------------------------------------------------------------------------------
 
     def read(self, query: Query, dataset: Dataset) -> Collection[Term]:
-        """The stored times that may change the answer to one of the unit's queries by and by; on any thread.
+        """Query the stored timestamps that can still change the results of one of the group's queries, on any thread.
 
         Raises:
-            BrokerError: they can't be had.
+            BrokerError: The timestamps cannot be read.
         """
         if not self.timing.sources:
             return ()
         since = written(max(dataset.now - max(self.timing.later), 0))
-        found: dict[Term, None] = {}
-        for source in sources_of(self.timing.names, self._analyse(query).occurrences):
-            for row in dataset.evaluate(Query(_times(source, since))).rows:
-                found.update(dict.fromkeys(term for term in row if term is not None))
-        return found
+        timestamps_found: dict[Term, None] = {}
+        for source in sources_of(self.timing.names, self._analyze(query).occurrences):
+            for row in dataset.evaluate(Query(_build_timestamps_query(source, since))).rows:
+                timestamps_found.update(dict.fromkeys(term for term in row if term is not None))
+        return timestamps_found
 
     def look_up(self, query: Query, dataset: Dataset) -> None:
-        """Know them, on the core thread: those of one thing are quickly looked up.  Raises BrokerError."""
-        found: dict[Term, None] = {}
-        for source in sources_of(self.timing.names, self._analyse(query).occurrences):
-            quads = () if source.subject is None else dataset.match(*source, None, None)  # type: ignore[arg-type]  # as in the pattern
-            times = dict.fromkeys(quad.object for quad in islice(quads, _FEW))
-            if source.subject is None or len(times) == _FEW:
+        """Read and add a query's stored timestamps, by a cheap lookup if their subject is fixed. Raises BrokerError."""
+        all_timestamps: dict[Term, None] = {}
+        for source in sources_of(self.timing.names, self._analyze(query).occurrences):
+            quads = () if source.subject is None else dataset.match(*source, None, None)  # type: ignore[arg-type]  # the terms come from a valid pattern
+            timestamps = dict.fromkeys(quad.object for quad in islice(quads, _MAX_TIMESTAMPS_PER_SUBJECT))
+            if source.subject is None or len(timestamps) == _MAX_TIMESTAMPS_PER_SUBJECT:
                 self.know(self.read(query, dataset), dataset.now)
                 return
-            found.update(times)
-        self.know(found, dataset.now)
+            all_timestamps.update(timestamps)
+        self.know(all_timestamps, dataset.now)
 
-    def know(self, times: Iterable[Term], since: int) -> None:
-        """These were there at a moment, and have been looked at up to it."""
+    def know(self, timestamps: Iterable[Term], read_at_ns: int) -> None:
+        """Add the timestamps that were stored at `read_at_ns`. Deadlines up to that time count as processed."""
         self.has_read = True
-        for time in times:
-            self._moments.add(time, since)
+        for timestamp in timestamps:
+            self._deadlines.add(timestamp, read_at_ns)
         self.planned()
 
     def wrote(self, delta: QuadDelta, dataset: Dataset) -> None:
-        """What has just been written may have brought times, and taken others."""
+        """Add the timestamps that a write has inserted, and remove those that are no longer in the dataset."""
         for quad in delta.inserted:
-            if self._is_source(quad):
-                self._moments.add(quad.object, self.now)
+            if self._is_timestamp_quad(quad):
+                self._deadlines.add(quad.object, self.now)
         for quad in delta.deleted:
-            if self._is_source(quad) and next(self._quads(quad.object, dataset), None) is None:
-                self._moments.remove(quad.object, self.now)
+            if (
+                self._is_timestamp_quad(quad)
+                and next(self._find_quads_with_timestamp(quad.object, dataset), None) is None
+            ):
+                self._deadlines.remove(quad.object, self.now)
         self.planned()
 
-    def _is_source(self, quad: Quad) -> bool:
+    def _is_timestamp_quad(self, quad: Quad) -> bool:
         return any(
-            one.predicate in {None, quad.predicate} and one.subject in {None, quad.subject}
-            for one in self.timing.sources
+            source.predicate in {None, quad.predicate} and source.subject in {None, quad.subject}
+            for source in self.timing.sources
         )
 
-    def _quads(self, time: Term, dataset: Dataset) -> Iterator[Quad]:
-        for one in self.timing.sources:
-            yield from dataset.match(one.subject, one.predicate, time, None)  # type: ignore[arg-type]  # of a pattern's places
+    def _find_quads_with_timestamp(self, timestamp: Term, dataset: Dataset) -> Iterator[Quad]:
+        for source in self.timing.sources:
+            yield from dataset.match(source.subject, source.predicate, timestamp, None)  # type: ignore[arg-type]  # the terms come from a valid pattern
 
-    def take(self, now: int, dataset: Dataset) -> QuadDelta | None:
-        """What to ask the unit for, as its moment goes on to `now`: quads, or None where any row may have changed."""
-        times = self._moments.take(now)
-        for time in times:
-            self._moments.add(time, now)
-        if self._look is not None and self._look <= now:
-            self._look = None
+    def take(self, now_ns: int, dataset: Dataset) -> QuadDelta | None:
+        """Return the quads whose timestamps are due, as a delta that inserts them, or None if any row can have changed."""
+        timestamps = self._deadlines.take(now_ns)
+        for timestamp in timestamps:
+            self._deadlines.add(timestamp, now_ns)
+        if self._full_evaluation_at_ns is not None and self._full_evaluation_at_ns <= now_ns:
+            self._full_evaluation_at_ns = None
             return None
-        quads = frozenset(islice((quad for time in times for quad in self._quads(time, dataset)), _MOST))
+        quads = frozenset(
+            islice(
+                (
+                    quad
+                    for timestamp in timestamps
+                    for quad in self._find_quads_with_timestamp(timestamp, dataset)
+                ),
+                _MOST,
+            )
+        )
         return QuadDelta(quads, frozenset()) if len(quads) < _MOST else None
 
-    def _next_look(self) -> int | None:
-        moments = [next_period(self.now, one) for one in self.timing.periods]
+    def _next_full_evaluation_ns(self) -> int | None:
+        deadlines = [next_period_start(self.now, period) for period in self.timing.periods]
         if not self.timing.foreseen:
-            moments.append(self.now + self._every)
-        return min(moments, default=None)
+            deadlines.append(self.now + self._poll_interval_ns)
+        return min(deadlines, default=None)
 
 
-def next_period(now: int, period: Period) -> int:
-    """When the next minute, hour, day, month or year begins."""
-    moment = _EPOCH + timedelta(seconds=(now + period.ahead) // SECOND)
+def next_period_start(now_ns: int, period: Period) -> int:
+    """Return the time in nanoseconds at which the next minute, hour, day, month or year begins."""
+    current = _EPOCH + timedelta(seconds=(now_ns + period.ahead) // SECOND)
     match period.part:
         case "minute":
-            begins = moment.replace(second=0) + timedelta(minutes=1)
+            start = current.replace(second=0) + timedelta(minutes=1)
         case "hour":
-            begins = moment.replace(minute=0, second=0) + timedelta(hours=1)
+            start = current.replace(minute=0, second=0) + timedelta(hours=1)
         case "day":
-            begins = moment.replace(hour=0, minute=0, second=0) + timedelta(days=1)
+            start = current.replace(hour=0, minute=0, second=0) + timedelta(days=1)
         case "month":
-            begins = moment.replace(day=1, hour=0, minute=0, second=0) + timedelta(days=32)
-            begins = begins.replace(day=1)
+            start = current.replace(day=1, hour=0, minute=0, second=0) + timedelta(days=32)
+            start = start.replace(day=1)
         case _:
-            begins = moment.replace(year=moment.year + 1, month=1, day=1, hour=0, minute=0, second=0)
-    return int((begins - _EPOCH).total_seconds()) * SECOND - period.ahead
+            start = current.replace(year=current.year + 1, month=1, day=1, hour=0, minute=0, second=0)
+    return int((start - _EPOCH).total_seconds()) * SECOND - period.ahead
 
 
-def first_times(timing: Timing, now: int) -> Iterator[tuple[int, str]]:
-    """How much later than a stored time a query's answer can change, and what asks for the first such time to come."""
-    for later in timing.later:
+def first_times(timing: Timing, now_ns: int) -> Iterator[tuple[int, str]]:
+    """Yield each offset of a query's comparisons with NOW(), with a query for the next timestamp that becomes due."""
+    for offset_ns in timing.later:
         for source in timing.sources:
-            found = f"{_anywhere(source)} FILTER(?time >= {written(max(now - later, 0))})"
-            yield later, f"SELECT (MIN(?time) AS ?first) {{ {found} }}"
+            pattern = f"{_any_graph_pattern(source)} FILTER(?time >= {written(max(now_ns - offset_ns, 0))})"
+            yield offset_ns, f"SELECT (MIN(?time) AS ?first) {{ {pattern} }}"
 
 
-def _anywhere(source: Source) -> str:
+def _any_graph_pattern(source: Source) -> str:
     pattern = f"{source.subject or '?s'} {source.predicate or '?p'} ?time"
     return f"{{ {pattern} }} UNION {{ GRAPH ?g {{ {pattern} }} }}"
 
 
-def _times(source: Source, since: str) -> str:
-    # A comparison without an answer is that of a time without a zone, or of no time
-    kinds = f"<{XSD}dateTime>, <{XSD}date>, <{XSD}string>"
+def _build_timestamps_query(source: Source, since: str) -> str:
+    # The comparison fails for a timestamp without a zone, and for a term that is not a timestamp.
+    datatypes = f"<{XSD}dateTime>, <{XSD}date>, <{XSD}string>"
     return (
-        f"SELECT DISTINCT ?time {{ {_anywhere(source)}"
-        f" FILTER(COALESCE(?time >= {since}, DATATYPE(?time) IN ({kinds}))) }}"
+        f"SELECT DISTINCT ?time {{ {_any_graph_pattern(source)}"
+        f" FILTER(COALESCE(?time >= {since}, DATATYPE(?time) IN ({datatypes}))) }}"
     )

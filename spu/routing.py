@@ -1,11 +1,13 @@
-"""Which of very many triple patterns a quad meets: an index over the patterns' constants.
+"""An index that finds, among any number of triple patterns, those that a quad matches.
 
-A pattern has a term or nothing in each place, and a graph: a term, or one of three kinds.  For a quad at most eight
-combinations of its subject, predicate and object are looked up in at most three graphs each, however many patterns
-there are; and of those only the combinations that some pattern has.
+A pattern is reduced to a *mask*: a constant or a wildcard in each position, and a graph name or a kind of
+graphs. A mask's
+*layout* says which positions are constants. A quad needs one hash lookup for each layout in use: at most eight
+combinations of subject, predicate and object, in at most three graphs each.
 
-Where of the quads themselves only some terms are known (`QuadPattern`), the masks are looked up by those of their
-constants that the known terms stand against, in indexes that are made when they are first needed.
+A remote store reports only some terms of the quads that can change (`QuadPattern`). For those, secondary
+indexes over the
+known positions are built on first use.
 """
 
 from __future__ import annotations
@@ -22,7 +24,7 @@ K = TypeVar("K", bound="Hashable")
 
 
 class Graphs:
-    """Kinds of graphs that a pattern looks into; texts, as their hashes are known beforehand."""
+    """The kinds of graphs that a mask can match. They are strings and not enum members, because strings hash faster."""
 
     DEFAULT: Final = "the default graph"
     NAMED: Final = "any named graph"
@@ -30,15 +32,15 @@ class Graphs:
 
 
 GraphPlace: TypeAlias = "NamedNode | BlankNode | str"
-# Which places are looked at, and the kind of graph; None is a graph by its name.
-_Combination: TypeAlias = tuple[bool, bool, bool, str | None]
-# Which of subject, predicate, object and graph name are looked at, of those that a combination has.
-_Part: TypeAlias = tuple[bool, bool, bool, bool]
-_Place: TypeAlias = "tuple[Term | None, Term | None, Term | None, GraphPlace | DefaultGraph | None]"
+# Which of subject, predicate and object are constants, and the kind of graphs, or None for a graph name.
+_MaskLayout: TypeAlias = tuple[bool, bool, bool, str | None]
+# Which of a layout's constants (subject, predicate, object, graph name) a partial lookup can use.
+_KnownPositions: TypeAlias = tuple[bool, bool, bool, bool]
+_LookupKey: TypeAlias = "tuple[Term | None, Term | None, Term | None, GraphPlace | DefaultGraph | None]"
 
 
 class Mask(NamedTuple):
-    """A triple pattern with its constants; None is any term.  It is looked up as a plain tuple, to which it is equal."""
+    """The constants of a triple pattern, with None as a wildcard. It equals a plain tuple, which lookups use for speed."""
 
     subject: Term | None
     predicate: Term | None
@@ -47,33 +49,33 @@ class Mask(NamedTuple):
 
 
 class Router(Generic[K]):
-    """Keys by the masks they were added with; adding and removing cost as much as there are masks."""
+    """Index from pattern masks to keys. Adding and removing a key take time proportional to the number of its masks."""
 
     def __init__(self) -> None:
         self._keys: dict[Mask, dict[K, None]] = {}
-        # How many masks there are of each combination of places, so that no other is looked up.
-        self._combinations: Counter[_Combination] = Counter()
-        # Those for quads of the default graph, and of named ones
-        self._default: list[_Combination] = []
-        self._named: list[_Combination] = []
-        self._partly: dict[_Combination, dict[_Part, _PartIndex[K]]] = {}
+        # The number of masks with each layout, so that unused layouts are not looked up.
+        self._layout_counts: Counter[_MaskLayout] = Counter()
+        # The layouts to try for a quad in the default graph, and for a quad in a named graph.
+        self._default_graph_layouts: list[_MaskLayout] = []
+        self._named_graph_layouts: list[_MaskLayout] = []
+        self._partial_indexes: dict[_MaskLayout, dict[_KnownPositions, _PartialIndex[K]]] = {}
 
     def add(self, key: K, masks: Iterable[Mask]) -> None:
-        """From now on, what meets one of `masks` leads to `key`."""
+        """Register `key` for the quads that match any of `masks`."""
         for mask in masks:
             keys = self._keys.get(mask)
             if keys is None:
                 keys = self._keys[mask] = {}
-                combination = _combination(mask)
-                self._combinations[combination] += 1
-                if self._combinations[combination] == 1:
-                    self._sort_combinations()
-                for index in self._partly.get(combination, {}).values():
+                layout = _mask_layout(mask)
+                self._layout_counts[layout] += 1
+                if self._layout_counts[layout] == 1:
+                    self._update_layout_lists()
+                for index in self._partial_indexes.get(layout, {}).values():
                     index.add(mask, keys)
             keys[key] = None
 
     def remove(self, key: K, masks: Iterable[Mask]) -> None:
-        """The contrary; `masks` are those that it was added with."""
+        """Unregister `key`. `masks` must be the masks with which it was added."""
         for mask in masks:
             keys = self._keys.get(mask)
             if keys is None or key not in keys:
@@ -81,29 +83,35 @@ class Router(Generic[K]):
             del keys[key]
             if not keys:
                 del self._keys[mask]
-                combination = _combination(mask)
-                for index in self._partly.get(combination, {}).values():
+                layout = _mask_layout(mask)
+                for index in self._partial_indexes.get(layout, {}).values():
                     index.remove(mask)
-                self._combinations[combination] -= 1
-                if not self._combinations[combination]:
-                    del self._combinations[combination]
-                    self._partly.pop(combination, None)
-                    self._sort_combinations()
+                self._layout_counts[layout] -= 1
+                if not self._layout_counts[layout]:
+                    del self._layout_counts[layout]
+                    self._partial_indexes.pop(layout, None)
+                    self._update_layout_lists()
 
-    def _sort_combinations(self) -> None:
-        self._default = [one for one in self._combinations if one[3] in {Graphs.DEFAULT, Graphs.ANY}]
-        self._named = [one for one in self._combinations if one[3] != Graphs.DEFAULT]
+    def _update_layout_lists(self) -> None:
+        self._default_graph_layouts = [
+            layout_in_use
+            for layout_in_use in self._layout_counts
+            if layout_in_use[3] in {Graphs.DEFAULT, Graphs.ANY}
+        ]
+        self._named_graph_layouts = [
+            layout_in_use for layout_in_use in self._layout_counts if layout_in_use[3] != Graphs.DEFAULT
+        ]
 
     def met(self, quads: Iterable[Quad]) -> Iterator[dict[K, None]]:
-        """The keys of each mask that one of the quads meets."""
-        default, named, found = self._default, self._named, self._keys.get
-        for quad in quads if self._combinations else ():
+        """Yield the keys of each mask that one of the quads matches."""
+        default, named, get_keys = self._default_graph_layouts, self._named_graph_layouts, self._keys.get
+        for quad in quads if self._layout_counts else ():
             subject, predicate, object_, graph = quad.subject, quad.predicate, quad.object, quad.graph_name
             for with_subject, with_predicate, with_object, kind in (
                 default if isinstance(graph, DefaultGraph) else named
             ):
-                keys = found(
-                    (  # type: ignore[call-overload]  # equal to a mask
+                keys = get_keys(
+                    (  # type: ignore[call-overload]  # a plain tuple equals a mask
                         subject if with_subject else None,
                         predicate if with_predicate else None,
                         object_ if with_object else None,
@@ -114,80 +122,83 @@ class Router(Generic[K]):
                     yield keys
 
     def met_partly(self, patterns: Iterable[QuadPattern]) -> Iterator[dict[K, None]]:
-        """The keys of each mask that some quad of one of the patterns could meet."""
-        combinations = list(self._combinations)
+        """Yield the keys of each mask that could match a quad of one of the partly known patterns."""
+        layouts = list(self._layout_counts)
         for pattern in patterns:
-            for combination in combinations:
-                part = _part(pattern, combination)
-                if part is None:
+            for layout in layouts:
+                known_positions = _find_known_positions(pattern, layout)
+                if known_positions is None:
                     continue
-                place = _looked_up(pattern, combination, part)
-                if part == (*combination[:3], combination[3] is None):  # all that the masks have
-                    keys = self._keys.get(place)  # type: ignore[call-overload]  # equal to a mask
+                lookup_key = _build_lookup_key(pattern, layout, known_positions)
+                if known_positions == (
+                    *layout[:3],
+                    layout[3] is None,
+                ):  # all constants of the masks are known
+                    keys = self._keys.get(lookup_key)  # type: ignore[call-overload]  # a plain tuple equals a mask
                     if keys is not None:
                         yield keys
                 else:
-                    yield from self._index(combination, part).found(place)
+                    yield from self._get_partial_index(layout, known_positions).found(lookup_key)
 
-    def _index(self, combination: _Combination, part: _Part) -> _PartIndex[K]:
-        indexes = self._partly.setdefault(combination, {})
-        index = indexes.get(part)
+    def _get_partial_index(self, layout: _MaskLayout, known_positions: _KnownPositions) -> _PartialIndex[K]:
+        indexes = self._partial_indexes.setdefault(layout, {})
+        index = indexes.get(known_positions)
         if index is None:
-            index = indexes[part] = _PartIndex(combination, part)
+            index = indexes[known_positions] = _PartialIndex(layout, known_positions)
             for mask, keys in self._keys.items():
-                if _combination(mask) == combination:
+                if _mask_layout(mask) == layout:
                     index.add(mask, keys)
         return index
 
-    def touched(self, quads: Iterable[Quad], most: int = -1) -> dict[K, None]:
-        """The keys that any of the quads leads to, in the order in which they are met; there are no more than `most`."""
-        return _united(self.met(quads), most)
+    def touched(self, quads: Iterable[Quad], total_keys: int = -1) -> dict[K, None]:
+        """Return the keys of all masks that the quads match, in order, stopping early once `total_keys` are found."""
+        return _merge_key_sets(self.met(quads), total_keys)
 
     def touched_partly(self, patterns: Iterable[QuadPattern]) -> dict[K, None]:
-        """The keys that any quad of the patterns could lead to."""
-        return _united(self.met_partly(patterns))
+        """Return the keys of all masks that could match a quad of the partly known patterns."""
+        return _merge_key_sets(self.met_partly(patterns))
 
 
-class _PartIndex(Generic[K]):
-    """The masks of one combination, by a part of their constants."""
+class _PartialIndex(Generic[K]):
+    """Secondary index of the masks with one layout, by a subset of their constants."""
 
-    def __init__(self, combination: _Combination, part: _Part) -> None:
-        self._combination = combination
-        self._part = part
-        self._masks: dict[_Place, dict[Mask, dict[K, None]]] = {}
+    def __init__(self, layout: _MaskLayout, known_positions: _KnownPositions) -> None:
+        self._layout = layout
+        self._known_positions = known_positions
+        self._masks: dict[_LookupKey, dict[Mask, dict[K, None]]] = {}
 
     def add(self, mask: Mask, keys: dict[K, None]) -> None:
-        """Lead to `keys`, which may change."""
-        self._masks.setdefault(_looked_up(mask, self._combination, self._part), {})[mask] = keys
+        """Add a mask with its dictionary of keys, which the main index keeps up to date."""
+        self._masks.setdefault(_build_lookup_key(mask, self._layout, self._known_positions), {})[mask] = keys
 
     def remove(self, mask: Mask) -> None:
-        """The contrary."""
-        place = _looked_up(mask, self._combination, self._part)
-        del self._masks[place][mask]
-        if not self._masks[place]:
-            del self._masks[place]
+        """Remove a mask from the index."""
+        lookup_key = _build_lookup_key(mask, self._layout, self._known_positions)
+        del self._masks[lookup_key][mask]
+        if not self._masks[lookup_key]:
+            del self._masks[lookup_key]
 
-    def found(self, place: _Place) -> Iterable[dict[K, None]]:
-        """The keys of the masks that have these constants."""
-        return self._masks.get(place, {}).values()
+    def found(self, lookup_key: _LookupKey) -> Iterable[dict[K, None]]:
+        """Return the keys of each mask that has these constants."""
+        return self._masks.get(lookup_key, {}).values()
 
 
-def _united(found: Iterator[dict[K, None]], most: int = -1) -> dict[K, None]:
-    united: dict[K, None] = {}
-    done: set[int] = set()
-    for keys in found:
-        if id(keys) not in done:
-            done.add(id(keys))
-            united.update(keys)
-            if len(united) == most:
+def _merge_key_sets(key_sets: Iterator[dict[K, None]], total_keys: int = -1) -> dict[K, None]:
+    merged: dict[K, None] = {}
+    seen_ids: set[int] = set()
+    for keys in key_sets:
+        if id(keys) not in seen_ids:
+            seen_ids.add(id(keys))
+            merged.update(keys)
+            if len(merged) == total_keys:
                 break
-    return united
+    return merged
 
 
-def _part(pattern: QuadPattern, combination: _Combination) -> _Part | None:
-    """What of a combination's constants is known of the pattern's quads; None where they look into other graphs."""
+def _find_known_positions(pattern: QuadPattern, layout: _MaskLayout) -> _KnownPositions | None:
+    """Return which of a layout's constants a pattern provides, or None if the two cannot be in the same graph."""
     subject, predicate, object_, graph = pattern
-    kind = combination[3]
+    kind = layout[3]
     if (
         graph is not None
         and kind != Graphs.ANY
@@ -195,23 +206,25 @@ def _part(pattern: QuadPattern, combination: _Combination) -> _Part | None:
     ):
         return None
     return (
-        combination[0] and subject is not None,
-        combination[1] and predicate is not None,
-        combination[2] and object_ is not None,
+        layout[0] and subject is not None,
+        layout[1] and predicate is not None,
+        layout[2] and object_ is not None,
         kind is None and graph is not None,
     )
 
 
-def _looked_up(terms: QuadPattern | Mask, combination: _Combination, part: _Part) -> _Place:
+def _build_lookup_key(
+    terms: QuadPattern | Mask, layout: _MaskLayout, known_positions: _KnownPositions
+) -> _LookupKey:
     subject, predicate, object_, graph = terms
     return (
-        subject if part[0] else None,
-        predicate if part[1] else None,
-        object_ if part[2] else None,
-        graph if part[3] else combination[3],
+        subject if known_positions[0] else None,
+        predicate if known_positions[1] else None,
+        object_ if known_positions[2] else None,
+        graph if known_positions[3] else layout[3],
     )
 
 
-def _combination(mask: Mask) -> _Combination:
+def _mask_layout(mask: Mask) -> _MaskLayout:
     kind = mask.graph if isinstance(mask.graph, str) else None
     return mask.subject is not None, mask.predicate is not None, mask.object is not None, kind

@@ -1,4 +1,4 @@
-"""Which of many queries a change can touch."""
+"""An index that finds, among any number of analyzed queries, those that a write can affect."""
 
 from __future__ import annotations
 
@@ -14,62 +14,69 @@ from triplewire.spu.analysis.occurrence import Occurrence, Place
 
 from .routing import GraphPlace, Graphs, Mask, Router
 
-K = TypeVar("K", bound="Hashable")
+KeyT = TypeVar("KeyT", bound="Hashable")
 
 
-class Watching(Generic[K]):
-    """Keys by what their queries depend on; a change leads to those that it can touch, and to few others."""
+class Watching(Generic[KeyT]):
+    """Index of keys by what their queries depend on. A lookup finds every affected query, and few others."""
 
     def __init__(self) -> None:
-        self._router: Router[K] = Router()
-        self._routed: set[K] = set()
-        self._by_anything: dict[K, None] = {}
-        self._by_graphs: dict[K, tuple[Occurrence, ...]] = {}
+        self._pattern_index: Router[KeyT] = Router()
+        self._pattern_keys: set[KeyT] = set()
+        self._always_affected_keys: dict[KeyT, None] = {}
+        self._graph_dependent_patterns: dict[KeyT, tuple[Occurrence, ...]] = {}
 
-    def add(self, key: K, analysis: Analysis) -> None:
-        """From now on, what can touch the query leads to `key`."""
+    def add(self, key: KeyT, analysis: Analysis) -> None:
+        """Register `key` for every write that can affect an analyzed query."""
         if analysis.anything:
-            self._by_anything[key] = None
+            self._always_affected_keys[key] = None
             return
-        self._routed.add(key)
-        self._router.add(key, _masks(analysis))
-        if by_graphs := tuple(one for one in analysis.occurrences if one.existence):
-            self._by_graphs[key] = by_graphs
+        self._pattern_keys.add(key)
+        self._pattern_index.add(key, _build_masks(analysis))
+        if graph_patterns := tuple(occurrence for occurrence in analysis.occurrences if occurrence.existence):
+            self._graph_dependent_patterns[key] = graph_patterns
 
-    def remove(self, key: K, analysis: Analysis) -> None:
-        """The contrary; `analysis` is what it was added with."""
-        self._by_anything.pop(key, None)
-        self._by_graphs.pop(key, None)
-        self._routed.discard(key)
-        self._router.remove(key, _masks(analysis))
+    def remove(self, key: KeyT, analysis: Analysis) -> None:
+        """Unregister `key`. `analysis` must be the analysis with which it was added."""
+        self._always_affected_keys.pop(key, None)
+        self._graph_dependent_patterns.pop(key, None)
+        self._pattern_keys.discard(key)
+        self._pattern_index.remove(key, _build_masks(analysis))
 
-    def touched(self, change: QuadDelta | Candidates) -> dict[K, None]:
-        """The keys whose queries the change can touch, or any change of which it is known what it can be at most."""
-        found = dict(self._by_anything)
+    def touched(self, change: QuadDelta | Candidates) -> dict[KeyT, None]:
+        """Return the keys of the queries that a delta, or any delta within a remote store's candidates, can affect."""
+        affected_keys = dict(self._always_affected_keys)
         if isinstance(change, Candidates):
-            found.update(self._router.touched_partly(change.patterns))
-            found.update(self._with_graphs(change.graphs))
-            return found
-        found.update(self._router.touched(chain(change.inserted, change.deleted), len(self._routed)))
+            affected_keys.update(self._pattern_index.touched_partly(change.patterns))
+            affected_keys.update(self._find_graph_dependent(change.graphs))
+            return affected_keys
+        affected_keys.update(
+            self._pattern_index.touched(chain(change.inserted, change.deleted), len(self._pattern_keys))
+        )
         if change.created or change.dropped:
-            found.update(self._with_graphs((*change.created, *change.dropped)))
-        return found
+            affected_keys.update(self._find_graph_dependent((*change.created, *change.dropped)))
+        return affected_keys
 
-    def _with_graphs(self, graphs: Iterable[NamedNode]) -> dict[K, None]:
-        found: dict[K, None] = {}
-        for key, occurrences in self._by_graphs.items():
-            if any(one.matches_graph(graph) for graph in graphs for one in occurrences):
-                found[key] = None
-        return found
-
-
-def _masks(analysis: Analysis) -> Iterator[Mask]:
-    for one in analysis.occurrences:
-        for graph in _graphs(one):
-            yield Mask(_constant(one.subject), _constant(one.predicate), _constant(one.object), graph)
+    def _find_graph_dependent(self, graphs: Iterable[NamedNode]) -> dict[KeyT, None]:
+        affected_keys: dict[KeyT, None] = {}
+        for key, occurrences in self._graph_dependent_patterns.items():
+            if any(occurrence.matches_graph(graph) for graph in graphs for occurrence in occurrences):
+                affected_keys[key] = None
+        return affected_keys
 
 
-def _graphs(occurrence: Occurrence) -> Iterator[GraphPlace]:
+def _build_masks(analysis: Analysis) -> Iterator[Mask]:
+    for occurrence in analysis.occurrences:
+        for graph in _mask_graphs(occurrence):
+            yield Mask(
+                _constant_or_none(occurrence.subject),
+                _constant_or_none(occurrence.predicate),
+                _constant_or_none(occurrence.object),
+                graph,
+            )
+
+
+def _mask_graphs(occurrence: Occurrence) -> Iterator[GraphPlace]:
     graphs = occurrence.graphs
     if graphs.named is None:
         yield Graphs.ANY if graphs.unnamed else Graphs.NAMED
@@ -79,5 +86,5 @@ def _graphs(occurrence: Occurrence) -> Iterator[GraphPlace]:
         yield Graphs.DEFAULT
 
 
-def _constant(place: Place) -> Term | None:
-    return None if isinstance(place, Variable) else place
+def _constant_or_none(term: Place) -> Term | None:
+    return None if isinstance(term, Variable) else term

@@ -1,1 +1,1 @@
-"""Updates and queries in their order: the scheduler, the core, and subscriptions with what their clients are told."""
+"""The engine, which orders updates, queries and subscriptions. Start reading at `scheduler.py`, then `core.py`."""

@@ -1,4 +1,4 @@
-"""Wakes the core when time alone may have changed an answer."""
+"""The timer that sends the core a `Tick` when time alone may have changed the results of a query."""
 
 from __future__ import annotations
 
@@ -8,13 +8,15 @@ from collections.abc import Callable
 
 from triplewire.broker.model import Tick, Updated
 
-# The clock may be set, and a machine may sleep: so it is looked at again at least so often.
-_LONGEST_S = 1.0
-_SET_BACK_NS = 5 * 10**9  # by less it is just being adjusted, and moments wait until it has caught up
+# The system clock can be set and the machine can sleep, so the timer checks the clock at least this often.
+_MAX_SLEEP_S = 1.0
+_MIN_CLOCK_SETBACK_NS = (
+    5 * 10**9
+)  # a smaller step back is an adjustment; deadlines wait until the clock catches up
 
 
 class Alarm:
-    """Lives on the event loop."""
+    """Timer on the event loop that queues a `Tick` at the core's next deadline, or if the clock is set back."""
 
     def __init__(
         self,
@@ -23,51 +25,52 @@ class Alarm:
         enqueue: Callable[[Tick], asyncio.Future[Updated | None]],
         clock: Callable[[], int] = time.time_ns,
     ) -> None:
-        """`next_tick` tells the next moment, in ns since 1970; at that a Tick is enqueued."""
+        """Create the timer. `next_tick` returns the core's next deadline in nanoseconds since 1970, or None."""
         self._loop = loop
         self._next_tick = next_tick
         self._enqueue = enqueue
         self._clock = clock
-        self._set_for: int | None = None
+        self._scheduled_for_ns: int | None = None
         self._timer: asyncio.TimerHandle | None = None
-        self._rings = self._is_stopped = False
-        self._latest = 0  # what the clock has told
+        self._is_paused = self._is_stopped = False
+        self._latest_clock_ns = 0  # the highest time that the clock has returned
 
     def set(self) -> None:
-        """The core may have another moment to wait for."""
-        if not self._rings and self._next_tick() != self._set_for:
-            self._look()
+        """Reschedule the timer if the core's next deadline has changed."""
+        if not self._is_paused and self._next_tick() != self._scheduled_for_ns:
+            self._check_deadline()
 
     def stop(self) -> None:
-        """Nobody is to be woken any more."""
-        self._rings = self._is_stopped = True
+        """Stop the timer permanently."""
+        self._is_paused = self._is_stopped = True
         if self._timer is not None:
             self._timer.cancel()
 
-    def _look(self) -> None:
+    def _check_deadline(self) -> None:
+        """Queue a tick if one is due. Otherwise sleep until the deadline."""
         if self._timer is not None:
             self._timer.cancel()
-        moment = self._set_for = self._next_tick()
-        now = self._clock()
-        set_back = now < self._latest - _SET_BACK_NS
-        self._latest = now if set_back else max(now, self._latest)
-        if set_back or (moment is not None and moment <= now):
-            self._ring(Tick(set_back))
+        deadline_ns = self._scheduled_for_ns = self._next_tick()
+        now_ns = self._clock()
+        was_set_back = now_ns < self._latest_clock_ns - _MIN_CLOCK_SETBACK_NS
+        self._latest_clock_ns = now_ns if was_set_back else max(now_ns, self._latest_clock_ns)
+        if was_set_back or (deadline_ns is not None and deadline_ns <= now_ns):
+            self._queue_tick(Tick(was_set_back))
             return
-        # Also where there is no moment: what has passed is to come again when the clock is set back
-        wait_s = _LONGEST_S if moment is None else min((moment - now) / 1e9, _LONGEST_S)
-        self._timer = self._loop.call_later(wait_s, self._look)
+        # Poll even without a deadline: if the clock is set back, past deadlines become future ones again.
+        wait_s = _MAX_SLEEP_S if deadline_ns is None else min((deadline_ns - now_ns) / 1e9, _MAX_SLEEP_S)
+        self._timer = self._loop.call_later(wait_s, self._check_deadline)
 
-    def _ring(self, tick: Tick) -> None:
-        self._rings = True
-        began = self._loop.time()
-        self._enqueue(tick).add_done_callback(lambda _: self._rest(self._loop.time() - began))
+    def _queue_tick(self, tick: Tick) -> None:
+        self._is_paused = True
+        started_at = self._loop.time()
+        self._enqueue(tick).add_done_callback(lambda _: self._rest(self._loop.time() - started_at))
 
-    def _rest(self, took_s: float) -> None:
-        """The core has other work, too: half of its time at least."""
+    def _rest(self, tick_duration_s: float) -> None:
+        """Wait as long as the last tick took, so that at least half of the core's time is left for requests."""
         if not self._is_stopped:
-            self._timer = self._loop.call_later(min(took_s, _LONGEST_S), self._go_on)
+            self._timer = self._loop.call_later(min(tick_duration_s, _MAX_SLEEP_S), self._resume)
 
-    def _go_on(self) -> None:
-        self._rings = False
-        self._look()
+    def _resume(self) -> None:
+        self._is_paused = False
+        self._check_deadline()

@@ -1,7 +1,9 @@
-"""An answer on its way from a reader thread to a connection: bounded, in chunks, and stopped when nobody wants it.
+"""The serialized results of a query on their way from a reader thread to a connection.
 
-The reader thread writes into the sink and waits where the connection is slow; the event loop takes chunks out.  A
-small answer is one chunk and is known to be whole, so that it can be sent with its length.
+The reader thread writes to a `ResultSink`, and blocks if the connection is slow. The event loop reads chunks from the
+`ResultStream`. Closing the stream cancels the query. Results that fit into one chunk are marked as complete,
+so that the
+gate can send them with a Content-Length.
 """
 
 from __future__ import annotations
@@ -29,54 +31,67 @@ from triplewire.broker.wire.media import AnswerFormat
 log = logging.getLogger("triplewire.broker.answer")
 
 CHUNK_BYTES = 64 * 1024
-CHUNKS = 8  # written and not yet taken
-_GZIP_LEVEL = 2  # on the reader thread, while the client waits
-_GZIP_FORMAT = 31  # zlib: a window of 32 KiB, with a gzip header
+CHUNKS = 8  # written by the reader thread, and not yet read by the event loop
+_GZIP_LEVEL = 2  # low, because the client waits while the reader thread compresses
+_GZIP_WBITS = 31  # zlib: a window of 32 KiB, with a gzip header
 
 
 class AnswerAbandoned(Exception):
-    """Nobody wants the rest of the answer."""
+    """The result stream was closed, so the reader thread should stop the query."""
 
 
 class Answer:
-    """One answer; made on the event loop, filled on a reader thread."""
+    """Bounded stream of one query's serialized results. A reader thread fills it, and the event loop reads it.
+
+    Attributes:
+        form: The query's form, known after `wait_started`.
+        format: The format of the results, known after `wait_started`.
+        sink: The file-like object to which the reader thread writes.
+    """
 
     def __init__(
-        self, limit_s: float, *, wait_s: float = math.inf, limit_bytes: int = 0, compress: bool = False
+        self, run_timeout_s: float, *, wait_s: float = math.inf, limit_bytes: int = 0, compress: bool = False
     ) -> None:
-        """`limit_s` is for reading, `wait_s` for waiting until that begins; `limit_bytes` 0 is no limit."""
+        """Create a stream on the event loop.
+
+        Args:
+            run_timeout_s: The time limit for evaluating the query and sending its results.
+            queue_timeout_s: The time limit for waiting for a reader thread.
+            max_bytes: The maximum size of the results, or 0 for no limit.
+            compress: Compress the results with gzip if they need more than one chunk.
+        """
         self._loop = asyncio.get_running_loop()
         self._chunks: asyncio.Queue[bytes | None] = asyncio.Queue()
-        self._started: asyncio.Future[None] = self._loop.create_future()
+        self._first_bytes_ready: asyncio.Future[None] = self._loop.create_future()
         self._error: BrokerError | None = None
-        self._whole = False
-        self._when_done: Callable[[], None] = lambda: None
+        self._is_complete = False
+        self._done_callback: Callable[[], None] = lambda: None
         self.form: QueryForm | None = None
         self.format: AnswerFormat | None = None
-        self.sink = AnswerSink(self, limit_s, wait_s, limit_bytes, compress=compress)
+        self.sink = ResultSink(self, run_timeout_s, wait_s, limit_bytes, compress=compress)
 
     @property
     def compressed(self) -> bool:
-        """Whether the chunks are gzip; decided with the first, and never where the answer is `whole`."""
+        """Whether the chunks are gzip-compressed. This is decided at the first chunk, and is false for `complete_body`."""
         return self.sink.compressor is not None
 
     async def started(self) -> None:
-        """Wait until the form and format are known and the first bytes are there.
+        """Wait until the form and format are known and the first bytes are ready.
 
         Raises:
-            BrokerError: the query failed before its first bytes.
+            BrokerError: The query failed before it produced any bytes.
         """
         try:
-            await self._started
+            await self._first_bytes_ready
         except asyncio.CancelledError:
             self.close()
             raise
 
     async def finished(self) -> None:
-        """Wait until the reader thread is done.
+        """Wait until the reader thread is done, discarding any chunks.
 
         Raises:
-            BrokerError: it failed.
+            BrokerError: The query failed.
         """
         await self.started()
         while await self._chunks.get() is not None:
@@ -86,17 +101,17 @@ class Answer:
 
     @property
     def whole(self) -> bytes | None:
-        """All bytes, where the answer is small and finished; None where it must be taken chunk by chunk."""
-        if not self._whole or self._error is not None:
+        """The entire results if they are small and complete, or None if they must be read with `chunks`."""
+        if not self._is_complete or self._error is not None:
             return None
         parts = [chunk for chunk in (self._chunks.get_nowait() for _ in range(self._chunks.qsize())) if chunk]
         return b"".join(parts)
 
     async def chunks(self) -> AsyncIterator[bytes]:
-        """The bytes.
+        """Yield the serialized results chunk by chunk.
 
         Raises:
-            BrokerError: the query failed half-way.
+            BrokerError: The query failed after its first bytes.
         """
         while (chunk := await self._chunks.get()) is not None:
             self.sink.taken()
@@ -105,106 +120,108 @@ class Answer:
             raise self._error
 
     def close(self) -> None:
-        """Nobody wants the rest: the reader stops at once, or at its next write where it is a thread alone."""
+        """Cancel the query. A reader process stops immediately, and an evaluation in a thread at its next write."""
         self.sink.abandon()
 
     def when_done(self, callback: Callable[[], None]) -> None:
-        """Called on the event loop when the reader thread is free again."""
-        self._when_done = callback
+        """Set the function to call on the event loop when the reader thread has finished with this query."""
+        self._done_callback = callback
 
-    def run(self, work: Callable[[], None]) -> None:
-        """On the reader thread: do the work, and tell the event loop how it ended."""
+    def run(self, evaluate: Callable[[], None]) -> None:
+        """Call `evaluate` on the reader thread, and report its success or error to the event loop."""
         error: BrokerError | None = None
         try:
             self.sink.begin()
-            work()
+            evaluate()
         except AnswerAbandoned:
-            error = DeadlineExceeded("the answer was abandoned")
+            error = DeadlineExceeded("the query was canceled")
         except BrokerError as failure:
             error = without_frames(failure)
-        except BaseException as failure:  # a panic inside Oxigraph is one; the thread goes on
-            log.exception("! an answer failed")
+        except BaseException as failure:  # a panic in Oxigraph must not end the thread
+            log.exception("a query failed unexpectedly")
             error = EngineError(f"internal error: {type(failure).__name__}")
             traceback.clear_frames(failure.__traceback__)
         call_on(self._loop, self._end, error, self.sink.rest(last=True))
 
     def push(self, chunk: bytes) -> None:
-        """On the reader thread."""
+        """Pass a chunk from the reader thread to the event loop."""
         call_on(self._loop, self._take, chunk)
 
     def _take(self, chunk: bytes) -> None:
         self._chunks.put_nowait(chunk)
-        if not self._started.done():
-            self._started.set_result(None)
+        if not self._first_bytes_ready.done():
+            self._first_bytes_ready.set_result(None)
 
-    def _end(self, error: BrokerError | None, rest: bytes) -> None:
+    def _end(self, error: BrokerError | None, last_chunk: bytes) -> None:
         self._error = error
-        if rest and error is None:
-            self._chunks.put_nowait(rest)
+        if last_chunk and error is None:
+            self._chunks.put_nowait(last_chunk)
         self._chunks.put_nowait(None)
-        self._when_done()
-        if self._started.done():
+        self._done_callback()
+        if self._first_bytes_ready.done():
             return
         if error is not None:
-            self._started.set_exception(error)
-            self._started.exception()  # the sender may be gone
+            self._first_bytes_ready.set_exception(error)
+            self._first_bytes_ready.exception()  # prevents asyncio's warning if the client has disconnected
         else:
-            self._whole = True
-            self._started.set_result(None)
+            self._is_complete = True
+            self._first_bytes_ready.set_result(None)
 
 
-class AnswerSink:
-    """The file that Oxigraph's serializer writes to; on the reader thread, but for `taken` and `abandon`."""
+class ResultSink:
+    """File-like object to which Oxigraph's serializer writes on a reader thread. It enforces the query's limits."""
 
     def __init__(
-        self, answer: Answer, limit_s: float, wait_s: float, limit_bytes: int, *, compress: bool
+        self, stream: Answer, run_timeout_s: float, queue_timeout_s: float, max_bytes: int, *, compress: bool
     ) -> None:
-        self._answer = answer
+        self._answer = stream
         self._compress = compress
         self.compressor: zlib._Compress | None = None
-        self._limit_s = limit_s
-        self._wait_s = wait_s
-        self._latest = time.monotonic() + wait_s
-        self._limit_bytes = limit_bytes
-        self._written = 0
-        self._deadline = math.inf
+        self._run_timeout_s = run_timeout_s
+        self._queue_timeout_s = queue_timeout_s
+        self._start_deadline = time.monotonic() + queue_timeout_s
+        self._max_bytes = max_bytes
+        self._total_bytes = 0
+        self._run_deadline = math.inf
         self._room = threading.Semaphore(CHUNKS)
-        self._abandoned = False
+        self._is_canceled = False
         self._parts: list[bytes] = []
-        self._size = 0
+        self._buffered_bytes = 0
 
     def begin(self) -> None:
-        """The reader thread has come to this answer: its time begins."""
+        """Start the query's time limit, or raise DeadlineExceeded if the query has waited too long for a thread."""
         now = time.monotonic()
-        if now > self._latest:
-            raise DeadlineExceeded(f"the query waited more than {self._wait_s} s (scheduler.timeout_s)")
-        self._deadline = now + self._limit_s
+        if now > self._start_deadline:
+            raise DeadlineExceeded(
+                f"the query waited more than {self._queue_timeout_s} s (scheduler.timeout_s)"
+            )
+        self._run_deadline = now + self._run_timeout_s
         self.check()
 
     def start(self, form: QueryForm, format_: AnswerFormat) -> None:
-        """See `Sink`."""
+        """Record the query's form and the format of its results, before the first write."""
         self._answer.form = form
         self._answer.format = format_
 
     def write(self, data: bytes) -> int:
-        """See `Sink`; raises AnswerAbandoned, DeadlineExceeded or RequestTooLarge."""
+        """Buffer serialized results and pass on full chunks. Raises QueryCanceled, DeadlineExceeded or RequestTooLarge."""
         self.check()
         self._parts.append(bytes(data))
-        self._size += len(data)
-        self._written += len(data)
-        if self._limit_bytes and self._written > self._limit_bytes:
-            raise RequestTooLarge(f"the answer has more than {self._limit_bytes} bytes (limits.answer_bytes)")
-        if self._size >= CHUNK_BYTES:
+        self._buffered_bytes += len(data)
+        self._total_bytes += len(data)
+        if self._max_bytes and self._total_bytes > self._max_bytes:
+            raise RequestTooLarge(f"the results have more than {self._max_bytes} bytes (limits.answer_bytes)")
+        if self._buffered_bytes >= CHUNK_BYTES:
             self._send()
         return len(data)
 
     def flush(self) -> None:
-        """A file has one, and the serializer calls it; chunks are handed over when they are full."""
+        """Do nothing. The serializer calls this method, but chunks are only passed on when they are full."""
 
     def rest(self, *, last: bool = False) -> bytes:
-        """What has been written and not yet handed over."""
+        """Empty the buffer and return its bytes, compressed if compression has started."""
         chunk = b"".join(self._parts)
-        self._parts, self._size = [], 0
+        self._parts, self._buffered_bytes = [], 0
         if self.compressor is None:
             return chunk
         return self.compressor.compress(chunk) + (self.compressor.flush() if last else b"")
@@ -214,27 +231,27 @@ class AnswerSink:
             self.check()
         self.check()
         if self._compress and self.compressor is None:
-            self.compressor = zlib.compressobj(_GZIP_LEVEL, wbits=_GZIP_FORMAT)
+            self.compressor = zlib.compressobj(_GZIP_LEVEL, wbits=_GZIP_WBITS)
         self._answer.push(self.rest())
 
     def check(self) -> None:
-        """See `CheckedSink`; raises AnswerAbandoned or DeadlineExceeded."""
-        if self._abandoned:
+        """Raise QueryCanceled if the stream was closed, or DeadlineExceeded if the query has timed out."""
+        if self._is_canceled:
             raise AnswerAbandoned
-        if time.monotonic() > self._deadline:
-            raise DeadlineExceeded(f"the query ran longer than {self._limit_s} s (limits.query_s)")
+        if time.monotonic() > self._run_deadline:
+            raise DeadlineExceeded(f"the query ran longer than {self._run_timeout_s} s (limits.query_s)")
 
     def taken(self) -> None:
-        """On the event loop: one chunk has been taken."""
+        """Let the reader thread write another chunk. The event loop calls this for each chunk that it reads."""
         self._room.release()
 
     def abandon(self) -> None:
-        """On the event loop: nobody wants the rest."""
-        self._abandoned = True
+        """Cancel the query from the event loop, and wake the reader thread if it is blocked."""
+        self._is_canceled = True
         self._room.release()
 
 
 def call_on(loop: asyncio.AbstractEventLoop, function: Callable[..., None], *arguments: object) -> None:
-    """Call a function on the event loop, from another thread; nothing where the loop has ended."""
+    """Schedule a call on the event loop from another thread. Do nothing if the loop is closed."""
     with contextlib.suppress(RuntimeError):
         loop.call_soon_threadsafe(function, *arguments)

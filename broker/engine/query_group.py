@@ -30,7 +30,7 @@ class QueryGroup:
 
     Attributes:
         key: The value that all queries of the group have in common.
-        unit: The SPU that computes the changes of the results.
+        spu: The SPU that computes the changes of the results.
         analysis: The analysis from which the SPU was built, or None if queries are not analyzed.
         creation_order: A number that is higher for newer groups.
         clock: The group's dependence on NOW(), or None if time cannot change its results.
@@ -154,7 +154,7 @@ class BackgroundGroup(QueryGroup):
     """A group whose query is too slow for the core, and is fully evaluated in the background after each change.
 
     Attributes:
-        unit: The SPU that holds the results which the subscribers have. Only background tasks evaluate it.
+        spu: The SPU that holds the results which the subscribers have. Only background tasks evaluate it.
         is_current: Whether no write has affected the group since its latest evaluation was started.
         is_scheduled: Whether an evaluation is waiting or running.
         retry_core_at: The monotonic time after which the core tries to evaluate the query again.
@@ -162,9 +162,9 @@ class BackgroundGroup(QueryGroup):
 
     unit: NaiveSpu
 
-    def __init__(self, query: Query, unit: NaiveSpu, schedule: Callable[[BackgroundGroup], None]) -> None:
+    def __init__(self, query: Query, spu: NaiveSpu, schedule: Callable[[BackgroundGroup], None]) -> None:
         """Create a group that calls `schedule` when it needs an evaluation."""
-        super().__init__(key=object(), unit=unit)  # one query can have several background groups
+        super().__init__(key=object(), spu=spu)  # one query can have several background groups
         self.query = query
         self._schedule = schedule
         self.is_current = False

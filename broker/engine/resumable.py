@@ -1,7 +1,11 @@
-"""Lost connections: for a while their outboxes stay, and their clients can come back to their subscriptions.
+"""Lost connections, whose send queues are retained for a while so that clients can resume their subscriptions.
 
-Lives on the event loop, beside the scheduler.  What is kept has two bounds: limits.resume_s for each connection, and
-limits.resumable for the subscriptions of all, of which the oldest go first.
+The core keeps notifying a lost connection, and its send queue coalesces the changes. A client that reconnects
+presents the
+spuid and the last sequence number that it received, and gets everything that it missed as one delta.
+
+Two limits apply: `limits.resume_s` for each connection, and `limits.resumable` for the subscriptions of all lost
+connections together, of which the oldest are dropped first. This module runs on the event loop.
 """
 
 from __future__ import annotations
@@ -17,146 +21,146 @@ from triplewire.broker.model import BindingsDelta, Message, Notification, Subscr
 
 
 class SendQueue(Protocol):
-    """Where a subscriber's messages go; never blocks."""
+    """The queue of messages for one subscriber's connection, which a gate provides. No method blocks."""
 
     def put(self, message: Message) -> None:
-        """Take one message, to be sent after all that came before."""
+        """Queue a message after all earlier ones."""
 
-    def begin(self, first: Notification) -> None:
-        """The same for the answer to the subscribe of a resumable subscription."""
+    def begin(self, response: Notification) -> None:
+        """Queue the response that starts or resumes a resumable subscription."""
 
     def flush(self) -> None:
-        """Send what was put now, where that takes no waiting; it is sent anyway."""
+        """Send the queued messages now if that needs no waiting. Otherwise they are sent later."""
 
     def finish(self) -> None:
-        """Nothing more comes."""
+        """Signal that the broker will queue no more messages."""
 
     def lose(self) -> frozenset[str]:
-        """The connection is gone: from now on keep only what a client that is back must be told.
-
-        Returns the subscriptions, by spuid, that it could come back for.
-        """
+        """Stop sending, retain only what a resuming client needs, and return the spuids that can be resumed."""
 
     def reaches(self, spuid: str, sequence: int) -> bool:
-        """Whether all is known that came after this notification."""
+        """Check whether the queue has all changes of a subscription after this sequence number."""
 
     def hand_over(self, spuid: str, sequence: int) -> BindingsDelta | None:
-        """What came after it, as one change, and no more of this subscription; None where it is not known."""
+        """Remove a subscription, and return its changes after `sequence` as one delta, or None if they are unknown."""
 
 
 @dataclass(slots=True)
-class _Lost:
+class _LostConnection:
     inbox: SendQueue
     until: float
 
 
 class LostConnections:
-    """The lost connections, in the order of their loss, and who owns which resumable subscription."""
+    """Registry of the lost connections, oldest first, and of the connection that owns each resumable subscription."""
 
     def __init__(
-        self, limits: LimitsConfig, loop: asyncio.AbstractEventLoop, end: Callable[[SubscriberId], object]
+        self,
+        limits: LimitsConfig,
+        loop: asyncio.AbstractEventLoop,
+        on_expired: Callable[[SubscriberId], object],
     ) -> None:
-        """`end` is called when a connection is waited for no longer."""
+        """Create the registry. `on_expired` is called for each lost connection that can no longer be resumed."""
         self._limits = limits
         self._loop = loop
-        self._end = end
-        self._lost: dict[SubscriberId, _Lost] = {}
+        self._end = on_expired
+        self._lost: dict[SubscriberId, _LostConnection] = {}
         self._owners: dict[str, tuple[SubscriberId, str]] = {}
         self._owned: dict[SubscriberId, set[str]] = {}
         self._asked: Counter[SubscriberId] = Counter()
-        self._timer: asyncio.TimerHandle | None = None
-        self.subscriptions = 0  # of lost connections
+        self._expiry_timer: asyncio.TimerHandle | None = None
+        self.subscriptions = 0  # the subscriptions of all lost connections
 
     def __len__(self) -> int:
-        """How many connections are waited for."""
+        """Return the number of lost connections that can still be resumed."""
         return len(self._lost)
 
     def own(self, spuid: str, subscriber: SubscriberId, client: str = "") -> None:
-        """This open connection holds it now, for that client."""
+        """Record that an open connection of `client` owns a resumable subscription."""
         self._owners[spuid] = subscriber, client
         self._owned.setdefault(subscriber, set()).add(spuid)
 
     def owner(self, spuid: str, client: str = "") -> SubscriberId | None:
-        """The connection, open or lost, of a resumable subscription; None where it is another client's."""
-        subscriber, its = self._owners.get(spuid, (None, client))
-        return subscriber if its == client else None
+        """Return the open or lost connection that owns a resumable subscription, or None unless it is this client's."""
+        subscriber, owning_client = self._owners.get(spuid, (None, client))
+        return subscriber if owning_client == client else None
 
     def ended(self, spuid: str) -> None:
-        """A subscription has ended, or goes elsewhere."""
+        """Forget a subscription that has ended or is moving to another connection."""
         if spuid not in self._owners:
             return
         subscriber, _ = self._owners.pop(spuid)
-        owned = self._owned[subscriber]
-        owned.discard(spuid)
+        spuids = self._owned[subscriber]
+        spuids.discard(spuid)
         if subscriber in self._lost:
             self.subscriptions -= 1
-        if not owned:
+        if not spuids:
             del self._owned[subscriber]
             self._lost.pop(subscriber, None)
 
     def forget(self, subscriber: SubscriberId) -> None:
-        """A connection has ended, and all that it held."""
+        """Forget a connection and all of its subscriptions."""
         for spuid in tuple(self._owned.get(subscriber, ())):
             self.ended(spuid)
 
-    def wait_for(self, subscriber: SubscriberId, inbox: SendQueue, spuids: frozenset[str]) -> None:
-        """A connection was lost; its client may come back for these subscriptions, of which there is one at least."""
+    def wait_for(self, subscriber: SubscriberId, send_queue: SendQueue, spuids: frozenset[str]) -> None:
+        """Retain a lost connection's send queue, so that its client can resume `spuids`, which must not be empty."""
         for spuid in self._owned[subscriber] - spuids:
             self.ended(spuid)
-        self._lost[subscriber] = _Lost(inbox, self._loop.time() + self._limits.resume_s)
+        self._lost[subscriber] = _LostConnection(send_queue, self._loop.time() + self._limits.resume_s)
         self.subscriptions += len(spuids)
         for oldest in tuple(self._lost):
             if self.subscriptions <= self._limits.resumable:
                 break
             if oldest not in self._asked:
                 self._give_up(oldest)
-        self._arm()
+        self._start_expiry_timer()
 
     def inbox(self, subscriber: SubscriberId) -> SendQueue | None:
-        """That of a lost connection."""
-        lost = self._lost.get(subscriber)
-        return lost.inbox if lost is not None else None
+        """Return the send queue of a lost connection, or None if it is not retained."""
+        connection = self._lost.get(subscriber)
+        return connection.inbox if connection is not None else None
 
     def hold(self, subscriber: SubscriberId) -> None:
-        """Its client is back and waits for its turn: until then it is kept, however long that takes."""
+        """Keep a lost connection from expiring while its client's resume request waits in the write queue."""
         self._asked[subscriber] += 1
 
     def release(self, subscriber: SubscriberId) -> None:
-        """The turn has come."""
+        """Undo one call of `pin`."""
         self._asked[subscriber] -= 1
         if not self._asked[subscriber]:
             del self._asked[subscriber]
 
     def hand_over(self, spuid: str, sequence: int) -> BindingsDelta | None:
-        """What came after that notification, as one change, and no more of it; None where it is not known."""
-        inbox = self.inbox(self._owners.get(spuid, (0, ""))[0])
-        change = inbox.hand_over(spuid, sequence) if inbox is not None else None
+        """Forget a subscription, and return its changes after `sequence` as one delta, or None if they are unknown."""
+        send_queue = self.inbox(self._owners.get(spuid, (0, ""))[0])
+        missed_delta = send_queue.hand_over(spuid, sequence) if send_queue is not None else None
         self.ended(spuid)
-        return change
+        return missed_delta
 
     def close(self) -> None:
-        """Nobody is waited for any more."""
-        if self._timer is not None:
-            self._timer.cancel()
+        """Drop all lost connections and stop the expiry timer."""
+        if self._expiry_timer is not None:
+            self._expiry_timer.cancel()
         self._lost.clear()
 
     def _give_up(self, subscriber: SubscriberId) -> None:
         self.forget(subscriber)
         self._end(subscriber)
 
-    def _arm(self) -> None:
-        if self._timer is None and self._lost:
-            self._timer = self._loop.call_at(next(iter(self._lost.values())).until, self._expire)
+    def _start_expiry_timer(self) -> None:
+        if self._expiry_timer is None and self._lost:
+            self._expiry_timer = self._loop.call_at(next(iter(self._lost.values())).until, self._expire)
 
     def _expire(self) -> None:
-        self._timer = None
+        self._expiry_timer = None
         now = self._loop.time()
-        for subscriber, lost in tuple(self._lost.items()):
-            if lost.until > now:
+        for subscriber, connection in tuple(self._lost.items()):
+            if connection.until > now:
                 break
             if subscriber in self._asked:
-                del self._lost[subscriber]  # to the end of the line
-                self._lost[subscriber] = _Lost(lost.inbox, now + self._limits.resume_s)
+                del self._lost[subscriber]  # insert it again as the newest
+                self._lost[subscriber] = _LostConnection(connection.inbox, now + self._limits.resume_s)
             else:
                 self._give_up(subscriber)
-        self._arm()
+        self._start_expiry_timer()

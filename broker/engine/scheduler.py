@@ -141,7 +141,7 @@ class Scheduler:
 
     # --- subscribers --------------------------------------------------------------------------------------------
 
-    def join(self, inbox: SendQueue) -> SubscriberId:
+    def join(self, send_queue: SendQueue) -> SubscriberId:
         """Register a connection's send queue and return its new subscriber ID.
 
         Raises:
@@ -149,7 +149,7 @@ class Scheduler:
             ShuttingDown: The broker is shutting down.
         """
         self._check_open()
-        return self._inboxes.add(inbox)
+        return self._inboxes.add(send_queue)
 
     def leave(self, subscriber: SubscriberId, *, lost: bool = False) -> None:
         """Stop sending to a closed connection, and queue the end of its subscriptions even if the queue is full.
@@ -185,7 +185,7 @@ class Scheduler:
     # --- queries ------------------------------------------------------------------------------------------------
 
     async def query(
-        self, query: Query, choose: Callable[[QueryForm], AnswerFormat], *, compress: bool = False
+        self, query: Query, choose_format: Callable[[QueryForm], AnswerFormat], *, compress: bool = False
     ) -> Answer:
         """Start a query and return its result stream once the first bytes are ready. The caller closes the stream.
 
@@ -199,7 +199,7 @@ class Scheduler:
             BrokerError: The query cannot be evaluated, or no format is acceptable.
         """
         self._check_open()
-        return await self._queries.query(query, choose, compress=compress)
+        return await self._queries.query(query, choose_format, compress=compress)
 
     def look_up(self, query: Query) -> Bindings | None:
         """Evaluate a simple lookup query on the event loop. Return None for other queries, or if the store is busy."""

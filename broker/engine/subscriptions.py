@@ -4,7 +4,7 @@ Subscriptions with equal queries share a `QueryGroup`, and so do those whose que
 group is created for a subscribe, but enters the registry only with its first subscription, so a subscribe that fails leaves
 nothing behind. It is removed with its last subscription.
 
-While a group is registered, its triple patterns are in an index (`spu/pattern_index.py`), through which a delta finds the
+While a group is registered, its triple patterns are in an index (`spu/query_index.py`), through which a delta finds the
 groups that it can affect.
 """
 
@@ -46,9 +46,9 @@ class Subscriptions:
 
     Args:
         limits: The limits on subscriptions, queries and results.
-        unit: A factory for the SPU of a query that needs full evaluation.
+        create_full_spu: A factory for the SPU of a query that needs full evaluation.
         analyze: A function that analyzes a query. Without it, every write affects every query.
-        exact: Whether the store reports exact deltas. If it does not, every query needs full evaluation.
+        has_exact_deltas: Whether the store reports exact deltas. If it does not, every query needs full evaluation.
         timetable: The schedule for groups whose results change with time.
     """
 

@@ -1,4 +1,4 @@
-"""When time alone can change answers: units by their next moment, so that a hundred thousand cost one look at a heap."""
+"""The schedule of query groups whose results change with time. A heap finds the next due group among any number."""
 
 from __future__ import annotations
 
@@ -10,42 +10,47 @@ from triplewire.spu.explanation import EVERY_S
 
 from .query_group import QueryGroup
 
-_SPARE = 1000
+_MAX_STALE_HEAP_ENTRIES = 1000
 
 
 class Timetable:
-    """Lives on the core thread; `next` can be read on any."""
+    """Query groups ordered by their next deadline. The core owns it, but any thread may read `next_due_ns`."""
 
     def __init__(self, clock: Callable[[], int] = time.time_ns, every_s: float = EVERY_S) -> None:
-        """`clock` tells the time, in ns since 1970; what can't be foreseen is looked at `every_s`."""
+        """Create an empty timetable.
+
+        Args:
+            clock: A function that returns the time in nanoseconds since 1970.
+            poll_interval_s: The interval between evaluations of a query whose next change cannot be predicted.
+        """
         self.clock = clock
         self.every_s = every_s
         self.next: int | None = None
-        self._planned: dict[int, tuple[int, QueryGroup]] = {}  # by the unit's number
-        # Moments and numbers.  It holds no unit, as some have gone, or have another moment by now.
+        self._planned: dict[int, tuple[int, QueryGroup]] = {}  # by the group's creation order
+        # Deadlines with creation orders. Entries can be stale, so they must not keep a removed group alive.
         self._heap: list[tuple[int, int]] = []
 
-    def plan(self, held: QueryGroup, moment: int) -> None:
-        """A unit is to be looked at then, and not when was said before."""
-        self._planned[held.creation_order] = moment, held
-        heappush(self._heap, (moment, held.creation_order))
-        if len(self._heap) > 2 * len(self._planned) + _SPARE:
-            self._heap = [(moment, number) for number, (moment, _) in self._planned.items()]
+    def plan(self, group: QueryGroup, due_ns: int) -> None:
+        """Set a group's deadline, replacing any earlier setting."""
+        self._planned[group.creation_order] = due_ns, group
+        heappush(self._heap, (due_ns, group.creation_order))
+        if len(self._heap) > 2 * len(self._planned) + _MAX_STALE_HEAP_ENTRIES:
+            self._heap = [(due_ns, creation_order) for creation_order, (due_ns, _) in self._planned.items()]
             heapify(self._heap)
         self.next = self._heap[0][0]
 
-    def forget(self, held: QueryGroup) -> None:
-        """Nobody holds the unit any more."""
-        self._planned.pop(held.creation_order, None)
+    def forget(self, group: QueryGroup) -> None:
+        """Remove a group's deadline, if it has one."""
+        self._planned.pop(group.creation_order, None)
 
-    def due(self, now: int) -> QueryGroup | None:
-        """A unit whose moment has come; it has none then until it is planned again."""
-        found = None
-        while found is None and self._heap and self._heap[0][0] <= now:
-            moment, number = heappop(self._heap)
-            planned = self._planned.get(number)
-            if planned is not None and planned[0] == moment:
-                del self._planned[number]
-                found = planned[1]
+    def due(self, now_ns: int) -> QueryGroup | None:
+        """Unschedule and return a group whose deadline has passed, or return None."""
+        due_group = None
+        while due_group is None and self._heap and self._heap[0][0] <= now_ns:
+            due_ns, creation_order = heappop(self._heap)
+            entry = self._planned.get(creation_order)
+            if entry is not None and entry[0] == due_ns:
+                del self._planned[creation_order]
+                due_group = entry[1]
         self.next = self._heap[0][0] if self._heap else None
-        return found
+        return due_group

@@ -1,4 +1,4 @@
-"""What a subscription's query depends on, worked out once for all queries that differ in constants only."""
+"""Static analysis of what a subscription's query depends on, cached for all queries that differ only in constants."""
 
 from .analysis import Analysis, Lifted, analyse
 from .occurrence import Graphs, Occurrence

@@ -1,17 +1,21 @@
-"""What the parts of a query say together: patterns, the variables that are surely bound, and the keys of each pattern.
+"""Walks a query's algebra to find its triple patterns, its certainly bound variables, and the keys of each pattern.
 
-The keys of a pattern are found from the inside out.  Take one quad that comes or goes, bound to the pattern by mu.  The
-solutions of the pattern's own group that change contain it, so they agree with mu on all its variables.  Going out:
+A *key* of a pattern is a variable on which a changed quad that matches the pattern agrees with every row that
+it changes.
+Keys are found from the inside out. The changed solutions of the pattern's own group contain the quad, so they
+agree with
+it on all variables of the pattern. Each enclosing operator then restricts the keys:
 
-    A B, A UNION B     a changed solution of A stays in the joined one: the same variables
-    A OPTIONAL B       of a change in B: solutions of A with or without B; those agree on what A surely binds.  A is what
-    A MINUS B          stands *before*; `{ ?a :p ?b OPTIONAL { ?c :q ?b } ?c :r ?d }` has no key for :q but ?b
-    A FILTER EXISTS B  the same, A being the whole group
-    SELECT             what is projected; of groups their keys; nothing of a slice
+    A B, A UNION B     No restriction: a changed solution of A is part of the combined solution.
+    A OPTIONAL B       A change in B changes solutions of A, so only the variables that A certainly binds remain.
+    A MINUS B          Likewise. For both, A is only what precedes the keyword. In
+                       `{ ?a :p ?b OPTIONAL { ?c :q ?b } ?c :r ?d }`, the only key of the :q pattern is ?b.
+    A FILTER EXISTS B  Likewise, but A is the whole group.
+    SELECT             The projected variables remain; with GROUP BY the group keys; with LIMIT or OFFSET none.
 
-In the end, keys are used by giving them to the store as substitutions.  It puts the terms in all places of the name, so
-a variable can't be one where its name is also that of another thing, or where it may be unbound in a part that would
-then see it bound: `unsafe`.
+Keys are passed to the store as substitutions, which replace a variable everywhere. So a variable is *unsafe*
+as a key if its
+name also denotes something else, or if a part of the query in which it may be unbound would then see it bound.
 """
 
 from __future__ import annotations
@@ -54,19 +58,22 @@ from triplewire.broker.sparql.tree import (
 from .outwards import Context, Level, Tie, tie
 from .reasons import FullEvaluationReason
 
-End: TypeAlias = "Node | None"
+PathEnd: TypeAlias = "Node | None"
 Place: TypeAlias = "str | Constant | None"
-ORDERED = {"GROUP_CONCAT": FullEvaluationReason.GROUP_CONCAT, "SAMPLE": FullEvaluationReason.SAMPLE}
-# Of equal or of rounded numbers what comes out depends on who comes first, which is another for other keys.
-FICKLE = frozenset({"SUM", "AVG", "MIN", "MAX"})
+_ORDER_DEPENDENT_AGGREGATES = {
+    "GROUP_CONCAT": FullEvaluationReason.GROUP_CONCAT,
+    "SAMPLE": FullEvaluationReason.SAMPLE,
+}
+# For equal or rounded numbers the result depends on the order of evaluation, which differs with the keys.
+_UNSTABLE_AGGREGATES = frozenset({"SUM", "AVG", "MIN", "MAX"})
 
 
-_DEFAULT = Context()
+_DEFAULT_GRAPH = Context()
 
 
 @dataclass(slots=True)
 class Pattern:
-    """An occurrence before its constants are known."""
+    """A triple pattern of a query shape, whose constants are still placeholders. It becomes a `PatternOccurrence`."""
 
     subject: Place
     predicate: Place
@@ -76,31 +83,31 @@ class Pattern:
     closure: bool = False
     existence: bool = False
     blank_subject: bool = False
-    ends: tuple[str | None, ...] = ()  # what its places are called inside the query
+    ends: tuple[str | None, ...] = ()  # of subject, predicate and object, including blank nodes
     around: list[Level] = field(default_factory=list)
 
 
 @dataclass(slots=True)
 class Found:
-    """What is known of a part; it grows from element to element."""
+    """The patterns and variables of a group graph pattern, accumulated element by element."""
 
     patterns: list[Pattern] = field(default_factory=list)
     certain: set[str] = field(default_factory=set)
     visible: set[str] = field(default_factory=set)
     mentioned: set[str] = field(default_factory=set)
     unsafe: set[str] = field(default_factory=set)
-    loose: set[str] = field(default_factory=set)  # named in an OPTIONAL, and not surely bound before it
-    filtered: set[str] = field(default_factory=set)  # in the group's own filters
-    needs_quad: bool = False  # each solution has a quad of the context's graph
-    ties: list[Tie] = field(default_factory=list)  # by the triples that each solution has
+    loose: set[str] = field(default_factory=set)  # used in an OPTIONAL, and not certainly bound before it
+    filtered: set[str] = field(default_factory=set)  # used in the group's own filters
+    needs_quad: bool = False  # every solution uses a quad of the active graph
+    ties: list[Tie] = field(default_factory=list)  # from the triples that every solution matches
     reasons: dict[FullEvaluationReason, None] = field(default_factory=dict)
     volatile: dict[FullEvaluationReason, None] = field(default_factory=dict)
-    has_select: bool = False  # there is a sub-SELECT in it
-    fickle: bool = False  # its groups must not be evaluated twice and compared
-    varying: bool = False  # nor must its rows, as there are such groups inside
+    has_select: bool = False
+    fickle: bool = False  # two evaluations of the same group can differ, so they must not be compared
+    varying: bool = False  # the same holds for the rows, because a sub-SELECT has such aggregates
 
     def take(self, part: Found, keys: set[str] | None = None) -> None:
-        """What is in a part, however it is joined; `keys` are those that go through."""
+        """Add the patterns and properties of a nested part. If `keys` is given, only those keys of its patterns remain."""
         if keys is not None:
             part.keep(keys)
         for pattern in part.patterns:
@@ -115,307 +122,327 @@ class Found:
         self.varying |= part.varying
 
     def keep(self, keys: set[str]) -> None:
-        """No other keys go through."""
-        passing = Level(frozenset(keys), ())
+        """Remove all keys but `keys` from the patterns collected so far."""
+        scope = Level(frozenset(keys), ())
         for pattern in self.patterns:
             pattern.keys &= keys
-            pattern.around.append(passing)
+            pattern.around.append(scope)
 
-    def settle(self, around: Iterable[str] = ()) -> None:
-        """The group is whole: what its filters name is bound in it or around it, or may be unbound."""
-        self.unsafe |= self.filtered - self.certain - set(around)
+    def settle(self, outer_variables: Iterable[str] = ()) -> None:
+        """Mark the variables of the group's filters as unsafe, unless the group or `outer_variables` certainly binds them."""
+        self.unsafe |= self.filtered - self.certain - set(outer_variables)
         self.filtered = set()
 
 
 class Reader:
-    """Walks over a query's parts, and finds its patterns and their keys."""
+    """Visitor of a query's syntax tree that collects its triple patterns and their keys."""
 
     def __init__(self) -> None:
-        self._numbers = count()
+        self._blank_node_counter = count()
 
     def query(self, select: Select) -> Found:
-        """The whole query; the keys of its patterns are those of its solutions, projected or not."""
-        found = self._solutions(select, _DEFAULT, set(), inner=False)
+        """Analyze a whole query. The keys of its patterns need not be projected."""
+        result = self._analyze_select(select, _DEFAULT_GRAPH, set(), is_sub_select=False)
         if select.form == "DESCRIBE":
-            self._describe(select, found)
-        return found
+            self._add_describe_patterns(select, result)
+        return result
 
     @staticmethod
-    def _describe(select: Select, found: Found) -> None:
-        found.reasons[FullEvaluationReason.DESCRIBE] = None
+    def _add_describe_patterns(select: Select, result: Found) -> None:
+        result.reasons[FullEvaluationReason.DESCRIBE] = None
         nodes = [node for node in select.described if isinstance(node, Constant)]
         if select.star is not None or len(nodes) < len(select.described):
-            found.patterns.append(Pattern(None, None, None, _DEFAULT))
+            result.patterns.append(Pattern(None, None, None, _DEFAULT_GRAPH))
             return
-        found.patterns += [Pattern(node, None, None, _DEFAULT) for node in nodes]
-        # Oxigraph goes on at objects that are blank nodes: which they are is not known here
-        found.patterns.append(Pattern(None, None, None, _DEFAULT, blank_subject=True))
+        result.patterns += [Pattern(node, None, None, _DEFAULT_GRAPH) for node in nodes]
+        # Oxigraph also describes objects that are blank nodes, and those cannot be known in advance.
+        result.patterns.append(Pattern(None, None, None, _DEFAULT_GRAPH, blank_subject=True))
 
-    def _solutions(self, select: Select, context: Context, given: set[str], *, inner: bool) -> Found:
-        """WHERE and what is done with its solutions, but for the projection."""
-        found = self._group(select.where, context, given)
-        found.settle()
-        words, aggregated, keys = select.functions, select.is_aggregate, set(select.group_keys)
-        # Behind the grouping, an EXISTS sees nothing of a solution but its group's keys
-        known = found.certain & keys if aggregated else found.certain
+    def _analyze_select(
+        self, select: Select, context: Context, outer_variables: set[str], *, is_sub_select: bool
+    ) -> Found:
+        """Analyze the WHERE clause and the solution modifiers of a query or sub-SELECT, but not its projection."""
+        result = self._analyze_group(select.where, context, outer_variables)
+        result.settle()
+        functions, is_aggregate, keys = select.functions, select.is_aggregate, set(select.group_keys)
+        # After grouping, an EXISTS sees only the group keys of a solution.
+        bound_variables = result.certain & keys if is_aggregate else result.certain
         for expression in select.expressions:
-            self._expression(expression, found, context, given, known)
-            found.settle()
+            self._visit_expression(expression, result, context, outer_variables, bound_variables)
+            result.settle()
         aliases = {item.variable for item in select.named if item.expression is not None}
-        found.unsafe |= aliases
-        found.mentioned |= aliases
+        result.unsafe |= aliases
+        result.mentioned |= aliases
         if select.reduced:
-            found.reasons[FullEvaluationReason.REDUCED] = None
+            result.reasons[FullEvaluationReason.REDUCED] = None
         if select.sliced:
-            found.reasons[FullEvaluationReason.SLICE] = None
-        for word, reason in ORDERED.items():
-            if word in words:
-                found.reasons[reason] = None
-        found.fickle = bool(words & FICKLE)
-        found.varying |= found.fickle and inner
-        if aggregated:
+            result.reasons[FullEvaluationReason.SLICE] = None
+        for function, reason in _ORDER_DEPENDENT_AGGREGATES.items():
+            if function in functions:
+                result.reasons[reason] = None
+        result.fickle = bool(functions & _UNSTABLE_AGGREGATES)
+        result.varying |= result.fickle and is_sub_select
+        if is_aggregate:
             if select.values_after:
-                found.reasons[FullEvaluationReason.VALUES_AFTER_AGGREGATE] = None
-            if not keys and not inner:
-                found.reasons[FullEvaluationReason.UNGROUPED_AGGREGATE] = None
-            found.keep(keys)
-            found.certain &= keys
-            found.needs_quad = found.needs_quad and select.grouped
+                result.reasons[FullEvaluationReason.VALUES_AFTER_AGGREGATE] = None
+            if not keys and not is_sub_select:
+                result.reasons[FullEvaluationReason.UNGROUPED_AGGREGATE] = None
+            result.keep(keys)
+            result.certain &= keys
+            result.needs_quad = result.needs_quad and select.grouped
         if select.sliced:
-            found.keep(set())
-        found.has_select |= inner
-        return found
+            result.keep(set())
+        result.has_select |= is_sub_select
+        return result
 
     # --- groups -------------------------------------------------------------------------------------------------
 
-    def _group(self, group: Group, context: Context, given: set[str]) -> Found:
-        """`given` is what is bound in all of it from outside: the variable of its GRAPH."""
-        found = Found(certain=set(given))
+    def _analyze_group(self, group: Group, context: Context, outer_variables: set[str]) -> Found:
+        """Analyze a group graph pattern. `outer_variables` holds the variable of an enclosing GRAPH, which is always bound."""
+        result = Found(certain=set(outer_variables))
         filters: list[Expression] = []
         for element in group.elements:
             if isinstance(element, Filter):
                 filters.append(element.expression)
             else:
-                self._element(element, found, context, given)
+                self._element(element, result, context, outer_variables)
         for expression in filters:
-            self._expression(expression, found, context, given)
-        return found
+            self._visit_expression(expression, result, context, outer_variables)
+        return result
 
-    def _expression(
+    def _visit_expression(
         self,
         expression: Expression,
-        found: Found,
+        result: Found,
         context: Context,
-        given: set[str],
-        known: set[str] | None = None,
+        outer_variables: set[str],
+        bound_variables: set[str] | None = None,
     ) -> None:
-        """An EXISTS in it is joined by the variables `known`, else by all that are surely bound."""
-        known = found.certain if known is None else known
-        found.mentioned |= expression.variables
-        found.filtered |= expression.variables
-        found.volatile.update(
-            {FullEvaluationReason[word]: None for word in sorted(expression.functions & VOLATILE_FUNCTIONS)}
+        """Add an expression's variables and EXISTS patterns, which join on `bound_variables` or all certain variables."""
+        bound_variables = result.certain if bound_variables is None else bound_variables
+        result.mentioned |= expression.variables
+        result.filtered |= expression.variables
+        result.volatile.update(
+            {
+                FullEvaluationReason[function]: None
+                for function in sorted(expression.functions & VOLATILE_FUNCTIONS)
+            }
         )
         for group in expression.groups:
-            part = self._group(group, context, given)
-            part.settle(known)
-            found.unsafe |= part.mentioned - known
-            found.take(part, known)
+            part = self._analyze_group(group, context, outer_variables)
+            part.settle(bound_variables)
+            result.unsafe |= part.mentioned - bound_variables
+            result.take(part, bound_variables)
 
-    def _element(self, element: Element, found: Found, context: Context, given: set[str]) -> None:  # noqa: C901 - a case for each kind
+    def _element(self, element: Element, result: Found, context: Context, outer_variables: set[str]) -> None:  # noqa: C901 - one case for each kind of element
         match element:
             case Triples(items):
                 for subject, path, object_ in items:
-                    self._triple(subject, path, object_, found, context)
+                    self._visit_triple(subject, path, object_, result, context)
             case Bind(expression, variable):
-                self._expression(expression, found, context, given)
-                found.settle()
-                found.visible.add(variable)
-                found.mentioned.add(variable)
-                found.unsafe.add(variable)
+                self._visit_expression(expression, result, context, outer_variables)
+                result.settle()
+                result.visible.add(variable)
+                result.mentioned.add(variable)
+                result.unsafe.add(variable)
             case Optional(group):
-                part = self._group(group, context, given)
-                part.settle(found.certain)
-                found.unsafe |= part.mentioned - found.certain
-                found.loose |= part.mentioned - found.visible - found.certain
-                found.take(part, found.certain)
-                found.visible |= part.visible
+                part = self._analyze_group(group, context, outer_variables)
+                part.settle(result.certain)
+                result.unsafe |= part.mentioned - result.certain
+                result.loose |= part.mentioned - result.visible - result.certain
+                result.take(part, result.certain)
+                result.visible |= part.visible
             case Minus(group):
-                part = self._group(group, context, given)
+                part = self._analyze_group(group, context, outer_variables)
                 part.settle()
-                found.unsafe |= part.mentioned - (found.certain & part.certain)
-                if not (found.certain & part.certain) - given:
-                    # the store would see a key on both sides, and take away what shares nothing else
-                    found.reasons[FullEvaluationReason.DISJOINT_MINUS] = None
-                found.take(part, found.certain)
+                result.unsafe |= part.mentioned - (result.certain & part.certain)
+                if not (result.certain & part.certain) - outer_variables:
+                    # With a key substituted on both sides, the store would remove rows that share no other
+                    # variable.
+                    result.reasons[FullEvaluationReason.DISJOINT_MINUS] = None
+                result.take(part, result.certain)
             case Union(groups):
-                self._union(groups, found, context, given)
+                self._visit_union(groups, result, context, outer_variables)
             case InGraph():
-                self._in_graph(element, found)
+                self._visit_graph(element, result)
             case Values(variables, certain):
-                found.visible |= variables
-                found.mentioned |= variables
-                found.certain |= certain
+                result.visible |= variables
+                result.mentioned |= variables
+                result.certain |= certain
             case Service(variables):
-                found.volatile[FullEvaluationReason.SERVICE] = None
-                found.visible |= variables
-                found.mentioned |= variables
-                found.unsafe |= variables
+                result.volatile[FullEvaluationReason.SERVICE] = None
+                result.visible |= variables
+                result.mentioned |= variables
+                result.unsafe |= variables
             case SubSelect(select):
-                self._sub_select(select, found, context, given)
+                self._visit_sub_select(select, result, context, outer_variables)
             case _:
-                raise AssertionError("FILTER waits for the end of its group, and LATERAL is not analysed")
+                raise AssertionError("FILTER is handled at the end of its group, and LATERAL is not analyzed")
 
-    def _union(self, groups: list[Group], found: Found, context: Context, given: set[str]) -> None:
-        parts = [self._group(group, context, given) for group in groups]
+    def _visit_union(
+        self, groups: list[Group], result: Found, context: Context, outer_variables: set[str]
+    ) -> None:
+        parts = [self._analyze_group(group, context, outer_variables) for group in groups]
         for part in parts:
             part.settle()
-            found.take(part)
-            found.visible |= part.visible
+            result.take(part)
+            result.visible |= part.visible
         if len(parts) == 1:
-            found.ties += parts[0].ties
-        found.certain |= set.intersection(*(part.certain for part in parts))
-        found.needs_quad |= all(part.needs_quad for part in parts)
+            result.ties += parts[0].ties
+        result.certain |= set.intersection(*(part.certain for part in parts))
+        result.needs_quad |= all(part.needs_quad for part in parts)
 
-    def _in_graph(self, element: InGraph, found: Found) -> None:
+    def _visit_graph(self, element: InGraph, result: Found) -> None:
         name = element.name
         if isinstance(name, Constant):
-            context, given = Context("one", name), set[str]()
+            context, outer_variables = Context("one", name), set[str]()
         else:
-            context, given = Context("each", None, name), {name}
-        part = self._group(element.group, context, given)
+            context, outer_variables = Context("each", None, name), {name}
+        part = self._analyze_group(element.group, context, outer_variables)
         if isinstance(name, str) and (name in part.mentioned or part.has_select):
-            # Two things by one name, whose join is made at the end of the group; or a sub-SELECT, of whose rows Oxigraph
-            # leaves it unbound.
-            context, given = Context("each"), set()
-            part = self._group(element.group, context, given)
+            # Either the name is also used inside, and the two are only joined at the end of the group, or there is
+            # a sub-SELECT, in whose rows Oxigraph leaves the variable unbound.
+            context, outer_variables = Context("each"), set()
+            part = self._analyze_group(element.group, context, outer_variables)
             part.unsafe.add(name)
         part.settle()
         if not part.needs_quad:
-            part.patterns.append(Pattern(None, None, None, context, set(given), existence=True))
+            part.patterns.append(Pattern(None, None, None, context, set(outer_variables), existence=True))
             if isinstance(name, str):
-                # Given the name of a graph, the store does not look whether there is one
+                # If a graph name is substituted, the store does not check that the graph exists.
                 part.unsafe.add(name)
-        found.take(part)
-        found.ties += part.ties
-        found.certain |= part.certain
-        found.visible |= part.visible
+        result.take(part)
+        result.ties += part.ties
+        result.certain |= part.certain
+        result.visible |= part.visible
         if isinstance(name, str):
             if not part.has_select:
-                found.certain.add(name)
-            found.visible.add(name)
-            found.mentioned.add(name)
+                result.certain.add(name)
+            result.visible.add(name)
+            result.mentioned.add(name)
 
-    def _sub_select(self, select: Select, found: Found, context: Context, given: set[str]) -> None:
-        part = self._solutions(select, context, given, inner=True)
-        plain = {item.variable for item in select.items if item.expression is None}
+    def _visit_sub_select(
+        self, select: Select, result: Found, context: Context, outer_variables: set[str]
+    ) -> None:
+        part = self._analyze_select(select, context, outer_variables, is_sub_select=True)
+        projected = {item.variable for item in select.items if item.expression is None}
         columns = {item.variable for item in select.items}
         if select.star is not None:
-            plain = columns = {name for name in part.visible if not name.startswith("_:")}
-        # What may be unbound in it would be another group, or another row among equal ones, if it were given.
-        part.unsafe |= part.mentioned - (plain & part.certain)
+            projected = columns = {name for name in part.visible if not name.startswith("_:")}
+        # Substituting a variable that may be unbound inside would change the grouping or the removal of duplicates.
+        part.unsafe |= part.mentioned - (projected & part.certain)
         if select.sliced:
             part.unsafe |= columns
-        found.take(part, plain)
-        found.certain |= part.certain & plain
-        found.visible |= columns
-        found.mentioned |= columns
-        found.needs_quad |= part.needs_quad
+        result.take(part, projected)
+        result.certain |= part.certain & projected
+        result.visible |= columns
+        result.mentioned |= columns
+        result.needs_quad |= part.needs_quad
 
     # --- triples and paths --------------------------------------------------------------------------------------
 
-    def _triple(self, subject: Node, path: Path, object_: Node, found: Found, context: Context) -> None:
-        names = _names(subject) | _names(object_)
+    def _visit_triple(
+        self, subject: Node, path: Path, object_: Node, result: Found, context: Context
+    ) -> None:
+        names = _node_variables(subject) | _node_variables(object_)
         if isinstance(path, Link) and isinstance(path.predicate, str):
             names.add(path.predicate)
-        found.certain |= names
-        found.visible |= names
-        found.mentioned |= names
-        found.needs_quad |= needs_quad(path)
+        result.certain |= names
+        result.visible |= names
+        result.mentioned |= names
+        result.needs_quad |= needs_quad(path)
         for end in (subject, object_):
-            # A literal given as its subject is an error of the store's, not no row
+            # Substituting a literal as the subject of a triple term makes the store fail, not return no rows.
             if isinstance(end, TripleTerm):
-                found.unsafe |= end.variables
+                result.unsafe |= end.variables
         for first, step, last in self._steps(path, subject, object_):
-            found.ties += tie(first, step, last, context)
-            self._path(step, first, last, found, context)
+            result.ties += tie(first, step, last, context)
+            self._path(step, first, last, result, context)
 
-    def _steps(self, path: Path, subject: End, object_: End) -> Iterator[tuple[End, Path, End]]:
-        """What stands between `/`, forwards, with the nodes between."""
+    def _steps(
+        self, path: Path, subject: PathEnd, object_: PathEnd
+    ) -> Iterator[tuple[PathEnd, Path, PathEnd]]:
+        """Yield the steps of a sequence path in forward direction, with new blank nodes between them."""
         match path:
             case Inverse(inner):
                 yield from self._steps(inner, object_, subject)
             case Sequence(steps):
-                nodes = [subject, *(self._blank() for _ in steps[1:]), object_]
+                nodes = [subject, *(self._new_blank_node() for _ in steps[1:]), object_]
                 for step, (first, last) in zip(steps, pairwise(nodes), strict=True):
                     yield from self._steps(step, first, last)
             case _:
                 yield subject, path, object_
 
-    def _blank(self) -> str:
-        """A variable that nobody else has."""
-        return f"_:/{next(self._numbers)}"
+    def _new_blank_node(self) -> str:
+        """Return a blank node label that cannot occur in a query."""
+        return f"_:/{next(self._blank_node_counter)}"
 
-    def _path(self, path: Path, subject: End, object_: End, found: Found, context: Context) -> None:  # noqa: C901 - a case for each kind
+    def _path(self, path: Path, subject: PathEnd, object_: PathEnd, result: Found, context: Context) -> None:  # noqa: C901 - one case for each kind of path
         if is_counted(path):
-            found.unsafe |= {end for end in (subject, object_) if isinstance(end, str)}
+            result.unsafe |= {end for end in (subject, object_) if isinstance(end, str)}
         match path:
             case Link(predicate):
-                self._add(subject, predicate, object_, found, context)
+                self._add_pattern(subject, predicate, object_, result, context)
             case Inverse() | Sequence():
                 for first, step, last in self._steps(path, subject, object_):
-                    self._path(step, first, last, found, context)
+                    self._path(step, first, last, result, context)
             case Alternative(paths):
                 for inner in paths:
-                    self._path(inner, subject, object_, found, context)
+                    self._path(inner, subject, object_, result, context)
             case Negated(forward, backward):
                 if forward:
-                    self._add(subject, None, object_, found, context)
+                    self._add_pattern(subject, None, object_, result, context)
                 if backward:
-                    self._add(object_, None, subject, found, context)
+                    self._add_pattern(object_, None, subject, result, context)
             case Closure(inner, zero):
-                self._closure(inner, subject, object_, found, context)
+                self._visit_closure(inner, subject, object_, result, context)
                 if zero:
-                    self._nodes(subject, object_, found, context)
+                    self._add_zero_length_patterns(subject, object_, result, context)
 
-    def _closure(self, inner: Path, subject: End, object_: End, found: Found, context: Context) -> None:
-        """What is repeated: a pair of ends that comes or goes is before and behind the changed quad."""
+    def _visit_closure(
+        self, inner: Path, subject: PathEnd, object_: PathEnd, result: Found, context: Context
+    ) -> None:
+        """Add the patterns of a repeated path. The ends of a changed match are reached by repeating the path from the quad."""
         part = Found()
-        first, last = self._blank(), self._blank()
+        first, last = self._new_blank_node(), self._new_blank_node()
         self._path(inner, first, last, part, context)
-        again = Closure(inner, zero=True)
-        ties = [*tie(subject, again, first, context), *tie(last, again, object_, context)]
+        repetition = Closure(inner, zero=True)
+        edges = [*tie(subject, repetition, first, context), *tie(last, repetition, object_, context)]
         for pattern in part.patterns:
             pattern.keys, pattern.closure = set(), True
-            pattern.around = [Level(None, ties), Level(None, found.ties)]
-        found.patterns += part.patterns
+            pattern.around = [Level(None, edges), Level(None, result.ties)]
+        result.patterns += part.patterns
 
     @staticmethod
-    def _nodes(subject: End, object_: End, found: Found, context: Context) -> None:
-        """A path of no length is at each node of the graph, and at a term only where it is a node there."""
+    def _add_zero_length_patterns(
+        subject: PathEnd, object_: PathEnd, result: Found, context: Context
+    ) -> None:
+        """Add patterns for a zero-length path, which matches every node of the graph, and a constant only if it is a node."""
         ends = [end for end in (subject, object_) if isinstance(end, Constant)]
         if not ends:
-            found.patterns.append(Pattern(None, None, None, context, closure=True))
+            result.patterns.append(Pattern(None, None, None, context, closure=True))
         for end in ends:
-            found.patterns.append(Pattern(end, None, None, context, closure=True))
-            found.patterns.append(Pattern(None, None, end, context, closure=True))
+            result.patterns.append(Pattern(end, None, None, context, closure=True))
+            result.patterns.append(Pattern(None, None, end, context, closure=True))
 
     @staticmethod
-    def _add(subject: End, predicate: Place, object_: End, found: Found, context: Context) -> None:
+    def _add_pattern(
+        subject: PathEnd, predicate: Place, object_: PathEnd, result: Found, context: Context
+    ) -> None:
         first, last = _place(subject), _place(object_)
-        keys = {place for place in (first, predicate, last) if isinstance(place, str)}
+        keys = {term for term in (first, predicate, last) if isinstance(term, str)}
         if context.variable is not None:
             keys.add(context.variable)
-        ends = tuple(end if isinstance(end, str) else None for end in (subject, predicate, object_))
-        around = [Level(None, found.ties)]
-        found.patterns.append(Pattern(first, predicate, last, context, keys, ends=ends, around=around))
+        names = tuple(end if isinstance(end, str) else None for end in (subject, predicate, object_))
+        scopes = [Level(None, result.ties)]
+        result.patterns.append(Pattern(first, predicate, last, context, keys, ends=names, around=scopes))
 
 
-def _names(node: Node) -> set[str]:
+def _node_variables(node: Node) -> set[str]:
     if isinstance(node, TripleTerm):
         return set(node.variables)
     return {node} if isinstance(node, str) else set()
 
 
-def _place(end: End) -> Place:
+def _place(end: PathEnd) -> Place:
     return None if isinstance(end, TripleTerm) or (isinstance(end, str) and end.startswith("_:")) else end

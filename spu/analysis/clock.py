@@ -1,13 +1,15 @@
-"""How a query uses NOW(): at which moments the passing of time alone can change its results.
+"""Finds how a query uses NOW(), and so at which times its results can change without a write.
 
     ?seen < NOW() - "PT5M"^^xsd:duration      five minutes after each ?seen
     NOW() - ?seen > "PT5M"^^xsd:duration      the same
     HOURS(NOW()) >= 22                        when an hour begins
     (NOW() AS ?now)                           all the time
 
-Both sides of a comparison are read as sums of NOW(), at most one variable, and constant durations. Such a comparison turns
-when NOW() reaches the variable's value plus some offset. A variable that BIND sets to such a sum stands for the sum. Any other
-use of NOW() cannot be foreseen, and the query is evaluated periodically.
+Both sides of a comparison are read as sums of NOW(), at most one variable, and constant durations. Such a
+comparison flips
+when NOW() reaches the variable's value plus some offset. A variable that BIND sets to such a sum represents
+the sum. Any other
+use of NOW() is unpredictable, and the query is evaluated periodically.
 """
 
 from __future__ import annotations
@@ -48,21 +50,21 @@ _PERIOD_OF_FUNCTION = {
     "MONTH": "month",
     "YEAR": "year",
 }
-# The same for the first characters of a time as a string, by their number.
+# The period during which a prefix of a timestamp's string keeps its value, by the prefix's length.
 _PERIOD_OF_LENGTH = {"4": "year", "7": "month", "10": "day", "13": "hour", "16": "minute"}
 _DURATION = re.compile(r"(-)?P(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+)(?:\.(\d{1,9})0*)?S)?)?", re.ASCII)
 _DURATION_SUFFIXES = frozenset({f"^^<{XSD}duration>", f"^^<{XSD}dayTimeDuration>"})
 
 
 class Turning(NamedTuple):
-    """A comparison that changes its value `after` nanoseconds past the time in `variable`."""
+    """A comparison with NOW() that flips `offset_ns` nanoseconds after the timestamp in `variable`."""
 
     variable: str
     after: int
 
 
 class Period(NamedTuple):
-    """A part of the date (minute, hour, day, month or year) that is read from NOW() plus `ahead` nanoseconds."""
+    """A calendar unit (minute, hour, day, month or year) that a query reads from NOW() plus `offset_ns` nanoseconds."""
 
     part: str
     ahead: int
@@ -70,7 +72,7 @@ class Period(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Clock:
-    """All uses of NOW() in a query. `foreseen` says that there are none beside `turnings` and `periods`."""
+    """All uses of NOW() in a query. The usage is predictable if it consists only of `thresholds` and `periods`."""
 
     turnings: frozenset[Turning] = frozenset()
     periods: frozenset[Period] = frozenset()
@@ -78,7 +80,7 @@ class Clock:
 
 
 class Compared(NamedTuple):
-    """The condition `?variable operator NOW() - after`, in nanoseconds. `text` is the query's own, in normal spelling."""
+    """The condition `?variable operator NOW() - offset_ns`. `text` is the query's own condition in normal spelling."""
 
     variable: str
     operator: str
@@ -86,19 +88,19 @@ class Compared(NamedTuple):
     text: str
 
 
-class _Sum(NamedTuple):
-    """The value `now` * NOW() + `sign` * `variable` + `length` nanoseconds."""
+class _TimeSum(NamedTuple):
+    """The value `now_factor` * NOW() + `variable_factor` * `variable` + `offset_ns` nanoseconds."""
 
     now: int = 0
     sign: int = 0
     variable: str = ""
     length: int = 0
 
-    def plus(self, other: _Sum, sign: int) -> _Sum | None:
+    def plus(self, other: _TimeSum, sign: int) -> _TimeSum | None:
         """Add or subtract another sum. Return None if both have a variable."""
         if self.variable and other.variable:
             return None
-        return _Sum(
+        return _TimeSum(
             self.now + sign * other.now,
             self.sign + sign * other.sign,
             self.variable or other.variable,
@@ -107,7 +109,7 @@ class _Sum(NamedTuple):
 
     @property
     def has_zero(self) -> bool:
-        """Whether the sum is zero at one moment for each value of the variable."""
+        """Whether the sum is zero at exactly one time for each value of the variable."""
         return abs(self.now) == 1 and self.sign == -self.now
 
 
@@ -115,7 +117,7 @@ def clock_of(parsed: Parsed[Select]) -> Clock | None:
     """Find how a query uses NOW(). Return None if it does not."""
     if not any(isinstance(node, Call) and node.name == "NOW" for node in walk(parsed.root)):
         return None
-    return _ClockReader(parsed).clock()
+    return _ClockUsageFinder(parsed).clock()
 
 
 def compared(parsed: Parsed[Select]) -> tuple[Compared, ...] | None:
@@ -123,7 +125,7 @@ def compared(parsed: Parsed[Select]) -> tuple[Compared, ...] | None:
     conditions = []
     for node in walk(parsed.root):
         for condition in node.expression.conjuncts() if isinstance(node, Filter) else ():
-            difference = _difference(condition, {})
+            difference = _subtract_operands(condition, {})
             if difference is None or not difference.has_zero or not isinstance(condition, Operation):
                 return None
             (operator,) = condition.operators
@@ -140,13 +142,13 @@ def compared(parsed: Parsed[Select]) -> tuple[Compared, ...] | None:
     return tuple(conditions)
 
 
-class _ClockReader:
-    """Classifies every use of NOW(), and of the variables that stand for a sum with it."""
+class _ClockUsageFinder:
+    """Classifier of every use of NOW() in a query, and of the variables that BIND derives from NOW()."""
 
     def __init__(self, parsed: Parsed[Select]) -> None:
         self._parsed = parsed
-        self._aliases: dict[str, _Sum] = {}
-        self._turnings: set[Turning] = set()
+        self._aliases: dict[str, _TimeSum] = {}
+        self._thresholds: set[Turning] = set()
         self._periods: set[Period] = set()
 
     def clock(self) -> Clock:
@@ -158,11 +160,11 @@ class _ClockReader:
             elif isinstance(node, Filter) or (isinstance(node, Bind) and not self._define_alias(node)):
                 expressions.append(node.expression)
         uses_are_known = [self._classify(expression) for expression in expressions]
-        foreseen = all(uses_are_known) and not self._alias_escapes(nodes)
-        return Clock(frozenset(self._turnings), frozenset(self._periods), foreseen)
+        is_predictable = all(uses_are_known) and not self._alias_escapes(nodes)
+        return Clock(frozenset(self._thresholds), frozenset(self._periods), is_predictable)
 
     def _define_alias(self, bind: Bind) -> bool:
-        value = _sum_of(bind.expression, self._aliases)
+        value = _to_time_sum(bind.expression, self._aliases)
         if value is None or not value.now or bind.variable in self._aliases:
             return False
         self._aliases[bind.variable] = value
@@ -180,12 +182,12 @@ class _ClockReader:
 
     def _classify(self, expression: Expression) -> bool:
         """Record when the value of an expression changes with time. Return False if that is not known."""
-        if (difference := _difference(expression, self._aliases)) is not None:
+        if (difference := _subtract_operands(expression, self._aliases)) is not None:
             if difference.has_zero:
-                self._turnings.add(Turning(difference.variable, -difference.now * difference.length))
+                self._thresholds.add(Turning(difference.variable, -difference.now * difference.length))
             return difference.has_zero or not difference.now
         part, time = _date_part(expression)
-        value = None if time is None else _sum_of(time, self._aliases)
+        value = None if time is None else _to_time_sum(time, self._aliases)
         if value is not None and value.now == 1 and not value.variable:
             if part is not None:
                 self._periods.add(Period(part, value.length))
@@ -216,30 +218,30 @@ def _date_part(expression: Expression) -> tuple[str | None, Expression | None]:
     return None, None
 
 
-def _difference(expression: Expression, aliases: dict[str, _Sum]) -> _Sum | None:
+def _subtract_operands(expression: Expression, aliases: dict[str, _TimeSum]) -> _TimeSum | None:
     """Return the left side of a comparison minus its right side, if both are sums."""
     match expression:
         case Operation([operator], [left, right]) if operator in _COMPARISONS:
-            left_sum, right_sum = _sum_of(left, aliases), _sum_of(right, aliases)
+            left_sum, right_sum = _to_time_sum(left, aliases), _to_time_sum(right, aliases)
             return None if left_sum is None or right_sum is None else left_sum.plus(right_sum, -1)
     return None
 
 
-def _sum_of(expression: Expression, aliases: dict[str, _Sum]) -> _Sum | None:
+def _to_time_sum(expression: Expression, aliases: dict[str, _TimeSum]) -> _TimeSum | None:
     match expression:
         case Variable(name):
-            return aliases.get(name, _Sum(sign=1, variable=name))
+            return aliases.get(name, _TimeSum(sign=1, variable=name))
         case Call("NOW"):
-            return _Sum(now=1)
+            return _TimeSum(now=1)
         case Call(name, [argument]) if name in _SELECTING_FUNCTIONS:
-            return _sum_of(argument, aliases)
+            return _to_time_sum(argument, aliases)
         case Term(constant) if constant.kind is TermKind.STRING and constant.suffix in _DURATION_SUFFIXES:
             length = nanoseconds(constant.text.removesuffix(constant.suffix).strip("\"'"))
-            return None if length is None else _Sum(length=length)
+            return None if length is None else _TimeSum(length=length)
         case Operation(operators, [first, *rest]) if operators[0] in {"+", "-"}:
-            total = _sum_of(first, aliases)
+            total = _to_time_sum(first, aliases)
             for operator, operand in zip(operators, rest, strict=True):
-                term = _sum_of(operand, aliases)
+                term = _to_time_sum(operand, aliases)
                 total = (
                     None if total is None or term is None else total.plus(term, 1 if operator == "+" else -1)
                 )
@@ -253,6 +255,6 @@ def nanoseconds(text: str) -> int | None:
     if match is None or text[-1] in "PT":
         return None
     sign, days, hours, minutes, seconds, fraction = match.groups(default="0")
-    whole = ((int(days) * 24 + int(hours)) * 60 + int(minutes)) * 60 + int(seconds)
-    length = whole * 10**9 + int(f"{fraction:0<9}")
+    total_seconds = ((int(days) * 24 + int(hours)) * 60 + int(minutes)) * 60 + int(seconds)
+    length = total_seconds * 10**9 + int(f"{fraction:0<9}")
     return -length if sign == "-" else length

@@ -1,7 +1,8 @@
-"""What is known of a query that another engine answers: less, as only what the standard fixes is sure.
+"""Query analysis for a remote store, which can rely only on behavior that the SPARQL standard defines.
 
-DESCRIBE is what each engine likes, functions by name and quoted triples too.  Whether the default graph shows what is in the
-named graphs is the engine's affair, unless graphs are said to be apart.
+DESCRIBE, extension functions and triple terms differ between engines. So does whether the default graph
+includes the named
+graphs, unless the settings say that the graphs are separate.
 """
 
 from __future__ import annotations
@@ -23,15 +24,17 @@ def analyse_foreign(
     *,
     graphs_apart: bool = False,
 ) -> Analysis:
-    """What is known of a query, whichever engine answers it; it never raises."""
-    found = analyse(query, base_iri, prefixes, union_default_graph=not graphs_apart)
-    if found.anything:
-        return found
-    reasons = tuple(_reasons(found))
-    return replace(found, volatile=reasons, wellness=(*found.wellness, *reasons)) if reasons else found
+    """Analyze a query for a remote store with any SPARQL engine, without ever raising."""
+    analysis = analyse(query, base_iri, prefixes, union_default_graph=not graphs_apart)
+    if analysis.anything:
+        return analysis
+    reasons = tuple(_find_engine_specific_features(analysis))
+    return (
+        replace(analysis, volatile=reasons, wellness=(*analysis.wellness, *reasons)) if reasons else analysis
+    )
 
 
-def _reasons(analysis: Analysis) -> list[FullEvaluationReason]:
+def _find_engine_specific_features(analysis: Analysis) -> list[FullEvaluationReason]:
     reasons = []
     if analysis.form is QueryForm.DESCRIBE:
         reasons.append(FullEvaluationReason.REMOTE_DESCRIBE)

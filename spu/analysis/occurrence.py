@@ -1,4 +1,4 @@
-"""A triple pattern at one place of a query, with its constants as the store holds them, and which quads it meets."""
+"""The triple patterns of an analyzed query, with constants in the store's canonical form, and the quads that they match."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad, QueryS
 
 from triplewire.broker.model import GraphName, Term
 
-# None: anything, and nobody asks what; blank nodes of a pattern and the inner nodes of a path are so.
+# None matches any term without binding it. It represents blank nodes and the inner nodes of a path.
 Place: TypeAlias = "Term | Variable | None"
 _SIMPLE_IRI = re.compile(r"<[A-Za-z][A-Za-z0-9+.-]*:[^\\]*>")
 _SIMPLE_STRING = re.compile(r'"[^"\\]*"')
-_EMPTY = Store()
-_ANY = NamedNode("urn:x-triplewire:any")
+_EMPTY_STORE = Store()
+_PLACEHOLDER_IRI = NamedNode("urn:x-triplewire:any")
 
 
 class NotUnderstood(Exception):
@@ -25,9 +25,12 @@ class NotUnderstood(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Graphs:
-    """The graphs that a pattern looks into: some by name, or all (None); and the unnamed one.
+    """The graphs in which a pattern is matched.
 
-    `variable` is that of `GRAPH ?g`, where it is the same variable outside.
+    Attributes:
+        named: The named graphs, or None for all of them.
+        includes_default: Whether the unnamed default graph is included.
+        variable: The variable of `GRAPH ?g`, if it is the same variable outside the clause.
     """
 
     named: frozenset[NamedNode] | None
@@ -36,21 +39,21 @@ class Graphs:
 
     @property
     def is_one(self) -> bool:
-        """Whether it is one graph, always the same."""
+        """Whether the set is one fixed graph."""
         if self.variable is not None or self.named is None:
             return False
         return len(self.named) + self.unnamed == 1
 
     @property
     def only(self) -> GraphName | None:
-        """The one graph, where it is one."""
+        """The graph if the set is one fixed graph, or else None."""
         if not self.is_one:
             return None
         return DefaultGraph() if self.unnamed else next(iter(self.named or ()))
 
     @property
     def is_each(self) -> bool:
-        """Whether it is each named graph, one by one."""
+        """Whether the pattern is matched in each named graph separately, as in `GRAPH ?g`."""
         return self.variable is not None and not self.unnamed
 
     def __contains__(self, graph: NamedNode | BlankNode | DefaultGraph) -> bool:
@@ -60,9 +63,12 @@ class Graphs:
 
 
 class Hop(NamedTuple):
-    """From a term to those that are its objects by some predicates, or its subjects where that is said (`backwards`).
+    """One step of a key lookup, from a term to its neighbors in the data.
 
-    A predicate that is None is any, and so is a graph; `repeated`: to itself, and as far as it goes.
+    Attributes:
+        predicates: Pairs of a predicate (None for any) and whether to follow it backward, from object to subject.
+        is_repeated: Whether the step is taken any number of times, including zero.
+        graph: The graph to search, or None for any.
     """
 
     predicates: tuple[tuple[NamedNode | None, bool], ...]
@@ -71,7 +77,7 @@ class Hop(NamedTuple):
 
 
 class Walk(NamedTuple):
-    """How a quad leads to a key: the place where it starts, 0 being the subject, and the hops; see `outwards`."""
+    """The hops that lead from one term of a changed quad (position 0 is the subject) to the values of a key variable."""
 
     place: int
     hops: tuple[Hop, ...]
@@ -80,10 +86,11 @@ class Walk(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Occurrence:
-    """A triple pattern at one place of a query.
+    """A triple pattern at one position in a query, with the keys by which the rows that it changes can be found.
 
-    All rows that change by a quad agree with its `bindings` on `keys`, and with one of the terms that its `walk` leads to.
-    Without either any row can change.
+    Every row that a matching quad changes agrees with the quad on `keys`, and with one of the terms that
+    `key_lookup` reaches.
+    If the pattern has neither, any row can change.
     """
 
     subject: Place
@@ -91,56 +98,56 @@ class Occurrence:
     object: Place
     graphs: Graphs
     keys: tuple[Variable, ...] = ()
-    # It is in what `*`, `+` or `?` repeat, or stands for the nodes that a path of no length meets
+    # The pattern is inside a path with `*`, `+` or `?`, or represents the nodes that a zero-length path matches.
     closure: bool = False
-    existence: bool = False  # that a graph is there, with or without quads, makes a difference
-    blank_subject: bool = False  # the subject is a blank node: what DESCRIBE follows
+    existence: bool = False  # creating or dropping even an empty graph can change the results
+    blank_subject: bool = False  # only blank subjects match; DESCRIBE follows those
     walk: Walk | None = None
 
     @property
     def columns(self) -> tuple[Variable, ...]:
-        """The variables by which all rows that it can change are found; none means: evaluate fully."""
+        """The pattern's own keys and its looked-up key. If there are none, a matching quad requires full evaluation."""
         return self.keys if self.walk is None else (*self.keys, self.walk.key)
 
     @property
     def is_any(self) -> bool:
-        """Whether each quad of its graphs meets it, and any row can change then."""
+        """Whether every quad of the pattern's graphs matches and can change any row."""
         return not self.columns and self.subject is self.predicate is self.object is None
 
     def bindings(self, quad: Quad) -> dict[Variable, Term] | None:
-        """What the quad stands for by the pattern's variables; None where it does not match."""
+        """Return the values that a quad gives the pattern's variables, or None if the quad does not match."""
         if quad.graph_name not in self.graphs:
             return None
         if self.blank_subject and not isinstance(quad.subject, BlankNode):
             return None
-        found: dict[Variable, Term] = {}
+        bindings: dict[Variable, Term] = {}
         pairs = ((self.subject, quad.subject), (self.predicate, quad.predicate), (self.object, quad.object))
-        for place, term in pairs:
-            if isinstance(place, Variable):
-                if found.setdefault(place, term) != term:
+        for pattern_term, term in pairs:
+            if isinstance(pattern_term, Variable):
+                if bindings.setdefault(pattern_term, term) != term:
                     return None
-            elif place is not None and place != term:
+            elif pattern_term is not None and pattern_term != term:
                 return None
         if self.graphs.variable is not None:
-            found[self.graphs.variable] = quad.graph_name  # type: ignore[assignment]  # the unnamed graph is not in `GRAPH ?g`
-        return found
+            bindings[self.graphs.variable] = quad.graph_name  # type: ignore[assignment]  # `GRAPH ?g` never matches the default graph
+        return bindings
 
     def matches_graph(self, graph: NamedNode) -> bool:
-        """Whether it makes a difference that this graph comes or goes, be it without a quad."""
+        """Check whether creating or dropping this graph, even without quads, can change the results."""
         return self.existence and graph in self.graphs
 
     def graph_bindings(self, graph: NamedNode) -> dict[Variable, Term] | None:
-        """Like `bindings`, for a graph that comes or goes."""
+        """Return the bindings for a graph that is created or dropped, or None if that cannot change the results."""
         if not self.matches_graph(graph):
             return None
         return {} if self.graphs.variable is None else {self.graphs.variable: graph}
 
 
 def stored_term(text: str, base_iri: str | None) -> Term:
-    """Read a term without prefixed names, in the form that the store keeps: `1.50` becomes `1.5`.
+    """Parse a term without prefixed names into the store's canonical form, in which `1.50` becomes `1.5`.
 
     Raises:
-        NotUnderstood: it is none.
+        UnsupportedQuery: The text is not a term.
     """
     if _SIMPLE_IRI.fullmatch(text):
         return NamedNode(text[1:-1])
@@ -152,16 +159,16 @@ def stored_term(text: str, base_iri: str | None) -> Term:
 @lru_cache(maxsize=4096)
 def _held(text: str, base_iri: str | None) -> Term:
     try:
-        answer = _EMPTY.query(f"SELECT ({text} AS ?term) {{}}", base_iri=base_iri)
+        solutions = _EMPTY_STORE.query(f"SELECT ({text} AS ?term) {{}}", base_iri=base_iri)
     except (SyntaxError, ValueError, RuntimeError) as error:
-        raise NotUnderstood(f"{text!r:.80} is no term") from error
-    assert isinstance(answer, QuerySolutions), "it is a SELECT"
-    found: Term | None = next(iter(answer))["term"]
-    if found is None:
+        raise NotUnderstood(f"{text!r:.80} is not a term") from error
+    assert isinstance(solutions, QuerySolutions), "the query is a SELECT"
+    term: Term | None = next(iter(solutions))["term"]
+    if term is None:
         raise NotUnderstood(f"{text!r:.80} has no value")
-    if isinstance(found, NamedNode):
-        return found
+    if isinstance(term, NamedNode):
+        return term
     store = Store()
-    store.add(Quad(_ANY, _ANY, found))
-    held: Term = next(iter(store)).object
-    return held
+    store.add(Quad(_PLACEHOLDER_IRI, _PLACEHOLDER_IRI, term))
+    canonical_term: Term = next(iter(store)).object
+    return canonical_term

@@ -1,17 +1,26 @@
-"""How a changed quad leads to the keys of the rows that it can change: from variable to variable, outwards.
+"""Join paths, which lead from a changed quad outward to the keys of the rows that it can change.
 
-`{ ?d a :Device OPTIONAL { ?d :state ?s . ?s :value ?v } }` has ?d as its key.  A quad of `?s :value ?v` does not say it,
-but the triples beside it do: whoever has the state ?s.
+The key of `{ ?d a :Device OPTIONAL { ?d :state ?s . ?s :value ?v } }` is ?d. A quad that matches `?s :value
+?v` does not
+contain ?d, but following `?d :state ?s` backward from ?s finds it.
 
-Why that finds every row that changes: take one of them, as it was or as it is, whichever has more of it, and the triples
-of the outermost group that it is made of.  If one of them has come or gone, the row is found by that quad, and all the others
-were there with it.  If not, they are there before and after, and what has changed is a solution of a part inside, be it
-OPTIONAL, MINUS, EXISTS, UNION or a SELECT, which agrees with the row on what goes through; and of that the same is
-true.  So all triples on the way were there at once, before the update or after it.  Looking in both, and leaving out
-some of the triples, finds more keys than necessary and never fewer.
+A join path is a chain of edges. Each edge is a triple pattern or property path between two variables, in the
+quad's own
+group or in an enclosing one. The chain can pass from a group to the enclosing group only through a variable
+on which the
+inner solution agrees with the row.
 
-So a way is a chain of links, each of which is a triple pattern or a path with two variables, in the quad's own group or in
-one around it; from one group to the next only those variables go on by which a solution inside agrees with the rows.
+This finds every row that changes. Take such a row in the state, old or new, in which it occurs more often,
+and the triples
+of the outermost group that produce it. If one of those triples was added or removed, that quad finds the row,
+and all the
+other triples existed together with it. If not, they exist in both states, and a solution of a nested part
+(OPTIONAL, MINUS,
+EXISTS, UNION or sub-SELECT) has changed. That solution agrees with the row on the exported variables, and the
+same argument
+applies to it. So all triples of the path existed together, before or after the update. Searching both states,
+and ignoring
+some triples, can find too many keys but never too few.
 """
 
 from __future__ import annotations
@@ -24,16 +33,19 @@ from typing import NamedTuple
 
 from triplewire.broker.sparql.tree import Alternative, Closure, Constant, Inverse, Link, Negated, Path
 
-# Predicates, None being any, with whether they lead from object to subject.
-Predicates = tuple[tuple[Constant | None, bool], ...]
+# Pairs of a predicate (None for any) and whether it is followed from object to subject.
+DirectedPredicates = tuple[tuple[Constant | None, bool], ...]
 
-# Most subjects have one object of a predicate, and many objects many subjects.
-_TO_OBJECT, _TO_SUBJECT, _REPEATED = 1, 3, 3
+# A subject usually has one object for a predicate, but an object often has many subjects.
+_FORWARD_COST, _BACKWARD_COST, _REPETITION_COST = 1, 3, 3
 
 
 @dataclass(frozen=True, slots=True)
 class Context:
-    """Where patterns look: in the default graph, in one graph, or in each; `variable` where it is known outside."""
+    """The active graph of a pattern: the default graph, one named graph, or each named graph.
+
+    `variable` is the variable of `GRAPH ?g`, if it is the same variable outside the clause.
+    """
 
     kind: str = "default"  # default | one | each
     name: Constant | None = None
@@ -41,89 +53,101 @@ class Context:
 
 
 class Tie(NamedTuple):
-    """Two variables that a pattern joins; `repeated` where it may be passed any number of times."""
+    """A pattern or path that connects two variables. A repeated edge can be followed any number of times."""
 
     first: str
     last: str
-    predicates: Predicates
+    predicates: DirectedPredicates
     repeated: bool
     context: Context
 
     def turned(self) -> Tie:
-        """The same from the other end."""
+        """Return the same edge in the opposite direction."""
         predicates = tuple((predicate, not backwards) for predicate, backwards in self.predicates)
         return self._replace(first=self.last, last=self.first, predicates=predicates)
 
     @property
     def cost(self) -> int:
-        """How much it is thought to lead to."""
-        found = max(_TO_SUBJECT if backwards else _TO_OBJECT for _, backwards in self.predicates)
-        return found + _REPEATED if self.repeated else found
+        """An estimate of how many terms following the edge yields."""
+        step_cost = max(_BACKWARD_COST if backwards else _FORWARD_COST for _, backwards in self.predicates)
+        return step_cost + _REPETITION_COST if self.repeated else step_cost
 
 
 class Level(NamedTuple):
-    """A group around a pattern: the variables that go on to it, None being all, and what is tied in it."""
+    """A group around a pattern: the variables that reach it from inside (None for all), and its join edges."""
 
     passing: Collection[str] | None
     ties: Sequence[Tie]
 
 
 class Way(NamedTuple):
-    """From a variable of the pattern that a quad fits to a key."""
+    """A chain of join edges from a variable of a triple pattern to a key."""
 
     start: str
     ties: tuple[Tie, ...]
     key: str
 
 
-def tie(first: object, path: Path, last: object, context: Context) -> list[Tie]:
-    """What a path ties, where both of its ends are variables and it is not too long a story."""
-    found = _predicates(path)
-    if not isinstance(first, str) or not isinstance(last, str) or found is None:
+def tie(source: object, path: Path, target: object, context: Context) -> list[Tie]:
+    """Return the join edge for a property path, or no edge if an end is not a variable or the path is too complex."""
+    steps = _path_predicates(path)
+    if not isinstance(source, str) or not isinstance(target, str) or steps is None:
         return []
-    return [Tie(first, last, *found, context)]
+    return [Tie(source, target, *steps, context)]
 
 
-def _predicates(path: Path) -> tuple[Predicates, bool] | None:
+def _path_predicates(path: Path) -> tuple[DirectedPredicates, bool] | None:
+    """Return the predicates that a path follows and whether it repeats, or None if one edge cannot express it."""
     match path:
         case Link(predicate):
             return ((None if isinstance(predicate, str) else predicate, False),), False
         case Negated(forward, backward):
             return ((None, False),) * forward + ((None, True),) * backward, False
         case Inverse(inner):
-            found = _predicates(inner)
-            return found and (tuple((one, not backwards) for one, backwards in found[0]), found[1])
+            steps = _path_predicates(inner)
+            return steps and (tuple((item, not backwards) for item, backwards in steps[0]), steps[1])
         case Closure(inner):
-            found = _predicates(inner)
-            return found and (found[0], True)
+            steps = _path_predicates(inner)
+            return steps and (steps[0], True)
         case Alternative(paths):
-            parts = [_predicates(one) for one in paths]
+            parts = [_path_predicates(item) for item in paths]
             if all(part is not None and not part[1] for part in parts):
-                return tuple(one for part in parts if part is not None for one in part[0]), False
+                return tuple(item for part in parts if part is not None for item in part[0]), False
     return None
 
 
-def way(starts: Iterable[str], levels: Sequence[Level], keys: Mapping[str, int]) -> Way | None:
-    """The cheapest way to one of `keys` in the last level, each of which has a cost of its own."""
-    number = count()
-    queue = [(0, next(number), 0, start, Way(start, (), start)) for start in starts]
-    done = set[tuple[int, str]]()
+def way(starts: Iterable[str], scopes: Sequence[Level], key_costs: Mapping[str, int]) -> Way | None:
+    """Find the cheapest join path from one of `starts` to a key in the outermost scope, with Dijkstra's algorithm."""
+    tiebreaker = count()
+    queue = [(0, next(tiebreaker), 0, start, Way(start, (), start)) for start in starts]
+    visited = set[tuple[int, str]]()
     while queue:
-        cost, _, level, name, found = heappop(queue)
-        if (level, name) in done:
+        cost, _, level, name, path = heappop(queue)
+        if (level, name) in visited:
             continue
-        done.add((level, name))
-        if level == len(levels):
-            return found
-        if level < len(levels) - 1:
-            passing = levels[level + 1].passing
-            if passing is None or name in passing:
-                heappush(queue, (cost, next(number), level + 1, name, found))
-        elif name in keys:
-            heappush(queue, (cost + keys[name], next(number), len(levels), name, found._replace(key=name)))
-        for one in levels[level].ties:
-            for turn in (one, one.turned()):
-                if turn.first == name:
-                    longer = found._replace(ties=(*found.ties, turn))
-                    heappush(queue, (cost + turn.cost, next(number), level, turn.last, longer))
+        visited.add((level, name))
+        if level == len(scopes):
+            return path
+        if level < len(scopes) - 1:
+            exported = scopes[level + 1].passing
+            if exported is None or name in exported:
+                heappush(queue, (cost, next(tiebreaker), level + 1, name, path))
+        elif name in key_costs:
+            heappush(
+                queue, (cost + key_costs[name], next(tiebreaker), len(scopes), name, path._replace(key=name))
+            )
+        for edge in scopes[level].ties:
+            for directed_edge in (edge, edge.turned()):
+                if directed_edge.first == name:
+                    extended_path = path._replace(ties=(*path.ties, directed_edge))
+                    heappush(
+                        queue,
+                        (
+                            cost + directed_edge.cost,
+                            next(tiebreaker),
+                            level,
+                            directed_edge.last,
+                            extended_path,
+                        ),
+                    )
     return None

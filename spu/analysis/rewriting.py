@@ -1,7 +1,8 @@
-"""Other texts of a query, made by cutting at known places: with more columns, and with constants as variables.
+"""Text edits that derive other queries from a query: with additional columns, or with constants turned into parameters.
 
-A change is `(start, end, replacement)` of the text that was read.  `Text` cuts it once, so that for other constants it
-only has to be put together.
+An edit is `(start, end, replacement)` in the parsed text. Edits are applied once per shape and give a
+`SlottedText`, so each
+query of that shape only has to fill in its constants.
 """
 
 from __future__ import annotations
@@ -36,40 +37,40 @@ from triplewire.broker.sparql.tree import (
 
 Change = tuple[int, int, str]
 
-_NOTHING = " (1 AS ?something)"
+_DUMMY_COLUMN = " (1 AS ?something)"
 _SIMPLE_AGGREGATES = frozenset({"COUNT", "SUM", "AVG", "MIN", "MAX"})
-_LIFTABLE_KINDS = frozenset({TermKind.IRI, TermKind.STRING, TermKind.NUMBER})
+_PARAMETER_TERM_KINDS = frozenset({TermKind.IRI, TermKind.STRING, TermKind.NUMBER})
 
 
 @dataclass(frozen=True, slots=True)
 class Text:
-    """A text with holes; a number is the constant that belongs there."""
+    """A query text as a sequence of strings and slots. A slot is the index of the constant that belongs there."""
 
     parts: tuple[str | int, ...]
 
     def filled(self, constants: Sequence[str]) -> str:
-        """The text with these constants."""
+        """Return the text with these constants in its slots."""
         return "".join([part if isinstance(part, str) else constants[part] for part in self.parts])
 
 
-def cut(text: str, holes: Iterable[tuple[int, int, int]], changes: Iterable[Change]) -> Text:
-    """`text` with its changes; `holes` are `(start, end, number)`, and those inside a change are gone."""
-    ordered = sorted(changes)
+def cut(text: str, slots: Iterable[tuple[int, int, int]], edits: Iterable[Change]) -> Text:
+    """Apply edits to a text whose constants are at `slots`, each `(start, end, index)`. Slots inside an edit disappear."""
+    sorted_edits = sorted(edits)
     parts: list[str | int] = []
-    done = 0
+    offset = 0
     events: list[tuple[int, int, str | int]] = [
-        *ordered,
-        *(hole for hole in holes if not any(start <= hole[0] < end for start, end, _ in ordered)),
+        *sorted_edits,
+        *(slot for slot in slots if not any(start <= slot[0] < end for start, end, _ in sorted_edits)),
     ]
-    for start, end, put in sorted(events, key=lambda event: event[:2]):
-        parts += (text[done:start], put)
-        done = end
-    parts.append(text[done:])
+    for start, end, replacement in sorted(events, key=lambda event: event[:2]):
+        parts += (text[offset:start], replacement)
+        offset = end
+    parts.append(text[offset:])
     return Text(tuple(part for part in parts if part != ""))
 
 
 def columns(select: Select, visible: Iterable[str]) -> tuple[str, ...]:
-    """The columns in the text's order; for `*` those that it stands for, as they were found."""
+    """Return the names of a query's result columns in order. For `SELECT *` these are the `visible` variables."""
     match select.form:
         case "ASK":
             return ("boolean",)
@@ -81,33 +82,43 @@ def columns(select: Select, visible: Iterable[str]) -> tuple[str, ...]:
 
 
 def asking(
-    select: Select, names: tuple[str, ...], shown: tuple[str, ...], dropped: Iterable[Item] = ()
+    select: Select,
+    new_columns: tuple[str, ...],
+    implicit_columns: tuple[str, ...],
+    dropped_items: Iterable[Item] = (),
 ) -> list[Change]:
-    """The changes that make it a SELECT with these columns more; `shown` is what `*` or the template names.
+    """Return the edits that turn a query into a SELECT with additional columns.
 
-    ORDER BY goes, as answers are bags.  A slice stays as it is, and so does DESCRIBE.
+    `implicit_columns` are the variables of `*` or of the CONSTRUCT template. ORDER BY is removed, because
+    results are compared
+    as bags. A DESCRIBE and a query with LIMIT or OFFSET are left unchanged.
     """
     if select.sliced or select.form == "DESCRIBE":
         return []
-    more = "".join(f" ?{name}" for name in names)
-    changes: list[Change] = [(item.start, item.end, " ") for item in dropped]
+    new_text = "".join(f" ?{name}" for name in new_columns)
+    edits: list[Change] = [(item.start, item.end, " ") for item in dropped_items]
     if select.order_span is not None:
-        changes.append((*select.order_span, " "))
-    own = "".join(f" ?{name}" for name in shown)
+        edits.append((*select.order_span, " "))
+    implicit_text = "".join(f" ?{name}" for name in implicit_columns)
     if select.form == "ASK":
-        changes.append((*select.head, f" SELECT{more or _NOTHING} "))
+        edits.append((*select.head, f" SELECT{new_text or _DUMMY_COLUMN} "))
     elif select.form == "CONSTRUCT":
-        changes.append((*select.head, f" SELECT{own}{more}{'' if own or more else _NOTHING} "))
+        edits.append(
+            (
+                *select.head,
+                f" SELECT{implicit_text}{new_text}{'' if implicit_text or new_text else _DUMMY_COLUMN} ",
+            )
+        )
     elif select.star is not None:
-        changes.append((*select.star, f"{own}{more} " if own or more else "*"))
+        edits.append((*select.star, f"{implicit_text}{new_text} " if implicit_text or new_text else "*"))
     else:
         end = select.items[-1].end
-        changes.append((end, end, f"{more} "))
-    return changes
+        edits.append((end, end, f"{new_text} "))
+    return edits
 
 
 class Aggregate(NamedTuple):
-    """A column: a function in upper case of a variable's values; COUNT of `*` is that of solutions."""
+    """A result column that applies an aggregate function, named in upper case, to a variable or to `*`."""
 
     column: str
     function: str
@@ -115,40 +126,47 @@ class Aggregate(NamedTuple):
 
 
 def aggregates(select: Select) -> tuple[Aggregate, ...] | None:
-    """Those of a query whose columns are group keys and such, and nothing else.
+    """Return the aggregate columns of a query that selects only group keys and simple aggregates.
 
-    None where there is more to it: DISTINCT, HAVING, a slice, an expression.
+    Return None if the query has anything else, such as DISTINCT, HAVING, LIMIT or an expression.
     """
     if select.distinct or select.having or select.sliced or select.star is not None:
         return None
-    found = []
+    aggregate_columns = []
     for item in select.items:
         match item.expression:
             case None if item.variable in select.group_keys:
                 pass
             case Call("COUNT", [], distinct=False):
-                found.append(Aggregate(item.variable, "COUNT", "*"))
+                aggregate_columns.append(Aggregate(item.variable, "COUNT", "*"))
             case Call(function, [Variable(name)], distinct=False) if function in _SIMPLE_AGGREGATES:
-                found.append(Aggregate(item.variable, function, name))
+                aggregate_columns.append(Aggregate(item.variable, function, name))
             case _:
                 return None
-    return tuple(found) if found and len(select.group_keys) == len(select.group_by) else None
+    return (
+        tuple(aggregate_columns)
+        if aggregate_columns and len(select.group_keys) == len(select.group_by)
+        else None
+    )
 
 
 def liftable(select: Select) -> list[Constant]:
-    """Constants of triples that every solution has, outside of sub-SELECTs, in the order of the text.
+    """List the constants that can become parameters: those of the mandatory triples outside sub-SELECTs, in text order.
 
-    A path of predicates one after the other can begin and end at one.  A constant that also stands elsewhere stays there: a row with the
-    new variable equal to it is a row of the query, whatever else is said of it.
+    The ends of a sequence path count too. Other occurrences of the same constant can stay as they are,
+    because a row in which
+    the parameter equals the constant is a row of the original query in any case.
     """
-    found: dict[int, Constant] = {}
-    for (subject, path, object_), _ in _mandatory(select.where):
+    constants: dict[int, Constant] = {}
+    for (subject, path, object_), _ in _mandatory_triples(select.where):
         if is_sequence(path):
-            ends = (subject,) if _is_type(path) else (subject, object_)
-            found |= {
-                end.start: end for end in ends if isinstance(end, Constant) and end.kind in _LIFTABLE_KINDS
+            ends = (subject,) if _is_rdf_type(path) else (subject, object_)
+            constants |= {
+                end.start: end
+                for end in ends
+                if isinstance(end, Constant) and end.kind in _PARAMETER_TERM_KINDS
             }
-    return [found[start] for start in sorted(found) if start >= 0]
+    return [constants[start] for start in sorted(constants) if start >= 0]
 
 
 class Comparison(NamedTuple):
@@ -170,7 +188,9 @@ def comparisons_of(expression: Expression) -> list[Comparison]:
                 comparisons.append(Comparison(name, MIRRORED_OPERATORS[operator], number))
             case _:
                 return []
-    return comparisons if all(one.constant.kind is TermKind.NUMBER for one in comparisons) else []
+    return (
+        comparisons if all(comparison.constant.kind is TermKind.NUMBER for comparison in comparisons) else []
+    )
 
 
 def liftable_filters(select: Select, bound: Collection[str]) -> list[Filter]:
@@ -186,45 +206,60 @@ def liftable_filters(select: Select, bound: Collection[str]) -> list[Filter]:
     ]
 
 
-def _mandatory(group: Group, graph: frozenset[str] = frozenset()) -> Iterator[tuple[Triple, frozenset[str]]]:
-    """The triples that every solution has, each with the variables of the GRAPHs around it."""
+def _mandatory_triples(
+    group: Group, graph_variables: frozenset[str] = frozenset()
+) -> Iterator[tuple[Triple, frozenset[str]]]:
+    """Yield the triples that every solution must match, each with the variables of its enclosing GRAPH clauses."""
     for element in group.elements:
         match element:
             case Triples(items):
-                yield from ((item, graph) for item in items)
+                yield from ((triple, graph_variables) for triple in items)
             case Union([inner]):
-                yield from _mandatory(inner, graph)
+                yield from _mandatory_triples(inner, graph_variables)
             case InGraph(name, inner):
-                yield from _mandatory(inner, graph | {name} if isinstance(name, str) else graph)
+                yield from _mandatory_triples(
+                    inner, graph_variables | {name} if isinstance(name, str) else graph_variables
+                )
 
 
-def is_connected(where: Group, put: Mapping[int, str]) -> bool:
-    """Whether the triples that all solutions have hang together by their variables, with those `put` for constants.
+def is_connected(where: Group, parameters_by_offset: Mapping[int, str]) -> bool:
+    """Check whether the mandatory triples are connected by variables, after constants are replaced by parameters.
 
-    Where they do not, the general query would be a product of all with all.
+    If they are not, the query template would be a Cartesian product.
     """
-    islands: list[set[str]] = []
-    for names in filter(None, (_variables(item, put) | graph for item, graph in _mandatory(where))):
-        met = [island for island in islands if island & names]
-        islands = [island for island in islands if not island & names]
-        islands.append(names.union(*met))
-    return len(islands) <= 1
+    components: list[set[str]] = []
+    for names in filter(
+        None,
+        (_variables(triple, parameters_by_offset) | graph for triple, graph in _mandatory_triples(where)),
+    ):
+        overlapping = [component for component in components if component & names]
+        components = [component for component in components if not component & names]
+        components.append(names.union(*overlapping))
+    return len(components) <= 1
 
 
-def _variables(item: Triple, put: Mapping[int, str]) -> set[str]:
-    subject, _, object_ = item
+def _variables(triple: Triple, parameters_by_offset: Mapping[int, str]) -> set[str]:
+    subject, _, object_ = triple
     constants = [node for node in (subject, object_) if isinstance(node, Constant)]
-    return variables_of(item) | {put[constant.start] for constant in constants if constant.start in put}
+    return variables_of(triple) | {
+        parameters_by_offset[constant.start]
+        for constant in constants
+        if constant.start in parameters_by_offset
+    }
 
 
-def _is_type(path: Path) -> bool:
-    """Whether it is `a`.  Classes stay: queries for other classes are others, and most subjects have one."""
+def _is_rdf_type(path: Path) -> bool:
+    """Check whether a path is `a`. Classes stay constants, since nearly every subject has one and they select distinct queries."""
     return isinstance(path, Link) and isinstance(path.predicate, Constant) and path.predicate.text == RDF_TYPE
 
 
 def constant_items(select: Select) -> list[Item]:
-    """Columns that are a constant, `("x" AS ?v)`, by a name that nothing else uses."""
-    used = set[str]()
+    """List the columns of the form `("x" AS ?v)` whose variable no other expression uses."""
+    used_variables = set[str]()
     for expression in [*(item.expression for item in select.items if item.expression), *select.having]:
-        used |= expression.variables
-    return [item for item in select.items if isinstance(item.expression, Term) and item.variable not in used]
+        used_variables |= expression.variables
+    return [
+        item
+        for item in select.items
+        if isinstance(item.expression, Term) and item.variable not in used_variables
+    ]

@@ -1,4 +1,4 @@
-"""When time alone can change a query's answer, as far as the query itself tells."""
+"""Finds the stored timestamps and calendar periods at which time alone can change a query's results."""
 
 from __future__ import annotations
 
@@ -38,92 +38,94 @@ from .occurrence import Occurrence
 from .template import Template
 
 
-class Provenance:
-    """Where the values of a query's variables come from: whether each is the object of a quad that a pattern meets.
+class VariableProvenance:
+    """Tracer of whether a variable's values are always objects of quads that the query's patterns match.
 
-    Names that stand for several things are taken together.
+    Variables with the same name in different scopes are treated as one.
     """
 
     def __init__(self, select: Select) -> None:
-        self._from: dict[str, set[str]] = {}  # what one variable has from others
-        self._elsewhere: set[str] = set()
+        self._copied_from: dict[str, set[str]] = {}  # the variables from which each variable gets its values
+        self._untraceable_variables: set[str] = set()
         self._select(select)
 
     def of(self, name: str) -> frozenset[str] | None:
-        """The variables in triple patterns whose values it has; None where it can have others."""
-        found: set[str] = set()
-        waiting = {name}
-        while waiting:
-            one = waiting.pop()
-            if one in self._elsewhere:
+        """Return the variables from which a variable gets its values, or None if it can also have computed values."""
+        origins: set[str] = set()
+        pending = {name}
+        while pending:
+            variable = pending.pop()
+            if variable in self._untraceable_variables:
                 return None
-            found.add(one)
-            waiting |= self._from.get(one, set()) - found
-        return frozenset(found)
+            origins.add(variable)
+            pending |= self._copied_from.get(variable, set()) - origins
+        return frozenset(origins)
 
     def _select(self, select: Select) -> None:
-        self._group(select.where)
+        self._visit_group(select.where)
         for expression in select.expressions:
-            self._expression(expression)
+            self._visit_expression(expression)
         for item in select.named:
             if item.expression is not None:
-                self._assign(item.variable, item.expression)
+                self._record_assignment(item.variable, item.expression)
 
-    def _assign(self, variable: str, expression: Expression) -> None:
+    def _record_assignment(self, variable: str, expression: Expression) -> None:
         match expression:
             case tree.Variable(source) | Call("MAX" | "MIN" | "SAMPLE", [tree.Variable(source)]):
-                self._from.setdefault(variable, set()).add(source)
+                self._copied_from.setdefault(variable, set()).add(source)
             case _:
-                self._elsewhere.add(variable)
+                self._untraceable_variables.add(variable)
 
-    def _expression(self, expression: Expression) -> None:
+    def _visit_expression(self, expression: Expression) -> None:
         for group in expression.groups:
-            self._group(group)
+            self._visit_group(group)
 
-    def _group(self, group: Group) -> None:  # noqa: C901 - a case for each kind
+    def _visit_group(self, group: Group) -> None:  # noqa: C901 - one case for each kind of element
         for element in group.elements:
             match element:
                 case Triples(items):
                     for subject, path, object_ in items:
-                        self._elsewhere |= set(_odd(subject, path, object_))
+                        self._untraceable_variables |= set(
+                            _find_untraceable_variables(subject, path, object_)
+                        )
                 case Filter(expression):
-                    self._expression(expression)
+                    self._visit_expression(expression)
                 case Bind(expression, variable):
-                    self._expression(expression)
-                    self._assign(variable, expression)
+                    self._visit_expression(expression)
+                    self._record_assignment(variable, expression)
                 case Optional(inner) | Minus(inner) | InGraph(_, inner):
-                    self._group(inner)
+                    self._visit_group(inner)
                 case Union(groups):
                     for inner in groups:
-                        self._group(inner)
+                        self._visit_group(inner)
                 case Values(variables) | Service(variables):
-                    self._elsewhere |= variables
+                    self._untraceable_variables |= variables
                 case SubSelect(select):
                     self._select(select)
 
 
-def _odd(subject: object, path: Path, object_: object) -> Iterator[str]:
-    """The variables that can have other values here than objects of quads that a pattern meets."""
+def _find_untraceable_variables(subject: object, path: Path, object_: object) -> Iterator[str]:
+    """Yield the variables of a triple pattern whose values need not be terms of a quad that the pattern matches."""
     for end in (subject, object_):
         if isinstance(end, TripleTerm):
             yield from end.variables
-        elif isinstance(end, str) and _repeats(path):
+        elif isinstance(end, str) and _has_repetition(path):
             yield end
 
 
-def _repeats(path: Path) -> bool:
+def _has_repetition(path: Path) -> bool:
     match path:
         case Closure():
             return True
         case Inverse(inner):
-            return _repeats(inner)
+            return _has_repetition(inner)
         case Sequence(parts) | Alternative(parts):
-            return any(map(_repeats, parts))
+            return any(map(_has_repetition, parts))
     return False
 
 
 class Source(NamedTuple):
-    """The quads that have a time which is compared with NOW(), as their object; None is any subject or predicate."""
+    """The subject and predicate (None for any) of the quads whose objects a query compares with NOW()."""
 
     subject: Term | None
     predicate: Term | None
@@ -131,43 +133,58 @@ class Source(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Timing:
-    """At the times that `sources` have, and so much `later`; when a period begins; and, where not all is foreseen, ever."""
+    """The times at which a query's results can change without a write.
 
-    names: frozenset[str] = frozenset()  # the variables that stand for such times in triple patterns
+    These are the timestamps in `sources` plus each of `offsets_ns`, and the start of each of `periods`. If
+    the dependence is not
+    predictable, the results can change at any time.
+    """
+
+    names: frozenset[str] = frozenset()  # the variables that bind those timestamps in triple patterns
     sources: tuple[Source, ...] = ()
     later: frozenset[int] = frozenset()
     periods: frozenset[Period] = frozenset()
     foreseen: bool = True
-    # The time is also asked for outside of the WHERE: groups can change whose solutions stay
+    # If NOW() is used outside the WHERE clause, groups can change although their solutions do not.
     outside: bool = False
-    turnings: frozenset[Turning] = frozenset()  # the comparisons, by the variables that the query names
+    turnings: frozenset[Turning] = frozenset()  # the comparisons, with the variables that the query compares
 
     @property
     def is_by_times(self) -> bool:
-        """Whether only rows can change that a stored time leads to, when its moment comes."""
+        """Whether time changes only the rows that belong to a stored timestamp, when that timestamp is due."""
         return self.foreseen and not self.periods
 
 
-def timing(clock: Clock, known: Template | None, occurrences: Iterable[Occurrence]) -> Timing:
-    """Find the stored times that a query's uses of NOW() depend on. `known` is None if the query is not understood."""
-    provenance = None if known is None else Provenance(known.select)
+def timing(usage: Clock, shape_analysis: Template | None, occurrences: Iterable[Occurrence]) -> Timing:
+    """Find the stored timestamps that a query compares with NOW(). `shape_analysis` is None if it is not understood."""
+    provenance = None if shape_analysis is None else VariableProvenance(shape_analysis.select)
     names: set[str] = set()
-    foreseen = clock.foreseen
-    for turning in clock.turnings:
-        found = None if provenance is None else provenance.of(turning.variable)
-        foreseen = foreseen and found is not None
-        names |= found or frozenset()
+    is_predictable = usage.foreseen
+    for threshold in usage.turnings:
+        origins = None if provenance is None else provenance.of(threshold.variable)
+        is_predictable = is_predictable and origins is not None
+        names |= origins or frozenset()
     sources = sources_of(names, occurrences)
-    later = frozenset(turning.after for turning in clock.turnings) if sources else frozenset[int]()
-    outside = known is None or "NOW" in known.select.functions
-    return Timing(frozenset(names), sources, later, clock.periods, foreseen, outside, clock.turnings)
+    offsets_ns = frozenset(threshold.after for threshold in usage.turnings) if sources else frozenset[int]()
+    outside_where = shape_analysis is None or "NOW" in shape_analysis.select.functions
+    return Timing(
+        frozenset(names), sources, offsets_ns, usage.periods, is_predictable, outside_where, usage.turnings
+    )
 
 
 def sources_of(names: Collection[str], occurrences: Iterable[Occurrence]) -> tuple[Source, ...]:
-    """Where the values of these variables stand."""
-    found = (one for one in occurrences if isinstance(one.object, Variable) and one.object.value in names)
-    return tuple(dict.fromkeys(Source(_term(one.subject), _term(one.predicate)) for one in found))
+    """Return the subjects and predicates of the patterns that have one of these variables as their object."""
+    matching = (
+        occurrence
+        for occurrence in occurrences
+        if isinstance(occurrence.object, Variable) and occurrence.object.value in names
+    )
+    return tuple(
+        dict.fromkeys(
+            Source(_term(occurrence.subject), _term(occurrence.predicate)) for occurrence in matching
+        )
+    )
 
 
-def _term(place: Term | Variable | None) -> Term | None:
-    return None if isinstance(place, Variable) else place
+def _term(term: Term | Variable | None) -> Term | None:
+    return None if isinstance(term, Variable) else term

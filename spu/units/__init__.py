@@ -1,1 +1,1 @@
-"""The units: each finds the changes of one kind of query, exactly as `NaiveSpu` would."""
+"""The SPUs. Each computes the changes of one kind of query, and must give the same result as `NaiveSpu`."""

@@ -1,8 +1,14 @@
-"""The best of many values: those beyond a floor are kept, all of them, so that the next is known when the first goes.
+"""The greatest or least values of a changing bag, for MIN, MAX and ORDER BY with LIMIT.
 
-Values are compared as Oxigraph does, where that is clear: numbers that are exact, doubles, moments with a time zone or all
-without, and texts, each among their own kind.  All else, and what is below the floor, is `Unknown`, and the store is asked.
-Of things that tie any may be the best; the one that was told stays.
+All values better than a *cutoff* are stored, so that the successor is known when the best value is removed.
+If too few
+remain, `NeedsEvaluation` is raised and the caller queries the store.
+
+Values are compared as Oxigraph does, but only within one kind: exact numbers, doubles, timestamps with a
+zone, timestamps
+without one, or strings. Anything else also raises `NeedsEvaluation`. Among items that tie, any may be the
+best, and those
+that subscribers already have are preferred.
 """
 
 from __future__ import annotations
@@ -21,142 +27,147 @@ from pyoxigraph import Literal, NamedNode
 from triplewire.broker.model import Term
 from triplewire.spu.numbers import XSD, number
 
-V = TypeVar("V")
+ItemT = TypeVar("ItemT")
 
-INTEGER, DECIMAL = NamedNode(f"{XSD}integer"), NamedNode(f"{XSD}decimal")
+XSD_INTEGER, DECIMAL = NamedNode(f"{XSD}integer"), NamedNode(f"{XSD}decimal")
 _NUMBER = "number"
-_MOMENT = re.compile(
+_DATE_TIME_PATTERN = re.compile(
     r"[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(?:\.[0-9]{1,6})?(Z|[+-][0-9]{2}:[0-9]{2})?"
 )
-# Oxigraph's decimals are whole numbers of this part, in 128 bits; far from what they hold, it is asked.
+# Oxigraph stores a decimal as a 128-bit multiple of 10^-18. Values anywhere near that limit are left to Oxigraph.
 ONE = 10**18
 SAFE = 10**15 * ONE
-KEPT = 64  # values beyond the floor, and twice as many before it rises
+KEPT = 64  # values stored beyond the cutoff; at twice as many, the cutoff moves
 
 
 class Unknown(Exception):
-    """The store has to be asked."""
+    """A result cannot be derived from the stored state, so the caller must query the store."""
 
 
-class Ordered(NamedTuple):
-    """A value's place among those of its kind."""
+class OrderKey(NamedTuple):
+    """The kind of a value, and the key by which it sorts among the values of that kind."""
 
     kind: str
     key: Any
 
 
 def kind_of(name: str) -> str:
-    """The kind of a variable's value, in SPARQL; the same as in `ordered`."""
+    """Return a SPARQL expression that computes the same kind for a variable's value as `to_order_key` does."""
     return (
-        f'IF(DATATYPE(?{name}) IN ({INTEGER}, {DECIMAL}), "{_NUMBER}",'
+        f'IF(DATATYPE(?{name}) IN ({XSD_INTEGER}, {DECIMAL}), "{_NUMBER}",'
         f' CONCAT(STR(DATATYPE(?{name})), COALESCE(IF(TZ(?{name}) = "", " local", ""), "")))'
     )
 
 
-def ordered(term: Term | None) -> Ordered:
-    """Where a value stands.  Raises Unknown."""
+def ordered(term: Term | None) -> OrderKey:
+    """Return the kind and sort key of a term, or raise NeedsEvaluation if only the store can order it."""
     if not isinstance(term, Literal) or term.language is not None:
         raise Unknown
     datatype = term.datatype.value
     if datatype == f"{XSD}string":
-        return Ordered(datatype, term.value)
+        return OrderKey(datatype, term.value)
     if datatype == f"{XSD}dateTime":
-        return _moment(term.value, datatype)
+        return _date_time_order_key(term.value, datatype)
     if datatype in {f"{XSD}double", f"{XSD}float"}:
-        found = number(term)
-        if found is None or math.isnan(found.near):
+        value = number(term)
+        if value is None or math.isnan(value.near):
             raise Unknown
-        return Ordered(datatype, found.near)
-    return Ordered(_NUMBER, exact(term))
+        return OrderKey(datatype, value.near)
+    return OrderKey(_NUMBER, exact(term))
 
 
-def _moment(text: str, datatype: str) -> Ordered:
-    found = _MOMENT.fullmatch(text)
-    if found is None:
+def _date_time_order_key(text: str, datatype: str) -> OrderKey:
+    match = _DATE_TIME_PATTERN.fullmatch(text)
+    if match is None:
         raise Unknown
     try:
-        return Ordered(datatype if found[1] else f"{datatype} local", datetime.fromisoformat(text))
-    except ValueError as error:  # 24:00, or a year that Python does not know
+        return OrderKey(datatype if match[1] else f"{datatype} local", datetime.fromisoformat(text))
+    except ValueError as error:  # 24:00, or a year outside Python's range
         raise Unknown from error
 
 
 def exact(term: Term | None) -> int:
-    """An integer or a decimal, in parts of 10^-18.  Raises Unknown."""
+    """Return an integer or decimal term as a multiple of 10^-18. Raise NeedsEvaluation for any other term."""
     try:
-        found = number(term)
+        parsed = number(term)
     except ValueError:
-        found = None
-    if found is None or found.exact is None:
+        parsed = None
+    if parsed is None or parsed.exact is None:
         raise Unknown
-    whole, _, fraction = term.value.partition(".")  # type: ignore[union-attr]  # a literal, as it is a number
-    value = int(f"{whole}{fraction:0<18}")
+    digits, _, fraction = term.value.partition(".")  # type: ignore[union-attr]  # a number is a literal
+    value = int(f"{digits}{fraction:0<18}")
     if abs(value) > SAFE:
         raise Unknown
     return value
 
 
-class Best(Generic[V]):
-    """Things by a value each, of which the greatest, or the least, are wanted."""
+class Best(Generic[ItemT]):
+    """The items with the greatest or the least values in a changing bag."""
 
-    __slots__ = ("_beyond", "_floor", "_greatest", "_kind", "_there")
+    __slots__ = ("_cutoff", "_entries", "_items_at_cutoff", "_kind", "_wants_greatest")
 
     def __init__(self, *, greatest: bool, kind: str | None = None, floor: Term | None = None) -> None:
-        """All values are of this kind, and nothing is beyond the floor; without both there is nothing yet."""
-        self._greatest = greatest
+        """Create the state for a bag whose values are all of `kind` and no better than `cutoff`, or for an empty bag."""
+        self._wants_greatest = greatest
         self._kind = kind
-        self._floor = None if floor is None else ordered(floor).key
-        # Sorted by the key; of equal ones the first stays the first.
-        self._beyond: list[tuple[Any, V, int]] = []
-        self._there: dict[V, int] = {}  # some of those on the floor
+        self._cutoff = None if floor is None else ordered(floor).key
+        # The entries beyond the cutoff as (key, item, count), sorted by key and then by age.
+        self._entries: list[tuple[Any, ItemT, int]] = []
+        self._items_at_cutoff: dict[ItemT, int] = {}  # a subset of them, with lower bounds of their counts
 
-    def change(self, term: Term | None, thing: V, count: int) -> None:
-        """So many of a thing have come, or gone.  Raises Unknown."""
+    def change(self, term: Term | None, item: ItemT, count: int) -> None:
+        """Add `count` copies of an item with the value `term`, or remove them if it is negative. Raises NeedsEvaluation."""
         kind, key = ordered(term)
-        if self._kind is None and self._floor is None:
+        if self._kind is None and self._cutoff is None:
             self._kind = kind
         if kind != self._kind:
             raise Unknown
-        if self._floor is None or (key != self._floor and (key > self._floor) == self._greatest):
-            self._change(key, thing, count)
-        elif key == self._floor:
-            self._keep(thing, count)
+        if self._cutoff is None or (key != self._cutoff and (key > self._cutoff) == self._wants_greatest):
+            self._change(key, item, count)
+        elif key == self._cutoff:
+            self._update_at_cutoff(item, count)
 
-    def _keep(self, thing: V, count: int) -> None:
-        """On the floor; how many there are is not known of each."""
-        there = self._there.pop(thing, 0) + count
-        if there > 0 and len(self._there) < KEPT:
-            self._there[thing] = there
+    def _update_at_cutoff(self, item: ItemT, count: int) -> None:
+        """Update the count of an item whose value equals the cutoff. Such counts are only lower bounds."""
+        new_count = self._items_at_cutoff.pop(item, 0) + count
+        if new_count > 0 and len(self._items_at_cutoff) < KEPT:
+            self._items_at_cutoff[item] = new_count
 
-    def _change(self, key: Any, thing: V, count: int) -> None:
-        place = bisect_left(self._beyond, key, key=itemgetter(0))
-        while place < len(self._beyond) and self._beyond[place][0] == key:
-            if self._beyond[place][1] == thing:
-                count += self._beyond.pop(place)[2]
+    def _change(self, key: Any, item: ItemT, count: int) -> None:
+        index = bisect_left(self._entries, key, key=itemgetter(0))
+        while index < len(self._entries) and self._entries[index][0] == key:
+            if self._entries[index][1] == item:
+                count += self._entries.pop(index)[2]
                 break
-            place += 1
+            index += 1
         if count > 0:
-            self._beyond.insert(place, (key, thing, count))
-            if len(self._beyond) > 2 * KEPT:
-                self._raise()
+            self._entries.insert(index, (key, item, count))
+            if len(self._entries) > 2 * KEPT:
+                self._tighten_cutoff()
 
-    def _raise(self) -> None:
-        """Forget the worst."""
-        self._floor = self._beyond[-KEPT if self._greatest else KEPT][0]
-        self._there = {thing: count for key, thing, count in self._beyond if key == self._floor}
-        self._beyond = [
-            one for one in self._beyond if one[0] != self._floor and (one[0] > self._floor) == self._greatest
+    def _tighten_cutoff(self) -> None:
+        """Move the cutoff so that the worse half of the entries is dropped."""
+        self._cutoff = self._entries[-KEPT if self._wants_greatest else KEPT][0]
+        self._items_at_cutoff = {item: count for key, item, count in self._entries if key == self._cutoff}
+        self._entries = [
+            entry
+            for entry in self._entries
+            if entry[0] != self._cutoff and (entry[0] > self._cutoff) == self._wants_greatest
         ]
 
-    def first(self, number: int, told: Collection[V] = ()) -> list[V]:
-        """So many of the best, or all there are; of those that tie, the ones that were told.  Raises Unknown."""
-        found: list[V] = []
-        groups = groupby(self._beyond, itemgetter(0))
-        ties = [[(thing, count) for _, thing, count in equal] for _, equal in groups]
-        for equal in [*(reversed(ties) if self._greatest else ties), list(self._there.items())]:
-            if len(found) >= number:
+    def first(self, limit: int, preferred: Collection[ItemT] = ()) -> list[ItemT]:
+        """Return up to `limit` best items, choosing `preferred` ones among ties. Raises NeedsEvaluation if too few are known."""
+        items: list[ItemT] = []
+        groups = groupby(self._entries, itemgetter(0))
+        ties = [[(item, count) for _, item, count in tied] for _, tied in groups]
+        for tied in [
+            *(reversed(ties) if self._wants_greatest else ties),
+            list(self._items_at_cutoff.items()),
+        ]:
+            if len(items) >= limit:
                 break
-            equal.sort(key=lambda one: one[0] not in told)
-            found += [thing for thing, count in equal for _ in range(count)][: number - len(found)]
-        if len(found) < number and self._floor is not None:
+            tied.sort(key=lambda entry: entry[0] not in preferred)
+            items += [item for item, count in tied for _ in range(count)][: limit - len(items)]
+        if len(items) < limit and self._cutoff is not None:
             raise Unknown
-        return found
+        return items

@@ -1,15 +1,18 @@
-"""Which unit serves a query: the cheapest that tells exactly what `NaiveSpu` would.
+"""Chooses the SPU for a query: the cheapest one that gives exactly the same changes as `NaiveSpu`.
 
-- A basic graph pattern is joined from the changed quads outwards (`joined`), also where its times are compared with
-  NOW() (`timed`).
-- Other queries are evaluated for what the change has in common with their rows (`keyed`), if there is such for each
-  pattern, or at least for some, and the rest is rarely met.
-- Aggregates are kept by group, and changed by the solutions that come and go (`grouped`).
-- Of a query with ORDER BY and LIMIT the best rows are kept, and those that would follow (`sliced`).
-- All others are evaluated whole, and compared (`naive`).
+- A basic graph pattern is joined outward from the changed quads (`joined.py`), even if FILTERs compare its
+  timestamps with
+  NOW() (`timed.py`).
+- Another query is evaluated only for the key values of the changed quads (`keyed.py`). That needs keys for at
+  least some
+  patterns; the others are assumed to match rarely.
+- Aggregates are stored per group, and updated by the added and removed solutions (`grouped.py`).
+- For ORDER BY with LIMIT, the top rows and their successors are stored (`sliced.py`).
+- Any other query is fully evaluated, and the results are compared (`naive.py`).
 
-SELECT and ASK share a unit with all that differ in constants only, where the general query is served in one of the
-first two ways (`shaped`); CONSTRUCT fills its template with the changed solutions (`constructed`).
+SELECT and ASK queries that differ only in constants share one SPU if their query template can be served in
+one of the first
+two ways (`template.py`). CONSTRUCT instantiates its template with the changed solutions (`constructed.py`).
 """
 
 from __future__ import annotations
@@ -35,16 +38,16 @@ from .sliced import SlicedSpu, without_slice
 from .timed import TimedRows
 from .unit import Changes, Spu
 
-Analyse = Callable[[Query], Analysis]
+Analyzer = Callable[[Query], Analysis]
 
-# To evaluate the general query of very many cases is worth it for very many keys only.
-_WHOLE_SHAPE_IN_KEYS = 2000
-# How to join more patterns takes long to find out, and is better left to the store.
-_MOST_JOINED = 16
+# A query template covers very many instances, so its full evaluation pays off only for very many keys.
+_TEMPLATE_FULL_COST_IN_KEYS = 2000
+# Planning a join of more patterns is slow, and is better left to the store.
+_MAX_JOINED_PATTERNS = 16
 
 
 class Choice(NamedTuple):
-    """A unit, what it depends on, and the key that queries have which can share it."""
+    """A new SPU, the key under which other queries can share it, and the analysis that says which writes affect it."""
 
     key: Hashable
     unit: Spu
@@ -52,119 +55,155 @@ class Choice(NamedTuple):
 
 
 def shared_key(analysis: Analysis) -> Hashable:
-    """What queries that could share a unit have in common."""
-    lifted = analysis.lifted
-    return analysis.query if lifted is None else ("shape", analysis.form, lifted.query, lifted.variables)
+    """Return a key that is equal for all queries that could share an SPU."""
+    parameterized = analysis.lifted
+    return (
+        analysis.query
+        if parameterized is None
+        else ("shape", analysis.form, parameterized.query, parameterized.variables)
+    )
 
 
-def chosen(analysis: Analysis, analyse: Analyse, most_rows: int) -> Choice | None:
-    """The unit for an analysed query, None where it must be evaluated whole; `most_rows` may change with one update."""
+def chosen(analysis: Analysis, analyze: Analyzer, max_changed_rows: int) -> Choice | None:
+    """Create the cheapest exact SPU for an analyzed query, or return None if the query needs full evaluation.
+
+    `max_changed_rows` limits the number of rows that one update may change.
+    """
     query = analysis.query
     timing = analysis.timing
     if (timing is not None and not timing.is_by_times) or analysis.has_groups_without_columns:
         return None
     if analysis.form in {QueryForm.SELECT, QueryForm.ASK}:
         if analysis.lifted is not None:
-            general = analyse(analysis.lifted.query)
-            unit = _shaped(analysis.form, general, analysis.lifted, analyse, most_rows)
+            template = analyze(analysis.lifted.query)
+            unit = _try_template_spu(analysis.form, template, analysis.lifted, analyze, max_changed_rows)
             if unit is not None:
-                return Choice(shared_key(analysis), unit, general)
-        plain = replace(analysis, lifted=None)
-        unit = _shaped(analysis.form, plain, None, analyse, most_rows)
+                return Choice(shared_key(analysis), unit, template)
+        unshared = replace(analysis, lifted=None)
+        unit = _try_template_spu(analysis.form, unshared, None, analyze, max_changed_rows)
         if unit is not None:
-            return Choice(query, unit, plain)
+            return Choice(query, unit, unshared)
         if FullEvaluationReason.SLICE in analysis.wellness:
-            return _sliced(analysis, analyse, most_rows)
-    if analysis.form is QueryForm.CONSTRUCT and not analysis.fickle and _is_mostly_keyed(analysis):
+            return _try_sliced_spu(analysis, analyze, max_changed_rows)
+    if analysis.form is QueryForm.CONSTRUCT and not analysis.fickle and _has_useful_keys(analysis):
         parts = taken_apart(query)
         if parts is not None:
-            return Choice(query, ConstructedSpu(query, *parts, _way(analysis, most_rows)), analysis)
+            return Choice(
+                query, ConstructedSpu(query, *parts, _choose_row_finder(analysis, max_changed_rows)), analysis
+            )
     return None
 
 
-def _sliced(analysis: Analysis, analyse: Analyse, most_rows: int) -> Choice | None:
+def _try_sliced_spu(analysis: Analysis, analyze: Analyzer, max_changed_rows: int) -> Choice | None:
     parts = without_slice(analysis.parse())
     if parts is None:
         return None
-    text, part = parts
-    plain = analyse(replace(analysis.query, sparql=text))
-    if plain.form is not QueryForm.SELECT or plain.distinct or plain.fickle or plain.group_keys is not None:
-        return None
-    variable = Variable(part.variable)
-    rows = analyse(plain.asking((variable,)))
-    is_unbound = rows.is_plain and rows.pattern is not None and variable not in rows.certain
-    if is_unbound or not _is_keyed(rows):
-        return None
-    return Choice(analysis.query, SlicedSpu(analysis.query, part, rows, _way(rows, most_rows)), analysis)
-
-
-def _shaped(
-    form: QueryForm, general: Analysis, shared: Lifted | None, analyse: Analyse, most_rows: int
-) -> ShapedSpu | None:
-    """`shared` is None for a query that shares its unit with none; those that differ in numbers only lift no variable."""
-    lifted = () if shared is None else tuple(variable.value for variable in shared.variables)
-    timing = general.timing
-    if timing is not None and timing.outside and general.group_keys is not None:
-        return _kept(general) if shared is None else None
-    if general.group_keys is not None and (general.aggregates is not None or not general.wellness):
-        unit = _aggregate(general, lifted, analyse, most_rows)
-        if unit is not None:
-            return unit
-    if general.fickle:
-        is_select = form is QueryForm.SELECT and general.group_keys is None
-        return _kept(general) if is_select and shared is None else None
-    if lifted:
-        if not _is_keyed(general):
-            return None
-        return ShapedSpu(_way(general, most_rows, _WHOLE_SHAPE_IN_KEYS), lifted, form)
-    return ShapedSpu(_way(general, most_rows), (), form) if _is_mostly_keyed(general) else None
-
-
-def _aggregate(
-    general: Analysis, lifted: tuple[str, ...], analyse: Analyse, most_rows: int
-) -> GroupedSpu | None:
-    keys = general.group_keys
-    if keys is None or general.form is not QueryForm.SELECT or general.has_exists_outside:
-        return None
-    solutions = analyse(general.ungrouped())
-    if solutions.fickle or not _is_keyed(solutions):
-        return None
-    if general.aggregates is None and not (
-        keys and not general.wellness and general.may_be_given(keys) and set(keys) <= solutions.certain
+    text, slice_ = parts
+    unsliced = analyze(replace(analysis.query, sparql=text))
+    if (
+        unsliced.form is not QueryForm.SELECT
+        or unsliced.distinct
+        or unsliced.fickle
+        or unsliced.group_keys is not None
     ):
         return None
-    return GroupedSpu(general, keys, _way(solutions, most_rows), lifted)
+    variable = Variable(slice_.variable)
+    rows = analyze(unsliced.asking((variable,)))
+    is_unbound = rows.is_plain and rows.pattern is not None and variable not in rows.certain
+    if is_unbound or not _has_keys_for_all_patterns(rows):
+        return None
+    return Choice(
+        analysis.query,
+        SlicedSpu(analysis.query, slice_, rows, _choose_row_finder(rows, max_changed_rows)),
+        analysis,
+    )
 
 
-def _kept(general: Analysis) -> GroupedSpu | None:
-    keys = {key for one in general.occurrences for key in one.columns}
-    if len(keys) != 1 or not _is_keyed(general):
+def _try_template_spu(
+    form: QueryForm,
+    template: Analysis,
+    parameterized: Lifted | None,
+    analyze: Analyzer,
+    max_changed_rows: int,
+) -> ShapedSpu | None:
+    """Create an SPU for a query template, or for a single query if `parameterized` is None. Return None if none fits.
+
+    A template can lack parameters, if its instances differ only in the numbers that their FILTERs compare with.
+    """
+    parameters = (
+        () if parameterized is None else tuple(variable.value for variable in parameterized.variables)
+    )
+    timing = template.timing
+    if timing is not None and timing.outside and template.group_keys is not None:
+        return _try_stored_rows_spu(template) if parameterized is None else None
+    if template.group_keys is not None and (template.aggregates is not None or not template.wellness):
+        unit = _try_aggregate_spu(template, parameters, analyze, max_changed_rows)
+        if unit is not None:
+            return unit
+    if template.fickle:
+        is_select = form is QueryForm.SELECT and template.group_keys is None
+        return _try_stored_rows_spu(template) if is_select and parameterized is None else None
+    if parameters:
+        if not _has_keys_for_all_patterns(template):
+            return None
+        return ShapedSpu(
+            _choose_row_finder(template, max_changed_rows, _TEMPLATE_FULL_COST_IN_KEYS), parameters, form
+        )
+    return (
+        ShapedSpu(_choose_row_finder(template, max_changed_rows), (), form)
+        if _has_useful_keys(template)
+        else None
+    )
+
+
+def _try_aggregate_spu(
+    template: Analysis, parameters: tuple[str, ...], analyze: Analyzer, max_changed_rows: int
+) -> GroupedSpu | None:
+    keys = template.group_keys
+    if keys is None or template.form is not QueryForm.SELECT or template.has_exists_outside:
+        return None
+    solutions = analyze(template.ungrouped())
+    if solutions.fickle or not _has_keys_for_all_patterns(solutions):
+        return None
+    if template.aggregates is None and not (
+        keys and not template.wellness and template.may_be_given(keys) and set(keys) <= solutions.certain
+    ):
+        return None
+    return GroupedSpu(template, keys, _choose_row_finder(solutions, max_changed_rows), parameters)
+
+
+def _try_stored_rows_spu(analysis: Analysis) -> GroupedSpu | None:
+    """Create an SPU that stores the rows by their single key and evaluates the affected keys again, if there is such a key."""
+    keys = {key for occurrence in analysis.occurrences for key in occurrence.columns}
+    if len(keys) != 1 or not _has_keys_for_all_patterns(analysis):
         return None
     (key,) = keys
-    return GroupedSpu(general, (key,), TouchedKeys(general, key), ())
+    return GroupedSpu(analysis, (key,), TouchedKeys(analysis, key), ())
 
 
-def _way(analysis: Analysis, most_rows: int, whole_in_keys: int = WHOLE_IN_KEYS) -> Changes:
+def _choose_row_finder(
+    analysis: Analysis, max_changed_rows: int, full_cost_in_keys: int = WHOLE_IN_KEYS
+) -> Changes:
     pattern = analysis.pattern
-    if pattern is not None and analysis.is_plain and len(pattern.triples) <= _MOST_JOINED:
-        compared = analysis.compared
-        if compared is not None:
-            joined = JoinedRows(pattern, most_rows)
-            return TimedRows(joined, KeyedRows(analysis), compared) if compared else joined
-    return KeyedRows(analysis, whole_in_keys)
+    if pattern is not None and analysis.is_plain and len(pattern.triples) <= _MAX_JOINED_PATTERNS:
+        comparisons = analysis.compared
+        if comparisons is not None:
+            joined = JoinedRows(pattern, max_changed_rows)
+            return TimedRows(joined, KeyedRows(analysis), comparisons) if comparisons else joined
+    return KeyedRows(analysis, full_cost_in_keys)
 
 
-def _is_keyed(analysis: Analysis) -> bool:
-    """Whether each pattern has keys."""
-    return _is_mostly_keyed(analysis) and all(one.columns for one in analysis.occurrences)
+def _has_keys_for_all_patterns(analysis: Analysis) -> bool:
+    """Check whether the changed rows can be found by key for every pattern of a query."""
+    return _has_useful_keys(analysis) and all(occurrence.columns for occurrence in analysis.occurrences)
 
 
-def _is_mostly_keyed(analysis: Analysis) -> bool:
-    """Whether there are keys; what has none is thought to be met rarely, but for the nodes of a path without length."""
+def _has_useful_keys(analysis: Analysis) -> bool:
+    """Check whether some patterns have keys. Others are assumed to match rarely, except for zero-length paths."""
     return (
         not analysis.anything
         and not analysis.wellness
-        and any(one.columns for one in analysis.occurrences)
-        and not any(one.closure and one.is_any for one in analysis.occurrences)
+        and any(occurrence.columns for occurrence in analysis.occurrences)
+        and not any(occurrence.closure and occurrence.is_any for occurrence in analysis.occurrences)
         and not analysis.features
     )

@@ -1,11 +1,14 @@
-"""CONSTRUCT with blank nodes in its template, evaluated so that the same solution gives the same nodes.
+"""CONSTRUCT templates, instantiated so that the same solution always gives the same blank nodes.
 
-SPARQL makes the blank nodes of a template anew for each solution of each evaluation (SPARQL 1.1 Query, 16.2.1).  A
-subscription that compares two evaluations would see every such triple removed and added by every update.  So the
-query is asked for its solutions instead, and the template is filled in here, each blank node named by a digest of its
-label, its solution, and a count for equal solutions: the same graph, with names that last.
+SPARQL creates new blank nodes for each solution of each evaluation (SPARQL 1.1 Query, 16.2.1). A subscription
+that compares
+two evaluations would see all such triples removed and added by every update. So the store is queried for the
+solutions, and
+the template is instantiated here. Each blank node is named by a digest of its label, its solution, and a
+counter for equal
+solutions. The graph is the same, but its blank nodes are stable.
 
-The template is read by the store: it is constructed once, from no data, with marked IRIs where its variables are.
+The store parses the template: it constructs the template once without data, with placeholder IRIs for the variables.
 """
 
 from __future__ import annotations
@@ -29,32 +32,36 @@ TRIPLE_VARS = ("subject", "predicate", "object")
 
 
 class Template:
-    """A CONSTRUCT query's template, to be filled with solutions."""
+    """The template of a CONSTRUCT query, which turns solutions into triples."""
 
-    def __init__(self, query: Query, variables: tuple[str, ...], *, has_blanks: bool) -> None:
-        """`query` constructs it, from no data."""
-        self._query = query
+    def __init__(self, template_query: Query, variables: tuple[str, ...], *, has_blank_nodes: bool) -> None:
+        """Create the template. `template_query` constructs its triples without data, with placeholders for variables."""
+        self._template_query = template_query
         self.variables = variables
-        self.has_blanks = has_blanks
+        self.has_blanks = has_blank_nodes
         self._triples: tuple[Row, ...] | None = None
 
     def read(self, dataset: Dataset) -> None:
-        """Let the store read it, if it has not yet.  Raises BrokerError."""
+        """Let the store parse the template, unless it already has. Raises BrokerError."""
         if self._triples is None:
-            self._triples = _numbered(dataset.evaluate(self._query).rows)
+            self._triples = _renumber_blank_nodes(dataset.evaluate(self._template_query).rows)
 
-    def filled(self, values: Mapping[str, Term | None], occurrence: int) -> list[Row]:
-        """The triples that a solution makes; `occurrence` counts solutions that are equal in its variables."""
-        assert self._triples is not None, "it has been read"
+    def filled(self, values: Mapping[str, Term | None], duplicate_number: int) -> list[Row]:
+        """Return the triples for one solution. `duplicate_number` tells apart the blank nodes of equal solutions."""
+        assert self._triples is not None, "load_triples must be called first"
         seed = ""
         if self.has_blanks:
-            seed = f"{occurrence}\n" + "\n".join(f"{name}={values.get(name)}" for name in self.variables)
-        filled = (tuple(_value(place, values, seed) for place in triple) for triple in self._triples)
-        return [triple for triple in filled if _is_triple(triple)]
+            seed = f"{duplicate_number}\n" + "\n".join(
+                f"{name}={values.get(name)}" for name in self.variables
+            )
+        triples = (
+            tuple(_instantiate_term(term, values, seed) for term in triple) for triple in self._triples
+        )
+        return [triple for triple in triples if _is_valid_triple(triple)]
 
 
 def taken_apart(query: Query) -> tuple[Query, Template] | None:
-    """A CONSTRUCT query as the query for its solutions, and its template; None where it can't be read."""
+    """Split a CONSTRUCT query into a SELECT for its solutions and its template. Return None for any other text."""
     if query_form(query.sparql) is not QueryForm.CONSTRUCT:
         return None
     try:
@@ -62,7 +69,7 @@ def taken_apart(query: Query) -> tuple[Query, Template] | None:
     except RequestError:
         return None
     select, block = parsed.root, parsed.root.template
-    assert block is not None, "it is a CONSTRUCT"
+    assert block is not None, "the query is a CONSTRUCT"
     names = parsed.variable_names(block.start, block.end)
     columns = (
         " ".join(f"?{name}" for name in names)
@@ -75,13 +82,15 @@ def taken_apart(query: Query) -> tuple[Query, Template] | None:
     template = (
         f"{query.sparql[: select.head[0]]}CONSTRUCT {rewriter.spelling(block.start, block.end)} WHERE {{}}"
     )
-    has_blanks = any(name.startswith("_:") for name in variables_in_scope(block))
-    return replace(query, sparql=solutions), Template(Query(template), tuple(names), has_blanks=has_blanks)
+    has_blank_nodes = any(name.startswith("_:") for name in variables_in_scope(block))
+    return replace(query, sparql=solutions), Template(
+        Query(template), tuple(names), has_blank_nodes=has_blank_nodes
+    )
 
 
 @dataclass(frozen=True, slots=True)
 class StableConstruct:
-    """A CONSTRUCT query with blank nodes in its template, evaluated by its solutions."""
+    """A CONSTRUCT query with blank nodes in its template, evaluated so that those nodes are the same each time."""
 
     query: Query
     solutions: Query
@@ -89,59 +98,61 @@ class StableConstruct:
 
     @classmethod
     def of(cls, query: Query) -> StableConstruct | None:
-        """None where the query is no CONSTRUCT with blank nodes in its template; then Oxigraph will do."""
+        """Wrap a CONSTRUCT query that has blank nodes in its template. Return None for queries that the store can handle."""
         parts = taken_apart(query)
         return cls(query, *parts) if parts is not None and parts[1].has_blanks else None
 
     def evaluate(self, dataset: Dataset) -> Bindings:
-        """The triples of the present answer, each once.
+        """Return the distinct triples that the query constructs from the dataset.
 
         Raises:
-            BrokerError: the query can't be evaluated.
+            BrokerError: The query cannot be evaluated.
         """
         try:
             self.template.read(dataset)
-            answer = dataset.evaluate(self.solutions)
+            solutions = dataset.evaluate(self.solutions)
         except RequestError:
-            return dataset.evaluate(self.query)  # what is wrong is told of the sender's own text
-        seen: Counter[Row] = Counter()
+            return dataset.evaluate(self.query)  # so that the error refers to the client's own text
+        solution_counts: Counter[Row] = Counter()
         triples: dict[Row, None] = {}
-        for row in answer.rows:
-            seen[row] += 1
-            values = dict(zip(answer.vars, row, strict=True))
-            triples.update(dict.fromkeys(self.template.filled(values, seen[row])))
+        for row in solutions.rows:
+            solution_counts[row] += 1
+            values = dict(zip(solutions.vars, row, strict=True))
+            triples.update(dict.fromkeys(self.template.filled(values, solution_counts[row])))
         return Bindings(TRIPLE_VARS, tuple(triples))
 
 
-def _numbered(template: tuple[Row, ...]) -> tuple[Row, ...]:
-    """The template with its blank nodes, which the store names as it likes, numbered in the order they appear."""
+def _renumber_blank_nodes(template: tuple[Row, ...]) -> tuple[Row, ...]:
+    """Replace the store's arbitrary blank node labels in a template with numbers in order of appearance."""
     names: dict[str, BlankNode] = {}
 
-    def numbered(place: Term | None) -> Term | None:
-        if isinstance(place, Triple):
-            subject, predicate, object_ = map(numbered, (place.subject, place.predicate, place.object))
-            return Triple(subject, predicate, object_)  # type: ignore[arg-type]  # of the same kinds
-        if isinstance(place, BlankNode):
-            return names.setdefault(place.value, BlankNode(f"b{len(names)}"))
-        return place
+    def renumber(term: Term | None) -> Term | None:
+        if isinstance(term, Triple):
+            subject, predicate, object_ = map(renumber, (term.subject, term.predicate, term.object))
+            return Triple(subject, predicate, object_)  # type: ignore[arg-type]  # each term keeps its type
+        if isinstance(term, BlankNode):
+            return names.setdefault(term.value, BlankNode(f"b{len(names)}"))
+        return term
 
-    return tuple(tuple(map(numbered, triple)) for triple in template)
+    return tuple(tuple(map(renumber, triple)) for triple in template)
 
 
-def _value(place: Term | None, values: Mapping[str, Term | None], seed: str) -> Term | None:
-    if isinstance(place, NamedNode) and place.value.startswith(placeholders.VARIABLE):
-        return values.get(place.value.removeprefix(placeholders.VARIABLE))
-    if isinstance(place, BlankNode):
-        digest = hashlib.blake2b(f"{place.value} {seed}".encode(), digest_size=16)
+def _instantiate_term(term: Term | None, values: Mapping[str, Term | None], seed: str) -> Term | None:
+    if isinstance(term, NamedNode) and term.value.startswith(placeholders.VARIABLE):
+        return values.get(term.value.removeprefix(placeholders.VARIABLE))
+    if isinstance(term, BlankNode):
+        digest = hashlib.blake2b(f"{term.value} {seed}".encode(), digest_size=16)
         return BlankNode(f"c{digest.hexdigest()}")
-    if isinstance(place, Triple):
-        parts = tuple(_value(part, values, seed) for part in (place.subject, place.predicate, place.object))
-        return Triple(*parts) if _is_triple(parts) else None  # type: ignore[arg-type]  # just checked
-    return place
+    if isinstance(term, Triple):
+        parts = tuple(
+            _instantiate_term(part, values, seed) for part in (term.subject, term.predicate, term.object)
+        )
+        return Triple(*parts) if _is_valid_triple(parts) else None  # type: ignore[arg-type]  # checked by _is_valid_triple
+    return term
 
 
-def _is_triple(terms: Row) -> bool:
-    """A triple with an unbound term or of no RDF form is left out of the graph (16.2)."""
+def _is_valid_triple(terms: Row) -> bool:
+    """Check whether three terms form an RDF triple. Others are left out of the graph (SPARQL 1.1 Query, 16.2)."""
     subject, predicate, object_ = terms
     return (
         isinstance(subject, NamedNode | BlankNode)

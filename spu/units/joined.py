@@ -1,15 +1,23 @@
-"""The solutions of a basic graph pattern that come and go, joined from the changed quads outwards; no SPARQL.
+"""Finds the added and removed solutions of a basic graph pattern by joining outward from the changed quads, without SPARQL.
 
-A pattern has no negation: a solution that comes uses a quad that came, and holds after; one that goes used a quad that
-went, and held before.  So each changed quad is put into each triple pattern that it fits, and the others are looked up.
-That finds a solution once for each changed quad in it; hence the patterns have an order, and where a changed quad is in
-the i-th, no changed quad is taken into one before it.
+A basic graph pattern has no negation. So an added solution uses an inserted quad and holds after the write,
+and a removed
+solution uses a deleted quad and held before it. Each changed quad is therefore bound to each triple pattern
+that it matches,
+and the other patterns are looked up in the store. That would find a solution once for each of its changed
+quads. To find it
+only once, the patterns are ordered, and a join that starts at one pattern skips changed quads in all earlier
+patterns.
 
-Several patterns about one subject are a *star*: they are looked up at once, as one look costs as much as three quads, and
-begun at once for all changed quads of a subject.  Stars follow each other in the patterns' order, so that the same rule
-holds for them: no changed quad in a star before.
+Several patterns with the same subject form a *star*. One lookup costs as much as reading three quads, so a
+star reads all of
+its subject's quads at once, and starts one join for all changed quads of that subject. Stars are ordered like
+patterns, and
+follow the same rule: no changed quads in earlier stars.
 
-The order in which the other patterns are looked up is fixed beforehand: the one with the most places known is next.
+The order of the remaining lookups is planned in advance: next is always the pattern with the most bound positions.
+
+Variables are numbered, and a partial solution is a list with one *slot* for each.
 """
 
 from __future__ import annotations
@@ -33,404 +41,435 @@ from .unit import Strategy
 
 About: TypeAlias = dict[Term | None, list[tuple[Term, bool]]]
 Slots: TypeAlias = list[Term | None]
-Subject: TypeAlias = tuple[Term, GraphName]
-# Changed quads by their subjects: predicate, object, and what they can be put into.
-Changed: TypeAlias = dict[Subject, list[tuple[Term, Term, list["_Start"]]]]
+SubjectKey: TypeAlias = tuple[Term, GraphName]
+# The changed quads of each subject: predicate, object, and the join starts that the quad can match.
+ChangedQuadsBySubject: TypeAlias = dict[SubjectKey, list[tuple[Term, Term, list["_JoinStart"]]]]
 
-# A subject's quads are read all at once, where there are no more, and several patterns are about it.
-_MUCH = 32
-_AT_ONCE = 1024  # changed quads, where those of a subject need not be together
-_NO_SUBJECT = (Literal, Triple)
-# What a join may go through, and for each changed quad: about as long as the core has for a query.
-_STEPS, _STEPS_A_QUAD = 10_000, 20
+# A star reads all quads of its subject at once if there are at most this many.
+_MAX_PREFETCHED_QUADS = 32
+_AT_ONCE = 1024  # changed quads per batch, if those of one subject need not be processed together
+_NON_SUBJECT_TYPES = (Literal, Triple)
+# The steps that a join may take. This corresponds roughly to the core's time budget for a query.
+_STEPS, _STEP_BUDGET_PER_QUAD = 10_000, 20
 
 
-class _Place(NamedTuple):
-    """One place of a pattern: a term, or the slot of a variable."""
+class _TermOrSlot(NamedTuple):
+    """One position of a triple pattern: a constant term (with slot -1), or the slot of a variable."""
 
     term: Term | None
     slot: int
 
 
-Pattern: TypeAlias = tuple[_Place, _Place, _Place]
+Pattern: TypeAlias = tuple[_TermOrSlot, _TermOrSlot, _TermOrSlot]
 
 
-class _Step(NamedTuple):
-    """A pattern to be looked up: its places, which slots it fills by which place, and what it must not take."""
+class _JoinStep(NamedTuple):
+    """One lookup in a join: a triple pattern, and the slots that its matches bind, each with its position in the quad."""
 
-    subject: _Place
-    predicate: _Place
-    object: _Place
+    subject: _TermOrSlot
+    predicate: _TermOrSlot
+    object: _TermOrSlot
     fills: tuple[tuple[int, int], ...]
-    repeats: tuple[tuple[int, int], ...]  # places of one variable that is in the pattern twice
-    old: bool  # no changed quad
-    in_star: bool  # its subject is known, and in other patterns too; its predicate is fixed
+    repeats: tuple[tuple[int, int], ...]  # pairs of positions that hold the same variable
+    old: bool
+    in_star: bool  # the subject is bound and shared with other patterns, and the predicate is a constant
 
 
-class _Star(NamedTuple):
-    """Two patterns or more about one subject, with fixed predicates, and the steps after them."""
+class _SubjectStar(NamedTuple):
+    """Two or more patterns with the same subject and constant predicates, and the join steps that follow them."""
 
     number: int
-    subject: _Place
-    # Predicate, and the object's term or slot; fixed objects first
+    subject: _TermOrSlot
+    # Each is a predicate with the object's term and slot. Constant objects come first.
     patterns: tuple[tuple[Term, Term | None, int], ...]
-    steps: tuple[_Step, ...]
+    steps: tuple[_JoinStep, ...]
 
 
-class _Start(NamedTuple):
-    """A pattern that a changed quad is put into, and the steps after it; the star that it is part of, if any."""
+class _JoinStart(NamedTuple):
+    """A pattern at which a changed quad can start a join, the steps that follow, and the pattern's star if it has one."""
 
     terms: tuple[tuple[int, Term], ...]
     fills: tuple[tuple[int, int], ...]
     repeats: tuple[tuple[int, int], ...]
-    steps: tuple[_Step, ...]
-    star: _Star | None
+    steps: tuple[_JoinStep, ...]
+    star: _SubjectStar | None
 
 
 class JoinedRows:
-    """See the module; keeps nothing between updates."""
+    """Row finder for a basic graph pattern, which joins from the changed quads and stores nothing between writes."""
 
     strategy = Strategy.JOINED
 
-    def __init__(self, pattern: BasicPattern, most_rows: int) -> None:
-        """At most `most_rows` solutions come or go with one update."""
+    def __init__(self, pattern: BasicPattern, max_rows: int) -> None:
+        """Plan the joins for a pattern. One write may add or remove at most `max_rows` solutions."""
         names = dict.fromkeys(
-            place for triple in pattern.triples for place in triple if isinstance(place, str)
+            position for triple in pattern.triples for position in triple if isinstance(position, str)
         )
         graphs = pattern.graphs
         self._graphs = graphs
-        how = "one pattern" if len(pattern.triples) == 1 else "joined from the change outwards"
-        self.words = f"{how}, no query needed"
+        method = "one pattern" if len(pattern.triples) == 1 else "joined from the change outwards"
+        self.words = f"{method}, no query needed"
         self._each = graphs.is_each
         slots = {name: slot for slot, name in enumerate(names)}
-        shown = {name: slot for name, slot in slots.items() if not name.startswith("_:")}
+        projected_slots = {name: slot for name, slot in slots.items() if not name.startswith("_:")}
         if graphs.variable is not None:
-            shown[graphs.variable.value] = len(slots)
-        self.places = {name: place for place, name in enumerate(shown)}
-        self._shown = _picker(tuple(shown.values()))
-        self._empty: Slots = [None] * (len(slots) + 1)  # the last is the graph
-        self._most_rows = most_rows
-        self._removed = new_bag()
-        self._read: tuple[Changed, dict[Subject, About | None]] | None = None
-        # By predicate, None where that is a variable: what a quad can be put into.
-        self._starts: dict[Term | None, list[_Start]] = {}
-        starts = _starts([_places(triple, slots) for triple in pattern.triples])
+            projected_slots[graphs.variable.value] = len(slots)
+        self.places = {name: position for position, name in enumerate(projected_slots)}
+        self._project = _make_slot_projector(tuple(projected_slots.values()))
+        self._empty_slots: Slots = [None] * (len(slots) + 1)  # the last slot is for the graph
+        self._max_rows = max_rows
+        self._removed_rows = new_bag()
+        self._prefetched: tuple[ChangedQuadsBySubject, dict[SubjectKey, About | None]] | None = None
+        # The join starts that a quad can match, by its predicate. None is for patterns whose predicate is a
+        # variable.
+        self._starts_by_predicate: dict[Term | None, list[_JoinStart]] = {}
+        starts = _plan_join_starts([_places(triple, slots) for triple in pattern.triples])
         self._has_stars = any(start.star is not None for _, start in starts)
-        self._only = _OnePattern(starts[0][1], graphs, shown.values()) if len(starts) == 1 else None
-        for_any = [start for predicate, start in starts if predicate is None]
+        self._single_pattern = (
+            _SinglePatternMatcher(starts[0][1], graphs, projected_slots.values())
+            if len(starts) == 1
+            else None
+        )
+        starts_for_any = [start for predicate, start in starts if predicate is None]
         for predicate in {predicate for predicate, _ in starts}:
-            own = [start for known, start in starts if known == predicate and known is not None]
-            self._starts[predicate] = [*own, *for_any]
+            matching_starts = [
+                start
+                for start_predicate, start in starts
+                if start_predicate == predicate and start_predicate is not None
+            ]
+            self._starts_by_predicate[predicate] = [*matching_starts, *starts_for_any]
 
     def before(self, delta: QuadDelta | None, dataset: Dataset) -> None:
-        """See `Changes`."""
-        assert delta is not None, "a store that tells its changes"
-        self._removed = self.having(delta.deleted, dataset) if delta.deleted else new_bag()
-        self._read = None
+        """Find the solutions that the write will remove, and prefetch the stars of the inserted quads."""
+        assert delta is not None, "joins are only used with a store that reports exact deltas"
+        self._removed_rows = self.having(delta.deleted, dataset) if delta.deleted else new_bag()
+        self._prefetched = None
         if self._has_stars and delta.inserted:
-            changed = self._by_subject(delta.inserted)
-            self._read = changed, _about_after(changed, delta.deleted, dataset.match)
+            changed = self._group_by_subject(delta.inserted)
+            self._prefetched = changed, _predict_subject_properties(changed, delta.deleted, dataset.match)
 
     def after(self, delta: QuadDelta | None, dataset: Dataset) -> tuple[Counter[Row], Counter[Row]]:
-        """See `Changes`."""
-        assert delta is not None, "a store that tells its changes"
-        removed, self._removed = self._removed, new_bag()
-        read, self._read = self._read, None
-        if read is None:
+        """Find the solutions that the write has added, and return them with the removed ones."""
+        assert delta is not None, "joins are only used with a store that reports exact deltas"
+        removed, self._removed_rows = self._removed_rows, new_bag()
+        prefetched, self._prefetched = self._prefetched, None
+        if prefetched is None:
             return self.having(delta.inserted, dataset) if delta.inserted else new_bag(), removed
-        join = _Join(dataset.match, delta.inserted, self._shown, self._most_rows, read[1])
-        self._join(read[0], join)
+        join = _JoinSearch(dataset.match, delta.inserted, self._project, self._max_rows, prefetched[1])
+        self._run_joins(prefetched[0], join)
         return join.found, removed
 
     def having(self, quads: AbstractSet[Quad], dataset: Dataset) -> Counter[Row]:
-        """The solutions that these quads, which are there, are part of."""
-        if self._only is not None:
-            return self._only.rows(quads, self._most_rows)
-        join = _Join(dataset.match, quads, self._shown, self._most_rows, {})
+        """Return the solutions that use at least one of these quads, all of which must be in the dataset."""
+        if self._single_pattern is not None:
+            return self._single_pattern.rows(quads, self._max_rows)
+        join = _JoinSearch(dataset.match, quads, self._project, self._max_rows, {})
         if self._has_stars or len(quads) <= _AT_ONCE:
-            self._join(self._by_subject(quads), join)
+            self._run_joins(self._group_by_subject(quads), join)
         else:
-            rest = iter(quads)
-            while some := list(islice(rest, _AT_ONCE)):
-                self._join(self._by_subject(some), join)
+            remaining = iter(quads)
+            while batch := list(islice(remaining, _AT_ONCE)):
+                self._run_joins(self._group_by_subject(batch), join)
         return join.found
 
-    def _by_subject(self, quads: Iterable[Quad]) -> Changed:
-        """Those that some pattern has a place for."""
-        found: Changed = {}
-        starts_of, for_any = self._starts.get, self._starts.get(None)
+    def _group_by_subject(self, quads: Iterable[Quad]) -> ChangedQuadsBySubject:
+        """Group the quads by subject and graph, omitting those whose predicate no pattern has."""
+        changed: ChangedQuadsBySubject = {}
+        get_starts, starts_for_any = self._starts_by_predicate.get, self._starts_by_predicate.get(None)
         for quad in quads:
             predicate = quad.predicate
-            starts = starts_of(predicate, for_any)
+            starts = get_starts(predicate, starts_for_any)
             if starts is not None:
-                found.setdefault((quad.subject, quad.graph_name), []).append((predicate, quad.object, starts))
-        return found
+                changed.setdefault((quad.subject, quad.graph_name), []).append(
+                    (predicate, quad.object, starts)
+                )
+        return changed
 
-    def _join(self, changed: Changed, join: _Join) -> None:
-        for key, quads in changed.items():
-            subject, graph = key
+    def _run_joins(self, changed: ChangedQuadsBySubject, join: _JoinSearch) -> None:
+        for subject_key, quads in changed.items():
+            subject, graph = subject_key
             if graph not in self._graphs:
                 continue
-            begun: set[int] = set()  # stars, by number: each takes all quads of the subject at once
+            joined_stars: set[int] = set()  # a star handles all quads of the subject in one join
             for predicate, object_, starts in quads:
                 for start in starts:
                     if start.star is None:
-                        self._begin((subject, predicate, object_), key, start, join)
-                    elif start.star.number not in begun and self._begin(
-                        (subject, predicate, object_), key, start, join
+                        self._start_join((subject, predicate, object_), subject_key, start, join)
+                    elif start.star.number not in joined_stars and self._start_join(
+                        (subject, predicate, object_), subject_key, start, join
                     ):
-                        begun.add(start.star.number)
+                        joined_stars.add(start.star.number)
 
-    def _begin(self, terms: tuple[Term, Term, Term], key: Subject, start: _Start, join: _Join) -> bool:
-        """Put a changed quad into a pattern, if it fits; whether all of its subject went into the pattern's star."""
-        for place, term in start.terms:
-            if terms[place] != term:
+    def _start_join(
+        self, terms: tuple[Term, Term, Term], subject_key: SubjectKey, start: _JoinStart, join: _JoinSearch
+    ) -> bool:
+        """Join from a changed quad if it matches a pattern. Return whether a star has handled all quads of its subject."""
+        for position, term in start.terms:
+            if terms[position] != term:
                 return False
-        subject, graph = key
-        slots = self._empty.copy()
+        subject, graph = subject_key
+        slots = self._empty_slots.copy()
         if self._each:
-            slots[-1] = graph  # type: ignore[assignment]  # the unnamed graph is none of them
+            slots[-1] = graph  # type: ignore[assignment]  # `GRAPH ?g` never matches the default graph
         star = start.star
-        if star is not None and (about := join.about(key)) is not None:
+        if star is not None and (properties := join.about(subject_key)) is not None:
             if star.subject.slot >= 0:
                 slots[star.subject.slot] = subject
-            join.fill(star, 0, about, slots, graph, is_new=False)
+            join.fill(star, 0, properties, slots, graph, uses_changed_quad=False)
             return True
-        if start.repeats and _differ(terms, start.repeats):
+        if start.repeats and _violates_equal_positions(terms, start.repeats):
             return False
-        for slot, place in start.fills:
-            slots[slot] = terms[place]
+        for slot, position in start.fills:
+            slots[slot] = terms[position]
         join.extend(slots, start.steps, 0, graph)
         return False
 
 
-class _OnePattern:
-    """Needs no join: each quad that fits is a solution."""
+class _SinglePatternMatcher:
+    """Matcher for a query with one triple pattern, in which each matching quad is a solution and no join is needed."""
 
-    def __init__(self, start: _Start, graphs: Graphs, shown: Iterable[int]) -> None:
-        """`shown` are slots; the one that no place fills is the graph's."""
-        self._terms = sorted(start.terms, key=lambda fixed: fixed[0] != 1)  # the predicate rules out most
-        self._repeats = start.repeats
+    def __init__(self, start: _JoinStart, graphs: Graphs, projected_slots: Iterable[int]) -> None:
+        """Create the matcher. A projected slot that the pattern does not bind is the graph's."""
+        self._terms = sorted(
+            start.terms, key=lambda constant: constant[0] != 1
+        )  # the predicate is the most selective
+        self._equal_positions = start.repeats
         self._graphs = graphs
         self._each = graphs.is_each
-        self._shown = _picker(tuple([dict(start.fills).get(slot, -1) for slot in shown]))
+        self._project = _make_slot_projector(
+            tuple([dict(start.fills).get(slot, -1) for slot in projected_slots])
+        )
 
-    def rows(self, quads: Iterable[Quad], most: int) -> Counter[Row]:
-        """Raises RequestTooLarge where they are more than `most`."""
-        found, count = new_bag(), 0
+    def rows(self, quads: Iterable[Quad], max_rows: int) -> Counter[Row]:
+        """Return one row for each matching quad, or raise RequestTooLarge if there are more than `max_rows`."""
+        solutions, count = new_bag(), 0
         for quad in quads:
-            for place, term in self._terms:
-                if quad[place] != term:
+            for position, term in self._terms:
+                if quad[position] != term:
                     break
             else:
                 graph = quad.graph_name
                 terms: list[Any] = [quad.subject, quad.predicate, quad.object, graph if self._each else None]
-                if graph not in self._graphs or (self._repeats and _differ(terms, self._repeats)):
+                if graph not in self._graphs or (
+                    self._equal_positions and _violates_equal_positions(terms, self._equal_positions)
+                ):
                     continue
                 count += 1
-                if count > most:
-                    raise _too_many(most)
-                row = self._shown(terms)
-                found[row] = found.get(row, 0) + 1
-        return found
+                if count > max_rows:
+                    raise _too_many_rows_error(max_rows)
+                row = self._project(terms)
+                solutions[row] = solutions.get(row, 0) + 1
+        return solutions
 
 
-class _Join:
-    """One look for solutions."""
+class _JoinSearch:
+    """Depth-first search for the solutions that use one set of changed quads."""
 
     def __init__(
         self,
         match: Match,
-        changed: AbstractSet[Quad],
-        shown: Callable[[Slots], Row],
-        most_rows: int,
-        about: dict[Subject, About | None],
+        changed_quads: AbstractSet[Quad],
+        project: Callable[[Slots], Row],
+        max_rows: int,
+        properties_cache: dict[SubjectKey, About | None],
     ) -> None:
-        """`about` is what is known of subjects without asking the store."""
+        """Create the search. `properties_cache` holds the subjects whose quads were already read."""
         self.found = new_bag()
         self._match = match
-        self._changed = changed
-        self._shown = shown
-        self._most_rows = most_rows
+        self._changed_quads = changed_quads
+        self._project = project
+        self._max_rows = max_rows
         self._count = 0
         self._steps = 0
-        self._most_steps = _STEPS + _STEPS_A_QUAD * len(changed)
-        self._about = about
+        self._max_steps = _STEPS + _STEP_BUDGET_PER_QUAD * len(changed_quads)
+        self._properties_cache = properties_cache
 
-    def fill(  # noqa: PLR0913, PLR0917 - where it is, and where it has come from
-        self, star: _Star, number: int, about: About, slots: Slots, graph: GraphName, is_new: bool
+    def fill(  # noqa: PLR0913, PLR0917 - the recursion passes its whole state
+        self,
+        star: _SubjectStar,
+        pattern_index: int,
+        properties: About,
+        slots: Slots,
+        graph: GraphName,
+        uses_changed_quad: bool,
     ) -> None:
-        """Take objects into the star's patterns from `number` on; `is_new` where one of a changed quad has been.
+        """Bind the objects of a star's patterns from `pattern_index` on, and continue the join if a changed quad is used.
 
-        The `slots` are used up.
+        The method overwrites `slots`.
         """
-        for predicate, term, slot in star.patterns[number:]:
-            number += 1
-            objects = about.get(predicate)
+        for predicate, term, slot in star.patterns[pattern_index:]:
+            pattern_index += 1
+            objects = properties.get(predicate)
             if objects is None:
                 return
-            known = term if slot < 0 else slots[slot]
-            if known is None and len(objects) > 1:
+            bound_object = term if slot < 0 else slots[slot]
+            if bound_object is None and len(objects) > 1:
                 for slots[slot], is_changed in objects:
-                    self.fill(star, number, about, slots.copy(), graph, is_new or is_changed)
+                    self.fill(
+                        star, pattern_index, properties, slots.copy(), graph, uses_changed_quad or is_changed
+                    )
                 return
             for object_, is_changed in objects:
-                if known is None:
+                if bound_object is None:
                     slots[slot] = object_
-                elif known != object_:
+                elif bound_object != object_:
                     continue
-                is_new = is_new or is_changed
+                uses_changed_quad = uses_changed_quad or is_changed
                 break
             else:
                 return
-        if is_new:
+        if uses_changed_quad:
             self.extend(slots, star.steps, 0, graph)
 
-    def extend(  # noqa: C901 - it is called for each step of a join
-        self, slots: Slots, steps: Sequence[_Step], depth: int, graph: GraphName
+    def extend(  # noqa: C901 - not split, because it runs for every step of a join
+        self, slots: Slots, steps: Sequence[_JoinStep], depth: int, graph: GraphName
     ) -> None:
-        """Take what fits into the patterns from `depth` on; `slots` are as they were in the end.
+        """Extend a partial solution with the matches of the steps from `depth` on, and restore `slots` afterwards.
 
         Raises:
-            OverBudget: that are too many steps for the core.
+            OverBudget: The join takes too many steps for the core.
         """
         self._steps += 1
-        if self._steps > self._most_steps:
-            raise self._over_budget()
+        if self._steps > self._max_steps:
+            raise self._over_budget_error()
         if depth == len(steps):
             self._take(slots)
             return
         step = steps[depth]
         if step.in_star:
-            place = step.subject
-            subject = place.term if place.slot < 0 else slots[place.slot]
-            assert subject is not None, "it is known in a star"
-            about = self.about((subject, graph))
-            if about is not None:
-                self._extend_by(about.get(step.predicate.term, ()), slots, steps, depth, graph)
+            position = step.subject
+            subject = position.term if position.slot < 0 else slots[position.slot]
+            assert subject is not None, "the subject of a star is bound"
+            properties = self.about((subject, graph))
+            if properties is not None:
+                self._extend_with_objects(properties.get(step.predicate.term, ()), slots, steps, depth, graph)
                 return
-        for quad in self._matches(step, slots, graph):
-            if step.old and quad in self._changed:
+        for quad in self._find_matching_quads(step, slots, graph):
+            if step.old and quad in self._changed_quads:
                 continue
             if step.fills:
                 terms = (quad.subject, quad.predicate, quad.object)
-                if step.repeats and _differ(terms, step.repeats):
+                if step.repeats and _violates_equal_positions(terms, step.repeats):
                     continue
-                for slot, number in step.fills:
-                    slots[slot] = terms[number]
+                for slot, quad_position in step.fills:
+                    slots[slot] = terms[quad_position]
             self.extend(slots, steps, depth + 1, graph)
         for slot, _ in step.fills:
             slots[slot] = None
 
-    def _matches(self, step: _Step, slots: Slots, graph: GraphName) -> Iterable[Quad]:
+    def _find_matching_quads(self, step: _JoinStep, slots: Slots, graph: GraphName) -> Iterable[Quad]:
         subject, predicate, object_ = [
-            place.term if place.slot < 0 else slots[place.slot]
-            for place in (step.subject, step.predicate, step.object)
+            position.term if position.slot < 0 else slots[position.slot]
+            for position in (step.subject, step.predicate, step.object)
         ]
-        if isinstance(subject, _NO_SUBJECT) or not (predicate is None or isinstance(predicate, NamedNode)):
+        if isinstance(subject, _NON_SUBJECT_TYPES) or not (
+            predicate is None or isinstance(predicate, NamedNode)
+        ):
             return ()
-        found = self._match(subject, predicate, object_, graph)
-        return self._counted(found) if subject is None and object_ is None else found
+        quads = self._match(subject, predicate, object_, graph)
+        return self._read_within_budget(quads) if subject is None and object_ is None else quads
 
-    def _counted(self, quads: Iterable[Quad]) -> list[Quad]:
-        """Those of a pattern of which neither end is known: to count them first takes half as long as to join them.
+    def _read_within_budget(self, quads: Iterable[Quad]) -> list[Quad]:
+        """Read the matches of a pattern without a bound subject or object. Counting first is twice as fast as joining.
 
         Raises:
-            OverBudget: they are too many.
+            OverBudget: There are more matches than remaining steps.
         """
-        left = self._most_steps - self._steps
-        # Other threads get Python's lock within a comprehension, not within `list`
-        found = [quad for quad in islice(quads, left + 1)]  # noqa: C416
-        if len(found) > left:
-            raise self._over_budget()
-        return found
+        remaining_steps = self._max_steps - self._steps
+        # A comprehension lets other threads take the GIL, and `list` does not.
+        matches = [quad for quad in islice(quads, remaining_steps + 1)]  # noqa: C416
+        if len(matches) > remaining_steps:
+            raise self._over_budget_error()
+        return matches
 
-    def _over_budget(self) -> OverBudget:
-        return OverBudget(f"to join what has changed takes more than {self._most_steps} steps")
+    def _over_budget_error(self) -> OverBudget:
+        return OverBudget(f"joining the changed quads takes more than {self._max_steps} steps")
 
-    def _extend_by(
+    def _extend_with_objects(
         self,
         objects: Iterable[tuple[Term, bool]],
         slots: Slots,
-        steps: Sequence[_Step],
+        steps: Sequence[_JoinStep],
         depth: int,
         graph: GraphName,
     ) -> None:
-        """The same where subject and predicate are known: `objects` with whether each is of a changed quad."""
+        """Extend a partial solution with the cached objects of a step, each paired with whether its quad has changed."""
         step = steps[depth]
-        place = step.object
-        known = place.term if place.slot < 0 else slots[place.slot]
+        position = step.object
+        bound_object = position.term if position.slot < 0 else slots[position.slot]
         for object_, is_changed in objects:
             if step.old and is_changed:
                 continue
-            if known is None:
-                slots[place.slot] = object_
-            elif known != object_:
+            if bound_object is None:
+                slots[position.slot] = object_
+            elif bound_object != object_:
                 continue
             self.extend(slots, steps, depth + 1, graph)
-        if known is None:
-            slots[place.slot] = None
+        if bound_object is None:
+            slots[position.slot] = None
 
-    def about(self, key: Subject) -> About | None:
-        """All that is said of a subject; None where that is much."""
+    def about(self, subject_key: SubjectKey) -> About | None:
+        """Return a subject's objects by predicate, or None if the subject has too many quads to read at once."""
         try:
-            return self._about[key]
+            return self._properties_cache[subject_key]
         except KeyError:
-            there = _said(*key, self._match)
-        found: About | None = None
-        if there is not None:
-            found = {}
-            for quad in there:
-                found.setdefault(quad.predicate, []).append((quad.object, quad in self._changed))
-        self._about[key] = found
-        return found
+            quads = _said(*subject_key, self._match)
+        properties: About | None = None
+        if quads is not None:
+            properties = {}
+            for quad in quads:
+                properties.setdefault(quad.predicate, []).append((quad.object, quad in self._changed_quads))
+        self._properties_cache[subject_key] = properties
+        return properties
 
     def _take(self, slots: Slots) -> None:
         self._count += 1
-        if self._count > self._most_rows:
-            raise _too_many(self._most_rows)
-        row = self._shown(slots)
+        if self._count > self._max_rows:
+            raise _too_many_rows_error(self._max_rows)
+        row = self._project(slots)
         self.found[row] = self.found.get(row, 0) + 1
 
 
-def _too_many(most: int) -> RequestTooLarge:
-    return RequestTooLarge(f"more than {most} rows of the answer changed (limits.answer_rows)")
+def _too_many_rows_error(max_rows: int) -> RequestTooLarge:
+    return RequestTooLarge(f"more than {max_rows} rows of the results changed (limits.answer_rows)")
 
 
-def _differ(terms: Sequence[Term], repeats: Iterable[tuple[int, int]]) -> bool:
-    return any(terms[first] != terms[second] for first, second in repeats)
+def _violates_equal_positions(terms: Sequence[Term], equal_positions: Iterable[tuple[int, int]]) -> bool:
+    return any(terms[first] != terms[second] for first, second in equal_positions)
 
 
-def _about_after(changed: Changed, deleted: AbstractSet[Quad], match: Match) -> dict[Subject, About | None]:
-    """What will be said of the subjects of quads that are about to be inserted; None where that is much.
+def _predict_subject_properties(
+    changed: ChangedQuadsBySubject, deleted: AbstractSet[Quad], match: Match
+) -> dict[SubjectKey, About | None]:
+    """Compute the properties that the subjects of inserted quads will have after the write, or None if they are many.
 
-    Of a new subject nothing is read now; after the write all of it would be.
+    Doing this before the write is cheaper: a new subject has no quads to read yet.
     """
-    found: dict[Subject, About | None] = {}
-    for key, quads in changed.items():
-        there = _said(*key, match)
-        if there is None:
-            found[key] = None
+    cache: dict[SubjectKey, About | None] = {}
+    for subject_key, quads in changed.items():
+        stored_quads = _said(*subject_key, match)
+        if stored_quads is None:
+            cache[subject_key] = None
             continue
-        about: About = {}
-        found[key] = about
-        for quad in there:
+        properties: About = {}
+        cache[subject_key] = properties
+        for quad in stored_quads:
             if quad not in deleted:
-                about.setdefault(quad.predicate, []).append((quad.object, False))
+                properties.setdefault(quad.predicate, []).append((quad.object, False))
         for predicate, object_, _ in quads:
-            about.setdefault(predicate, []).append((object_, True))
-    return found
+            properties.setdefault(predicate, []).append((object_, True))
+    return cache
 
 
 def _said(subject: Term, graph: GraphName, match: Match) -> list[Quad] | None:
-    """All that is said of a subject; None where that is much."""
-    if isinstance(subject, _NO_SUBJECT):
+    """Return all quads of a subject in a graph, or None if there are too many to read at once."""
+    if isinstance(subject, _NON_SUBJECT_TYPES):
         return []
-    found = list(islice(match(subject, None, None, graph), _MUCH + 1))
-    return found if len(found) <= _MUCH else None
+    quads = list(islice(match(subject, None, None, graph), _MAX_PREFETCHED_QUADS + 1))
+    return quads if len(quads) <= _MAX_PREFETCHED_QUADS else None
 
 
-def _picker(slots: tuple[int, ...]) -> Callable[[Slots], Row]:
+def _make_slot_projector(slots: tuple[int, ...]) -> Callable[[Slots], Row]:
     if len(slots) > 1:
         return itemgetter(*slots)
     return lambda values: tuple([values[slot] for slot in slots])
@@ -438,76 +477,107 @@ def _picker(slots: tuple[int, ...]) -> Callable[[Slots], Row]:
 
 def _places(triple: tuple[Term | str, Term | str, Term | str], slots: dict[str, int]) -> Pattern:
     subject, predicate, object_ = [
-        _Place(None, slots[place]) if isinstance(place, str) else _Place(place, -1) for place in triple
+        _TermOrSlot(None, slots[position]) if isinstance(position, str) else _TermOrSlot(position, -1)
+        for position in triple
     ]
     return subject, predicate, object_
 
 
-def _starts(patterns: Sequence[Pattern]) -> list[tuple[Term | None, _Start]]:
-    """What quads of a predicate can be put into; None is any predicate."""
-    found: list[tuple[Term | None, _Start]] = []
+def _plan_join_starts(patterns: Sequence[Pattern]) -> list[tuple[Term | None, _JoinStart]]:
+    """Plan a join that starts at each pattern, paired with the pattern's predicate or None if that is a variable."""
+    starts: list[tuple[Term | None, _JoinStart]] = []
     groups: dict[object, list[Pattern]] = {}
-    for number, pattern in enumerate(patterns):
-        # A predicate that is a variable makes no star.
-        groups.setdefault(number if pattern[1].term is None else pattern[0], []).append(pattern)
+    for index, pattern in enumerate(patterns):
+        # A pattern with a variable predicate is not part of a star.
+        groups.setdefault(index if pattern[1].term is None else pattern[0], []).append(pattern)
     ordered = [pattern for group in groups.values() for pattern in group]
-    begin = 0
+    first_index = 0
     for group in groups.values():
         star = None
-        own = range(begin, begin + len(group))
+        group_indexes = range(first_index, first_index + len(group))
         if len(group) > 1:
-            objects = sorted(group, key=lambda pattern: pattern[2].term is None)
-            about = [(pattern[1].term, *pattern[2]) for pattern in objects if pattern[1].term is not None]
-            star = _Star(begin, group[0][0], tuple(about), _steps(ordered, own))
-        for number in own:
-            first = ordered[number]
-            terms = tuple((place, part.term) for place, part in enumerate(first) if part.term is not None)
-            steps = _steps(ordered, range(number, number + 1))
-            found.append((first[1].term, _Start(terms, *_unknown(first, set()), steps, star)))
-        begin += len(group)
-    return found
+            star_patterns = sorted(group, key=lambda pattern: pattern[2].term is None)
+            star_entries = [
+                (pattern[1].term, *pattern[2]) for pattern in star_patterns if pattern[1].term is not None
+            ]
+            star = _SubjectStar(first_index, group[0][0], tuple(star_entries), _steps(ordered, group_indexes))
+        for index in group_indexes:
+            start_pattern = ordered[index]
+            constants = tuple(
+                (position, part.term) for position, part in enumerate(start_pattern) if part.term is not None
+            )
+            steps = _steps(ordered, range(index, index + 1))
+            starts.append(
+                (
+                    start_pattern[1].term,
+                    _JoinStart(constants, *_plan_bindings(start_pattern, set()), steps, star),
+                )
+            )
+        first_index += len(group)
+    return starts
 
 
-def _steps(patterns: Sequence[Pattern], begun: range) -> tuple[_Step, ...]:
-    """How to go on from those that are begun with; of those before them no changed quad may be taken."""
-    known = {place.slot for number in begun for place in patterns[number]}
-    rest = [number for number in range(len(patterns)) if number not in begun]
-    steps: list[_Step] = []
-    while rest:
-        # Where it narrows as much, one that can't take a changed quad: it often ends the search.
-        best = max(rest, key=lambda one: (_narrowing(patterns[one], known), one < begun.start, -one))
-        rest.remove(best)
+def _steps(patterns: Sequence[Pattern], start_indexes: range) -> tuple[_JoinStep, ...]:
+    """Order the lookups that follow the patterns at `start_indexes`. Earlier patterns must skip changed quads."""
+    bound_slots = {position.slot for index in start_indexes for position in patterns[index]}
+    remaining = [index for index in range(len(patterns)) if index not in start_indexes]
+    steps: list[_JoinStep] = []
+    while remaining:
+        # Among equally selective patterns, prefer one that skips changed quads, since it often ends the search.
+        best = max(
+            remaining,
+            key=lambda candidate: (
+                _selectivity_score(patterns[candidate], bound_slots),
+                candidate < start_indexes.start,
+                -candidate,
+            ),
+        )
+        remaining.remove(best)
         subject, predicate, object_ = patterns[best]
-        in_star = (
-            (subject.slot < 0 or subject.slot in known)
+        is_in_star = (
+            (subject.slot < 0 or subject.slot in bound_slots)
             and predicate.term is not None
             and sum(other[0] == subject for other in patterns) > 1
         )
-        fills, repeats = _unknown(patterns[best], known)
-        steps.append(_Step(subject, predicate, object_, fills, repeats, best < begun.start, in_star))
-        known |= {place.slot for place in patterns[best]}
+        slots_to_bind, equal_positions = _plan_bindings(patterns[best], bound_slots)
+        steps.append(
+            _JoinStep(
+                subject,
+                predicate,
+                object_,
+                slots_to_bind,
+                equal_positions,
+                best < start_indexes.start,
+                is_in_star,
+            )
+        )
+        bound_slots |= {position.slot for position in patterns[best]}
     return tuple(steps)
 
 
-def _unknown(
-    pattern: Pattern, known: set[int]
+def _plan_bindings(
+    pattern: Pattern, bound_slots: set[int]
 ) -> tuple[tuple[tuple[int, int], ...], tuple[tuple[int, int], ...]]:
-    """What a pattern fills, and the places that must be equal."""
-    filled: dict[int, int] = {}
-    repeats: list[tuple[int, int]] = []
-    for place, part in enumerate(pattern):
-        if part.slot < 0 or part.slot in known:
+    """Return the slots that a pattern binds with their positions, and the pairs of positions that must be equal."""
+    positions_by_slot: dict[int, int] = {}
+    equal_positions: list[tuple[int, int]] = []
+    for position, part in enumerate(pattern):
+        if part.slot < 0 or part.slot in bound_slots:
             continue
-        if part.slot in filled:
-            repeats.append((filled[part.slot], place))
+        if part.slot in positions_by_slot:
+            equal_positions.append((positions_by_slot[part.slot], position))
         else:
-            filled[part.slot] = place
-    return tuple(filled.items()), tuple(repeats)
+            positions_by_slot[part.slot] = position
+    return tuple(positions_by_slot.items()), tuple(equal_positions)
 
 
-def _narrowing(pattern: Pattern, known: set[int]) -> int:
+def _selectivity_score(pattern: Pattern, bound_slots: set[int]) -> int:
     subject, predicate, object_ = [
-        Position.CONSTANT if place.slot < 0 else Position.BOUND if place.slot in known else Position.FREE
-        for place in pattern
+        Position.CONSTANT
+        if position.slot < 0
+        else Position.BOUND
+        if position.slot in bound_slots
+        else Position.FREE
+        for position in pattern
     ]
     return pattern_score(subject, predicate, object_)

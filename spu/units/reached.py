@@ -1,4 +1,7 @@
-"""What changed quads lead to, looked up outwards in what was there and what comes (see `analysis.outwards`)."""
+"""Finds the key values of a delta, by following the join paths of `spu/analysis/join_paths.py` through the data.
+
+Lookups run before the write, and see the stored quads together with the inserted ones.
+"""
 
 from __future__ import annotations
 
@@ -14,119 +17,121 @@ from triplewire.spu.analysis.occurrence import Hop, Walk
 
 from .unit import Strategy
 
-_NO_SUBJECT = (Literal, Triple)
-_MOST = 200_000  # terms on the way: about a tenth of a second
+_NON_SUBJECT_TYPES = (Literal, Triple)
+_MOST = 200_000  # takes about a tenth of a second
 
 
 class TooFar(Exception):
-    """More would have to be looked up than was allowed."""
+    """A key lookup would have to visit more terms than it may."""
 
 
-def keys_of(analysis: Analysis, delta: QuadDelta, match: Match, most: int) -> Iterator[dict[Variable, Term]]:
-    """What the rows that a change can touch have in common with it; where it is nothing, all can be touched.
+def keys_of(
+    analysis: Analysis, delta: QuadDelta, match: Match, max_terms: int
+) -> Iterator[dict[Variable, Term]]:
+    """Yield the key values of the rows that a delta can change. An empty mapping means that any row can change.
 
     Raises:
-        TooFar: more than `most` terms would have to be looked at.
+        LookupLimitExceeded: The lookups would visit more than `max_terms` terms.
     """
-    reached = Reached(delta, match, most)
+    walker = KeyLookupWalker(delta, match, max_terms)
     for occurrence, quad, keys in analysis.met(delta):
         if occurrence.walk is None or quad is None:
             yield keys
         else:
-            for term in reached.keys(quad, occurrence.walk):
+            for term in walker.keys(quad, occurrence.walk):
                 yield {**keys, occurrence.walk.key: term}
 
 
 class TouchedKeys:
-    """The keys of the rows that a change can touch, each as a row; all patterns lead to one and the same."""
+    """Row finder for a query with a single key, which reports each affected key value as an added row."""
 
     strategy = Strategy.KEYED
-    words = "looked up"
+    words = "found by lookup"
 
     def __init__(self, analysis: Analysis, key: Variable) -> None:
         self._analysis = analysis
-        self._touched: Counter[Row] = Counter()
+        self._affected_keys: Counter[Row] = Counter()
         self.places = {key.value: 0}
 
     def before(self, delta: QuadDelta | None, dataset: Dataset) -> None:
-        """See `Changes`.  Raises OverBudget."""
-        self._touched = Counter()
+        """Look up the key values that a delta affects, or raise OverBudget if there are too many."""
+        self._affected_keys = Counter()
         if delta is None:
-            return  # any of them: `GroupedSpu` looks at all
+            return  # any key can be affected, so `GroupedSpu` evaluates all groups
         try:
-            found = keys_of(self._analysis, delta, dataset.match, _MOST)
-            self._touched = Counter(dict.fromkeys((tuple(keys.values()) for keys in found), 1))
+            key_values = keys_of(self._analysis, delta, dataset.match, _MOST)
+            self._affected_keys = Counter(dict.fromkeys((tuple(keys.values()) for keys in key_values), 1))
         except TooFar as error:
             raise OverBudget("more rows may have changed than the core has time for") from error
 
-    def after(self, delta: QuadDelta | None, dataset: Dataset) -> tuple[Counter[Row], Counter[Row]]:  # noqa: ARG002 - they were found before
-        """See `Changes`."""
-        return self._touched, Counter()
+    def after(self, delta: QuadDelta | None, dataset: Dataset) -> tuple[Counter[Row], Counter[Row]]:  # noqa: ARG002 - the key values were found before the write
+        """Return the affected key values as added rows, and no removed rows."""
+        return self._affected_keys, Counter()
 
 
-class Reached:
-    """One update's look-ups, before it is written."""
+class KeyLookupWalker:
+    """Walker that follows key lookups through the stored and the inserted quads, for one write."""
 
-    def __init__(self, delta: QuadDelta, match: Match, most: int) -> None:
-        """At most `most` terms are looked at."""
+    def __init__(self, delta: QuadDelta, match: Match, max_terms: int) -> None:
+        """Create a walker that visits at most `max_terms` terms in total."""
         self._match = match
-        self._left = most
+        self._left = max_terms
         self._known: dict[tuple[Hop, Term], tuple[Term, ...]] = {}
         self._delta = delta
-        # What comes, by subject and by object; most changes need no look-up.
-        self._from: dict[Term, list[Quad]] = {}
-        self._to: dict[Term, list[Quad]] = {}
+        # Built on first use, because most deltas need no lookup.
+        self._inserted_by_subject: dict[Term, list[Quad]] = {}
+        self._inserted_by_object: dict[Term, list[Quad]] = {}
 
-    def keys(self, quad: Quad, walk: Walk) -> Iterable[Term]:
-        """The terms that the quad leads to.
+    def keys(self, quad: Quad, lookup: Walk) -> Iterable[Term]:
+        """Return the key values that a lookup reaches from a changed quad.
 
         Raises:
-            TooFar: there are too many on the way.
+            LookupLimitExceeded: The lookup visits too many terms.
         """
-        if not self._from:
-            for one in self._delta.inserted:
-                self._from.setdefault(one.subject, []).append(one)
-                self._to.setdefault(one.object, []).append(one)
-        start = (quad.subject, quad.predicate, quad.object)[walk.place]
-        found: dict[Term, None] = {start: None}
-        for hop in walk.hops:
-            found = dict.fromkeys(term for one in found for term in self._next(hop, one))
-        return found
+        if not self._inserted_by_subject:
+            for item in self._delta.inserted:
+                self._inserted_by_subject.setdefault(item.subject, []).append(item)
+                self._inserted_by_object.setdefault(item.object, []).append(item)
+        start = (quad.subject, quad.predicate, quad.object)[lookup.place]
+        terms: dict[Term, None] = {start: None}
+        for hop in lookup.hops:
+            terms = dict.fromkeys(term for item in terms for term in self._next(hop, item))
+        return terms
 
     def _next(self, hop: Hop, term: Term) -> Iterable[Term]:
-        found = self._known.get((hop, term))
-        if found is None:
-            found = self._known[hop, term] = tuple(
-                self._all(hop, term) if hop.repeated else self._beside(hop, term)
+        terms = self._known.get((hop, term))
+        if terms is None:
+            terms = self._known[hop, term] = tuple(
+                self._all(hop, term) if hop.repeated else self._neighbors(hop, term)
             )
-        return found
+        return terms
 
     def _all(self, hop: Hop, term: Term) -> Iterable[Term]:
-        """The term, and what is reached by passing it again and again."""
-        found = {term: None}
-        waiting = [term]
-        while waiting:
-            for one in self._beside(hop, waiting.pop()):
-                if one not in found:
-                    found[one] = None
-                    waiting.append(one)
-        return found
+        """Return a term and all terms that repeating a hop reaches from it."""
+        visited = {term: None}
+        pending = [term]
+        while pending:
+            for neighbor in self._neighbors(hop, pending.pop()):
+                if neighbor not in visited:
+                    visited[neighbor] = None
+                    pending.append(neighbor)
+        return visited
 
-    def _beside(self, hop: Hop, term: Term) -> Iterator[Term]:
+    def _neighbors(self, hop: Hop, term: Term) -> Iterator[Term]:
         for predicate, backwards in hop.predicates:
-            for quad in self._quads(term, predicate, hop.graph, backwards=backwards):
+            for quad in self._adjacent_quads(term, predicate, hop.graph, backwards=backwards):
                 self._left -= 1
                 if self._left < 0:
                     raise TooFar
                 yield quad.subject if backwards else quad.object
 
-    def _quads(
+    def _adjacent_quads(
         self, term: Term, predicate: NamedNode | None, graph: GraphName | None, *, backwards: bool
     ) -> Iterator[Quad]:
         if backwards:
             yield from self._match(None, predicate, term, graph)
-        elif not isinstance(term, _NO_SUBJECT):
+        elif not isinstance(term, _NON_SUBJECT_TYPES):
             yield from self._match(term, predicate, None, graph)
-        for quad in (self._to if backwards else self._from).get(term, ()):
+        for quad in (self._inserted_by_object if backwards else self._inserted_by_subject).get(term, ()):
             if predicate in {None, quad.predicate} and graph in {None, quad.graph_name}:
                 yield quad

@@ -1,8 +1,9 @@
-"""One unit for all queries that differ in constants only: the changed rows of the query that they are cases of.
+"""The SPU that serves all instances of a query template, which are queries that differ only in constants.
 
-Nothing is kept between updates but, for ASK, whether it is true.  The rows of the general query that came and went are
-dealt to the cases by their constants.  A million cases cost one look for changes.  A query that shares with none is a
-instance of itself.
+A row finder finds the template's added and removed rows once, and an index distributes them to the instances by their
+parameter values. A million instances therefore cost one search for changes. Nothing is stored between writes,
+except the
+current value of each ASK. A query that shares with no other is the only instance of itself.
 """
 
 from __future__ import annotations
@@ -31,147 +32,149 @@ from triplewire.spu.cases import Case, Cases
 
 from .unit import Changes, Spu
 
-# The columns of a instance, and their names.
-Shown: TypeAlias = tuple[tuple[Variable | Term, ...], tuple[str, ...]]
+# The sources of an instance's columns, and their names.
+Projection: TypeAlias = tuple[tuple[Variable | Term, ...], tuple[str, ...]]
 
-_TRUE, _FALSE = (Literal(True),), (Literal(False),)
-_BOOLEAN = ("boolean",)
-# Where a column is a constant, it is another for each instance, and there is nothing to be had in common.
+_TRUE_ROW, _FALSE_ROW = (Literal(True),), (Literal(False),)
+_ASK_COLUMNS = ("boolean",)
+# If a column is a constant, each instance has its own projection, and interning would only waste memory.
 _FEW = 16
 
 
 class ShapedSpu(Spu):
-    """The unit of a shape; what it is asked `before` an update is answered by `after` it, for each case."""
+    """SPU for the SELECT or ASK queries of one query template. It is also the base of the SPUs that store results."""
 
-    def __init__(self, changes: Changes, lifted: tuple[str, ...], form: QueryForm) -> None:
-        self.way = changes
-        self.strategy = changes.strategy
+    def __init__(self, row_finder: Changes, parameters: tuple[str, ...], form: QueryForm) -> None:
+        self.way = row_finder
+        self.strategy = row_finder.strategy
         self.can_begin = form is not QueryForm.ASK
         self._form = form
-        self._cases = Cases(lifted)
-        self._columns: dict[Shown, Shown] = {}
-        self._picked: tuple[object, object, Callable[[Row], Row]] | None = None
-        # Of ASK: the query, and whether it was true.
-        self._truths: dict[Case, tuple[Query, bool]] = {}
+        self._cases = Cases(parameters)
+        self._interned_projections: dict[Projection, Projection] = {}
+        self._last_projector: tuple[object, object, Callable[[Row], Row]] | None = None
+        # The query and the current result of each ASK instance.
+        self._ask_results: dict[Case, tuple[Query, bool]] = {}
 
     def case_of(self, analysis: Analysis, *, shared: bool) -> Case:
-        """Which case a query is; one that does not share the unit with others is the only one."""
-        lifted = analysis.lifted
-        if lifted is None or not shared:
-            return Case((), *self._alike(analysis.projected, analysis.projected))
-        return Case(lifted.constants, *self._alike(lifted.columns, analysis.projected), lifted.conditions)
+        """Return the template instance for a query. If the SPU is not shared, the instance has no parameters."""
+        parameterized = analysis.lifted
+        if parameterized is None or not shared:
+            return Case((), *self._intern_projection(analysis.projected, analysis.projected))
+        return Case(
+            parameterized.constants,
+            *self._intern_projection(parameterized.columns, analysis.projected),
+            parameterized.conditions,
+        )
 
-    def _alike(self, columns: tuple[Variable | Term, ...], projected: tuple[Variable, ...]) -> Shown:
-        """Columns and names, once for all cases that have the same."""
-        found = columns, tuple(variable.value for variable in projected)
-        if len(self._columns) < _FEW:
-            return self._columns.setdefault(found, found)
-        return self._columns.get(found, found)
+    def _intern_projection(
+        self, columns: tuple[Variable | Term, ...], projected: tuple[Variable, ...]
+    ) -> Projection:
+        """Return the columns and their names as objects that all instances with the same projection share."""
+        projection = columns, tuple(variable.value for variable in projected)
+        if len(self._interned_projections) < _FEW:
+            return self._interned_projections.setdefault(projection, projection)
+        return self._interned_projections.get(projection, projection)
 
     def join(self, instance: Case) -> None:
-        """There is somebody who wants the case."""
+        """Start distributing changed rows to an instance."""
         self._cases.add(instance)
 
     def leave(self, instance: Case) -> None:
-        """Nobody wants it any more."""
+        """Stop distributing changed rows to an instance."""
         self._cases.remove(instance)
-        self._truths.pop(instance, None)
+        self._ask_results.pop(instance, None)
 
     def initial_results(self, query: Query, instance: Case, dataset: Dataset) -> Bindings:
-        """The present answer of one case.  Raises BrokerError."""
-        answer = super().initial_results(query, instance, dataset)
+        """Evaluate an instance's query, and remember the result if it is an ASK."""
+        results = super().initial_results(query, instance, dataset)
         if self._form is QueryForm.ASK:
-            self._truths[instance] = query, answer.rows == (_TRUE,)
-        return answer
+            self._ask_results[instance] = query, results.rows == (_TRUE_ROW,)
+        return results
 
     def before(self, delta: QuadDelta | None, dataset: Dataset) -> None:
-        """See `Spu`."""
+        """Let the row finder read the dataset before the write."""
         self.way.before(delta, dataset)
 
     def after_write(self, delta: QuadDelta | None, dataset: Dataset) -> dict[Case, BindingsDelta]:
-        """What the update just written changed, for each instance that it changed.
-
-        Raises:
-            BrokerError: the query can no longer be evaluated.
-        """
-        came, went = self.way.after(delta, dataset)
-        if not came and not went:
+        """Find the template's changed rows, and return the change of each instance that they belong to."""
+        added, removed = self.way.after(delta, dataset)
+        if not added and not removed:
             return {}
-        met = self._met(came, went)
+        rows_by_instance = self._match_rows(added, removed)
         if self._form is QueryForm.ASK:
             changes = {
-                instance: self._flipped(instance, dataset, came=rows[0] < len(came))
-                for instance, rows in met.items()
+                instance: self._flipped(instance, dataset, has_added_rows=rows[0] < len(added))
+                for instance, rows in rows_by_instance.items()
             }
         else:
-            changes = self._changes(met, [*came.items(), *went.items()], len(came))
+            changes = self._changes(rows_by_instance, [*added.items(), *removed.items()], len(added))
         return {instance: change for instance, change in changes.items() if change}
 
     def describe(self, analysis: Analysis) -> str:  # noqa: ARG002 - the row finder has the analysis
         """Describe how the changed rows are found."""
         return self.way.words
 
-    def _met(self, *bags: Counter[Row]) -> dict[Case, list[int]]:
-        """Which of the rows each case has, by their numbers."""
-        places, cases_of = self.way.places, self._cases.of
-        found: dict[Case, list[int]] = defaultdict(list)
-        for number, row in enumerate(chain(*bags)):
-            for instance in cases_of(row, places):
-                found[instance].append(number)
-        return found
+    def _match_rows(self, *bags: Counter[Row]) -> dict[Case, list[int]]:
+        """Return for each instance the indexes of its rows, counting through all bags."""
+        column_indexes, match_row = self.way.places, self._cases.of
+        rows_by_instance: dict[Case, list[int]] = defaultdict(list)
+        for index, row in enumerate(chain(*bags)):
+            for instance in match_row(row, column_indexes):
+                rows_by_instance[instance].append(index)
+        return rows_by_instance
 
     def _changes(
-        self, met: dict[Case, list[int]], rows: list[tuple[Row, int]], came: int
+        self, rows_by_instance: dict[Case, list[int]], rows: list[tuple[Row, int]], added_count: int
     ) -> dict[Case, BindingsDelta]:
-        """What each instance is told; those that show the same of the same rows, the same: it is encoded once.
+        """Build the delta of each instance. The first `added_count` of `rows` were added, and the others removed.
 
-        The first `came` of the rows have come, the others gone.
+        Instances with the same rows and projection share one delta object, so that it is encoded only once.
         """
-        known: dict[tuple[int, ...], BindingsDelta] = {}
-        found = {}
-        for instance, mine in met.items():
-            key = (id(instance.columns), *mine)
-            change = known.get(key)
+        shared_deltas: dict[tuple[int, ...], BindingsDelta] = {}
+        deltas = {}
+        for instance, row_indexes in rows_by_instance.items():
+            key = (id(instance.columns), *row_indexes)
+            change = shared_deltas.get(key)
             if change is None or change.vars is not instance.names:
-                pick = self._picker(instance.columns)
+                project = self._get_projector(instance.columns)
                 added, removed = new_bag(), new_bag()
-                for number in mine:
-                    row, count = rows[number]
-                    bag, row = added if number < came else removed, pick(row)
+                for index in row_indexes:
+                    row, count = rows[index]
+                    bag, row = added if index < added_count else removed, project(row)
                     bag[row] = bag.get(row, 0) + count
                 if not added.keys().isdisjoint(removed.keys()):
-                    # Rows that differ in what the instance does not show cancel each other.
+                    # Rows that differ only in columns that the instance does not project cancel out.
                     added, removed = added - removed, removed - added
-                change = known[key] = BindingsDelta(instance.names, added, removed)
-            found[instance] = change
-        return found
+                change = shared_deltas[key] = BindingsDelta(instance.names, added, removed)
+            deltas[instance] = change
+        return deltas
 
-    def _picker(self, columns: tuple[Variable | Term, ...]) -> Callable[[Row], Row]:
-        """The last one is kept: most cases share their columns.  A way may have other places after each update."""
-        last, places = self._picked, self.way.places
-        if last is None or last[0] is not columns or last[1] is not places:
-            last = self._picked = columns, places, picker(columns, places)
+    def _get_projector(self, columns: tuple[Variable | Term, ...]) -> Callable[[Row], Row]:
+        """Return a projector, reusing the last one unless the columns or the row finder's column indexes have changed."""
+        last, column_indexes = self._last_projector, self.way.places
+        if last is None or last[0] is not columns or last[1] is not column_indexes:
+            last = self._last_projector = columns, column_indexes, picker(columns, column_indexes)
         return last[2]
 
-    def _flipped(self, instance: Case, dataset: Dataset, *, came: bool) -> BindingsDelta:
-        query, was = self._truths[instance]
-        # Rows that went may have been the last ones; rows that came are there now.
-        now = came or (was and dataset.evaluate(query).rows == (_TRUE,))
-        if now == was:
-            return BindingsDelta(_BOOLEAN, Counter(), Counter())
-        self._truths[instance] = query, now
-        before, after = (_FALSE, _TRUE) if now else (_TRUE, _FALSE)
-        return BindingsDelta(_BOOLEAN, Counter([after]), Counter([before]))
+    def _flipped(self, instance: Case, dataset: Dataset, *, has_added_rows: bool) -> BindingsDelta:
+        query, old_result = self._ask_results[instance]
+        # An added row proves the result true. After removals only, the query must show whether any row is left.
+        new_result = has_added_rows or (old_result and dataset.evaluate(query).rows == (_TRUE_ROW,))
+        if new_result == old_result:
+            return BindingsDelta(_ASK_COLUMNS, Counter(), Counter())
+        self._ask_results[instance] = query, new_result
+        old_row, new_row = (_FALSE_ROW, _TRUE_ROW) if new_result else (_TRUE_ROW, _FALSE_ROW)
+        return BindingsDelta(_ASK_COLUMNS, Counter([new_row]), Counter([old_row]))
 
 
-def picker(columns: tuple[Variable | Term, ...], places: Mapping[str, int]) -> Callable[[Row], Row]:
-    """What makes of a row one with these columns: a place, a constant, or nothing where no row binds it."""
-    found = [
-        (places.get(column.value, -1), None) if isinstance(column, Variable) else (-1, column)
+def picker(columns: tuple[Variable | Term, ...], column_indexes: Mapping[str, int]) -> Callable[[Row], Row]:
+    """Return a function that projects a row to `columns`: variables, which may be unbound, or constants."""
+    sources = [
+        (column_indexes.get(column.value, -1), None) if isinstance(column, Variable) else (-1, column)
         for column in columns
     ]
-    if len(found) > 1 and all(place >= 0 for place, _ in found):
-        return itemgetter(*(place for place, _ in found))
-    if len(found) == 1 and found[0][0] >= 0:
-        return itemgetter(slice(found[0][0], found[0][0] + 1))
-    return lambda row: tuple([term if place < 0 else row[place] for place, term in found])
+    if len(sources) > 1 and all(index >= 0 for index, _ in sources):
+        return itemgetter(*(index for index, _ in sources))
+    if len(sources) == 1 and sources[0][0] >= 0:
+        return itemgetter(slice(sources[0][0], sources[0][0] + 1))
+    return lambda row: tuple([term if index < 0 else row[index] for index, term in sources])

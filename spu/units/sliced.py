@@ -1,7 +1,8 @@
-"""ORDER BY one variable and LIMIT: the best rows, and those that would follow, are kept.
+"""The SPU for ORDER BY one variable with LIMIT, which stores the top rows and a reserve of their successors.
 
-So what comes and goes further down costs nothing, and when one of the best goes, the next is known.  Of rows that tie for the
-last place, the one that was told stays as long as it can.
+Changes further down the order cost nothing, and when a top row is removed its successor is already known.
+Among rows that
+tie for the last place, the one that subscribers already have stays as long as possible.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from .unit import Changes, Strategy
 
 
 class Slice(NamedTuple):
-    """What stands behind the last `}`: how many rows, by a variable's value."""
+    """The solution modifiers `ORDER BY` one variable and `LIMIT`."""
 
     variable: str
     greatest: bool
@@ -33,7 +34,7 @@ class Slice(NamedTuple):
 
 
 def without_slice(parsed: Parsed[Select]) -> tuple[str, Slice] | None:
-    """Split a query into its text without modifiers and its slice, if it has only ORDER BY one variable and LIMIT."""
+    """Split a query into its text without modifiers and its modifiers, if those are ORDER BY one variable and LIMIT."""
     select = parsed.root
     if (
         select.limit is None
@@ -49,100 +50,108 @@ def without_slice(parsed: Parsed[Select]) -> tuple[str, Slice] | None:
     return None
 
 
-class Loaded(NamedTuple):
-    """The answer at some moment, and the best rows; None where their values are not of one kind."""
+class SlicedState(NamedTuple):
+    """The results of a query at one time, and its top rows, which are None if their values have different kinds."""
 
     answer: Bindings
     best: Best[Row] | None
 
 
 class SlicedSpu(ShapedSpu):
-    """The unit of one such query."""
+    """SPU that incrementally maintains the results of one query with ORDER BY and LIMIT."""
 
     keeps_answers = True
 
-    def __init__(self, query: Query, part: Slice, rows: Analysis, changes: Changes) -> None:
-        """`rows` are those of which some are wanted, with the variable among their columns, and `changes` of them."""
-        super().__init__(changes, (), QueryForm.SELECT)
+    def __init__(self, query: Query, ordered_limit: Slice, unlimited: Analysis, row_finder: Changes) -> None:
+        """Create the SPU. `unlimited` is the query without modifiers but with the sort column, which `row_finder` watches."""
+        super().__init__(row_finder, (), QueryForm.SELECT)
         self.strategy = Strategy.SLICED
         self._query = query
-        self._slice = part
-        order = f"{'DESC' if part.greatest else 'ASC'}(?{part.variable})"
-        best = f"{rows.query.sparql} ORDER BY {order} LIMIT {part.limit + KEPT}"
-        self._asked = replace(rows.query, sparql=best)
-        kind = kind_of(part.variable)
-        self._kinds = rows.regrouped(f"(MIN({kind}) AS ?least) (MAX({kind}) AS ?greatest)")
+        self._ordered_limit = ordered_limit
+        order = f"{'DESC' if ordered_limit.greatest else 'ASC'}(?{ordered_limit.variable})"
+        top_rows_text = f"{unlimited.query.sparql} ORDER BY {order} LIMIT {ordered_limit.limit + KEPT}"
+        self._asked = replace(unlimited.query, sparql=top_rows_text)
+        kind = kind_of(ordered_limit.variable)
+        self._value_kinds_query = unlimited.regrouped(f"(MIN({kind}) AS ?least) (MAX({kind}) AS ?greatest)")
         self._answer: Bindings | None = None
-        self._best: Best[Row] | None = None
-        self._missed: Counter[Row] = Counter()
+        self._top_rows: Best[Row] | None = None
+        self._deferred_changes: Counter[Row] = Counter()
 
-    def load(self, query: Query, instance: Case, dataset: Dataset) -> Loaded:
-        """See `ShapedSpu`."""
+    def load(self, query: Query, instance: Case, dataset: Dataset) -> SlicedState:
+        """Evaluate the query and the reserve of rows that follow its results, unless the SPU already has them."""
         if self._answer is not None:
-            return Loaded(self._answer, None)
-        answer = dataset.evaluate(query)
-        best: Best[Row] = Best(greatest=self._slice.greatest)
-        found = dataset.evaluate(self._asked)
-        if found.rows:
-            ((least, greatest),) = dataset.evaluate(self._kinds).rows
+            return SlicedState(self._answer, None)
+        results = dataset.evaluate(query)
+        top_rows: Best[Row] = Best(greatest=self._ordered_limit.greatest)
+        candidates = dataset.evaluate(self._asked)
+        if candidates.rows:
+            ((least, greatest),) = dataset.evaluate(self._value_kinds_query).rows
             if not isinstance(least, Literal) or least != greatest:
-                return Loaded(answer, None)
-            places = {name: place for place, name in enumerate(found.vars)}
-            value, shown = places[self._slice.variable], picker(instance.columns, places)
-            is_all = len(found.rows) < self._slice.limit + KEPT
+                return SlicedState(results, None)
+            column_indexes = {name: index for index, name in enumerate(candidates.vars)}
+            sort_index, project = (
+                column_indexes[self._ordered_limit.variable],
+                picker(instance.columns, column_indexes),
+            )
+            has_all_rows = len(candidates.rows) < self._ordered_limit.limit + KEPT
             try:
-                floor = None if is_all else found.rows[-1][value]
-                best = Best(greatest=self._slice.greatest, kind=least.value, floor=floor)
-                for row in found.rows:
-                    best.change(row[value], shown(row), 1)
+                cutoff = None if has_all_rows else candidates.rows[-1][sort_index]
+                top_rows = Best(greatest=self._ordered_limit.greatest, kind=least.value, floor=cutoff)
+                for row in candidates.rows:
+                    top_rows.change(row[sort_index], project(row), 1)
             except Unknown:
-                return Loaded(answer, None)
-        return Loaded(answer, best)
+                return SlicedState(results, None)
+        return SlicedState(results, top_rows)
 
-    def take(self, instance: Case, state: Loaded, dataset: Dataset) -> Bindings:
-        """See `ShapedSpu`."""
+    def take(self, instance: Case, state: SlicedState, dataset: Dataset) -> Bindings:
+        """Adopt the loaded rows, apply the changes since they were loaded, and return the current results."""
         if self._answer is None:
-            self._answer, self._best = state
-            missed, self._missed = self._missed, Counter()
-            if missed:
-                self._answer = self._now(instance, missed, dataset)
+            self._answer, self._top_rows = state
+            deferred_changes, self._deferred_changes = self._deferred_changes, Counter()
+            if deferred_changes:
+                self._answer = self._now(instance, deferred_changes, dataset)
         return self._answer
 
     def after_write(self, delta: QuadDelta | None, dataset: Dataset) -> dict[Case, BindingsDelta]:
-        """See `ShapedSpu`."""
-        came, went = self.way.after(delta, dataset)
-        came.subtract(went)
+        """Update the top rows with the changed rows, and return the change of the results."""
+        row_changes, removed = self.way.after(delta, dataset)
+        row_changes.subtract(removed)
         if self._answer is None:
-            self._missed.update(came)
+            self._deferred_changes.update(row_changes)
             return {}
-        if not any(came.values()):  # where nothing was looked up yet, nobody knows the columns either
+        if not any(row_changes.values()):  # also covers a row finder that does not know its columns yet
             return {}
-        found = {}
-        for instance in self._cases.of((), {}):  # the only one
-            before, self._answer = self._answer, self._now(instance, came, dataset)
-            change = BindingsDelta.between(before.vars, before.bag(), self._answer.bag())
+        changes = {}
+        for instance in self._cases.of((), {}):  # there is at most one
+            old_results, self._answer = self._answer, self._now(instance, row_changes, dataset)
+            change = BindingsDelta.between(old_results.vars, old_results.bag(), self._answer.bag())
             if change:
-                found[instance] = change
-        return found
+                changes[instance] = change
+        return changes
 
     def describe(self, analysis: Analysis) -> str:
         """Describe how the top rows are kept up to date."""
-        return f"the best rows are kept, of those that are {super().describe(analysis)}"
+        return f"the top rows are updated from the changed rows: {super().describe(analysis)}"
 
-    def _now(self, instance: Case, rows: Counter[Row], dataset: Dataset) -> Bindings:
-        """The answer after so many more, or less, of these rows."""
-        told = frozenset(() if self._answer is None else self._answer.rows)
-        if self._best is not None:
-            places = self.way.places
-            value, shown = places[self._slice.variable], picker(instance.columns, places)
+    def _now(self, instance: Case, row_changes: Counter[Row], dataset: Dataset) -> Bindings:
+        """Return the results after these changes of row counts, querying the store if the reserve does not suffice."""
+        current_rows = frozenset(() if self._answer is None else self._answer.rows)
+        if self._top_rows is not None:
+            column_indexes = self.way.places
+            sort_index, project = (
+                column_indexes[self._ordered_limit.variable],
+                picker(instance.columns, column_indexes),
+            )
             try:
-                # What has come first, so that nothing seems to be the last one.
-                for row, count in sorted(rows.items(), key=itemgetter(1), reverse=True):
+                # Apply additions first, so that no value temporarily appears to be the last one.
+                for row, count in sorted(row_changes.items(), key=itemgetter(1), reverse=True):
                     if count:
-                        self._best.change(row[value], shown(row), count)
-                return Bindings(instance.names, tuple(self._best.first(self._slice.limit, told)))
+                        self._top_rows.change(row[sort_index], project(row), count)
+                return Bindings(
+                    instance.names, tuple(self._top_rows.first(self._ordered_limit.limit, current_rows))
+                )
             except Unknown:
                 pass
         self._answer = None
-        answer, self._best = self.load(self._query, instance, dataset)
-        return answer
+        results, self._top_rows = self.load(self._query, instance, dataset)
+        return results

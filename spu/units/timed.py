@@ -1,9 +1,9 @@
-"""Finds the added and removed rows of a basic graph pattern whose FILTERs compare times with NOW().
+"""Finds the added and removed rows of a basic graph pattern whose FILTERs compare timestamps with NOW().
 
-Rows come from `joined.py`, so neither an update nor a deadline takes a query on the dataset.  Times that `exactly`
-(`spu/moments.py`) can read are compared in Python (`_meeting`); for other literals Oxigraph evaluates the FILTER (`_asked`).
+Rows come from `joined.py`, so neither an update nor a deadline needs a query on the dataset. Timestamps that
+`parse_exact_timestamp` can read are compared in Python. For other literals Oxigraph evaluates the FILTER.
 
-Which comparisons are understood is decided in `spu/analysis/clock.py` (`Compared`); here they are only applied.
+`spu/analysis/clock.py` decides which comparisons are supported (`NowComparison`); this module only applies them.
 """
 
 from __future__ import annotations
@@ -24,73 +24,79 @@ from .joined import JoinedRows
 from .keyed import KeyedRows
 from .unit import Strategy
 
-_EMPTY = Store()
+_EMPTY_STORE = Store()
 
 
 class TimedRows:
-    """See the module; keeps nothing between updates."""
+    """Row finder that joins a basic graph pattern and filters the rows by comparisons with NOW()."""
 
     strategy = Strategy.JOINED
 
-    def __init__(self, joined: JoinedRows, whole: KeyedRows, conditions: tuple[Compared, ...]) -> None:
-        """All that is `joined` and meets the conditions; the `whole` is for changes that are not known."""
-        self._joined = joined
-        self._whole = whole
+    def __init__(
+        self, join_finder: JoinedRows, fallback_finder: KeyedRows, conditions: tuple[Compared, ...]
+    ) -> None:
+        """Create the finder. `fallback_finder` evaluates the whole query if a delta is unknown."""
+        self._join_finder = join_finder
+        self._fallback_finder = fallback_finder
         self._conditions = conditions
-        self._then = 0
-        self.places: Mapping[str, int] = joined.places
-        self.words = joined.words
+        self._time_before_ns = 0
+        self.places: Mapping[str, int] = join_finder.places
+        self.words = join_finder.words
 
     def before(self, delta: QuadDelta | None, dataset: Dataset) -> None:
-        """See `Changes`."""
-        self._then = dataset.now
-        (self._whole if delta is None else self._joined).before(delta, dataset)
+        """Remember the current time, and let the underlying finder read the dataset before the write."""
+        self._time_before_ns = dataset.now
+        (self._fallback_finder if delta is None else self._join_finder).before(delta, dataset)
 
     def after(self, delta: QuadDelta | None, dataset: Dataset) -> tuple[Counter[Row], Counter[Row]]:
-        """See `Changes`."""
+        """Return the added and removed rows that satisfy the conditions, after a write or after time has passed."""
         if delta is None:
-            found = self._whole.after(delta, dataset)
-            self.places = self._whole.places
-            return found
-        self.places = self._joined.places
-        if dataset.now == self._then:
-            came, went = self._joined.after(delta, dataset)
-            return self._met(came, dataset.now), self._met(went, dataset.now)
-        # Nothing was written: it is the moment of these quads
-        rows = self._joined.having(delta.inserted, dataset)
-        then, now = (self._met(rows, moment) for moment in (self._then, dataset.now))
-        return now - then, then - now
+            changes = self._fallback_finder.after(delta, dataset)
+            self.places = self._fallback_finder.places
+            return changes
+        self.places = self._join_finder.places
+        if dataset.now == self._time_before_ns:
+            added, removed = self._join_finder.after(delta, dataset)
+            return self._filter_rows(added, dataset.now), self._filter_rows(removed, dataset.now)
+        # Nothing was written. Time has passed, and the timestamps of these quads are due.
+        rows = self._join_finder.having(delta.inserted, dataset)
+        old_rows, new_rows = (
+            self._filter_rows(rows, time_ns) for time_ns in (self._time_before_ns, dataset.now)
+        )
+        return new_rows - old_rows, old_rows - new_rows
 
-    def _met(self, rows: Counter[Row], now: int) -> Counter[Row]:
+    def _filter_rows(self, rows: Counter[Row], now_ns: int) -> Counter[Row]:
         for condition in self._conditions:
             if not rows:
                 break
-            place = self._joined.places[condition.variable]
-            met = _meeting({row[place] for row in rows}, condition, now)
-            rows = Counter({row: count for row, count in rows.items() if row[place] in met})
+            index = self._join_finder.places[condition.variable]
+            accepted_terms = _filter_terms({row[index] for row in rows}, condition, now_ns)
+            rows = Counter({row: count for row, count in rows.items() if row[index] in accepted_terms})
         return rows
 
 
-def _meeting(terms: Collection[Term | None], condition: Compared, now: int) -> set[Term | None]:
-    """Those that meet the condition at this moment."""
-    compare, since = OPERATORS[condition.operator], now - condition.after
-    found: set[Term | None] = set()
-    others: list[Term] = []
+def _filter_terms(terms: Collection[Term | None], condition: Compared, now_ns: int) -> set[Term | None]:
+    """Return the terms that satisfy a comparison with NOW() at the time `now_ns`."""
+    compare, threshold_ns = OPERATORS[condition.operator], now_ns - condition.after
+    accepted: set[Term | None] = set()
+    inexact_terms: list[Term] = []
     for term in terms:
-        moment = exactly(term)
-        if moment is not None:
-            if compare(moment, since):
-                found.add(term)
+        timestamp_ns = exactly(term)
+        if timestamp_ns is not None:
+            if compare(timestamp_ns, threshold_ns):
+                accepted.add(term)
         elif isinstance(term, Literal):
-            others.append(term)
-    return found | _asked(others, condition, now) if others else found
+            inexact_terms.append(term)
+    return (
+        accepted | _filter_terms_in_oxigraph(inexact_terms, condition, now_ns) if inexact_terms else accepted
+    )
 
 
-def _asked(terms: list[Term], condition: Compared, now: int) -> set[Term | None]:
-    """What Oxigraph says of them; by their numbers, as it writes some in another way."""
+def _filter_terms_in_oxigraph(terms: list[Term], condition: Compared, now_ns: int) -> set[Term | None]:
+    """Let Oxigraph select the terms that satisfy a comparison. It returns their indexes, as it may normalize a term."""
     name = condition.variable
-    values = " ".join(f"({number} {term})" for number, term in enumerate(terms))
+    values = " ".join(f"({index} {term})" for index, term in enumerate(terms))
     query = translate_query(f"SELECT ?_{name} {{ FILTER({condition.text}) }}", Prologue.shared())
-    answer = _EMPTY.query(query.text(now, f"VALUES (?_{name} ?{name}) {{ {values} }}"))
-    assert isinstance(answer, QuerySolutions), "it is a SELECT"
-    return {terms[int(number.value)] for (number,) in answer}
+    solutions = _EMPTY_STORE.query(query.text(now_ns, f"VALUES (?_{name} ?{name}) {{ {values} }}"))
+    assert isinstance(solutions, QuerySolutions), "the query is a SELECT"
+    return {terms[int(index.value)] for (index,) in solutions}

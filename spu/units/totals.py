@@ -1,8 +1,9 @@
-"""What is known of the values of one variable in a group, so that they need not be looked through again.
+"""Running totals of a group's values, from which aggregates are computed without reading the group again.
 
-Counts, sums of integers and decimals, and means of them, change by what comes and goes, exactly as Oxigraph adds up; so
-do the least and the greatest value (`best`).  What can't be told here is `Unknown`, and the store is asked for the group:
-sums of doubles, whose last digit depends on the order, and values of several kinds.
+Counts, and sums and averages of integers and decimals, are updated from the added and removed solutions with exactly
+Oxigraph's arithmetic. So are the minimum and maximum (`top_values.py`). Other cases raise `NeedsEvaluation`,
+and the store
+evaluates the group: sums of doubles, whose last digit depends on the order, and values of several kinds.
 """
 
 from __future__ import annotations
@@ -18,135 +19,135 @@ from triplewire.spu.analysis.rewriting import Aggregate
 
 from .best import DECIMAL, ONE, SAFE, Best, Unknown, exact, kind_of
 
-Extreme: TypeAlias = Best[Term]
+ExtremeValues: TypeAlias = Best[Term]
 
-SUMS, EXTREMES = frozenset({"SUM", "AVG"}), frozenset({"MIN", "MAX"})
-_MOST_128 = 2**127 - 1
-_SIZE = "size_of_group"
+_SUM_FUNCTIONS, EXTREMES = frozenset({"SUM", "AVG"}), frozenset({"MIN", "MAX"})
+_MAX_INT128 = 2**127 - 1
+_TOTALS_COLUMN_PREFIX = "size_of_group"
 
 
 class Totals:
-    """What is known of one variable in one group.
+    """The count, sum and extremes of one variable's values in one group.
 
-    What nobody asks for, or can't be told here, is None.
+    An attribute is None if the query does not need it, or if it cannot be maintained exactly.
     """
 
-    __slots__ = ("bound", "decimals", "greatest", "least", "total")
+    __slots__ = ("bound_count", "decimal_count", "greatest", "least", "scaled_sum")
 
     def __init__(self, functions: frozenset[str]) -> None:
-        """Of a group without solutions."""
-        self.bound = 0
-        self.decimals = 0
-        self.total = 0 if functions & SUMS else None
-        self.least: Extreme | None = Best(greatest=False) if "MIN" in functions else None
-        self.greatest: Extreme | None = Best(greatest=True) if "MAX" in functions else None
+        """Create the totals of an empty group for these aggregate functions."""
+        self.bound_count = 0
+        self.decimal_count = 0
+        self.scaled_sum = 0 if functions & _SUM_FUNCTIONS else None
+        self.least: ExtremeValues | None = Best(greatest=False) if "MIN" in functions else None
+        self.greatest: ExtremeValues | None = Best(greatest=True) if "MAX" in functions else None
 
     @classmethod
-    def measured(cls, functions: frozenset[str], measures: Sequence[Term | None]) -> Totals:
-        """Of a group of which the store has told the `measures`."""
-        found = cls(functions)
-        told = iter(measures)
-        found.bound = _whole(next(told))
-        if functions & SUMS:
-            found.total, found.decimals = _total(next(told)), _whole(next(told))
-        if functions & EXTREMES and found.bound:
-            first, last, least, greatest = told
-            kind = first.value if isinstance(first, Literal) and first == last else None
-            found.least = _extreme(kind, least, greatest=False)
-            found.greatest = _extreme(kind, greatest, greatest=True)
-        return found
+    def measured(cls, functions: frozenset[str], column_values: Sequence[Term | None]) -> Totals:
+        """Create totals from the values that the store returned for `totals_expressions`."""
+        totals = cls(functions)
+        values = iter(column_values)
+        totals.bound_count = _parse_count(next(values))
+        if functions & _SUM_FUNCTIONS:
+            totals.scaled_sum, totals.decimal_count = _parse_sum(next(values)), _parse_count(next(values))
+        if functions & EXTREMES and totals.bound_count:
+            min_kind, max_kind, least, greatest = values
+            kind = min_kind.value if isinstance(min_kind, Literal) and min_kind == max_kind else None
+            totals.least = _load_extreme(kind, least, greatest=False)
+            totals.greatest = _load_extreme(kind, greatest, greatest=True)
+        return totals
 
     def change(self, term: Term | None, count: int) -> None:
-        """So many solutions with this value have come, or gone."""
+        """Add `count` solutions with the value `term`, or remove them if `count` is negative."""
         if term is None:
             return
-        self.bound += count
-        if self.total is not None:
+        self.bound_count += count
+        if self.scaled_sum is not None:
             try:
-                self.total += count * exact(term)
+                self.scaled_sum += count * exact(term)
             except Unknown:
-                self.total = None
+                self.scaled_sum = None
             else:
-                self.decimals += count * (term.datatype == DECIMAL)  # type: ignore[union-attr]  # a number
+                self.decimal_count += count * (term.datatype == DECIMAL)  # type: ignore[union-attr]  # a number is a literal
         self.least = _changed(self.least, term, count)
         self.greatest = _changed(self.greatest, term, count)
 
-    def result(self, function: str, size: int) -> Term | None:
-        """What the function is of a group of so many solutions; None where it has no value.  Raises Unknown."""
+    def result(self, function: str, group_size: int) -> Term | None:
+        """Return an aggregate's value for a group of `group_size` solutions, or None if unbound. Raises NeedsEvaluation."""
         if function == "COUNT":
-            return Literal(self.bound)
-        if self.bound < size:
-            return None  # to add up nothing is an error
+            return Literal(self.bound_count)
+        if self.bound_count < group_size:
+            return None  # aggregating an unbound value is an error
         if function in EXTREMES:
-            found = self.least if function == "MIN" else self.greatest
-            if found is None:
+            extreme = self.least if function == "MIN" else self.greatest
+            if extreme is None:
                 raise Unknown
-            return next(iter(found.first(1)), None)
-        if self.total is None or abs(self.total) > SAFE:
+            return next(iter(extreme.first(1)), None)
+        if self.scaled_sum is None or abs(self.scaled_sum) > SAFE:
             raise Unknown
-        if not self.bound:
+        if not self.bound_count:
             return Literal(0)
         if function == "AVG":
-            return _decimal(divided(self.total, self.bound))
-        return _decimal(self.total) if self.decimals else Literal(self.total // ONE)
+            return _scaled_to_literal(divide_scaled(self.scaled_sum, self.bound_count))
+        return _scaled_to_literal(self.scaled_sum) if self.decimal_count else Literal(self.scaled_sum // ONE)
 
 
 def measuring(functions: frozenset[str], name: str) -> list[str]:
-    """The expressions that `Totals.measured` wants to know."""
-    found = [f"COUNT(?{name})"]
-    if functions & SUMS:
-        found.append(f"SUM(COALESCE(?{name}, 0))")
-        found.append(f"SUM(IF(COALESCE(DATATYPE(?{name}) = {DECIMAL}, false), 1, 0))")
+    """Return the SPARQL expressions whose values `RunningTotals.from_columns` needs for a variable."""
+    expressions = [f"COUNT(?{name})"]
+    if functions & _SUM_FUNCTIONS:
+        expressions.append(f"SUM(COALESCE(?{name}, 0))")
+        expressions.append(f"SUM(IF(COALESCE(DATATYPE(?{name}) = {DECIMAL}, false), 1, 0))")
     if functions & EXTREMES:
         kind = kind_of(name)
-        found += [f"MIN({kind})", f"MAX({kind})", f"MIN(?{name})", f"MAX(?{name})"]
-    return found
+        expressions += [f"MIN({kind})", f"MAX({kind})", f"MIN(?{name})", f"MAX(?{name})"]
+    return expressions
 
 
-def divided(total: int, count: int) -> int:
-    """A decimal by a whole number, as Oxigraph does it: with as many digits as 128 bits hold, the rest cut off."""
-    left, right, shift = abs(total), count * ONE, -18
-    while left and left * 10 <= _MOST_128:
-        left *= 10
+def divide_scaled(total: int, count: int) -> int:
+    """Divide a scaled decimal by an integer as Oxigraph does: with as many digits as fit into 128 bits, truncating."""
+    dividend, divisor, shift = abs(total), count * ONE, -18
+    while dividend and dividend * 10 <= _MAX_INT128:
+        dividend *= 10
         shift += 1
-    while right % 10 == 0:
-        right //= 10
+    while divisor % 10 == 0:
+        divisor //= 10
         shift += 1
-    found: int = left // right // 10 ** max(shift, 0)
-    return -found if total < 0 else found
+    quotient: int = dividend // divisor // 10 ** max(shift, 0)
+    return -quotient if total < 0 else quotient
 
 
-def _decimal(value: int) -> Literal:
-    whole, part = divmod(abs(value), ONE)
-    digits = f"{part:018}".rstrip("0")
-    text = f"{whole}.{digits}" if digits else str(whole)
+def _scaled_to_literal(value: int) -> Literal:
+    integer_part, fraction = divmod(abs(value), ONE)
+    digits = f"{fraction:018}".rstrip("0")
+    text = f"{integer_part}.{digits}" if digits else str(integer_part)
     return Literal(f"-{text}" if value < 0 else text, datatype=DECIMAL)
 
 
-def _whole(term: Term | None) -> int:
-    assert isinstance(term, Literal), "it counts"
+def _parse_count(term: Term | None) -> int:
+    assert isinstance(term, Literal), "a count is always bound"
     return int(term.value)
 
 
-def _total(term: Term | None) -> int | None:
+def _parse_sum(term: Term | None) -> int | None:
     try:
         return exact(term)
     except Unknown:
         return None
 
 
-def _extreme(kind: str | None, term: Term | None, *, greatest: bool) -> Extreme | None:
+def _load_extreme(kind: str | None, term: Term | None, *, greatest: bool) -> ExtremeValues | None:
     try:
         if kind is None or term is None:
             return None
-        found: Extreme = Best(greatest=greatest, kind=kind, floor=term)
-        found.change(term, term, 1)
+        extreme: ExtremeValues = Best(greatest=greatest, kind=kind, floor=term)
+        extreme.change(term, term, 1)
     except Unknown:
         return None
-    return found
+    return extreme
 
 
-def _changed(extreme: Extreme | None, term: Term, count: int) -> Extreme | None:
+def _changed(extreme: ExtremeValues | None, term: Term, count: int) -> ExtremeValues | None:
     if extreme is not None:
         try:
             extreme.change(term, term, count)
@@ -157,7 +158,7 @@ def _changed(extreme: Extreme | None, term: Term, count: int) -> Extreme | None:
 
 @dataclass(slots=True, eq=False)
 class Group:
-    """The rows that were told of a group; how many solutions it has, and their totals, as soon as it has changed."""
+    """The result rows of a group as subscribers have them, and its size and totals once those have been loaded."""
 
     rows: tuple[Row, ...] = ()
     size: int | None = None
@@ -165,51 +166,59 @@ class Group:
 
 
 class Measures:
-    """What is to be known of the variables that a query aggregates."""
+    """The running totals that a query's aggregates need, and the columns through which the store provides them."""
 
     def __init__(self, aggregates: tuple[Aggregate, ...]) -> None:
         self.aggregates = aggregates
-        self.variables = tuple(dict.fromkeys(one.of for one in aggregates if one.of != "*"))
-        self._functions = [
-            frozenset(one.function for one in aggregates if one.of == name) for name in self.variables
+        self.variables = tuple(dict.fromkeys(aggregate.of for aggregate in aggregates if aggregate.of != "*"))
+        self._functions_by_variable = [
+            frozenset(aggregate.function for aggregate in aggregates if aggregate.of == name)
+            for name in self.variables
         ]
-        self._places = [self.variables.index(one.of) if one.of != "*" else -1 for one in aggregates]
+        self._places = [
+            self.variables.index(aggregate.of) if aggregate.of != "*" else -1 for aggregate in aggregates
+        ]
 
     def columns(self, keys: Iterable[str]) -> str:
-        """Keys, the query's own columns, how many solutions there are, and what their totals are made of."""
-        own = [
-            f"({one.function}({one.of if one.of == '*' else f'?{one.of}'}) AS ?{one.column})"
-            for one in self.aggregates
+        """Return a SELECT clause with the keys, the query's aggregates, the group size and the totals."""
+        aggregate_columns = [
+            f"({aggregate.function}({aggregate.of if aggregate.of == '*' else f'?{aggregate.of}'}) AS ?{aggregate.column})"
+            for aggregate in self.aggregates
         ]
-        measured = [
+        expressions = [
             text
-            for name, functions in zip(self.variables, self._functions, strict=True)
+            for name, functions in zip(self.variables, self._functions_by_variable, strict=True)
             for text in measuring(functions, name)
         ]
-        more = [f"({text} AS ?{_SIZE}_{number})" for number, text in enumerate(["COUNT(*)", *measured])]
-        return " ".join([*(f"?{key}" for key in keys), *own, *more])
+        totals_columns = [
+            f"({text} AS ?{_TOTALS_COLUMN_PREFIX}_{index})"
+            for index, text in enumerate(["COUNT(*)", *expressions])
+        ]
+        return " ".join([*(f"?{key}" for key in keys), *aggregate_columns, *totals_columns])
 
-    def group(self, rows: tuple[Row, ...], measured: Row) -> Group:
-        """From the columns behind the query's own."""
-        size, *rest = measured
+    def group(self, rows: tuple[Row, ...], totals_values: Row) -> Group:
+        """Create a group from its result rows and the values of the columns that follow the query's aggregates."""
+        size, *remaining = totals_values
         totals = []
-        for functions in self._functions:
+        for functions in self._functions_by_variable:
             width = len(measuring(functions, ""))
-            totals.append(Totals.measured(functions, rest[:width]))
-            rest = rest[width:]
-        return Group(rows, _whole(size), tuple(totals))
+            totals.append(Totals.measured(functions, remaining[:width]))
+            remaining = remaining[width:]
+        return Group(rows, _parse_count(size), tuple(totals))
 
     def nothing(self) -> Group:
-        """Without solutions."""
-        return Group((), 0, tuple(map(Totals, self._functions)))
+        """Create a group without solutions."""
+        return Group((), 0, tuple(map(Totals, self._functions_by_variable)))
 
     def results(self, group: Group) -> tuple[Term | None, ...]:
-        """The query's own columns.  Raises Unknown."""
+        """Return the values of the query's aggregate columns for a group. Raises NeedsEvaluation."""
         if group.size is None:
             raise Unknown
         return tuple(
             [
-                Literal(group.size) if place < 0 else group.totals[place].result(one.function, group.size)
-                for one, place in zip(self.aggregates, self._places, strict=True)
+                Literal(group.size)
+                if index < 0
+                else group.totals[index].result(aggregate.function, group.size)
+                for aggregate, index in zip(self.aggregates, self._places, strict=True)
             ]
         )
