@@ -1,4 +1,4 @@
-"""A row leads to the cases that it would lead to if each were looked at."""
+"""The instance index finds the same template instances for a row as checking each instance does."""
 
 from __future__ import annotations
 
@@ -14,28 +14,28 @@ from triplewire.spu.analysis.analysis import Condition
 from triplewire.spu.cases import Case, Cases
 from triplewire.spu.numbers import OPERATORS, XSD, holds
 
-PLACES = {"v": 0, "room": 1, "w": 2, "kind": 3}
+COLUMN_INDEXES = {"v": 0, "room": 1, "w": 2, "kind": 3}
 V, W = Variable("v"), Variable("w")
 ROOMS = [NamedNode("urn:hall"), NamedNode("urn:kitchen"), Literal(1), BlankNode("b")]
 
 
 def typed(text, kind):
-    """A literal of XML Schema."""
+    """Return a literal with an XML Schema datatype."""
     return Literal(text, datatype=NamedNode(XSD + kind))
 
 
-# Oxigraph can tell what it is, and `number` can not.
-LONG = "1" + "0" * 19 + ".5"
-# Near each other, or equal in one type and not in another; and what is no number, or too long to be told at once.
-NEAR = [
+# Oxigraph can interpret this decimal, but `parse_number` cannot.
+OVERLONG_DECIMAL = "1" + "0" * 19 + ".5"
+# Numbers that are close, or equal in one datatype but not in another, and literals that are invalid or too long.
+CLOSE_NUMBERS = [
     *(typed(text, "integer") for text in ("0", "-0", "1", "-1", "2", "10", "9007199254740993", "1" * 25)),
     *(typed(text, "decimal") for text in ("0.1", "1.0", "-1.5", "2.", "9007199254740992.5", "0." + "1" * 25)),
-    *(typed(text, "decimal") for text in (LONG, "1." + "0" * 20, "-" + LONG)),
+    *(typed(text, "decimal") for text in (OVERLONG_DECIMAL, "1." + "0" * 20, "-" + OVERLONG_DECIMAL)),
     *(typed(text, "double") for text in ("0", "1E-1", "1e0", "1.0000001", "9007199254740992", "1e300")),
     *(typed(text, "double") for text in ("INF", "-INF", "NaN", "-0.0", "-1.5", "0.99999999")),
     *(typed(text, "float") for text in ("0.1", "1", "16777217", "-1.5", "INF")),
 ]
-ODD = [
+NON_NUMBERS = [
     None,
     NamedNode("urn:1"),
     BlankNode("b"),
@@ -44,7 +44,7 @@ ODD = [
     typed("x", "integer"),
 ]
 numbers = st.one_of(
-    st.sampled_from(NEAR),
+    st.sampled_from(CLOSE_NUMBERS),
     st.integers(-4, 4).map(lambda value: typed(str(value), "integer")),
     st.decimals(-4, 4, places=1).map(lambda value: typed(str(value), "decimal")),
     st.floats(-4, 4).map(lambda value: typed(repr(value), "double")),
@@ -57,20 +57,21 @@ cases = st.builds(
     st.sampled_from([("v",), ("value",)]),
     st.one_of(st.just(()), *(st.tuples(*[conditions] * count) for count in (1, 1, 2, 3))),
 )
-values = st.one_of(numbers, numbers, numbers, st.sampled_from(ODD))
+values = st.one_of(numbers, numbers, numbers, st.sampled_from(NON_NUMBERS))
 rows = st.tuples(values, st.sampled_from([*ROOMS, ROOMS[0], None]), values, st.none())
 
 
-def belongs(row, case):
-    """The definition, one by one."""
-    return row[PLACES["room"]] == case.constants[0] and all(
-        holds(row[PLACES[one.variable.value]], one.operator, one.number) for one in case.conditions
+def row_belongs_to(row, instance):
+    """Check by the definition, without an index, whether a row belongs to an instance."""
+    return row[COLUMN_INDEXES["room"]] == instance.constants[0] and all(
+        holds(row[COLUMN_INDEXES[item.variable.value]], item.operator, item.number)
+        for item in instance.conditions
     )
 
 
-def found(there, row, places=None):
-    """The cases of a row; each at most once."""
-    counted = Counter(there.of(row, PLACES if places is None else places))
+def matching_instances(index, row, places=None):
+    """Return the instances that the index finds for a row, and check that it finds each only once."""
+    counted = Counter(index.of(row, COLUMN_INDEXES if places is None else places))
     assert set(counted.values()) <= {1}
     return set(counted)
 
@@ -81,110 +82,110 @@ def found(there, row, places=None):
     st.data(),
     st.lists(rows, min_size=1, max_size=12),
 )
-def test_a_row_leads_to_its_cases_and_no_others(wanted, data, asked):
-    """Whatever came and went before; in the end nothing is left."""
-    there, expected = Cases(["room"]), set()
-    for case in [*wanted, *data.draw(st.lists(st.sampled_from(wanted), max_size=20))]:
-        if case in expected:
-            there.remove(case)
-            expected.discard(case)
+def test_index_finds_exactly_the_matching_instances_after_additions_and_removals(instances, data, test_rows):
+    index, expected = Cases(["room"]), set()
+    for instance in [*instances, *data.draw(st.lists(st.sampled_from(instances), max_size=20))]:
+        if instance in expected:
+            index.remove(instance)
+            expected.discard(instance)
         else:
-            there.add(case)
-            expected.add(case)
-    for row in asked:
-        assert found(there, row) == {case for case in expected if belongs(row, case)}
-    for case in data.draw(st.permutations(sorted(expected, key=str))):
-        there.remove(case)
-    assert not any(found(there, row) for row in asked)
-    assert not there._by_constants
+            index.add(instance)
+            expected.add(instance)
+    for row in test_rows:
+        assert matching_instances(index, row) == {
+            instance for instance in expected if row_belongs_to(row, instance)
+        }
+    for instance in data.draw(st.permutations(sorted(expected, key=str))):
+        index.remove(instance)
+    assert not any(matching_instances(index, row) for row in test_rows)
+    assert not index._by_constants
 
 
 @settings(max_examples=examples(300), deadline=None, suppress_health_check=list(HealthCheck))
 @given(st.sampled_from(list(OPERATORS)), st.lists(numbers, min_size=1, max_size=40, unique=True), values)
-def test_many_thresholds_of_one_comparison(operator, thresholds, value):
-    """As they are most often: the rows of one column, compared in one way."""
-    there = Cases(["room"])
-    wanted = [Case((ROOMS[0],), (V,), ("v",), (Condition(V, operator, one),)) for one in thresholds]
-    for case in wanted:
-        there.add(case)
+def test_many_thresholds_on_one_column_match_exactly(operator, thresholds, value):
+    index = Cases(["room"])
+    instances = [Case((ROOMS[0],), (V,), ("v",), (Condition(V, operator, item),)) for item in thresholds]
+    for instance in instances:
+        index.add(instance)
     row = (value, ROOMS[0], None, None)
-    assert found(there, row) == {case for case in wanted if holds(value, operator, case.conditions[0].number)}
-    for case in wanted[::2]:
-        there.remove(case)
-    rest = {case for case in wanted[1::2] if holds(value, operator, case.conditions[0].number)}
-    assert found(there, row) == rest
+    assert matching_instances(index, row) == {
+        instance for instance in instances if holds(value, operator, instance.conditions[0].number)
+    }
+    for instance in instances[::2]:
+        index.remove(instance)
+    rest = {instance for instance in instances[1::2] if holds(value, operator, instance.conditions[0].number)}
+    assert matching_instances(index, row) == rest
 
 
 @pytest.mark.parametrize("operator", OPERATORS)
 @pytest.mark.parametrize(
     "value", ["3", "3.0", "3e0", "-3", "0.1", "1e-1", "9007199254740993", "9007199254740992e0"]
 )
-def test_it_is_what_oxigraph_says(operator, value):
-    """Of a table of thresholds, as they are written in a query."""
+def test_threshold_matches_agree_with_oxigraph(operator, value):
     texts = ["-3", "-2.5", "0", "0.1", "1e-1", "2", "3", "3.0", "3e0", "3.1", "31e-1", "9007199254740992.0"]
     texts += ["9007199254740993", "9007199254740993e0", "1e20"]
-    there, written, empty = Cases([]), {}, Store()
+    index, written, empty = Cases([]), {}, Store()
     for text in texts:
         number = next(iter(empty.query(f"SELECT ({text} AS ?n) {{}}")))["n"]
-        case = Case((), (V,), (text,), (Condition(V, operator, number),))
-        there.add(case)
-        written[case] = text
+        instance = Case((), (V,), (text,), (Condition(V, operator, number),))
+        index.add(instance)
+        written[instance] = text
     (row,) = empty.query(f"SELECT ({value} AS ?n) {{}}")
     said = {text for text in texts if empty.query(f"ASK {{ FILTER({value} {operator} {text}) }}")}
-    assert {written[case] for case in found(there, (row["n"], None, None, None))} == said
+    assert {written[instance] for instance in matching_instances(index, (row["n"], None, None, None))} == said
 
 
 @pytest.mark.parametrize("operator", OPERATORS)
-def test_every_number_against_every_other(operator):
-    """Each kind, where rounding decides, and where it seems to."""
-    there = Cases([])
-    wanted = [Case((), (V,), ("v",), (Condition(V, operator, one),)) for one in NEAR]
-    for case in wanted:
-        there.add(case)
-    for value in [*NEAR, *ODD]:
-        expected = {case for case in wanted if holds(value, operator, case.conditions[0].number)}
-        assert found(there, (value, None, None, None)) == expected, value
+def test_index_is_exact_for_every_pair_of_close_numbers(operator):
+    index = Cases([])
+    instances = [Case((), (V,), ("v",), (Condition(V, operator, item),)) for item in CLOSE_NUMBERS]
+    for instance in instances:
+        index.add(instance)
+    for value in [*CLOSE_NUMBERS, *NON_NUMBERS]:
+        expected = {
+            instance for instance in instances if holds(value, operator, instance.conditions[0].number)
+        }
+        assert matching_instances(index, (value, None, None, None)) == expected, value
 
 
-def test_what_is_too_long_to_be_sorted_is_found_all_the_same():
-    """And alone, when all others have gone."""
-    there = Cases([])
+def test_threshold_too_long_to_sort_is_still_matched():
+    index = Cases([])
     first, second = (
-        Case((), (V,), (name,), (Condition(V, ">", typed(LONG, "decimal")),)) for name in ("v", "value")
+        Case((), (V,), (name,), (Condition(V, ">", typed(OVERLONG_DECIMAL, "decimal")),))
+        for name in ("v", "value")
     )
     row = (typed("1e300", "double"), None, None, None)
-    there.add(first)
-    there.add(second)
-    assert found(there, row) == {first, second}
-    there.remove(first)
-    assert found(there, row) == {second}
-    there.remove(second)
-    assert not found(there, row)
+    index.add(first)
+    index.add(second)
+    assert matching_instances(index, row) == {first, second}
+    index.remove(first)
+    assert matching_instances(index, row) == {second}
+    index.remove(second)
+    assert not matching_instances(index, row)
 
 
-def test_without_constants_all_have_the_same():
-    """What differs in numbers only."""
-    there = Cases([])
+def test_instances_without_parameters_differ_by_their_conditions():
+    index = Cases([])
     plain, high = (
         Case((), (V,), ("v",)),
         Case((), (V,), ("v",), (Condition(V, ">", typed("30", "integer")),)),
     )
-    there.add(plain)
-    there.add(high)
-    assert found(there, (typed("31", "integer"), None, None, None)) == {plain, high}
-    assert found(there, (typed("30", "integer"), None, None, None)) == {plain}
-    there.remove(plain)
-    assert found(there, (typed("31", "integer"), None, None, None)) == {high}
+    index.add(plain)
+    index.add(high)
+    assert matching_instances(index, (typed("31", "integer"), None, None, None)) == {plain, high}
+    assert matching_instances(index, (typed("30", "integer"), None, None, None)) == {plain}
+    index.remove(plain)
+    assert matching_instances(index, (typed("31", "integer"), None, None, None)) == {high}
 
 
-def test_constants_are_read_in_the_order_of_the_lifted_columns():
-    """Wherever the columns are in a row, which can differ from one answer to the next."""
-    there = Cases(["room", "kind"])
-    case = Case((ROOMS[0], Literal("k")), (V,), ("v",))
-    there.add(case)
-    assert found(there, (None, ROOMS[0], None, Literal("k"))) == {case}
-    assert not found(there, (None, Literal("k"), None, ROOMS[0]))
-    assert found(there, (Literal("k"), ROOMS[0]), {"kind": 0, "room": 1}) == {case}
+def test_parameter_values_are_read_by_column_name():
+    index = Cases(["room", "kind"])
+    instance = Case((ROOMS[0], Literal("k")), (V,), ("v",))
+    index.add(instance)
+    assert matching_instances(index, (None, ROOMS[0], None, Literal("k"))) == {instance}
+    assert not matching_instances(index, (None, Literal("k"), None, ROOMS[0]))
+    assert matching_instances(index, (Literal("k"), ROOMS[0]), {"kind": 0, "room": 1}) == {instance}
 
 
 @pytest.mark.parametrize(
@@ -197,17 +198,18 @@ def test_constants_are_read_in_the_order_of_the_lifted_columns():
         ("NaN", "double", 0),
     ],
 )
-def test_few_of_many_thresholds_are_compared_one_by_one(monkeypatch, value, kind, expected):
-    """Those that rounding could decide; the others are found by where they stand."""
+def test_only_thresholds_within_rounding_distance_are_compared_individually(
+    monkeypatch, value, kind, expected
+):
     compared = []
 
-    def counted(*asked):
-        compared.append(asked)
-        return holds(*asked)
+    def counted(*test_rows):
+        compared.append(test_rows)
+        return holds(*test_rows)
 
     monkeypatch.setattr("triplewire.spu.cases.holds", counted)
-    there = Cases([])
+    index = Cases([])
     for number in range(2000):
-        there.add(Case((), (V,), ("v",), (Condition(V, ">", typed(str(number), "integer")),)))
-    assert len(found(there, (typed(value, kind), None, None, None))) == expected
+        index.add(Case((), (V,), ("v",), (Condition(V, ">", typed(str(number), "integer")),)))
+    assert len(matching_instances(index, (typed(value, kind), None, None, None))) == expected
     assert len(compared) <= 1

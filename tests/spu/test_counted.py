@@ -1,4 +1,4 @@
-"""COUNT by counting: what the whole query says."""
+"""Incrementally maintained COUNT gives the same results as full evaluation."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ SHAPES = [
 ]
 people = st.sampled_from(
     ["<http://example.org/a>", "<http://example.org/b>"]
-)  # in full, so that they are lifted
+)  # full IRIs, so that they become parameters
 cases = st.builds(lambda shape, who: PROLOGUE + shape.format(who=who), st.sampled_from(SHAPES), people)
 triples = st.one_of(
     st.builds(":m{} :to {}".format, st.integers(0, 4), people),
@@ -54,14 +54,12 @@ changes = st.one_of(
 
 @settings(max_examples=examples(250), deadline=None, suppress_health_check=list(HealthCheck))
 @given(blocks, st.lists(cases, min_size=1, max_size=6), st.lists(changes, min_size=1, max_size=8))
-def test_the_counts_add_up(data, texts, updates):
-    """Also of nothing, and of groups that come and go."""
+def test_count_notifications_add_up_as_groups_appear_and_disappear(data, texts, updates):
     adds_up(ANALYSE, data, texts, updates)
 
 
 @pytest.mark.parametrize("shape", SHAPES)
-def test_they_are_served_so(shape):
-    """Each of the above."""
+def test_plain_count_queries_use_the_counting_strategy(shape):
     choice = chosen(ANALYSE(Query(PROLOGUE + shape.format(who="<urn:a>"))), ANALYSE, 1000)
     assert isinstance(choice.unit, GroupedSpu)
     assert choice.unit.is_counted
@@ -77,7 +75,6 @@ def test_they_are_served_so(shape):
         "SELECT (COUNT(*) AS ?n) (SUM(?w) AS ?s) { ?m :to ?w }",
     ],
 )
-def test_what_is_more_than_that_is_not(text):
-    """It is evaluated, whole or by group."""
+def test_count_with_distinct_having_limit_or_expressions_is_not_counted(text):
     choice = chosen(ANALYSE(Query(PROLOGUE + text)), ANALYSE, 1000)
     assert choice is None or not isinstance(choice.unit, GroupedSpu) or not choice.unit.is_counted

@@ -1,10 +1,9 @@
-"""The law: the first results, and all changes since, are a fresh answer; after every update, whatever it was."""
+"""The central invariant: after every update, the initial results plus all notifications equal a new evaluation."""
 
 from __future__ import annotations
 
 from collections import Counter
 from functools import partial
-from typing import TYPE_CHECKING
 
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
@@ -17,11 +16,9 @@ from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.subscriptions import Subscriptions
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import GraphEdit, GraphWrite, Notification, Query, Subscribe, Update
+from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.spu.analysis.analysis import analyse
 from triplewire.spu.units.construct import StableConstruct
-
-if TYPE_CHECKING:
-    from triplewire.broker.store.embedded import EmbeddedStore
 
 LIMITS, SPARQL = LimitsConfig(), SparqlConfig()
 WRITES = st.builds(
@@ -40,8 +37,8 @@ RELAXED = settings(
 )
 
 
-class Held:
-    """A subscription as its client sees it: the bag that the notifications add up to."""
+class ClientView:
+    """A subscription as its client sees it: the bag of rows that its notifications add up to."""
 
     def __init__(self, core: Core, query: Query, subscriber: int) -> None:
         self.query = query
@@ -51,24 +48,24 @@ class Held:
         assert not first.delta.removed
         self.spuid, self.sequence, self.bag = first.spuid, first.sequence, Counter(first.delta.added)
 
-    def hear(self, told: Notification) -> None:
-        assert told.sequence == self.sequence + 1, "sequences have no gaps"
-        assert told.delta, "a notification tells of a change"
-        assert not told.delta.added & told.delta.removed, "no row both comes and goes"
-        assert not told.delta.removed - self.bag, "only what was there can go"
-        self.sequence = told.sequence
-        self.bag = told.delta.apply(self.bag)
+    def hear(self, notification: Notification) -> None:
+        assert notification.sequence == self.sequence + 1, "sequences have no gaps"
+        assert notification.delta, "a notification is never empty"
+        assert not notification.delta.added & notification.delta.removed, "no row is both added and removed"
+        assert not notification.delta.removed - self.bag, "only existing rows are removed"
+        self.sequence = notification.sequence
+        self.bag = notification.delta.apply(self.bag)
 
 
 ANALYSE = partial(analyse, base_iri=SPARQL.base_iri, prefixes=SPARQL.prefixes)
 
 
-def fresh(store: EmbeddedStore, query: Query) -> Counter:
+def evaluate_afresh(store: EmbeddedStore, query: Query) -> Counter:
     construct = StableConstruct.of(query)
     return (store.evaluate(query) if construct is None else construct.evaluate(store)).bag()
 
 
-def started(data: list[str]) -> tuple[EmbeddedStore, Core]:
+def start_core(data: list[str]) -> tuple[EmbeddedStore, Core]:
     store = embedded(limits=LIMITS)
     core = Core(store, Subscriptions(LIMITS, analyse=ANALYSE))
     for block in data:
@@ -78,39 +75,38 @@ def started(data: list[str]) -> tuple[EmbeddedStore, Core]:
 
 @RELAXED
 @given(st.lists(data_blocks(), max_size=5), st.lists(queries, min_size=1, max_size=4), CHANGES)
-def test_first_results_and_changes_add_up_to_a_fresh_answer(data, texts, changes):
-    """For SELECT, ASK, CONSTRUCT and DESCRIBE, duplicates, unbound variables and blank nodes included."""
-    store, core = started(data)
-    held: dict[str, Held] = {}
+def test_initial_results_plus_notifications_equal_a_new_evaluation(data, texts, changes):
+    """This covers SELECT, ASK, CONSTRUCT and DESCRIBE, with duplicates, unbound variables and blank nodes."""
+    store, core = start_core(data)
+    views: dict[str, ClientView] = {}
     for number, text in enumerate(texts):
         try:
-            one = Held(core, Query(text), number)
+            view = ClientView(core, Query(text), number)
         except BrokerError:
             continue  # a random text that Oxigraph refuses
-        held[one.spuid] = one
+        views[view.spuid] = view
     for change in changes:
         try:
             outcome = core.handle(change)
         except BrokerError:
-            pass  # refused or failed: nothing has changed, nobody is told, and the comparison below holds it to that
+            pass  # nothing may have changed, which the comparison below verifies
         else:
             assert len({message.spuid for _, message in outcome.messages}) == len(outcome.messages)
-            for subscriber, told in outcome.messages:
-                assert isinstance(told, Notification)
-                assert held[told.spuid].subscriber == subscriber
-                held[told.spuid].hear(told)
-        for one in held.values():
-            assert one.bag == fresh(store, one.query), one.query.sparql
+            for subscriber, notification in outcome.messages:
+                assert isinstance(notification, Notification)
+                assert views[notification.spuid].subscriber == subscriber
+                views[notification.spuid].hear(notification)
+        for view in views.values():
+            assert view.bag == evaluate_afresh(store, view.query), view.query.sparql
 
 
 @RELAXED
 @given(st.lists(data_blocks(), min_size=1, max_size=5), queries, CHANGES)
-def test_a_late_subscriber_and_an_early_one_agree(data, text, changes):
-    """Whoever comes later shares the unit, and starts from the answer of that time."""
-    _, core = started(data)
+def test_late_and_early_subscribers_have_the_same_results(data, text, changes):
+    _, core = start_core(data)
     query = Query(text)
     try:
-        early = Held(core, query, 1)
+        early = ClientView(core, query, 1)
     except BrokerError:
         return
     for number, change in enumerate(changes):
@@ -118,7 +114,7 @@ def test_a_late_subscriber_and_an_early_one_agree(data, text, changes):
             messages = core.handle(change).messages
         except BrokerError:
             messages = ()
-        for _, told in messages:
-            if told.spuid == early.spuid:
-                early.hear(told)
-        assert Held(core, query, 10 + number).bag == early.bag
+        for _, notification in messages:
+            if notification.spuid == early.spuid:
+                early.hear(notification)
+        assert ClientView(core, query, 10 + number).bag == early.bag

@@ -1,4 +1,4 @@
-"""What is said of how queries are followed."""
+"""The descriptions of how queries are evaluated, as `/explain` shows them."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from triplewire.spu.explanation import explain
 from triplewire.spu.units.choice import chosen
 from triplewire.spu.units.naive import NaiveSpu
 
-TABLE = Path(__file__).with_name("explanations.txt")
+EXPECTED_EXPLANATIONS = Path(__file__).with_name("explanations.txt")
 PROFILES = ("chat", "explorer", "irrigation", "notifications", "qudt.org", "sepatest", "wikidata.federation")
 
 
-def explained(text):
+def describe(text):
     return explain(analyse(Query(PROLOGUE + text)), analyse)
 
 
@@ -30,38 +30,52 @@ def explained(text):
         ("SELECT * { ?s :p ?o }", "one pattern, no query needed"),
         ("SELECT * { ?s :p ?o ; :q ?x }", "joined from the change outwards, no query needed"),
         ("ASK { ?s :p ?o ; :q ?x }", "joined from the change outwards, no query needed"),
-        ("SELECT * { ?s :p ?o OPTIONAL { ?s :q ?x } }", "keyed on ?o ?s; keyed on ?s"),
+        (
+            "SELECT * { ?s :p ?o OPTIONAL { ?s :q ?x } }",
+            "evaluated per changed ?o ?s; evaluated per changed ?s",
+        ),
         (
             "SELECT ?s (AVG(?o) AS ?a) { ?s :p ?o } GROUP BY ?s",
-            "by group, ?s, of solutions that are one pattern",
+            "aggregates per ?s are updated from the changed solutions: one pattern",
         ),
-        ("SELECT (SUM(?o) AS ?a) { ?s :p ?o }", "added up, of solutions that are one pattern"),
+        (
+            "SELECT (SUM(?o) AS ?a) { ?s :p ?o }",
+            "aggregates are updated from the changed solutions: one pattern",
+        ),
         (
             "SELECT * { ?s :p ?o { SELECT ?s (MAX(?x) AS ?m) { ?s :q ?x } GROUP BY ?s } }",
-            "kept by ?s, and evaluated for those that are looked up",
+            "rows are stored by ?s",
         ),
         (
             "SELECT ?s { ?s :p ?t FILTER(?t < NOW()) }",
             "one pattern, no query needed; changes with time when NOW() is ?t",
         ),
-        ("SELECT ?s { ?s :p ?t FILTER(?t < NOW() || ?s = :a) }", "keyed on ?s ?t; changes with time"),
-        ("CONSTRUCT { ?s :r ?o } { ?s :p ?o }", "the template filled with solutions that are one pattern"),
+        (
+            "SELECT ?s { ?s :p ?t FILTER(?t < NOW() || ?s = :a) }",
+            "evaluated per changed ?s ?t; changes with time",
+        ),
+        ("CONSTRUCT { ?s :r ?o } { ?s :p ?o }", "the CONSTRUCT template is filled"),
         ("SELECT * { ?s :p ?o } LIMIT 3", "full: LIMIT or OFFSET"),
-        ("SELECT * { { ?s :p ?o } UNION { ?x :q ?y } }", "full: full by any quad with predicate"),
-        ("SELECT * { ?s :p <urn:x> }", "one pattern, no query needed; shared by all that differ in <urn:x>"),
+        (
+            "SELECT * { { ?s :p ?o } UNION { ?x :q ?y } }",
+            "full: all rows are evaluated after a change of any quad with predicate",
+        ),
+        (
+            "SELECT * { ?s :p <urn:x> }",
+            "one pattern, no query needed; shared by queries that differ only in <urn:x>",
+        ),
         (
             "SELECT * { ?s :p ?o FILTER(?o > 3) }",
-            "one pattern, no query needed; shared by all that differ in ?o > ",
+            "one pattern, no query needed; shared by queries that differ only in ?o > ",
         ),
         ("SELECT nonsense", "full: not understood"),
     ],
 )
-def test_one_line_of_words(text, words):
-    """The unit, and why."""
-    assert explained(text).startswith(words)
+def test_description_names_the_evaluation_method_or_the_reason_for_full_evaluation(text, words):
+    assert describe(text).startswith(words)
 
 
-def explanations(folder):
+def explain_profiles(folder):
     for name in PROFILES:
         profile = Profile.load(folder / f"{name}.jsap")
         for query_id, entry in profile.queries.items():
@@ -70,9 +84,8 @@ def explanations(folder):
 
 
 @pytest.mark.needs_data("jsap")
-def test_the_explanations_of_the_applications_queries():
-    """All of them, as they stand in the table beside this file."""
-    assert TABLE.read_text(encoding="utf-8").splitlines() == list(explanations(JSAP_DATA))
+def test_explanations_of_sepa_application_queries_match_the_recorded_file():
+    assert EXPECTED_EXPLANATIONS.read_text(encoding="utf-8").splitlines() == list(explain_profiles(JSAP_DATA))
 
 
 @pytest.mark.parametrize(
@@ -87,8 +100,7 @@ def test_the_explanations_of_the_applications_queries():
         ("SELECT * { ?s :p ?o } LIMIT 1", "whole"),
     ],
 )
-def test_one_word_for_figures(text, word):
-    """One of METHODS for each way there is."""
+def test_each_kind_of_query_has_its_strategy_label(text, word):
     analysis = analyse(Query(PROLOGUE + text))
     choice = chosen(analysis, analyse, 1000)
     unit = choice.unit if choice is not None else NaiveSpu(analysis.query)

@@ -1,4 +1,4 @@
-"""Stored times by the moments at which comparisons with NOW() turn."""
+"""The deadlines at which comparisons of stored timestamps with NOW() flip, and the queue that orders them."""
 
 from __future__ import annotations
 
@@ -32,15 +32,14 @@ def time(text, kind="dateTime"):
     ],
 )
 @pytest.mark.parametrize("operator", ["<", "<=", ">", ">=", "=", "!="])
-def test_between_two_moments_no_comparison_turns(text, operator):
-    """As the store compares: right before each moment all is as it was at the one before."""
-    moments = sorted({START - 10 * SECOND, *turns(time(text), [0]), START + 10 * SECOND})
+def test_oxigraph_comparison_never_flips_between_two_deadlines(text, operator):
+    deadlines = sorted({START - 10 * SECOND, *turns(time(text), [0]), START + 10 * SECOND})
 
-    def compared(moment):
-        query = f'SELECT ("{text}"^^<{XSD}dateTime> {operator} {written(moment)} AS ?found) {{}}'
+    def compared(deadline):
+        query = f'SELECT ("{text}"^^<{XSD}dateTime> {operator} {written(deadline)} AS ?found) {{}}'
         return next(iter(Store().query(query)))[0]
 
-    for first, last in itertools.pairwise(moments):
+    for first, last in itertools.pairwise(deadlines):
         assert compared(first) == compared((first + last) // 2) == compared(last - 1)
 
 
@@ -55,8 +54,7 @@ def test_between_two_moments_no_comparison_turns(text, operator):
         time("2027-13-01", "date"),
     ],
 )
-def test_what_is_no_time_has_no_moment(term):
-    """And is no error."""
+def test_term_that_is_not_a_timestamp_has_no_deadline(term):
     assert not list(turns(term, [0]))
     assert exactly(term) is None
 
@@ -75,52 +73,48 @@ def test_what_is_no_time_has_no_moment(term):
         "2027-01-15T08:00:00+14:30",
     ],
 )
-def test_what_is_known_exactly_is_what_the_store_says(text):
-    """Or else it is asked."""
-    found = exactly(time(text))
-    if found is None:
+def test_exactly_parsed_timestamp_agrees_with_oxigraph(text):
+    timestamp_ns = exactly(time(text))
+    if timestamp_ns is None:
         return
     (same,) = next(
-        iter(Store().query(f'SELECT ("{text}"^^<{XSD}dateTime> = {written(found)} AS ?same) {{}}'))
+        iter(Store().query(f'SELECT ("{text}"^^<{XSD}dateTime> = {written(timestamp_ns)} AS ?same) {{}}'))
     )
     assert same == Literal(True)
 
 
-def test_most_times_are_known_exactly():
-    """Those that sensors write."""
+def test_typical_sensor_timestamps_are_parsed_exactly():
     known = ["2027-01-15T08:00:00Z", "2027-01-15T08:00:00.25+00:00", "2027-01-15T10:00:00.123456+02:00"]
     assert [exactly(time(text)) for text in known] == [START, START + SECOND // 4, START + 123456000]
     assert exactly(time("2027-01-15T08:00:00")) is None
 
 
-def test_they_come_in_order_whatever_goes_meanwhile():
-    """Each is taken once, by the next of its moments, as a plain list would have it."""
-    rng, moments, plain, now = Random(1), Moments([0]), {}, START
+def test_queue_pops_deadlines_in_order_despite_random_removals():
+    rng, deadlines, model, now = Random(1), Moments([0]), {}, START
     for _ in range(3000):
         term = time(written(START + rng.randrange(600) * SECOND // 4)[1:31])
         if rng.random() < 0.6:
-            moments.add(term, now)
-            plain[term] = [moment for moment in turns(term, [0]) if moment > now]
+            deadlines.add(term, now)
+            model[term] = [deadline for deadline in turns(term, [0]) if deadline > now]
         else:
-            moments.remove(term, now)
-            plain.pop(term, None)
-        plain = {term: left for term, left in plain.items() if left}
-        assert moments.next == min((left[0] for left in plain.values()), default=None)
+            deadlines.remove(term, now)
+            model.pop(term, None)
+        model = {term: left for term, left in model.items() if left}
+        assert deadlines.next == min((left[0] for left in model.values()), default=None)
         if rng.random() < 0.05:
             now += rng.randrange(4 * SECOND)
-            due = {term for term, left in plain.items() if left[0] <= now}
-            assert set(moments.take(now)) == due
+            due = {term for term, left in model.items() if left[0] <= now}
+            assert set(deadlines.take(now)) == due
             for term in due:
-                moments.add(term, now)
-                plain[term] = [moment for moment in plain[term] if moment > now]
+                deadlines.add(term, now)
+                model[term] = [deadline for deadline in model[term] if deadline > now]
 
 
-def test_what_is_replaced_again_and_again_leaves_nothing():
-    """However long it takes until its moment."""
-    moments = Moments([10**6 * SECOND])
+def test_constantly_replaced_timestamp_does_not_grow_the_queue():
+    deadlines = Moments([10**6 * SECOND])
     for second in range(20_000):
         if second:
-            moments.remove(time(written(START + (second - 1) * SECOND)[1:31]), START)
-        moments.add(time(written(START + second * SECOND)[1:31]), START)
-    assert len(moments._seconds) == 1
-    assert len(moments._order) < 2000
+            deadlines.remove(time(written(START + (second - 1) * SECOND)[1:31]), START)
+        deadlines.add(time(written(START + second * SECOND)[1:31]), START)
+    assert len(deadlines._seconds) == 1
+    assert len(deadlines._order) < 2000

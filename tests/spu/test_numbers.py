@@ -1,4 +1,4 @@
-"""Comparisons with numbers: what Oxigraph says of the same."""
+"""Numeric comparisons give the same result as Oxigraph."""
 
 from __future__ import annotations
 
@@ -32,26 +32,26 @@ written = st.one_of(
 )
 
 
-def stored(term):
-    """As the store holds it."""
+def canonicalize(term):
+    """Return a term in the store's canonical form."""
     store = Store()
     node = NamedNode("urn:x")
     store.add(Quad(node, node, term))
     return next(iter(store)).object
 
 
-def judged(term, operator, text):
-    """What Oxigraph says of a stored term and a number as it is written."""
+def compare_in_store(term, operator, text):
+    """Let Oxigraph compare a stored term with a number in query syntax."""
     store = Store()
     node = NamedNode("urn:x")
     store.add(Quad(node, node, term))
     return bool(store.query(f"ASK {{ ?s ?p ?o FILTER(?o {operator} {text}) }}"))
 
 
-def held(text):
-    """A number of a query as the store holds it; None where it is out of range, and a query with it not understood."""
+def parse_query_number(text):
+    """Return the canonical term for a number in query syntax, or None if it is out of range."""
     (row,) = Store().query(f"SELECT ({text} AS ?n) {{}}")
-    return None if row["n"] is None else stored(row["n"])
+    return None if row["n"] is None else canonicalize(row["n"])
 
 
 @settings(max_examples=examples(1500), deadline=None)
@@ -60,24 +60,22 @@ def held(text):
 @example(Literal("0.1", datatype=NamedNode(XSD + "float")), "=", "0.1")
 @example(Literal("9007199254740992", datatype=NamedNode(XSD + "double")), "<", "9007199254740993")
 @example(Literal("99999999999999999999", datatype=NamedNode(XSD + "integer")), "=", "99999999999999999999")
-def test_it_is_what_oxigraph_says(term, operator, text):
-    """For all kinds of numbers, near and far, and for what is none."""
-    assume(held(text) is not None)
-    expected = judged(term, operator, text)
-    assert holds(stored(term), operator, held(text)) == expected
-    assert asked(stored(term), operator, held(text)) == expected
+def test_comparison_agrees_with_oxigraph_for_all_numeric_types(term, operator, text):
+    assume(parse_query_number(text) is not None)
+    expected = compare_in_store(term, operator, text)
+    assert holds(canonicalize(term), operator, parse_query_number(text)) == expected
+    assert asked(canonicalize(term), operator, parse_query_number(text)) == expected
 
 
 @pytest.mark.parametrize(
     "term", [NamedNode("urn:1"), BlankNode("b"), None, Literal("1"), Literal("1", language="en")]
 )
-def test_what_is_no_number_is_in_no_relation_to_one(term):
-    """An IRI, a blank node, nothing, and texts."""
+def test_comparison_with_a_non_number_is_false(term):
     assert number(term) is None
-    assert not any(holds(term, operator, held("1")) for operator in OPERATORS)
+    assert not any(holds(term, operator, parse_query_number("1")) for operator in OPERATORS)
 
 
-def test_infinity_is_a_number_and_nan_is_none():
-    """So that what is sorted stays sorted."""
+def test_infinity_is_a_number_and_nan_is_not():
+    """NaN would break the order of the sorted thresholds."""
     assert number(Literal("INF", datatype=NamedNode(XSD + "double"))).near == math.inf
     assert number(Literal("NaN", datatype=NamedNode(XSD + "double"))) is None

@@ -1,4 +1,4 @@
-"""The law, with time: the first results, and all changes since, are a fresh answer at every moment, whatever was written."""
+"""As time passes and updates arrive, the initial results plus all notifications always equal a new evaluation."""
 
 from __future__ import annotations
 
@@ -10,22 +10,21 @@ from support.examples import examples
 from support.timed_queries import asked, written
 
 
-def moved(rng: Random, clocked: Clocked) -> int:
-    """A later moment: the next that the core waits for, one right before it, or any."""
-    first = clocked.core.next_tick
+def pick_later_time(rng: Random, clocked: Clocked) -> int:
+    """Return a later time: the core's next deadline, the instant before it, or a random time."""
+    deadline = clocked.core.next_tick
     match rng.randrange(5):
-        case 0 | 1 if first is not None and first < clocked.now + 3600 * SECOND:
-            return max(first, clocked.now)
-        case 2 if first is not None and first < clocked.now + 3600 * SECOND:
-            return max(first - 1, clocked.now)
+        case 0 | 1 if deadline is not None and deadline < clocked.now + 3600 * SECOND:
+            return max(deadline, clocked.now)
+        case 2 if deadline is not None and deadline < clocked.now + 3600 * SECOND:
+            return max(deadline - 1, clocked.now)
         case 3:
             return clocked.now + rng.randrange(3600 * SECOND)
     return clocked.now + rng.randrange(100 * SECOND)
 
 
 @pytest.mark.parametrize("seed", range(examples(125)))
-def test_first_results_and_changes_add_up_to_a_fresh_answer_at_every_moment(seed):
-    """Whether it was an update or time alone that changed it; some subscribe late.  At least 1,000 moments in all."""
+def test_notifications_add_up_to_a_new_evaluation_at_every_point_in_time(seed):
     rng, clocked = Random(seed), Clocked()
     for _ in range(12):
         clocked.update(written(rng, clocked.now))
@@ -33,8 +32,8 @@ def test_first_results_and_changes_add_up_to_a_fresh_answer_at_every_moment(seed
         if len(clocked.held) < 8:
             clocked.subscribe(asked(rng))
         for _ in range(rng.randrange(3)):
-            clocked.now += rng.randrange(SECOND)  # the core is woken a little late
+            clocked.now += rng.randrange(SECOND)  # the tick comes a little late
             clocked.update(written(rng, clocked.now))
-        clocked.pass_to(moved(rng, clocked))
-        for held in clocked.held.values():
-            assert held.bag == clocked.fresh(held.query), (held.query.sparql, clocked.now)
+        clocked.pass_to(pick_later_time(rng, clocked))
+        for view in clocked.held.values():
+            assert view.bag == clocked.fresh(view.query), (view.query.sparql, clocked.now)

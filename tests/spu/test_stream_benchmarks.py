@@ -1,9 +1,12 @@
-"""The continuous queries of two public benchmarks for RDF streams, over a few observations that can be looked through by hand.
+"""The continuous queries of two public benchmarks for RDF streams, over few enough observations to check one by one.
 
-SRBench asks weather stations, CityBench a city's traffic, weather, parking and people.  Their windows are comparisons of the
-observations' times with NOW() here.  Each query is given with what its answer is from which second on.
-All are here, SRBench's seventeen and CityBench's twelve, as the same questions in shorter vocabularies.  Some made-up places
-and storms stand for what SRBench takes from GeoNames and DBpedia.
+SRBench queries weather stations, and CityBench a city's traffic, weather, parking and people. Their windows
+are written as
+comparisons of the observations' times with NOW(). Each query comes with its expected results at several times.
+
+All 17 queries of SRBench and all 12 of CityBench are included, in shorter vocabularies. A few invented places
+and storms
+replace the data that SRBench takes from GeoNames and DBpedia.
 """
 
 from __future__ import annotations
@@ -42,12 +45,12 @@ STATIONS = """:s1 :lat 40.8 ; :long -111.9 ; :near :beach . :s2 :lat 41.2 ; :lon
 
 
 def seen(kind, value="v", time="t", observation="o"):
-    """An observation of the ?sensor."""
+    """Return the triple patterns for an observation by ?sensor."""
     return f"?{observation} :procedure ?sensor ; a :{kind} ; :result ?{value} ; :samplingTime ?{time} . "
 
 
-def wind(condition):
-    """The ?sensor whose ?mean of the last hour's wind speeds meets a condition."""
+def mean_wind(condition):
+    """Return a pattern for each ?sensor whose ?mean wind speed of the last hour satisfies a condition."""
     return (
         f"{{ SELECT ?sensor (AVG(?v) AS ?mean) {{ {seen('WindSpeed')} {last('PT1H')} }}"
         f" GROUP BY ?sensor }} FILTER({condition}) "
@@ -116,7 +119,7 @@ SRBENCH = {
         {39: [], 40: ["city 40 55"], 79: ["city 40 55"], 81: []},
     ),
     "13 shores of Florida with a strong wind": (
-        f"SELECT ?place ?mean {{ {wind('?mean >= 25 && ?mean < 74')} ?sensor :near ?place ."
+        f"SELECT ?place ?mean {{ {mean_wind('?mean >= 25 && ?mean < 74')} ?sensor :near ?place ."
         " ?place :featureClass :Shore ; :parent+ :Florida }",
         {30: [], 61: ["beach 70"], 71: []},
     ),
@@ -126,15 +129,15 @@ SRBENCH = {
         {29: [], 30: ["airport"], 89: ["airport"], 91: []},
     ),
     "15 more wind than a known hurricane had": (
-        f"SELECT ?place ?storm {{ {wind('?mean > ?winds')} ?sensor :near ?place . ?storm a :Hurricane ; :winds ?winds }}",
+        f"SELECT ?place ?storm {{ {mean_wind('?mean > ?winds')} ?sensor :near ?place . ?storm a :Hurricane ; :winds ?winds }}",
         {5: ["beach strong", "beach weak"], 10: ["beach weak"], 59: ["beach weak"], 61: []},
     ),
     "16 heritage that a hurricane threatens": (
-        f"SELECT ?site {{ {wind('?mean >= 74')} ?sensor :near ?place . ?site :parent ?place ; :subject/:broader* :Heritage }}",
+        f"SELECT ?site {{ {mean_wind('?mean >= 74')} ?sensor :near ?place . ?site :parent ?place ; :subject/:broader* :Heritage }}",
         {5: ["fort"], 59: ["fort"], 61: []},
     ),
     "17 the damage to expect of a hurricane": (
-        f"SELECT ?place (AVG(?damage) AS ?expected) {{ {wind('?mean >= 74')} ?sensor :near ?place ."
+        f"SELECT ?place (AVG(?damage) AS ?expected) {{ {mean_wind('?mean >= 74')} ?sensor :near ?place ."
         " ?place :parent* ?area . ?storm :area ?area ; :damage ?damage } GROUP BY ?place",
         {5: ["beach 20"], 59: ["beach 20"], 61: []},
     ),
@@ -224,41 +227,39 @@ CITYBENCH = {
 }
 
 
-def short(term):
+def local_name(term):
     return term.value.rpartition("/")[2] if isinstance(term, NamedNode) else term.value
 
 
-def played(query, answers, unit, stream, told):
-    """Subscribe, let the observations come and the time pass, and compare with what is said of each moment."""
+def replay_stream(query, expected_by_time, unit, stream, format_observation):
+    """Subscribe, replay the observations as time passes, and compare the results with those expected at each time."""
     clocked = Clocked()
     clocked.update(f"INSERT DATA {{ {STATIONS} {EVENTS} }}")
-    held = clocked.subscribe(query)
-    waiting = sorted(enumerate(stream), key=lambda one: one[1][0])
-    for moment, expected in answers.items():
-        while waiting and waiting[0][1][0] <= moment:
-            number, (when, *what) = waiting.pop(0)
+    view = clocked.subscribe(query)
+    pending = sorted(enumerate(stream), key=lambda entry: entry[1][0])
+    for time_point, expected in expected_by_time.items():
+        while pending and pending[0][1][0] <= time_point:
+            number, (when, *what) = pending.pop(0)
             clocked.pass_to(START + round(when * unit * SECOND))
-            clocked.update(f"INSERT DATA {{ {told(number, at(when * unit), *what)} }}")
-        clocked.pass_to(START + round(moment * unit * SECOND))
-        assert sorted(" ".join(map(short, row)) for row in held.bag.elements()) == expected, moment
-        assert held.bag == clocked.fresh(held.query)
+            clocked.update(f"INSERT DATA {{ {format_observation(number, at(when * unit), *what)} }}")
+        clocked.pass_to(START + round(time_point * unit * SECOND))
+        assert sorted(" ".join(map(local_name, row)) for row in view.bag.elements()) == expected, time_point
+        assert view.bag == clocked.fresh(view.query)
 
 
 @pytest.mark.parametrize("name", SRBENCH)
-def test_srbench(name):
-    """By the minute."""
+def test_srbench_query_has_the_expected_results_over_time(name):
 
-    def told(number, time, station, kind, value):
+    def format_observation(number, time, station, kind, value):
         return f":o{number} :procedure :{station} ; a :{kind} ; :result {value} ; :samplingTime {time}"
 
-    played(*SRBENCH[name], MINUTE, WEATHER, told)
+    replay_stream(*SRBENCH[name], MINUTE, WEATHER, format_observation)
 
 
 @pytest.mark.parametrize("name", CITYBENCH)
-def test_citybench(name):
-    """By the second."""
+def test_citybench_query_has_the_expected_results_over_time(name):
 
-    def told(number, time, sensor, property_, value):
+    def format_observation(number, time, sensor, property_, value):
         return f":o{number} :observedBy :{sensor} ; :observedProperty :{property_} ; :hasValue {value} ; :time {time}"
 
-    played(*CITYBENCH[name], 1, CITY, told)
+    replay_stream(*CITYBENCH[name], 1, CITY, format_observation)

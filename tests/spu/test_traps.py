@@ -1,14 +1,15 @@
-"""The traps on the way from a change to a query's rows: each is stepped over, and whoever makes its mistake is caught.
+"""Pitfalls of incremental evaluation: the SPUs avoid each one, and the equivalence check detects each deliberate mistake.
 
-A trap is a query, data and updates, and the mistake: a unit or the analysis made wrong in the way that one would first
-write it.  The same comparison with `NaiveSpu` that passes must fail with it.
+A trap consists of a query, updates, and a mistake: a patch that makes an SPU or the analysis wrong in a
+plausible way. The
+comparison with `NaiveSpu` must pass without the patch and fail with it.
 """
 
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Callable
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
 
 import pytest
 from pyoxigraph import BlankNode, Literal
@@ -28,13 +29,10 @@ from triplewire.spu.units.keyed import KeyedRows
 from triplewire.spu.units.shaped import ShapedSpu
 from triplewire.spu.watching import Watching
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
 
 @dataclass(frozen=True)
 class Trap:
-    """`unit` begins the name of what serves the query, so that it is the one that the mistake is made in."""
+    """A query with updates that expose one mistake. `unit` is the start of the name of the SPU that must serve it."""
 
     name: str
     mistake: Callable[[pytest.MonkeyPatch], None]
@@ -54,8 +52,8 @@ def _no_analysis_is_kept():
 # --- mistakes ---------------------------------------------------------------------------------------------------
 
 
-def sets_for_bags(monkeypatch):
-    """A row comes once or not at all."""
+def treat_bags_as_sets(monkeypatch):
+    """Report each changed row at most once."""
     after = JoinedRows.after
 
     def wrong(self, delta, dataset):
@@ -64,32 +62,32 @@ def sets_for_bags(monkeypatch):
     monkeypatch.setattr(JoinedRows, "after", wrong)
 
 
-def _mapped(monkeypatch, way, change):
-    """Of the ways' rows other ones, before they are compared."""
-    after = way.after
+def _map_found_terms(monkeypatch, finder_class, convert):
+    """Patch a row finder to convert each term of its rows before they are compared."""
+    after = finder_class.after
 
     def wrong(self, delta, dataset):
-        came, went = [
-            Counter(tuple(map(change, row)) for row in rows.elements())
+        added, removed = [
+            Counter(tuple(map(convert, row)) for row in rows.elements())
             for rows in after(self, delta, dataset)
         ]
-        return came - went, went - came
+        return added - removed, removed - added
 
-    monkeypatch.setattr(way, "after", wrong)
-
-
-def unbound_is_empty(monkeypatch):
-    """Nothing is the empty string."""
-    _mapped(monkeypatch, KeyedRows, lambda term: Literal("") if term is None else term)
+    monkeypatch.setattr(finder_class, "after", wrong)
 
 
-def blank_nodes_are_alike(monkeypatch):
-    """One is like the other."""
-    _mapped(monkeypatch, JoinedRows, lambda term: BlankNode("b") if isinstance(term, BlankNode) else term)
+def treat_unbound_as_empty_string(monkeypatch):
+    _map_found_terms(monkeypatch, KeyedRows, lambda term: Literal("") if term is None else term)
 
 
-def any_certain_variable_may_be_given(monkeypatch):
-    """Whatever stands in the parts that would then see it bound; as a substitution, as blank nodes always are."""
+def treat_blank_nodes_as_equal(monkeypatch):
+    _map_found_terms(
+        monkeypatch, JoinedRows, lambda term: BlankNode("b") if isinstance(term, BlankNode) else term
+    )
+
+
+def allow_unsafe_keys(monkeypatch):
+    """Substitute any certain variable, even if a part of the query in which it may be unbound then sees it bound."""
     monkeypatch.setattr(
         Analysis,
         "restricted",
@@ -98,87 +96,87 @@ def any_certain_variable_may_be_given(monkeypatch):
     monkeypatch.setattr(
         templates,
         "_allowed",
-        lambda _, found, __: {name for name in found.certain if not name.startswith("_:")},
+        lambda _, result, __: {name for name in result.certain if not name.startswith("_:")},
     )
 
 
-def any_minus_has_keys(monkeypatch):
-    """As if both sides always had a variable in common."""
-    any_certain_variable_may_be_given(monkeypatch)
+def allow_keys_for_any_minus(monkeypatch):
+    """Assume that both sides of a MINUS always share a variable."""
+    allow_unsafe_keys(monkeypatch)
     element = algebra.Reader._element
 
-    def wrong(self, element_, found, context, given):
-        element(self, element_, found, context, given)
-        found.reasons.pop(FullEvaluationReason.DISJOINT_MINUS, None)
+    def wrong(self, element_, result, context, given):
+        element(self, element_, result, context, given)
+        result.reasons.pop(FullEvaluationReason.DISJOINT_MINUS, None)
 
     monkeypatch.setattr(algebra.Reader, "_element", wrong)
 
 
-def any_variable_may_be_given(monkeypatch):
-    """Also those that are not bound in every solution."""
+def allow_uncertain_keys(monkeypatch):
+    """Use variables as keys even if some solutions do not bind them."""
     monkeypatch.setattr(algebra.Found, "keep", lambda *_: None)
-    monkeypatch.setattr(templates, "_allowed", lambda _, found, __: set(found.visible))
+    monkeypatch.setattr(templates, "_allowed", lambda _, result, __: set(result.visible))
 
 
-def keys_stay_hidden(monkeypatch):
-    """What is given is not among the columns."""
+def omit_key_columns(monkeypatch):
+    """Do not add the keys to the columns of the evaluated query."""
     monkeypatch.setattr(Analysis, "asking", lambda self, _: self.query)
 
 
-def keys_are_shown(monkeypatch):
-    """What was added to the columns is told as well."""
+def leak_key_columns(monkeypatch):
+    """Send the added key columns to subscribers."""
     monkeypatch.setattr(shaped, "picker", lambda *_: lambda row: row)
 
 
-def blank_nodes_are_no_keys(monkeypatch):
-    """VALUES can't carry them."""
+def drop_blank_node_keys(monkeypatch):
+    """Ignore key values with blank nodes, which VALUES cannot express."""
     keys_of = KeyedRows._keys_of
 
-    def wrong(self, delta):
-        found = keys_of(self, delta)
-        return found and [
-            keys for keys in found if not any(isinstance(term, BlankNode) for term in keys.values())
+    def wrong(self, delta, dataset):
+        result = keys_of(self, delta, dataset)
+        return result and [
+            keys for keys in result if not any(isinstance(term, BlankNode) for term in keys.values())
         ]
 
     monkeypatch.setattr(KeyedRows, "_keys_of", wrong)
 
 
-def columns_are_sorted(monkeypatch):
-    """`SELECT *` as Oxigraph has it."""
+def sort_star_columns(monkeypatch):
+    """Order the columns of `SELECT *` alphabetically, as Oxigraph does."""
     columns = rewriting.columns
     monkeypatch.setattr(rewriting, "columns", lambda select, visible: columns(select, tuple(sorted(visible))))
 
 
-def each_quad_counts_its_rows(monkeypatch):
-    """What a row has of other changed quads does not matter."""
+def count_rows_per_changed_quad(monkeypatch):
+    """Report a solution once for each of its changed quads."""
     steps = joined._steps
     monkeypatch.setattr(
         joined, "_steps", lambda *args: tuple(step._replace(old=False) for step in steps(*args))
     )
 
 
-def each_key_counts_its_rows(monkeypatch):
-    """Rows that agree with two keys are two."""
+def count_rows_per_key(monkeypatch):
+    """Report a row once for each key value that it agrees with."""
 
     def wrong(self, dataset):
         bag = Counter()
         for keys in self._keys:
             query, as_values = self._restricted(tuple(keys))
             answer = dataset.evaluate(query, [keys], as_values)
-            self.places = {name: place for place, name in enumerate(answer.vars)}
+            self.places = {name: index for index, name in enumerate(answer.vars)}
             bag.update(answer.rows)
         return bag
 
     monkeypatch.setattr(KeyedRows, "_evaluate", wrong)
 
 
-def a_row_that_goes_is_the_last(monkeypatch):
-    """ASK is false then."""
+def assume_removed_row_was_last(monkeypatch):
+    """Make an ASK false whenever a row is removed."""
 
-    def wrong(self, case, _, *, came):
-        query, was = self._truths[case]
-        self._truths[case] = query, came
-        before, after = (Literal(was),), (Literal(came),)
+    def wrong(self, instance, _, *, has_added_rows):
+        query, old_result = self._truths[instance]
+        self._truths[instance] = query, has_added_rows
+        before, after = (Literal(old_result),), (Literal(has_added_rows),)
         return BindingsDelta(
             ("boolean",), Counter([after]) - Counter([before]), Counter([before]) - Counter([after])
         )
@@ -186,36 +184,36 @@ def a_row_that_goes_is_the_last(monkeypatch):
     monkeypatch.setattr(ShapedSpu, "_flipped", wrong)
 
 
-def distinct_is_plain(monkeypatch):
-    """Each solution is a row."""
+def ignore_distinct(monkeypatch):
+    """Treat every solution as a row."""
     monkeypatch.setattr(Analysis, "is_plain", property(lambda _: True))
 
 
-def only_groups_that_are_there(monkeypatch):
-    """Of those that have gone the store says nothing."""
+def ignore_vanished_groups(monkeypatch):
+    """Update only the groups that the store still returns."""
     now = GroupedSpu._now
 
-    def wrong(self, case, keys, dataset):
-        return {key: group for key, group in now(self, case, keys, dataset).items() if group.rows}
+    def wrong(self, instance, keys, dataset):
+        return {key: group for key, group in now(self, instance, keys, dataset).items() if group.rows}
 
     monkeypatch.setattr(GroupedSpu, "_now", wrong)
 
 
-def groups_of_none_stay(monkeypatch):
-    """A count can be 0."""
+def keep_empty_groups(monkeypatch):
+    """Keep a group without solutions, with a count of 0."""
     tell = GroupedSpu._tell
 
-    def wrong(self, case, key, group, measures):
+    def wrong(self, instance, key, group, measures):
         size = group.size
         group.size = size or 1
-        tell(self, case, key, group, measures)
+        tell(self, instance, key, group, measures)
         group.size = size
 
     monkeypatch.setattr(GroupedSpu, "_tell", wrong)
 
 
-def changes_are_quads(monkeypatch):
-    """A graph comes and goes with its quads."""
+def ignore_empty_graphs(monkeypatch):
+    """Ignore graphs that are created or dropped without quads."""
     touched = Watching.touched
     monkeypatch.setattr(
         Watching,
@@ -224,32 +222,34 @@ def changes_are_quads(monkeypatch):
     )
 
 
-def all_graphs_are_one(monkeypatch):
-    """What is joined is so inside of the graph that changes."""
+def join_within_one_graph(monkeypatch):
+    """Join only within the changed quad's graph, even if the default graph is a union."""
     monkeypatch.setattr(Graphs, "is_one", property(lambda self: self.variable is None))
 
 
 # --- traps ------------------------------------------------------------------------------------------------------
 
-JOINED, KEYED, GROUPED = "Shaped of JoinedRows", "Shaped of KeyedRows", "Grouped"
+TEMPLATE = ShapedSpu.__name__.removesuffix("Spu")
+JOINED, KEYED = f"{TEMPLATE} of {JoinedRows.__name__}", f"{TEMPLATE} of {KeyedRows.__name__}"
+GROUPED = "Grouped"
 TRAPS = [
     Trap(
         "bags_not_sets",
-        sets_for_bags,
+        treat_bags_as_sets,
         JOINED,
         "SELECT ?v { [] :p ?v }",
         ("INSERT DATA { :a :p 1 . :b :p 1 }", "DELETE DATA { :a :p 1 }"),
     ),
     Trap(
         "unbound_is_not_bound",
-        unbound_is_empty,
+        treat_unbound_as_empty_string,
         KEYED,
         "SELECT ?s ?n { ?s :p ?v OPTIONAL { ?s :q ?n } }",
         ("INSERT DATA { :a :p 1 }", "INSERT DATA { :a :q '' }"),
     ),
     Trap(
         "blank_nodes_by_identity",
-        blank_nodes_are_alike,
+        treat_blank_nodes_as_equal,
         JOINED,
         "SELECT ?o { :a :p ?o }",
         (
@@ -259,112 +259,112 @@ TRAPS = [
     ),
     Trap(
         "optional_not_well_designed",
-        any_certain_variable_may_be_given,
+        allow_unsafe_keys,
         KEYED,
         "SELECT * { ?x :p ?y OPTIONAL { ?z :q ?w OPTIONAL { ?w :r ?x } } }",
         ("INSERT DATA { :z :q :w . :w :r :b }", "INSERT DATA { :a :p 1 }"),
     ),
     Trap(
         "hidden_keys_are_projected",
-        keys_stay_hidden,
+        omit_key_columns,
         KEYED,
         "SELECT ?n { ?s :p ?v OPTIONAL { ?s :q ?n } }",
         ("INSERT DATA { :a :p 1 . :b :p 2 ; :q 3 }", "INSERT DATA { :a :q 2 }"),
     ),
     Trap(
         "hidden_keys_are_not_told",
-        keys_are_shown,
+        leak_key_columns,
         KEYED,
         "SELECT ?n { ?s :p ?v OPTIONAL { ?s :q ?n } }",
         ("INSERT DATA { :a :p 1 . :b :p 2 ; :q 3 }", "INSERT DATA { :a :q 2 }"),
     ),
     Trap(
         "values_carry_no_blank_nodes",
-        blank_nodes_are_no_keys,
+        drop_blank_node_keys,
         KEYED,
         "SELECT ?s ?n { ?s :p ?v OPTIONAL { ?s :q ?n } }",
         ("INSERT DATA { _:x :p 1 }", "INSERT { ?s :q 2 } WHERE { ?s :p 1 }"),
     ),
     Trap(
         "star_is_in_order_of_appearance",
-        columns_are_sorted,
+        sort_star_columns,
         JOINED,
         "SELECT * { ?z :p ?a }",
         ("INSERT DATA { :a :p 1 }",),
     ),
     Trap(
         "keys_are_certain",
-        any_variable_may_be_given,
+        allow_uncertain_keys,
         KEYED,
         "SELECT ?s ?n { ?s :p ?v OPTIONAL { ?s :q ?n } }",
         ("INSERT DATA { :a :p 1 }", "INSERT DATA { :a :q 2 }"),
     ),
     Trap(
         "two_quads_of_one_row_joined",
-        each_quad_counts_its_rows,
+        count_rows_per_changed_quad,
         JOINED,
         "SELECT ?s ?o { ?s :p ?m . ?m :q ?o }",
         ("INSERT DATA { :a :p :m . :m :q 1 }",),
     ),
     Trap(
         "two_quads_of_one_row_keyed",
-        each_key_counts_its_rows,
+        count_rows_per_key,
         KEYED,
         "SELECT ?s ?o { ?s :p ?m . ?m :q ?o OPTIONAL { ?o :r ?z } }",
         ("INSERT DATA { :a :p :m . :m :q :o }",),
     ),
     Trap(
         "ask_with_other_rows_left",
-        a_row_that_goes_is_the_last,
+        assume_removed_row_was_last,
         JOINED,
         "ASK { ?s :p ?v }",
         ("INSERT DATA { :a :p 1 . :b :p 1 }", "DELETE DATA { :a :p 1 }", "DELETE DATA { :b :p 1 }"),
     ),
     Trap(
         "distinct_with_other_derivations_left",
-        distinct_is_plain,
-        "Shaped of",
+        ignore_distinct,
+        TEMPLATE,
         "SELECT DISTINCT ?v { ?s :p ?v }",
         ("INSERT DATA { :a :p 1 . :b :p 1 }", "DELETE DATA { :a :p 1 }", "DELETE DATA { :b :p 1 }"),
     ),
     Trap(
         "group_that_goes",
-        only_groups_that_are_there,
+        ignore_vanished_groups,
         GROUPED,
         "SELECT ?s (COUNT(DISTINCT ?v) AS ?n) { ?s :p ?v } GROUP BY ?s",
         ("INSERT DATA { :a :p 1 , 2 . :b :p 3 }", "DELETE DATA { :a :p 1 }", "DELETE WHERE { :a ?p ?o }"),
     ),
     Trap(
         "group_that_having_hides",
-        only_groups_that_are_there,
+        ignore_vanished_groups,
         GROUPED,
         "SELECT ?s (SUM(?v) AS ?n) { ?s :p ?v } GROUP BY ?s HAVING(COUNT(*) > 1)",
         ("INSERT DATA { :a :p 1 , 2 . :b :p 3 }", "DELETE DATA { :a :p 1 }", "INSERT DATA { :a :p 7 }"),
     ),
     Trap(
         "group_that_is_counted_and_goes",
-        groups_of_none_stay,
+        keep_empty_groups,
         GROUPED,
         "SELECT ?s (COUNT(?v) AS ?n) { ?s :p ?v } GROUP BY ?s",
         ("INSERT DATA { :a :p 1 , 2 }", "DELETE WHERE { :a ?p ?o }", "INSERT DATA { :a :p 1 }"),
     ),
     Trap(
         "graph_without_a_quad",
-        changes_are_quads,
+        ignore_empty_graphs,
         "",
         "SELECT ?g { GRAPH ?g { } }",
         ("CREATE GRAPH :new", "DROP GRAPH :new", "INSERT DATA { GRAPH :g { :a :p 1 } }", "DROP GRAPH :g"),
     ),
     Trap(
         "minus_that_shares_no_variable",
-        any_minus_has_keys,
+        allow_keys_for_any_minus,
         KEYED,
         "SELECT ?s { ?s :p ?v MINUS { OPTIONAL { ?s :q ?y } } }",
         ("INSERT DATA { :b :p 1 }", "INSERT DATA { :a :p 1 }", "INSERT DATA { :a :q 1 }"),
     ),
     Trap(
         "one_triple_in_two_graphs",
-        all_graphs_are_one,
+        join_within_one_graph,
         JOINED,
         "SELECT ?s ?o { ?s :p ?m . ?m :q ?o }",
         (
@@ -380,12 +380,12 @@ TRAPS = [
 each_trap = pytest.mark.parametrize("trap", TRAPS, ids=lambda trap: trap.name)
 
 
-def heard(trap: Trap, unit: str | None = None) -> None:
-    """The query is held from the beginning; each update is compared."""
+def run_trap(trap: Trap, unit: str | None = None) -> None:
+    """Subscribe to a trap's query, and compare with `NaiveSpu` after each update."""
     judged = Judged(union=trap.union)
     assert judged.take(Query(PROLOGUE + trap.query))
     if unit is not None:
-        (kind,) = [held.kind for held in judged._held.values()]
+        (kind,) = [entry.kind for entry in judged._held.values()]
         assert kind.unit.startswith(unit), kind
     for text in trap.updates:
         assert judged.take(Update(PROLOGUE + text))
@@ -394,14 +394,12 @@ def heard(trap: Trap, unit: str | None = None) -> None:
 
 
 @each_trap
-def test_it_is_stepped_over(trap):
-    """What is told is what `NaiveSpu` says."""
-    heard(trap)
+def test_spu_agrees_with_naive_spu_on_the_trap(trap):
+    run_trap(trap)
 
 
 @each_trap
-def test_who_makes_the_mistake_is_caught(trap, monkeypatch):
-    """The comparison is sharp enough, and the mistake is made in the unit that serves the query."""
+def test_equivalence_check_detects_the_deliberate_mistake(trap, monkeypatch):
     trap.mistake(monkeypatch)
     with pytest.raises(Disagreement):
-        heard(trap, trap.unit)
+        run_trap(trap, trap.unit)

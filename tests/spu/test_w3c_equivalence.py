@@ -1,45 +1,42 @@
-"""On the W3C's queries and data, and whatever updates: each subscription hears what `NaiveSpu` says, and nothing else.
+"""On the queries and data of the W3C test suites, every subscription gets exactly the changes that `NaiveSpu` computes.
 
-Each dataset of the suites is a broker's; its queries are subscribed to, some more of the same folder, and of each some with
-other constants.  Then come updates made of the terms of all of them.
+Each dataset is loaded into a core. The test subscribes to the dataset's queries, to others from the same
+folder, and to
+variants with other constants. It then applies random updates that are built from their terms.
 
-    TRIPLEWIRE_PAIRS=1000000 pytest -s tests/spu/test_w3c_equivalence.py    go on until so many pairs are compared
-    TRIPLEWIRE_SEED=7                                                       with other updates; 0 is the default
+    TRIPLEWIRE_PAIRS=1000000 pytest -s tests/spu/test_w3c_equivalence.py    compare this many pairs of query
+        and update
+    TRIPLEWIRE_SEED=7                                                       use other updates; the default is 0
 """
 
 from __future__ import annotations
 
 import os
 from collections import Counter
+from collections.abc import Iterator, Sequence
 from itertools import count
 from random import Random
-from typing import TYPE_CHECKING
 
 import pytest
 from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad, RdfFormat, parse
-from support.equivalence import Disagreement, Gone, Judged, Tally, reproduction, shrunk
+from support.equivalence import Disagreement, Gone, Judged, Step, Tally, reproduction, shrunk
 from support.examples import examples
 from support.random_updates import Updates, block, wishes
-from w3c.manifests import Data, cases, path_of
+from w3c.manifests import Case, Data, cases, path_of
 
 from triplewire.broker.model import Query, Update
 from triplewire.broker.sparql.lexer import splice, tokens
 from triplewire.spu.units.joined import JoinedRows
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from support.equivalence import Step
-    from w3c.manifests import Case
+from triplewire.spu.units.shaped import ShapedSpu
 
 CASES = [case for case in cases("QueryEvaluationTest", "CSVResultFormatTest") if "/service/" not in case.name]
-SHARES = 4
+SHARD_COUNT = 4
 SEED = int(os.environ.get("TRIPLEWIRE_SEED", "0"))
 PAIRS = int(os.environ.get("TRIPLEWIRE_PAIRS", examples(60_000)))
-ROUNDS = 14  # updates to each dataset before it begins anew
-_PROGRESS = 50_000
-_MOST_QUADS = 120
-_FAILURES = 3  # so many are shown before the test gives up
+UPDATES_PER_DATASET = 14
+_PROGRESS_INTERVAL = 50_000
+_MAX_QUADS = 120
+_MAX_FAILURES = 3  # the test stops after collecting this many
 _FORMATS = {".ttl": RdfFormat.TURTLE, ".rdf": RdfFormat.RDF_XML, ".nt": RdfFormat.N_TRIPLES}
 
 pytestmark = [
@@ -49,107 +46,113 @@ pytestmark = [
 ]
 
 
-@pytest.mark.parametrize("share", range(SHARES))
-def test_each_hears_what_the_naive_unit_says(share):
-    """First results, rows that come and go, silence; early, late and double subscribers alike."""
+@pytest.mark.parametrize("share", range(SHARD_COUNT))
+def test_subscriptions_agree_with_naive_spu_on_w3c_data(share):
     tally, failures = Tally(), []
-    datasets = _datasets()[share::SHARES]
-    told = _PROGRESS
+    datasets = _group_cases_by_dataset()[share::SHARD_COUNT]
+    next_report = _PROGRESS_INTERVAL
     for turn in count():
-        for number, (data, own) in enumerate(datasets):
+        for number, (data, dataset_cases) in enumerate(datasets):
             rng = Random(f"{SEED} {share} {turn} {number}")
             judged = Judged(tally, union=rng.random() < 0.2)
             try:
-                _play(judged, rng, data, own)
+                _run_dataset(judged, rng, data, dataset_cases)
             except Disagreement:
                 smaller = shrunk(judged.steps, union=judged.union)
                 failures.append(reproduction(smaller, union=judged.union))
             finally:
                 judged.store.close()
-            if len(failures) == _FAILURES:
+            if len(failures) == _MAX_FAILURES:
                 break
-            if tally.pairs.total() >= told:
-                told += _PROGRESS
+            if tally.pairs.total() >= next_report:
+                next_report += _PROGRESS_INTERVAL
                 print(f"share {share}, seed {SEED}, turn {turn}: {tally.pairs.total()} pairs", flush=True)
-        if failures or tally.pairs.total() >= PAIRS / SHARES:
+        if failures or tally.pairs.total() >= PAIRS / SHARD_COUNT:
             break
     print(f"\nshare {share}, seed {SEED}, {turn + 1} turns\n{tally.table()}", flush=True)
     assert not failures, "\n\n".join(failures)
-    assert tally.pairs.total() >= PAIRS / SHARES
+    assert tally.pairs.total() >= PAIRS / SHARD_COUNT
     assert tally.changed.total() > tally.pairs.total() / 20
     assert {kind.unit.partition(" ")[0].strip(",") for kind, changed in tally.changed.items() if changed} >= {
-        "Shaped",
+        ShapedSpu.__name__.removesuffix("Spu"),
         "Naive",
     }
 
 
-def _datasets() -> list[tuple[Data, list[Case]]]:
-    """Each dataset with the cases on it."""
-    found: dict[Data, list[Case]] = {}
+def _group_cases_by_dataset() -> list[tuple[Data, list[Case]]]:
+    """Return each dataset with its test cases."""
+    items: dict[Data, list[Case]] = {}
     for case in CASES:
-        found.setdefault(case.data, []).append(case)
-    return list(found.items())
+        items.setdefault(case.data, []).append(case)
+    return list(items.items())
 
 
-def _play(judged: Judged, rng: Random, data: Data, own: Sequence[Case]) -> None:
-    quads = list(_quads(data))
-    if len(quads) > _MOST_QUADS:
-        quads = rng.sample(quads, _MOST_QUADS)
-    judged.take(_insertion(quads))
-    folder = own[0].name.rpartition("/")[0]
-    others = [case for case in CASES if case.name.startswith(f"{folder}/") and case not in own]
-    chosen = rng.sample(own, min(len(own), 8)) + rng.sample(others, min(len(others), 4))
-    asked = [query for case in chosen for query in _queries(case, rng, quads)]
+def _run_dataset(judged: Judged, rng: Random, data: Data, dataset_cases: Sequence[Case]) -> None:
+    quads = list(_read_quads(data))
+    if len(quads) > _MAX_QUADS:
+        quads = rng.sample(quads, _MAX_QUADS)
+    judged.take(_build_insert(quads))
+    folder = dataset_cases[0].name.rpartition("/")[0]
+    others = [case for case in CASES if case.name.startswith(f"{folder}/") and case not in dataset_cases]
+    chosen = rng.sample(dataset_cases, min(len(dataset_cases), 8)) + rng.sample(others, min(len(others), 4))
+    queries = [query for case in chosen for query in _query_variants(case, rng, quads)]
     nodes = [quad.subject for quad in quads if isinstance(quad.subject, NamedNode)]
     if nodes:
-        asked.append(Query(f"DESCRIBE {rng.choice(nodes)}"))
+        queries.append(Query(f"DESCRIBE {rng.choice(nodes)}"))
     named = sorted({quad.graph_name for quad in quads} - {DefaultGraph()}, key=str)
-    wanted, held = [], []
-    for query in asked:
+    wanted, subscribed = [], []
+    for query in queries:
         analysis = judged.analyse(query)
         if analysis.volatile:
-            continue  # it is another answer each time
+            continue  # its results differ at each evaluation
         if rng.random() < 0.8 and not judged.take(query):
-            continue  # another constant made it no query
-        held.append(query)
+            continue  # the replaced constant made the query invalid
+        subscribed.append(query)
         wanted += wishes(analysis, named)
-    if not held:
+    if not subscribed:
         return
     updates = Updates(rng, quads, wanted)
-    for _ in range(ROUNDS):
+    for _ in range(UPDATES_PER_DATASET):
         present = sorted(judged.store.dataset.store, key=str)
-        judged.take(updates.any(present) if len(present) < 3 * _MOST_QUADS else Update("CLEAR ALL"))
+        judged.take(updates.any(present) if len(present) < 3 * _MAX_QUADS else Update("CLEAR ALL"))
         if rng.random() < 0.4:
-            judged.take(rng.choice(held))  # a late one, or one more of the same
+            judged.take(rng.choice(subscribed))  # a late or a duplicate subscriber
         if rng.random() < 0.2 and judged.queries:
             judged.take(Gone(rng.choice(judged.queries)))
 
 
-def _queries(case: Case, rng: Random, quads: Sequence[Quad]) -> Iterator[Query]:
-    """The case's query, and the same with other constants."""
+def _query_variants(case: Case, rng: Random, quads: Sequence[Quad]) -> Iterator[Query]:
+    """Yield a case's query, and variants of it with other constants."""
     text = case.based_text
     yield Query(text)
-    found = list(tokens(text))
-    # Behind the declarations, and not in front of a datatype or in place of a path's step: those would end the query.
+    items = list(tokens(text))
+    # Replace only constants after the prologue. Some replacements still make the query invalid.
     start = next(
-        (token.start for token in found if token.is_word("SELECT", "ASK", "CONSTRUCT", "DESCRIBE")), len(text)
+        (token.start for token in items if token.is_word("SELECT", "ASK", "CONSTRUCT", "DESCRIBE")), len(text)
     )
-    places = [token for token in found if token.start > start and token.kind in {"iri", "pname", "number"}]
-    for _ in range(2 if places else 0):
-        changed = sorted(rng.sample(places, rng.choice([1, 1, min(2, len(places))])), key=lambda t: t.start)
+    candidates = [
+        token for token in items if token.start > start and token.kind in {"iri", "pname", "number"}
+    ]
+    for _ in range(2 if candidates else 0):
+        changed = sorted(
+            rng.sample(candidates, rng.choice([1, 1, min(2, len(candidates))])), key=lambda t: t.start
+        )
         yield Query(
-            splice(text, [(token.start, token.end, _other(token.kind, rng, quads)) for token in changed])
+            splice(
+                text,
+                [(token.start, token.end, _random_constant(token.kind, rng, quads)) for token in changed],
+            )
         )
 
 
-def _other(kind: str, rng: Random, quads: Sequence[Quad]) -> str:
+def _random_constant(kind: str, rng: Random, quads: Sequence[Quad]) -> str:
     if kind == "number":
         return rng.choice(["1", "2", "01", "1.0", "2.5", "1e0", "0"])
     terms = [term for quad in quads for term in quad if isinstance(term, NamedNode)]
     return str(rng.choice([*terms, NamedNode("http://example.org/missing")]))
 
 
-def _quads(data: Data) -> Iterator[Quad]:
+def _read_quads(data: Data) -> Iterator[Quad]:
     for iri, graph in [*((iri, None) for iri in data.default), *((file, name) for name, file in data.named)]:
         path = path_of(iri)
         name = DefaultGraph() if graph is None else NamedNode(graph)
@@ -157,8 +160,8 @@ def _quads(data: Data) -> Iterator[Quad]:
             yield Quad(quad.subject, quad.predicate, quad.object, name)
 
 
-def _insertion(quads: Sequence[Quad]) -> Update:
-    """All of it in one update, of which each line is one too; blank nodes need one line."""
+def _build_insert(quads: Sequence[Quad]) -> Update:
+    """Return one update that inserts the quads, one operation per line. Quads with blank nodes must share an operation."""
     blank = [quad for quad in quads if any(isinstance(term, BlankNode) for term in quad)]
     ground = [quad for quad in quads if quad not in blank]
     lines = [f"INSERT DATA {{ {block(quad)} }} ;" for quad in ground]
@@ -166,26 +169,25 @@ def _insertion(quads: Sequence[Quad]) -> Update:
     return Update("\n".join(["# data", *lines]))
 
 
-def test_a_wrong_unit_is_found_out(monkeypatch):
-    """One that forgets what went does not pass, and what is shown of it is a few steps."""
+def test_wrong_spu_is_detected_and_shrunk_to_a_few_steps(monkeypatch):
     after = JoinedRows.after
 
     def forgetful(self, delta, dataset):
-        came, _ = after(self, delta, dataset)
-        return came, Counter()
+        added, _ = after(self, delta, dataset)
+        return added, Counter()
 
     monkeypatch.setattr(JoinedRows, "after", forgetful)
-    steps = _first_failure()
+    steps = _find_first_failure()
     assert len(steps) <= 4
     assert "told nothing" in reproduction(steps)
 
 
-def _first_failure() -> list[Step]:
-    """The fewest steps of the first disagreement."""
-    for number, (data, own) in enumerate(_datasets()):
+def _find_first_failure() -> list[Step]:
+    """Return the shrunk steps of the first disagreement."""
+    for number, (data, dataset_cases) in enumerate(_group_cases_by_dataset()):
         judged = Judged()
         try:
-            _play(judged, Random(number), data, own)
+            _run_dataset(judged, Random(number), data, dataset_cases)
         except Disagreement:
             return shrunk(judged.steps)
     raise AssertionError("nothing disagrees")

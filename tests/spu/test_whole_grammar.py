@@ -1,8 +1,9 @@
-"""Seeded queries that put each construct wherever the grammar lets it stand, held against `NaiveSpu`.
+"""Seeded queries that place each construct wherever the grammar allows, compared with `NaiveSpu`.
 
-EXISTS in any expression, sub-SELECTs with groups and slices, variables that nothing binds, and what is no query; over
-values of several kinds, datasets that a request names, and graphs that its client may not read.
-TRIPLEWIRE_EXAMPLES is how many are tried.
+They include EXISTS in any expression, sub-SELECTs with grouping and LIMIT, unbound variables, and invalid
+queries. They run
+over values of several kinds, datasets that a request names, and graphs that the client may not read.
+TRIPLEWIRE_EXAMPLES sets the number of queries.
 """
 
 from __future__ import annotations
@@ -23,8 +24,8 @@ from triplewire.broker.rights import DEFAULT
 
 EXAMPLES = int(os.environ.get("TRIPLEWIRE_EXAMPLES", examples(500)))
 XSD = "http://www.w3.org/2001/XMLSchema#"
-# A name in capitals behind $ is replaced by one of its choices, which " | " divides; deep down, by the first.
-RULES = {
+# Each $NAME is replaced by one of its choices, which " | " separates. Beyond the maximum depth, the first is used.
+GRAMMAR_RULES = {
     "THING": ":a | :b | :c | :d",
     "N": "0 | 1 | 2 | 3 | 5",
     "LINK": ":p | :q",
@@ -53,7 +54,7 @@ RULES = {
     "LATEST": "?o :p ?s ; :t ?t ; :v ?v FILTER NOT EXISTS { ?x :p ?s ; :t ?w . $PART FILTER(?w $OP ?t) }"
     " | ?o :p ?s ; :t ?t ; :v ?v OPTIONAL { ?x :p ?s ; :t ?w FILTER(?w $OP ?t) } FILTER(!BOUND(?x)) $PART"
     " | { SELECT ?s ($FUNCTION(?w) AS ?t) { ?x :p ?s ; :t ?w } GROUP BY ?s } ?o :p ?s ; :t ?t ; :v ?v . $PART",
-    # Rows that tie for a place in a slice are equal
+    # Rows that tie at the LIMIT are equal, so the results are deterministic.
     "SELECT": "SELECT $DISTINCT $WHO $WHAT { $GROUP } | SELECT $DISTINCT * { $GROUP } | SELECT ?s ($TEST AS ?e) { $GROUP }"
     " | SELECT $WHO $WHAT { $GROUP } $VALUES | SELECT ?v { $GROUP } ORDER BY DESC(?v) LIMIT $N"
     " | SELECT $DISTINCT ?s ?v { $GROUP } ORDER BY ($EXISTS) ?s ?v LIMIT $N OFFSET $N"
@@ -65,7 +66,7 @@ RULES = {
     "OTHER": "ASK { $GROUP } | CONSTRUCT { ?s :y ?v . ?o :z ?s } { $GROUP } | DESCRIBE $WHO { $GROUP }"
     " | CONSTRUCT { ?s :y ?v } { $GROUP } ORDER BY ?s ?v LIMIT 2 | SELECT $WHO $WHAT { $GROUP } GROUP BY $WHO",
     "QUERY": "$SELECT | $SELECT | $SELECT | $SELECT | $OTHER | SELECT ?s ?v { $LATEST } | SELECT ?s ?v { $LATEST FILTER($WHAT $OP $N) }",
-    # No two are equal, so none tie in an order
+    # No two of these are equal, so none tie in an order.
     "ODD": f"0.5 | 2.50 | -1 | 'a' | 'b'@en | true | :a | '07'^^<{XSD}int> | 'x'^^<{XSD}integer>"
     f" | '2020-01-01T00:00:00Z'^^<{XSD}dateTime>",
     "VALUE": "$N | $N | $N | $N | $ODD",
@@ -83,43 +84,43 @@ DATASETS = [
     {"readable": frozenset({DEFAULT, G})},
     {"readable": frozenset({G, H})},
 ]
-_RECURSIVE, _DEEP = {"PATH", "TEST", "NUMBER", "PART", "GROUP"}, 7
+_RECURSIVE_RULES, _MAX_DEPTH = {"PATH", "TEST", "NUMBER", "PART", "GROUP"}, 7
 pytestmark = pytest.mark.timeout(0 if "TRIPLEWIRE_EXAMPLES" in os.environ else 300)
 
 
-def drawn(rng, name, depth=0):
-    choices = RULES[name].split(" | ")
-    choice = choices[0] if depth > _DEEP and name in _RECURSIVE else rng.choice(choices)
-    return re.sub(r"\$([A-Z]+)", lambda found: drawn(rng, found[1], depth + 1), choice)
+def expand_rule(rng, name, depth=0):
+    choices = GRAMMAR_RULES[name].split(" | ")
+    choice = choices[0] if depth > _MAX_DEPTH and name in _RECURSIVE_RULES else rng.choice(choices)
+    return re.sub(r"\$([A-Z]+)", lambda match: expand_rule(rng, match[1], depth + 1), choice)
 
 
-def play(tally, rng, text):
-    """The query, and one with other constants, over random data and updates; whether it was accepted."""
+def run_query(tally, rng, text):
+    """Compare a query and a variant with other constants over random data and updates. Return whether it was accepted."""
     union, dataset = rng.choice([False, False, True]), rng.choice(DATASETS)
     judged = Judged(tally, union=union)
-    like = re.sub(r":[abcd]\b", lambda _: drawn(rng, "THING"), text)
-    like = re.sub(r"(?<=[<>=] )\d\b", lambda _: drawn(rng, "N"), like)
-    data = " ".join(drawn(rng, "QUAD") for _ in range(rng.choice([4, 15, 25])))
+    variant = re.sub(r":[abcd]\b", lambda _: expand_rule(rng, "THING"), text)
+    variant = re.sub(r"(?<=[<>=] )\d\b", lambda _: expand_rule(rng, "N"), variant)
+    data = " ".join(expand_rule(rng, "QUAD") for _ in range(rng.choice([4, 15, 25])))
     try:
         judged.take(Update(f"{PROLOGUE}INSERT DATA {{ {data} }}"))
         if not judged.take(Query(PROLOGUE + text, **dataset)):
             return False
-        judged.take(Query(PROLOGUE + like, **dataset))
+        judged.take(Query(PROLOGUE + variant, **dataset))
         for _ in range(20):
-            judged.take(Update(PROLOGUE + drawn(rng, "UPDATE")))
+            judged.take(Update(PROLOGUE + expand_rule(rng, "UPDATE")))
     except Disagreement:
         pytest.fail(reproduction(shrunk(judged.steps, union=union), union=union), pytrace=False)
     except SparqlSyntaxError:
-        pytest.fail(f"it can be subscribed to, but not asked: {text}")
+        pytest.fail(f"the subscription was accepted, but the query is invalid: {text}")
     finally:
         judged.store.close()
     return True
 
 
-def test_each_subscription_hears_what_changed():
+def test_subscriptions_agree_with_naive_spu_on_generated_queries():
     tally = Tally()
     for rng in map(Random, range(EXAMPLES)):
-        play(tally, rng, drawn(rng, "QUERY"))
+        run_query(tally, rng, expand_rule(rng, "QUERY"))
     assert tally.changed.total() > EXAMPLES
 
 
@@ -133,13 +134,12 @@ def test_each_subscription_hears_what_changed():
         " FILTER(?t = ?w) }",
     ],
 )
-def test_what_chance_rarely_finds(text):
-    assert all(play(Tally(), rng, text) for rng in map(Random, range(5)))
+def test_subscriptions_agree_with_naive_spu_on_rarely_generated_queries(text):
+    assert all(run_query(Tally(), rng, text) for rng in map(Random, range(5)))
 
 
 @pytest.mark.parametrize(
     "text", ["SELECT * { :a :v ?v } GROUP BY ?v", "ASK { ?s :v 1 ; :t ?t } GROUP BY ?s HAVING(COUNT(*) > 1)"]
 )
-def test_what_the_store_refuses_as_a_query_is_refused(text):
-    """Though the general query, with variables for its constants, has columns, and would be accepted."""
-    assert not play(Tally(), Random(1), text)
+def test_query_that_the_store_rejects_is_refused_although_its_template_is_valid(text):
+    assert not run_query(Tally(), Random(1), text)

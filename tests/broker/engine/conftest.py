@@ -1,4 +1,4 @@
-"""A clock that the tests of the engine can move forward."""
+"""Fixtures for the tests of the engine: a clock that can jump forward, and a core with scripted SPUs."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from .scripted_spu import ScriptedSpu
 
 @pytest.fixture
 async def advance(monkeypatch):
-    """Return a function that moves the clock of the scheduler, the answers and the event loop forward by seconds."""
+    """Return a function that moves the clocks of the scheduler, the result streams and the event loop forward by seconds."""
     offset_s = 0.0
 
     def monotonic():

@@ -1,4 +1,4 @@
-"""When the core is woken, whatever happens to the clock."""
+"""The tick timer fires at the core's deadlines, and notices when the system clock is set."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from triplewire.broker.model import Tick
 SECOND = 10**9
 
 
-class Loop:
-    """An event loop whose time is that of the test."""
+class FakeLoop:
+    """An event loop whose time the test controls."""
 
     def __init__(self):
         self.now = 1000 * SECOND
@@ -31,15 +31,15 @@ class Loop:
 
 
 @pytest.fixture
-async def woken():
-    """Passes the time, and tells the Ticks that come; `wanted` is the next moment of the core."""
+async def fake_timer():
+    """Return a tick timer on a fake loop. `wanted` is the core's next deadline, and `after` returns the ticks of an interval."""
 
     class Woken:
         wanted = None
         offset = 0  # of the clock
 
         def __init__(self):
-            self.loop, self.rung = Loop(), []
+            self.loop, self.rung = FakeLoop(), []
             self.alarm = Alarm(self.loop, lambda: self.wanted, self.ring, lambda: self.loop.now + self.offset)
 
         def ring(self, tick):
@@ -58,51 +58,48 @@ async def woken():
                 callback()
                 await asyncio.sleep(0)
             self.loop.now = until
-            found, self.rung = self.rung, []
-            return found
+            ticks, self.rung = self.rung, []
+            return ticks
 
     return Woken()
 
 
-async def test_it_rings_once_at_the_moment(woken):
-    """Also one that comes while it waits for a later one."""
-    woken.wanted = woken.loop.now + 5 * SECOND
-    woken.alarm.set()
-    assert await woken.after(1.5) == []
-    woken.wanted = woken.loop.now + SECOND
-    woken.alarm.set()
-    assert await woken.after(0.9) == []
-    assert await woken.after(0.2) == [Tick()]
-    assert await woken.after(5) == []
+async def test_timer_ticks_once_at_the_earliest_deadline(fake_timer):
+    fake_timer.wanted = fake_timer.loop.now + 5 * SECOND
+    fake_timer.alarm.set()
+    assert await fake_timer.after(1.5) == []
+    fake_timer.wanted = fake_timer.loop.now + SECOND
+    fake_timer.alarm.set()
+    assert await fake_timer.after(0.9) == []
+    assert await fake_timer.after(0.2) == [Tick()]
+    assert await fake_timer.after(5) == []
 
 
-async def test_a_clock_that_is_set_forward_is_noticed(woken):
-    """Within a second."""
-    woken.wanted = woken.loop.now + 3600 * SECOND
-    woken.alarm.set()
-    assert await woken.after(10) == []
-    woken.offset = 3600 * SECOND
-    assert await woken.after(1) == [Tick()]
+async def test_clock_set_forward_causes_a_tick_within_a_second(fake_timer):
+    fake_timer.wanted = fake_timer.loop.now + 3600 * SECOND
+    fake_timer.alarm.set()
+    assert await fake_timer.after(10) == []
+    fake_timer.offset = 3600 * SECOND
+    assert await fake_timer.after(1) == [Tick()]
 
 
-async def test_a_clock_that_is_set_back_is_noticed_also_when_all_has_passed(woken):
-    """As it is to come again."""
-    woken.wanted = woken.loop.now
-    woken.alarm.set()
-    assert await woken.after(10) == [Tick()]
-    woken.offset = -3 * SECOND
-    assert await woken.after(10) == []
-    woken.offset = -3600 * SECOND
-    assert await woken.after(2) == [Tick(True)]
-    assert await woken.after(10) == []
+async def test_clock_set_back_causes_a_tick_even_without_a_deadline(fake_timer):
+    """Deadlines that had passed are in the future again."""
+    fake_timer.wanted = fake_timer.loop.now
+    fake_timer.alarm.set()
+    assert await fake_timer.after(10) == [Tick()]
+    fake_timer.offset = -3 * SECOND
+    assert await fake_timer.after(10) == []
+    fake_timer.offset = -3600 * SECOND
+    assert await fake_timer.after(2) == [Tick(True)]
+    assert await fake_timer.after(10) == []
 
 
-async def test_when_it_is_stopped_nobody_is_woken(woken):
-    """Neither by what rings at that moment."""
-    woken.wanted = woken.loop.now
-    woken.alarm.set()
-    woken.alarm.stop()
-    woken.wanted = woken.loop.now
+async def test_stopped_timer_queues_no_further_ticks(fake_timer):
+    fake_timer.wanted = fake_timer.loop.now
+    fake_timer.alarm.set()
+    fake_timer.alarm.stop()
+    fake_timer.wanted = fake_timer.loop.now
     await asyncio.sleep(0)
-    assert await woken.after(10) == [Tick()]
-    assert not woken.loop.timers
+    assert await fake_timer.after(10) == [Tick()]
+    assert not fake_timer.loop.timers

@@ -1,4 +1,4 @@
-"""An answer on its way from a thread that writes to a connection that reads."""
+"""Result streams between a reader thread that writes and a connection that reads."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from triplewire.broker.errors import BrokerError, DeadlineExceeded, EngineError,
 from triplewire.broker.model import QueryForm
 from triplewire.broker.wire.media import JSON
 
-PART = b"0123456789abcdef" * 1024  # a quarter of a chunk
+QUARTER_CHUNK = b"0123456789abcdef" * 1024
 
 
-class Reading:
-    """An answer and the thread that fills it."""
+class RunningQuery:
+    """A result stream and the thread that fills it."""
 
     def __init__(self, work, limit_s=60.0, *, compress=False):
         self.answer = Answer(limit_s, compress=compress)
@@ -29,158 +29,144 @@ class Reading:
         self.thread = threading.Thread(target=self.answer.run, args=(lambda: work(self),), daemon=True)
         self.thread.start()
 
-    def write(self, data=PART):
-        """On the thread."""
+    def write(self, data=QUARTER_CHUNK):
+        """Write to the stream's sink from the reader thread."""
         self.answer.sink.write(data)
         self.written += len(data)
 
     async def taken(self):
-        """All that comes."""
+        """Read all chunks of the stream."""
         return [chunk async for chunk in self.answer.chunks()]
 
     async def ended(self):
-        """The thread is free again."""
+        """Wait until the reader thread has exited."""
         await asyncio.wait_for(self.done.wait(), 30)
         self.thread.join(30)
         assert not self.thread.is_alive()
 
 
-def many(reading):
-    """A large answer: 100 chunks."""
+def write_100_chunks(query):
     for _ in range(400):
-        reading.write()
+        query.write()
 
 
-def endless(reading):
-    """An answer that never ends."""
+def write_forever(query):
     while True:
-        reading.write()
+        query.write()
 
 
-def small(reading):
-    """A few bytes."""
-    reading.answer.sink.start(QueryForm.SELECT, JSON)
-    reading.write(b"one ")
-    reading.write(b"two")
+def write_a_few_bytes(query):
+    query.answer.sink.start(QueryForm.SELECT, JSON)
+    query.write(b"one ")
+    query.write(b"two")
 
 
-async def test_a_small_answer_is_whole():
-    """Its form and format are known, its bytes there at once; it is never compressed."""
-    reading = Reading(small, compress=True)
-    await reading.answer.started()
-    assert (reading.answer.form, reading.answer.format) == (QueryForm.SELECT, JSON)
-    assert reading.answer.whole == b"one two"
-    assert not reading.answer.compressed
-    await reading.ended()
+async def test_small_results_are_complete_and_uncompressed():
+    query = RunningQuery(write_a_few_bytes, compress=True)
+    await query.answer.started()
+    assert (query.answer.form, query.answer.format) == (QueryForm.SELECT, JSON)
+    assert query.answer.whole == b"one two"
+    assert not query.answer.compressed
+    await query.ended()
 
 
-async def test_a_small_answer_may_be_taken_by_chunks():
-    """As any other."""
-    reading = Reading(small)
-    assert b"".join(await reading.taken()) == b"one two"
-    await reading.ended()
+async def test_small_results_can_be_read_as_chunks():
+    query = RunningQuery(write_a_few_bytes)
+    assert b"".join(await query.taken()) == b"one two"
+    await query.ended()
 
 
-async def test_an_empty_answer_is_whole():
-    """And has no bytes."""
-    reading = Reading(lambda _: None)
-    await reading.answer.started()
-    assert reading.answer.whole == b""
-    await reading.ended()
+async def test_empty_results_have_an_empty_complete_body():
+    query = RunningQuery(lambda _: None)
+    await query.answer.started()
+    assert query.answer.whole == b""
+    await query.ended()
 
 
-async def test_a_large_answer_comes_in_chunks():
-    """Each byte once and in order; it is not whole."""
+async def test_large_results_arrive_in_order_in_full_chunks():
 
-    def numbered(reading):
+    def numbered(query):
         for number in range(100_000):
-            reading.write(b"%d," % number)
+            query.write(b"%d," % number)
 
-    reading = Reading(numbered)
-    await reading.answer.started()
-    assert reading.answer.whole is None
-    chunks = await reading.taken()
+    query = RunningQuery(numbered)
+    await query.answer.started()
+    assert query.answer.whole is None
+    chunks = await query.taken()
     assert b"".join(chunks) == b"".join(b"%d," % number for number in range(100_000))
     assert all(CHUNK_BYTES <= len(chunk) < CHUNK_BYTES + 100 for chunk in chunks[:-1])
-    await reading.ended()
+    await query.ended()
 
 
-async def test_a_slow_taker_holds_up_the_thread_and_not_the_loop():
-    """No more than some chunks are written ahead; the loop is free all the time."""
-    reading = Reading(many)
-    await reading.answer.started()
-    await until(lambda: reading.written > CHUNKS * CHUNK_BYTES)
-    await asyncio.to_thread(reading.thread.join, 0.05)  # an unbounded writer would run on
-    assert reading.written <= (CHUNKS + 1) * CHUNK_BYTES
-    assert sum(map(len, await reading.taken())) == 400 * len(PART)
-    await reading.ended()
+async def test_slow_client_blocks_the_reader_thread_at_the_buffer_limit():
+    query = RunningQuery(write_100_chunks)
+    await query.answer.started()
+    await until(lambda: query.written > CHUNKS * CHUNK_BYTES)
+    await asyncio.to_thread(query.thread.join, 0.05)  # an unbounded writer would run on
+    assert query.written <= (CHUNKS + 1) * CHUNK_BYTES
+    assert sum(map(len, await query.taken())) == 400 * len(QUARTER_CHUNK)
+    await query.ended()
 
 
 @pytest.mark.parametrize("taken", [0, 3])
-async def test_an_abandoned_answer_frees_its_thread(taken):
-    """Whether it waits for room or is writing."""
-    reading = Reading(endless)
-    await reading.answer.started()
-    chunks = reading.answer.chunks()
+async def test_closing_the_stream_frees_a_blocked_or_writing_thread(taken):
+    query = RunningQuery(write_forever)
+    await query.answer.started()
+    chunks = query.answer.chunks()
     for _ in range(taken):
         await anext(chunks)
     if not taken:
-        await until(lambda: reading.written > CHUNKS * CHUNK_BYTES)
-    reading.answer.close()
-    await reading.ended()
+        await until(lambda: query.written > CHUNKS * CHUNK_BYTES)
+    query.answer.close()
+    await query.ended()
     await chunks.aclose()
 
 
-async def test_an_answer_that_is_abandoned_before_its_turn_is_not_begun():
-    """The thread goes straight on to the next."""
-    answer, begun = Answer(60.0), []
+async def test_stream_closed_before_it_starts_is_never_evaluated():
+    answer, calls = Answer(60.0), []
     answer.close()
-    await asyncio.to_thread(answer.run, lambda: begun.append(1))
-    with pytest.raises(DeadlineExceeded, match="abandoned"):
+    await asyncio.to_thread(answer.run, lambda: calls.append(1))
+    with pytest.raises(DeadlineExceeded, match="canceled"):
         await answer.started()
-    assert begun == []
+    assert calls == []
 
 
-async def test_who_is_cancelled_while_waiting_abandons_the_answer():
-    """Nobody else would."""
+async def test_canceling_the_wait_for_first_bytes_cancels_the_query():
     cancelled = threading.Event()
-    reading = Reading(lambda reading: (cancelled.wait(30), endless(reading)))
-    waiting = asyncio.create_task(reading.answer.started())
+    query = RunningQuery(lambda query: (cancelled.wait(30), write_forever(query)))
+    waiting = asyncio.create_task(query.answer.started())
     await asyncio.sleep(0)
     waiting.cancel()
     with contextlib.suppress(asyncio.CancelledError):
         await waiting
     cancelled.set()
-    await reading.ended()
+    await query.ended()
 
 
-async def test_an_answer_that_runs_too_long_is_ended(advance):
-    """The answer ends at its time limit, and not before, although the client keeps up."""
-    reading = Reading(endless, limit_s=600)
-    chunks = reading.answer.chunks()
+async def test_query_ends_at_its_time_limit_although_the_client_keeps_up(advance):
+    query = RunningQuery(write_forever, limit_s=600)
+    chunks = query.answer.chunks()
     await anext(chunks)
     advance(500)
     for _ in range(2 * CHUNKS):
         await anext(chunks)
     advance(101)
-    with pytest.raises(DeadlineExceeded, match=r"longer than 600 s \(limits.query_s\)"):
+    with pytest.raises(DeadlineExceeded, match=r"600 s.*limits\.query_s"):
         async for _ in chunks:
             pass
-    await reading.ended()
+    await query.ended()
 
 
-async def test_a_taker_that_takes_nothing_does_not_keep_the_thread(advance):
-    """Beyond the limit, and a moment."""
-    reading = Reading(endless)
-    await until(lambda: reading.written > CHUNKS * CHUNK_BYTES)
+async def test_client_that_never_reads_holds_the_thread_only_until_the_time_limit(advance):
+    query = RunningQuery(write_forever)
+    await until(lambda: query.written > CHUNKS * CHUNK_BYTES)
     advance(61)
-    await reading.ended()
+    await query.ended()
     with pytest.raises(DeadlineExceeded):
-        await reading.taken()
+        await query.taken()
 
 
-async def test_time_begins_with_the_turn(advance):
-    """Not while the answer waits for a thread."""
+async def test_time_limit_excludes_the_wait_for_a_thread(advance):
     answer = Answer(60.0)
     advance(61)
     await asyncio.to_thread(answer.run, lambda: answer.sink.write(b"x"))
@@ -188,102 +174,95 @@ async def test_time_begins_with_the_turn(advance):
     assert answer.whole == b"x"
 
 
-@pytest.mark.parametrize("work", [many, lambda reading: reading.write(b"x" * CHUNK_BYTES)])
-async def test_large_answers_are_compressed(work):
-    """As one gzip stream over all chunks, and decided with the first."""
-    reading = Reading(work, compress=True)
-    await reading.answer.started()
-    assert reading.answer.compressed
-    assert reading.answer.whole is None
-    chunks = await reading.taken()
+@pytest.mark.parametrize("work", [write_100_chunks, lambda reading: reading.write(b"x" * CHUNK_BYTES)])
+async def test_large_results_are_compressed_as_one_gzip_stream(work):
+    query = RunningQuery(work, compress=True)
+    await query.answer.started()
+    assert query.answer.compressed
+    assert query.answer.whole is None
+    chunks = await query.taken()
     unpacked = zlib.decompressobj(wbits=31)
     data = b"".join(map(unpacked.decompress, chunks))
-    assert len(data) == reading.written
+    assert len(data) == query.written
     assert unpacked.eof
     assert sum(map(len, chunks)) < len(data) / 10
-    await reading.ended()
+    await query.ended()
 
 
 @pytest.mark.parametrize("error", [RequestError("no such thing"), ValueError("secret"), MemoryError()])
-async def test_an_error_before_the_first_bytes_is_raised_at_once(error):
-    """The request's own as it is, any other as an error of ours that gives nothing away."""
+async def test_error_before_the_first_bytes_is_raised_without_internal_details(error):
 
-    def fail(reading):
-        reading.write(b"x")
+    def fail(query):
+        query.write(b"x")
         raise error
 
-    reading = Reading(fail)
+    query = RunningQuery(fail)
     with pytest.raises(BrokerError) as caught:
-        await reading.answer.started()
+        await query.answer.started()
     if isinstance(error, RequestError):
         assert caught.value is error
     else:
         assert isinstance(caught.value, EngineError)
         assert caught.value.description == f"internal error: {type(error).__name__}"
-    assert reading.answer.whole is None
-    await reading.ended()
+    assert query.answer.whole is None
+    await query.ended()
 
 
-async def test_an_error_half_way_is_raised_after_the_chunks():
-    """What was sent was sent; the rest of the buffer is not."""
+async def test_error_after_the_first_bytes_is_raised_after_the_sent_chunks():
 
-    def fail(reading):
+    def fail(query):
         for _ in range(9):
-            reading.write()
+            query.write()
         raise RequestError("half-way")
 
-    reading, found = Reading(fail), []
+    query, chunk_sizes = RunningQuery(fail), []
 
     async def take():
-        async for chunk in reading.answer.chunks():
-            found.append(len(chunk))  # noqa: PERF401 - what came before the error counts
+        async for chunk in query.answer.chunks():
+            chunk_sizes.append(len(chunk))  # noqa: PERF401 - the chunks before the error must be recorded
 
     with pytest.raises(RequestError, match="half-way"):
         await take()
-    assert found == [CHUNK_BYTES] * 2
-    assert reading.answer.whole is None
-    await reading.ended()
+    assert chunk_sizes == [CHUNK_BYTES] * 2
+    assert query.answer.whole is None
+    await query.ended()
 
 
-async def test_waiting_for_the_end():
-    """Takes what comes and raises what went wrong."""
-    await Reading(many).answer.finished()
+async def test_wait_finished_discards_chunks_and_raises_late_errors():
+    await RunningQuery(write_100_chunks).answer.finished()
 
-    def fail(reading):
-        many(reading)
+    def fail(query):
+        write_100_chunks(query)
         raise RequestError("late")
 
     with pytest.raises(RequestError, match="late"):
-        await Reading(fail).answer.finished()
+        await RunningQuery(fail).answer.finished()
 
 
-async def test_a_file_is_flushed_for_nothing():
-    """Oxigraph's writers flush; chunks go when they are full."""
-    reading = Reading(lambda reading: (reading.write(b"x"), reading.answer.sink.flush(), reading.write(b"y")))
-    await reading.answer.started()
-    assert reading.answer.whole == b"xy"
+async def test_flush_does_not_send_a_partial_chunk():
+    query = RunningQuery(lambda query: (query.write(b"x"), query.answer.sink.flush(), query.write(b"y")))
+    await query.answer.started()
+    assert query.answer.whole == b"xy"
 
 
-def test_a_thread_may_outlive_the_loop():
-    """What it has to tell is dropped, and nothing is raised in it."""
+def test_reader_thread_that_outlives_the_event_loop_exits_cleanly():
     loop_closed = threading.Event()
 
     async def start():
-        return Reading(lambda reading: (loop_closed.wait(30), reading.write(b"x" * CHUNK_BYTES)))
+        return RunningQuery(lambda query: (loop_closed.wait(30), query.write(b"x" * CHUNK_BYTES)))
 
-    reading = asyncio.run(start())
+    query = asyncio.run(start())
     loop_closed.set()
-    reading.thread.join(30)
-    assert not reading.thread.is_alive()
-    assert reading.written == CHUNK_BYTES
-    call_on(reading.answer._loop, pytest.fail)
+    query.thread.join(30)
+    assert not query.thread.is_alive()
+    assert query.written == CHUNK_BYTES
+    call_on(query.answer._loop, pytest.fail)
 
 
-async def test_abandoning_is_no_error_of_ours(caplog):
-    """Nothing is logged."""
-    reading = Reading(endless)
-    await reading.answer.started()
-    reading.answer.close()
-    await reading.ended()
+async def test_canceled_query_logs_nothing(caplog):
+    query = RunningQuery(write_forever)
+    await query.answer.started()
+    query.answer.close()
+    await query.ended()
     assert not issubclass(AnswerAbandoned, BrokerError)
     assert not caplog.records

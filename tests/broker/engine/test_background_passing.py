@@ -1,9 +1,9 @@
-"""Time passes while answers are worked out beside the core: whatever is worked out, and whenever, what is told adds up."""
+"""Queries with NOW() stay correct while time passes and evaluations run in the background."""
 
 from __future__ import annotations
 
 from random import Random
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 import pytest
 from support.clocked import PROLOGUE, SECOND, START, at
@@ -12,11 +12,12 @@ from support.impatient import Impatient
 from support.timed_queries import asked, written
 
 from triplewire.broker.engine import background
+from triplewire.broker.errors import OverBudget
 from triplewire.broker.model import Query, Tick, Update
 
 
-class Clocked(Impatient):
-    """Its clock is set."""
+class CoreWithFakeClock(Impatient):
+    """A core that sends evaluations to the background at random, and whose clock the test sets."""
 
     def __init__(self, seed):
         self.now = START
@@ -24,7 +25,7 @@ class Clocked(Impatient):
 
     def pass_to(self, now):
         self.now = now
-        if self.rng.random() < 0.8:  # now and then the core is woken late
+        if self.rng.random() < 0.8:  # otherwise the tick comes late
             self.tick()
 
     def tick(self):
@@ -32,78 +33,95 @@ class Clocked(Impatient):
             self.take(Tick())
 
     def settle(self):
-        """All is told that there is to tell at this moment."""
+        """Run ticks and background tasks until nothing is due."""
         for _ in range(1000):
             if not self.tasks and (self.core.next_tick is None or self.core.next_tick > self.now):
                 return
             self.work()
             self.tick()
-        raise AssertionError("it is never done")
+        raise AssertionError("the core never becomes idle")
 
 
 @pytest.mark.parametrize("patience_s", [0.0, 10.0])
 @pytest.mark.parametrize("seed", range(examples(40) // 2))
-def test_what_is_told_adds_up(seed, patience_s):
-    """Whether the core follows a query, or others do, and whenever it changes hands."""
-    world, rng = Clocked(seed), Random(seed)
+def test_notifications_add_up_with_random_times_and_background_moves(seed, patience_s):
+    broker, rng = CoreWithFakeClock(seed), Random(seed)
     try:
         with patch.object(background, "_FIRST_CORE_RETRY_DELAY_S", patience_s):
             for _ in range(10):
-                world.take(Update(PROLOGUE + written(rng, world.now)))
+                broker.take(Update(PROLOGUE + written(rng, broker.now)))
             for _ in range(15):
-                if len(world.told) + len(world.asked) < 5:
-                    world.subscribe(Query(PROLOGUE + asked(rng)))
+                if len(broker.told) + len(broker.asked) < 5:
+                    broker.subscribe(Query(PROLOGUE + asked(rng)))
                 if rng.random() < 0.1:
-                    world.begin_anew()
-                world.take(Update(PROLOGUE + written(rng, world.now)))
-                world.pass_to(world.now + rng.randrange(60 * SECOND))
-                world.work()
+                    broker.begin_anew()
+                broker.take(Update(PROLOGUE + written(rng, broker.now)))
+                broker.pass_to(broker.now + rng.randrange(60 * SECOND))
+                broker.work()
                 if rng.random() < 0.3:
-                    world.settle()
-                    world.store.now = world.now
-                    world.check()
+                    broker.settle()
+                    broker.store.now = broker.now
+                    broker.check()
     finally:
-        world.close()
+        broker.close()
 
 
-def test_an_hour_ends_though_nothing_is_written():
-    """An answer that others work out from its beginning on is looked at again when time changes it."""
-    world = Clocked(0)
+def test_background_group_changes_at_the_end_of_an_hour_without_a_write():
+    broker = CoreWithFakeClock(0)
     try:
-        world.impatience = 1.0
-        world.take(Update(PROLOGUE + "INSERT DATA { :s1 :seen 1 }"))
-        world.subscribe(Query(PROLOGUE + "SELECT ?s { ?s :seen ?t FILTER(HOURS(NOW()) < 9) }"))
-        world.check()
-        assert [told.rows.total() for told in world.told.values()] == [1]
-        world.now = START + 3600 * SECOND
-        world.settle()
-        world.check()
-        assert [told.rows.total() for told in world.told.values()] == [0]
+        broker.impatience = 1.0
+        broker.take(Update(PROLOGUE + "INSERT DATA { :s1 :seen 1 }"))
+        broker.subscribe(Query(PROLOGUE + "SELECT ?s { ?s :seen ?t FILTER(HOURS(NOW()) < 9) }"))
+        broker.check()
+        assert [subscriber.rows.total() for subscriber in broker.told.values()] == [1]
+        broker.now = START + 3600 * SECOND
+        broker.settle()
+        broker.check()
+        assert [subscriber.rows.total() for subscriber in broker.told.values()] == [0]
     finally:
-        world.close()
+        broker.close()
 
 
-def test_time_goes_on_for_those_who_have_the_answer():
-    """While it is worked out again for somebody who comes."""
-    world = Clocked(1)
+def test_change_is_not_lost_if_reading_timestamps_is_too_slow_after_a_clock_setback():
+    broker = CoreWithFakeClock(0)
     try:
-        world.impatience = 0
-        world.take(Update(f"{PROLOGUE} INSERT DATA {{ :a :seen {at(0)} . :b :seen {at(10)} }}"))
+        broker.impatience = 0
+        broker.now = START + 100 * SECOND
+        broker.take(Update(f"{PROLOGUE} INSERT DATA {{ :a :seen {at(50)} }}"))
+        query = Query(PROLOGUE + "SELECT REDUCED ?s { ?s :seen ?t FILTER(?t < NOW()) }")
+        broker.subscribe(query)
+        (subscriber,) = broker.told.values()
+        assert len(subscriber.rows) == 1
+        group, _ = broker.subscriptions.unit_of(query)
+        group.passing.look_up = Mock(side_effect=OverBudget("too slow"))
+        broker.now = START
+        broker.take(Tick(set_back=True))
+        broker.settle()
+        assert not subscriber.rows
+    finally:
+        broker.close()
+
+
+def test_time_passes_for_existing_subscribers_while_a_new_one_loads():
+    broker = CoreWithFakeClock(1)
+    try:
+        broker.impatience = 0
+        broker.take(Update(f"{PROLOGUE} INSERT DATA {{ :a :seen {at(0)} . :b :seen {at(10)} }}"))
         query = Query(PROLOGUE + "SELECT ?s { ?s :seen ?t FILTER(?t < NOW() - 'PT5M'^^xsd:duration) }")
-        world.subscribe(query)
-        (there,) = world.told.values()
-        world.impatience = 1
-        world.subscribe(query)
-        assert world.tasks
-        world.now = START + 301 * SECOND
-        world.tick()
-        assert len(there.rows) == 1
-        world.impatience = 0
-        world.check()
-        assert [len(told.rows) for told in world.told.values()] == [1, 1]
-        world.now = START + 311 * SECOND
-        world.tick()
-        world.check()
-        assert [len(told.rows) for told in world.told.values()] == [2, 2]
+        broker.subscribe(query)
+        (first_subscriber,) = broker.told.values()
+        broker.impatience = 1
+        broker.subscribe(query)
+        assert broker.tasks
+        broker.now = START + 301 * SECOND
+        broker.tick()
+        assert len(first_subscriber.rows) == 1
+        broker.impatience = 0
+        broker.check()
+        assert [len(subscriber.rows) for subscriber in broker.told.values()] == [1, 1]
+        broker.now = START + 311 * SECOND
+        broker.tick()
+        broker.check()
+        assert [len(subscriber.rows) for subscriber in broker.told.values()] == [2, 2]
     finally:
-        world.close()
+        broker.close()

@@ -1,4 +1,4 @@
-"""One request after the other: what is written, and who is told what, in which order."""
+"""The core executes requests one at a time, and returns the right messages in the right order."""
 
 from __future__ import annotations
 
@@ -22,8 +22,7 @@ from triplewire.broker.model import (
 )
 
 
-def test_subscribing_is_answered_by_the_first_results(core):
-    """Sequence 0, everything added, alias and id named."""
+def test_subscribe_returns_the_initial_results_with_sequence_zero(core):
     core.handle(insert(1, 2))
     first = subscribe(core, alias="a")
     assert (first.alias, first.sequence, values(first.delta.added), first.delta.removed) == (
@@ -35,17 +34,15 @@ def test_subscribing_is_answered_by_the_first_results(core):
     assert subscribe(core).spuid != first.spuid
 
 
-def test_first_results_keep_the_answers_order(core):
-    """As ORDER BY wants it, whoever comes first or later."""
+def test_initial_results_follow_order_by_for_every_subscriber(core):
     core.handle(insert(2, 3, 1))
     query = Query(ALL.sparql + " ORDER BY DESC(?o)")
     for _ in range(2):
         assert [int(term.value) for (term,) in subscribe(core, query).delta.added] == [3, 2, 1]
 
 
-def test_each_update_is_one_message_to_each_subscription_that_it_touches(core):
-    """In order, without gaps; the reply counts them."""
-    told = {
+def test_update_sends_one_numbered_notification_to_each_affected_subscription(core):
+    counts = {
         subscribe(core, subscriber=subscriber, alias=str(subscriber)).spuid: 0 for subscriber in (1, 1, 2)
     }
     subscribe(core, NEVER)
@@ -58,12 +55,11 @@ def test_each_update_is_one_message_to_each_subscription_that_it_touches(core):
             assert (message.sequence, message.alias) == (number, str(subscriber))
             assert values(message.delta.added) == [number]
             assert values(message.delta.removed) == ([number - 1] if number > 1 else [])
-            told[message.spuid] += 1
-    assert set(told.values()) == {3}
+            counts[message.spuid] += 1
+    assert set(counts.values()) == {3}
 
 
-def test_messages_stand_in_the_order_of_the_subscriptions(scripted_core):
-    """Units in the order they came, and within a unit its subscriptions."""
+def test_notifications_are_ordered_by_group_and_then_by_subscription(scripted_core):
     core, _ = scripted_core
     spuids = [
         subscribe(core, query, subscriber).spuid
@@ -73,8 +69,8 @@ def test_messages_stand_in_the_order_of_the_subscriptions(scripted_core):
     assert [message.spuid for _, message in outcome.messages] == [spuids[0], spuids[2], spuids[1], spuids[3]]
 
 
-def test_one_delta_for_all_who_hold_a_query(core):
-    """So that it is encoded once."""
+def test_subscribers_of_one_query_share_one_delta_object(core):
+    """A shared delta is encoded only once."""
     for subscriber in range(3):
         subscribe(core, subscriber=subscriber)
     deltas = [message.delta for _, message in core.handle(insert(1)).messages]
@@ -90,8 +86,7 @@ def test_one_delta_for_all_who_hold_a_query(core):
         Update("CLEAR ALL ; " + insert(1).sparql),
     ],
 )
-def test_no_change_is_no_message(core, update):
-    """What was there already, what nobody asks for, what comes to the same; the sequence stays."""
+def test_update_that_changes_no_results_sends_no_notification(core, update):
     core.handle(insert(1))
     subscribe(core)
     assert core.handle(update) == Outcome(Updated(), ())
@@ -99,19 +94,17 @@ def test_no_change_is_no_message(core, update):
     assert message.sequence == 1
 
 
-def test_each_unit_is_asked_before_and_after(scripted_core):
-    """Once for one update, however many hold it, and never for reading requests."""
-    core, made = scripted_core
+def test_spu_is_called_once_before_and_after_each_write(scripted_core):
+    core, spus = scripted_core
     spuid = subscribe(core).spuid
     subscribe(core, subscriber=2)
     core.handle(insert(1))
     core.handle(Unsubscribe(spuid, 1))
     core.handle(Leave(1))
-    assert made[ALL].calls == ["first", "first", "before", "after"]
+    assert spus[ALL].calls == ["first", "first", "before", "after"]
 
 
-def test_unsubscribing_is_answered_and_ends_it(core):
-    """By the owner only; then it is told no more."""
+def test_only_the_owner_can_unsubscribe_and_gets_a_confirmation(core):
     spuid = subscribe(core).spuid
     with pytest.raises(UnknownSubscription):
         core.handle(Unsubscribe(spuid, 2))
@@ -121,8 +114,7 @@ def test_unsubscribing_is_answered_and_ends_it(core):
         core.handle(Unsubscribe(spuid, 1))
 
 
-def test_leaving_ends_all_of_a_connection(core):
-    """Without a message; the others go on."""
+def test_leave_silently_ends_all_subscriptions_of_a_connection(core):
     for subscriber in (1, 1, 2):
         subscribe(core, subscriber=subscriber)
     assert core.handle(Leave(1)) == Outcome()
@@ -132,16 +124,14 @@ def test_leaving_ends_all_of_a_connection(core):
 @pytest.mark.parametrize(
     "query", [Query("SELECT nonsense"), Query("ASK { ?s ?p }"), Query("ASK {}", ("relative",))]
 )
-def test_a_query_that_can_not_be_evaluated_is_not_held(core, query):
-    """The subscriber is refused, and nothing remains."""
+def test_invalid_query_is_refused_and_leaves_no_subscription(core, query):
     with pytest.raises(RequestError):
         core.handle(Subscribe(query, 1))
     assert core.handle(insert(1)).messages == ()
     assert len(core._subscriptions) == core._subscriptions.units == 0
 
 
-def test_limits_are_told(core):
-    """Nothing is evaluated for a subscription that there is no room for."""
+def test_subscription_limit_is_checked_before_the_query(core):
     for _ in range(50):
         subscribe(core)
     with pytest.raises(TooManyRequests, match="subscriptions_per_socket"):

@@ -1,4 +1,4 @@
-"""What fails on the way: a unit, or the write; who is told, and what goes on."""
+"""Failures of an SPU or of a write: who gets an error, and what continues."""
 
 from __future__ import annotations
 
@@ -40,50 +40,47 @@ from .scripted_spu import ScriptedSpu
         (RequestTooLarge("too many rows"), 413, "too many rows"),
     ],
 )
-def test_a_unit_that_fails_ends_its_own_subscriptions_only(scripted_core, where, error, status, description):
-    """Each is told by alias and id; the update is carried out, the other units go on, and later updates too."""
-    core, made = scripted_core
-    mine = [subscribe(core, ALL, subscriber, f"alias {subscriber}") for subscriber in (1, 2)]
+def test_failing_spu_ends_only_its_own_subscriptions(scripted_core, where, error, status, description):
+    core, spus = scripted_core
+    failing = [subscribe(core, ALL, subscriber, f"alias {subscriber}") for subscriber in (1, 2)]
     other = subscribe(core, NEVER, 1)
-    made[ALL].errors[where] = error
+    spus[ALL].errors[where] = error
     outcome = core.handle(insert(1))
     failures = [
         (subscriber, message) for subscriber, message in outcome.messages if isinstance(message, Failure)
     ]
     assert failures == [
-        (number, Failure("subscription_failed", status, description, f"alias {number}", one.spuid))
-        for number, one in enumerate(mine, 1)
+        (number, Failure("subscription_failed", status, description, f"alias {number}", initial.spuid))
+        for number, initial in enumerate(failing, 1)
     ]
     notified = [message for _, message in outcome.messages if isinstance(message, Notification)]
     assert [(message.spuid, message.sequence) for message in notified] == [(other.spuid, 1)]
     assert outcome.reply == Updated(notified=3)
     assert [message.spuid for _, message in core.handle(insert(2)).messages] == [other.spuid]
     with pytest.raises(UnknownSubscription):
-        core.handle(Unsubscribe(mine[0].spuid, 1))
+        core.handle(Unsubscribe(failing[0].spuid, 1))
 
 
 @pytest.mark.parametrize(("error", "lines"), [(ValueError("why"), 1), (RequestTooLarge("rows"), 0)])
-def test_only_our_own_failures_are_logged(scripted_core, caplog, error, lines):
-    """With the traceback; what a query does is its sender's affair."""
-    core, made = scripted_core
+def test_internal_spu_errors_are_logged_and_client_errors_are_not(scripted_core, caplog, error, lines):
+    core, spus = scripted_core
     subscribe(core)
-    made[ALL].errors["after"] = error
+    spus[ALL].errors["after"] = error
     core.handle(insert(1))
     assert len(caplog.records) == lines
     assert all(record.exc_info[1] is error for record in caplog.records)
 
 
-def test_who_subscribes_again_gets_a_new_unit(memory):
-    """The one that failed is of no more use."""
-    made = []
+def test_subscribing_after_a_failure_creates_a_new_spu(memory):
+    spus = []
     core = Core(
-        memory, Subscriptions(LimitsConfig(), lambda query: made.append(ScriptedSpu(query)) or made[-1])
+        memory, Subscriptions(LimitsConfig(), lambda query: spus.append(ScriptedSpu(query)) or spus[-1])
     )
     subscribe(core)
-    made[0].errors["after"] = ValueError()
+    spus[0].errors["after"] = ValueError()
     core.handle(insert(1))
     subscribe(core)
-    assert len(made) == 2
+    assert len(spus) == 2
     assert len(core.handle(insert(2)).messages) == 1
 
 
@@ -95,8 +92,7 @@ WRITES = {
 
 
 @pytest.mark.parametrize("write", WRITES)
-def test_a_write_that_fails_tells_nobody(core, memory, write):
-    """Nothing has changed; the units are as good as before."""
+def test_failed_write_changes_nothing_and_notifies_no_subscriber(core, memory, write):
     core.handle(Update(f"CREATE GRAPH <{EX}g>"))
     core.handle(insert(1))
     subscribe(core)
@@ -107,20 +103,18 @@ def test_a_write_that_fails_tells_nobody(core, memory, write):
     assert (message.sequence, values(message.delta.added)) == (1, [2])
 
 
-def test_a_write_that_fails_does_not_end_a_unit_that_failed_before_it(scripted_core):
-    """It is asked anew by the next update."""
-    core, made = scripted_core
+def test_spu_error_before_a_failed_write_does_not_end_its_subscriptions(scripted_core):
+    core, spus = scripted_core
     subscribe(core)
-    made[ALL].errors["before"] = ValueError()
+    spus[ALL].errors["before"] = ValueError()
     with pytest.raises(BrokerError):
         core.handle(WRITES["syntax"])
-    del made[ALL].errors["before"]
+    del spus[ALL].errors["before"]
     ((_, message),) = core.handle(insert(1)).messages
     assert isinstance(message, Notification)
 
 
-def test_graph_writes_are_told_like_updates(core):
-    """Whether the graph is new goes into the reply."""
+def test_graph_store_writes_notify_subscribers_and_report_creation(core):
     query = Query(f"SELECT ?o {{ GRAPH <{EX}g> {{ ?s ?p ?o }} }}")
     subscribe(core, query)
     write = GraphWrite(GraphEdit.REPLACE, f"{EX}g", f"<{EX}s> <{EX}p> <{EX}o> .")
@@ -131,8 +125,7 @@ def test_graph_writes_are_told_like_updates(core):
     assert len(outcome.messages[0][1].delta.removed) == 1
 
 
-def test_a_subscription_whose_answer_grows_too_large_ends():
-    """With the limit in the sentence; others go on."""
+def test_subscription_ends_when_its_results_exceed_the_row_limit():
     store = embedded(limits=LimitsConfig(answer_rows=2))
     core = Core(store, Subscriptions(LimitsConfig(), NaiveSpu))
     spuid = subscribe(core, alias="big").spuid

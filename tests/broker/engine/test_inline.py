@@ -1,4 +1,4 @@
-"""Small updates are carried out on the event loop, where nobody else wants the core; all others on its thread."""
+"""Short updates run on the event loop while the core is idle, and all others on the core thread."""
 
 from __future__ import annotations
 
@@ -21,20 +21,20 @@ REPLACE = "DELETE {{ :s :p ?o }} INSERT {{ :s :p {} }} WHERE {{ :s :p ?o }}"
 
 
 @pytest.fixture
-async def one(running):
-    """A scheduler over a store as a broker has it; `threads` are those that updates were carried out on."""
+async def engine(running):
+    """Return a scheduler over a broker's in-memory store. `threads` records the thread of each update."""
     # With this budget, an evaluation counts as short on a busy machine too.
-    found = running(store=open_store(load(environment={}, overrides=["scheduler.evaluation_s=100"])))
-    found.threads = []
-    apply = found.store.apply
+    engine = running(store=open_store(load(environment={}, overrides=["scheduler.evaluation_s=100"])))
+    engine.threads = []
+    apply = engine.store.apply
 
-    def noted(*arguments):
-        found.threads.append(threading.current_thread())
+    def recording_apply(*arguments):
+        engine.threads.append(threading.current_thread())
         return apply(*arguments)
 
-    found.store.apply = noted
-    yield found
-    found.store.close()
+    engine.store.apply = recording_apply
+    yield engine
+    engine.store.close()
 
 
 def update(text):
@@ -51,21 +51,20 @@ def update(text):
         "INSERT DATA { broken }",
     ],
 )
-async def test_a_small_update_needs_no_other_thread(one, text):
-    """Whoever subscribes hears of it before it is answered; errors are the same."""
-    inbox, _ = await one.subscribed()
-    await one.scheduler.submit(insert(3))
+async def test_short_update_runs_on_the_event_loop_and_notifies_subscribers(engine, text):
+    send_queue, _ = await engine.subscribed()
+    await engine.scheduler.submit(insert(3))
     if "broken" in text:
         with pytest.raises(RequestError):
-            await one.scheduler.submit(update(text))
+            await engine.scheduler.submit(update(text))
     else:
-        await one.scheduler.submit(update(text))
-    assert set(one.threads) == {threading.current_thread()}
-    fresh = one.store.evaluate(ALL).bag()
-    held = sum((message.delta.added for message in inbox.messages), start=type(fresh)())
-    for message in inbox.messages:
-        held.subtract(message.delta.removed)
-    assert +held == fresh
+        await engine.scheduler.submit(update(text))
+    assert set(engine.threads) == {threading.current_thread()}
+    fresh = engine.store.evaluate(ALL).bag()
+    rows = sum((message.delta.added for message in send_queue.messages), start=type(fresh)())
+    for message in send_queue.messages:
+        rows.subtract(message.delta.removed)
+    assert +rows == fresh
 
 
 @pytest.mark.parametrize(
@@ -78,96 +77,89 @@ async def test_a_small_update_needs_no_other_thread(one, text):
         f"INSERT DATA {{ :s :p '{'long' * 2000}' }}",
     ],
 )
-async def test_others_are_for_the_core_thread(one, text):
-    """And each is done once."""
-    await one.scheduler.submit(insert(1, 2))
-    await one.scheduler.submit(update(text))
-    assert one.threads[-1] is not threading.current_thread()
-    assert one.scheduler.statistics.updates == 2
+async def test_potentially_slow_update_runs_once_on_the_core_thread(engine, text):
+    await engine.scheduler.submit(insert(1, 2))
+    await engine.scheduler.submit(update(text))
+    assert engine.threads[-1] is not threading.current_thread()
+    assert engine.scheduler.statistics.updates == 2
 
 
-async def test_few_solutions_with_a_long_template_are_for_the_core_thread(one):
-    """Whether or not its form is known by then."""
-    await one.scheduler.submit(insert(*range(50)))
-    made = " ".join(f":t{number} :q ?o ." for number in range(50))
+async def test_update_with_few_solutions_but_a_long_template_runs_on_the_core_thread(engine):
+    await engine.scheduler.submit(insert(*range(50)))
+    template = " ".join(f":t{number} :q ?o ." for number in range(50))
     for subject in (":nobody", ":s"):
-        await one.scheduler.submit(update(f"INSERT {{ {made} }} WHERE {{ {subject} :p ?o }}"))
-    assert [thread is threading.current_thread() for thread in (one.threads[1], one.threads[-1])] == [
+        await engine.scheduler.submit(update(f"INSERT {{ {template} }} WHERE {{ {subject} :p ?o }}"))
+    assert [thread is threading.current_thread() for thread in (engine.threads[1], engine.threads[-1])] == [
         True,
         False,
     ]
 
 
-async def test_what_was_too_much_is_tried_again_later(one):
-    """The next time, and then not each time: its first part would be done twice."""
+async def test_shape_that_was_abandoned_twice_is_retried_only_after_a_cooldown(engine):
     tries = []
-    at_once = one.store.hurry
-    one.store.hurry = lambda *, hurried: (tries.append(hurried), at_once(hurried=hurried))[1]
+    at_once = engine.store.hurry
+    engine.store.hurry = lambda *, hurried: (tries.append(hurried), at_once(hurried=hurried))[1]
     for number in range(60):
-        await one.scheduler.submit(update(f"DELETE {{ ?s :p ?o }} WHERE {{ ?s :p ?o ; :q {number} }}"))
+        await engine.scheduler.submit(update(f"DELETE {{ ?s :p ?o }} WHERE {{ ?s :p ?o ; :q {number} }}"))
     assert tries.count(True) == 3
 
 
-async def test_what_is_not_known_to_be_short_now_and_then_stays_here_otherwise(one):
-    """As when a subscription's query has to be timed anew."""
-    apply, doubts = one.store.apply, {insert(3), insert(10)}
+async def test_occasionally_abandoned_shape_keeps_running_inline(engine):
+    """This happens whenever a subscription's query has to be timed again."""
+    apply, abandoned_updates = engine.store.apply, {insert(3), insert(10)}
 
-    def doubting(request, before):
-        if request in doubts:
-            doubts.remove(request)
+    def abandon_once(request, before):
+        if request in abandoned_updates:
+            abandoned_updates.remove(request)
             raise NotAtOnce
         return apply(request, before)
 
-    one.store.apply = doubting
+    engine.store.apply = abandon_once
     for number in range(20):
-        await one.scheduler.submit(insert(number))
+        await engine.scheduler.submit(insert(number))
     here = threading.current_thread()
-    assert [number for number, thread in enumerate(one.threads) if thread is not here] == [3, 10]
+    assert [number for number, thread in enumerate(engine.threads) if thread is not here] == [3, 10]
 
 
-async def test_one_that_touches_many_queries_is_for_the_core_thread(one):
-    """Each of their subscribers hears of it once."""
-    inbox, subscriber = await one.subscribed()
+async def test_update_that_affects_many_groups_runs_on_the_core_thread(engine):
+    send_queue, subscriber = await engine.subscribed()
     for number in range(5):
         query = Query(f"{PROLOGUE}SELECT ?o {{ ?s :p ?o ; :p {number} }}")
-        await one.scheduler.submit(Subscribe(query, subscriber))
-    await one.scheduler.submit(insert(*range(5)))
-    assert one.threads[-1] is not threading.current_thread()
-    told = [message for message in inbox.messages if message.sequence == 1]
-    assert len(told) == 6
-    assert all(values(message.delta.added) == [0, 1, 2, 3, 4] for message in told)
+        await engine.scheduler.submit(Subscribe(query, subscriber))
+    await engine.scheduler.submit(insert(*range(5)))
+    assert engine.threads[-1] is not threading.current_thread()
+    notifications = [message for message in send_queue.messages if message.sequence == 1]
+    assert len(notifications) == 6
+    assert all(values(message.delta.added) == [0, 1, 2, 3, 4] for message in notifications)
 
 
-async def test_the_order_stays(one):
-    """A small one does not overtake what the core is at, nor what is being made of it beside."""
-    one.gate.clear()
+async def test_short_update_does_not_overtake_queued_updates(engine):
+    engine.gate.clear()
     large = asyncio.create_task(
-        one.scheduler.submit(update("INSERT { :s :p 1 } WHERE { SELECT * { ?s ?p ?o } }"))
+        engine.scheduler.submit(update("INSERT { :s :p 1 } WHERE { SELECT * { ?s ?p ?o } }"))
     )
-    await until(lambda: one.scheduler.busy_s() > 0)
-    small = [asyncio.create_task(one.scheduler.submit(insert(number))) for number in range(3)]
-    await until(lambda: one.scheduler.waiting == 4)
+    await until(lambda: engine.scheduler.busy_s() > 0)
+    small = [asyncio.create_task(engine.scheduler.submit(insert(number))) for number in range(3)]
+    await until(lambda: engine.scheduler.waiting == 4)
     assert not any(task.done() for task in small)
-    one.gate.set()
+    engine.gate.set()
     await asyncio.gather(large, *small)
-    assert [request.sparql for request in one.order] == [
+    assert [request.sparql for request in engine.order] == [
         update("INSERT { :s :p 1 } WHERE { SELECT * { ?s ?p ?o } }").sparql,
         *(insert(number).sparql for number in range(3)),
     ]
 
 
-async def test_nobody_waits_for_the_store_on_the_event_loop(one):
-    """While it is copied, say."""
-    with one.store.quiet:
-        waiting = asyncio.create_task(one.scheduler.submit(insert(1)))
-        await until(lambda: one.scheduler.busy_s() > 0)
+async def test_update_is_queued_if_another_thread_holds_the_store_lock(engine):
+    with engine.store.quiet:
+        waiting = asyncio.create_task(engine.scheduler.submit(insert(1)))
+        await until(lambda: engine.scheduler.busy_s() > 0)
         assert not waiting.done()
     await waiting
-    assert one.threads[-1] is not threading.current_thread()
+    assert engine.threads[-1] is not threading.current_thread()
 
 
-def test_what_is_kept_on_disk_is_for_the_core_thread(tmp_path):
-    """The event loop does not wait for a disk."""
+def test_store_with_a_journal_never_runs_updates_inline(tmp_path):
     store = open_store(load(overrides=[f"store.data={tmp_path}"]))
     assert Core(store, Subscriptions(LimitsConfig())).at_once(insert(1)) is None
     store.close()

@@ -1,4 +1,4 @@
-"""A unit and those who hold its queries: many cases, of each one subscription or many."""
+"""A query group routes the changes of each template instance to that instance's subscriptions."""
 
 from __future__ import annotations
 
@@ -24,155 +24,151 @@ ROOMS = ("a", "b", "c")
 QUERIES = {room: Query(f"{PROLOGUE} SELECT ?s {{ ?s :room :{room} }}") for room in ROOMS}
 
 
-def shaped():
-    """A unit for all rooms, that nobody holds yet."""
+def template_group():
+    """Return an empty group whose SPU serves the queries for all rooms."""
     choice = chosen(analyse(QUERIES["a"]), analyse, 1000)
     assert choice is not None
     return QueryGroup(choice.key, choice.unit, choice.analysis)
 
 
-def single():
-    """A unit of one query, that has no cases."""
+def single_query_group():
+    """Return an empty group whose SPU serves a single query."""
     return QueryGroup(QUERIES["a"], ScriptedSpu(QUERIES["a"]))
 
 
-def subscription(spuid, room="a", subscriber=1):
-    """One of a connection."""
+def make_subscription(spuid, room="a", subscriber=1):
     return Subscription(spuid, QUERIES[room], subscriber, None)
 
 
-def joined(held, room, spuid, store=None):
-    """Join as the core does; the case."""
+def subscribe(group, room, spuid, store=None):
+    """Add a subscription as the core does, and return its template instance."""
     query = QUERIES[room]
-    case = held.instance_for(analyse(query))
-    held.initial_results(query, case, store or embedded())
-    held.add_subscription(subscription(spuid, room), case)
-    return case
+    instance = group.instance_for(analyse(query))
+    group.initial_results(query, instance, store or embedded())
+    group.add_subscription(make_subscription(spuid, room), instance)
+    return instance
 
 
-def told(held, store, text):
-    """Write an update; who hears of how many rows."""
-    delta = store.apply(Update(PROLOGUE + text), lambda change: held.unit.before(change, store))
-    found = {}
-    for change, subscriptions in held.after_write(delta, store):
-        for one in subscriptions:
-            assert one.spuid not in found
-            found[one.spuid] = (change.added.total(), change.removed.total())
-    return found
+def apply_update(group, store, text):
+    """Apply an update, and return the numbers of added and removed rows by spuid."""
+    delta = store.apply(Update(PROLOGUE + text), lambda change: group.unit.before(change, store))
+    row_counts = {}
+    for change, subscriptions in group.after_write(delta, store):
+        for subscription in subscriptions:
+            assert subscription.spuid not in row_counts
+            row_counts[subscription.spuid] = (change.added.total(), change.removed.total())
+    return row_counts
 
 
-def test_a_unit_without_cases():
-    """All its subscriptions hear the same; there is nothing to be told about cases."""
-    held, store = single(), embedded()
-    case = held.instance_for(analyse(QUERIES["a"]))
-    assert case is ONLY_INSTANCE
-    assert held.initial_results(QUERIES["a"], case, store).vars == ("o",)
-    assert not held.instances
+def test_all_subscriptions_of_a_single_query_get_the_same_change():
+    group, store = single_query_group(), embedded()
+    instance = group.instance_for(analyse(QUERIES["a"]))
+    assert instance is ONLY_INSTANCE
+    assert group.initial_results(QUERIES["a"], instance, store).vars == ("o",)
+    assert not group.instances
     for spuid in ("one", "two", "three"):
-        held.add_subscription(subscription(spuid), case)
-    ((change, heard),) = held.after_write(None, store)
+        group.add_subscription(make_subscription(spuid), instance)
+    ((change, notified),) = group.after_write(None, store)
     assert change.added == Counter([(Literal(2),)])
-    assert [one.spuid for one in heard] == ["one", "two", "three"]
+    assert [subscription.spuid for subscription in notified] == ["one", "two", "three"]
     for spuid in ("two", "one", "three"):
-        assert held.instances
-        held.remove_subscription(spuid, case)
-    assert not held.instances
-    assert held.unit.calls == ["first", "after"]
+        assert group.instances
+        group.remove_subscription(spuid, instance)
+    assert not group.instances
+    assert group.unit.calls == ["first", "after"]
 
 
-def test_a_unit_that_tells_nothing_wakes_nobody():
-    """An answer that stays."""
-    held = single()
-    held.unit.after_write = lambda *_: {}
-    held.add_subscription(subscription("one"), ONLY_INSTANCE)
-    assert not list(held.after_write(None, embedded()))
+def test_unchanged_results_yield_no_changes():
+    group = single_query_group()
+    group.unit.after_write = lambda *_: {}
+    group.add_subscription(make_subscription("one"), ONLY_INSTANCE)
+    assert not list(group.after_write(None, embedded()))
 
 
-def test_each_case_hears_its_own_change():
-    """And all its subscriptions do, if there is one or are many."""
-    held, store = shaped(), embedded()
-    cases = {spuid: joined(held, room, spuid, store) for spuid, room in (("1", "a"), ("2", "b"), ("3", "a"))}
-    assert cases["1"] == cases["3"] != cases["2"]
-    assert told(held, store, "INSERT DATA { :x :room :a , :b . :y :room :a , :c }") == {
+def test_each_instance_gets_only_its_own_change():
+    group, store = template_group(), embedded()
+    instances = {
+        spuid: subscribe(group, room, spuid, store) for spuid, room in (("1", "a"), ("2", "b"), ("3", "a"))
+    }
+    assert instances["1"] == instances["3"] != instances["2"]
+    assert apply_update(group, store, "INSERT DATA { :x :room :a , :b . :y :room :a , :c }") == {
         "1": (2, 0),
         "3": (2, 0),
         "2": (1, 0),
     }
-    assert told(held, store, "DELETE DATA { :x :room :b } ; INSERT DATA { :z :room :b }") == {"2": (1, 1)}
-    assert held.initial_results(QUERIES["a"], cases["1"], store).bag().total() == 2
+    assert apply_update(group, store, "DELETE DATA { :x :room :b } ; INSERT DATA { :z :room :b }") == {
+        "2": (1, 1)
+    }
+    assert group.initial_results(QUERIES["a"], instances["1"], store).bag().total() == 2
 
 
-def test_a_case_that_somebody_left_is_heard_by_the_others():
-    """Until the last has left; then it is asked for nothing, and can come again."""
-    held, store = shaped(), embedded()
-    case = joined(held, "a", "1", store)
-    assert joined(held, "a", "2", store) == case
-    joined(held, "b", "3", store)
-    held.remove_subscription("1", case)
-    assert told(held, store, "INSERT DATA { :x :room :a }") == {"2": (1, 0)}
-    held.remove_subscription("2", case)
-    assert told(held, store, "INSERT DATA { :y :room :a , :b }") == {"3": (1, 0)}
-    joined(held, "a", "4", store)
-    assert told(held, store, "INSERT DATA { :z :room :a }") == {"4": (1, 0)}
+def test_instance_is_served_until_its_last_subscription_ends():
+    group, store = template_group(), embedded()
+    instance = subscribe(group, "a", "1", store)
+    assert subscribe(group, "a", "2", store) == instance
+    subscribe(group, "b", "3", store)
+    group.remove_subscription("1", instance)
+    assert apply_update(group, store, "INSERT DATA { :x :room :a }") == {"2": (1, 0)}
+    group.remove_subscription("2", instance)
+    assert apply_update(group, store, "INSERT DATA { :y :room :a , :b }") == {"3": (1, 0)}
+    subscribe(group, "a", "4", store)
+    assert apply_update(group, store, "INSERT DATA { :z :room :a }") == {"4": (1, 0)}
 
 
 @pytest.mark.parametrize("spuids", [["1"], ["1", "2"], ["1", "2", "3"]])
-def test_the_unit_is_told_once_of_each_case(spuids):
-    """When the first of its subscriptions comes, and when the last has gone."""
-    held, calls = shaped(), []
-    case = held.instance_for(analyse(QUERIES["a"]))
-    held.unit.join = lambda case: calls.append(("join", case))
-    held.unit.leave = lambda case: calls.append(("leave", case))
+def test_spu_learns_of_an_instance_at_its_first_and_last_subscription(spuids):
+    group, calls = template_group(), []
+    instance = group.instance_for(analyse(QUERIES["a"]))
+    group.unit.join = lambda instance: calls.append(("join", instance))
+    group.unit.leave = lambda instance: calls.append(("leave", instance))
     for spuid in spuids:
-        held.add_subscription(subscription(spuid), case)
-        assert calls == [("join", case)]
+        group.add_subscription(make_subscription(spuid), instance)
+        assert calls == [("join", instance)]
     for spuid in reversed(spuids):
-        assert calls == [("join", case)]
-        held.remove_subscription(spuid, case)
-    assert calls == [("join", case), ("leave", case)]
+        assert calls == [("join", instance)]
+        group.remove_subscription(spuid, instance)
+    assert calls == [("join", instance), ("leave", instance)]
 
 
-def test_one_subscription_stands_for_itself():
-    """There can be a million cases: a dictionary for each would be half of the memory."""
-    held = shaped()
-    case = joined(held, "a", "1")
-    assert isinstance(held.instances[case], Subscription)
+def test_single_subscription_is_stored_without_a_dictionary():
+    """With a million instances, a dictionary for each would take half of the memory."""
+    group = template_group()
+    instance = subscribe(group, "a", "1")
+    assert isinstance(group.instances[instance], Subscription)
 
 
-def test_who_leaves_must_be_there():
-    """Nobody leaves a case that nobody holds, or that others hold."""
-    held = shaped()
-    case = joined(held, "a", "1")
-    joined(held, "a", "2")
+def test_removing_an_unknown_subscription_raises_key_error():
+    group = template_group()
+    instance = subscribe(group, "a", "1")
+    subscribe(group, "a", "2")
     with pytest.raises(KeyError):
-        held.remove_subscription("3", case)
+        group.remove_subscription("3", instance)
     with pytest.raises(KeyError):
-        held.remove_subscription("1", held.instance_for(analyse(QUERIES["b"])))
-    assert [one.spuid for one in held.subscriptions] == ["1", "2"]
+        group.remove_subscription("1", group.instance_for(analyse(QUERIES["b"])))
+    assert [subscription.spuid for subscription in group.subscriptions] == ["1", "2"]
 
 
-def test_an_example_is_one_of_the_queries_that_it_serves():
-    """None where there is none."""
-    held = shaped()
-    assert held.example_query is None
-    case = joined(held, "b", "1")
-    assert held.example_query == QUERIES["b"]
-    joined(held, "b", "2")
-    assert held.example_query == QUERIES["b"]
-    held.remove_subscription("1", case)
-    held.remove_subscription("2", case)
-    joined(held, "c", "3")
-    assert held.example_query == QUERIES["c"]
+def test_example_query_belongs_to_a_current_subscription():
+    group = template_group()
+    assert group.example_query is None
+    instance = subscribe(group, "b", "1")
+    assert group.example_query == QUERIES["b"]
+    subscribe(group, "b", "2")
+    assert group.example_query == QUERIES["b"]
+    group.remove_subscription("1", instance)
+    group.remove_subscription("2", instance)
+    subscribe(group, "c", "3")
+    assert group.example_query == QUERIES["c"]
 
 
-class Bookkeeping(RuleBasedStateMachine):
-    """Joining and leaving in any order, against a plain dictionary; the unit serves the cases that are held."""
+class QueryGroupMachine(RuleBasedStateMachine):
+    """State machine that adds and removes subscriptions at random, and compares the group with a dictionary."""
 
     def __init__(self):
         super().__init__()
-        self.held = shaped()
+        self.group = template_group()
         self.store = embedded()
-        self.cases = {room: self.held.instance_for(analyse(query)) for room, query in QUERIES.items()}
+        self.instances = {room: self.group.instance_for(analyse(query)) for room, query in QUERIES.items()}
         self.model = {}
         self.count = 0
 
@@ -180,34 +176,36 @@ class Bookkeeping(RuleBasedStateMachine):
     def join(self, room):
         self.count += 1
         spuid = str(self.count)
-        assert joined(self.held, room, spuid, self.store) == self.cases[room]
+        assert subscribe(self.group, room, spuid, self.store) == self.instances[room]
         self.model[spuid] = room
 
     @rule(data=st.data())
     def leave(self, data):
         if self.model:
             spuid = data.draw(st.sampled_from(sorted(self.model)))
-            self.held.remove_subscription(spuid, self.cases[self.model.pop(spuid)])
+            self.group.remove_subscription(spuid, self.instances[self.model.pop(spuid)])
 
     @invariant()
     def agrees(self):
-        assert {one.spuid: one.query for one in self.held.subscriptions} == {
+        assert {subscription.spuid: subscription.query for subscription in self.group.subscriptions} == {
             spuid: QUERIES[room] for spuid, room in self.model.items()
         }
-        assert len(self.held.subscriptions) == len(self.model)
+        assert len(self.group.subscriptions) == len(self.model)
         assert all(
-            self.held.get_subscription(spuid, self.cases[room]).spuid == spuid
+            self.group.get_subscription(spuid, self.instances[room]).spuid == spuid
             for spuid, room in self.model.items()
         )
-        assert set(self.held.instances) == {self.cases[room] for room in self.model.values()}
+        assert set(self.group.instances) == {self.instances[room] for room in self.model.values()}
 
     @invariant()
     def all_and_no_others_hear(self):
         self.count += 1
         text = f"INSERT DATA {{ <{EX}x{self.count}> :room :a , :c }}"
-        heard = {spuid: (1, 0) for spuid, room in self.model.items() if room != "b"}
-        assert told(self.held, self.store, text) == heard
+        notified = {spuid: (1, 0) for spuid, room in self.model.items() if room != "b"}
+        assert apply_update(self.group, self.store, text) == notified
 
 
-TestBookkeeping = Bookkeeping.TestCase
-TestBookkeeping.settings = settings(max_examples=examples(40), stateful_step_count=25, deadline=None)
+TestQueryGroupMatchesModel = QueryGroupMachine.TestCase
+TestQueryGroupMatchesModel.settings = settings(
+    max_examples=examples(40), stateful_step_count=25, deadline=None
+)

@@ -1,4 +1,4 @@
-"""Queries beside the updates, their bounds, and the end of it all."""
+"""Queries run independently of updates and within their limits, and the scheduler shuts down in order."""
 
 from __future__ import annotations
 
@@ -26,128 +26,120 @@ from triplewire.broker.wire.media import formats_of, negotiate
 # --- queries ----------------------------------------------------------------------------------------------------
 
 
-async def test_queries_run_beside_updates(running):
-    """They see what is written, and wait for no update."""
-    one = running()
-    await one.scheduler.submit(insert(1))
-    one.gate.clear()
-    update = one.submit(insert(2))
+async def test_query_does_not_wait_for_a_stalled_update(running):
+    engine = running()
+    await engine.scheduler.submit(insert(1))
+    engine.gate.clear()
+    update = engine.submit(insert(2))
     await turn()
-    assert len(await one.whole("SELECT ?o { ?s :p ?o }")) == 1
-    assert not await one.scheduler.has_graph(f"{EX}g")
+    assert len(await engine.whole("SELECT ?o { ?s :p ?o }")) == 1
+    assert not await engine.scheduler.has_graph(f"{EX}g")
     assert not update.done()
-    one.gate.set()
+    engine.gate.set()
     await update
 
 
-async def test_a_large_answer_is_taken_chunk_by_chunk(running):
-    """A slow taker holds up its reader thread; another query is answered meanwhile."""
-    one = running(readers=2)
-    answer = await one.scheduler.query(MANY, choose)
-    assert answer.whole is None
-    assert one.scheduler.reading == 1
-    assert await one.whole("SELECT ?o { ?s :p ?o }") == ()
-    data = b"".join([chunk async for chunk in answer.chunks()])
+async def test_slow_client_occupies_only_its_own_reader_thread(running):
+    engine = running(readers=2)
+    stream = await engine.scheduler.query(MANY, choose)
+    assert stream.whole is None
+    assert engine.scheduler.reading == 1
+    assert await engine.whole("SELECT ?o { ?s :p ?o }") == ()
+    data = b"".join([chunk async for chunk in stream.chunks()])
     assert data.count(b'"a":{') == 100_000
     await turn()
-    assert one.scheduler.reading == 0
+    assert engine.scheduler.reading == 0
 
 
-async def test_waiting_queries_are_bounded(running):
-    """The readers' own and reader_queue_size more; who is abandoned makes room."""
-    one = running(readers=1, reader_queue_size=1)
-    answer = await one.scheduler.query(MANY, choose)
-    second = asyncio.create_task(one.whole("ASK {}"))
+async def test_queries_beyond_reader_queue_size_are_refused(running):
+    engine = running(readers=1, reader_queue_size=1)
+    stream = await engine.scheduler.query(MANY, choose)
+    second = asyncio.create_task(engine.whole("ASK {}"))
     await turn()
-    for refused in (one.scheduler.query(MANY, choose), one.scheduler.has_graph(f"{EX}g")):
+    for refused in (engine.scheduler.query(MANY, choose), engine.scheduler.has_graph(f"{EX}g")):
         with pytest.raises(TooManyRequests, match=r"2 \(scheduler.reader_queue_size\)"):
             await refused
-    answer.close()
+    stream.close()
     assert len(await asyncio.wait_for(second, 30)) == 1
-    assert one.scheduler.statistics.refused == 2
+    assert engine.scheduler.statistics.refused == 2
 
 
-async def test_a_query_that_runs_too_long_is_ended(running, advance):
-    """After limits.query_s, where it writes; its thread is free for the next."""
-    one = running(LimitsConfig(query_s=100), readers=1)
-    answer = await one.scheduler.query(MANY, choose)
+async def test_query_that_times_out_frees_its_reader_thread(running, advance):
+    engine = running(LimitsConfig(query_s=100), readers=1)
+    stream = await engine.scheduler.query(MANY, choose)
     advance(101)
     with pytest.raises(DeadlineExceeded, match=r"limits\.query_s"):
-        async for _ in answer.chunks():
+        async for _ in stream.chunks():
             pass
-    assert len(await asyncio.wait_for(one.whole("ASK {}"), 30)) == 1
+    assert len(await asyncio.wait_for(engine.whole("ASK {}"), 30)) == 1
 
 
-async def test_an_answer_that_no_format_suits(running, capfd):
-    """Oxigraph's result dies on the reader thread; otherwise it complains on standard error."""
-    one = running()
+async def test_unacceptable_format_is_refused_without_output_on_stderr(running, capfd):
+    """Oxigraph complains on stderr if a result is dropped on another thread than the one that made it."""
+    engine = running()
     for text in ("SELECT * { ?s ?p ?o }", "CONSTRUCT WHERE { ?s ?p ?o }", "ASK {}"):
         with pytest.raises(NotAcceptable):
-            await one.scheduler.query(Query(text), lambda form: negotiate("text/html", formats_of(form)))
+            await engine.scheduler.query(Query(text), lambda form: negotiate("text/html", formats_of(form)))
     gc.collect()
     assert capfd.readouterr().err == ""
 
 
-async def test_an_answer_that_is_too_large_for_a_subscription(running, capfd):
-    """Dies on the core's thread in the same way, though its error goes to the loop's."""
-    one = running(LimitsConfig(answer_rows=10))
-    subscriber = one.scheduler.join(Inbox())
+async def test_oversized_initial_results_are_refused_without_output_on_stderr(running, capfd):
+    engine = running(LimitsConfig(answer_rows=10))
+    subscriber = engine.scheduler.join(Inbox())
     with pytest.raises(RequestTooLarge):
-        await one.scheduler.submit(Subscribe(MANY, subscriber))
+        await engine.scheduler.submit(Subscribe(MANY, subscriber))
     gc.collect()
     assert capfd.readouterr().err == ""
 
 
-# --- the end ----------------------------------------------------------------------------------------------------
+# --- shutdown ---------------------------------------------------------------------------------------------------
 
 
-async def test_closing_finishes_what_was_admitted(running):
-    """And refuses what is new; inboxes are told that nothing more comes."""
-    one = running()
-    inbox, subscriber = await one.subscribed()
-    one.gate.clear()
-    waiting = [one.submit(insert(number)) for number in range(3)]
+async def test_close_finishes_admitted_requests_and_refuses_new_ones(running):
+    engine = running()
+    send_queue, subscriber = await engine.subscribed()
+    engine.gate.clear()
+    waiting = [engine.submit(insert(number)) for number in range(3)]
     await turn()
-    closing = asyncio.create_task(one.scheduler.close(30))
+    closing = asyncio.create_task(engine.scheduler.close(30))
     await turn()
     for refused in (
-        one.scheduler.submit(insert(9)),
-        one.scheduler.query(MANY, choose),
-        one.scheduler.has_graph("urn:x"),
+        engine.scheduler.submit(insert(9)),
+        engine.scheduler.query(MANY, choose),
+        engine.scheduler.has_graph("urn:x"),
     ):
         with pytest.raises(ShuttingDown):
             await refused
     with pytest.raises(ShuttingDown):
-        one.scheduler.join(Inbox())
-    assert not inbox.finished
-    one.gate.set()
+        engine.scheduler.join(Inbox())
+    assert not send_queue.finished
+    engine.gate.set()
     await closing
     assert [task.result() for task in waiting] == [Updated(notified=1)] * 3
-    assert Counter(map(type, inbox.messages)) == {Notification: 4}
-    assert inbox.finished
-    one.scheduler.leave(subscriber)
+    assert Counter(map(type, send_queue.messages)) == {Notification: 4}
+    assert send_queue.finished
+    engine.scheduler.leave(subscriber)
 
 
-async def test_closing_does_not_wait_for_a_stuck_reader(running, caplog):
-    """Longer than it is given; who takes the answer is told that it ended."""
-    one = running()
-    answer = await one.scheduler.query(MANY, choose)
-    await one.scheduler.close(0.1)
+async def test_close_does_not_wait_for_a_stuck_reader_thread(running, caplog):
+    engine = running()
+    stream = await engine.scheduler.query(MANY, choose)
+    await engine.scheduler.close(0.1)
     assert "0 requests and 1 queries" in caplog.text
     with contextlib.suppress(DeadlineExceeded):
-        async for _ in answer.chunks():
+        async for _ in stream.chunks():
             pass
-    assert one.scheduler.reading == 0
+    assert engine.scheduler.reading == 0
 
 
-async def test_closing_does_not_wait_for_a_stuck_core(running, caplog):
-    """Its thread is a daemon."""
-    one = running()
-    one.gate.clear()
-    task = one.submit(insert(1))
+async def test_close_does_not_wait_for_a_stuck_core_thread(running, caplog):
+    engine = running()
+    engine.gate.clear()
+    task = engine.submit(insert(1))
     await turn()
-    await one.scheduler.close(0.1)
+    await engine.scheduler.close(0.1)
     assert not task.done()
     assert "1 requests" in caplog.text
-    one.gate.set()
+    engine.gate.set()
     assert await task == Updated()

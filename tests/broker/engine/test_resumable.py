@@ -1,4 +1,4 @@
-"""Lost connections in the order of their loss, by a clock that the test turns."""
+"""Lost connections are retained and expire in order, on a fake clock."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from triplewire.broker.engine.resumable import LostConnections
 from triplewire.broker.model import BindingsDelta
 
 
-class Clock:
-    """The part of an event loop that is needed: it calls what is due when told what time it is."""
+class FakeLoop:
+    """The timer methods of an event loop, on a clock that the test sets."""
 
     def __init__(self):
         self.now = 0.0
@@ -32,114 +32,106 @@ class Clock:
             ready[0][1]()
 
 
-class Inbox:
-    """Hands over what it is asked for."""
+class FakeSendQueue:
+    """A send queue whose missed changes echo the spuid and sequence number that were requested."""
 
     def hand_over(self, spuid, sequence):
         return BindingsDelta((spuid, str(sequence)), Counter(), Counter())
 
 
-def away_with(**limits):
-    clock, ended = Clock(), []
-    return LostConnections(LimitsConfig(**limits), clock, ended.append), clock, ended
+def make_registry(**limits):
+    clock, expired = FakeLoop(), []
+    return LostConnections(LimitsConfig(**limits), clock, expired.append), clock, expired
 
 
-def lose(away, subscriber, *spuids):
+def lose_connection(registry, subscriber, *spuids):
     for spuid in spuids:
-        away.own(spuid, subscriber)
-    inbox = Inbox()
-    away.wait_for(subscriber, inbox, frozenset(spuids))
-    return inbox
+        registry.own(spuid, subscriber)
+    send_queue = FakeSendQueue()
+    registry.wait_for(subscriber, send_queue, frozenset(spuids))
+    return send_queue
 
 
-def test_each_is_waited_for_as_long():
-    """One timer for all, which is for the oldest."""
-    away, clock, ended = away_with(resume_s=10)
+def test_lost_connections_expire_in_order_with_a_single_timer():
+    registry, clock, expired = make_registry(resume_s=10)
     for subscriber in range(1, 4):
         clock.turn(subscriber)
-        lose(away, subscriber, f"s{subscriber}")
+        lose_connection(registry, subscriber, f"s{subscriber}")
         assert len(clock.due) == 1
     clock.turn(10.9)
-    assert (ended, away.subscriptions) == ([], 3)
+    assert (expired, registry.subscriptions) == ([], 3)
     clock.turn(12)
-    assert (ended, away.subscriptions, len(away)) == ([1, 2], 1, 1)
-    assert [away.owner(f"s{number}") for number in range(1, 4)] == [None, None, 3]
+    assert (expired, registry.subscriptions, len(registry)) == ([1, 2], 1, 1)
+    assert [registry.owner(f"s{number}") for number in range(1, 4)] == [None, None, 3]
     clock.turn(99)
-    assert ended == [1, 2, 3]
+    assert expired == [1, 2, 3]
     assert clock.due == []
 
 
-def test_the_oldest_go_first():
-    """Whole connections, until what is left is within limits.resumable."""
-    away, _, ended = away_with(resumable=4)
-    lose(away, 1, "a", "b")
-    lose(away, 2, "c")
-    lose(away, 3, "d", "e")
-    assert (ended, away.subscriptions) == ([1], 3)
-    lose(away, 4, *"fghij")
-    assert (ended, away.subscriptions, away._owners, away._owned) == ([1, 2, 3, 4], 0, {}, {})
+def test_oldest_connections_are_dropped_beyond_the_resumable_limit():
+    registry, _, expired = make_registry(resumable=4)
+    lose_connection(registry, 1, "a", "b")
+    lose_connection(registry, 2, "c")
+    lose_connection(registry, 3, "d", "e")
+    assert (expired, registry.subscriptions) == ([1], 3)
+    lose_connection(registry, 4, *"fghij")
+    assert (expired, registry.subscriptions, registry._owners, registry._owned) == ([1, 2, 3, 4], 0, {}, {})
 
 
-def test_one_that_is_asked_for_is_kept():
-    """Beyond its time and beyond the limit, until its turn has come."""
-    away, clock, ended = away_with(resume_s=10, resumable=1)
-    inbox = lose(away, 1, "a")
-    away.hold(1)
-    away.hold(1)
-    lose(away, 2, "b")
+def test_pinned_connection_outlives_its_timeout_and_the_limit():
+    registry, clock, expired = make_registry(resume_s=10, resumable=1)
+    send_queue = lose_connection(registry, 1, "a")
+    registry.hold(1)
+    registry.hold(1)
+    lose_connection(registry, 2, "b")
     clock.turn(1000)
-    assert (ended, away.inbox(1)) == ([2], inbox)
-    away.release(1)
+    assert (expired, registry.inbox(1)) == ([2], send_queue)
+    registry.release(1)
     clock.turn(2000)
-    assert away.inbox(1) is inbox
-    away.release(1)
+    assert registry.inbox(1) is send_queue
+    registry.release(1)
     clock.turn(3000)
-    assert (ended, away._asked) == ([2, 1], Counter())
+    assert (expired, registry._asked) == ([2, 1], Counter())
 
 
-def test_what_is_handed_over_is_gone():
-    """With the last, the connection too; then nobody need be told to end it."""
-    away, clock, ended = away_with(resume_s=10)
-    lose(away, 1, "a", "b")
-    assert away.hand_over("a", 7).vars == ("a", "7")
-    assert away.hand_over("a", 7) is None
-    assert (away.owner("a"), away.subscriptions, len(away)) == (None, 1, 1)
-    away.ended("b")
-    assert (away.subscriptions, len(away), away._owned) == (0, 0, {})
+def test_popping_missed_changes_removes_the_subscription():
+    registry, clock, expired = make_registry(resume_s=10)
+    lose_connection(registry, 1, "a", "b")
+    assert registry.hand_over("a", 7).vars == ("a", "7")
+    assert registry.hand_over("a", 7) is None
+    assert (registry.owner("a"), registry.subscriptions, len(registry)) == (None, 1, 1)
+    registry.ended("b")
+    assert (registry.subscriptions, len(registry), registry._owned) == (0, 0, {})
     clock.turn(99)
-    assert ended == []
+    assert expired == []
 
 
-def test_an_open_connection_that_ends_is_forgotten():
-    """With all that it held; nothing is counted as away."""
-    away, _, ended = away_with()
-    away.own("a", 1)
-    away.own("b", 1)
-    away.own("c", 2)
-    away.forget(1)
-    away.forget(9)
-    assert [away.owner(spuid) for spuid in "abc"] == [None, None, 2]
-    assert (away.subscriptions, ended) == (0, [])
+def test_removing_an_open_connection_forgets_its_subscriptions():
+    registry, _, expired = make_registry()
+    registry.own("a", 1)
+    registry.own("b", 1)
+    registry.own("c", 2)
+    registry.forget(1)
+    registry.forget(9)
+    assert [registry.owner(spuid) for spuid in "abc"] == [None, None, 2]
+    assert (registry.subscriptions, expired) == (0, [])
 
 
-def test_what_its_client_does_not_know_is_not_waited_for():
-    """First results that never left."""
-    away, _, _ = away_with()
-    away.own("unknown", 1)
-    lose(away, 1, "a")
-    assert (away.owner("unknown"), away.owner("a"), away.subscriptions) == (None, 1, 1)
+def test_subscription_whose_response_was_never_sent_is_not_retained():
+    registry, _, _ = make_registry()
+    registry.own("unknown", 1)
+    lose_connection(registry, 1, "a")
+    assert (registry.owner("unknown"), registry.owner("a"), registry.subscriptions) == (None, 1, 1)
 
 
-def test_after_the_end_no_timer_is_left():
-    """The broker is shutting down."""
-    away, clock, _ = away_with()
-    lose(away, 1, "a")
-    away.close()
-    assert (clock.due, len(away)) == ([], 0)
+def test_close_cancels_the_expiry_timer():
+    registry, clock, _ = make_registry()
+    lose_connection(registry, 1, "a")
+    registry.close()
+    assert (clock.due, len(registry)) == ([], 0)
 
 
-def test_another_client_owns_nothing():
-    """Who knows the id of a subscription does not have it."""
-    away, _, _ = away_with()
-    away.own("a", 1, "lamp")
-    assert (away.owner("a", "lamp"), away.owner("a", "thief"), away.owner("a")) == (1, None, None)
+def test_subscription_has_no_owner_for_another_client():
+    registry, _, _ = make_registry()
+    registry.own("a", 1, "lamp")
+    assert (registry.owner("a", "lamp"), registry.owner("a", "thief"), registry.owner("a")) == (1, None, None)

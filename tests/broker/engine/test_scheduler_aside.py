@@ -1,4 +1,4 @@
-"""Subscribes that the core answers later, with what is worked out beside it."""
+"""Subscribes that are parked while their initial results are evaluated in the background."""
 
 from __future__ import annotations
 
@@ -26,62 +26,65 @@ from triplewire.broker.model import (
 )
 
 
-class Later:
-    """A core that answers subscribes when there is an update."""
+class DeferringCore:
+    """A fake core that answers subscribes only when the next update arrives."""
 
     def __init__(self):
         self.asked = []
         self.next_tick = None
 
     def at_once(self, _):
-        """Nothing is surely short."""
+        """Refuse to run any update inline."""
         return
 
     def handle(self, request):
-        """First results, and a change of them."""
+        """Park a subscribe, or answer all parked ones with initial results and one change each."""
         if isinstance(request, Subscribe):
             self.asked.append(request)
             return Outcome()
-        nothing = BindingsDelta((), Counter(), Counter())
-        asked, self.asked = self.asked, []
-        told = [(one, Notification(f"spuid:{place}", None, 0, nothing)) for place, one in enumerate(asked)]
-        changes = [(one.subscriber, Notification(first.spuid, None, 1, nothing)) for one, first in told]
-        return Outcome(Updated(0), aside=BackgroundResults(tuple(changes), tuple(told)))
+        empty_delta = BindingsDelta((), Counter(), Counter())
+        subscribes, self.asked = self.asked, []
+        responses = [
+            (parked, Notification(f"spuid:{index}", None, 0, empty_delta))
+            for index, parked in enumerate(subscribes)
+        ]
+        changes = [
+            (parked.subscriber, Notification(first.spuid, None, 1, empty_delta))
+            for parked, first in responses
+        ]
+        return Outcome(Updated(0), aside=BackgroundResults(tuple(changes), tuple(responses)))
 
 
 @pytest.fixture
-async def waiting():
-    """A scheduler, an inbox, and two subscribes that wait."""
-    made = Scheduler(Later(), embedded(), SchedulerConfig(queue_size=2), LimitsConfig())
-    inbox = Inbox()
-    subscriber = made.join(inbox)
-    asked = [asyncio.create_task(made.submit(Subscribe(ALL, subscriber))) for _ in range(2)]
+async def parked_subscribes():
+    """Return a scheduler, a send queue, and the tasks of two parked subscribes."""
+    scheduler = Scheduler(DeferringCore(), embedded(), SchedulerConfig(queue_size=2), LimitsConfig())
+    send_queue = Inbox()
+    subscriber = scheduler.join(send_queue)
+    subscribes = [asyncio.create_task(scheduler.submit(Subscribe(ALL, subscriber))) for _ in range(2)]
     await turn()
-    yield made, inbox, asked
-    await made.close(1)
+    yield scheduler, send_queue, subscribes
+    await scheduler.close(1)
 
 
-async def test_first_results_come_before_their_changes(waiting):
-    """Also where the core has both to tell at once."""
-    scheduler, inbox, asked = waiting
+async def test_background_initial_results_precede_their_changes(parked_subscribes):
+    scheduler, send_queue, subscribes = parked_subscribes
     await scheduler.submit(insert(1))
-    await asyncio.gather(*asked)
+    await asyncio.gather(*subscribes)
     for spuid in ("spuid:0", "spuid:1"):
-        assert [one.sequence for one in inbox.messages if one.spuid == spuid] == [0, 1]
+        assert [message.sequence for message in send_queue.messages if message.spuid == spuid] == [0, 1]
 
 
-async def test_who_waits_for_first_results_keeps_no_publisher_out(waiting):
-    """Other subscribers wait in the same line."""
-    scheduler, _, asked = waiting
+async def test_parked_subscribes_fill_the_queue_for_subscribers_but_not_for_publishers(parked_subscribes):
+    scheduler, _, subscribes = parked_subscribes
     with pytest.raises(TooManyRequests):
         await scheduler.submit(Subscribe(ALL, 1))
     assert await scheduler.submit(insert(1)) == Updated(0)
-    await asyncio.gather(*asked)
+    await asyncio.gather(*subscribes)
 
 
-async def test_a_core_that_waits_for_first_results_is_not_stuck(waiting):
-    """It would answer at once, if anybody asked."""
-    scheduler, _, _ = waiting
+async def test_parked_subscribes_do_not_count_as_a_stalled_core(parked_subscribes):
+    scheduler, _, _ = parked_subscribes
     later = write_queue.time.monotonic() + 100
     with patch.object(write_queue, "time", SimpleNamespace(monotonic=lambda: later)):
         assert scheduler.unanswered_s() == 0

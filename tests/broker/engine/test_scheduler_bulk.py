@@ -1,4 +1,4 @@
-"""What is sent as bulk lets everybody else go first, and is not forgotten."""
+"""Bulk requests yield to other requests, but are not starved. Queries have limits on their wait and size."""
 
 from __future__ import annotations
 
@@ -13,68 +13,65 @@ from triplewire.broker.errors import DeadlineExceeded, RequestTooLarge, TooManyR
 from triplewire.broker.model import Update
 
 
-def numbers(order):
+def update_numbers(order):
     return [int(request.sparql.split()[-2]) for request in order if isinstance(request, Update)]
 
 
-async def test_bulk_goes_last(running):
-    """The rest keeps its order, and so does bulk."""
-    one = running(bulk_wait_s=600)
-    one.gate.clear()
-    first = one.submit(numbered(0))
+async def test_bulk_requests_run_in_order_after_ordinary_ones(running):
+    engine = running(bulk_wait_s=600)
+    engine.gate.clear()
+    first = engine.submit(numbered_update(0))
     await turn()
-    bulk = [asyncio.create_task(one.scheduler.submit(numbered(100 + i), bulk=True)) for i in range(3)]
+    bulk = [
+        asyncio.create_task(engine.scheduler.submit(numbered_update(100 + i), bulk=True)) for i in range(3)
+    ]
     await turn()
-    rest = [one.submit(numbered(1 + i)) for i in range(5)]
+    rest = [engine.submit(numbered_update(1 + i)) for i in range(5)]
     await turn()
-    one.gate.set()
+    engine.gate.set()
     await asyncio.gather(first, *bulk, *rest)
-    assert numbers(one.order) == [0, 1, 2, 3, 4, 5, 100, 101, 102]
+    assert update_numbers(engine.order) == [0, 1, 2, 3, 4, 5, 100, 101, 102]
 
 
-async def test_bulk_alone_does_not_wait(running):
-    """There is nobody to let go first."""
-    one = running(bulk_wait_s=600)
+async def test_bulk_request_runs_immediately_if_nothing_else_waits(running):
+    engine = running(bulk_wait_s=600)
     for number in range(20):
-        await one.scheduler.submit(numbered(number), bulk=True)
-    assert numbers(one.order) == list(range(20))
+        await engine.scheduler.submit(numbered_update(number), bulk=True)
+    assert update_numbers(engine.order) == list(range(20))
 
 
-async def test_bulk_gets_its_turn(running, advance):
-    """However much else waits, after scheduler.bulk_wait_s."""
-    one = running(bulk_wait_s=100, timeout_s=600)
-    one.gate.clear()
-    first = one.submit(numbered(0))
+async def test_bulk_request_stops_yielding_after_bulk_wait_s(running, advance):
+    engine = running(bulk_wait_s=100, timeout_s=600)
+    engine.gate.clear()
+    first = engine.submit(numbered_update(0))
     await turn()
-    bulk = asyncio.create_task(one.scheduler.submit(numbered(100), bulk=True))
+    bulk = asyncio.create_task(engine.scheduler.submit(numbered_update(100), bulk=True))
     await turn()
-    rest = [one.submit(numbered(1 + i)) for i in range(5)]
-    await until(lambda: one.scheduler.waiting == 7)
+    rest = [engine.submit(numbered_update(1 + i)) for i in range(5)]
+    await until(lambda: engine.scheduler.waiting == 7)
     advance(101)
-    one.gate.set()
+    engine.gate.set()
     await asyncio.gather(first, bulk, *rest)
-    assert numbers(one.order) == [0, 100, 1, 2, 3, 4, 5]
-    assert one.scheduler.waiting == 0
+    assert update_numbers(engine.order) == [0, 100, 1, 2, 3, 4, 5]
+    assert engine.scheduler.waiting == 0
 
 
-async def test_bulk_is_bounded_as_the_rest(running):
-    """By the same queue."""
-    one = running(queue_size=2)
-    one.gate.clear()
-    tasks = [asyncio.create_task(one.scheduler.submit(numbered(i), bulk=True)) for i in range(2)]
+async def test_bulk_requests_count_toward_queue_size(running):
+    engine = running(queue_size=2)
+    engine.gate.clear()
+    tasks = [asyncio.create_task(engine.scheduler.submit(numbered_update(i), bulk=True)) for i in range(2)]
     await turn()
     with pytest.raises(TooManyRequests):
-        await one.scheduler.submit(numbered(3), bulk=True)
-    one.gate.set()
+        await engine.scheduler.submit(numbered_update(3), bulk=True)
+    engine.gate.set()
     await asyncio.gather(*tasks)
 
 
-async def test_a_query_waits_no_longer_than_it_may(running, advance):
-    """Its turn came too late: it is not carried out."""
-    one = running(LimitsConfig(query_s=600), readers=1, timeout_s=100)
-    slow = await one.scheduler.query(MANY, choose)
-    late = asyncio.create_task(one.scheduler.query(MANY, choose))
-    await until(lambda: one.scheduler.reading == 2)
+async def test_query_that_waits_too_long_for_a_thread_is_not_evaluated(running, advance):
+    engine = running(LimitsConfig(query_s=600), readers=1, timeout_s=100)
+    slow = await engine.scheduler.query(MANY, choose)
+    late = asyncio.create_task(engine.scheduler.query(MANY, choose))
+    await until(lambda: engine.scheduler.reading == 2)
     advance(101)
     async for _ in slow.chunks():
         pass
@@ -82,18 +79,17 @@ async def test_a_query_waits_no_longer_than_it_may(running, advance):
         await late
 
 
-async def test_an_answer_has_a_size_it_may_have(running):
-    """Before its first bytes are sent it is an error; later it breaks off."""
-    one = running(limits=LimitsConfig(answer_bytes=1000))
+async def test_results_beyond_answer_bytes_fail_before_or_after_the_first_chunk(running):
+    engine = running(limits=LimitsConfig(answer_bytes=1000))
     with pytest.raises(RequestTooLarge, match=r"limits\.answer_bytes"):
-        await one.scheduler.query(MANY, choose)
-    one = running(limits=LimitsConfig(answer_bytes=1_000_000))
-    answer = await one.scheduler.query(MANY, choose)
+        await engine.scheduler.query(MANY, choose)
+    engine = running(limits=LimitsConfig(answer_bytes=1_000_000))
+    stream = await engine.scheduler.query(MANY, choose)
     with pytest.raises(RequestTooLarge):
-        async for _ in answer.chunks():
+        async for _ in stream.chunks():
             pass
 
 
-def numbered(number):
-    """An update that can be told from others."""
+def numbered_update(number):
+    """Return an update that `update_numbers` can identify."""
     return Update(f"INSERT DATA {{ <a:a> <a:b> {number} }}")

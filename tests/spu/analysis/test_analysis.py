@@ -1,4 +1,4 @@
-"""Single facts about the analysis, and what it says of the queries of SEPA's applications."""
+"""Individual facts of the query analysis: patterns, keys, reasons for full evaluation, and query templates."""
 
 from __future__ import annotations
 
@@ -32,29 +32,31 @@ def of(text, default=(), named=(), **more):
     return analyse(Query(text, default, named), None, PREFIXES, **more)
 
 
-def keys_of(text):
-    """The keys of each occurrence, as names."""
-    return [" ".join(key.value for key in found.keys) for found in of(text).occurrences]
+def key_names(text):
+    """Return the names of each pattern's keys."""
+    return [" ".join(key.value for key in analysis.keys) for analysis in of(text).occurrences]
 
 
 # --- occurrences --------------------------------------------------------------------------------------------------
 
 
-def test_a_pattern_meets_the_quads_it_could_have():
-    (found,) = of("SELECT * { ?s :p ?s }").occurrences
+def test_pattern_matches_quads_by_constants_repeated_variables_and_graph():
+    (analysis,) = of("SELECT * { ?s :p ?s }").occurrences
 
-    assert found.bindings(quad("a", "p", "a")) is not None
-    assert found.bindings(quad("a", "p", "b")) is None
-    assert found.bindings(quad("a", "q", "a")) is None
-    assert found.bindings(quad("a", "p", "a", "g")) is None
-    assert found.bindings(quad("a", "p", "a")) == {Variable("s"): node("a")}
+    assert analysis.bindings(quad("a", "p", "a")) is not None
+    assert analysis.bindings(quad("a", "p", "b")) is None
+    assert analysis.bindings(quad("a", "q", "a")) is None
+    assert analysis.bindings(quad("a", "p", "a", "g")) is None
+    assert analysis.bindings(quad("a", "p", "a")) == {Variable("s"): node("a")}
 
 
-def test_constants_are_those_that_the_store_holds():
-    (found,) = of('SELECT * { ?s :p 01.50 , "1"^^<http://www.w3.org/2001/XMLSchema#byte> }').occurrences[:1]
+def test_constants_are_in_the_canonical_form_of_the_store():
+    (analysis,) = of('SELECT * { ?s :p 01.50 , "1"^^<http://www.w3.org/2001/XMLSchema#byte> }').occurrences[
+        :1
+    ]
 
     decimal = Literal("1.5", datatype=NamedNode("http://www.w3.org/2001/XMLSchema#decimal"))
-    assert found.object == decimal
+    assert analysis.object == decimal
 
 
 @pytest.mark.parametrize(
@@ -72,13 +74,13 @@ def test_constants_are_those_that_the_store_holds():
         ("SELECT * {GRAPH ?g {?g ?p ?o}}", (), (), False, Graphs(None)),
     ],
 )
-def test_the_graphs_that_a_pattern_looks_into(text, default, named, union, expected):
-    (found,) = of(text, default, named, union_default_graph=union).occurrences
+def test_pattern_graphs_follow_from_clauses_protocol_and_union_setting(text, default, named, union, expected):
+    (analysis,) = of(text, default, named, union_default_graph=union).occurrences
 
-    assert found.graphs == expected
+    assert analysis.graphs == expected
 
 
-def test_that_a_graph_is_there_matters_where_nothing_in_it_must_match():
+def test_creating_a_graph_affects_only_graph_clauses_that_need_no_quad():
     created = QuadDelta(frozenset(), frozenset(), frozenset({node("g")}))
 
     assert of("SELECT * { GRAPH ?g {} }").touched(created)
@@ -87,21 +89,21 @@ def test_that_a_graph_is_there_matters_where_nothing_in_it_must_match():
     assert not of("SELECT * { GRAPH ?g { ?s :p ?o OPTIONAL { ?s :q ?x } } }").touched(created)
 
 
-def test_a_path_of_no_length_is_touched_by_the_nodes_of_the_graph():
+def test_zero_length_path_matches_quads_that_mention_its_end_nodes():
     variable, constant = of("SELECT * { ?x :p* ?y }"), of("SELECT * { :a :p* ?y }")
     other, mine = quad("b", "q", "c"), quad("b", "q", "a")
 
-    assert any(found.bindings(other) is not None for found in variable.occurrences)
-    assert not any(found.bindings(other) is not None for found in constant.occurrences)
-    assert any(found.bindings(mine) is not None for found in constant.occurrences)
+    assert any(analysis.bindings(other) is not None for analysis in variable.occurrences)
+    assert not any(analysis.bindings(other) is not None for analysis in constant.occurrences)
+    assert any(analysis.bindings(mine) is not None for analysis in constant.occurrences)
 
 
-def test_describe_follows_blank_nodes():
-    found = of("DESCRIBE :a")
+def test_describe_matches_quads_of_its_resource_and_of_blank_nodes():
+    analysis = of("DESCRIBE :a")
 
-    assert any(o.bindings(quad("a", "p", "b")) is not None for o in found.occurrences)
-    assert any(o.bindings(quad(BlankNode("x"), "p", "b")) is not None for o in found.occurrences)
-    assert not any(o.bindings(quad("b", "p", "a")) is not None for o in found.occurrences)
+    assert any(o.bindings(quad("a", "p", "b")) is not None for o in analysis.occurrences)
+    assert any(o.bindings(quad(BlankNode("x"), "p", "b")) is not None for o in analysis.occurrences)
+    assert not any(o.bindings(quad("b", "p", "a")) is not None for o in analysis.occurrences)
 
 
 # --- keys ---------------------------------------------------------------------------------------------------------
@@ -113,11 +115,11 @@ def test_describe_follows_blank_nodes():
         ("SELECT ?v { ?s :p ?v ; :q ?w }", ["s v", "s w"]),
         ("SELECT DISTINCT ?v { ?s :p ?v ; :q ?w }", ["v", ""]),
         ("SELECT * { ?s :p ?o OPTIONAL { ?s :q ?x } }", ["o s", "s"]),
-        # ?c is sure in the end, and not where the OPTIONAL looks: a row with another ?c can go
+        # ?c is certain at the end but not yet in the OPTIONAL, so a row with another ?c can be removed
         ("SELECT * { ?a :p ?b OPTIONAL { ?c :q ?b } ?c :r ?d }", ["a b", "b", "d"]),
         ("SELECT * { ?s :p ?o OPTIONAL { ?x :q ?o OPTIONAL { ?s :r ?x } } }", ["o", "o", ""]),
         ("SELECT * { ?s :p ?o MINUS { ?s :q ?x } }", ["o s", "s"]),
-        # given ?g, the store would find it on both sides
+        # with ?g substituted, the store would see it on both sides
         ("SELECT * { MINUS { ?s :p ?o } GRAPH ?g { ?s :q ?x } }", ["", ""]),
         ("SELECT * { ?s :p ?o FILTER NOT EXISTS { ?o :q ?x } }", ["o s", "o"]),
         ("SELECT * { { ?s :p ?o } UNION { ?s :q ?x } }", ["s", "s"]),
@@ -135,10 +137,10 @@ def test_describe_follows_blank_nodes():
         ("SELECT * { ?s :p [ :q ?o ] }", ["s", "o"]),
     ],
 )
-def test_the_keys_of_each_occurrence(text, expected):
-    found = keys_of(text)
+def test_each_pattern_gets_the_expected_keys(text, expected):
+    analysis = key_names(text)
 
-    assert sorted(expected) == sorted(found)
+    assert sorted(expected) == sorted(analysis)
 
 
 @pytest.mark.parametrize(
@@ -163,30 +165,30 @@ def test_the_keys_of_each_occurrence(text, expected):
         ("SELECT * { ?s :p ?o {| :q ?x |} }", FullEvaluationReason.NOT_UNDERSTOOD),
     ],
 )
-def test_why_a_query_is_evaluated_fully(text, reason):
-    found = of(text)
+def test_query_without_keys_reports_its_full_evaluation_reason(text, reason):
+    analysis = of(text)
 
-    assert reason in found.wellness
-    assert found.explain_rows().startswith(f"full: {reason.value}")
-    assert not any(o.keys for o in found.occurrences)
-
-
-def test_comparisons_without_spaces_are_not_an_iri():
-    assert keys_of("SELECT * { ?s :p ?o FILTER(?s<?o&&?s>?o) }") == ["o s"]
+    assert reason in analysis.wellness
+    assert analysis.explain_rows().startswith(f"full: {reason.value}")
+    assert not any(o.keys for o in analysis.occurrences)
 
 
-def test_what_is_not_understood_is_touched_by_anything():
-    found = analyse(Query("SELECT nonsense \\ {"))
-
-    assert found.anything
-    assert found.touched(QuadDelta(frozenset({quad("a", "p", "b")}), frozenset()))
-    assert found.form is None
+def test_comparisons_without_spaces_are_not_parsed_as_an_iri():
+    assert key_names("SELECT * { ?s :p ?o FILTER(?s<?o&&?s>?o) }") == ["o s"]
 
 
-# --- lifting and other texts ----------------------------------------------------------------------------------------
+def test_unparsable_query_is_affected_by_every_write():
+    analysis = analyse(Query("SELECT nonsense \\ {"))
+
+    assert analysis.anything
+    assert analysis.touched(QuadDelta(frozenset({quad("a", "p", "b")}), frozenset()))
+    assert analysis.form is None
 
 
-def test_queries_that_differ_in_constants_share_one():
+# --- query templates and rewritten queries ----------------------------------------------------------------------
+
+
+def test_queries_that_differ_in_pattern_constants_share_a_template():
     one = of('SELECT ?m { ?m :to <urn:a> ; :text "x"@en FILTER(?m != <urn:z>) }').lifted
     two = of('SELECT ?m { ?m :to <urn:b> ; :text "y"@en FILTER(?m != <urn:z>) }').lifted
     other = of('SELECT ?m { ?m :to <urn:b> ; :text "y"@en FILTER(?m != <urn:a>) }').lifted
@@ -196,21 +198,21 @@ def test_queries_that_differ_in_constants_share_one():
     assert two.constants == (NamedNode("urn:b"), Literal("y", language="en"))
 
 
-def test_what_is_named_twice_stays_one():
-    """Two variables for one constant would join all with all."""
+def test_repeated_constant_becomes_a_single_parameter():
+    """Two parameters for one constant would form a Cartesian product."""
     one = of("SELECT ?m { ?m :to <urn:a> . <urn:a> :name ?n }").lifted
     two = of("SELECT ?m { ?m :to <urn:b> . <urn:b> :name ?n }").lifted
 
     assert one.query == two.query
-    assert one.query.sparql.count("?lifted0") == 3
+    assert one.query.sparql.count("?param0") == 3
     assert (one.constants, two.constants) == ((NamedNode("urn:a"),), (NamedNode("urn:b"),))
 
 
-def test_a_forced_binding_in_the_columns_is_put_back():
-    found = of("SELECT (<urn:a> AS ?to) ?m { ?m :to <urn:a> }").lifted
+def test_constant_column_is_removed_from_the_template_and_restored_per_instance():
+    analysis = of("SELECT (<urn:a> AS ?to) ?m { ?m :to <urn:a> }").lifted
 
-    assert "urn:a" not in found.query.sparql
-    assert found.columns == (NamedNode("urn:a"), Variable("m"))
+    assert "urn:a" not in analysis.query.sparql
+    assert analysis.columns == (NamedNode("urn:a"), Variable("m"))
 
 
 @pytest.mark.parametrize(
@@ -229,19 +231,19 @@ def test_a_forced_binding_in_the_columns_is_put_back():
         "SELECT ?m { ?m :to <urn:a> . <urn:b> :name ?n }",
     ],
 )
-def test_what_stays_as_it_is(text):
+def test_query_without_parameterizable_constants_has_no_template(text):
     assert of(text).lifted is None
 
 
-def test_hidden_keys_are_asked_for():
-    found = of("SELECT ?v { ?s :p ?v } ORDER BY ?v")
+def test_select_with_keys_adds_unprojected_keys_and_drops_order_by():
+    analysis = of("SELECT ?v { ?s :p ?v } ORDER BY ?v")
 
-    assert found.projected == (Variable("v"),)
-    assert found.certain == {Variable("v")}
-    assert found.asking((Variable("s"), Variable("v"))).sparql == "SELECT ?v ?s  { ?s <http://e/p> ?v }  "
+    assert analysis.projected == (Variable("v"),)
+    assert analysis.certain == {Variable("v")}
+    assert analysis.asking((Variable("s"), Variable("v"))).sparql == "SELECT ?v ?s  { ?s <http://e/p> ?v }  "
 
 
-def test_the_form_and_the_columns():
+def test_analysis_reports_form_columns_and_certain_variables():
     assert of("ASK { ?s ?p ?o }").form is QueryForm.ASK
     assert of("SELECT * { ?s :p ?o OPTIONAL { ?a :p ?b } }").projected == tuple(map(Variable, "soab"))
     assert of("SELECT * { ?s :p ?o OPTIONAL { ?a :p ?b } }").certain == set(map(Variable, "so"))
@@ -250,8 +252,7 @@ def test_the_form_and_the_columns():
 # --- cost -----------------------------------------------------------------------------------------------------------
 
 
-def test_a_shape_is_parsed_once():
-    """Queries that differ only in their constants share one template."""
+def test_queries_of_one_shape_are_parsed_once():
     text = 'SELECT ?m ?t {{ ?m :to <urn:user:{}> ; :from ?f ; :text ?t . ?f :name "{}" OPTIONAL {{ ?m :at ?d }} }}'
     template.cache_clear()
     for number in range(50):
@@ -263,8 +264,7 @@ def test_a_shape_is_parsed_once():
 # --- the applications -------------------------------------------------------------------------------------------------
 
 
-def test_the_chat_is_keyed_and_shared():
-    """The query by which each user hears of messages to them costs one evaluation, whoever is subscribed."""
+def test_chat_query_has_keys_and_a_template_shared_by_all_users():
     profile = Profile.load(ROOT / "conf" / "chat" / "chat.jsap")
     mine, yours = (profile.query("SENT", receiver=f"urn:user:{name}") for name in ("me", "you"))
 

@@ -1,7 +1,8 @@
-"""What the analysis promises, over any data, queries and changes; the store is the judge.
+"""The analysis is sound for random data, queries and deltas, as checked against Oxigraph.
 
-Each example is a query, a few datasets and many small exact changes of each. `COUNTED` records how many of each
-kind were seen.
+Each example is a query, a few datasets, and many small exact deltas for each. `COVERAGE_COUNTS` records how
+many examples
+of each kind were seen.
 """
 
 from __future__ import annotations
@@ -64,31 +65,31 @@ OBJECTS = [
     Triple(SUBJECTS[0], PREDICATES[0], SUBJECTS[1]),
 ]
 GRAPHS = [NamedNode(EX + "g"), NamedNode(EX + "h")]
-POOL = [
+ALL_QUADS = [
     Quad(s, p, o, g)
     for s in SUBJECTS
     for p in PREDICATES
     for o in OBJECTS
     for g in (DefaultGraph(), DefaultGraph(), *GRAPHS)
 ]
-# A part in which nearly everything meets everything.
-DENSE = [
+# A subset of the quads in which nearly all of them join with each other.
+DENSE_QUADS = [
     quad
-    for quad in dict.fromkeys(POOL)
+    for quad in dict.fromkeys(ALL_QUADS)
     if quad.subject in {SUBJECTS[0], SUBJECTS[1], SUBJECTS[3]}
     and quad.object in {SUBJECTS[0], SUBJECTS[1], SUBJECTS[3], OBJECTS[5], OBJECTS[8], OBJECTS[10]}
     and quad.graph_name != GRAPHS[1]
 ]
-COUNTED: Counter[str] = Counter()
+COVERAGE_COUNTS: Counter[str] = Counter()
 
 
-class Unanswerable(Exception):
-    """Oxigraph itself has no answer to the query, without anything given, on this data."""
+class OxigraphFailure(Exception):
+    """Oxigraph cannot evaluate the unmodified query on this data."""
 
 
 @dataclass
-class World:
-    """A small dataset, and how it is asked."""
+class SmallDataset:
+    """A small dataset in a plain Oxigraph store, with the options for querying it."""
 
     quads: set[Quad]
     graphs: set[NamedNode]
@@ -103,7 +104,7 @@ class World:
         for graph in self.graphs:
             self.store.add_graph(graph)
         self.graphs = set(self.store.named_graphs())
-        self.quads = set(self.store)  # as it holds them
+        self.quads = set(self.store)  # in the store's canonical form
 
     def write(self, delta: QuadDelta):
         for quad in delta.deleted:
@@ -128,7 +129,7 @@ class World:
             return self.restricted(query, values)
         except RuntimeError as error:
             if "not a valid RDF 1.2 term" in str(error):
-                raise Unanswerable from error
+                raise OxigraphFailure from error
             raise
 
     def restricted(self, query: Query, values: str = "", **more) -> Bindings:
@@ -147,18 +148,18 @@ class World:
         stable = self.stable[query]
         return (stable.evaluate(self) if stable else self.evaluate(query)).bag()
 
-    def delta(self, draw: random.Random, pool) -> QuadDelta:
-        """A small change, exact."""
-        kind = draw.random()
+    def delta(self, rng: random.Random, pool) -> QuadDelta:
+        """Return a small random delta that is exact for the current data."""
+        kind = rng.random()
         if kind < 0.06 and self.graphs:
-            graph = draw.choice(sorted(self.graphs, key=str))
-            gone = frozenset(quad for quad in self.store if quad.graph_name == graph)
-            return QuadDelta(frozenset(), gone, frozenset(), frozenset({graph}))
+            graph = rng.choice(sorted(self.graphs, key=str))
+            deleted_quads = frozenset(quad for quad in self.store if quad.graph_name == graph)
+            return QuadDelta(frozenset(), deleted_quads, frozenset(), frozenset({graph}))
         if kind < 0.1:
             return QuadDelta(frozenset(), frozenset(), frozenset(GRAPHS) - self.graphs)
-        there = sorted(self.store, key=str)
-        deleted = set(draw.sample(there, min(len(there), draw.choice([0, 1, 1, 2]))))
-        inserted = set(draw.sample(pool, min(len(pool), draw.choice([0, 1, 1, 2])))) - set(there)
+        stored = sorted(self.store, key=str)
+        deleted = set(rng.sample(stored, min(len(stored), rng.choice([0, 1, 1, 2]))))
+        inserted = set(rng.sample(pool, min(len(pool), rng.choice([0, 1, 1, 2])))) - set(stored)
         return QuadDelta(frozenset(inserted), frozenset(deleted))
 
     def undo(self, delta: QuadDelta):
@@ -171,97 +172,102 @@ class World:
         self.store.extend(delta.deleted)
 
 
-def check(world: World, query: Query, draw: random.Random, deltas: int, pool=POOL):
-    """All promises about one query; the deltas are made one after the other, and taken back."""
-    found = analyse(query, world.base_iri, {}, union_default_graph=world.union)
-    COUNTED["queries"] += 1
-    COUNTED["queries not understood"] += found._template is None
-    COUNTED["queries full"] += bool(found.wellness)
+def check_query(dataset: SmallDataset, query: Query, rng: random.Random, deltas: int, pool=ALL_QUADS):
+    """Check all guarantees of the analysis for one query, applying and undoing random deltas."""
+    analysis = analyse(query, dataset.base_iri, {}, union_default_graph=dataset.union)
+    COVERAGE_COUNTS["queries"] += 1
+    COVERAGE_COUNTS["queries not understood"] += analysis._template is None
+    COVERAGE_COUNTS["queries full"] += bool(analysis.wellness)
     try:
-        before = world.bag(query)
+        before = dataset.bag(query)
     except RuntimeError:
-        return  # a function that the store does not have
-    check_lifted(world, query, found, before)
-    select = not found.wellness and found.form is not None
+        return  # the query uses a function that the store lacks
+    check_template(dataset, query, analysis, before)
+    select = not analysis.wellness and analysis.form is not None
     for _ in range(deltas):
-        delta = world.delta(draw, pool)
-        met = list(keys_of(found, delta, world.store.quads_for_pattern, 10**6))
-        keyed = select and met and all(met)
-        names = tuple(dict.fromkeys(name for keys in met for name in keys)) if keyed else ()
-        wide = found.asking(names)
-        wide_before = world.evaluate(wide) if keyed else None
-        world.write(delta)
+        delta = dataset.delta(rng, pool)
+        key_values = list(keys_of(analysis, delta, dataset.store.quads_for_pattern, 10**6))
+        keyed = select and key_values and all(key_values)
+        names = tuple(dict.fromkeys(name for keys in key_values for name in keys)) if keyed else ()
+        wide = analysis.asking(names)
+        wide_before = dataset.evaluate(wide) if keyed else None
+        dataset.write(delta)
         try:
-            after = world.bag(query)
-            wide_after = world.evaluate(wide) if keyed else None
-            COUNTED["pairs"] += 1
-            COUNTED["pairs changed"] += before != after
-            COUNTED["pairs touched"] += found.touched(delta)
-            COUNTED["pairs keyed"] += bool(keyed)
+            after = dataset.bag(query)
+            wide_after = dataset.evaluate(wide) if keyed else None
+            COVERAGE_COUNTS["pairs"] += 1
+            COVERAGE_COUNTS["pairs changed"] += before != after
+            COVERAGE_COUNTS["pairs touched"] += analysis.touched(delta)
+            COVERAGE_COUNTS["pairs keyed"] += bool(keyed)
             if before != after:
-                assert found.touched(delta), f"untouched, and changed: {query}\n{delta}\n{found}"
+                assert analysis.touched(delta), f"untouched, and changed: {query}\n{delta}\n{analysis}"
             if keyed:
-                check_keys(found, met, wide_before, wide_after, query, delta)
-                check_restricted(world, found, met, draw, query)
+                check_keys(analysis, key_values, wide_before, wide_after, query, delta)
+                check_keyed_evaluation(dataset, analysis, key_values, rng, query)
         finally:
-            world.undo(delta)
+            dataset.undo(delta)
 
 
-def check_keys(found, met, before: Bindings, after: Bindings, query, delta):  # noqa: PLR0913, PLR0917 - all that it depends on
-    """Each row that changed agrees on the keys of some quad."""
+def check_keys(analysis, key_values, before: Bindings, after: Bindings, query, delta):  # noqa: PLR0913, PLR0917 - the comparison needs all six
+    """Check that every changed row agrees with the key values of some changed quad."""
     assert before.vars == after.vars
-    places = {name: place for place, name in enumerate(before.vars)}
+    column_indexes = {name: index for index, name in enumerate(before.vars)}
     was, now = before.bag(), after.bag()
-    wanted = [{places[key.value]: term for key, term in keys.items()} for keys in met]
+    wanted = [{column_indexes[key.value]: term for key, term in keys.items()} for keys in key_values]
     for row in (was - now) + (now - was):
-        agrees = any(all(row[place] == term for place, term in keys.items()) for keys in wanted)
-        assert agrees, f"{row} changed: {query}\n{delta}\n{met}"
+        agrees = any(all(row[index] == term for index, term in keys.items()) for keys in wanted)
+        assert agrees, f"{row} changed: {query}\n{delta}\n{key_values}"
 
 
-def check_restricted(world: World, found, met, draw, query):
-    """Keys given to the store are the rows that have them."""
-    keys = draw.choice(met)
-    wide = found.asking(tuple(keys))
-    full, some = world.evaluate(wide), world.restricted(wide, substitutions=keys)
-    places = [(full.vars.index(key.value), term) for key, term in keys.items()]
-    expected = Counter(row for row in full.rows if all(row[place] == term for place, term in places))
-    COUNTED["restricted evaluations"] += 1
-    COUNTED["restricted evaluations with rows"] += bool(expected)
+def check_keyed_evaluation(dataset: SmallDataset, analysis, key_values, rng, query):
+    """Check that substituting key values returns exactly the rows that have those values."""
+    keys = rng.choice(key_values)
+    wide = analysis.asking(tuple(keys))
+    full, some = dataset.evaluate(wide), dataset.restricted(wide, substitutions=keys)
+    column_indexes = [(full.vars.index(key.value), term) for key, term in keys.items()]
+    expected = Counter(row for row in full.rows if all(row[index] == term for index, term in column_indexes))
+    COVERAGE_COUNTS["restricted evaluations"] += 1
+    COVERAGE_COUNTS["restricted evaluations with rows"] += bool(expected)
     assert some.vars == full.vars
     assert some.bag() == expected, f"{keys}: {wide.sparql}"
-    query, as_values = found.restricted(wide, tuple(keys))
-    assert world.restricted(query, substitutions=keys).bag() == expected, query.sparql
+    query, as_values = analysis.restricted(wide, tuple(keys))
+    assert dataset.restricted(query, substitutions=keys).bag() == expected, query.sparql
     if as_values and keys and not any(isinstance(term, BlankNode | Triple) for term in keys.values()):
         values = f" VALUES ({' '.join(map(str, keys))}) {{ ({' '.join(map(str, keys.values()))}) }} "
-        COUNTED["said as VALUES"] += 1
-        assert world.evaluate(query, values).bag() == expected, f"{values}: {query.sparql}"
+        COVERAGE_COUNTS["said as VALUES"] += 1
+        assert dataset.evaluate(query, values).bag() == expected, f"{values}: {query.sparql}"
 
 
-def check_lifted(world: World, query: Query, found, before):
-    """The rows of the general query with this query's constants are its own."""
-    if found.lifted is None:
+def check_template(dataset: SmallDataset, query: Query, analysis, before):
+    """Check that the template's rows with the query's parameter values are the query's own results."""
+    if analysis.lifted is None:
         return
-    lifted = found.lifted
-    answer = world.evaluate(lifted.query)
-    places = {name: place for place, name in enumerate(answer.vars)}
+    lifted = analysis.lifted
+    answer = dataset.evaluate(lifted.query)
+    column_indexes = {name: index for index, name in enumerate(answer.vars)}
     wanted = [
-        (places[name.value], term) for name, term in zip(lifted.variables, lifted.constants, strict=True)
+        (column_indexes[name.value], term)
+        for name, term in zip(lifted.variables, lifted.constants, strict=True)
     ]
-    conditions = [(places[one.variable.value], one.operator, one.number) for one in lifted.conditions]
+    conditions = [
+        (column_indexes[condition.variable.value], condition.operator, condition.number)
+        for condition in lifted.conditions
+    ]
     rows = [
         row
         for row in answer.rows
-        if all(row[place] == term for place, term in wanted)
-        and all(asked(row[place], operator, with_) for place, operator, with_ in conditions)
+        if all(row[index] == term for index, term in wanted)
+        and all(asked(row[index], operator, with_) for index, operator, with_ in conditions)
     ]
-    COUNTED["lifted with conditions"] += bool(conditions)
-    COUNTED["lifted"] += 1
-    COUNTED["lifted with rows"] += bool(rows)
-    if found.form is QueryForm.ASK:
+    COVERAGE_COUNTS["lifted with conditions"] += bool(conditions)
+    COVERAGE_COUNTS["lifted"] += 1
+    COVERAGE_COUNTS["lifted with rows"] += bool(rows)
+    if analysis.form is QueryForm.ASK:
         assert Counter([(Literal(bool(rows)),)]) == before, query
         return
     own = [
-        tuple(row[places[c.value]] if isinstance(c, Variable) else c for c in lifted.columns) for row in rows
+        tuple(row[column_indexes[c.value]] if isinstance(c, Variable) else c for c in lifted.columns)
+        for row in rows
     ]
     assert Counter(own) == before, f"{query}\n{lifted}"
 
@@ -402,40 +408,38 @@ RELAXED = settings(
     0,
 )
 def check_random_queries(text, dataset, union, seed):
-    """Check occurrences, keys, restricted evaluation and lifting on random data."""
-    draw = random.Random(seed)
+    """Check patterns, keys, evaluation by key and templates on random data."""
+    rng = random.Random(seed)
     query = Query(text, *dataset)
-    union = union and draw.random() < 0.3
+    union = union and rng.random() < 0.3
     try:
         Store().query(text)
     except SyntaxError:
-        COUNTED["refused"] += 1
+        COVERAGE_COUNTS["refused"] += 1
         return
-    for pool, sizes in ((POOL, [2, 8, 16, 40]), (DENSE, [10, 20]), (DENSE, [30, 50])):
-        quads = set(draw.sample(pool, draw.choice(sizes)))
-        world = World(quads, {graph for graph in GRAPHS if draw.random() < 0.3}, union=union)
+    for pool, sizes in ((ALL_QUADS, [2, 8, 16, 40]), (DENSE_QUADS, [10, 20]), (DENSE_QUADS, [30, 50])):
+        quads = set(rng.sample(pool, rng.choice(sizes)))
+        world = SmallDataset(quads, {graph for graph in GRAPHS if rng.random() < 0.3}, union=union)
         try:
-            check(world, query, draw, 7, pool)
-        except (
-            Unanswerable
-        ):  # not for us to mend: a join that puts a literal where a triple term has its subject
-            COUNTED["unanswerable"] += 1
+            check_query(world, query, rng, 7, pool)
+        except OxigraphFailure:
+            # A bug in Oxigraph: a join puts a literal in the subject position of a triple term.
+            COVERAGE_COUNTS["unanswerable"] += 1
 
 
 @pytest.mark.hypothesis
 @pytest.mark.timeout(600)
-def test_what_changes_an_answer_is_met_and_keyed():
-    """The analysis is sound on random queries, and the examples exercise each of its promises."""
-    COUNTED.clear()
+def test_analysis_is_sound_for_random_queries():
+    COVERAGE_COUNTS.clear()
     check_random_queries()
-    print(dict(COUNTED))
-    assert COUNTED["pairs"] >= examples(20_000)
-    assert COUNTED["pairs changed"] >= examples(1_000)
-    assert COUNTED["pairs keyed"] >= examples(1_000)
-    assert COUNTED["restricted evaluations with rows"] >= examples(300)
-    assert COUNTED["said as VALUES"] >= examples(300)
-    assert COUNTED["lifted"] >= examples(300)
-    assert COUNTED["lifted with conditions"] >= examples(30)
+    print(dict(COVERAGE_COUNTS))
+    assert COVERAGE_COUNTS["pairs"] >= examples(20_000)
+    assert COVERAGE_COUNTS["pairs changed"] >= examples(1_000)
+    assert COVERAGE_COUNTS["pairs keyed"] >= examples(1_000)
+    assert COVERAGE_COUNTS["restricted evaluations with rows"] >= examples(300)
+    assert COVERAGE_COUNTS["said as VALUES"] >= examples(300)
+    assert COVERAGE_COUNTS["lifted"] >= examples(300)
+    assert COVERAGE_COUNTS["lifted with conditions"] >= examples(30)
 
 
 # --- the W3C's queries --------------------------------------------------------------------------------------------
@@ -443,16 +447,16 @@ def test_what_changes_an_answer_is_met_and_keyed():
 CASES = [case for case in cases("QueryEvaluationTest", "CSVResultFormatTest") if "/service/" not in case.name]
 
 
-def world_of(case) -> World:
+def load_case_dataset(case) -> SmallDataset:
     quads = set()
     for file in case.data.default:
-        quads |= _read(file, DefaultGraph())
+        quads |= _read_quads(file, DefaultGraph())
     for name, file in case.data.named:
-        quads |= _read(file, NamedNode(name))
-    return World(quads, {NamedNode(name) for name, _ in case.data.named}, base_iri=case.sparql)
+        quads |= _read_quads(file, NamedNode(name))
+    return SmallDataset(quads, {NamedNode(name) for name, _ in case.data.named}, base_iri=case.sparql)
 
 
-def _read(file, graph):
+def _read_quads(file, graph):
     formats = {
         ".ttl": RdfFormat.TURTLE,
         ".nt": RdfFormat.N_TRIPLES,
@@ -469,21 +473,19 @@ def _read(file, graph):
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.name)
 @pytest.mark.slow
 @pytest.mark.needs_data("w3c")
-def test_the_suites_queries_are_understood_soundly(case):
-    """On their own data, with random changes of it."""
-    world = world_of(case)
+def test_analysis_is_sound_for_w3c_queries_with_random_deltas(case):
+    dataset = load_case_dataset(case)
     query = Query(case.text)
-    world.bag(query)  # `check` passes over a query that the store cannot evaluate
-    draw = random.Random(case.name)
-    there = sorted(world.quads, key=str) or POOL
-    mixed = [draw.choices(there, k=4) for _ in range(60)]
+    dataset.bag(query)  # fail here, because `check_query` skips a query that the store cannot evaluate
+    rng = random.Random(case.name)
+    stored = sorted(dataset.quads, key=str) or ALL_QUADS
+    mixed = [rng.choices(stored, k=4) for _ in range(60)]
     pool = sorted({Quad(a.subject, b.predicate, c.object, d.graph_name) for a, b, c, d in mixed}, key=str)
-    check(world, query, draw, 12, pool)
+    check_query(dataset, query, rng, 12, pool)
 
 
 @pytest.mark.slow
 @pytest.mark.needs_data("w3c")
-def test_all_of_the_suites_queries_are_understood():
-    """No query that the store accepts makes the analysis fall back to assuming nothing."""
+def test_all_w3c_queries_are_understood():
     assert CASES
     assert [case.name for case in CASES if analyse(Query(case.text), case.sparql, {})._template is None] == []

@@ -1,4 +1,4 @@
-"""What a query reads of the clock."""
+"""Finding how a query uses NOW(): thresholds, calendar periods and unpredictable uses."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from triplewire.spu.analysis import analyse
 from triplewire.spu.analysis.clock import Clock, Period, Turning, clock_of, compared
 
 MINUTE = 60 * 10**9
-FIVE = '"PT5M"^^xsd:duration'
+FIVE_MINUTES = '"PT5M"^^xsd:duration'
 XSD = "http://www.w3.org/2001/XMLSchema#"
 
 
-def parsed(text):
+def parse(text):
     return parse_query(text, Prologue(None, {"": "urn:", "xsd": XSD, "x": XSD}))
 
 
@@ -23,34 +23,32 @@ def parsed(text):
     ("condition", "later"),
     [
         ("?t < NOW()", 0),
-        (f"?t < NOW() - {FIVE}", 5 * MINUTE),
-        (f"NOW() - {FIVE} >= ?t && ?x > 3", 5 * MINUTE),
-        (f"?t > NOW() + {FIVE}", -5 * MINUTE),
-        (f"?t + {FIVE} < NOW()", 5 * MINUTE),
-        (f"NOW() - ?t > {FIVE}", 5 * MINUTE),
-        (f"?x || !({FIVE} < (NOW() - ?t))", 5 * MINUTE),
-        (f"IF(?t = (NOW() - ({FIVE} + {FIVE})), ?x, ?y)", 10 * MINUTE),
+        (f"?t < NOW() - {FIVE_MINUTES}", 5 * MINUTE),
+        (f"NOW() - {FIVE_MINUTES} >= ?t && ?x > 3", 5 * MINUTE),
+        (f"?t > NOW() + {FIVE_MINUTES}", -5 * MINUTE),
+        (f"?t + {FIVE_MINUTES} < NOW()", 5 * MINUTE),
+        (f"NOW() - ?t > {FIVE_MINUTES}", 5 * MINUTE),
+        (f"?x || !({FIVE_MINUTES} < (NOW() - ?t))", 5 * MINUTE),
+        (f"IF(?t = (NOW() - ({FIVE_MINUTES} + {FIVE_MINUTES})), ?x, ?y)", 10 * MINUTE),
         ("xsd:dateTime(?t) < NOW()", 0),
     ],
 )
-def test_a_comparison_turns_at_a_moment(condition, later):
-    """From whichever side it is said."""
-    found = clock_of(parsed(f"SELECT ?s {{ ?s :p ?t FILTER({condition}) }}"))
-    assert found == Clock(frozenset({Turning("t", later)}))
+def test_comparison_with_now_yields_a_threshold_in_any_arrangement(condition, later):
+    usage = clock_of(parse(f"SELECT ?s {{ ?s :p ?t FILTER({condition}) }}"))
+    assert usage == Clock(frozenset({Turning("t", later)}))
 
 
 @pytest.mark.parametrize(
     "text",
     [
-        f"SELECT ?s {{ ?s :p ?t BIND(NOW() - {FIVE} AS ?since) FILTER(?t > ?since) }}",
-        f"SELECT ?s {{ ?s :p ?t BIND(NOW() - ?t AS ?age) FILTER(?age > {FIVE}) }}",
-        f"SELECT ?s {{ ?s :p ?t }} GROUP BY ?s HAVING(MAX(?t) < NOW() - {FIVE})",
-        f"SELECT ?s {{ ?s :p ?t FILTER NOT EXISTS {{ ?s :q ?u FILTER(?t < NOW() - {FIVE}) }} }}",
+        f"SELECT ?s {{ ?s :p ?t BIND(NOW() - {FIVE_MINUTES} AS ?since) FILTER(?t > ?since) }}",
+        f"SELECT ?s {{ ?s :p ?t BIND(NOW() - ?t AS ?age) FILTER(?age > {FIVE_MINUTES}) }}",
+        f"SELECT ?s {{ ?s :p ?t }} GROUP BY ?s HAVING(MAX(?t) < NOW() - {FIVE_MINUTES})",
+        f"SELECT ?s {{ ?s :p ?t FILTER NOT EXISTS {{ ?s :q ?u FILTER(?t < NOW() - {FIVE_MINUTES}) }} }}",
     ],
 )
-def test_it_may_be_said_elsewhere(text):
-    """By a name, of a group, inside EXISTS."""
-    assert clock_of(parsed(text)) == Clock(frozenset({Turning("t", 5 * MINUTE)}))
+def test_threshold_is_found_through_bind_having_and_exists(text):
+    assert clock_of(parse(text)) == Clock(frozenset({Turning("t", 5 * MINUTE)}))
 
 
 @pytest.mark.parametrize(
@@ -60,12 +58,11 @@ def test_it_may_be_said_elsewhere(text):
         ("?day = xsd:date(NOW())", Period("day", 0)),
         ("?day > STRBEFORE(STR(NOW()), 'T')", Period("day", 0)),
         ("?day = xsd:date(SUBSTR(STR(NOW()), 1, 10))", Period("day", 0)),
-        (f"MINUTES(NOW() - {FIVE}) = 1", Period("minute", -5 * MINUTE)),
+        (f"MINUTES(NOW() - {FIVE_MINUTES}) = 1", Period("minute", -5 * MINUTE)),
     ],
 )
-def test_a_part_of_the_date_changes_when_a_period_begins(condition, period):
-    """And not before."""
-    assert clock_of(parsed(f"ASK {{ ?s :p ?day FILTER({condition}) }}")) == Clock(periods=frozenset({period}))
+def test_date_part_of_now_yields_a_calendar_period(condition, period):
+    assert clock_of(parse(f"ASK {{ ?s :p ?day FILTER({condition}) }}")) == Clock(periods=frozenset({period}))
 
 
 @pytest.mark.parametrize(
@@ -83,24 +80,22 @@ def test_a_part_of_the_date_changes_when_a_period_begins(condition, period):
         "SELECT ?s { ?s :p ?t FILTER(COALESCE(?t, NOW()) > ?u) }",
     ],
 )
-def test_what_can_not_be_foreseen(text):
-    """It is said to be so, and nothing is raised."""
-    found = clock_of(parsed(text))
-    assert found is not None
-    assert not found.foreseen
+def test_unsupported_use_of_now_is_unpredictable(text):
+    usage = clock_of(parse(text))
+    assert usage is not None
+    assert not usage.foreseen
 
 
 @pytest.mark.parametrize("text", ["SELECT ?s { ?s ?p ?t FILTER(NOW(", "SELECT NOW"])
-def test_text_that_does_not_parse_is_not_foreseen(text):
-    """It may be in the dialect of a remote endpoint, so the analysis raises nothing."""
+def test_unparsable_query_with_now_is_unpredictable(text):
+    """The query may be in the dialect of a remote endpoint, so the analysis must not raise."""
     timing = analyse(Query(text)).timing
     assert timing is not None
     assert not timing.foreseen
 
 
-def test_other_queries_do_not_read_it():
-    """Whatever they name."""
-    assert clock_of(parsed("SELECT ?now { ?now :now 'NOW()' }")) is None
+def test_now_in_names_and_strings_is_not_a_use_of_the_clock():
+    assert clock_of(parse("SELECT ?now { ?now :now 'NOW()' }")) is None
 
 
 @pytest.mark.parametrize(
@@ -108,9 +103,15 @@ def test_other_queries_do_not_read_it():
     [
         ("", []),
         ("FILTER(?t < NOW())", [("t", "<", 0)]),
-        (f"FILTER(NOW() - {FIVE} >= ?t && NOW() < ?u)", [("t", "<=", 5 * MINUTE), ("u", ">", 0)]),
-        (f"FILTER((?t > NOW()) && (({FIVE} < (NOW() - ?u))))", [("t", ">", 0), ("u", "<", 5 * MINUTE)]),
-        (f"FILTER(?t = NOW()) FILTER(?u <= NOW() + {FIVE})", [("t", "=", 0), ("u", "<=", -5 * MINUTE)]),
+        (f"FILTER(NOW() - {FIVE_MINUTES} >= ?t && NOW() < ?u)", [("t", "<=", 5 * MINUTE), ("u", ">", 0)]),
+        (
+            f"FILTER((?t > NOW()) && (({FIVE_MINUTES} < (NOW() - ?u))))",
+            [("t", ">", 0), ("u", "<", 5 * MINUTE)],
+        ),
+        (
+            f"FILTER(?t = NOW()) FILTER(?u <= NOW() + {FIVE_MINUTES})",
+            [("t", "=", 0), ("u", "<=", -5 * MINUTE)],
+        ),
         ("FILTER(?t < NOW() && ?v > 3)", None),
         ("FILTER(?t < NOW() || ?u < NOW())", None),
         ("FILTER(?t != NOW())", None),
@@ -120,13 +121,11 @@ def test_other_queries_do_not_read_it():
         ("FILTER EXISTS { ?s :q ?u FILTER(?t < NOW()) }", None),
     ],
 )
-def test_filters_that_only_compare_times(filters, found):
-    """Each as `?variable operator NOW() - after`."""
-    told = compared(parsed(f"SELECT ?s {{ ?s :p ?t ; :q ?u {filters} }}"))
-    assert (told if told is None else [one[:3] for one in told]) == found
+def test_filters_are_normalized_only_if_all_compare_a_variable_with_now(filters, found):
+    comparisons = compared(parse(f"SELECT ?s {{ ?s :p ?t ; :q ?u {filters} }}"))
+    assert (comparisons if comparisons is None else [comparison[:3] for comparison in comparisons]) == found
 
 
-def test_a_comparison_says_itself_without_prefixes():
-    """For a store that knows none."""
-    (found,) = compared(parsed("ASK { ?s ?p ?t FILTER(x:dateTime(?t) < NOW() - 'PT1S'^^x:duration) }"))
-    assert "".join(found.text.split()) == f"(<{XSD}dateTime>(?t)<NOW()-'PT1S'^^<{XSD}duration>)"
+def test_comparison_text_has_expanded_prefixes():
+    (usage,) = compared(parse("ASK { ?s ?p ?t FILTER(x:dateTime(?t) < NOW() - 'PT1S'^^x:duration) }"))
+    assert "".join(usage.text.split()) == f"(<{XSD}dateTime>(?t)<NOW()-'PT1S'^^<{XSD}duration>)"

@@ -1,4 +1,4 @@
-"""Constant durations."""
+"""Parsing constant durations, and the rewriting of sums with them."""
 
 from __future__ import annotations
 
@@ -26,25 +26,23 @@ XSD = "PREFIX xsd: <http://www.w3.org/2001/XMLSchema#>"
         ("five", None),
     ],
 )
-def test_how_long_it_is(text, length):
-    """In ns; months have no length."""
+def test_duration_is_parsed_to_nanoseconds_unless_it_has_months(text, length):
     assert nanoseconds(text) == length
 
 
 @pytest.mark.parametrize("kind", ["duration", "dayTimeDuration"])
 @pytest.mark.parametrize("name", ["t", "seen", "last", "begins", "expires"])
-def test_what_is_added_is_subtracted(name, kind):
-    """Whether Oxigraph knows the sum would depend on the variable's name."""
+def test_adding_a_duration_works_for_any_variable_name(name, kind):
+    """Without the rewrite, whether Oxigraph can compute the sum depends on the variable's name."""
     store = Store()
     store.update(f'{XSD} INSERT DATA {{ <urn:s> <urn:p> "2020-12-24T18:40:00Z"^^xsd:dateTime }}')
     text = f'{XSD} SELECT (?{name} + "PT5M"^^xsd:{kind} AS ?later) {{ ?s ?p ?{name} }}'
-    ((found,),) = store.query(translate_query(text, Prologue.shared()).text())
-    assert found is not None
-    assert found.value == "2020-12-24T18:45:00Z"
+    ((total,),) = store.query(translate_query(text, Prologue.shared()).text())
+    assert total is not None
+    assert total.value == "2020-12-24T18:45:00Z"
 
 
-def test_strings_and_differences_are_not_rewritten():
-    """A plus sign in a string is no sum, and a plain string is no duration."""
+def test_strings_and_subtractions_are_not_rewritten():
     text = f"{XSD} SELECT (\"+ 'P1D'^^xsd:duration\" AS ?x) (?t - 'P1D'^^xsd:duration AS ?y) (?t + 'P1D' AS ?z) {{}}"
     translated = translate_query(text, Prologue.shared()).text()
     assert "( \"+ 'P1D'^^xsd:duration\" AS ?x )" in translated

@@ -1,4 +1,4 @@
-"""What can be said of a query without knowing who answers it."""
+"""Query analysis for a remote store, whose engine is unknown."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from triplewire.spu.analysis.foreign import analyse_foreign
 PREFIXES = {"xsd": "http://www.w3.org/2001/XMLSchema#", "": "urn:"}
 
 
-def touched(text, quad, **settings):
-    found = analyse_foreign(Query(text), None, PREFIXES, **settings)
-    return found.touched(QuadDelta(frozenset({quad}), frozenset()))
+def is_affected(text, quad, **settings):
+    analysis = analyse_foreign(Query(text), None, PREFIXES, **settings)
+    return analysis.touched(QuadDelta(frozenset({quad}), frozenset()))
 
 
 @pytest.mark.parametrize(
@@ -26,28 +26,25 @@ def touched(text, quad, **settings):
         "SELECT (RAND() AS ?x) { <urn:s> <urn:p> ?o }",
     ],
 )
-def test_what_an_engine_may_do_in_its_own_way_is_touched_by_anything(text):
-    """DESCRIBE, functions by name, quoted triples, the time."""
-    found = analyse_foreign(Query(text), None, PREFIXES)
-    assert found.anything
-    assert found.wellness
+def test_engine_specific_query_is_affected_by_every_write(text):
+    analysis = analyse_foreign(Query(text), None, PREFIXES)
+    assert analysis.anything
+    assert analysis.wellness
 
 
-def test_what_the_standard_fixes_is_routed():
-    """Casts and built-in functions included."""
+def test_query_with_casts_and_builtins_is_affected_only_by_matching_quads():
     text = "SELECT (xsd:string(?o) AS ?x) { :s :p ?o FILTER(CONTAINS(STR(?o), '(')) }"
     assert not analyse_foreign(Query(text), None, PREFIXES).anything
     quad = Quad(NamedNode("urn:s"), NamedNode("urn:p"), Literal("1"))
-    assert touched(text, quad)
-    assert not touched(text, Quad(NamedNode("urn:t"), NamedNode("urn:p"), Literal("1")))
+    assert is_affected(text, quad)
+    assert not is_affected(text, Quad(NamedNode("urn:t"), NamedNode("urn:p"), Literal("1")))
 
 
-def test_the_default_graph_may_show_named_graphs():
-    """Unless graphs are said to be apart; FROM names its own."""
+def test_default_graph_includes_named_graphs_unless_they_are_separate():
     in_graph = Quad(NamedNode("urn:s"), NamedNode("urn:p"), Literal("1"), NamedNode("urn:g"))
     text = "SELECT ?o { :s :p ?o }"
-    assert touched(text, in_graph)
-    assert not touched(text, in_graph, graphs_apart=True)
-    assert touched("SELECT ?o FROM :g { :s :p ?o }", in_graph, graphs_apart=True)
-    assert not touched("SELECT ?o FROM :h { :s :p ?o }", in_graph, graphs_apart=True)
-    assert not touched("SELECT ?o { GRAPH :h { :s :p ?o } }", in_graph)
+    assert is_affected(text, in_graph)
+    assert not is_affected(text, in_graph, graphs_apart=True)
+    assert is_affected("SELECT ?o FROM :g { :s :p ?o }", in_graph, graphs_apart=True)
+    assert not is_affected("SELECT ?o FROM :h { :s :p ?o }", in_graph, graphs_apart=True)
+    assert not is_affected("SELECT ?o { GRAPH :h { :s :p ?o } }", in_graph)

@@ -1,4 +1,4 @@
-"""Which unit for which query, and how it finds what has changed."""
+"""The choice of SPU and row finder for each kind of query."""
 
 from __future__ import annotations
 
@@ -19,59 +19,69 @@ from triplewire.spu.units.joined import JoinedRows
 from triplewire.spu.units.keyed import KeyedRows
 from triplewire.spu.units.shaped import ShapedSpu
 
-# What a query is served by: the unit, its way to changed rows, and whether it is shared by all that differ in constants.
-OWN, SHARED = False, True
-TABLE = [
+# Each query with its SPU, its row finder, and whether it shares the SPU with queries that differ in constants.
+UNSHARED, SHARED = False, True
+EXPECTED_CHOICES = [
     # basic graph patterns
-    ("SELECT ?s ?o { ?s :p ?o }", ShapedSpu, JoinedRows, OWN),
-    ("SELECT * { ?s ?p ?o }", ShapedSpu, JoinedRows, OWN),
-    ("SELECT ?s { ?s :p ?o ; :q ?x . ?o :r ?y }", ShapedSpu, JoinedRows, OWN),
-    ("SELECT ?s { ?s :p [ :q ?o ] }", ShapedSpu, JoinedRows, OWN),
-    ("SELECT ?s { GRAPH ?g { ?s :p ?o } }", ShapedSpu, JoinedRows, OWN),
-    ("SELECT ?s { ?s :p ?o } ORDER BY ?o", ShapedSpu, JoinedRows, OWN),
+    ("SELECT ?s ?o { ?s :p ?o }", ShapedSpu, JoinedRows, UNSHARED),
+    ("SELECT * { ?s ?p ?o }", ShapedSpu, JoinedRows, UNSHARED),
+    ("SELECT ?s { ?s :p ?o ; :q ?x . ?o :r ?y }", ShapedSpu, JoinedRows, UNSHARED),
+    ("SELECT ?s { ?s :p [ :q ?o ] }", ShapedSpu, JoinedRows, UNSHARED),
+    ("SELECT ?s { GRAPH ?g { ?s :p ?o } }", ShapedSpu, JoinedRows, UNSHARED),
+    ("SELECT ?s { ?s :p ?o } ORDER BY ?o", ShapedSpu, JoinedRows, UNSHARED),
     ("SELECT ?o { :a :p ?o }", ShapedSpu, JoinedRows, SHARED),
     ("SELECT ?o { ?s :p ?o ; :q 'x' }", ShapedSpu, JoinedRows, SHARED),
     ("SELECT ?s { ?s :p ?v FILTER(?v > 30) }", ShapedSpu, JoinedRows, SHARED),
     ("SELECT ?s { ?s :p ?v ; :q :a FILTER(?v > 30 && ?v <= 40) }", ShapedSpu, JoinedRows, SHARED),
-    ("ASK { ?s :p ?o }", ShapedSpu, JoinedRows, OWN),
+    ("ASK { ?s :p ?o }", ShapedSpu, JoinedRows, UNSHARED),
     ("ASK { :a :p ?o }", ShapedSpu, JoinedRows, SHARED),
-    # more than that, where each pattern has keys
-    ("SELECT ?s { ?s :p ?o FILTER(?o != :z) }", ShapedSpu, KeyedRows, OWN),
-    ("SELECT ?s ?x { ?s :p ?o OPTIONAL { ?s :q ?x } }", ShapedSpu, KeyedRows, OWN),
-    ("SELECT DISTINCT ?s { ?s :p ?o }", ShapedSpu, KeyedRows, OWN),
-    ("SELECT ?s ?o { ?s :p/:q ?o }", ShapedSpu, KeyedRows, OWN),
-    ("SELECT ?s (STR(?o) AS ?t) { ?s :p ?o }", ShapedSpu, KeyedRows, OWN),
-    ("SELECT ?s { ?s :p ?o . GRAPH :g { ?s :q ?x } }", ShapedSpu, KeyedRows, OWN),
-    ("SELECT ?s { ?s :p ?o MINUS { ?s :q ?o } }", ShapedSpu, KeyedRows, OWN),
+    # more than a basic graph pattern, with keys for every pattern
+    ("SELECT ?s { ?s :p ?o FILTER(?o != :z) }", ShapedSpu, KeyedRows, UNSHARED),
+    ("SELECT ?s ?x { ?s :p ?o OPTIONAL { ?s :q ?x } }", ShapedSpu, KeyedRows, UNSHARED),
+    ("SELECT DISTINCT ?s { ?s :p ?o }", ShapedSpu, KeyedRows, UNSHARED),
+    ("SELECT ?s ?o { ?s :p/:q ?o }", ShapedSpu, KeyedRows, UNSHARED),
+    ("SELECT ?s (STR(?o) AS ?t) { ?s :p ?o }", ShapedSpu, KeyedRows, UNSHARED),
+    ("SELECT ?s { ?s :p ?o . GRAPH :g { ?s :q ?x } }", ShapedSpu, KeyedRows, UNSHARED),
+    ("SELECT ?s { ?s :p ?o MINUS { ?s :q ?o } }", ShapedSpu, KeyedRows, UNSHARED),
     ("SELECT ?s ?x { ?s :p :a OPTIONAL { ?s :q ?x } }", ShapedSpu, KeyedRows, SHARED),
     ("ASK { ?s :p :a FILTER NOT EXISTS { ?s :q ?x } }", ShapedSpu, KeyedRows, SHARED),
-    # keys for some of its patterns: not for very many queries at once
-    ("SELECT ?s ?x { ?s :p ?o . ?o :q+ ?x }", ShapedSpu, KeyedRows, OWN),
-    ("SELECT ?s ?x { ?s :p :a . ?s :q+ ?x }", ShapedSpu, KeyedRows, OWN),
-    ("SELECT ?s ?x { ?s :p :a OPTIONAL { ?x :q ?y } }", ShapedSpu, KeyedRows, OWN),
+    # keys for only some patterns, which is not enough for a shared template
+    ("SELECT ?s ?x { ?s :p ?o . ?o :q+ ?x }", ShapedSpu, KeyedRows, UNSHARED),
+    ("SELECT ?s ?x { ?s :p :a . ?s :q+ ?x }", ShapedSpu, KeyedRows, UNSHARED),
+    ("SELECT ?s ?x { ?s :p :a OPTIONAL { ?x :q ?y } }", ShapedSpu, KeyedRows, UNSHARED),
     # aggregates
-    ("SELECT ?s (COUNT(*) AS ?n) { ?s :p ?o } GROUP BY ?s", GroupedSpu, JoinedRows, OWN),
-    ("SELECT (COUNT(?o) AS ?n) { ?s :p ?o }", GroupedSpu, JoinedRows, OWN),
-    ("SELECT (SUM(?o) AS ?n) { ?s :p ?o }", GroupedSpu, JoinedRows, OWN),
-    ("SELECT ?x (COUNT(*) AS ?n) { ?s :p ?o OPTIONAL { ?s :q ?x } } GROUP BY ?x", GroupedSpu, KeyedRows, OWN),
-    ("SELECT (COUNT(*) AS ?n) { ?s :p :a OPTIONAL { ?s :q ?x } }", GroupedSpu, KeyedRows, OWN),
+    ("SELECT ?s (COUNT(*) AS ?n) { ?s :p ?o } GROUP BY ?s", GroupedSpu, JoinedRows, UNSHARED),
+    ("SELECT (COUNT(?o) AS ?n) { ?s :p ?o }", GroupedSpu, JoinedRows, UNSHARED),
+    ("SELECT (SUM(?o) AS ?n) { ?s :p ?o }", GroupedSpu, JoinedRows, UNSHARED),
+    (
+        "SELECT ?x (COUNT(*) AS ?n) { ?s :p ?o OPTIONAL { ?s :q ?x } } GROUP BY ?x",
+        GroupedSpu,
+        KeyedRows,
+        UNSHARED,
+    ),
+    ("SELECT (COUNT(*) AS ?n) { ?s :p :a OPTIONAL { ?s :q ?x } }", GroupedSpu, KeyedRows, UNSHARED),
     ("SELECT ?s (COUNT(*) AS ?n) { ?s :p :a ; :q ?x } GROUP BY ?s", GroupedSpu, JoinedRows, SHARED),
-    ("SELECT ?s (AVG(?o) AS ?n) { ?s :p ?o } GROUP BY ?s", GroupedSpu, JoinedRows, OWN),
+    ("SELECT ?s (AVG(?o) AS ?n) { ?s :p ?o } GROUP BY ?s", GroupedSpu, JoinedRows, UNSHARED),
     ("SELECT ?s (SUM(?v) AS ?n) { ?s :p ?v ; :q :a } GROUP BY ?s", GroupedSpu, JoinedRows, SHARED),
-    ("SELECT ?s (MAX(?x) AS ?n) { ?s :p ?o OPTIONAL { ?o :q ?x } } GROUP BY ?s", GroupedSpu, KeyedRows, OWN),
+    (
+        "SELECT ?s (MAX(?x) AS ?n) { ?s :p ?o OPTIONAL { ?o :q ?x } } GROUP BY ?s",
+        GroupedSpu,
+        KeyedRows,
+        UNSHARED,
+    ),
     (
         "SELECT ?s (COUNT(?x) AS ?n) { ?s :p ?o OPTIONAL { ?s :q ?x } } GROUP BY ?s",
         GroupedSpu,
         KeyedRows,
-        OWN,
+        UNSHARED,
     ),
-    # templates
-    ("CONSTRUCT { ?s :made ?o } { ?s :p ?o ; :q ?x }", ConstructedSpu, JoinedRows, OWN),
-    ("CONSTRUCT WHERE { ?s :p ?o }", ConstructedSpu, JoinedRows, OWN),
-    ("CONSTRUCT { ?s :made [] } { ?s :p ?o OPTIONAL { ?s :q ?x } }", ConstructedSpu, KeyedRows, OWN),
-    ("CONSTRUCT { :a :made ?o } { :a :p ?o }", ConstructedSpu, JoinedRows, OWN),
+    # CONSTRUCT
+    ("CONSTRUCT { ?s :made ?o } { ?s :p ?o ; :q ?x }", ConstructedSpu, JoinedRows, UNSHARED),
+    ("CONSTRUCT WHERE { ?s :p ?o }", ConstructedSpu, JoinedRows, UNSHARED),
+    ("CONSTRUCT { ?s :made [] } { ?s :p ?o OPTIONAL { ?s :q ?x } }", ConstructedSpu, KeyedRows, UNSHARED),
+    ("CONSTRUCT { :a :made ?o } { :a :p ?o }", ConstructedSpu, JoinedRows, UNSHARED),
 ]
-WHOLE = [
+FULLY_EVALUATED_QUERIES = [
     "SELECT ?s { ?s :p ?o } LIMIT 3",
     "SELECT ?s { ?s :p :a } LIMIT 3",
     "SELECT (SUM(?o) + 1 AS ?n) { ?s :p ?o }",
@@ -96,16 +106,14 @@ WHOLE = [
 ]
 
 
-def choice_of(text, most_rows=1000):
-    """What is chosen for a query."""
+def choose_for(text, most_rows=1000):
     return chosen(analyse(Query(PROLOGUE + text)), analyse, most_rows)
 
 
-@pytest.mark.parametrize(("text", "unit", "way", "shared"), TABLE)
-def test_the_cheapest_unit_that_will_do(text, unit, way, shared):
-    """By the table."""
+@pytest.mark.parametrize(("text", "unit", "way", "shared"), EXPECTED_CHOICES)
+def test_query_gets_the_cheapest_exact_spu(text, unit, way, shared):
     query = Query(PROLOGUE + text)
-    choice = choice_of(text)
+    choice = choose_for(text)
     assert choice is not None
     assert type(choice.unit) is unit
     assert type(choice.unit.way) is way
@@ -117,10 +125,9 @@ def test_the_cheapest_unit_that_will_do(text, unit, way, shared):
         assert choice.analysis.query == query
 
 
-@pytest.mark.parametrize("text", WHOLE)
-def test_what_nothing_cheaper_will_do_for_is_evaluated_whole(text):
-    """A slice, a whim, a path's closure, no variable that all rows bind, or no sense."""
-    assert choice_of(text) is None
+@pytest.mark.parametrize("text", FULLY_EVALUATED_QUERIES)
+def test_query_without_an_incremental_strategy_gets_no_spu(text):
+    assert choose_for(text) is None
 
 
 @pytest.mark.parametrize(
@@ -134,17 +141,17 @@ def test_what_nothing_cheaper_will_do_for_is_evaluated_whole(text):
         "CONSTRUCT { ?s :made ?o } { ?s :p ?o }",
     ],
 )
-def test_what_is_joined_has_the_limit_of_rows(text):
-    """Which Oxigraph's answers have by themselves."""
+def test_join_enforces_the_limit_on_changed_rows(text):
+    """Joins bypass the store's evaluation, which enforces that limit for other SPUs."""
     quads = (Quad(NamedNode(f"{EX}{number}"), NamedNode(f"{EX}p"), Literal(1)) for number in range(6))
     rest = (Quad(NamedNode(f"{EX}{number}"), NamedNode(f"{EX}q"), NamedNode(f"{EX}a")) for number in range(6))
     delta = QuadDelta(frozenset((*quads, *rest)), frozenset())
-    for most, refused in ((5, True), (6, False)):
-        store, way = embedded(), choice_of(text, most).unit.way
-        way.before(delta, store)
+    for max_rows, refused in ((5, True), (6, False)):
+        store, finder = embedded(), choose_for(text, max_rows).unit.way
+        finder.before(delta, store)
         store.replay(Replay(delta, 0, leap=True))
         with pytest.raises(RequestTooLarge) if refused else nullcontext():
-            way.after(delta, store)
+            finder.after(delta, store)
 
 
 @pytest.mark.parametrize(
@@ -154,9 +161,8 @@ def test_what_is_joined_has_the_limit_of_rows(text):
         ("SELECT ?s ?x { ?s :p :a OPTIONAL { ?s :q ?x } }", 2000),
     ],
 )
-def test_all_cases_at_once_are_thought_to_cost_more(text, keys):
-    """Until it is measured: of very many queries the whole is very much."""
-    costs = choice_of(text).unit.way._costs
+def test_full_evaluation_of_a_shared_template_is_assumed_to_cost_more(text, keys):
+    costs = choose_for(text).unit.way._costs
     assert costs.is_worth(keys)
     assert not costs.is_worth(keys + 1)
 
@@ -173,33 +179,28 @@ def test_all_cases_at_once_are_thought_to_cost_more(text, keys):
         ("SELECT ?s { ?s :p :a }", "SELECT ?s { ?s :p ?a }", False),
     ],
 )
-def test_queries_that_differ_in_constants_only_have_a_key_in_common(one, other, alike):
-    """Their form is part of it."""
+def test_sharing_key_is_equal_only_for_queries_that_differ_in_constants(one, other, alike):
     keys = [shared_key(analyse(Query(PROLOGUE + text))) for text in (one, other)]
     assert (keys[0] == keys[1]) is alike
 
 
-def test_queries_over_other_graphs_have_nothing_in_common():
-    """Of the protocol's parameters, as of FROM."""
+def test_queries_over_different_graphs_have_different_sharing_keys():
     text = f"{PROLOGUE} SELECT ?o {{ :a :p ?o }}"
     queries = [Query(text), Query(text, ("urn:g",)), Query(text, (), ("urn:g",))]
     assert len({shared_key(analyse(query)) for query in queries}) == 3
 
 
-def test_another_form_is_another_key():
-    """Whatever text both come to: of one rows are told, of the other flips."""
+def test_select_and_ask_have_different_sharing_keys():
     analysis = analyse(Query(f"{PROLOGUE} SELECT ?o {{ :a :p ?o }}"))
     assert shared_key(replace(analysis, form=QueryForm.ASK)) != shared_key(analysis)
 
 
-def test_a_query_without_constants_is_its_own_key():
-    """There are equal ones only."""
+def test_query_without_constants_is_its_own_sharing_key():
     query = Query(f"{PROLOGUE} SELECT ?s {{ ?s :p ?o }}")
     assert shared_key(analyse(query)) == query
 
 
-def test_a_pattern_of_very_many_triples_is_left_to_the_store():
-    """To plan its joins would take longer than they do."""
+def test_pattern_with_more_than_16_triples_is_evaluated_by_key():
     few, many = (" . ".join(f"?s :p{number} ?o{number}" for number in range(count)) for count in (16, 17))
-    assert isinstance(choice_of(f"SELECT * {{ {few} }}").unit.way, JoinedRows)
-    assert isinstance(choice_of(f"SELECT * {{ {many} }}").unit.way, KeyedRows)
+    assert isinstance(choose_for(f"SELECT * {{ {few} }}").unit.way, JoinedRows)
+    assert isinstance(choose_for(f"SELECT * {{ {many} }}").unit.way, KeyedRows)

@@ -1,4 +1,4 @@
-"""CONSTRUCT with blank nodes: the graph that Oxigraph makes, with names that last."""
+"""CONSTRUCT with blank nodes gives the same graph as Oxigraph, with stable blank node labels."""
 
 from __future__ import annotations
 
@@ -23,40 +23,40 @@ RELAXED = settings(
 DATA = ":a :p 1, 'x' . :b :p 2 ; :q :a . _:m :p _:n"
 
 
-def stored(*blocks, **sparql):
-    """A store with data."""
+def make_store(*blocks, **sparql):
+    """Return a store that contains these blocks of data."""
     store = embedded(**sparql)
     for block in blocks:
         store.apply(Update(f"{PROLOGUE} INSERT DATA {{ {block} }}"))
     return store
 
 
-def graph(rows):
-    """Triples, with the blank nodes named by what stands around them."""
+def canonical_graph(rows):
+    """Return the triples with canonical blank node labels."""
     dataset = Dataset(Quad(*row) for row in rows)
     dataset.canonicalize(CanonicalizationAlgorithm.UNSTABLE)
     return set(dataset)
 
 
-def by_canonical_form(left, right):
-    """Right for triple terms; takes for ever where many nodes are alike."""
-    return graph(left) == graph(right)
+def equal_when_canonicalized(left, right):
+    """Compare two graphs. This supports triple terms, but is very slow if many blank nodes are alike."""
+    return canonical_graph(left) == canonical_graph(right)
 
 
-def same(store, text, alike=by_canonical_form):
-    """The two graphs are one; the stable rows."""
+def assert_same_graph(store, text, are_equal=equal_when_canonicalized):
+    """Check that the stable evaluation equals Oxigraph's graph, and return its triples."""
     query = Query(PROLOGUE + text)
     construct = StableConstruct.of(query)
     assert construct is not None
     stable = construct.evaluate(store)
     assert stable.vars == ("subject", "predicate", "object")
     assert len(set(stable.rows)) == len(stable.rows)
-    assert alike(stable.rows, store.evaluate(query).rows)
+    assert are_equal(stable.rows, store.evaluate(query).rows)
     return stable.rows
 
 
 WHERE = "WHERE { ?s :p ?o }"
-TEXTS = [
+TEMPLATE_QUERIES = [
     f"CONSTRUCT {{ ?s :made [ :value ?o ] }} {WHERE}",
     f"CONSTRUCT {{ _:x :of ?s ; :value ?o . _:y :with _:x }} {WHERE}",
     f"CONSTRUCT {{ ?s :list ( ?o [] 1 ) }} {WHERE}",
@@ -81,33 +81,30 @@ TEXTS = [
 ]
 
 
-@pytest.mark.parametrize("text", TEXTS)
-def test_the_graph_is_oxigraphs(text):
-    """Up to the names of its blank nodes."""
-    store = stored(DATA, "GRAPH :g { :a :p 9 }")
-    same(store, text)
+@pytest.mark.parametrize("text", TEMPLATE_QUERIES)
+def test_graph_equals_oxigraphs_up_to_blank_node_labels(text):
+    store = make_store(DATA, "GRAPH :g { :a :p 9 }")
+    assert_same_graph(store, text)
 
 
 @RELAXED
 @given(st.lists(data_blocks(), max_size=5), constructs)
-def test_the_graph_is_oxigraphs_on_random_data(data, text):
-    """For random queries."""
-    store = stored(*data)
+def test_graph_equals_oxigraphs_for_random_queries_and_data(data, text):
+    store = make_store(*data)
     try:
         store.evaluate(Query(PROLOGUE + text))
     except BrokerError:
         return
     if StableConstruct.of(Query(PROLOGUE + text)) is not None:
-        same(store, text, isomorphic)
+        assert_same_graph(store, text, isomorphic)
 
 
 @RELAXED
 @given(st.lists(data_blocks(), max_size=4), constructs, updates)
-def test_the_same_solution_is_the_same_node(data, text, update):
-    """In every evaluation, by any unit, whatever has come or gone in between."""
+def test_same_solution_gets_the_same_blank_nodes_in_every_evaluation(data, text, update):
     query = Query(PROLOGUE + text)
     construct = StableConstruct.of(query)
-    store = stored(*data)
+    store = make_store(*data)
     try:
         store.evaluate(query)
     except BrokerError:
@@ -124,20 +121,18 @@ def test_the_same_solution_is_the_same_node(data, text, update):
     assert set(StableConstruct.of(query).evaluate(store).rows) == after
 
 
-@pytest.mark.parametrize("text", [text for text in TEXTS if "BNODE()" not in text])
-def test_names_last(text):
-    """Another unit, another store with the same data: the same names."""
+@pytest.mark.parametrize("text", [text for text in TEMPLATE_QUERIES if "BNODE()" not in text])
+def test_blank_node_labels_are_equal_across_stores_with_the_same_data(text):
     query = Query(PROLOGUE + text)
     rows = [
-        set(StableConstruct.of(query).evaluate(stored(":a :p 1, 'x' . :b :p 2 ; :q :a")).rows)
+        set(StableConstruct.of(query).evaluate(make_store(":a :p 1, 'x' . :b :p 2 ; :q :a")).rows)
         for _ in range(2)
     ]
     assert rows[0] == rows[1]
 
 
-def test_each_solution_has_nodes_of_its_own():
-    """Equal solutions too, each as often as it comes; within one, a label is one node."""
-    store = stored(DATA)
+def test_each_duplicate_solution_gets_its_own_blank_nodes():
+    store = make_store(DATA)
     query = Query(
         f"{PROLOGUE} CONSTRUCT {{ _:x :of ?s . _:x :in _:y }} WHERE {{ ?s :q ?o VALUES ?z {{ 1 2 3 }} }}"
     )
@@ -147,18 +142,16 @@ def test_each_solution_has_nodes_of_its_own():
     assert len({term for row in rows for term in row if isinstance(term, BlankNode)}) == 6
 
 
-def test_blank_nodes_of_the_data_stay_themselves():
-    """Only the template's are named here."""
-    store = stored("_:m :p _:n")
+def test_blank_nodes_from_the_data_keep_their_labels():
+    store = make_store("_:m :p _:n")
     (data,) = store.evaluate(Query(f"{PROLOGUE} SELECT ?s ?o {{ ?s :p ?o }}")).rows
-    rows = same(store, "CONSTRUCT { ?s :q _:x . ?s :r ?o } WHERE { ?s :p ?o }")
+    rows = assert_same_graph(store, "CONSTRUCT { ?s :q _:x . ?s :r ?o } WHERE { ?s :p ?o }")
     assert {row[0] for row in rows} == {data[0]}
     assert data[1] in {row[2] for row in rows}
 
 
-def test_the_dataset_of_the_request_holds():
-    """default-graph-uri and named-graph-uri."""
-    store = stored(DATA, "GRAPH :g { :a :p 9 }")
+def test_construct_respects_the_dataset_of_the_request():
+    store = make_store(DATA, "GRAPH :g { :a :p 9 }")
     query = Query(f"{PROLOGUE} CONSTRUCT {{ _:x :p ?o }} {WHERE}", (f"{EX}g",))
     rows = StableConstruct.of(query).evaluate(store).rows
     assert [row[2].value for row in rows] == ["9"]
@@ -181,12 +174,11 @@ def test_the_dataset_of_the_request_holds():
         "CONSTRUCT {",
     ],
 )
-def test_all_else_is_left_to_oxigraph(text):
-    """No template with blank nodes, or none that can be read."""
+def test_query_without_template_blank_nodes_is_left_to_oxigraph(text):
     assert StableConstruct.of(Query(PROLOGUE + text)) is None
 
 
-HARD = [
+ADVANCED_TEMPLATE_QUERIES = [
     "CONSTRUCT { _:x :p <<( ?s :q ?o )>> } WHERE { ?s :p ?o }",
     "CONSTRUCT { :a :p <<( _:x :q ?o )>> . _:x :r 1 } WHERE { ?s :p ?o }",
     "CONSTRUCT { << ?s :p ?o >> :q 1 } WHERE { ?s :p ?o }",
@@ -201,11 +193,10 @@ HARD = [
 ]
 
 
-@pytest.mark.parametrize("text", HARD)
-def test_the_harder_templates(text):
-    """Triple terms and reifiers, prefixes and base of the settings, names in use, and CONSTRUCT WHERE."""
-    store = stored(DATA, "GRAPH :g { :a :p 9 }", base_iri="http://base/")
-    rows = same(store, text)
+@pytest.mark.parametrize("text", ADVANCED_TEMPLATE_QUERIES)
+def test_triple_terms_reifiers_and_construct_where_are_stable(text):
+    store = make_store(DATA, "GRAPH :g { :a :p 9 }", base_iri="http://base/")
+    rows = assert_same_graph(store, text)
     construct = StableConstruct.of(Query(PROLOGUE + text))
     assert set(construct.evaluate(store).rows) == set(construct.evaluate(store).rows)
     assert len(rows) > 0
@@ -222,9 +213,8 @@ def test_the_harder_templates(text):
         ],
     ],
 )
-def test_a_text_that_is_wrong_is_told_as_if_nothing_had_been_changed(text):
-    """With the place in the sender's own text."""
-    store, query = stored(DATA), Query(PROLOGUE + text)
+def test_syntax_error_refers_to_the_original_query_text(text):
+    store, query = make_store(DATA), Query(PROLOGUE + text)
     with pytest.raises(SparqlSyntaxError) as plain:
         store.evaluate(query)
     construct = StableConstruct.of(query)

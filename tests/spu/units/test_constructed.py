@@ -1,4 +1,4 @@
-"""CONSTRUCT by its changed solutions: the triples that come and go are those of two whole answers."""
+"""The incremental CONSTRUCT SPU adds and removes the same triples as comparing two full evaluations."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from triplewire.spu.units.construct import StableConstruct
 from triplewire.spu.units.constructed import ConstructedSpu
 from triplewire.spu.units.naive import NaiveSpu
 
-# Several solutions make one triple, or one solution one triple twice; places unbound, or of a kind that is no triple.
+# These cover several solutions per triple, duplicate triples per solution, unbound variables and invalid triples.
 TEMPLATES = [
     "?s :made ?o",
     "?s a :Thing",
@@ -75,17 +75,19 @@ changes = st.one_of(
 )
 
 
-class Alone:
-    """A unit with its only case, asked as `NaiveSpu` is."""
+class SingleInstanceSpu:
+    """Adapter that gives a `ConstructedSpu` with one instance the simple methods of `NaiveSpu`."""
 
     def __init__(self, query):
         choice = chosen(analyse(query), analyse, LimitsConfig().answer_rows)
         assert choice is not None, query.sparql
         assert isinstance(choice.unit, ConstructedSpu), query.sparql
         self.unit, self.query = choice.unit, query
-        self.before = self.unit.before
         self.case = self.unit.case_of(choice.analysis, shared=False)
         self.unit.join(self.case)
+
+    def before(self, delta, store):
+        self.unit.before(delta, store)
 
     def first(self, store):
         return self.unit.initial_results(self.query, self.case, store)
@@ -96,17 +98,15 @@ class Alone:
         )
 
 
-def unit_of(query):
-    """The unit that serves it, which must be of this kind."""
-    return Alone(query)
+def make_spu(query):
+    """Return the adapted `ConstructedSpu` for a query."""
+    return SingleInstanceSpu(query)
 
 
-def changed(store, text, *units):
-    """Write an update; what each unit tells."""
-    delta = store.apply(
-        Update(PROLOGUE + text), lambda change: [unit.before(change, store) for unit in units]
-    )
-    return [unit.after(delta, store) for unit in units]
+def apply_update(store, text, *spus):
+    """Apply an update, and return the delta of each SPU."""
+    delta = store.apply(Update(PROLOGUE + text), lambda change: [spu.before(change, store) for spu in spus])
+    return [spu.after(delta, store) for spu in spus]
 
 
 @settings(max_examples=examples(150), deadline=None, suppress_health_check=list(HealthCheck))
@@ -115,52 +115,51 @@ def changed(store, text, *units):
     st.lists(data_blocks(), max_size=5),
     st.lists(changes, min_size=1, max_size=5),
 )
-def test_it_tells_what_the_naive_unit_tells(asked, data, texts):
-    """Blank nodes included, by name; and who subscribes later gets all that there is, once."""
+def test_deltas_and_initial_results_agree_with_naive_spu(asked_queries, data, texts):
     store = embedded()
     for block in data:
         store.apply(Update(f"{PROLOGUE} INSERT DATA {{ {block} }}"))
-    pairs = [(unit_of(query), NaiveSpu(query)) for query in asked]
-    for unit, naive in pairs:
-        assert unit.first(store).bag() == naive.first(store).bag()
+    pairs = [(make_spu(query), NaiveSpu(query)) for query in asked_queries]
+    for spu, naive in pairs:
+        assert spu.first(store).bag() == naive.first(store).bag()
     for text in texts:
         try:
-            told = changed(store, text, *(unit for pair in pairs for unit in pair))
+            deltas = apply_update(store, text, *(spu for pair in pairs for spu in pair))
         except BrokerError:
             continue  # refused: nothing has changed
-        for query, ours, theirs, (unit, naive) in zip(asked, told[::2], told[1::2], pairs, strict=True):
+        for query, ours, theirs, (spu, naive) in zip(
+            asked_queries, deltas[::2], deltas[1::2], pairs, strict=True
+        ):
             assert ours == theirs, query.sparql
-            first = unit.first(store)
+            first = spu.first(store)
             assert (first.vars, first.bag()) == (ours.vars, naive.first(store).bag()), query.sparql
 
 
 @settings(max_examples=examples(100), deadline=None, suppress_health_check=list(HealthCheck))
 @given(queries, st.lists(data_blocks(), max_size=4), st.lists(changes, max_size=4))
-def test_what_was_loaded_a_while_ago_is_taken_up_to_date(query, data, texts):
-    """As when that was done on another thread while the core went on."""
+def test_state_loaded_before_later_updates_is_brought_up_to_date(query, data, texts):
     store = embedded()
     for block in data:
         store.apply(Update(f"{PROLOGUE} INSERT DATA {{ {block} }}"))
-    alone = unit_of(query)
-    loaded = alone.unit.load(query, alone.case, store)
+    adapter = make_spu(query)
+    loaded = adapter.unit.load(query, adapter.case, store)
     for text in texts:
         with suppress(BrokerError):  # refused: nothing has changed
-            assert not changed(store, text, alone)[0]
-    now = alone.unit.take(alone.case, loaded, store)
-    if StableConstruct.of(query) is None:  # names depend on what has been there
+            assert not apply_update(store, text, adapter)[0]
+    now = adapter.unit.take(adapter.case, loaded, store)
+    if StableConstruct.of(query) is None:  # blank node labels depend on the history
         assert now.bag() == NaiveSpu(query).first(store).bag()
 
 
-def sizes(told):
-    """How many triples came, and how many went."""
-    return told.added.total(), told.removed.total()
+def delta_sizes(deltas):
+    """Return the numbers of added and removed triples."""
+    return deltas.added.total(), deltas.removed.total()
 
 
 @pytest.mark.parametrize("pattern", ["?s :p ?o", "?s :p _:any", "?s :p _:any FILTER(?s != :z)"])
-def test_a_triple_goes_with_the_last_solution_that_makes_it(pattern):
-    """And comes with the first; be the solutions equal or not."""
-    store, unit = embedded(), unit_of(Query(f"{PROLOGUE} CONSTRUCT {{ ?s a :Thing }} {{ {pattern} }}"))
-    assert not unit.first(store).rows
+def test_triple_is_added_with_its_first_solution_and_removed_with_its_last(pattern):
+    store, spu = embedded(), make_spu(Query(f"{PROLOGUE} CONSTRUCT {{ ?s a :Thing }} {{ {pattern} }}"))
+    assert not spu.first(store).rows
     for text, expected in (
         ("INSERT DATA { :a :p 1 , 2 }", (1, 0)),
         ("INSERT DATA { :a :p 3 }", (0, 0)),
@@ -169,57 +168,54 @@ def test_a_triple_goes_with_the_last_solution_that_makes_it(pattern):
         ("DELETE DATA { :a :p 3 , 4 }", (0, 1)),
         ("DELETE DATA { :b :p 1 }", (0, 1)),
     ):
-        assert sizes(*changed(store, text, unit)) == expected, text
-    assert not unit.first(store).rows
+        assert delta_sizes(*apply_update(store, text, spu)) == expected, text
+    assert not spu.first(store).rows
 
 
-def test_equal_solutions_have_blank_nodes_of_their_own():
-    """As many as there are solutions, each with a name that it keeps."""
+def test_duplicate_solutions_get_distinct_and_stable_blank_nodes():
     query = Query(f"{PROLOGUE} CONSTRUCT {{ ?s :made [] }} {{ ?s :p _:any }}")
-    store, unit = embedded(), unit_of(query)
-    unit.first(store)
-    (come,) = changed(store, "INSERT DATA { :a :p 1 , 2 }", unit)
-    (third,) = changed(store, "INSERT DATA { :a :p 3 }", unit)
-    (gone,) = changed(store, "DELETE DATA { :a :p 1 }", unit)
-    assert [sizes(told) for told in (come, third, gone)] == [(2, 0), (1, 0), (0, 1)]
-    assert gone.removed == third.added, "the last is taken away, whichever solution went"
-    (back,) = changed(store, "INSERT DATA { :a :p 4 }", unit)
-    assert back.added == gone.removed
-    assert unit.first(store).bag() == come.added + third.added
+    store, spu = embedded(), make_spu(query)
+    spu.first(store)
+    (first_delta,) = apply_update(store, "INSERT DATA { :a :p 1 , 2 }", spu)
+    (third,) = apply_update(store, "INSERT DATA { :a :p 3 }", spu)
+    (removal,) = apply_update(store, "DELETE DATA { :a :p 1 }", spu)
+    assert [delta_sizes(deltas) for deltas in (first_delta, third, removal)] == [(2, 0), (1, 0), (0, 1)]
+    assert removal.removed == third.added, "the newest duplicate is removed first"
+    (reinsertion,) = apply_update(store, "INSERT DATA { :a :p 4 }", spu)
+    assert reinsertion.added == removal.removed
+    assert spu.first(store).bag() == first_delta.added + third.added
 
 
-def test_what_is_unbound_or_no_triple_is_left_out():
-    """By solution: others that bind it make it (SPARQL 1.1 Query, 16.2)."""
+def test_unbound_and_invalid_triples_are_left_out():
+    """SPARQL 1.1 Query, 16.2."""
     text = "CONSTRUCT { ?s :made ?x . ?o :of ?s . ?s ?x :b } { ?s :p ?o OPTIONAL { ?s :q ?x } }"
-    store, unit = embedded(), unit_of(Query(PROLOGUE + text))
-    unit.first(store)
-    assert sizes(*changed(store, "INSERT DATA { :a :p 1 }", unit)) == (0, 0)
-    assert sizes(*changed(store, "INSERT DATA { :a :p :b }", unit)) == (1, 0)
-    assert sizes(*changed(store, "INSERT DATA { :a :q 1 }", unit)) == (1, 0)
-    assert sizes(*changed(store, "INSERT DATA { :a :q :r }", unit)) == (2, 0)
-    assert sizes(*changed(store, "DELETE WHERE { :a :q ?x }", unit)) == (0, 3)
+    store, spu = embedded(), make_spu(Query(PROLOGUE + text))
+    spu.first(store)
+    assert delta_sizes(*apply_update(store, "INSERT DATA { :a :p 1 }", spu)) == (0, 0)
+    assert delta_sizes(*apply_update(store, "INSERT DATA { :a :p :b }", spu)) == (1, 0)
+    assert delta_sizes(*apply_update(store, "INSERT DATA { :a :q 1 }", spu)) == (1, 0)
+    assert delta_sizes(*apply_update(store, "INSERT DATA { :a :q :r }", spu)) == (2, 0)
+    assert delta_sizes(*apply_update(store, "DELETE WHERE { :a :q ?x }", spu)) == (0, 3)
 
 
-def test_what_is_wrong_is_told_of_the_senders_own_text():
-    """Not of the texts that are made of it."""
+def test_syntax_error_refers_to_the_original_query_text():
     query = Query(f"{PROLOGUE} CONSTRUCT {{ ?s :made ?o }} {{ ?s :p ?o BIND(1 AS ?o) }}")
     with pytest.raises(SparqlSyntaxError) as ours:
-        unit_of(query).first(embedded())
+        make_spu(query).first(embedded())
     with pytest.raises(SparqlSyntaxError) as theirs:
         embedded().evaluate(query)
     assert ours.value.description == theirs.value.description
 
 
-def test_nothing_is_kept_of_what_has_gone():
-    """Neither counts nor names."""
+def test_no_state_remains_after_all_solutions_are_removed():
     store = embedded()
     plain, blank = (
-        unit_of(Query(f"{PROLOGUE} CONSTRUCT {{ {template} }} {{ ?s :p ?o }}"))
+        make_spu(Query(f"{PROLOGUE} CONSTRUCT {{ {template} }} {{ ?s :p ?o }}"))
         for template in ("?s :made ?o", "?s :made [ :value ?o ]")
     )
-    for unit in (plain, blank):
-        unit.first(store)
-    changed(store, "INSERT DATA { :a :p 1 , 2 . :b :p 3 }", plain, blank)
-    changed(store, "DELETE WHERE { ?s :p ?o }", plain, blank)
-    for unit in (plain, blank):
-        assert not any(map(dict, unit.unit._made))
+    for spu in (plain, blank):
+        spu.first(store)
+    apply_update(store, "INSERT DATA { :a :p 1 , 2 . :b :p 3 }", plain, blank)
+    apply_update(store, "DELETE WHERE { ?s :p ?o }", plain, blank)
+    for spu in (plain, blank):
+        assert not any(map(dict, spu.unit._made))

@@ -1,4 +1,4 @@
-"""Which of two ways is thought cheaper."""
+"""The cost model that chooses between evaluation by key and full evaluation."""
 
 from __future__ import annotations
 
@@ -12,8 +12,7 @@ seconds = st.floats(1e-6, 10)
 
 
 @pytest.mark.parametrize("limit", [0, 1, 64])
-def test_until_both_are_measured_it_is_as_told(limit):
-    """Whatever the one of them has cost."""
+def test_default_ratio_applies_until_both_costs_are_measured(limit):
     new, keys, whole = Costs(limit), Costs(limit), Costs(limit)
     keys.saw_keys(5, 1000)
     whole.saw_whole(1000)
@@ -23,16 +22,14 @@ def test_until_both_are_measured_it_is_as_told(limit):
 
 
 @given(seconds, seconds, st.integers(1, 1000), st.integers(0, 100_000))
-def test_measured_once_the_cheaper_is_taken(for_keys, for_whole, keys, asked):
-    """By the time for one key; what costs as much is taken by keys."""
+def test_cheaper_method_is_chosen_after_one_measurement_of_each(for_keys, for_whole, keys, key_count):
     costs = Costs(3)
     costs.saw_keys(keys, for_keys)
     costs.saw_whole(for_whole)
-    assert costs.is_worth(asked) is (asked * (for_keys / keys) <= for_whole)
+    assert costs.is_worth(key_count) is (key_count * (for_keys / keys) <= for_whole)
 
 
-def test_no_keys_are_no_measurement():
-    """They took some time, but of what?"""
+def test_evaluation_of_zero_keys_is_not_a_measurement():
     costs = Costs(10)
     costs.saw_keys(0, 100)
     costs.saw_whole(0.1)
@@ -41,20 +38,18 @@ def test_no_keys_are_no_measurement():
 
 
 @given(st.lists(seconds, min_size=1, max_size=60), st.lists(seconds, min_size=1, max_size=60))
-def test_it_stays_between_the_least_and_the_most_that_was_seen(for_keys, for_wholes):
-    """However the measurements jump."""
+def test_estimate_stays_between_the_lowest_and_highest_measurement(for_keys, for_wholes):
     costs = Costs(3)
-    for one in for_keys:
-        costs.saw_keys(1, one)
-    for one in for_wholes:
-        costs.saw_whole(one)
+    for sample in for_keys:
+        costs.saw_keys(1, sample)
+    for sample in for_wholes:
+        costs.saw_whole(sample)
     assert costs.is_worth(int(min(for_wholes) / max(for_keys) * 0.999))
     assert not costs.is_worth(int(max(for_wholes) / min(for_keys) * 1.001) + 1)
 
 
 @pytest.mark.parametrize(("first", "later"), [(1.0, 100.0), (100.0, 1.0)])
-def test_what_was_is_forgotten_in_time(first, later):
-    """One measurement that is out of the way changes little, twenty of them nearly all."""
+def test_old_measurements_fade_out(first, later):
     costs = Costs(3)
     costs.saw_keys(1, 1.0)
     costs.saw_whole(first)

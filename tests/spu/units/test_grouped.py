@@ -1,4 +1,4 @@
-"""Aggregates by group key: what the whole query says, from the groups that changed."""
+"""Aggregates that are maintained per group give the same results as full evaluation."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ SHAPES = [
 ]
 rooms = st.sampled_from(
     ["<http://example.org/kitchen>", "<http://example.org/hall>"]
-)  # in full, so that they are lifted
+)  # full IRIs, so that they become parameters
 cases = st.builds(lambda shape, room: PROLOGUE + shape.format(room=room), st.sampled_from(SHAPES), rooms)
 triples = st.one_of(
     st.builds(":o{} :by :s{}".format, st.integers(0, 4), st.integers(0, 2)),
@@ -65,39 +65,37 @@ changes = st.one_of(
 
 @settings(max_examples=examples(250), deadline=None, suppress_health_check=list(HealthCheck))
 @given(blocks, st.lists(cases, min_size=1, max_size=6), st.lists(changes, min_size=1, max_size=8))
-def test_the_changes_of_groups_add_up(data, texts, updates):
-    """Values that are replaced, groups that come and go, HAVING that flips."""
+def test_aggregate_notifications_add_up_as_values_and_groups_change(data, texts, updates):
     adds_up(ANALYSE, data, texts, updates)
 
 
 @settings(max_examples=examples(250), deadline=None, suppress_health_check=list(HealthCheck))
 @given(blocks, cases, st.lists(changes, min_size=1, max_size=5), st.integers(0, 5))
-def test_what_was_loaded_a_while_ago_is_taken_up_to_date(data, text, updates, loaded_after):
-    """As when that was done on another thread while the core went on."""
+def test_groups_loaded_before_later_updates_are_brought_up_to_date(data, text, updates, loaded_after):
     store = embedded()
     store.apply(Update(f"{PROLOGUE} INSERT DATA {{ {data} }}"))
     query = Query(text)
     choice = chosen(ANALYSE(query), ANALYSE, 1000)
-    unit = choice.unit
-    case = unit.case_of(ANALYSE(query), shared=choice.key != query)
-    unit.join(case)
-    loaded = unit.load(query, case, store)
+    spu = choice.unit
+    instance = spu.case_of(ANALYSE(query), shared=choice.key != query)
+    spu.join(instance)
+    loaded = spu.load(query, instance, store)
     bag = None
     for number, update in enumerate(updates):
         if number == loaded_after:
-            bag = unit.take(case, loaded, store).bag()
-        delta = store.apply(Update(PROLOGUE + update), lambda delta: unit.before(delta, store))
-        change = unit.after_write(delta, store).get(case)
+            bag = spu.take(instance, loaded, store).bag()
+        delta = store.apply(Update(PROLOGUE + update), lambda delta: spu.before(delta, store))
+        change = spu.after_write(delta, store).get(instance)
         if bag is None:
-            assert change is None, "nobody has heard anything"
+            assert change is None, "no change is reported before the state is installed"
         elif change is not None:
             bag = change.apply(bag)
     if bag is None:
-        bag = unit.take(case, loaded, store).bag()
+        bag = spu.take(instance, loaded, store).bag()
     assert bag == store.evaluate(query).bag()
 
 
-FICKLE = [
+ORDER_DEPENDENT_QUERIES = [
     "SELECT ?s (AVG(?v) AS ?x) { ?o :by ?s ; :value ?v } GROUP BY ?s",
     "SELECT ?s (SUM(?v) AS ?x) { ?o :by ?s ; :value ?v . ?s :room <http://example.org/hall> } GROUP BY ?s ORDER BY ?s",
     "SELECT ?s (MIN(?v) AS ?x) (MAX(?v) AS ?y) { ?o :by ?s ; :value ?v } GROUP BY ?s",
@@ -106,7 +104,7 @@ FICKLE = [
     "SELECT ?s ?x { ?s :room ?r { SELECT ?s (SUM(?v) AS ?x) { ?o :by ?s ; :value ?v } GROUP BY ?s } }",
     "SELECT (SUM(?v) AS ?x) { ?o :by ?s ; :value ?v VALUES ?s { :s0 UNDEF } } GROUP BY ?s",
 ]
-LATEST = [
+LATEST_VALUE_QUERIES = [
     "SELECT ?s ?t ?v { { SELECT ?s (MAX(?x) AS ?t) { ?y :by ?s ; :at ?x } GROUP BY ?s } ?o :by ?s ; :at ?t ; :value ?v }",
     "SELECT ?s ?t ?v { ?o :by ?s ; :at ?t ; :value ?v FILTER NOT EXISTS { ?p :by ?s ; :at ?u FILTER(?u > ?t) } }",
     "SELECT ?s ?t ?v { ?o :by ?s ; :at ?t ; :value ?v OPTIONAL { ?p :by ?s ; :at ?u FILTER(?u > ?t) } FILTER(!BOUND(?p)) }",
@@ -140,10 +138,9 @@ observations = st.lists(
         max_size=6,
     ),
 )
-def test_the_latest_of_each_in_all_its_forms(data, updates):
-    """Observations come and go in any order, one may have two times, and two the same."""
+def test_latest_value_queries_add_up_in_every_formulation(data, updates):
     prologue = "PREFIX xsd: <http://www.w3.org/2001/XMLSchema#> "
-    texts = [prologue + PROLOGUE + text for text in LATEST]
+    texts = [prologue + PROLOGUE + text for text in LATEST_VALUE_QUERIES]
     adds_up(ANALYSE, data, texts, [prologue + text for text in updates])
 
 
@@ -159,8 +156,8 @@ fickle_triples = st.one_of(
 fickle_blocks = st.lists(fickle_triples, min_size=4, max_size=20).map(" . ".join)
 
 
-def _by_value(bag):
-    """Rows whose numbers are the same but for their type and last digits are the same."""
+def _round_numbers(bag):
+    """Round the numbers in a bag of rows, so that datatypes and last digits do not matter."""
     return Counter(
         tuple(round(float(term.value), 9) if isinstance(term, Literal) else term for term in row)
         for row in bag.elements()
@@ -178,21 +175,19 @@ def _by_value(bag):
         max_size=6,
     ),
 )
-def test_what_the_store_may_tell_in_two_ways_adds_up(data, updates):
-    """Sums of doubles, and the least of `1` and `1.0`: only what was told is taken away."""
-    adds_up(ANALYSE, data, [PROLOGUE + text for text in FICKLE], updates, _by_value)
+def test_order_dependent_aggregates_remove_only_rows_that_were_sent(data, updates):
+    """A sum of doubles, or the minimum of `1` and `1.0`, can differ between evaluations."""
+    adds_up(ANALYSE, data, [PROLOGUE + text for text in ORDER_DEPENDENT_QUERIES], updates, _round_numbers)
 
 
-def test_a_late_subscriber_is_told_rows_in_their_order():
-    """Also where they were told otherwise than the store would now say."""
+def test_stored_rows_follow_the_order_of_a_new_evaluation():
     fresh = Bindings(("x", "s"), ((1, "c"), (2, "a"), (3, "b"), (4, "d")))
-    told = Counter([(2.5, "a"), (3.5, "b"), (1, "c"), (9, "e")])
-    assert _as_told(fresh, told, {"s"}).rows == ((1, "c"), (2.5, "a"), (3.5, "b"), (9, "e"))
+    stored_rows = Counter([(2.5, "a"), (3.5, "b"), (1, "c"), (9, "e")])
+    assert _as_told(fresh, stored_rows, {"s"}).rows == ((1, "c"), (2.5, "a"), (3.5, "b"), (9, "e"))
 
 
 @pytest.mark.parametrize("shape", SHAPES)
-def test_they_are_served_so(shape):
-    """Each of the above."""
+def test_aggregate_queries_with_group_keys_use_the_grouped_spu(shape):
     choice = chosen(ANALYSE(Query(PROLOGUE + shape.format(room="<urn:hall>"))), ANALYSE, 1000)
     assert isinstance(choice.unit, GroupedSpu)
 
@@ -207,14 +202,12 @@ def test_they_are_served_so(shape):
         "SELECT ?s (COUNT(*) AS ?n) { ?s :p* ?o } GROUP BY ?s",
     ],
 )
-def test_what_has_no_group_of_its_own_is_not(text):
-    """No key, one that rows of other groups are equal to, one that may be unbound, or a whim of the store."""
+def test_aggregates_without_usable_group_keys_do_not_use_the_grouped_spu(text):
     choice = chosen(ANALYSE(Query(PROLOGUE + text)), ANALYSE, 1000)
     assert choice is None or not isinstance(choice.unit, GroupedSpu)
 
 
-def test_many_groups_at_once_are_evaluated_together():
-    """And what is known afterwards is right."""
+def test_update_of_300_groups_gives_correct_results():
     store = embedded()
     core = Core(store, Subscriptions(LimitsConfig(), analyse=ANALYSE))
     query = Query(f"{PROLOGUE} SELECT ?s (SUM(?v) AS ?n) {{ ?o :by ?s ; :value ?v }} GROUP BY ?s")
@@ -239,7 +232,6 @@ def test_many_groups_at_once_are_evaluated_together():
         "SELECT (SUM(IF(EXISTS { ?o :p ?x }, 1, 0)) AS ?n) { ?s :q ?o }",
     ],
 )
-def test_an_exists_outside_the_where_is_followed(query):
-    """What it looks for changes groups that gain and lose no solution."""
+def test_exists_outside_where_changes_groups_whose_solutions_stay(query):
     updates = [f"{verb} DATA {{ :a :p :a }}" for verb in ("DELETE", "INSERT")]
     adds_up(ANALYSE, ":a :q :c . :b :q :a . :a :p :a", [PROLOGUE + query], updates)

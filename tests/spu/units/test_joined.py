@@ -1,4 +1,4 @@
-"""The solutions that come and go, joined from the changed quads, are those that Oxigraph finds by looking at all."""
+"""Joining from the changed quads finds the same added and removed solutions as full evaluation by Oxigraph."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from triplewire.broker.model import QuadDelta, Query, Replay, Update
 from triplewire.spu.analysis.analysis import analyse
 from triplewire.spu.units.joined import JoinedRows
 
-# --- data: few terms, so that they meet; predicates are nodes, too --------------------------------------------------
+# --- data: few terms, so that many quads join; predicates also occur as nodes ------------------------------------
 
 DEFAULT = DefaultGraph()
 A, B, C, D, P, Q, R, G, H, WIDE, POINTS = (
@@ -35,15 +35,15 @@ UNIVERSE = [
     *(Quad(s, p, o, G) for s in (A, B) for p in (P, Q) for o in (A, B, Literal(1))),
     *(Quad(s, p, o, g) for s, p, o in ((A, P, B), (B, Q, A), (A, Q, Literal(1))) for g in (H, K)),
 ]
-# Much about a subject, and many to whom an object belongs.
-WIDTH = frozenset(Quad(A, WIDE, Literal(number), DEFAULT) for number in range(40))
-HUB = frozenset(Quad(NamedNode(f"{EX}n{number}"), R, B, DEFAULT) for number in range(40))
+# A subject with many quads, and an object with many subjects.
+WIDE_SUBJECT_QUADS = frozenset(Quad(A, WIDE, Literal(number), DEFAULT) for number in range(40))
+HUB_OBJECT_QUADS = frozenset(Quad(NamedNode(f"{EX}n{number}"), R, B, DEFAULT) for number in range(40))
 masks = st.binary(min_size=len(UNIVERSE) // 8 + 1, max_size=len(UNIVERSE) // 8 + 1)
 
 
 @st.composite
-def some(draw):
-    """A half of all quads, or a quarter, an eighth; drawn as bits, as each in turn would be few at most."""
+def quad_subsets(draw):
+    """Draw a half, a quarter or an eighth of all quads. Drawing bits gives larger sets than drawing quads would."""
     bits = int.from_bytes(draw(masks), "big")
     for _ in range(draw(st.integers(0, 3))):
         bits &= int.from_bytes(draw(masks), "big")
@@ -52,10 +52,20 @@ def some(draw):
 
 @st.composite
 def histories(draw):
-    """Changes of many quads at once: what is there goes, what is not comes; the first fills the store."""
+    """Draw a list of large exact deltas, the first of which fills the store."""
     world, deltas = World(), []
-    broad = draw(st.sampled_from([frozenset(), frozenset(), WIDTH, HUB, WIDTH | HUB]))
-    for turned in [draw(some()) | broad, *draw(st.lists(some(), min_size=1, max_size=4))]:
+    broad = draw(
+        st.sampled_from(
+            [
+                frozenset(),
+                frozenset(),
+                WIDE_SUBJECT_QUADS,
+                HUB_OBJECT_QUADS,
+                WIDE_SUBJECT_QUADS | HUB_OBJECT_QUADS,
+            ]
+        )
+    )
+    for turned in [draw(quad_subsets()) | broad, *draw(st.lists(quad_subsets(), min_size=1, max_size=4))]:
         delta = world.exact(turned & world.quads, turned - world.quads, frozenset(), frozenset())
         world = world.after(delta)
         deltas.append(delta)
@@ -117,56 +127,55 @@ wrappers = st.sampled_from(
 queries = st.builds(lambda wrapper, pattern: Query(PROLOGUE + wrapper.format(pattern)), wrappers, patterns)
 
 
-MOST = 1500  # rows; some are products of all with all
+MAX_ROWS = 1500  # some patterns are Cartesian products
 
 
-def joined(query, most_rows=10_000):
-    """The unit's way to its rows."""
+def make_finder(query, max_rows=10_000):
+    """Return the join row finder for a query."""
     pattern = analyse(query).pattern
     assert pattern is not None
-    return JoinedRows(pattern, most_rows)
+    return JoinedRows(pattern, max_rows)
 
 
-def replayed(store, delta, *ways):
-    """Write a change; what each of the ways says of it."""
-    store.replay(Replay(delta, 0, leap=True), lambda change: [way.before(change, store) for way in ways])
-    return [way.after(delta, store) for way in ways]
+def apply_delta(store, delta, *finders):
+    """Apply a delta, and return the added and removed rows of each row finder."""
+    store.replay(
+        Replay(delta, 0, leap=True), lambda change: [finder.before(change, store) for finder in finders]
+    )
+    return [finder.after(delta, store) for finder in finders]
 
 
-def answered(store, query, places):
-    """The present answer, as a bag, its columns in these places."""
+def evaluate_bag(store, query, column_indexes):
+    """Return the query's current results as a bag, with the columns at the given indexes."""
     answer = store.evaluate(query)
-    order = [answer.vars.index(name) for name in sorted(places, key=places.__getitem__)]
+    order = [answer.vars.index(name) for name in sorted(column_indexes, key=column_indexes.__getitem__)]
     assert len(order) == len(answer.vars)
-    return Counter(tuple(row[place] for place in order) for row in answer.rows)
+    return Counter(tuple(row[index] for index in order) for row in answer.rows)
 
 
 @settings(max_examples=examples(400), deadline=None, suppress_health_check=list(HealthCheck))
 @given(st.lists(queries, min_size=2, max_size=5), histories())
-def test_the_changes_are_those_between_two_answers(asked, deltas):
-    """Solutions that differ in blank nodes only may come and go alike, but nothing goes that was not there.
-
-    Where both answers are within the limit, no change of more rows is seen.
-    """
-    store = embedded(limits=LimitsConfig(answer_rows=MOST))
-    held = {query: (joined(query, MOST), Counter()) for query in asked}
+def test_join_finds_the_difference_between_two_evaluations(asked_queries, deltas):
+    """Solutions that differ only in blank nodes may be both added and removed, but only existing rows are removed."""
+    store = embedded(limits=LimitsConfig(answer_rows=MAX_ROWS))
+    tracked = {query: (make_finder(query, MAX_ROWS), Counter()) for query in asked_queries}
     for delta in deltas:
         store.replay(
             Replay(delta, 0, leap=True),
-            lambda change: [way.before(change, store) for way, _ in held.values()],
+            lambda change: [finder.before(change, store) for finder, _ in tracked.values()],
         )
-        for query, (way, before) in tuple(held.items()):
+        for query, (finder, before) in tuple(tracked.items()):
             try:
-                after = answered(store, query, way.places)
+                after = evaluate_bag(store, query, finder.places)
             except RequestTooLarge:
-                del held[query]
+                del tracked[query]
                 continue
-            came, went = way.after(delta, store)
-            assert not went - before, query.sparql
-            assert not came - after, query.sparql
-            assert came - went == after - before, query.sparql
-            assert went - came == before - after, query.sparql
-            held[query] = way, after
+            added, removed = finder.after(delta, store)
+            assert not removed - before, query.sparql
+            assert not added - after, query.sparql
+            assert added - removed == after - before, query.sparql
+            assert removed - added == before - after, query.sparql
+            tracked[query] = finder, after
 
 
 @pytest.mark.parametrize(
@@ -180,15 +189,14 @@ def test_the_changes_are_those_between_two_answers(asked, deltas):
     ],
 )
 @pytest.mark.parametrize("width", [30, 31, 32, 33, 34, 60])
-def test_a_subject_of_whom_much_is_said_is_found_pattern_by_pattern(text, width):
-    """On both sides of the line: it is crossed by the very change, either way, and back by what is not asked for."""
+def test_join_is_correct_when_a_subject_crosses_the_prefetch_limit(text, width):
     query = Query(f"{PROLOGUE} SELECT * {{ {text} }}")
     few = {Quad(A, Q, B, DEFAULT), Quad(A, POINTS, C, DEFAULT), Quad(B, Q, A, DEFAULT)}
     few |= {Quad(C, R, Literal(1), DEFAULT), Quad(D, R, Literal(2), DEFAULT), Quad(A, POINTS, D, DEFAULT)}
     many = {Quad(A, POINTS, Literal(number), DEFAULT) for number in range(width)}
-    store, way = embedded(), joined(query)
-    world, bag = World(), answered(store, query, way.places)
-    for gone, come in (
+    store, finder = embedded(), make_finder(query)
+    world, bag = World(), evaluate_bag(store, query, finder.places)
+    for deleted, inserted in (
         (set(), few),
         (few, many),
         (many, few | many),
@@ -196,17 +204,17 @@ def test_a_subject_of_whom_much_is_said_is_found_pattern_by_pattern(text, width)
         (set(), many),
         (few, set()),
     ):
-        delta = world.exact(frozenset(gone), frozenset(come), frozenset(), frozenset())
+        delta = world.exact(frozenset(deleted), frozenset(inserted), frozenset(), frozenset())
         world = world.after(delta)
-        ((came, went),) = replayed(store, delta, way)
-        after = answered(store, query, way.places)
-        assert (came, went) == (after - bag, bag - after)
+        ((added, removed),) = apply_delta(store, delta, finder)
+        after = evaluate_bag(store, query, finder.places)
+        assert (added, removed) == (after - bag, bag - after)
         bag = after
     assert world.quads
 
 
-class Counting:
-    """A store that counts what is looked up in it."""
+class CountingStore:
+    """A store wrapper that records lookups and counts the quads that are read."""
 
     def __init__(self, store):
         self._store = store
@@ -220,111 +228,102 @@ class Counting:
             yield quad
 
 
-def inserted(*found):
-    """A change of these."""
-    return QuadDelta(frozenset(found), frozenset())
+def insertion(*quads):
+    """Return a delta that inserts these quads."""
+    return QuadDelta(frozenset(quads), frozenset())
 
 
 @pytest.mark.parametrize("known", [(), (P,), (P, Q)])
-def test_a_star_is_looked_up_once_for_all_its_changed_quads(known):
-    """However many of its patterns they are put into, and for before and after; a new subject as well."""
-    store, way = embedded(), joined(Query(f"{PROLOGUE} SELECT * {{ ?s :p ?o ; :q ?x ; :r ?y }}"))
-    store.replay(Replay(inserted(*(Quad(A, one, Literal(1), DEFAULT) for one in known)), 0, leap=True))
-    delta = inserted(*(Quad(A, one, Literal(1), DEFAULT) for one in (P, Q, R) if one not in known))
-    counting = Counting(store)
-    store.replay(Replay(delta, 0, leap=True), lambda change: way.before(change, counting))
-    assert way.after(delta, counting)[0].total() == 1
+def test_star_needs_one_lookup_for_all_its_changed_quads(known):
+    store, finder = embedded(), make_finder(Query(f"{PROLOGUE} SELECT * {{ ?s :p ?o ; :q ?x ; :r ?y }}"))
+    store.replay(Replay(insertion(*(Quad(A, one, Literal(1), DEFAULT) for one in known)), 0, leap=True))
+    delta = insertion(*(Quad(A, one, Literal(1), DEFAULT) for one in (P, Q, R) if one not in known))
+    counting = CountingStore(store)
+    store.replay(Replay(delta, 0, leap=True), lambda change: finder.before(change, counting))
+    assert finder.after(delta, counting)[0].total() == 1
     assert counting.looked == [(A, None, None, DEFAULT)]
 
 
-def test_of_a_subject_with_much_no_more_is_read_than_shows_it():
-    """A hub costs what its patterns cost, not what it has."""
-    store, way = embedded(), joined(Query(f"{PROLOGUE} SELECT * {{ ?s :p ?o ; :q ?x }}"))
+def test_subject_with_many_quads_is_not_read_completely():
+    store, finder = embedded(), make_finder(Query(f"{PROLOGUE} SELECT * {{ ?s :p ?o ; :q ?x }}"))
     wide = [Quad(A, WIDE, Literal(number), DEFAULT) for number in range(1000)]
-    delta = inserted(Quad(A, P, B, DEFAULT), Quad(A, Q, B, DEFAULT))
-    store.replay(Replay(inserted(*wide), 0, leap=True))
-    counting = Counting(store)
-    store.replay(Replay(delta, 0, leap=True), lambda change: way.before(change, counting))
-    assert way.after(delta, counting)[0].total() == 1
+    delta = insertion(Quad(A, P, B, DEFAULT), Quad(A, Q, B, DEFAULT))
+    store.replay(Replay(insertion(*wide), 0, leap=True))
+    counting = CountingStore(store)
+    store.replay(Replay(delta, 0, leap=True), lambda change: finder.before(change, counting))
+    assert finder.after(delta, counting)[0].total() == 1
     assert counting.taken < 100
 
 
-def test_what_meets_no_pattern_is_looked_up_nowhere():
-    """Another graph, another predicate, another constant."""
-    way = joined(Query(f"{PROLOGUE} SELECT * {{ ?s :p :a . ?s :q ?x }}"))
-    counting = Counting(embedded())
-    delta = inserted(Quad(A, P, A, G), Quad(A, R, A, DEFAULT), Quad(A, P, B, DEFAULT))
-    assert way.after(delta, counting) == (Counter(), Counter())
+def test_quads_that_match_no_pattern_cause_no_further_lookup():
+    finder = make_finder(Query(f"{PROLOGUE} SELECT * {{ ?s :p :a . ?s :q ?x }}"))
+    counting = CountingStore(embedded())
+    delta = insertion(Quad(A, P, A, G), Quad(A, R, A, DEFAULT), Quad(A, P, B, DEFAULT))
+    assert finder.after(delta, counting) == (Counter(), Counter())
     assert not [pattern for pattern in counting.looked if pattern[0] != A]
 
 
-def test_what_is_no_star_is_looked_up_by_its_pattern():
-    """Not all that is said of its subject."""
-    store, way = embedded(), joined(Query(f"{PROLOGUE} SELECT * {{ ?s :p ?o . ?o :q ?x }}"))
-    store.replay(Replay(inserted(Quad(B, Q, C, DEFAULT)), 0, leap=True))
-    counting = Counting(store)
-    delta = inserted(Quad(A, P, B, DEFAULT))
-    store.replay(Replay(delta, 0, leap=True), lambda change: way.before(change, counting))
-    assert way.after(delta, counting)[0].total() == 1
+def test_pattern_outside_a_star_is_looked_up_with_its_predicate():
+    store, finder = embedded(), make_finder(Query(f"{PROLOGUE} SELECT * {{ ?s :p ?o . ?o :q ?x }}"))
+    store.replay(Replay(insertion(Quad(B, Q, C, DEFAULT)), 0, leap=True))
+    counting = CountingStore(store)
+    delta = insertion(Quad(A, P, B, DEFAULT))
+    store.replay(Replay(delta, 0, leap=True), lambda change: finder.before(change, counting))
+    assert finder.after(delta, counting)[0].total() == 1
     assert counting.looked == [(B, Q, None, DEFAULT)]
 
 
-def test_what_shares_a_known_variable_comes_first():
-    """All things of a class are never looked through, wherever it stands."""
+def test_patterns_with_bound_variables_are_joined_first():
     store = embedded()
-    way = joined(Query(f"{PROLOGUE} SELECT * {{ ?x a :C . ?y a :C . ?x :p ?y . ?y :q ?z }}"))
+    finder = make_finder(Query(f"{PROLOGUE} SELECT * {{ ?x a :C . ?y a :C . ?x :p ?y . ?y :q ?z }}"))
     things = " . ".join(f":n{number} a :C" for number in range(100))
     store.apply(Update(f"{PROLOGUE} INSERT DATA {{ {things} . :n1 :p :n2 }}"))
-    counting = Counting(store)
-    delta = inserted(Quad(NamedNode(f"{EX}n2"), Q, C, DEFAULT))
-    store.replay(Replay(delta, 0, leap=True), lambda change: way.before(change, counting))
-    assert way.after(delta, counting)[0].total() == 1
+    counting = CountingStore(store)
+    delta = insertion(Quad(NamedNode(f"{EX}n2"), Q, C, DEFAULT))
+    store.replay(Replay(delta, 0, leap=True), lambda change: finder.before(change, counting))
+    assert finder.after(delta, counting)[0].total() == 1
     assert counting.taken < 10
 
 
-def test_an_update_that_was_not_written_leaves_nothing():
-    """What was seen before it is forgotten by the next."""
-    store, way = embedded(), joined(Query(f"{PROLOGUE} SELECT * {{ ?s :p ?o ; :q ?x }}"))
+def test_failed_write_leaves_no_state_for_the_next():
+    store, finder = embedded(), make_finder(Query(f"{PROLOGUE} SELECT * {{ ?s :p ?o ; :q ?x }}"))
     store.apply(Update(f"{PROLOGUE} INSERT DATA {{ :a :p 1 , 2 ; :q 3 }}"))
     one, four, five = (Quad(A, p, Literal(value), DEFAULT) for p, value in ((P, 1), (Q, 4), (P, 5)))
-    way.before(QuadDelta(frozenset([four]), frozenset([one])), store)
-    ((came, went),) = replayed(store, inserted(five), way)
-    assert (came, went) == (Counter([(A, Literal(5), Literal(3))]), Counter())
+    finder.before(QuadDelta(frozenset([four]), frozenset([one])), store)
+    ((added, removed),) = apply_delta(store, insertion(five), finder)
+    assert (added, removed) == (Counter([(A, Literal(5), Literal(3))]), Counter())
 
 
 @pytest.mark.parametrize("where", ["?a :p ?b . ?c :q ?d", "?a :p ?b . ?c :q ?c"])
-def test_no_more_is_read_than_the_core_has_time_for(where):
-    """Nor where nothing that is read fits."""
-    store, way = embedded(), joined(Query(f"{PROLOGUE} SELECT * {{ {where} }}"), 100_000)
-    store.replay(Replay(inserted(*(Quad(A, Q, Literal(n)) for n in range(12_000))), 0, leap=True))
-    counting = Counting(store)
+def test_join_stops_reading_at_its_step_budget(where):
+    store, finder = embedded(), make_finder(Query(f"{PROLOGUE} SELECT * {{ {where} }}"), 100_000)
+    store.replay(Replay(insertion(*(Quad(A, Q, Literal(n)) for n in range(12_000))), 0, leap=True))
+    counting = CountingStore(store)
     with pytest.raises(OverBudget):
-        way.having({Quad(A, P, B)}, counting)
+        finder.having({Quad(A, P, B)}, counting)
     assert counting.taken < 11_000
 
 
 @pytest.mark.parametrize("comes", [True, False])
-def test_more_rows_than_the_limit_are_refused(comes):
-    """As many as the limit are not; each solution counts, be they equal rows, and the next update starts anew."""
-    store, way = embedded(), joined(Query(f"{PROLOGUE} SELECT ?x {{ ?s :p _:b ; :q ?x }}"), 12)
+def test_more_changed_rows_than_the_limit_are_refused(comes):
+    store, finder = embedded(), make_finder(Query(f"{PROLOGUE} SELECT ?x {{ ?s :p _:b ; :q ?x }}"), 12)
     four, three = (frozenset(Quad(A, Q, Literal(i), DEFAULT) for i in range(count)) for count in (4, 3))
-    there = frozenset(Quad(A, P, Literal(i), DEFAULT) for i in range(4))
-    store.replay(Replay(QuadDelta(there if comes else there | four, frozenset()), 0, leap=True))
+    stored = frozenset(Quad(A, P, Literal(i), DEFAULT) for i in range(4))
+    store.replay(Replay(QuadDelta(stored if comes else stored | four, frozenset()), 0, leap=True))
     with pytest.raises(RequestTooLarge, match=r"limits\.answer_rows"):
-        replayed(store, QuadDelta(four, frozenset()) if comes else QuadDelta(frozenset(), four), way)
+        apply_delta(store, QuadDelta(four, frozenset()) if comes else QuadDelta(frozenset(), four), finder)
     store.replay(
         Replay(QuadDelta(frozenset(), three) if comes else QuadDelta(three, frozenset()), 0, leap=True)
     )
-    ((came, went),) = replayed(
-        store, QuadDelta(three, frozenset()) if comes else QuadDelta(frozenset(), three), way
+    ((added, removed),) = apply_delta(
+        store, QuadDelta(three, frozenset()) if comes else QuadDelta(frozenset(), three), finder
     )
-    assert sorted(map(Counter.total, (came, went))) == [0, 12]
-    assert bool(came) is comes
+    assert sorted(map(Counter.total, (added, removed))) == [0, 12]
+    assert bool(added) is comes
 
 
 @pytest.mark.parametrize(
     ("text", "words"), [("?s :p ?o", "one pattern"), ("?s :p ?o ; :q ?x", "joined from the change outwards")]
 )
-def test_it_says_what_it_does(text, words):
-    """In words."""
-    assert joined(Query(f"{PROLOGUE} SELECT * {{ {text} }}")).words.startswith(words)
+def test_description_distinguishes_one_pattern_from_a_join(text, words):
+    assert make_finder(Query(f"{PROLOGUE} SELECT * {{ {text} }}")).words.startswith(words)

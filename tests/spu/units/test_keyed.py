@@ -1,4 +1,4 @@
-"""The rows that come and go, by keys, are those between two whole answers; and what is evaluated for them."""
+"""Evaluation by key finds the same changed rows as two full evaluations, and evaluates no more than it must."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from triplewire.spu.analysis.analysis import analyse
 from triplewire.spu.units import keyed
 from triplewire.spu.units.keyed import KeyedRows
 
-# Patterns with keys of their own, whose rows overlap: a row agrees with the keys of several changed quads.
+# Patterns with their own keys and overlapping rows: one row agrees with the keys of several changed quads.
 SHAPES = [
     "SELECT * { ?s :p ?o . ?o :q ?x FILTER(?s != :z) }",
     "SELECT ?s { ?s :p ?o . ?o :q ?x FILTER(?s != :z) }",
@@ -51,15 +51,19 @@ changes = st.one_of(
 
 
 def has_keys(analysis):
-    """Whether it may be served so."""
+    """Check whether a query can be evaluated by key."""
     return (
-        not analysis.anything and not analysis.wellness and any(one.columns for one in analysis.occurrences)
+        not analysis.anything
+        and not analysis.wellness
+        and any(occurrence.columns for occurrence in analysis.occurrences)
     )
 
 
-def asked_by(analysis):
-    """The query with all keys among its columns: what the rows are of."""
-    return analysis.asking(tuple(dict.fromkeys(key for one in analysis.occurrences for key in one.columns)))
+def query_with_all_keys(analysis):
+    """Return the query that the row finder evaluates, which has all keys among its columns."""
+    return analysis.asking(
+        tuple(dict.fromkeys(key for occurrence in analysis.occurrences for key in occurrence.columns))
+    )
 
 
 @settings(max_examples=examples(200), deadline=None, suppress_health_check=list(HealthCheck))
@@ -69,34 +73,35 @@ def asked_by(analysis):
     st.lists(data_blocks(), max_size=4),
     st.lists(changes, min_size=1, max_size=5),
 )
-def test_the_changes_are_those_between_two_answers(asked, whole_in_keys, data, updates_):
-    """However many keys the whole is thought to cost, and whatever it has cost."""
+def test_keyed_evaluation_finds_the_difference_between_two_evaluations(
+    query_texts, whole_in_keys, data, updates_
+):
     store = embedded()
     for block in data:
         store.apply(Update(f"{PROLOGUE} INSERT DATA {{ {block} }}"))
-    ways, bags = {}, {}
-    for analysis in map(analyse, map(Query, asked)):
-        query = asked_by(analysis)
+    finders, bags = {}, {}
+    for analysis in map(analyse, map(Query, query_texts)):
+        query = query_with_all_keys(analysis)
         if has_keys(analysis):
             with suppress(BrokerError):  # a random text that Oxigraph refuses
                 bags[query] = store.evaluate(query).bag()
-                ways[query] = KeyedRows(analysis, whole_in_keys)
-    assume(ways)
+                finders[query] = KeyedRows(analysis, whole_in_keys)
+    assume(finders)
     for text in updates_:
         try:
             delta = store.apply(
-                Update(text), lambda delta: [way.before(delta, store) for way in ways.values()]
+                Update(text), lambda delta: [finder.before(delta, store) for finder in finders.values()]
             )
         except BrokerError:
-            continue  # refused: the next `before` starts anew
-        for query, way in ways.items():
+            continue  # refused, so the next `before_write` starts afresh
+        for query, finder in finders.items():
             after = store.evaluate(query).bag()
-            assert way.after(delta, store) == (after - bags[query], bags[query] - after), query.sparql
+            assert finder.after(delta, store) == (after - bags[query], bags[query] - after), query.sparql
             bags[query] = after
 
 
-class Watched:
-    """A store that writes down what is evaluated in it, and has a clock that only evaluations move."""
+class RecordingStore:
+    """A store wrapper that records the key values of each evaluation, with a clock that only evaluations advance."""
 
     def __init__(self, key_s=1.0, whole_s=10.0):
         self.store = embedded()
@@ -116,27 +121,26 @@ class Watched:
     def perf_counter(self):
         return self._now
 
-    def change(self, text, way):
-        """Write it; the rows that came and went, and what was given to each evaluation before it."""
+    def change(self, text, finder):
+        """Apply an update. Return the added and removed rows, and the key values evaluated before the write."""
         self.given.clear()
-        delta = self.store.apply(Update(PROLOGUE + text), lambda change: way.before(change, self))
+        delta = self.store.apply(Update(PROLOGUE + text), lambda change: finder.before(change, self))
         before = self.given.copy()
-        found = way.after(delta, self)
-        assert self.given == before * 2, "the same is looked at before and after"
-        return found, before
+        changes = finder.after(delta, self)
+        assert self.given == before * 2, "the same key values are evaluated before and after"
+        return changes, before
 
 
-def way_of(text, *settings_):
-    """The way of a query."""
+def make_finder(text, *settings_):
+    """Return the keyed row finder for a query."""
     return KeyedRows(analyse(Query(PROLOGUE + text)), *settings_)
 
 
-def test_a_row_that_agrees_with_several_keys_counts_once():
-    """And as often as it is there."""
-    watched, way = Watched(), way_of("SELECT ?s { ?s :p ?o . ?o :q ?x FILTER(?s != :z) }")
-    (came, went), given = watched.change("INSERT DATA { :a :p :b . :b :q 1 , 2 . :c :p :b }", way)
-    assert sorted(came.values()) == [1, 1, 1, 1]
-    assert not went
+def test_row_that_agrees_with_several_keys_is_counted_once():
+    store_spy, finder = RecordingStore(), make_finder("SELECT ?s { ?s :p ?o . ?o :q ?x FILTER(?s != :z) }")
+    (added, removed), given = store_spy.change("INSERT DATA { :a :p :b . :b :q 1 , 2 . :c :p :b }", finder)
+    assert sorted(added.values()) == [1, 1, 1, 1]
+    assert not removed
     assert {tuple(sorted(keys, key=str)) for keys in given} == {
         (Variable("o"), Variable("s")),
         (Variable("o"), Variable("x")),
@@ -144,44 +148,42 @@ def test_a_row_that_agrees_with_several_keys_counts_once():
     assert len(given) == 4
 
 
-def test_keys_that_say_more_than_others_are_not_asked_for():
-    """All that is looked for with two is found with one of them; nor counted."""
-    watched, way = Watched(), way_of("SELECT ?s ?x { ?s :p ?o OPTIONAL { ?s :q ?x } ?o :r ?y }", 2)
-    watched.change("INSERT DATA { :x :r 1 . :y :r 1 }", way)
-    (came, _), given = watched.change("INSERT DATA { :a :p :x , :y ; :q 3 . :b :p :x }", way)
-    assert came.total() == 3
+def test_subsumed_key_values_are_not_evaluated():
+    store_spy, finder = (
+        RecordingStore(),
+        make_finder("SELECT ?s ?x { ?s :p ?o OPTIONAL { ?s :q ?x } ?o :r ?y }", 2),
+    )
+    store_spy.change("INSERT DATA { :x :r 1 . :y :r 1 }", finder)
+    (added, _), given = store_spy.change("INSERT DATA { :a :p :x , :y ; :q 3 . :b :p :x }", finder)
+    assert added.total() == 3
     assert sorted(map(len, given)) == [1, 2]
 
 
-def test_of_one_subject_it_is_asked_for_once():
-    """Where all patterns are about it, and several of them were met."""
-    watched, way = Watched(), way_of("SELECT ?s ?x { ?s :p ?o ; :q ?x FILTER(?x > 0) }")
-    (came, _), given = watched.change("INSERT DATA { :a :p 1 , 2 ; :q 3 }", way)
-    assert came.total() == 2
+def test_star_query_is_evaluated_once_per_subject():
+    store_spy, finder = RecordingStore(), make_finder("SELECT ?s ?x { ?s :p ?o ; :q ?x FILTER(?x > 0) }")
+    (added, _), given = store_spy.change("INSERT DATA { :a :p 1 , 2 ; :q 3 }", finder)
+    assert added.total() == 2
     assert [list(map(str, keys)) for keys in given] == [["?s"]]
 
 
 @pytest.mark.parametrize("text", ["INSERT DATA { :a :r 1 }", "INSERT DATA { GRAPH :g { :a :p 1 } }", ""])
-def test_what_it_does_not_meet_is_not_evaluated(text):
-    """Nor does it tell anything."""
-    watched, way = Watched(), way_of("SELECT ?s { ?s :p ?o FILTER(?o > 0) }")
-    assert watched.change(text, way) == ((Counter(), Counter()), [])
+def test_delta_that_matches_no_pattern_causes_no_evaluation(text):
+    store_spy, finder = RecordingStore(), make_finder("SELECT ?s { ?s :p ?o FILTER(?o > 0) }")
+    assert store_spy.change(text, finder) == ((Counter(), Counter()), [])
 
 
-def test_what_has_no_keys_takes_the_whole():
-    """What has nothing to do with the other's rows."""
-    watched, way = Watched(), way_of("SELECT ?s ?y { { ?s :p ?o } UNION { ?y :r ?z } }")
-    (came, _), given = watched.change("INSERT DATA { :b :r :c }", way)
-    assert (came.total(), given) == (1, [None])
+def test_pattern_without_keys_causes_full_evaluation():
+    store_spy, finder = RecordingStore(), make_finder("SELECT ?s ?y { { ?s :p ?o } UNION { ?y :r ?z } }")
+    (added, _), given = store_spy.change("INSERT DATA { :b :r :c }", finder)
+    assert (added.total(), given) == (1, [None])
 
 
-def test_a_change_that_is_not_known_takes_the_whole():
-    """From a store that does not tell."""
-    watched, way = Watched(), way_of("SELECT ?s { ?s :p ?o FILTER(?o > 0) }")
-    way.before(None, watched)
-    watched.store.apply(Update(f"{PROLOGUE} INSERT DATA {{ :a :p 1 }}"))
-    came, went = way.after(None, watched)
-    assert (came.total(), went, watched.given) == (1, Counter(), [None, None])
+def test_unknown_delta_causes_full_evaluation():
+    store_spy, finder = RecordingStore(), make_finder("SELECT ?s { ?s :p ?o FILTER(?o > 0) }")
+    finder.before(None, store_spy)
+    store_spy.store.apply(Update(f"{PROLOGUE} INSERT DATA {{ :a :p 1 }}"))
+    added, removed = finder.after(None, store_spy)
+    assert (added.total(), removed, store_spy.given) == (1, Counter(), [None, None])
 
 
 @pytest.mark.parametrize(
@@ -195,68 +197,62 @@ def test_a_change_that_is_not_known_takes_the_whole():
         ("{ ?d :state ?s . ?s :value ?v } UNION { ?d :was ?s . ?s :value ?v }", ":s2 :value 7", {"d2"}),
     ],
 )
-def test_a_quad_leads_to_the_keys_of_its_rows(pattern, change, came):
-    """Also by quads that come with it; nothing else is evaluated."""
-    watched, way = Watched(), way_of(f"SELECT DISTINCT ?d {{ {pattern} }}")
-    watched.change("INSERT DATA { :d1 a :D ; :state :s1 . :d2 a :D ; :state :s2 . :s1 :value 1 }", way)
-    (rows, _), given = watched.change(f"INSERT DATA {{ {change} }}", way)
+def test_key_lookup_reaches_only_the_affected_keys(pattern, change, came):
+    store_spy, finder = RecordingStore(), make_finder(f"SELECT DISTINCT ?d {{ {pattern} }}")
+    store_spy.change("INSERT DATA { :d1 a :D ; :state :s1 . :d2 a :D ; :state :s2 . :s1 :value 1 }", finder)
+    (rows, _), given = store_spy.change(f"INSERT DATA {{ {change} }}", finder)
     assert {row[0].value.rpartition("/")[2] for row in rows} <= came
     terms = {term.value.rpartition("/")[2] for keys in given for term in keys.values()}
     assert terms & {"d2", "d9"}
     assert not terms & {"d1", "s1"}
 
 
-def test_an_update_that_was_not_written_leaves_nothing():
-    """What was seen before it is forgotten by the next."""
-    watched, way = Watched(), way_of("SELECT ?s ?o { ?s :p ?o FILTER(?o > 0) }")
-    watched.change("INSERT DATA { :a :p 1 }", way)
-    gone = watched.store.apply(Update(f"{PROLOGUE} DELETE DATA {{ :a :p 1 }}"))
-    watched.store.apply(Update(f"{PROLOGUE} INSERT DATA {{ :a :p 1 }}"))
-    way.before(gone, watched)
-    (came, went), _ = watched.change("INSERT DATA { :b :p 2 }", way)
-    assert (came.total(), went) == (1, Counter())
+def test_failed_write_leaves_no_state_for_the_next():
+    store_spy, finder = RecordingStore(), make_finder("SELECT ?s ?o { ?s :p ?o FILTER(?o > 0) }")
+    store_spy.change("INSERT DATA { :a :p 1 }", finder)
+    gone = store_spy.store.apply(Update(f"{PROLOGUE} DELETE DATA {{ :a :p 1 }}"))
+    store_spy.store.apply(Update(f"{PROLOGUE} INSERT DATA {{ :a :p 1 }}"))
+    finder.before(gone, store_spy)
+    (added, removed), _ = store_spy.change("INSERT DATA { :b :p 2 }", finder)
+    assert (added.total(), removed) == (1, Counter())
 
 
-def several(count, value):
-    """An update that meets so many keys."""
+def insert_subjects(count, value):
+    """Return an update that affects `count` key values."""
     return "INSERT DATA {{ {} }}".format(" . ".join(f":s{number} :p {value}" for number in range(count)))
 
 
-def test_until_it_is_measured_the_whole_costs_a_number_of_keys():
-    """As it is told."""
-    watched, way = Watched(), way_of("SELECT ?s { ?s :p ?o FILTER(?o > 0) }", 3)
-    assert watched.change(several(3, 1), way)[1] != [None]
-    assert watched.change(several(4, 2), way)[1] == [None]
+def test_full_evaluation_is_chosen_above_the_default_number_of_keys():
+    store_spy, finder = RecordingStore(), make_finder("SELECT ?s { ?s :p ?o FILTER(?o > 0) }", 3)
+    assert store_spy.change(insert_subjects(3, 1), finder)[1] != [None]
+    assert store_spy.change(insert_subjects(4, 2), finder)[1] == [None]
 
 
-def test_the_cheaper_way_is_taken(monkeypatch):
-    """By what both have cost; the rows are the same."""
-    watched = Watched(key_s=1, whole_s=5)
-    monkeypatch.setattr(keyed, "time", SimpleNamespace(perf_counter=watched.perf_counter))
-    way = way_of("SELECT ?s ?o { ?s :p ?o FILTER(?o > 0) }", 3)
-    assert None not in watched.change(several(1, 1), way)[1]
-    assert watched.change(several(4, 2), way)[1] == [None]
-    (came, _), given = watched.change(several(5, 3), way)
-    assert (came.total(), len(given)) == (5, 5)
-    (came, _), given = watched.change(several(6, 4), way)
-    assert (came.total(), given) == (6, [None])
+def test_measured_costs_decide_between_keyed_and_full_evaluation(monkeypatch):
+    store_spy = RecordingStore(key_s=1, whole_s=5)
+    monkeypatch.setattr(keyed, "time", SimpleNamespace(perf_counter=store_spy.perf_counter))
+    finder = make_finder("SELECT ?s ?o { ?s :p ?o FILTER(?o > 0) }", 3)
+    assert None not in store_spy.change(insert_subjects(1, 1), finder)[1]
+    assert store_spy.change(insert_subjects(4, 2), finder)[1] == [None]
+    (added, _), given = store_spy.change(insert_subjects(5, 3), finder)
+    assert (added.total(), len(given)) == (5, 5)
+    (added, _), given = store_spy.change(insert_subjects(6, 4), finder)
+    assert (added.total(), given) == (6, [None])
 
 
-def test_of_very_many_keys_no_more_are_looked_for(monkeypatch):
-    """However cheap each is."""
+def test_too_many_key_values_cause_full_evaluation(monkeypatch):
     monkeypatch.setattr(keyed, "_MOST_KEYS", 5)
-    watched, way = Watched(), way_of("SELECT ?s { ?s :p ?o FILTER(?o > 0) }")
-    assert len(watched.change(several(5, 1), way)[1]) == 5
-    assert watched.change(several(6, 2), way)[1] == [None]
+    store_spy, finder = RecordingStore(), make_finder("SELECT ?s { ?s :p ?o FILTER(?o > 0) }")
+    assert len(store_spy.change(insert_subjects(5, 1), finder)[1]) == 5
+    assert store_spy.change(insert_subjects(6, 2), finder)[1] == [None]
 
 
-def test_the_keys_are_among_the_columns():
-    """Also those that the query does not show; and `places` says where each column is."""
-    watched, way = Watched(), way_of("SELECT ?x { ?s :p ?o . ?o :q ?x FILTER(?x > 0) }")
-    (came, _), _ = watched.change("INSERT DATA { :a :p :b . :b :q 1 }", way)
-    ((row, count),) = came.items()
+def test_rows_include_unprojected_keys_at_the_reported_indexes():
+    store_spy, finder = RecordingStore(), make_finder("SELECT ?x { ?s :p ?o . ?o :q ?x FILTER(?x > 0) }")
+    (added, _), _ = store_spy.change("INSERT DATA { :a :p :b . :b :q 1 }", finder)
+    ((row, count),) = added.items()
     assert count == 1
-    assert {name: row[place].value.rpartition("/")[2] for name, place in way.places.items()} == {
+    assert {name: row[index].value.rpartition("/")[2] for name, index in finder.places.items()} == {
         "x": "1",
         "o": "b",
         "s": "a",

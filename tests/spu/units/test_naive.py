@@ -1,4 +1,4 @@
-"""The unit that every other is measured by."""
+"""The reference SPU, against which all others are tested."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ rows = st.lists(
 )
 
 
-class Script:
-    """A dataset that gives its answers in turn, and counts."""
+class ScriptedDataset:
+    """A dataset that returns prepared results in order, and records the queries."""
 
     def __init__(self, *answers):
         self.answers = list(answers)
@@ -36,59 +36,54 @@ class Script:
 
 
 @given(rows, st.lists(rows, max_size=5))
-def test_its_deltas_are_those_of_the_bags(first, later):
-    """A row that comes twice has come twice; the order is no change; blank nodes compare by identity."""
-    dataset, unit = Script(first, *later), NaiveSpu(SELECT)
-    bag = unit.first(dataset).bag()
+def test_deltas_are_the_bag_differences_of_successive_results(first, later):
+    dataset, spu = ScriptedDataset(first, *later), NaiveSpu(SELECT)
+    bag = spu.first(dataset).bag()
     for answer in later:
-        unit.before(None, dataset)
-        delta = unit.after(None, dataset)
+        spu.before(None, dataset)
+        delta = spu.after(None, dataset)
         assert delta == BindingsDelta.between(("o",), bag, Counter(answer))
         bag = delta.apply(bag)
     assert bag == Counter([first, *later][-1])
     assert dataset.asked == [SELECT] * (1 + len(later))
 
 
-def test_first_is_evaluated_once():
-    """Later subscribers get the same answer, in its order, until an update changes it."""
+def test_initial_results_are_evaluated_once_for_all_subscribers():
     one, two = [(Literal(2),), (Literal(1),)], [(Literal(1),), (Literal(2),), (Literal(3),)]
-    dataset, unit = Script(one, two), NaiveSpu(SELECT)
-    assert unit.first(dataset).rows == unit.first(dataset).rows == tuple(one)
-    unit.after(None, dataset)
-    assert unit.first(dataset).rows == tuple(two)
+    dataset, spu = ScriptedDataset(one, two), NaiveSpu(SELECT)
+    assert spu.first(dataset).rows == spu.first(dataset).rows == tuple(one)
+    spu.after(None, dataset)
+    assert spu.first(dataset).rows == tuple(two)
     assert len(dataset.asked) == 2
 
 
-def test_before_costs_nothing():
-    """The answer is kept."""
-    dataset = Script()
-    unit = NaiveSpu(SELECT)
-    unit.before(None, dataset)
-    unit.before(QuadDelta(frozenset(), frozenset()), dataset)
+def test_before_write_evaluates_nothing():
+    dataset = ScriptedDataset()
+    spu = NaiveSpu(SELECT)
+    spu.before(None, dataset)
+    spu.before(QuadDelta(frozenset(), frozenset()), dataset)
     assert dataset.asked == []
 
 
-def test_an_answer_in_another_order_is_kept():
-    """No message, but the next subscriber gets it as it now is."""
+def test_reordered_results_are_stored_without_a_notification():
     one, two = [(Literal(1),), (Literal(2),)], [(Literal(2),), (Literal(1),)]
-    dataset, unit = Script(one, two), NaiveSpu(SELECT)
-    unit.first(dataset)
-    assert not unit.after(None, dataset)
-    assert unit.first(dataset).rows == tuple(two)
+    dataset, spu = ScriptedDataset(one, two), NaiveSpu(SELECT)
+    spu.first(dataset)
+    assert not spu.after(None, dataset)
+    assert spu.first(dataset).rows == tuple(two)
 
 
-def test_a_failure_is_raised_and_keeps_what_was():
-    """The core ends the unit; a failed first answer is asked anew."""
-    dataset, unit = (
-        Script(RequestError("no"), [(Literal(1),)], RequestError("no"), [(Literal(2),)]),
+def test_failed_evaluation_raises_and_keeps_the_previous_results():
+    dataset, spu = (
+        ScriptedDataset(RequestError("no"), [(Literal(1),)], RequestError("no"), [(Literal(2),)]),
         NaiveSpu(SELECT),
     )
     with pytest.raises(RequestError):
-        unit.first(dataset)
-    unit.first(dataset)
+        spu.first(dataset)
+    spu.first(dataset)
     with pytest.raises(RequestError):
-        unit.after(None, dataset)
-    delta = unit.after(None, dataset)
+        spu.after(None, dataset)
+    delta = spu.after(None, dataset)
     assert (delta.added, delta.removed) == (Counter([(Literal(2),)]), Counter([(Literal(1),)]))
 
 
@@ -105,13 +100,12 @@ def test_a_failure_is_raised_and_keeps_what_was():
         ("SELECT ?o { ?s :p ?o } ORDER BY DESC(?o) LIMIT 1", 1, 1),
     ],
 )
-def test_every_form_is_compared(text, added, removed):
-    """Over a real store: one triple more."""
-    store, unit = embedded(), NaiveSpu(Query(PROLOGUE + text))
+def test_every_query_form_reports_its_changed_rows(text, added, removed):
+    store, spu = embedded(), NaiveSpu(Query(PROLOGUE + text))
     store.apply(Update(f"{PROLOGUE} INSERT DATA {{ :s :p 1 }}"))
-    unit.first(store)
-    assert not unit.after(None, store)
+    spu.first(store)
+    assert not spu.after(None, store)
     store.apply(Update(f"{PROLOGUE} INSERT DATA {{ :s :p 2 }}"))
-    delta = unit.after(None, store)
+    delta = spu.after(None, store)
     assert (delta.added.total(), delta.removed.total()) == (added, removed)
-    assert not unit.after(None, store)
+    assert not spu.after(None, store)

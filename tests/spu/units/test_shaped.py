@@ -1,4 +1,4 @@
-"""One unit for all queries of a shape tells each of them what `NaiveSpu` would."""
+"""One SPU for a query template gives each instance the same changes as a separate evaluation."""
 
 from __future__ import annotations
 
@@ -68,44 +68,42 @@ changes = st.one_of(
     st.lists(cases, min_size=1, max_size=8),
     st.lists(changes, min_size=1, max_size=5),
 )
-def test_each_case_hears_what_it_would_hear_alone(data, texts, updates_):
-    """First results, rows added and removed, and no message where nothing changed."""
+def test_each_instance_gets_the_changes_of_its_own_query(data, texts, updates_):
     store = embedded()
     core = Core(store, Subscriptions(LimitsConfig(), analyse=ANALYSE))
     for block in data:
         core.handle(Update(f"{PROLOGUE} INSERT DATA {{ {block} }}"))
-    bags, told = {}, {}
+    bags, texts_by_spuid = {}, {}
     for text in texts:
         ((_, first),) = core.handle(Subscribe(Query(text), 1)).messages
-        bags[first.spuid], told[first.spuid] = Counter(first.delta.added), text
+        bags[first.spuid], texts_by_spuid[first.spuid] = Counter(first.delta.added), text
     for text in updates_:
         try:
             messages = core.handle(Update(text)).messages
         except BrokerError:
             messages = ()
-        heard = set()
+        notified = set()
         for _, message in messages:
             assert message.delta
-            assert message.spuid not in heard
-            heard.add(message.spuid)
+            assert message.spuid not in notified
+            notified.add(message.spuid)
             assert not message.delta.added & message.delta.removed
             assert not message.delta.removed - bags[message.spuid]
             bags[message.spuid] = message.delta.apply(bags[message.spuid])
         for spuid, bag in bags.items():
-            assert bag == store.evaluate(Query(told[spuid])).bag(), told[spuid]
+            assert bag == store.evaluate(Query(texts_by_spuid[spuid])).bag(), texts_by_spuid[spuid]
 
 
-def shared(text):
-    """Whether there is one unit for all that differ in constants."""
+def is_shared(text):
+    """Check whether a query shares its SPU with queries that differ in constants."""
     analysis = ANALYSE(Query(PROLOGUE + text))
     choice = chosen(analysis, ANALYSE, 1000)
     return choice is not None and isinstance(choice.unit, ShapedSpu) and choice.key != analysis.query
 
 
 @pytest.mark.parametrize("shape", SHAPES[:3] + SHAPES[4:5] + SHAPES[11:12])
-def test_the_usual_ones_are_shaped(shape):
-    """What this is for."""
-    assert shared(shape.format(x=A, y=P))
+def test_typical_queries_with_constants_share_a_template_spu(shape):
+    assert is_shared(shape.format(x=A, y=P))
 
 
 @pytest.mark.parametrize(
@@ -118,13 +116,11 @@ def test_the_usual_ones_are_shaped(shape):
         "SELECT ?s { ?s ?p ?o }",
     ],
 )
-def test_what_keys_will_not_do_for_is_not(text):
-    """It is evaluated fully."""
-    assert not shared(text)
+def test_queries_without_keys_or_constants_do_not_share_an_spu(text):
+    assert not is_shared(text)
 
 
-def test_many_cases_are_one_unit_and_go_one_by_one():
-    """Nothing is left of them in the end; equal queries of one case are told alike."""
+def test_many_instances_use_one_group_that_ends_with_the_last():
     subscriptions = Subscriptions(LimitsConfig(), analyse=ANALYSE)
     core = Core(embedded(), subscriptions)
     spuids = []
@@ -142,8 +138,7 @@ def test_many_cases_are_one_unit_and_go_one_by_one():
     assert not core.handle(Update(f"{PROLOGUE} INSERT DATA {{ :t :p <urn:7> }}")).messages
 
 
-def test_many_keys_at_once():
-    """More than are asked for one by one: all are evaluated at once."""
+def test_update_with_500_keys_reports_all_rows():
     core = Core(embedded(), Subscriptions(LimitsConfig(), analyse=ANALYSE))
     core.handle(Subscribe(Query(f"{PROLOGUE} SELECT ?s ?n {{ ?s :p {A} ; :q ?n }}"), 1))
     block = " ".join(f":s{i} :p {A} ; :q {i % 3} ." for i in range(500))
@@ -154,8 +149,8 @@ def test_many_keys_at_once():
 
 
 @pytest.mark.slow
-def test_many_rows_of_one_update_cost_no_more_than_their_number():
-    """One update adds many rows to a subscription. Quadratic work would hit the test timeout."""
+def test_update_with_100000_rows_takes_linear_time():
+    """Quadratic work would hit the test's timeout."""
     core = Core(embedded(), Subscriptions(LimitsConfig(), analyse=ANALYSE))
     core.handle(Subscribe(Query(f"{PROLOGUE} SELECT ?s ?o {{ ?s :p ?o }}"), 1))
     numbers = ",".join(map(str, range(100_000)))
@@ -163,8 +158,7 @@ def test_many_rows_of_one_update_cost_no_more_than_their_number():
     assert message.delta.added.total() == 100_000
 
 
-def test_rows_that_differ_in_what_is_not_shown_cancel_each_other():
-    """Another subject has the value now: nobody sees a difference, and nobody is told."""
+def test_rows_that_differ_only_in_unprojected_columns_cancel_out():
     core = Core(embedded(), Subscriptions(LimitsConfig(), analyse=ANALYSE))
     core.handle(Update(f"{PROLOGUE} INSERT DATA {{ :a :p {C} ; :q 1 . :b :p {C} }}"))
     core.handle(Subscribe(Query(f"{PROLOGUE} SELECT ?n {{ ?s :p {C} . ?s :q ?n }}"), 1))

@@ -1,4 +1,4 @@
-"""The best rows: as the whole query has them, but that of those that tie the told ones stay."""
+"""The SPU for ORDER BY with LIMIT keeps valid top rows, and prefers those that subscribers have among ties."""
 
 from __future__ import annotations
 
@@ -53,12 +53,12 @@ changes = st.one_of(
 )
 
 
-def check(bag, text, order, limit, store):
-    """It is an answer: rows that are there, with the values that the best ones have."""
+def assert_valid_top_rows(bag, text, order, limit, store):
+    """Check that the rows exist, and have the same sort values as the top rows of a new evaluation."""
     fresh = store.evaluate(Query(f"{text} ORDER BY {order} LIMIT {limit}"))
-    place = fresh.vars.index("v")
+    index = fresh.vars.index("v")
     assert not bag - store.evaluate(Query(text)).bag()
-    assert Counter(row[place] for row in bag.elements()) == Counter(row[place] for row in fresh.rows)
+    assert Counter(row[index] for row in bag.elements()) == Counter(row[index] for row in fresh.rows)
 
 
 @settings(max_examples=examples(400), deadline=None, suppress_health_check=list(HealthCheck))
@@ -69,8 +69,7 @@ def check(bag, text, order, limit, store):
     st.integers(0, 6),
     st.lists(changes, min_size=1, max_size=8),
 )
-def test_it_is_an_answer_after_every_update(data, pattern, order, limit, updates):
-    """And what is told adds up to it."""
+def test_notifications_add_up_to_valid_top_rows_after_every_update(data, pattern, order, limit, updates):
     text = f"{PROLOGUE} SELECT ?s ?v {{ {pattern} }}"
     store = embedded()
     core = Core(store, Subscriptions(LimitsConfig(), analyse=ANALYSE))
@@ -79,34 +78,32 @@ def test_it_is_an_answer_after_every_update(data, pattern, order, limit, updates
     ((_, first),) = core.handle(Subscribe(query, 1)).messages
     bag = Counter(first.delta.added)
     for update in updates:
-        for _, told in core.handle(Update(f"{PROLOGUE} {update}")).messages:
-            assert not told.delta.removed - bag
-            bag = told.delta.apply(bag)
-        check(bag, text, order, limit, store)
+        for _, notification in core.handle(Update(f"{PROLOGUE} {update}")).messages:
+            assert not notification.delta.removed - bag
+            bag = notification.delta.apply(bag)
+        assert_valid_top_rows(bag, text, order, limit, store)
     ((_, late),) = core.handle(Subscribe(query, 2)).messages
     assert Counter(late.delta.added) == bag
 
 
 @settings(max_examples=examples(200), deadline=None, suppress_health_check=list(HealthCheck))
 @given(blocks, st.lists(changes, max_size=4))
-def test_what_was_loaded_a_while_ago_is_taken_up_to_date(data, updates):
-    """As when that was done on another thread while the core went on."""
+def test_top_rows_loaded_before_later_updates_are_brought_up_to_date(data, updates):
     text = f"{PROLOGUE} SELECT ?s ?v {{ ?s :value ?v }}"
     store = embedded()
     store.apply(Update(f"{PROLOGUE} INSERT DATA {{ {data} }}"))
     query = Query(f"{text} ORDER BY DESC(?v) LIMIT 3")
-    unit = chosen(ANALYSE(query), ANALYSE, 1000).unit
-    case = unit.case_of(ANALYSE(query), shared=False)
-    unit.join(case)
-    loaded = unit.load(query, case, store)
+    spu = chosen(ANALYSE(query), ANALYSE, 1000).unit
+    instance = spu.case_of(ANALYSE(query), shared=False)
+    spu.join(instance)
+    loaded = spu.load(query, instance, store)
     for update in updates:
-        delta = store.apply(Update(f"{PROLOGUE} {update}"), lambda delta: unit.before(delta, store))
-        assert not unit.after_write(delta, store), "nobody has heard anything"
-    check(unit.take(case, loaded, store).bag(), text, "DESC(?v)", 3, store)
+        delta = store.apply(Update(f"{PROLOGUE} {update}"), lambda delta: spu.before(delta, store))
+        assert not spu.after_write(delta, store), "no change is reported before the state is installed"
+    assert_valid_top_rows(spu.take(instance, loaded, store).bag(), text, "DESC(?v)", 3, store)
 
 
-def test_a_row_that_ties_stays_as_long_as_it_is_there():
-    """Whatever else comes."""
+def test_tied_row_stays_in_the_results_until_it_is_removed():
     core = Core(embedded(), Subscriptions(LimitsConfig(), analyse=ANALYSE))
     some = " . ".join(f":s{number} :value 21" for number in range(200))
     core.handle(Update(f"{PROLOGUE} INSERT DATA {{ {some} . :top :value 30 }}"))
@@ -114,8 +111,8 @@ def test_a_row_that_ties_stays_as_long_as_it_is_there():
     ((_, first),) = core.handle(Subscribe(query, 1)).messages
     assert first.delta.added.total() == 3
     assert not core.handle(Update(f"{PROLOGUE} INSERT DATA {{ :more :value 21 . :less :value 3 }}")).messages
-    ((_, told),) = core.handle(Update(f"{PROLOGUE} DELETE DATA {{ :top :value 30 }}")).messages
-    assert (told.delta.added.total(), told.delta.removed.total()) == (1, 1)
+    ((_, notification),) = core.handle(Update(f"{PROLOGUE} DELETE DATA {{ :top :value 30 }}")).messages
+    assert (notification.delta.added.total(), notification.delta.removed.total()) == (1, 1)
 
 
 @pytest.mark.parametrize(
@@ -129,14 +126,12 @@ def test_a_row_that_ties_stays_as_long_as_it_is_there():
         ("SELECT * { ?s :p ?v } LIMIT 3", None),
     ],
 )
-def test_what_is_read_of_a_slice(text, part):
-    """One variable and a number; nothing else."""
-    found = without_slice(parse_query(text))
-    assert (found and found[1]) == part
+def test_only_order_by_one_variable_with_limit_is_split_off(text, part):
+    parts = without_slice(parse_query(text))
+    assert (parts and parts[1]) == part
 
 
 @pytest.mark.parametrize("pattern", PATTERNS)
-def test_they_are_served_so(pattern):
-    """Each of the above."""
+def test_order_by_with_limit_uses_the_sliced_spu(pattern):
     text = f"{PROLOGUE} SELECT ?s {{ {pattern} }} ORDER BY ?v LIMIT 2"
     assert isinstance(chosen(ANALYSE(Query(text)), ANALYSE, 1000).unit, SlicedSpu)

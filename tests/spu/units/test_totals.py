@@ -1,4 +1,4 @@
-"""What is known of a group's values is what Oxigraph says of all of them."""
+"""Running totals give the same aggregates as Oxigraph computes from all values of a group."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ P = NamedNode("urn:p")
 
 
 def literal(text, datatype):
-    """As the store holds it."""
+    """Return a typed literal in the store's canonical form."""
     store = Store()
     store.add(Quad(P, P, Literal(text, datatype=NamedNode(XSD + datatype))))
     return next(iter(store)).object
@@ -52,16 +52,16 @@ values = st.one_of(
 some = st.one_of(values, values, values, st.lists(numbers | words | odd | st.none(), min_size=1, max_size=12))
 
 
-def measured(group, functions):
-    """What the store says of these values, and what it tells `Totals`."""
+def aggregate_in_store(group, functions):
+    """Return Oxigraph's aggregates of these values, and the columns from which running totals are loaded."""
     store = Store()
     for number, value in enumerate(group):
         subject = NamedNode(f"urn:s{number}")
         store.add(Quad(subject, P, P))
         if value is not None:
             store.add(Quad(subject, NamedNode("urn:v"), value))
-    asked = [f"{one}(?v)" for one in FUNCTIONS] + measuring(functions, "v")
-    columns = " ".join(f"({text} AS ?c{number})" for number, text in enumerate(asked))
+    requested = [f"{item}(?v)" for item in FUNCTIONS] + measuring(functions, "v")
+    columns = " ".join(f"({text} AS ?c{number})" for number, text in enumerate(requested))
     (row,) = store.query(f"SELECT {columns} {{ ?s <urn:p> ?o OPTIONAL {{ ?s <urn:v> ?v }} }}")
     return tuple(row)[: len(FUNCTIONS)], tuple(row)[len(FUNCTIONS) :]
 
@@ -73,40 +73,38 @@ def measured(group, functions):
     st.randoms(use_true_random=False),
     st.sets(st.sampled_from(FUNCTIONS), min_size=1),
 )
-def test_the_results_are_those_of_the_store(first, more, draw, asked):
-    """From the first measures, or from nothing, whatever comes and goes; or the store has to be asked."""
-    functions = frozenset(asked)
+def test_running_totals_agree_with_oxigraph_or_request_an_evaluation(first, more, rng, requested):
+    functions = frozenset(requested)
     group = list(first)
-    totals = Totals.measured(functions, measured(group, functions)[1])
-    if draw.random() < 0.3:
+    totals = Totals.measured(functions, aggregate_in_store(group, functions)[1])
+    if rng.random() < 0.3:
         totals, group = Totals(functions), []
     for coming in more:
-        going = draw.sample(group, draw.randint(0, len(group)))
+        going = rng.sample(group, rng.randint(0, len(group)))
         change = Counter(coming)
         change.subtract(going)
-        for value, count in sorted(change.items(), key=lambda one: -one[1]):
+        for value, count in sorted(change.items(), key=lambda item: -item[1]):
             if count:
                 totals.change(value, count)
         group = list((Counter(group) + Counter(coming) - Counter(going)).elements())
-        expected = dict(zip(FUNCTIONS, measured(group, functions)[0], strict=True))
+        expected = dict(zip(FUNCTIONS, aggregate_in_store(group, functions)[0], strict=True))
         for function in functions:
             try:
-                found = totals.result(function, len(group))
+                actual = totals.result(function, len(group))
             except Unknown:
                 continue
-            if function in EXTREMES and found is not None:  # of equal ones either
-                assert ordered(found) == ordered(expected[function]), (function, group)
+            if function in EXTREMES and actual is not None:  # either of two equal values is correct
+                assert ordered(actual) == ordered(expected[function]), (function, group)
             else:
-                assert found == expected[function], (function, group)
+                assert actual == expected[function], (function, group)
 
 
 @pytest.mark.parametrize("function", FUNCTIONS)
 @pytest.mark.slow
-def test_the_store_is_rarely_asked(function):
-    """Not while values come and go; of extremes not while most of the known ones stay."""
+def test_replacing_values_needs_no_evaluation(function):
     functions = frozenset([function])
     group = [Literal(number) for number in range(1000)]
-    totals = Totals.measured(functions, measured(group, functions)[1])
+    totals = Totals.measured(functions, aggregate_in_store(group, functions)[1])
     for number in range(1000, 1060):
         totals.change(Literal(number), 1)
         totals.change(Literal(number - 1), -1)
@@ -114,12 +112,11 @@ def test_the_store_is_rarely_asked(function):
         if function != "MIN":
             assert (
                 totals.result(function, len(group))
-                == dict(zip(FUNCTIONS, measured(group, functions)[0], strict=True))[function]
+                == dict(zip(FUNCTIONS, aggregate_in_store(group, functions)[0], strict=True))[function]
             )
 
 
-def test_no_more_than_the_greatest_are_kept():
-    """However many values there are; what is below is not known."""
+def test_max_needs_an_evaluation_only_after_its_reserve_is_used_up():
     totals = Totals(frozenset(["MAX"]))
     for number in range(1000):
         totals.change(Literal(number), 1)

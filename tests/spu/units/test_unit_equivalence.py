@@ -1,4 +1,4 @@
-"""On random queries of the kinds that applications hold: each subscription hears what `NaiveSpu` says, and nothing else."""
+"""On random queries of the kinds that applications use, every subscription gets exactly the changes that `NaiveSpu` computes."""
 
 from __future__ import annotations
 
@@ -27,19 +27,24 @@ from support.query_strategies import (
 from support.random_updates import NUMBERS, Updates, wishes
 
 from triplewire.broker.model import Query, Update
+from triplewire.spu.units.constructed import ConstructedSpu
+from triplewire.spu.units.grouped import GroupedSpu
+from triplewire.spu.units.joined import JoinedRows
+from triplewire.spu.units.keyed import KeyedRows
+from triplewire.spu.units.shaped import ShapedSpu
 
 EXAMPLES = int(os.environ.get("TRIPLEWIRE_EXAMPLES", examples(80)))
-# What disagrees is made smaller by `shrunk`.
+# Hypothesis does not shrink here, because the equivalence check shrinks a disagreement itself.
 RELAXED = settings(
     max_examples=EXAMPLES,
     deadline=None,
     suppress_health_check=list(HealthCheck),
     phases=[Phase.explicit, Phase.reuse, Phase.generate],
 )
-GRAPHS_THERE = [NamedNode("http://example.org/g"), NamedNode("http://example.org/h")]
-FIRST = Update(f"{PROLOGUE}INSERT DATA {{ {FULL} }}")
-# `1.0` is not among them, as `1` is.
-PLAIN = tuple(
+NAMED_GRAPHS = [NamedNode("http://example.org/g"), NamedNode("http://example.org/h")]
+INITIAL_DATA = Update(f"{PROLOGUE}INSERT DATA {{ {FULL} }}")
+# `1.0` is left out, because it ties with `1`.
+EXACT_NUMBERS = tuple(
     number
     for number in NUMBERS
     if number.datatype.value.endswith(("integer", "decimal")) and number.value != "1.0"
@@ -50,35 +55,40 @@ plain = st.sampled_from(PLAIN_NUMBERS)
 pytestmark = [pytest.mark.timeout(0)] if "TRIPLEWIRE_EXAMPLES" in os.environ else []
 
 
-def play(tally, asked, steps, seed, union, numbers):  # noqa: PLR0913, PLR0917
-    """Fill, subscribe, go on with these steps, and then with updates that meet the queries."""
+def tally_name(spu_class, finder_class):
+    """Return the name under which the tally counts an SPU with a row finder."""
+    return f"{spu_class.__name__.removesuffix('Spu')} of {finder_class.__name__}"
+
+
+def run_scenario(tally, subscribed, steps, seed, union, numbers):  # noqa: PLR0913, PLR0917
+    """Load data, subscribe, run the given steps, and then apply random updates that affect the queries."""
     judged = Judged(tally, union=union)
     rng = Random(seed)
     try:
-        for step in [FIRST] * (rng.random() < 0.8) + [*asked, *steps]:
+        for step in [INITIAL_DATA] * (rng.random() < 0.8) + [*subscribed, *steps]:
             judged.take(step)
         quads = list(judged.store.dataset.store)
-        wanted = [wish for query in judged.queries for wish in wishes(judged.analyse(query), GRAPHS_THERE)]
+        wanted = [wish for query in judged.queries for wish in wishes(judged.analyse(query), NAMED_GRAPHS)]
         updates = Updates(rng, quads, wanted, numbers)
         for number in range(15):
             present = sorted(judged.store.dataset.store, key=str)
             judged.take(updates.any(present) if len(present) < 200 else Update("CLEAR ALL"))
-            judged.take(FIRST if number % 6 == 5 else rng.choice(asked))
-            judged.take(Gone(rng.choice(asked)))
+            judged.take(INITIAL_DATA if number % 6 == 5 else rng.choice(subscribed))
+            judged.take(Gone(rng.choice(subscribed)))
     except Disagreement:
         pytest.fail(reproduction(shrunk(judged.steps, union=union), union=union), pytrace=False)
     finally:
         judged.store.close()
 
 
-def play_examples(query_lists, step_lists, numbers=NUMBERS):
-    """Play generated examples, check that they compared enough, and return the units whose results changed."""
+def run_examples(query_lists, step_lists, numbers=NUMBERS):
+    """Run generated examples, check that they compared enough, and return the names of the SPUs whose results changed."""
     tally = Tally()
 
     @RELAXED
     @given(query_lists, step_lists, seeds, unions)
-    def play_example(asked, steps, seed, union):
-        play(tally, asked, steps, seed, union, numbers)
+    def play_example(subscribed, steps, seed, union):
+        run_scenario(tally, subscribed, steps, seed, union, numbers)
 
     play_example()
     print(f"\n{tally.table()}")
@@ -88,48 +98,45 @@ def play_examples(query_lists, step_lists, numbers=NUMBERS):
 
 
 @pytest.mark.hypothesis
-def test_queries_of_all_forms():
-    """SELECT, ASK, CONSTRUCT, DESCRIBE, on whatever dataset; some subscribe late."""
-    units = play_examples(
+def test_spus_agree_with_naive_spu_for_all_query_forms():
+    spu_names = run_examples(
         st.lists(queries, min_size=2, max_size=8),
         st.lists(st.one_of(changes(), changes(), changes(), queries), max_size=6),
     )
-    assert units >= {"Naive", "Shaped of KeyedRows", "Constructed of JoinedRows"}
+    assert spu_names >= {"Naive", tally_name(ShapedSpu, KeyedRows), tally_name(ConstructedSpu, JoinedRows)}
 
 
 @pytest.mark.hypothesis
-def test_aggregates():
-    """Groups that come, go and flip, and those of a query without GROUP BY."""
-    units = play_examples(
+def test_spus_agree_with_naive_spu_for_aggregates():
+    spu_names = run_examples(
         st.lists(aggregates | counting_cases, min_size=2, max_size=8),
         st.lists(st.one_of(changes(plain), changes(plain), changes(plain), aggregates), max_size=6),
-        PLAIN,
+        EXACT_NUMBERS,
     )
-    assert "Grouped of JoinedRows" in units
+    assert tally_name(GroupedSpu, JoinedRows) in spu_names
 
 
 @pytest.mark.hypothesis
-def test_many_queries_that_differ_in_constants():
-    """Those that share a unit; they come and go."""
-    units = play_examples(
-        st.lists(cases(), min_size=4, max_size=16).map(lambda asked: [*asked, asked[0]]),
+def test_shared_spus_agree_with_naive_spu_for_many_instances():
+    spu_names = run_examples(
+        st.lists(cases(), min_size=4, max_size=16).map(lambda subscribed: [*subscribed, subscribed[0]]),
         st.lists(st.one_of(changes(), changes(), changes(), cases(), st.just(HUB)), max_size=6),
     )
-    assert "Shaped of JoinedRows" in units
+    assert tally_name(ShapedSpu, JoinedRows) in spu_names
 
 
 @pytest.mark.hypothesis
-def test_constants_in_all_their_forms():
-    """`1` and `01` are one term in the store, and numbers, dates and languages are written in many ways."""
-    units = play_examples(
+def test_shared_spus_agree_with_naive_spu_for_every_spelling_of_a_constant():
+    """`1` and `01` are one term in the store, and numbers, dates and language tags have many spellings."""
+    spu_names = run_examples(
         st.lists(constant_cases, min_size=8, max_size=24),
         st.lists(changes(constants), min_size=4, max_size=10),
     )
-    assert "Shaped of JoinedRows" in units
+    assert tally_name(ShapedSpu, JoinedRows) in spu_names
 
 
-def test_a_graph_s_name_around_a_sub_select():
-    """Oxigraph leaves it unbound where nothing else binds it, so it is no key."""
+def test_graph_variable_around_a_sub_select_is_not_used_as_a_key():
+    """Oxigraph leaves the variable unbound unless something else binds it."""
     judged = Judged(Tally())
     inner = "{ SELECT DISTINCT * { ?s :p ?o } } OPTIONAL { ?s :q ?s }"
     judged.take(Query(f"PREFIX : <http://example.org/> SELECT * {{ GRAPH ?g {{ {inner} }} }}"))
