@@ -276,8 +276,8 @@ class BackgroundEvaluation:
         the dataset has changed.
         """
         subscriptions, stored_results = group.subscriptions, group.unit.stored_results
-        unit = None if stored_results is None else NaiveSpu(subscriptions[0].query, stored_results)
-        new_groups = self._move_to_background(subscriptions, unit)
+        spu = None if stored_results is None else NaiveSpu(subscriptions[0].query, stored_results)
+        new_groups = self._move_to_background(subscriptions, spu)
         groups_without_results = [new for new in new_groups if new.unit.stored_results is None]
         if groups_without_results:
             self._reconstruct_results(groups_without_results, undo)
@@ -289,16 +289,16 @@ class BackgroundEvaluation:
         return new_groups
 
     def _move_to_background(
-        self, subscriptions: Iterable[Subscription], default_unit: NaiveSpu | None
+        self, subscriptions: Iterable[Subscription], default_spu: NaiveSpu | None
     ) -> list[BackgroundGroup]:
         """Move subscriptions to new background groups, one for each query and set of delivered results.
 
-        `default_unit` holds the results of the subscriptions that have no entry in `_delivered_results`.
+        `default_spu` holds the results of the subscriptions that have no entry in `_delivered_results`.
         """
         groups: dict[tuple[Query, NaiveSpu | None], BackgroundGroup] = {}
         for subscription in subscriptions:
             self._loading_tasks.pop(subscription.spuid, None)
-            key = subscription.query, self._delivered_results.pop(subscription.spuid, default_unit)
+            key = subscription.query, self._delivered_results.pop(subscription.spuid, default_spu)
             if key not in groups:
                 log.info("evaluating in the background: %.200s", " ".join(subscription.query.sparql.split()))
                 groups[key] = self._create_group(*key)
@@ -306,8 +306,8 @@ class BackgroundEvaluation:
             self._subscriptions.move(subscription, groups[key], ONLY_INSTANCE)
         return list(groups.values())
 
-    def _create_group(self, query: Query, unit: NaiveSpu | None) -> BackgroundGroup:
-        group = BackgroundGroup(query, unit or NaiveSpu(query), self._backlog.append)
+    def _create_group(self, query: Query, spu: NaiveSpu | None) -> BackgroundGroup:
+        group = BackgroundGroup(query, spu or NaiveSpu(query), self._backlog.append)
         self._subscriptions.register_background_group(group)
         return group
 

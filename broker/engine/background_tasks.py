@@ -100,7 +100,7 @@ class InitialResultsTask(BackgroundTask):
     def __init__(  # noqa: PLR0913, PLR0917 - four identify the results, and two are for the base class
         self,
         query: Query,
-        unit: Spu,
+        spu: Spu,
         instance: Case,
         clock: ClockDependence | None,
         take_snapshot: TakeSnapshot,
@@ -113,20 +113,20 @@ class InitialResultsTask(BackgroundTask):
         if clock is not None:
             clock.stop()
         self.subscriptions: list[Subscription] = []
-        self._unit = unit
+        self._spu = spu
         self._instance = instance
         self._loaded_state: Any = None
         self._deferred_changes: Composition | None = None
         self._last_change: BindingsDelta | None = None
 
     def _evaluate(self, snapshot: DatasetSnapshot) -> None:
-        self._loaded_state = self._unit.load(self._query, self._instance, snapshot)
+        self._loaded_state = self._spu.load(self._query, self._instance, snapshot)
         if self._clock is not None:
             self._timestamps = self._clock.read(self._query, snapshot)
 
-    def is_for(self, unit: Spu, instance: Case) -> bool:
+    def is_for(self, spu: Spu, instance: Case) -> bool:
         """Check whether the task evaluates this template instance of this SPU."""
-        return self._unit is unit and self._instance == instance
+        return self._spu is spu and self._instance == instance
 
     def defer_change(self, change: BindingsDelta) -> None:
         """Record a change that happened after the snapshot. The core reports it once per subscription; it counts once."""
@@ -142,8 +142,8 @@ class InitialResultsTask(BackgroundTask):
         if self._clock is not None:
             dataset.now = self._clock.now
             self._clock.know(self._timestamps, dataset.now)
-        results = BindingsDelta.first(self._unit.take(self._instance, self._loaded_state, dataset))
-        if self._deferred_changes is None or self._unit.keeps_answers:
+        results = BindingsDelta.first(self._spu.take(self._instance, self._loaded_state, dataset))
+        if self._deferred_changes is None or self._spu.keeps_answers:
             return results
         return BindingsDelta(
             results.vars, self._deferred_changes.delta().apply(results.added), results.removed

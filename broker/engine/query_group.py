@@ -164,7 +164,7 @@ class BackgroundGroup(QueryGroup):
 
     def __init__(self, query: Query, spu: NaiveSpu, schedule: Callable[[BackgroundGroup], None]) -> None:
         """Create a group that calls `schedule` when it needs an evaluation."""
-        super().__init__(key=object(), spu=spu)  # one query can have several background groups
+        super().__init__(object(), spu)  # a unique key, as one query can have several background groups
         self.query = query
         self._schedule = schedule
         self.is_current = False

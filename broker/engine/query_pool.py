@@ -14,11 +14,11 @@ from collections.abc import Callable
 
 from triplewire.broker.config import LimitsConfig, SchedulerConfig
 from triplewire.broker.errors import TooManyRequests
-from triplewire.broker.model import Bindings, Query, QueryForm
+from triplewire.broker.model import Bindings, Query
+from triplewire.broker.readers.question import Choose
 from triplewire.broker.runtime.threads import Workers
 from triplewire.broker.store.embedded import Store
 from triplewire.broker.telemetry import metrics
-from triplewire.broker.wire.media import AnswerFormat
 
 from .answer import Answer
 from .counters import Statistics
@@ -48,9 +48,7 @@ class QueryPool:
         """The number of queries that are running or waiting for a reader thread."""
         return len(self._pending_streams)
 
-    async def query(
-        self, query: Query, choose_format: Callable[[QueryForm], AnswerFormat], *, compress: bool
-    ) -> Answer:
+    async def query(self, query: Query, choose_format: Choose, *, compress: bool) -> Answer:
         """Evaluate a query on a reader thread, and return its result stream once the first bytes are ready."""
         stream = Answer(
             self._limits.query_s,

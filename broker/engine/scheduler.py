@@ -22,7 +22,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Callable
 from dataclasses import replace
 
 from triplewire.broker.config import LimitsConfig, SchedulerConfig
@@ -31,7 +30,6 @@ from triplewire.broker.model import (
     Bindings,
     Leave,
     Query,
-    QueryForm,
     Replay,
     Request,
     Resume,
@@ -40,9 +38,9 @@ from triplewire.broker.model import (
     Update,
     Updated,
 )
+from triplewire.broker.readers.question import Choose
 from triplewire.broker.store.embedded import Store
 from triplewire.broker.telemetry.tracing import COURSE
-from triplewire.broker.wire.media import AnswerFormat
 
 from .answer import Answer
 from .core import Core
@@ -184,14 +182,12 @@ class Scheduler:
 
     # --- queries ------------------------------------------------------------------------------------------------
 
-    async def query(
-        self, query: Query, choose_format: Callable[[QueryForm], AnswerFormat], *, compress: bool = False
-    ) -> Answer:
+    async def query(self, query: Query, choose_format: Choose, *, compress: bool = False) -> Answer:
         """Start a query and return its result stream once the first bytes are ready. The caller closes the stream.
 
         Args:
             query: The query to evaluate.
-            choose: A function that selects the result format for the query's form.
+            choose_format: A function that selects the result format for the query's form.
             compress: Compress large results with gzip.
 
         Raises:

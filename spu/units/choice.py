@@ -76,13 +76,13 @@ def chosen(analysis: Analysis, analyze: Analyzer, max_changed_rows: int) -> Choi
     if analysis.form in {QueryForm.SELECT, QueryForm.ASK}:
         if analysis.lifted is not None:
             template = analyze(analysis.lifted.query)
-            unit = _try_template_spu(analysis.form, template, analysis.lifted, analyze, max_changed_rows)
-            if unit is not None:
-                return Choice(shared_key(analysis), unit, template)
+            spu = _try_template_spu(analysis.form, template, analysis.lifted, analyze, max_changed_rows)
+            if spu is not None:
+                return Choice(shared_key(analysis), spu, template)
         unshared = replace(analysis, lifted=None)
-        unit = _try_template_spu(analysis.form, unshared, None, analyze, max_changed_rows)
-        if unit is not None:
-            return Choice(query, unit, unshared)
+        spu = _try_template_spu(analysis.form, unshared, None, analyze, max_changed_rows)
+        if spu is not None:
+            return Choice(query, spu, unshared)
         if FullEvaluationReason.SLICE in analysis.wellness:
             return _try_sliced_spu(analysis, analyze, max_changed_rows)
     if analysis.form is QueryForm.CONSTRUCT and not analysis.fickle and _has_useful_keys(analysis):
@@ -137,9 +137,9 @@ def _try_template_spu(
     if timing is not None and timing.outside and template.group_keys is not None:
         return _try_stored_rows_spu(template) if parameterized is None else None
     if template.group_keys is not None and (template.aggregates is not None or not template.wellness):
-        unit = _try_aggregate_spu(template, parameters, analyze, max_changed_rows)
-        if unit is not None:
-            return unit
+        spu = _try_aggregate_spu(template, parameters, analyze, max_changed_rows)
+        if spu is not None:
+            return spu
     if template.fickle:
         is_select = form is QueryForm.SELECT and template.group_keys is None
         return _try_stored_rows_spu(template) if is_select and parameterized is None else None
