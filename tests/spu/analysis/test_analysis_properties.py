@@ -407,6 +407,8 @@ RELAXED = settings(
     False,
     0,
 )
+@example(PROLOGUE + "SELECT ?s { ?s :p ?o FILTER(?o >= 1.5) }", ((), ()), False, 0)
+@example(PROLOGUE + "ASK { ?s :q ?o FILTER(1 < ?o && ?o <= 2) }", ((), ()), False, 0)
 def check_random_queries(text, dataset, union, seed):
     """Check patterns, keys, evaluation by key and templates on random data."""
     rng = random.Random(seed)
