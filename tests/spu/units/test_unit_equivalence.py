@@ -8,7 +8,7 @@ from random import Random
 import pytest
 from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import strategies as st
-from pyoxigraph import NamedNode
+from pyoxigraph import Literal, NamedNode
 from support.equivalence import Disagreement, Gone, Judged, Tally, reproduction, shrunk
 from support.examples import examples
 from support.query_strategies import (
@@ -60,6 +60,12 @@ def tally_name(spu_class, finder_class):
     return f"{spu_class.__name__.removesuffix('Spu')} of {finder_class.__name__}"
 
 
+def can_tie(term):
+    """Check whether a term is a double, a float or an integral decimal, for which two values of an aggregate can be correct."""
+    datatype = term.datatype.value.rpartition("#")[2] if isinstance(term, Literal) else ""
+    return datatype in {"double", "float"} or (datatype == "decimal" and float(term.value).is_integer())
+
+
 def run_scenario(tally, subscribed, steps, seed, union, numbers):  # noqa: PLR0913, PLR0917
     """Load data, subscribe, run the given steps, and then apply random updates that affect the queries."""
     judged = Judged(tally, union=union)
@@ -69,6 +75,8 @@ def run_scenario(tally, subscribed, steps, seed, union, numbers):  # noqa: PLR09
             judged.take(step)
         quads = list(judged.store.dataset.store)
         wanted = [wish for query in judged.queries for wish in wishes(judged.analyse(query), NAMED_GRAPHS)]
+        if numbers is EXACT_NUMBERS:  # the queries' own constants must not bring ties into the data either
+            wanted = [wish for wish in wanted if not can_tie(wish.object)]
         updates = Updates(rng, quads, wanted, numbers)
         for number in range(15):
             present = sorted(judged.store.dataset.store, key=str)
