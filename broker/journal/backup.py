@@ -9,7 +9,7 @@ from itertools import zip_longest
 from pathlib import Path
 
 from triplewire.broker.errors import JournalDamaged, StoreError
-from triplewire.broker.runtime.files import sync_folder, write_synced
+from triplewire.broker.runtime.files import atomic_writer, sync_folder, write_synced
 
 from .inspection import verify
 from .moment import Moment, doubt
@@ -113,17 +113,13 @@ def restore(directory: Path, out: Path, at: Moment | None = None) -> Restored:
     """
     found = past(directory, at)
     quads = 0
-    draft = out.with_name(f"{out.name}.draft")
     try:
-        with draft.open("wb") as file:
+        with atomic_writer(out, sync=False) as file:
             for text in found.texts():
                 file.write(text)
                 quads += text.count(b"\n")
-        draft.replace(out)
     except OSError as error:
         raise StoreError(f"{out} can't be written: {error.strerror}") from error
-    finally:
-        draft.unlink(missing_ok=True)
     return Restored(
         found.sequence, quads, doubt(directory, found.sequence) if isinstance(at, datetime) else ""
     )

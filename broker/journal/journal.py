@@ -37,92 +37,6 @@ _STEP_MS = 5_000
 _AHEAD_MS = 24 * 3600 * 1000
 
 
-def since_boot_ms() -> int:
-    """A clock that nobody sets."""
-    return int(since_boot() * 1000)
-
-
-class _RecordClock:
-    """Chooses the times that records bear; for one thread.  `last_ms` is the time of the last record.
-
-    They tell where in the journal a moment is, so they should not go back.  Where the system's clock does, there are two
-    cases that look the same: it is wrong now, as after a start without a battery, or it was wrong before.  In the first the
-    last record's time is borne again, until the clock has caught up.  In the second that would last too long.
-    """
-
-    def __init__(self, last_ms: int) -> None:
-        self.last_ms = last_ms
-        # The clock less that which nobody sets: at the last record, and before it was set forward.
-        self._offset_ms: int | None = None
-        self._before_ms: int | None = None
-
-    def is_ahead(self, now_ms: int, first_ms: int) -> bool:
-        """Whether the last record's time was wrong, and `now_ms` is not; the oldest record kept is of `first_ms`."""
-        behind_ms = self.last_ms - now_ms
-        if behind_ms <= _STEP_MS:
-            return False
-        was_so_before = self._before_ms is not None and abs(self._offset(now_ms) - self._before_ms) < _STEP_MS
-        return was_so_before or (behind_ms > _AHEAD_MS and now_ms >= first_ms)
-
-    def take(self, time_ms: int, now_ms: int) -> None:
-        """A record bears this time, the system's clock being at `now_ms`."""
-        offset_ms = self._offset(now_ms)
-        if self._offset_ms is not None and offset_ms - self._offset_ms > _STEP_MS:
-            self._before_ms = self._offset_ms
-        self._offset_ms = offset_ms
-        self.last_ms = time_ms
-
-    @staticmethod
-    def _offset(time_ms: int) -> int:
-        return time_ms - since_boot_ms()
-
-
-class DirectoryLock:
-    """Holds `DIR/lock` until it is released or the process ends, however it ends."""
-
-    def __init__(self, directory: Path) -> None:
-        """Takes the lock.
-
-        Raises:
-            StoreError: another process has it, or the directory can't be written into.
-        """
-        path = directory / "lock"
-        try:
-            directory.mkdir(parents=True, exist_ok=True)
-            self._fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
-        except OSError as error:
-            raise StoreError(f"{directory} can't be written into: {error.strerror}") from error
-        try:
-            fcntl.flock(self._fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except OSError as error:
-            holder = os.pread(self._fd, 32, 0).decode("ascii", "replace").strip() or "unknown"
-            os.close(self._fd)
-            raise StoreError(f"{directory} is in use by another broker (process {holder})") from error
-        os.ftruncate(self._fd, 0)
-        os.pwrite(self._fd, f"{os.getpid()}\n".encode(), 0)
-
-    def release(self) -> None:
-        """Let the next one in."""
-        if self._fd >= 0:
-            os.close(self._fd)
-            self._fd = -1
-
-
-@dataclass(frozen=True, slots=True)
-class JournalStatistics:
-    """How much there is, and how much of it is new since the journal was opened, synced, or held by a snapshot."""
-
-    first_sequence: int
-    last_sequence: int
-    segments: int
-    size: int
-    appended_records: int
-    appended_bytes: int
-    unsynced_bytes: int
-    bytes_since_snapshot: int
-    torn_bytes: int
-
-
 class Journal:
     """Appends changes; while it is open, no other process can write into the directory."""
 
@@ -356,3 +270,89 @@ class Journal:
         covered = min(snapshot_sequences(self.directory), default=0)
         checkpoint = read_checkpoint_sequence(self.directory)
         return covered if checkpoint is None else min(covered, checkpoint)
+
+
+@dataclass(frozen=True, slots=True)
+class JournalStatistics:
+    """How much there is, and how much of it is new since the journal was opened, synced, or held by a snapshot."""
+
+    first_sequence: int
+    last_sequence: int
+    segments: int
+    size: int
+    appended_records: int
+    appended_bytes: int
+    unsynced_bytes: int
+    bytes_since_snapshot: int
+    torn_bytes: int
+
+
+class DirectoryLock:
+    """Holds `DIR/lock` until it is released or the process ends, however it ends."""
+
+    def __init__(self, directory: Path) -> None:
+        """Takes the lock.
+
+        Raises:
+            StoreError: another process has it, or the directory can't be written into.
+        """
+        path = directory / "lock"
+        try:
+            directory.mkdir(parents=True, exist_ok=True)
+            self._fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
+        except OSError as error:
+            raise StoreError(f"{directory} can't be written into: {error.strerror}") from error
+        try:
+            fcntl.flock(self._fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except OSError as error:
+            holder = os.pread(self._fd, 32, 0).decode("ascii", "replace").strip() or "unknown"
+            os.close(self._fd)
+            raise StoreError(f"{directory} is in use by another broker (process {holder})") from error
+        os.ftruncate(self._fd, 0)
+        os.pwrite(self._fd, f"{os.getpid()}\n".encode(), 0)
+
+    def release(self) -> None:
+        """Let the next one in."""
+        if self._fd >= 0:
+            os.close(self._fd)
+            self._fd = -1
+
+
+class _RecordClock:
+    """Chooses the times that records bear; for one thread.  `last_ms` is the time of the last record.
+
+    They tell where in the journal a moment is, so they should not go back.  Where the system's clock does, there are two
+    cases that look the same: it is wrong now, as after a start without a battery, or it was wrong before.  In the first the
+    last record's time is borne again, until the clock has caught up.  In the second that would last too long.
+    """
+
+    def __init__(self, last_ms: int) -> None:
+        self.last_ms = last_ms
+        # The clock less that which nobody sets: at the last record, and before it was set forward.
+        self._offset_ms: int | None = None
+        self._before_ms: int | None = None
+
+    def is_ahead(self, now_ms: int, first_ms: int) -> bool:
+        """Whether the last record's time was wrong, and `now_ms` is not; the oldest record kept is of `first_ms`."""
+        behind_ms = self.last_ms - now_ms
+        if behind_ms <= _STEP_MS:
+            return False
+        was_so_before = self._before_ms is not None and abs(self._offset(now_ms) - self._before_ms) < _STEP_MS
+        return was_so_before or (behind_ms > _AHEAD_MS and now_ms >= first_ms)
+
+    def take(self, time_ms: int, now_ms: int) -> None:
+        """A record bears this time, the system's clock being at `now_ms`."""
+        offset_ms = self._offset(now_ms)
+        if self._offset_ms is not None and offset_ms - self._offset_ms > _STEP_MS:
+            self._before_ms = self._offset_ms
+        self._offset_ms = offset_ms
+        self.last_ms = time_ms
+
+    @staticmethod
+    def _offset(time_ms: int) -> int:
+        return time_ms - since_boot_ms()
+
+
+def since_boot_ms() -> int:
+    """A clock that nobody sets."""
+    return int(since_boot() * 1000)

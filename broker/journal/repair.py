@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from triplewire.broker.errors import JournalDamaged
-from triplewire.broker.runtime.files import sync_folder
+from triplewire.broker.runtime.files import sync_folder, write_synced
 
 from .segment import FOLDER, HEADER_BYTES, SegmentReader, first_sequences, segment_path
 from .snapshot import Snapshot, snapshot_path, snapshot_sequences
@@ -119,9 +119,8 @@ def _cut(directory: Path, first: int, offset: int, later: list[int]) -> list[str
     kept = None
     if offset > HEADER_BYTES:
         kept = path.with_name(f"{path.name}.kept")
-        with path.open("rb") as source, kept.open("wb") as target:
-            target.write(source.read(offset))
-            target.flush()
+        with path.open("rb") as source:
+            write_synced(kept, source.read(offset))
     said = [f"{_aside(path).name} holds what was damaged, {path.name} what came before it"]
     if kept is not None:
         kept.replace(path)

@@ -9,18 +9,16 @@ from __future__ import annotations
 import json
 import re
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import Any, NoReturn
 
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 from jwt import PyJWTError
 from jwt.api_jws import PyJWS
 from jwt.utils import base64url_decode
 
 from triplewire.broker.errors import Unauthorized
 
-if TYPE_CHECKING:
-    from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
-
-    from .keys import PublicKey
+from .keys import PublicKey
 
 MOST_CHARS = 8192  # a token; servers of HTTP take headers of this size, and hardly larger ones
 _COMPACT = re.compile(r"([A-Za-z0-9_-]+)\.([A-Za-z0-9_-]+)\.[A-Za-z0-9_-]+")

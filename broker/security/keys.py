@@ -38,6 +38,7 @@ from jwt.utils import base64url_encode
 
 from triplewire.broker.config import SecurityConfig
 from triplewire.broker.errors import ConfigError, TooManyRequests
+from triplewire.broker.runtime.files import write_atomically
 
 PrivateKey: TypeAlias = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey
 PublicKey: TypeAlias = rsa.RSAPublicKey | ec.EllipticCurvePublicKey
@@ -218,7 +219,7 @@ class Keys:
         if self._keys:  # whatever the clock says, it is newer than all others
             created = max(created, round(self._keys[-1].created * 1000) + 1)
         key = SigningKey.make(self._config.algorithm, created / 1000)
-        _write(self._folder / _name(key), key.pem())
+        write_atomically(self._folder / _name(key), key.pem(), private=True)
         self._keys = (*self._keys, key)
         _log.info("= a new signing key: %s, %s", key.kid, key.algorithm)
         return key
@@ -273,19 +274,3 @@ def _load(path: Path, created: float) -> SigningKey:
         return SigningKey.from_pem(path.read_bytes(), created)
     except ValueError as error:
         raise ConfigError(f"{path} is no signing key: {error}") from error
-
-
-def _write(path: Path, content: bytes) -> None:
-    """A file that is there whole or not at all, also after a loss of power."""
-    beside = path.with_suffix(".new")
-    fd = os.open(beside, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
-    with os.fdopen(fd, "wb") as file:
-        file.write(content)
-        file.flush()
-        os.fsync(file.fileno())
-    beside.replace(path)
-    folder = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        os.fsync(folder)
-    finally:
-        os.close(folder)

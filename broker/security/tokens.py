@@ -8,7 +8,7 @@ import time
 from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import jwt
 
@@ -20,10 +20,8 @@ from triplewire.broker.telemetry import metrics
 from .authority import Revocations
 from .claims import Claims, check_times, moment, named_scopes, text
 from .jws import ACCESS_TOKEN, Jws, refused
+from .keys import Keys
 from .registration import Registration
-
-if TYPE_CHECKING:
-    from .keys import Keys
 
 
 @dataclass(frozen=True, slots=True)

@@ -193,11 +193,11 @@ def test_a_key_that_can_t_be_kept_is_not_used(tmp_path, clock, monkeypatch):
     keys = keys_in(tmp_path, clock, key_s=100.0)
     first, tried = keys.current, []
 
-    def full(*_):
+    def full(*_, **__):
         tried.append(1)
         raise OSError(28, "No space left on device")
 
-    monkeypatch.setattr("triplewire.broker.security.keys._write", full)
+    monkeypatch.setattr("triplewire.broker.security.keys.write_atomically", full)
     clock.now += 101
     assert keys.current is first
     assert keys.current is first
