@@ -1,22 +1,22 @@
-"""The journal: every change of the dataset, in order, on disk, and the dataset of any moment made of it again.
+"""The journal: an ordered log on disk of every change to the dataset, from which any past state can be rebuilt.
 
 ::
 
-    DIR/lock                               held by the one process that writes
+    DIR/lock                               held by the single writing process
     DIR/journal/<first sequence>.twj       segments: a header, then records (segment.py, record.py)
-    DIR/snapshots/<sequence>/              the whole dataset: manifest.json, part-00000.nq.gz, ... (snapshot.py)
+    DIR/snapshots/<sequence>/              the full dataset: manifest.json, part-00000.nq.gz, ... (snapshot.py)
 
-A record is one `QuadDelta`: exactly what came and went.  So a record that is replayed twice changes nothing the second
-time, and a record can be taken back.  That is what lets a snapshot be written while updates go on, and lets the
-dataset of ten o'clock be found from a snapshot of noon.
+A record holds one `QuadDelta`: exactly the quads that an update added and removed. Replaying a record is therefore
+idempotent, and a record can be undone. This allows writing a snapshot while updates continue, and rebuilding the
+dataset of ten o'clock from a snapshot taken at noon.
 
-Records are numbered from 1; a sequence number stands for the dataset after that record, 0 for the dataset before all.
+Records are numbered from 1. A sequence number also denotes the dataset after that record; 0 is the initial dataset.
 
-- `Journal` appends (journal.py), `JournalReader` reads and follows (reader.py).
-- `checkpoint` writes a snapshot and lets old files go (snapshot_writer.py).
-- `past` makes the dataset of any moment again, and `recover` fills an empty store with it (recovery.py).
-- `verify`, `dump` and `restore` are for tools (inspection.py, backup.py); they need no lock and change nothing.
+- `Journal` appends records (journal.py), and `JournalReader` reads them (reader.py).
+- `take_snapshot` writes a snapshot and deletes obsolete files (snapshot_writer.py).
+- `rebuild_dataset` reconstructs a past state, and `recover` loads that state into an empty store (recovery.py).
+- `verify`, `dump` and `restore` serve the command line (inspection.py, backup.py). They take no lock and only read.
 
-Blank nodes keep their labels in all of it.  Oxigraph's own loading gives them new ones, so a line that names one goes
-through its parser, which keeps them.
+Blank nodes keep their labels throughout. Oxigraph's bulk loader would relabel them, so lines with a blank node go
+through Oxigraph's parser instead.
 """

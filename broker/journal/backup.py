@@ -1,4 +1,4 @@
-"""Copies what is kept out of a directory that may be in use: as a directory to start on, or as a file of N-Quads."""
+"""Backup of a data directory that may be in use, as a new data directory or as an N-Quads file."""
 
 from __future__ import annotations
 
@@ -19,34 +19,34 @@ from .segment import FOLDER, first_sequences, segment_path
 from .snapshot import FOLDER as SNAPSHOTS
 from .snapshot import Snapshot, snapshot_path, snapshot_sequences
 
-_TRIES = 5
+_MAX_COPY_ATTEMPTS = 5
 
 
 @dataclass(frozen=True, slots=True)
-class BackedUp:
-    """The last record that the copy has, and its size in bytes."""
+class BackupResult:
+    """Result of a backup: the sequence number of the last copied record, and the size of the copy in bytes."""
 
     sequence: int
     size: int
 
 
-def back_up(directory: Path, out: Path) -> BackedUp:
-    """Copy the newest whole snapshot, the journal after it and the idempotency keys to a new data directory, `out`.
+def back_up(directory: Path, out: Path) -> BackupResult:
+    """Copy the newest intact snapshot, the later records and the idempotency keys to the new data directory `out`.
 
-    Snapshots never change and segments only grow, so nothing must stop for it; where one is dropped meanwhile, the
-    copy begins again.  The copy is read and checked before this returns.
+    The broker can keep running, because snapshots never change and segments only grow. If the broker deletes a file
+    during the copy, the copy starts again. The copy is verified before this function returns.
 
     Raises:
-        StoreError: `out` is there already or can't be written, or there is nothing to copy.
-        JournalDamaged: what is kept can't be trusted.
+        StoreError: `out` is not empty or cannot be written, or there is nothing to copy.
+        JournalDamaged: The stored data is damaged.
     """
     if out.exists() and any(out.iterdir()):
-        raise StoreError(f"{out} is there already, and not empty")
+        raise StoreError(f"{out} already exists and is not empty")
     if not snapshot_sequences(directory) and not first_sequences(directory):
         raise StoreError(f"{directory} has neither a journal nor snapshots")
-    for _ in range(_TRIES):
+    for _ in range(_MAX_COPY_ATTEMPTS):
         try:
-            _copy(directory, out)
+            _copy_data_directory(directory, out)
             break
         except FileNotFoundError:
             shutil.rmtree(out, ignore_errors=True)
@@ -56,33 +56,35 @@ def back_up(directory: Path, out: Path) -> BackedUp:
         raise StoreError(f"{directory} changes faster than it can be copied")
     report = verify(out)
     if report.problems:
-        raise JournalDamaged(str(out), 0, f"a whole copy; {report.problems[0]}")
-    ends = [segment.last for segment in report.segments] + [one.sequence for one in report.snapshots]
-    size = sum(one.size for one in report.segments) + sum(one.size for one in report.snapshots)
-    return BackedUp(max(ends), size)
+        raise JournalDamaged(str(out), 0, f"an intact copy; {report.problems[0]}")
+    last_sequences = [segment.last for segment in report.segments] + [
+        entry.sequence for entry in report.snapshots
+    ]
+    size = sum(entry.size for entry in report.segments) + sum(entry.size for entry in report.snapshots)
+    return BackupResult(max(last_sequences), size)
 
 
-def _copy(directory: Path, out: Path) -> None:
+def _copy_data_directory(directory: Path, out: Path) -> None:
     (out / FOLDER).mkdir(parents=True)
     (out / SNAPSHOTS).mkdir()
     _copy_receipts(directory, out)
-    base = 0
+    base_sequence = 0
     for sequence in reversed(snapshot_sequences(directory)):
         try:
             Snapshot.checked(directory, sequence)
         except JournalDamaged:
             continue
         shutil.copytree(snapshot_path(directory, sequence), snapshot_path(out, sequence))
-        base = sequence
+        base_sequence = sequence
         break
     checkpoint = read_checkpoint_sequence(out)
     if checkpoint is not None:  # later receipts are in the records
-        base = min(base, checkpoint)
-    firsts = first_sequences(directory)
-    for first, following in zip_longest(firsts, firsts[1:]):
-        if following is None or following - 1 > base:
+        base_sequence = min(base_sequence, checkpoint)
+    segment_starts = first_sequences(directory)
+    for first, next_first in zip_longest(segment_starts, segment_starts[1:]):
+        if next_first is None or next_first - 1 > base_sequence:
             shutil.copyfile(segment_path(directory, first), segment_path(out, first))
-    if checkpoint is None:  # the first key may have come during the copy
+    if checkpoint is None:  # the first request with a key may have arrived during the copy
         _copy_receipts(directory, out)
     sync_folder(out / FOLDER)
     sync_folder(out)
@@ -95,7 +97,10 @@ def _copy_receipts(directory: Path, out: Path) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Restored:
-    """What was written, and of which record's dataset; `doubt` is why that may be another one than is meant."""
+    """Result of a restore: the restored sequence number and the number of quads written.
+
+    `clock_warning` explains why the requested time may have selected the wrong record; normally it is empty.
+    """
 
     sequence: int
     quads: int
@@ -103,23 +108,23 @@ class Restored:
 
 
 def restore(directory: Path, out: Path, at: Moment | None = None) -> Restored:
-    """Write the dataset after a record or at a time, as it is now without either; `out` is whole or not there.
+    """Write the dataset at a sequence number or time (by default the latest) to the N-Quads file `out`, atomically.
 
-    Graphs without a quad have no place in N-Quads.
+    N-Quads cannot represent empty graphs, so they are omitted.
 
     Raises:
-        JournalDamaged: what is kept can't be trusted.
-        StoreError: that moment is not kept, or `out` can't be written.
+        JournalDamaged: The stored data is damaged.
+        StoreError: That state is no longer retained, or `out` cannot be written.
     """
-    found = past(directory, at)
-    quads = 0
+    state = past(directory, at)
+    quad_count = 0
     try:
         with atomic_writer(out, sync=False) as file:
-            for text in found.texts():
+            for text in state.texts():
                 file.write(text)
-                quads += text.count(b"\n")
+                quad_count += text.count(b"\n")
     except OSError as error:
         raise StoreError(f"{out} can't be written: {error.strerror}") from error
     return Restored(
-        found.sequence, quads, doubt(directory, found.sequence) if isinstance(at, datetime) else ""
+        state.sequence, quad_count, doubt(directory, state.sequence) if isinstance(at, datetime) else ""
     )

@@ -1,10 +1,10 @@
-"""The journal on its way to a follower: a snapshot as one stream of bytes, then records and beats without end.
+"""Wire format in which a leader sends its journal to a follower: a snapshot, then an endless feed of records.
 
-Snapshot: members of gzip one after another; the first is one line of JSON (`SnapshotHead`), the others are the parts
-of the snapshot as they lie on disk.  Records: as in a segment, its header too (record.py).  Between them, and while
-nothing happens, beats say how far the journal is::
+A snapshot is a series of gzip members. The first is one line of JSON (`SnapshotHeader`), and the others are the
+snapshot's parts as stored on disk. Records are framed as in a segment (record.py). Between records, and while the
+leader is idle, heartbeats report the position of the journal::
 
-    "TWJb"  last settled sequence u64  time in ms u64  crc32 u32                                        little endian
+    "TWJb"  last committed sequence u64  time in ms u64  crc32 u32                                      little endian
 """
 
 from __future__ import annotations
@@ -31,97 +31,100 @@ from .snapshot import GZIP, Snapshot, snapshot_sequences
 
 RECORDS_TYPE = "application/vnd.triplewire.journal"
 SNAPSHOT_TYPE = "application/vnd.triplewire.snapshot"
-BEAT_BYTES = 24
-_BEAT_MAGIC = b"TWJb"
-_BEAT = struct.Struct("<4sQQ")
+HEARTBEAT_BYTES = 24
+_HEARTBEAT_MAGIC = b"TWJb"
+_HEARTBEAT_STRUCT = struct.Struct("<4sQQ")
 _CHUNK = 256 * 1024
 
 
 class Beat(NamedTuple):
-    """How far the journal is, and its clock."""
+    """Heartbeat with the leader's last committed sequence number and its current time."""
 
     sequence: int
     time_ms: int
 
 
-Item: TypeAlias = "Frame | Beat"
+Item: TypeAlias = Frame | Beat
 
 
 def beat_bytes(sequence: int) -> bytes:
-    """A beat of now."""
-    unchecked = _BEAT.pack(_BEAT_MAGIC, sequence, int(time.time() * 1000))
-    return unchecked + zlib.crc32(unchecked).to_bytes(4, "little")
+    """Encode a heartbeat with `sequence` and the current time."""
+    body = _HEARTBEAT_STRUCT.pack(_HEARTBEAT_MAGIC, sequence, int(time.time() * 1000))
+    return body + zlib.crc32(body).to_bytes(4, "little")
 
 
 class FeedParser:
-    """Takes the bytes as they come, split anywhere."""
+    """Incremental parser for a feed of records and heartbeats, whose bytes may be split anywhere."""
 
-    def __init__(self, most: int) -> None:
-        """A record of more than `most` bytes is none."""
-        self._most = most
-        self._data = bytearray()
+    def __init__(self, max_record_bytes: int) -> None:
+        """Create a parser that rejects records larger than `max_record_bytes`."""
+        self._max_record_bytes = max_record_bytes
+        self._buffer = bytearray()
 
     def feed(self, data: bytes) -> list[Item]:
-        """The records and beats that are whole now.
+        """Add received bytes, and return the records and heartbeats that are now complete.
 
         Raises:
-            ValueError: the bytes are neither.
+            ValueError: The bytes are neither a valid record nor a valid heartbeat.
         """
-        self._data += data
-        items: list[Item] = []
-        at = 0
-        while (found := self._one(at)) is not None:
-            item, size = found
-            items.append(item)
-            at += size
-        del self._data[:at]
-        return items
+        self._buffer += data
+        messages: list[Item] = []
+        offset = 0
+        while (parsed := self._parse_message(offset)) is not None:
+            message, size = parsed
+            messages.append(message)
+            offset += size
+        del self._buffer[:offset]
+        return messages
 
-    def _one(self, at: int) -> tuple[Item, int] | None:
-        data = self._data
-        magic = bytes(data[at : at + 4])
+    def _parse_message(self, offset: int) -> tuple[Item, int] | None:
+        data = self._buffer
+        magic = bytes(data[offset : offset + 4])
         if len(magic) < len(MAGIC):
             return None
-        if magic == _BEAT_MAGIC:
-            return self._beat(at)
+        if magic == _HEARTBEAT_MAGIC:
+            return self._parse_heartbeat(offset)
         if magic != MAGIC:
-            raise ValueError(f"neither a record nor a beat: {magic!r}")
-        if len(data) - at < HEADER.size:
+            raise ValueError(f"neither a record nor a heartbeat: {magic!r}")
+        if len(data) - offset < HEADER.size:
             return None
-        _, flags, length, check, sequence, time_ms, header_check = HEADER.unpack_from(data, at)
-        if zlib.crc32(data[at : at + HEADER.size - 4]) != header_check or length > self._most:
-            raise ValueError("a record's header is not what was sent")
-        end = at + HEADER.size + length
+        _, flags, length, payload_crc, sequence, time_ms, header_crc = HEADER.unpack_from(data, offset)
+        if (
+            zlib.crc32(data[offset : offset + HEADER.size - 4]) != header_crc
+            or length > self._max_record_bytes
+        ):
+            raise ValueError("corrupt record header")
+        end = offset + HEADER.size + length
         if len(data) < end:
             return None
-        payload = bytes(data[at + HEADER.size : end])
-        if zlib.crc32(payload) != check:
-            raise ValueError(f"record {sequence} is not what was sent")
-        return Frame(sequence, time_ms, flags, payload), end - at
+        payload = bytes(data[offset + HEADER.size : end])
+        if zlib.crc32(payload) != payload_crc:
+            raise ValueError(f"record {sequence} is corrupt")
+        return Frame(sequence, time_ms, flags, payload), end - offset
 
-    def _beat(self, at: int) -> tuple[Item, int] | None:
-        raw = bytes(self._data[at : at + BEAT_BYTES])
-        if len(raw) < BEAT_BYTES:
+    def _parse_heartbeat(self, offset: int) -> tuple[Item, int] | None:
+        raw = bytes(self._buffer[offset : offset + HEARTBEAT_BYTES])
+        if len(raw) < HEARTBEAT_BYTES:
             return None
         if zlib.crc32(raw[:-4]) != int.from_bytes(raw[-4:], "little"):
-            raise ValueError("a beat is not what was sent")
-        _, sequence, time_ms = _BEAT.unpack(raw[:-4])
-        return Beat(sequence, time_ms), BEAT_BYTES
+            raise ValueError("corrupt heartbeat")
+        _, sequence, time_ms = _HEARTBEAT_STRUCT.unpack(raw[:-4])
+        return Beat(sequence, time_ms), HEARTBEAT_BYTES
 
 
-def record_of(frame: Frame, writer: str) -> Record:
-    """The record in a frame whose lines another version of Oxigraph may have written.
+def record_of(frame: Frame, oxigraph_version: str) -> Record:
+    """Decode the record in a frame, and normalize its N-Quads if another version of Oxigraph wrote them.
 
     Raises:
-        ValueError, SyntaxError: it is not one.
+        ValueError, SyntaxError: The frame does not hold a valid record.
     """
     record = decode(frame)
-    return record if writer == WRITER else record.rewritten()
+    return record if oxigraph_version == WRITER else record.rewritten()
 
 
 @dataclass(frozen=True, slots=True)
 class SnapshotHead:
-    """What a snapshot says of itself; `sequence` 0 without quads is the empty dataset before record 1."""
+    """JSON header of a streamed snapshot. Sequence 0 without quads is the empty dataset before record 1."""
 
     epoch: str
     sequence: int
@@ -131,15 +134,15 @@ class SnapshotHead:
 
 
 class SnapshotStream:
-    """The newest whole snapshot as bytes; a context manager that holds its files, so that it can't go meanwhile."""
+    """Byte stream of the newest snapshot. The files stay open until `close`, so deleting the snapshot is harmless."""
 
     def __init__(self, directory: Path, epoch: str) -> None:
-        """Opens it.
+        """Open the newest readable snapshot in `directory`.
 
         Raises:
-            StoreError: there is none, and the journal does not reach back to the beginning.
+            StoreError: There is no such snapshot, and the journal does not start at record 1.
         """
-        self._stack = ExitStack()
+        self._exit_stack = ExitStack()
         self._files: list[IO[bytes]] = []
         self.head = self._open(directory, epoch)
 
@@ -148,65 +151,65 @@ class SnapshotStream:
             try:
                 snapshot = Snapshot.open(directory, sequence)
                 self._files = [
-                    self._stack.enter_context((snapshot.path / part.name).open("rb"))
+                    self._exit_stack.enter_context((snapshot.path / part.name).open("rb"))
                     for part in snapshot.manifest.parts
                 ]
             except (JournalDamaged, OSError):
-                self._stack.close()
+                self._exit_stack.close()
                 continue
             manifest = snapshot.manifest
             return SnapshotHead(epoch, sequence, manifest.graphs, manifest.quads, manifest.writer)
         if first_sequences(directory)[:1] in ([], [1]):
             return SnapshotHead(epoch, 0, (), 0)
-        raise StoreError("there is no whole snapshot to begin with")
+        raise StoreError("there is no intact snapshot to start from")
 
     def chunks(self) -> Iterator[bytes]:
-        """The bytes."""
+        """Yield the snapshot in its wire format: the header, then the parts."""
         yield gzip.compress(json.dumps(asdict(self.head)).encode() + b"\n", mtime=0)
         for file in self._files:
             while chunk := file.read(_CHUNK):
                 yield chunk
 
     def close(self) -> None:
-        """Let go of the files."""
-        self._stack.close()
+        """Close the snapshot's files."""
+        self._exit_stack.close()
 
 
 def load_snapshot(file: IO[bytes], store: pyoxigraph.Store) -> SnapshotHead:
-    """Fill an empty store from the bytes of a `SnapshotStream`.
+    """Load the bytes of a `SnapshotStream` into an empty store, and return the snapshot's header.
 
     Raises:
-        ValueError: they are not that, or not all of it.
-        SyntaxError, OSError: Oxigraph could not read or write it.
+        ValueError: The bytes are not a snapshot, or are incomplete.
+        SyntaxError, OSError: Oxigraph could not parse or store the quads.
     """
-    members = _members(file)
+    members = _read_gzip_members(file)
     try:
         content = json.loads(next(members))
-        head = SnapshotHead(**{**content, "graphs": tuple(content["graphs"])})
-        quads = 0
+        header = SnapshotHead(**{**content, "graphs": tuple(content["graphs"])})
+        quad_count = 0
         for text in members:
-            lines = text if head.writer == WRITER else rewritten(text)
-            quads += lines.count(b"\n")
+            lines = text if header.writer == WRITER else rewritten(text)
+            quad_count += lines.count(b"\n")
             plain, labeled = by_blank_nodes(lines)
             load_plain(store, plain)
             load_labeled(store, labeled)
     except (zlib.error, KeyError, TypeError, StopIteration) as error:
-        raise ValueError(f"it is no snapshot: {error!r}") from error
-    if quads != head.quads:
-        raise ValueError(f"the snapshot has {quads} quads of {head.quads}")
-    for graph in head.graphs:
+        raise ValueError(f"not a snapshot: {error!r}") from error
+    if quad_count != header.quads:
+        raise ValueError(f"the snapshot has {quad_count} quads instead of {header.quads}")
+    for graph in header.graphs:
         store.add_graph(read_graph(graph))
-    return head
+    return header
 
 
-def _members(file: IO[bytes]) -> Iterator[bytes]:
-    rest = b""
-    while rest or (rest := file.read(_CHUNK)):
-        inflate = zlib.decompressobj(wbits=GZIP)
+def _read_gzip_members(file: IO[bytes]) -> Iterator[bytes]:
+    pending = b""
+    while pending or (pending := file.read(_CHUNK)):
+        decompressor = zlib.decompressobj(wbits=GZIP)
         parts = []
-        while not inflate.eof:
-            if not rest and not (rest := file.read(_CHUNK)):
-                raise ValueError("the snapshot is cut off")
-            parts.append(inflate.decompress(rest))
-            rest = inflate.unused_data
+        while not decompressor.eof:
+            if not pending and not (pending := file.read(_CHUNK)):
+                raise ValueError("the snapshot is truncated")
+            parts.append(decompressor.decompress(pending))
+            pending = decompressor.unused_data
         yield b"".join(parts)

@@ -1,4 +1,4 @@
-"""Looking at a journal that may be open, or damaged."""
+"""Read-only inspection of a journal that may be in use or damaged."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ from .snapshot import Snapshot, snapshot_path, snapshot_sequences
 
 @dataclass(frozen=True, slots=True)
 class SegmentReport:
-    """What is in a segment; `last` is before `first` where it has no record, `problem` is empty where it is whole."""
+    """Verification result for one segment.
+
+    `last_sequence` is less than `first_sequence` if the segment has no records. `problem` is empty if it is intact.
+    """
 
     path: Path
     first: int
@@ -29,7 +32,7 @@ class SegmentReport:
 
 @dataclass(frozen=True, slots=True)
 class SnapshotReport:
-    """What is in a snapshot; `problem` is empty where it is whole."""
+    """Verification result for one snapshot. `problem` is empty if the snapshot is intact."""
 
     path: Path
     sequence: int
@@ -39,38 +42,40 @@ class SnapshotReport:
 
 
 @dataclass(frozen=True, slots=True)
-class Report:
-    """Everything that was found; `problems` are all that a start would stop at, and snapshots that are not whole."""
+class VerificationReport:
+    """Verification results for all segments and snapshots of a data directory."""
 
     segments: tuple[SegmentReport, ...]
     snapshots: tuple[SnapshotReport, ...]
 
     @property
     def problems(self) -> tuple[str, ...]:
-        """What is wrong, one sentence each."""
-        found = [report.problem for report in self.segments] + [report.problem for report in self.snapshots]
-        return tuple(problem for problem in found if problem)
+        """One message for each damaged snapshot, and for each error that would prevent the broker from starting."""
+        messages = [report.problem for report in self.segments] + [
+            report.problem for report in self.snapshots
+        ]
+        return tuple(problem for problem in messages if problem)
 
 
-def verify(directory: Path) -> Report:
-    """Read every byte of segments and snapshots; a damaged one does not keep the others from being looked at."""
-    firsts = first_sequences(directory)
+def verify(directory: Path) -> VerificationReport:
+    """Check every byte of all segments and snapshots, continuing past damaged files."""
+    segment_starts = first_sequences(directory)
     segments = []
-    expected: int | None = None
-    for number, first in enumerate(firsts):
-        report = _segment(directory, first, expected, last=number == len(firsts) - 1)
+    expected_first: int | None = None
+    for index, first in enumerate(segment_starts):
+        report = _verify_segment(directory, first, expected_first, is_last=index == len(segment_starts) - 1)
         segments.append(report)
-        expected = None if report.problem else report.last + 1
-    snapshots = [_snapshot(directory, sequence) for sequence in snapshot_sequences(directory)]
-    return Report(tuple(segments), tuple(snapshots))
+        expected_first = None if report.problem else report.last + 1
+    snapshots = [_verify_snapshot(directory, sequence) for sequence in snapshot_sequences(directory)]
+    return VerificationReport(tuple(segments), tuple(snapshots))
 
 
 def dump(directory: Path, after: int = 0, up_to: int | None = None) -> Iterator[Record]:
-    """The records after one sequence number and up to another, oldest first.
+    """Yield the records with `after < sequence <= up_to`, oldest first.
 
     Raises:
-        JournalDamaged: one can't be trusted; those before it came.
-        StoreError: the first ones are not kept any more.
+        JournalDamaged: A record is damaged. The records before it have been yielded.
+        StoreError: The first requested records are no longer retained.
     """
     with JournalReader(directory, after) as reader:
         for record in reader:
@@ -79,23 +84,25 @@ def dump(directory: Path, after: int = 0, up_to: int | None = None) -> Iterator[
             yield record
 
 
-def _segment(directory: Path, first: int, expected: int | None, *, last: bool) -> SegmentReport:
+def _verify_segment(
+    directory: Path, first: int, expected_first: int | None, *, is_last: bool
+) -> SegmentReport:
     path = segment_path(directory, first)
-    end, torn, problem = first - 1, 0, ""
+    last_sequence, torn_bytes, problem = first - 1, 0, ""
     try:
         with closing(SegmentReader(path)) as reader:
             for frame in reader.frames():
-                end = frame.sequence
-            torn = reader.finish(last=last)
+                last_sequence = frame.sequence
+            torn_bytes = reader.finish(last=is_last)
     except JournalDamaged as error:
         problem = str(error)
-    if not problem and expected not in {None, first}:
-        wanted = f"a segment that begins with record {expected}, not {first}"
-        problem = str(JournalDamaged(str(directory / FOLDER), 0, wanted))
-    return SegmentReport(path, first, end, path.stat().st_size, torn, problem)
+    if not problem and expected_first not in {None, first}:
+        expectation = f"a segment that begins with record {expected_first}, not {first}"
+        problem = str(JournalDamaged(str(directory / FOLDER), 0, expectation))
+    return SegmentReport(path, first, last_sequence, path.stat().st_size, torn_bytes, problem)
 
 
-def _snapshot(directory: Path, sequence: int) -> SnapshotReport:
+def _verify_snapshot(directory: Path, sequence: int) -> SnapshotReport:
     try:
         snapshot = Snapshot.checked(directory, sequence)
     except JournalDamaged as error:

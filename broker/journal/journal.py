@@ -1,8 +1,9 @@
-"""The journal as its one writer sees it.
+"""The writing side of the journal.
 
-A change walks in three steps on the writer's thread: `append` it, write it into the store, `settle`.  Where the store
-refuses it, `undo_last` instead: then it never was.  Readers and snapshots never see a record that is not settled.
-`sync`, reading, snapshots and `retain` may happen on other threads.
+The writer's thread applies a change in three steps: `append` the record, write the change to the store, and call
+`commit_last`. If the store rejects the change, the writer calls `undo_last` instead, which removes the record.
+Readers and snapshots see only committed records. `sync`, `apply_retention`, reading and snapshots may run on other
+threads.
 """
 
 from __future__ import annotations
@@ -31,14 +32,14 @@ from .snapshot import snapshot_sequences
 
 log = logging.getLogger("triplewire.broker.journal")
 
-# A clock that is set by less is just being adjusted.
-_STEP_MS = 5_000
-# One that goes back by more than this was wrong before, unless it is behind all that is kept.
-_AHEAD_MS = 24 * 3600 * 1000
+# Smaller changes of the system clock are ordinary adjustments.
+_MIN_CLOCK_JUMP_MS = 5_000
+# A clock that goes back further than this was wrong before, unless it now precedes all retained records.
+_MAX_CLOCK_SETBACK_MS = 24 * 3600 * 1000
 
 
 class Journal:
-    """Appends changes; while it is open, no other process can write into the directory."""
+    """Append-only log of the dataset's changes. While it is open, no other process can write to its directory."""
 
     def __init__(self, directory: Path, config: JournalConfig, lock: DirectoryLock) -> None:
         self.directory = directory
@@ -48,25 +49,27 @@ class Journal:
         end = self._segments.find_end()
         snapshots = snapshot_sequences(directory)
         self.torn_bytes = end.torn_bytes
-        # Where the journal was thrown away and its snapshots were not, their numbers are used up.
-        self._last = self._settled = max([end.sequence, *snapshots])
+        # If the segments were deleted but the snapshots were not, do not reuse the snapshots' sequence numbers.
+        self._last = self._committed_sequence = max([end.sequence, *snapshots])
         if self._last > end.sequence:
             self._segments.close()
-        self._last_bytes = 0
+        self._uncommitted_bytes = 0
         self._clock = _RecordClock(end.time_ms)
         self._appended_records = self._appended_bytes = self._synced_bytes = 0
         self._synced_at = 0.0
-        self._safe_at = 0.0  # when all that had been appended was safe, by time.monotonic()
-        held = snapshots[-1] if snapshots else 0
-        self._snapshot_at = -self._segments.size_after(held) if held < self._last else 0
+        self._fully_synced_at = 0.0  # time.monotonic() when all appended records were last durable
+        snapshot_sequence = snapshots[-1] if snapshots else 0
+        self._bytes_at_last_snapshot = (
+            -self._segments.size_after(snapshot_sequence) if snapshot_sequence < self._last else 0
+        )
 
     @classmethod
     def open(cls, directory: Path, config: JournalConfig) -> Journal:
-        """The journal, ready to append after its last record; a torn tail is cut off.
+        """Open the journal for appending after its last record, and truncate a torn tail.
 
         Raises:
-            StoreError: another process has it open, or the directory can't be written into.
-            JournalDamaged: the last segment can't be trusted.
+            StoreError: Another process has the journal open, or the directory is not writable.
+            JournalDamaged: The last segment is damaged.
         """
         lock = DirectoryLock(directory)
         try:
@@ -83,165 +86,170 @@ class Journal:
             raise
 
     def begin_after(self, sequence: int) -> None:
-        """Begin anew behind a snapshot of that number; all segments there are, are set aside.
+        """Set all segments aside, and start an empty journal after the snapshot with number `sequence`.
 
         Raises:
-            OSError: they can't be.
+            OSError: A segment cannot be renamed.
         """
         self._segments.abandon()
         set_aside(self.directory)
         self._segments = Segments(self.directory, self._config)
-        self._last = self._settled = sequence
-        self._last_bytes = 0
+        self._last = self._committed_sequence = sequence
+        self._uncommitted_bytes = 0
         self._appended_records = self._appended_bytes = self._synced_bytes = 0
-        self._snapshot_at = 0
+        self._bytes_at_last_snapshot = 0
 
     @property
     def last_sequence(self) -> int:
-        """The record that was appended last, 0 where there never was one."""
+        """Sequence number of the last appended record, or 0 if there has never been a record."""
         return self._last
 
     @property
     def settled_sequence(self) -> int:
-        """The last record that the store has as well."""
-        return self._settled
+        """Sequence number of the last record that has also been applied to the store."""
+        return self._committed_sequence
 
     @property
     def last_time_ms(self) -> int:
-        """The time of the record that was appended last."""
+        """Timestamp of the last appended record, in milliseconds since the epoch."""
         return self._clock.last_ms
 
     @property
     def first_sequence(self) -> int:
-        """The oldest record that is kept; the one to come where there is none."""
+        """Sequence number of the oldest retained record, or of the next record if the journal is empty."""
         first = self._segments.first
         return self._last + 1 if first is None else first
 
     def append(self, delta: QuadDelta, client: str, now: float) -> int:
-        """Append one change and return its sequence number; `now` is in seconds since 1970.
+        """Append a record for `delta` and return its sequence number. `now` is in seconds since the epoch.
 
-        Times do not go back: where the clock does, the last record's time is used.  But a clock that surely was ahead is
-        believed when it is right again; a segment begins then, so that within each times never go back.
+        Timestamps do not decrease: if the clock goes back, the record gets the previous record's timestamp.
+        The exception
+        is a clock that was clearly ahead and has been corrected. Then a new segment starts, so that timestamps never
+        decrease within a segment.
 
         Raises:
-            MalformedRequest: a term can't be written as N-Quads; nothing has changed.
-            StoreError: it can't be written; nothing has changed, and the next one may succeed.
+            MalformedRequest: A term cannot be written as N-Quads. The journal is unchanged.
+            StoreError: The write failed. The journal is unchanged, and the next append may succeed.
         """
         sequence = self._last + 1
         now_ms, last_ms = int(now * 1000), self._clock.last_ms
-        is_anew = now_ms < last_ms and self._clock.is_ahead(now_ms, self._segments.stored()[0].time_ms)
-        time_ms = now_ms if is_anew else max(now_ms, last_ms)
+        is_clock_corrected = now_ms < last_ms and self._clock.is_ahead(
+            now_ms, self._segments.stored()[0].time_ms
+        )
+        time_ms = now_ms if is_clock_corrected else max(now_ms, last_ms)
         data = encode(Record.of(delta, sequence, time_ms, client))
         try:
-            self._segments.append(data, sequence, time_ms, anew=is_anew)
+            self._segments.append(data, sequence, time_ms, anew=is_clock_corrected)
         except StoreError:
             metrics.APPEND_FAILED.inc()
             raise
         if self._appended_bytes == self._synced_bytes:
-            self._safe_at = time.monotonic()
-        self._settled = self._last
+            self._fully_synced_at = time.monotonic()
+        self._committed_sequence = self._last
         self._last = sequence
-        self._last_bytes = len(data)
+        self._uncommitted_bytes = len(data)
         self._clock.take(time_ms, now_ms)
-        if is_anew:
+        if is_clock_corrected:
             log.warning(
-                "= the clock was ahead by %.0f s until record %d", (last_ms - now_ms) / 1000, sequence - 1
+                "the clock was ahead by %.0f s until record %d", (last_ms - now_ms) / 1000, sequence - 1
             )
         self._appended_records += 1
         self._appended_bytes += len(data)
         return sequence
 
     def try_room(self, size: int) -> None:
-        """Find out whether a record of that size could be appended; nobody may append meanwhile.
+        """Check that a record of `size` bytes could be appended. The caller must prevent concurrent appends.
 
         Raises:
-            StoreError: it can't.
+            StoreError: Such a record cannot be written.
         """
         self._segments.try_room(size)
 
     @property
     def failure(self) -> str:
-        """Why nothing can be appended until `go_on`; empty where it can."""
+        """The error that blocks appending until `resume_after_failure` is called, or an empty string."""
         return self._segments.failure
 
     def go_on(self) -> None:
-        """Append again after a `failure`; for when a snapshot holds every settled record.
+        """Allow appending again after a `failure`. A snapshot must already hold every committed record.
 
         Raises:
-            StoreError: the disk still fails.
+            StoreError: The disk still fails.
         """
-        self._segments.go_on(self._settled + 1, self._clock.last_ms)
-        self._last = self._settled
-        self._last_bytes = 0
+        self._segments.go_on(self._committed_sequence + 1, self._clock.last_ms)
+        self._last = self._committed_sequence
+        self._uncommitted_bytes = 0
         self._synced_bytes = self._appended_bytes
 
     def settle(self) -> None:
-        """The store has what was appended last: readers may see it."""
-        self._settled = self._last
-        self._last_bytes = 0
+        """Mark the last appended record as applied to the store, which makes the record visible to readers."""
+        self._committed_sequence = self._last
+        self._uncommitted_bytes = 0
 
     def undo_last(self) -> None:
-        """Take back the record appended last, which the store refused; safe from a loss of power on return.
+        """Durably remove the last appended record, whose change the store rejected.
 
         Raises:
-            StoreError: it can't be taken back; then nothing is appended until `go_on`.
+            StoreError: The record cannot be removed. Appending then fails until `resume_after_failure` is called.
         """
-        assert self._last_bytes, "a record that is settled can't be taken back"
-        self._segments.cut(self._last_bytes)
+        assert self._uncommitted_bytes, "a committed record cannot be undone"
+        self._segments.cut(self._uncommitted_bytes)
         self._last -= 1
         self._appended_records -= 1
-        self._appended_bytes -= self._last_bytes
+        self._appended_bytes -= self._uncommitted_bytes
         self._synced_bytes = min(self._synced_bytes, self._appended_bytes)
-        self._last_bytes = 0
+        self._uncommitted_bytes = 0
 
     def is_sync_due(self, now: float) -> bool:
-        """Whether the policy asks for `sync` before the answers go out."""
+        """Return whether the fsync policy requires a `sync` before responses are sent."""
         if self._appended_bytes == self._synced_bytes or self._config.fsync == "never":
             return False
         return self._config.fsync == "always" or now - self._synced_at >= self._config.fsync_s
 
     def sync(self, now: float = 0.0) -> None:
-        """Make all that was appended safe from a loss of power.
+        """Make all appended records durable with fsync.
 
         Raises:
-            StoreError: the disk failed; what it lost can't be known, so nothing is appended until `go_on`.
+            StoreError: The disk failed. It is unknown which records were lost, so appending fails until
+                `resume_after_failure` is called.
         """
-        segments, upto, began = self._segments, self._appended_bytes, time.monotonic()
+        segments, appended_bytes, started_at = self._segments, self._appended_bytes, time.monotonic()
         segments.sync()
-        if segments is not self._segments:  # another journal has begun meanwhile
+        if segments is not self._segments:  # `restart_after` ran during the sync
             return
-        self._synced_bytes = max(self._synced_bytes, upto)
+        self._synced_bytes = max(self._synced_bytes, appended_bytes)
         self._synced_at = max(self._synced_at, now)
-        self._safe_at = began
+        self._fully_synced_at = started_at
 
     @property
     def unsynced_s(self) -> float:
-        """For how long there has been something that a loss of power would take; 0 where there is nothing."""
-        return 0.0 if self._appended_bytes == self._synced_bytes else time.monotonic() - self._safe_at
+        """Seconds for which the journal has had records that are not yet durable, or 0 if all are synced."""
+        return 0.0 if self._appended_bytes == self._synced_bytes else time.monotonic() - self._fully_synced_at
 
     def read(self, after: int = 0) -> JournalReader:
-        """The settled records after a sequence number, from any thread; iterate again to go on."""
-        return JournalReader(self.directory, after, settled=lambda: self._settled)
+        """Return a reader of the committed records after sequence number `after`, usable from any thread."""
+        return JournalReader(self.directory, after, settled=lambda: self._committed_sequence)
 
     def is_snapshot_due(self) -> bool:
-        """Whether the records since the last snapshot are many enough for a new one."""
-        return self._appended_bytes - self._snapshot_at >= self._config.snapshot_bytes
+        """Return whether enough bytes were appended since the last snapshot to require a new snapshot."""
+        return self._appended_bytes - self._bytes_at_last_snapshot >= self._config.snapshot_bytes
 
     @property
     def appended_bytes(self) -> int:
-        """How much was appended since the journal was opened."""
+        """Number of bytes appended since the journal was opened."""
         return self._appended_bytes
 
     def snapshot_made(self, appended_bytes: int) -> None:
-        """A snapshot holds all that had been appended at that figure."""
-        self._snapshot_at = appended_bytes
+        """Record that a snapshot covers the first `appended_bytes` bytes appended since the journal was opened."""
+        self._bytes_at_last_snapshot = appended_bytes
 
     def retain(self, now: float) -> int:
-        """Drop segments that are too old or too many and that every snapshot holds; returns how many went."""
-        return self._segments.retain(self._covered(), int(now * 1000))
+        """Delete segments beyond the age or size limit that every snapshot covers, and return their number."""
+        return self._segments.retain(self._last_obsolete_sequence(), int(now * 1000))
 
     def statistics(self) -> JournalStatistics:
-        """The figures of this moment."""
+        """Return the journal's current sequence numbers, sizes and counters."""
         return JournalStatistics(
             first_sequence=self.first_sequence,
             last_sequence=self._last,
@@ -250,22 +258,22 @@ class Journal:
             appended_records=self._appended_records,
             appended_bytes=self._appended_bytes,
             unsynced_bytes=self._appended_bytes - self._synced_bytes,
-            bytes_since_snapshot=self._appended_bytes - self._snapshot_at,
+            bytes_since_snapshot=self._appended_bytes - self._bytes_at_last_snapshot,
             torn_bytes=self.torn_bytes,
         )
 
     def close(self) -> None:
-        """Make everything safe and let the next process in.
+        """Sync and close the journal, and release the directory lock.
 
         Raises:
-            StoreError: the disk failed.
+            StoreError: The disk failed.
         """
         try:
             self._segments.close()
         finally:
             self._lock.release()
 
-    def _covered(self) -> int:
+    def _last_obsolete_sequence(self) -> int:
         """Return the last record that no start needs: all snapshots have its change, and the checkpoint its receipt."""
         covered = min(snapshot_sequences(self.directory), default=0)
         checkpoint = read_checkpoint_sequence(self.directory)
@@ -274,7 +282,7 @@ class Journal:
 
 @dataclass(frozen=True, slots=True)
 class JournalStatistics:
-    """How much there is, and how much of it is new since the journal was opened, synced, or held by a snapshot."""
+    """Sizes and counters of the journal. The field names are keys in `/health`."""
 
     first_sequence: int
     last_sequence: int
@@ -288,13 +296,13 @@ class JournalStatistics:
 
 
 class DirectoryLock:
-    """Holds `DIR/lock` until it is released or the process ends, however it ends."""
+    """Exclusive lock on a data directory, held until `release` or until the process ends for any reason."""
 
     def __init__(self, directory: Path) -> None:
-        """Takes the lock.
+        """Acquire the lock on `DIR/lock`.
 
         Raises:
-            StoreError: another process has it, or the directory can't be written into.
+            StoreError: Another process holds the lock, or the directory is not writable.
         """
         path = directory / "lock"
         try:
@@ -305,54 +313,61 @@ class DirectoryLock:
         try:
             fcntl.flock(self._fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError as error:
-            holder = os.pread(self._fd, 32, 0).decode("ascii", "replace").strip() or "unknown"
+            holder_pid = os.pread(self._fd, 32, 0).decode("ascii", "replace").strip() or "unknown"
             os.close(self._fd)
-            raise StoreError(f"{directory} is in use by another broker (process {holder})") from error
+            raise StoreError(f"{directory} is in use by another broker (process {holder_pid})") from error
         os.ftruncate(self._fd, 0)
         os.pwrite(self._fd, f"{os.getpid()}\n".encode(), 0)
 
     def release(self) -> None:
-        """Let the next one in."""
+        """Release the lock, so that another process can open the directory."""
         if self._fd >= 0:
             os.close(self._fd)
             self._fd = -1
 
 
 class _RecordClock:
-    """Chooses the times that records bear; for one thread.  `last_ms` is the time of the last record.
+    """Tracker of system clock jumps, used to choose the timestamps of records. Not thread-safe.
 
-    They tell where in the journal a moment is, so they should not go back.  Where the system's clock does, there are two
-    cases that look the same: it is wrong now, as after a start without a battery, or it was wrong before.  In the first the
-    last record's time is borne again, until the clock has caught up.  In the second that would last too long.
+    Timestamps are used to find a point in time in the journal, so they should not decrease. A system clock that goes
+    back has two possible causes that look alike. It may be wrong now, as after a boot without a clock battery; then
+    records reuse the last timestamp, `last_ms`, until the clock has caught up. Or it was wrong before; then catching
+    up would take too long, and the new time is accepted.
     """
 
     def __init__(self, last_ms: int) -> None:
         self.last_ms = last_ms
-        # The clock less that which nobody sets: at the last record, and before it was set forward.
-        self._offset_ms: int | None = None
-        self._before_ms: int | None = None
+        # System time minus time since boot: at the last record, and before the clock last jumped forward.
+        self._boot_offset_ms: int | None = None
+        self._offset_before_jump_ms: int | None = None
 
     def is_ahead(self, now_ms: int, first_ms: int) -> bool:
-        """Whether the last record's time was wrong, and `now_ms` is not; the oldest record kept is of `first_ms`."""
+        """Return whether the last record's timestamp was too late, and `now_ms` is correct.
+
+        `first_ms` is the timestamp of the oldest retained record.
+        """
         behind_ms = self.last_ms - now_ms
-        if behind_ms <= _STEP_MS:
+        if behind_ms <= _MIN_CLOCK_JUMP_MS:
             return False
-        was_so_before = self._before_ms is not None and abs(self._offset(now_ms) - self._before_ms) < _STEP_MS
-        return was_so_before or (behind_ms > _AHEAD_MS and now_ms >= first_ms)
+        is_jump_reverted = (
+            self._offset_before_jump_ms is not None
+            and abs(self._offset_from_boot(now_ms) - self._offset_before_jump_ms) < _MIN_CLOCK_JUMP_MS
+        )
+        return is_jump_reverted or (behind_ms > _MAX_CLOCK_SETBACK_MS and now_ms >= first_ms)
 
     def take(self, time_ms: int, now_ms: int) -> None:
-        """A record bears this time, the system's clock being at `now_ms`."""
-        offset_ms = self._offset(now_ms)
-        if self._offset_ms is not None and offset_ms - self._offset_ms > _STEP_MS:
-            self._before_ms = self._offset_ms
-        self._offset_ms = offset_ms
+        """Remember that a record was stamped `time_ms` while the system clock showed `now_ms`."""
+        offset_ms = self._offset_from_boot(now_ms)
+        if self._boot_offset_ms is not None and offset_ms - self._boot_offset_ms > _MIN_CLOCK_JUMP_MS:
+            self._offset_before_jump_ms = self._boot_offset_ms
+        self._boot_offset_ms = offset_ms
         self.last_ms = time_ms
 
     @staticmethod
-    def _offset(time_ms: int) -> int:
+    def _offset_from_boot(time_ms: int) -> int:
         return time_ms - since_boot_ms()
 
 
 def since_boot_ms() -> int:
-    """A clock that nobody sets."""
+    """Return the milliseconds since boot, which changes of the system clock do not affect."""
     return int(since_boot() * 1000)

@@ -1,4 +1,4 @@
-"""Moments of the dataset's past, as sequence numbers."""
+"""Conversion of a point in time to a sequence number of the journal."""
 
 from __future__ import annotations
 
@@ -13,78 +13,81 @@ from .reader import JournalReader
 from .segment import EVERY, first_sequences, read_header, segment_path
 from .snapshot import Snapshot, snapshot_sequences
 
-# A sequence number, or a time that knows its zone.
+# A sequence number, or a timezone-aware time.
 Moment: TypeAlias = int | datetime
 
-# More records than the core writes within a millisecond.
-_AT_ONCE = 100
+# More records than the core can write within a millisecond.
+_MAX_RECORDS_PER_MS = 100
 
 
-def sequence_at(directory: Path, moment: Moment) -> int:
-    """The last record that is not later than a moment.
+def sequence_at(directory: Path, point: Moment) -> int:
+    """Return the sequence number of the last record at or before a point in time.
 
     Raises:
-        StoreError: the time has no zone, or lies before what is kept.
-        JournalDamaged: the journal can't be trusted.
+        StoreError: The time has no time zone, or precedes the retained history.
+        JournalDamaged: The journal is damaged.
     """
-    if isinstance(moment, int):
-        return moment
-    if moment.tzinfo is None:
-        raise StoreError(f"{moment} needs a time zone")
-    time_ms = int(moment.timestamp() * 1000)
-    firsts = first_sequences(directory)
-    for first in reversed(firsts):
+    if isinstance(point, int):
+        return point
+    if point.tzinfo is None:
+        raise StoreError(f"{point} needs a time zone")
+    time_ms = int(point.timestamp() * 1000)
+    segment_starts = first_sequences(directory)
+    for first in reversed(segment_starts):
         header = read_header(segment_path(directory, first))
         if header is not None and (header.time_ms <= time_ms or first == 1):
-            return _last_until(directory, first - 1, time_ms)
-    return _held_until(directory, firsts, time_ms)
+            return _last_record_until(directory, first - 1, time_ms)
+    return _sequence_from_snapshots(directory, segment_starts, time_ms)
 
 
 def doubt(directory: Path, sequence: int) -> str:
-    """Why the record found for a time may not be the one that is meant; empty where the clock only went forward there.
+    """Return a warning if the clock went back or stood still near record `sequence`, or else an empty string.
+
+    Such a clock means that a lookup by time may have selected the wrong record.
 
     Raises:
-        JournalDamaged, StoreError: the journal can't be read there.
+        JournalDamaged, StoreError: That part of the journal cannot be read.
     """
-    firsts = first_sequences(directory)
-    at = max(bisect_right(firsts, max(sequence, 1)) - 1, 0)
-    # The segment before it, its own, and how the next one begins: where the clock was set back by much, one begins.
-    end = firsts[at + 1] if at + 1 < len(firsts) else EVERY
-    time_ms = since = 0
-    with JournalReader(directory, firsts[max(at - 1, 0)] - 1 if firsts else 0) as reader:
+    segment_starts = first_sequences(directory)
+    index = max(bisect_right(segment_starts, max(sequence, 1)) - 1, 0)
+    # Read the previous segment, the record's segment, and the start of the next: a large clock correction starts a
+    # new segment.
+    end = segment_starts[index + 1] if index + 1 < len(segment_starts) else EVERY
+    time_ms = first_with_same_time = 0
+    with JournalReader(directory, segment_starts[max(index - 1, 0)] - 1 if segment_starts else 0) as reader:
         for frame in reader.frames():
             if frame.time_ms < time_ms:
                 return f"the clock was set back by {(time_ms - frame.time_ms) / 1000:.0f} s before record {frame.sequence}"
             if frame.time_ms > time_ms:
-                time_ms, since = frame.time_ms, frame.sequence
-            elif frame.sequence > max(sequence, since + _AT_ONCE):
-                return f"the clock stood still, or was set back, from record {since} on"
+                time_ms, first_with_same_time = frame.time_ms, frame.sequence
+            elif frame.sequence > max(sequence, first_with_same_time + _MAX_RECORDS_PER_MS):
+                return f"the clock stood still, or was set back, from record {first_with_same_time} on"
             if frame.sequence >= end:
                 break
     return ""
 
 
-def _last_until(directory: Path, after: int, time_ms: int) -> int:
-    last = after
+def _last_record_until(directory: Path, after: int, time_ms: int) -> int:
+    last_sequence = after
     with JournalReader(directory, after) as reader:
         for frame in reader.frames():
             if frame.time_ms > time_ms:
                 break
-            last = frame.sequence
-    return last
+            last_sequence = frame.sequence
+    return last_sequence
 
 
-def _held_until(directory: Path, firsts: list[int], time_ms: int) -> int:
-    """Where all records of before that time are gone, a snapshot can still tell which was the last of them."""
+def _sequence_from_snapshots(directory: Path, segment_starts: list[int], time_ms: int) -> int:
+    """Find the last record before `time_ms` in the snapshot manifests, if all such records have been deleted."""
     sequences = snapshot_sequences(directory)
-    if not firsts and not sequences:
+    if not segment_starts and not sequences:
         return 0
     for sequence in reversed(sequences):
         try:
             manifest = Snapshot.open(directory, sequence).manifest
         except JournalDamaged:
             continue
-        if manifest.time_ms <= time_ms and (not firsts or manifest.until == firsts[0] - 1):
+        if manifest.time_ms <= time_ms and (not segment_starts or manifest.until == segment_starts[0] - 1):
             return manifest.until
-    wanted = datetime.fromtimestamp(time_ms / 1000, UTC).isoformat()
-    raise StoreError(f"what was at {wanted} is not kept")
+    requested_time = datetime.fromtimestamp(time_ms / 1000, UTC).isoformat()
+    raise StoreError(f"the state at {requested_time} is not kept")

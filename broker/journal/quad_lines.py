@@ -1,7 +1,7 @@
-"""Quads as lines of N-Quads, one form for each: what the journal and its snapshots are made of.
+"""Canonical N-Quads lines, the representation of quads in the journal and in snapshots.
 
-Oxigraph writes equal quads as equal lines, so lines can be compared where no store is needed.  Each file says which
-version of Oxigraph wrote it; lines of another version are read and written anew before they are compared.
+Oxigraph writes equal quads as equal lines, so lines can be compared without a store. Each file names the version of
+Oxigraph that wrote it. Lines from another version are parsed and serialized again before they are compared.
 """
 
 from __future__ import annotations
@@ -17,68 +17,70 @@ from triplewire.broker.errors import MalformedRequest
 
 WRITER = pyoxigraph.__version__
 _AT_ONCE = 10_000
-# A line whose terms can be counted without a reader; its group is the graph.
+# Matches a line whose terms can be counted without a parser. The group captures the graph name.
 _IRI = rb'<[^<>"\\\x00-\x20]*+>'
-_PLAIN = re.compile(rb'^%b %b (?:%b|"[^<>"\\\r\n]*+"(?:\^\^%b)?+)( %b)?+ \.$' % ((_IRI,) * 5), re.MULTILINE)
-_FEW_BYTES = 2048
+_SIMPLE_LINE_PATTERN = re.compile(
+    rb'^%b %b (?:%b|"[^<>"\\\r\n]*+"(?:\^\^%b)?+)( %b)?+ \.$' % ((_IRI,) * 5), re.MULTILINE
+)
+_MAX_REGEX_CHECK_BYTES = 2048
 
 
 def lines(quads: Collection[Quad]) -> bytes:
-    """`quads` as N-Quads, blank node labels as they are.
+    """Serialize `quads` as N-Quads, preserving blank node labels.
 
-    It is read back before it counts: an IRI that came through a lenient reader with a `>` in it would make another
-    quad of itself, or one that can't be read, and with it the whole journal.
+    The output is verified. A lenient parser can let in an IRI that contains `>`, and its line would read back as a
+    different quad, or make the whole journal unreadable.
 
     Raises:
-        MalformedRequest: there is such a term.
+        MalformedRequest: A term does not survive the round trip.
     """
     if len(quads) > _AT_ONCE:
-        rest = iter(quads)
-        return b"".join(iter(lambda: lines(list(islice(rest, _AT_ONCE))), b""))
+        remaining = iter(quads)
+        return b"".join(iter(lambda: lines(list(islice(remaining, _AT_ONCE))), b""))
     if not quads:
         return b""
-    listed = list(quads)
-    text = pyoxigraph.serialize(listed, format=RdfFormat.N_QUADS)
+    quad_list = list(quads)
+    text = pyoxigraph.serialize(quad_list, format=RdfFormat.N_QUADS)
     assert text is not None
     try:
-        same = text.count(b"\n") == len(listed) and (
-            _is_plain(text, listed) or list(read_lines(text)) == listed
+        round_trips = text.count(b"\n") == len(quad_list) and (
+            _passes_regex_check(text, quad_list) or list(read_lines(text)) == quad_list
         )
     except SyntaxError:
-        same = False
-    if not same:
+        round_trips = False
+    if not round_trips:
         raise MalformedRequest(
-            "a term of the change can't be written as N-Quads: an IRI has a character it must not"
+            "a term of the change can't be written as N-Quads: an IRI contains a forbidden character"
         )
     return text
 
 
-def _is_plain(text: bytes, quads: list[Quad]) -> bool:
-    """Whether each of a few lines surely has as many terms as its quad: to start a reader takes longer."""
-    if len(text) > _FEW_BYTES:
+def _passes_regex_check(text: bytes, quads: list[Quad]) -> bool:
+    """Return whether a regex confirms the term count of every line. For short texts this is faster than parsing."""
+    if len(text) > _MAX_REGEX_CHECK_BYTES:
         return False
-    return list(map(bool, _PLAIN.findall(text))) == [
+    return list(map(bool, _SIMPLE_LINE_PATTERN.findall(text))) == [
         type(quad.graph_name) is not DefaultGraph for quad in quads
     ]
 
 
 def read_lines(text: bytes) -> Iterator[Quad]:
-    """The quads of N-Quads text.
+    """Parse N-Quads text into quads.
 
     Raises:
-        SyntaxError: it is not that.
+        SyntaxError: The text is not N-Quads.
     """
-    # Lenient: IRIs were checked on their way in, and one that a lenient load let in must come back.
+    # Lenient, because IRIs were validated on input, and those accepted by a lenient load must be readable again.
     return pyoxigraph.parse(text, format=RdfFormat.N_QUADS, lenient=True)
 
 
 def rewritten(text: bytes) -> bytes:
-    """Lines of another version of Oxigraph as this one writes them."""
+    """Serialize N-Quads from another version of Oxigraph again, as the installed version writes them."""
     return pyoxigraph.serialize(read_lines(text), format=RdfFormat.N_QUADS) or b""
 
 
 def by_blank_nodes(text: bytes) -> tuple[bytes, bytes]:
-    """The lines that surely name no blank node, and those that may (`_:` can also stand in a literal)."""
+    """Split N-Quads into the lines without blank nodes and the lines that may have some (`_:` may be in a literal)."""
     if b"_:" not in text:
         return text, b""
     plain: list[bytes] = []
@@ -89,32 +91,32 @@ def by_blank_nodes(text: bytes) -> tuple[bytes, bytes]:
 
 
 def load_plain(store: pyoxigraph.Store, text: bytes) -> None:
-    """Add N-Quads without blank nodes, at the speed of Oxigraph's loader, which would give them new labels."""
+    """Add N-Quads without blank nodes to `store`, using Oxigraph's fast loader, which would relabel blank nodes."""
     if text:
         store.load(text, format=RdfFormat.N_QUADS, lenient=True)
 
 
 def load_labeled(store: pyoxigraph.Store, text: bytes) -> None:
-    """Add N-Quads, blank nodes by their labels."""
+    """Add N-Quads to `store`, preserving blank node labels."""
     if text:
         store.extend(read_lines(text))
 
 
 def graph_text(graph: NamedNode | BlankNode) -> str:
-    """The name of a graph, for a list that `read_graph` reads."""
+    """Format a graph name as a string that `parse_graph_name` accepts."""
     return f"_:{graph.value}" if isinstance(graph, BlankNode) else graph.value
 
 
 def read_graph(text: str) -> NamedNode | BlankNode:
-    """The graph of that name.
+    """Parse a graph name: an IRI, or a blank node label that starts with `_:`.
 
     Raises:
-        ValueError: it is not an IRI.
+        ValueError: The text is not a valid IRI or label.
     """
     return BlankNode(text[2:]) if text.startswith("_:") else NamedNode(text)
 
 
 def graphs_of(quads: Iterable[Quad]) -> set[NamedNode | BlankNode]:
-    """The named graphs that quads are in."""
-    found = {quad.graph_name for quad in quads}
-    return {graph for graph in found if isinstance(graph, NamedNode | BlankNode)}
+    """Return the named graphs in which `quads` occur."""
+    graph_names = {quad.graph_name for quad in quads}
+    return {graph for graph in graph_names if isinstance(graph, NamedNode | BlankNode)}

@@ -1,4 +1,4 @@
-"""The records of a journal in order, across its segments."""
+"""Sequential reading of journal records across segments."""
 
 from __future__ import annotations
 
@@ -15,78 +15,82 @@ from .segment import EVERY, FOLDER, SegmentReader, first_sequences, segment_path
 
 
 class JournalReader:
-    """The records after a sequence number.
+    """Iterator over the journal's records after a given sequence number. It takes no lock.
 
-    Iterating gives what is there and ends; iterating again goes on from there with what was appended meanwhile.  It
-    needs no lock.  `settled`, where the journal is open in this process, tells how far readers may go: a record after
-    it can still be taken back.
+    Iteration stops at the current end of the journal. Iterating again continues with the records appended since.
+
+    Args:
+        directory: The data directory.
+        after: Sequence number after which to start.
+        get_committed: Returns the last committed sequence number, if the journal is open in this process.
+            Later records may still be undone, and are not read.
     """
 
     def __init__(self, directory: Path, after: int = 0, *, settled: Callable[[], int] | None = None) -> None:
         self._directory = directory
-        self._after = after
-        self._settled = settled
+        self._last_read_sequence = after
+        self._get_committed_sequence = settled
         self._segment: SegmentReader | None = None
         self.torn_bytes = 0
 
     @property
     def next(self) -> int:
-        """The sequence number of the record that comes next."""
-        return self._after + 1
+        """Sequence number of the next record to read."""
+        return self._last_read_sequence + 1
 
     def __iter__(self) -> Iterator[Record]:
-        """The records that are there.
+        """Yield the records that are currently available.
 
         Raises:
-            JournalDamaged: one can't be trusted, or is not where it should be.
-            StoreError: the records asked for are not kept any more.
+            JournalDamaged: A record is damaged or out of order.
+            StoreError: The requested records are no longer retained.
         """
         for frame in self.frames():
             try:
-                record = decode(frame) if self._is_current() else decode(frame).rewritten()
+                record = decode(frame) if self._is_current_version() else decode(frame).rewritten()
             except (ValueError, SyntaxError) as error:
                 raise self.damaged(f"N-Quads before it: {error}") from error
             yield record
 
     def frames(self) -> Iterator[Frame]:
-        """The same, their payloads checked but not looked into."""
+        """Yield the available records as frames, with checksums verified but payloads not decoded."""
         while True:
-            limit = EVERY if self._settled is None else self._settled()
-            # Looked up first: a segment that others follow is complete.
-            firsts = first_sequences(self._directory)
-            if self._after >= limit or not firsts:
+            limit = EVERY if self._get_committed_sequence is None else self._get_committed_sequence()
+            # List the segments before reading: a segment that has a successor is complete.
+            segment_starts = first_sequences(self._directory)
+            if self._last_read_sequence >= limit or not segment_starts:
                 return
-            segment = self._segment or self._enter(firsts)
+            segment = self._segment or self._open_first_segment(segment_starts)
             for frame in segment.frames(limit):
-                if frame.sequence > self._after:
-                    self._after = frame.sequence
+                if frame.sequence > self._last_read_sequence:
+                    self._last_read_sequence = frame.sequence
                     yield frame
-            at = bisect_right(firsts, segment.first)
-            following = firsts[at] if at < len(firsts) else None
-            if self._after >= limit:
+            index = bisect_right(segment_starts, segment.first)
+            next_first = segment_starts[index] if index < len(segment_starts) else None
+            if self._last_read_sequence >= limit:
                 return
-            if following is None:
-                self.torn_bytes = segment.finish(last=True) if self._settled is None else 0
+            if next_first is None:
+                self.torn_bytes = segment.finish(last=True) if self._get_committed_sequence is None else 0
                 return
             segment.finish(last=False)
-            self._follow(segment, following, kept=segment.first in firsts)
+            self._follow(segment, next_first, is_retained=segment.first in segment_starts)
 
     def encoded(self) -> Iterator[tuple[int, bytes]]:
-        """The same as bytes of a segment that this version of Oxigraph would write, with their sequence numbers."""
+        """Yield the sequence number and bytes of each record, normalized for the installed version of Oxigraph."""
         for frame in self.frames():
             yield (
                 frame.sequence,
-                frame_bytes(*frame) if self._is_current() else encode(decode(frame).rewritten()),
+                frame_bytes(*frame) if self._is_current_version() else encode(decode(frame).rewritten()),
             )
 
     def damaged(self, expected: str) -> JournalDamaged:
-        """An error that says where the reader stands."""
+        """Build a `JournalDamaged` error for the reader's current file and offset."""
         if self._segment is None:
             return JournalDamaged(str(self._directory / FOLDER), 0, expected)
         return JournalDamaged(str(self._segment.path), self._segment.offset, expected)
 
     def close(self) -> None:
-        """Let go of the file that is being read."""
+        """Close the segment that is being read."""
         if self._segment is not None:
             self._segment.close()
             self._segment = None
@@ -97,30 +101,32 @@ class JournalReader:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _is_current(self) -> bool:
-        """Whether this version of Oxigraph wrote the segment that is being read."""
+    def _is_current_version(self) -> bool:
+        """Return whether the installed version of Oxigraph wrote the segment that is being read."""
         segment = self._segment
         assert segment is not None
         assert segment.header is not None
         return segment.header.writer == WRITER
 
-    def _enter(self, firsts: list[int]) -> SegmentReader:
-        at = bisect_right(firsts, self.next)
-        if at == 0:
-            raise StoreError(f"the journal begins with record {firsts[0]}; record {self.next} is not kept")
-        self._segment = self._open(firsts[at - 1])
+    def _open_first_segment(self, segment_starts: list[int]) -> SegmentReader:
+        index = bisect_right(segment_starts, self.next)
+        if index == 0:
+            raise StoreError(
+                f"the journal begins with record {segment_starts[0]}; record {self.next} is not kept"
+            )
+        self._segment = self._open(segment_starts[index - 1])
         return self._segment
 
-    def _follow(self, segment: SegmentReader, following: int, *, kept: bool) -> None:
-        if following != segment.next:
-            if not kept:
+    def _follow(self, segment: SegmentReader, next_first: int, *, is_retained: bool) -> None:
+        if next_first != segment.next:
+            if not is_retained:
                 raise StoreError(f"record {segment.next} is not kept any more; it was read too late")
             path = str(self._directory / FOLDER)
             raise JournalDamaged(
-                path, 0, f"a segment that begins with record {segment.next}, not {following}"
+                path, 0, f"a segment that begins with record {segment.next}, not {next_first}"
             )
         segment.close()
-        self._segment = self._open(following)
+        self._segment = self._open(next_first)
 
     def _open(self, first: int) -> SegmentReader:
         path = segment_path(self._directory, first)

@@ -1,13 +1,14 @@
-"""One change of the dataset as bytes: a header that checks itself, and a payload that the header checks.
+"""Binary format of a journal record: a checksummed header and a checksummed payload.
 
 ::
 
-    "TWJr"  flags u32  length u32  crc32(payload) u32  sequence u64  time in ms u64  crc32(header) u32     little endian
-    payload of `length` bytes: the body, deflated where that makes it smaller (flag 1), and a line feed
-    body: four lengths u32, then origin, graphs there after it, graphs dropped, quads deleted, quads inserted
+    "TWJr"  flags u32  length u32  crc32(payload) u32  sequence u64  time in ms u64  crc32(header) u32
+        little endian
+    payload of `length` bytes: the body, deflated if that makes it smaller (flag 1), and a line feed
+    body: four lengths u32, then origin, graphs that exist afterwards, graphs dropped, quads deleted, quads inserted
     origin: the client; if the request had an idempotency key, the details of its receipt and U+001F come first
 
-The last byte is never zero: a record whose end reads as zeros was never written to its end.
+The last byte is never zero, so a record that ends in zeros was not written completely.
 """
 
 from __future__ import annotations
@@ -22,16 +23,16 @@ from .quad_lines import graph_text, graphs_of, lines, read_graph, read_lines, re
 
 MAGIC = b"TWJr"
 HEADER = struct.Struct("<4sIIIQQI")
-_UNCHECKED_HEADER = struct.Struct("<4sIIIQQ")
-_LENGTHS = struct.Struct("<IIII")
-_DEFLATED = 1
-_DEFLATE_BYTES = 4096  # below it, deflating costs more time than its bytes are worth
-_END = b"\n"
+_HEADER_WITHOUT_CRC = struct.Struct("<4sIIIQQ")
+_FIELD_LENGTHS = struct.Struct("<IIII")
+_FLAG_DEFLATED = 1
+_MIN_DEFLATE_BYTES = 4096  # for smaller bodies, the time costs more than the saved bytes are worth
+_PAYLOAD_TERMINATOR = b"\n"
 RECEIPT_SEPARATOR = "\x1f"
 
 
 class Frame(NamedTuple):
-    """A record as it lies in a segment, its checksums right; `payload` is what they cover."""
+    """An undecoded record from a segment, whose checksums have been verified."""
 
     sequence: int
     time_ms: int
@@ -40,10 +41,10 @@ class Frame(NamedTuple):
 
 
 class Record(NamedTuple):
-    """One change: who made it and when, and the quads as lines of N-Quads.
+    """One change to the dataset: its client, its timestamp, and the inserted and deleted quads as N-Quads.
 
-    `graphs` are the named graphs that are there because of it: created without a quad, or there with a quad inserted.
-    `receipt` has the details of a request with an idempotency key (receipts.py).
+    `graphs` lists the named graphs that the change created or inserted quads into. `receipt` has the details of a
+    request with an idempotency key (receipts.py).
     """
 
     sequence: int
@@ -57,19 +58,19 @@ class Record(NamedTuple):
 
     @property
     def origin(self) -> str:
-        """The receipt and the client, as they are stored."""
+        """The receipt and the client, joined into the string that the record stores."""
         return f"{self.receipt}{RECEIPT_SEPARATOR}{self.client}" if self.receipt else self.client
 
     @classmethod
     def of(cls, delta: QuadDelta, sequence: int, time_ms: int, origin: str) -> Record:
-        """The record of `delta`.
+        """Create the record for `delta`.
 
         Raises:
-            MalformedRequest: a term can't be written as N-Quads.
+            MalformedRequest: A term cannot be written as N-Quads.
         """
-        there = graphs_of(delta.inserted)
+        existing_graphs = graphs_of(delta.inserted)
         if delta.created:
-            there |= delta.created
+            existing_graphs |= delta.created
         receipt, client = split_origin(origin)
         return cls(
             sequence,
@@ -77,25 +78,29 @@ class Record(NamedTuple):
             client,
             lines(delta.inserted),
             lines(delta.deleted),
-            tuple(map(graph_text, there)),
+            tuple(map(graph_text, existing_graphs)),
             tuple(map(graph_text, delta.dropped)),
             receipt,
         )
 
     def rewritten(self) -> Record:
-        """The same as this version of Oxigraph writes it.  Raises SyntaxError."""
+        """Return a copy with the N-Quads as the installed version of Oxigraph writes them.
+
+        Raises:
+            SyntaxError: The record's quads are not valid N-Quads.
+        """
         return self._replace(inserted=rewritten(self.inserted), deleted=rewritten(self.deleted))
 
     def delta(self) -> QuadDelta:
-        """The change itself."""
+        """Parse the record into a `QuadDelta`."""
         inserted = frozenset(read_lines(self.inserted))
-        implied = graphs_of(inserted)
-        created = frozenset(map(read_graph, self.graphs)) - implied
+        implied_graphs = graphs_of(inserted)
+        created = frozenset(map(read_graph, self.graphs)) - implied_graphs
         return QuadDelta(
             inserted,
             frozenset(read_lines(self.deleted)),
-            created,  # type: ignore[arg-type]  # only graphs of quads can have blank nodes for names
-            frozenset(map(read_graph, self.dropped)),  # type: ignore[arg-type]  # the same
+            created,  # type: ignore[arg-type]  # only graphs with quads can be named by blank nodes
+            frozenset(map(read_graph, self.dropped)),  # type: ignore[arg-type]  # same reason as for `created`
         )
 
 
@@ -106,21 +111,21 @@ def split_origin(origin: str) -> tuple[str, str]:
 
 
 def encode(record: Record) -> bytes:
-    """The record as the bytes of a segment."""
+    """Encode a record as the bytes that a segment stores."""
     origin = record.origin.encode("utf-8", "replace")
     graphs = "\n".join(record.graphs).encode()
     dropped = "\n".join(record.dropped).encode()
-    lengths = _LENGTHS.pack(len(origin), len(graphs), len(dropped), len(record.deleted))
+    lengths = _FIELD_LENGTHS.pack(len(origin), len(graphs), len(dropped), len(record.deleted))
     body = b"".join((lengths, origin, graphs, dropped, record.deleted, record.inserted))
     flags = 0
-    if len(body) > _DEFLATE_BYTES and len(deflated := zlib.compress(body, 1)) < len(body):
-        body, flags = deflated, _DEFLATED
-    return frame_bytes(record.sequence, record.time_ms, flags, body + _END)
+    if len(body) > _MIN_DEFLATE_BYTES and len(deflated := zlib.compress(body, 1)) < len(body):
+        body, flags = deflated, _FLAG_DEFLATED
+    return frame_bytes(record.sequence, record.time_ms, flags, body + _PAYLOAD_TERMINATOR)
 
 
 def frame_bytes(sequence: int, time_ms: int, flags: int, payload: bytes) -> bytes:
-    """The fields of a `Frame` as the bytes of a segment."""
-    header = _UNCHECKED_HEADER.pack(MAGIC, flags, len(payload), zlib.crc32(payload), sequence, time_ms)
+    """Encode the fields of a `RecordFrame` as the bytes that a segment stores."""
+    header = _HEADER_WITHOUT_CRC.pack(MAGIC, flags, len(payload), zlib.crc32(payload), sequence, time_ms)
     return b"".join((header, zlib.crc32(header).to_bytes(4, "little"), payload))
 
 
@@ -132,38 +137,42 @@ def origin_of(frame: Frame) -> str:
     """
     body = frame.payload
     try:
-        if frame.flags & _DEFLATED:
-            (length, *_) = _LENGTHS.unpack(zlib.decompressobj().decompress(body, _LENGTHS.size))
-            body = zlib.decompressobj().decompress(body, _LENGTHS.size + length)
-        length = _LENGTHS.unpack_from(body)[0]
+        if frame.flags & _FLAG_DEFLATED:
+            (length, *_) = _FIELD_LENGTHS.unpack(zlib.decompressobj().decompress(body, _FIELD_LENGTHS.size))
+            body = zlib.decompressobj().decompress(body, _FIELD_LENGTHS.size + length)
+        length = _FIELD_LENGTHS.unpack_from(body)[0]
     except (zlib.error, struct.error) as error:
         raise ValueError(str(error)) from error
-    return body[_LENGTHS.size : _LENGTHS.size + length].decode()
+    return body[_FIELD_LENGTHS.size : _FIELD_LENGTHS.size + length].decode()
 
 
 def decode(frame: Frame) -> Record:
-    """The record in a frame.
+    """Decode the record in a frame.
 
     Raises:
-        ValueError: the payload is not one; its checksum was right, so another program made it.
+        ValueError: The payload is not a record. Its checksum was correct, so another program wrote it.
     """
     try:
-        body = zlib.decompress(frame.payload[:-1]) + _END if frame.flags & _DEFLATED else frame.payload
-        clients, graphs, dropped, deleted = _LENGTHS.unpack_from(body)
+        body = (
+            zlib.decompress(frame.payload[:-1]) + _PAYLOAD_TERMINATOR
+            if frame.flags & _FLAG_DEFLATED
+            else frame.payload
+        )
+        origin_length, graphs_length, dropped_length, deleted_length = _FIELD_LENGTHS.unpack_from(body)
     except (zlib.error, struct.error) as error:
         raise ValueError(str(error)) from error
-    at_graphs = _LENGTHS.size + clients
-    at_dropped = at_graphs + graphs
-    at_deleted = at_dropped + dropped
-    at_inserted = at_deleted + deleted
-    receipt, client = split_origin(body[_LENGTHS.size : at_graphs].decode())
+    graphs_start = _FIELD_LENGTHS.size + origin_length
+    dropped_start = graphs_start + graphs_length
+    deleted_start = dropped_start + dropped_length
+    inserted_start = deleted_start + deleted_length
+    receipt, client = split_origin(body[_FIELD_LENGTHS.size : graphs_start].decode())
     return Record(
         frame.sequence,
         frame.time_ms,
         client,
-        body[at_inserted:-1],
-        body[at_deleted:at_inserted],
-        tuple(body[at_graphs:at_dropped].decode().split("\n")) if graphs else (),
-        tuple(body[at_dropped:at_deleted].decode().split("\n")) if dropped else (),
+        body[inserted_start:-1],
+        body[deleted_start:inserted_start],
+        tuple(body[graphs_start:dropped_start].decode().split("\n")) if graphs_length else (),
+        tuple(body[dropped_start:deleted_start].decode().split("\n")) if dropped_length else (),
         receipt,
     )

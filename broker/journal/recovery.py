@@ -1,14 +1,14 @@
-"""Makes the dataset after any record again, from a snapshot and the records between, and fills a store with it.
+"""Reconstruction of the dataset at any sequence number, from a snapshot and the journal's records.
 
-Theory of operation.  Let the snapshot lie between `sequence` and `until` (snapshot.py), and let the dataset after
-record `at` be wanted.
+Theory of operation. A snapshot holds all records up to `sequence`, and possibly those up to `until` (snapshot.py).
+Whether a quad belongs to the dataset after record `target` is decided as follows:
 
-- Of a quad that records up to `at` name, behind `sequence`, the last of them has the word.
-- Of any other quad that records behind `at` name, up to `until`, the first of them has the word: it came with that
-  record, so it was not there before; or it went with it, so it was.
-- Of a quad that none of these records names, the snapshot has the word.
+- If records after `sequence` and up to `target` mention the quad, the last of these records decides.
+- Otherwise, if records after `target` and up to `until` mention the quad, the first of these records decides. If
+  that record inserted the quad, it was absent before; if the record deleted the quad, it was present.
+- Otherwise the snapshot decides.
 
-So a snapshot serves moments after it and moments before it, as far as the journal's records reach.
+A snapshot therefore serves both later and earlier points in time, as far as the journal's records reach.
 """
 
 from __future__ import annotations
@@ -34,13 +34,13 @@ from .snapshot import FOLDER, Snapshot, snapshot_sequences
 
 log = logging.getLogger("triplewire.broker.journal.past")
 
-_LINES_AT_ONCE = 100_000
+_LINES_PER_CHUNK = 100_000
 
 
 class NetChange:
-    """What many records come to; `lines` and `graphs` say of each that was named whether it is there.
+    """Combined effect of many records: whether each quad and graph that they mention is present in the end.
 
-    Nothing is parsed: equal quads are equal lines (quad_lines.py).
+    Quads are compared as unparsed lines, because equal quads are equal lines (quad_lines.py).
     """
 
     def __init__(self) -> None:
@@ -48,7 +48,7 @@ class NetChange:
         self.graphs: dict[str, bool] = {}
 
     def redo(self, record: Record) -> None:
-        """Add a later record: its word counts."""
+        """Apply a record, overriding the effect of earlier records."""
         lines = self.lines
         for line in record.deleted.split(b"\n"):
             lines[line] = False
@@ -61,9 +61,9 @@ class NetChange:
             self.graphs[graph] = True
 
     def undo(self, record: Record) -> None:
-        """Add a record of after the moment that is looked for: it tells the contrary, of what was not told before.
+        """Revert a record after the target sequence number, for the quads and graphs that are still undecided.
 
-        Whether a graph was there, empty, before its first quad came is not known: it stays.
+        It is unknown whether a graph existed, empty, before its first quad was inserted, so such a graph is kept.
         """
         for line in record.deleted.split(b"\n"):
             self.lines.setdefault(line, True)
@@ -77,20 +77,23 @@ class NetChange:
             self.graphs.setdefault(graph.value, False)
 
     def without_named(self, text: bytes) -> bytes:
-        """N-Quads without the quads that have been named, wherever they are to be in the end."""
+        """Return N-Quads `text` without the quads that any of the records mentioned."""
         if not self.lines:
             return text
-        kept = [line for line in text.split(b"\n") if line not in self.lines]
-        return b"\n".join(kept)
+        remaining_lines = [line for line in text.split(b"\n") if line not in self.lines]
+        return b"\n".join(remaining_lines)
 
     def there(self) -> list[bytes]:
-        """The lines that are there in the end."""
-        return [line for line, is_there in self.lines.items() if is_there]
+        """Return the N-Quads lines that are present after all records."""
+        return [line for line, is_present in self.lines.items() if is_present]
 
 
 @dataclass(frozen=True, slots=True)
-class Past:
-    """The dataset after record `sequence`, not yet read: quads as text, and all named graphs, also empty ones."""
+class RebuiltDataset:
+    """The dataset after record `sequence`, read lazily from a snapshot and the net change of the records.
+
+    `graphs` lists all named graphs, including empty graphs.
+    """
 
     sequence: int
     records: int
@@ -100,83 +103,94 @@ class Past:
     net: NetChange
 
     def texts(self) -> Iterator[bytes]:
-        """Its quads as N-Quads, each once, in pieces.
+        """Yield the dataset as chunks of N-Quads, each quad exactly once.
 
         Raises:
-            JournalDamaged: the snapshot is not what was written.
+            JournalDamaged: The snapshot is damaged.
         """
         if self.snapshot is not None:
             yield from map(self.net.without_named, self.snapshot.texts())
-        there = self.net.there()
-        for at in range(0, len(there), _LINES_AT_ONCE):
-            yield b"\n".join([*there[at : at + _LINES_AT_ONCE], b""])
+        present_lines = self.net.there()
+        for start in range(0, len(present_lines), _LINES_PER_CHUNK):
+            yield b"\n".join([*present_lines[start : start + _LINES_PER_CHUNK], b""])
 
 
-def past(directory: Path, up_to: Moment | None = None) -> Past:
-    """The dataset as it was after a record or at a time; as it is, where `up_to` is None.
+def past(directory: Path, up_to: Moment | None = None) -> RebuiltDataset:
+    """Reconstruct the dataset at a sequence number or time, or the latest dataset if `up_to` is None.
 
-    Changes nothing and needs no lock.  A snapshot that is not whole is passed over for an older one, with a warning.
+    This only reads, and takes no lock. A damaged snapshot is skipped with a warning, in favor of an older snapshot.
 
     Raises:
-        JournalDamaged: the journal can't be trusted, or what is left of it does not make a dataset.
-        StoreError: that moment is not kept, or has not come.
+        JournalDamaged: The journal is damaged, or its remains are not enough to rebuild a dataset.
+        StoreError: That state is no longer retained, or does not exist yet.
     """
-    at = None if up_to is None else sequence_at(directory, up_to)
-    snapshot = _base(directory, at)
+    target = None if up_to is None else sequence_at(directory, up_to)
+    snapshot = _choose_base_snapshot(directory, target)
     sequence, until = (snapshot.manifest.sequence, snapshot.manifest.until) if snapshot else (0, 0)
-    net = NetChange()
-    records = 0
-    last = after = sequence if at is None else min(sequence, at)
+    net_change = NetChange()
+    record_count = 0
+    last_sequence = after = sequence if target is None else min(sequence, target)
     with JournalReader(directory, after) as reader:
         for record in reader:
-            if at is None or record.sequence <= at:
-                net.redo(record)
+            if target is None or record.sequence <= target:
+                net_change.redo(record)
             elif record.sequence <= until:
-                net.undo(record)
+                net_change.undo(record)
             else:
                 break
-            records += 1
-            last = record.sequence
-        _check_reach(reader, last, at, until)
-        torn = reader.torn_bytes
-    graphs = dict.fromkeys(snapshot.manifest.graphs if snapshot else (), True) | net.graphs
-    named = tuple(graph for graph, is_there in graphs.items() if is_there)
-    return Past(last if at is None else at, records, torn, named, snapshot, net)
+            record_count += 1
+            last_sequence = record.sequence
+        _check_records_complete(reader, last_sequence, target, until)
+        torn_bytes = reader.torn_bytes
+    graphs = dict.fromkeys(snapshot.manifest.graphs if snapshot else (), True) | net_change.graphs
+    named_graphs = tuple(graph for graph, is_present in graphs.items() if is_present)
+    return RebuiltDataset(
+        last_sequence if target is None else target,
+        record_count,
+        torn_bytes,
+        named_graphs,
+        snapshot,
+        net_change,
+    )
 
 
-def _check_reach(reader: JournalReader, last: int, at: int | None, until: int) -> None:
-    """The records must reach to what the snapshot may hold, and to the moment asked for."""
-    if at is not None and last == at < until:
-        raise StoreError(f"there is no journal that leads back to record {at}")
-    if last < until:
+def _check_records_complete(
+    reader: JournalReader, last_sequence: int, target: int | None, until: int
+) -> None:
+    """Check that the records reach both the target and the last record that the snapshot may contain."""
+    if target is not None and last_sequence == target < until:
+        raise StoreError(f"there is no journal that leads back to record {target}")
+    if last_sequence < until:
         raise reader.damaged(f"record {until}, which a snapshot may hold")
-    if at is not None and last < at:
-        raise StoreError(f"the journal ends with record {last}; record {at} has not come")
+    if target is not None and last_sequence < target:
+        raise StoreError(f"the journal ends with record {last_sequence}; record {target} does not exist yet")
 
 
-def _base(directory: Path, at: int | None) -> Snapshot | None:
-    """The whole snapshot to start from; None is the empty dataset before record 1.
+def _choose_base_snapshot(directory: Path, target: int | None) -> Snapshot | None:
+    """Return the intact snapshot to start from, or None to start from the empty dataset before record 1.
 
-    A snapshot behind `at` is better than none: a dataset that began with a load was not empty before record 1, and
-    snapshot 0 may be gone.
+    A snapshot after `target` is better than none: a dataset that began with a load was not empty before record 1, and
+    snapshot 0 may have been deleted.
     """
     sequences = snapshot_sequences(directory)
-    count = len(sequences) if at is None else bisect_right(sequences, at)
+    count = len(sequences) if target is None else bisect_right(sequences, target)
     for sequence in [*reversed(sequences[:count]), *sequences[count:]]:
         try:
             return Snapshot.checked(directory, sequence)
         except JournalDamaged as error:
-            log.warning("snapshot %d is passed over: %s", sequence, error)
-    firsts = first_sequences(directory)
-    if 0 not in sequences and (not sequences or firsts[:1] == [1]):
+            log.warning("skipping snapshot %d: %s", sequence, error)
+    segment_starts = first_sequences(directory)
+    if 0 not in sequences and (not sequences or segment_starts[:1] == [1]):
         return None
-    begin = f"the journal begins with record {firsts[0]}" if firsts else "there is no journal"
-    raise JournalDamaged(str(directory / FOLDER), 0, f"a whole snapshot: {begin}")
+    reason = (
+        f"the journal begins with record {segment_starts[0]}" if segment_starts else "there is no journal"
+    )
+    raise JournalDamaged(str(directory / FOLDER), 0, f"an intact snapshot: {reason}")
 
 
 @dataclass(frozen=True, slots=True)
-class Recovered:
-    """What the store holds now, and what it took; the torn bytes were left out."""
+class RecoveryResult:
+    """Summary of a recovery: the sequence number reached, the snapshot and records used, and the torn bytes ignored."""
 
     sequence: int
     snapshot: int | None
@@ -185,39 +199,39 @@ class Recovered:
     torn_bytes: int
 
 
-def recover(directory: Path, store: pyoxigraph.Store, up_to: Moment | None = None) -> Recovered:
-    """Fill `store`, which is empty, from the newest whole snapshot and the records behind it.
+def recover(directory: Path, store: pyoxigraph.Store, up_to: Moment | None = None) -> RecoveryResult:
+    """Fill the empty `store` from the newest intact snapshot and the records after it.
 
-    `up_to` is a sequence number or a time with its zone; without it, everything that was appended is there.  Changes
-    no file: `Journal.open` cuts a torn tail off.
+    `up_to` is a sequence number or a timezone-aware time; by default all records are applied. No file is modified; a
+    torn tail is truncated later by `Journal.open`.
 
     Raises:
-        JournalDamaged: what is kept can't be trusted; the store may hold a part of it.
-        StoreError: that moment is not kept, or the store failed.
+        JournalDamaged: The stored data is damaged. The store may be partly filled.
+        StoreError: That state is no longer retained, or the store failed.
     """
-    began = time.perf_counter()
-    found = past(directory, up_to)
+    started_at = time.perf_counter()
+    state = past(directory, up_to)
     try:
-        for plain, labeled in _ahead(map(by_blank_nodes, found.texts())):
+        for plain, labeled in _prefetch(map(by_blank_nodes, state.texts())):
             load_plain(store, plain)
             load_labeled(store, labeled)
-        for graph in found.graphs:
+        for graph in state.graphs:
             store.add_graph(read_graph(graph))
     except (SyntaxError, ValueError, OSError) as error:
         raise StoreError(f"the store could not be filled from the journal: {error}") from error
-    return Recovered(
-        sequence=found.sequence,
-        snapshot=found.snapshot.manifest.sequence if found.snapshot is not None else None,
-        records=found.records,
-        seconds=time.perf_counter() - began,
-        torn_bytes=found.torn_bytes,
+    return RecoveryResult(
+        sequence=state.sequence,
+        snapshot=state.snapshot.manifest.sequence if state.snapshot is not None else None,
+        records=state.records,
+        seconds=time.perf_counter() - started_at,
+        torn_bytes=state.torn_bytes,
     )
 
 
-def _ahead(texts: Iterator[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:
-    """The same, the next one made ready on another thread while the store takes this one."""
+def _prefetch(chunks: Iterator[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:
+    """Yield `chunks`, preparing the next chunk on another thread while the caller loads the current chunk."""
     with ThreadPoolExecutor(1, "triplewire-recovery") as pool:
-        coming = pool.submit(next, texts, None)
-        while (text := coming.result()) is not None:
-            coming = pool.submit(next, texts, None)
-            yield text
+        next_chunk = pool.submit(next, chunks, None)
+        while (chunk := next_chunk.result()) is not None:
+            next_chunk = pool.submit(next, chunks, None)
+            yield chunk

@@ -1,7 +1,7 @@
-"""Going on without what is damaged, when the operator says so.
+"""Repair of a damaged journal, at the operator's request.
 
-What can be trusted is kept: everything up to the first damage behind the newest snapshot that is of use.  What comes
-after it is set aside, not thrown away: what is set aside ends in `.aside`.
+Everything is kept up to the first damage after the newest usable snapshot. Later data is not deleted, but renamed
+to files that end in `.aside`.
 """
 
 from __future__ import annotations
@@ -17,63 +17,67 @@ from .snapshot import Snapshot, snapshot_path, snapshot_sequences
 
 
 @dataclass(frozen=True, slots=True)
-class Repaired:
-    """What was found and done, one sentence each; nothing where nothing was damaged."""
+class RepairResult:
+    """Result of a repair: one message for each finding or action, and none if the journal was intact."""
 
     findings: tuple[str, ...]
 
 
-def repair(directory: Path) -> Repaired:
-    """Make a damaged journal one that can be opened again; for a directory that no broker has open.
+def repair(directory: Path) -> RepairResult:
+    """Set damaged data aside so that the journal can be opened again. No broker may have the directory open.
 
     Raises:
-        JournalDamaged: there is nothing whole to begin with.
-        OSError: the files can't be written.
+        JournalDamaged: There is no intact state to start from.
+        OSError: The files cannot be written.
     """
     sequences = snapshot_sequences(directory)
-    useless: list[int] = []
+    unusable_snapshots: list[int] = []
     for sequence in reversed(sequences):
         try:
             until = Snapshot.checked(directory, sequence).manifest.until
         except JournalDamaged:
-            useless.append(sequence)
+            unusable_snapshots.append(sequence)
             continue
-        reach = _Reach(directory, sequence)
-        if reach.last >= until:
-            return Repaired(tuple(_aside_snapshots(directory, useless) + reach.cut()))
-        useless.append(sequence)
-    firsts = first_sequences(directory)
-    if firsts[:1] not in ([], [1]) or (sequences and not firsts):
-        begin = f"the journal begins with record {firsts[0]}" if firsts else "there is no journal"
-        raise JournalDamaged(str(directory / FOLDER), 0, f"a whole snapshot: {begin}")
-    reach = _Reach(directory, 0)
-    return Repaired(tuple(_aside_snapshots(directory, useless) + reach.cut()))
+        scan = _DamageScan(directory, sequence)
+        if scan.last >= until:
+            return RepairResult(tuple(_set_aside_snapshots(directory, unusable_snapshots) + scan.cut()))
+        unusable_snapshots.append(sequence)
+    segment_starts = first_sequences(directory)
+    if segment_starts[:1] not in ([], [1]) or (sequences and not segment_starts):
+        reason = (
+            f"the journal begins with record {segment_starts[0]}" if segment_starts else "there is no journal"
+        )
+        raise JournalDamaged(str(directory / FOLDER), 0, f"an intact snapshot: {reason}")
+    scan = _DamageScan(directory, 0)
+    return RepairResult(tuple(_set_aside_snapshots(directory, unusable_snapshots) + scan.cut()))
 
 
-class _Reach:
-    """How far records can be trusted behind a snapshot, and what ends them."""
+class _DamageScan:
+    """Scan of the records after a snapshot, up to the first damage."""
 
-    def __init__(self, directory: Path, base: int) -> None:
-        self.last = base
+    def __init__(self, directory: Path, snapshot_sequence: int) -> None:
+        self.last = snapshot_sequence
         self._directory = directory
-        self._problem: tuple[int, JournalDamaged] | None = None
-        self._later: list[int] = []
-        firsts = first_sequences(directory)
-        expected: int | None = None
-        for number, first in enumerate(firsts):
-            following = firsts[number + 1] if number + 1 < len(firsts) else None
-            if following is not None and following - 1 <= base:
-                continue  # the snapshot holds all of it: a start does not read it
-            problem = self._read(first, expected, last=following is None)
+        self._first_damage: tuple[int, JournalDamaged] | None = None
+        self._later_segments: list[int] = []
+        segment_starts = first_sequences(directory)
+        expected_first: int | None = None
+        for index, first in enumerate(segment_starts):
+            next_first = segment_starts[index + 1] if index + 1 < len(segment_starts) else None
+            if next_first is not None and next_first - 1 <= snapshot_sequence:
+                continue  # the snapshot covers this segment, so recovery does not read it
+            problem = self._scan_segment(first, expected_first, is_last=next_first is None)
             if problem is not None:
-                self._problem = (first, problem)
-                self._later = firsts[number + 1 :]
+                self._first_damage = (first, problem)
+                self._later_segments = segment_starts[index + 1 :]
                 return
-            expected = self.last + 1
+            expected_first = self.last + 1
 
-    def _read(self, first: int, expected: int | None, *, last: bool) -> JournalDamaged | None:
+    def _scan_segment(
+        self, first: int, expected_first: int | None, *, is_last: bool
+    ) -> JournalDamaged | None:
         path = segment_path(self._directory, first)
-        if first > self.last + 1 or expected not in {None, first}:
+        if first > self.last + 1 or expected_first not in {None, first}:
             return JournalDamaged(str(path), 0, f"record {self.last + 1}")
         try:
             reader = SegmentReader(path)
@@ -82,7 +86,7 @@ class _Reach:
         try:
             for _ in reader.frames():
                 pass
-            reader.finish(last=last)
+            reader.finish(last=is_last)
         except JournalDamaged as error:
             return JournalDamaged(error.path, reader.offset, error.expected)
         finally:
@@ -91,45 +95,51 @@ class _Reach:
         return None
 
     def cut(self) -> list[str]:
-        """Set aside what can't be trusted, and what comes after it; says what was done."""
-        if self._problem is None:
+        """Set aside the damaged record and everything after it, and return messages that describe the actions."""
+        if self._first_damage is None:
             return []
-        first, problem = self._problem
-        said = [str(problem), *_cut(self._directory, first, problem.offset, self._later)]
-        return [*said, f"the dataset is what it was after record {self.last}"]
+        first, problem = self._first_damage
+        findings = [
+            str(problem),
+            *_split_damaged_segment(self._directory, first, problem.offset, self._later_segments),
+        ]
+        return [*findings, f"the dataset is what it was after record {self.last}"]
 
 
-def _aside_snapshots(directory: Path, sequences: list[int]) -> list[str]:
-    paths = [_aside(snapshot_path(directory, sequence)) for sequence in sequences]
-    return [f"snapshot {path.name} is damaged, or can't be used without what is" for path in paths]
+def _set_aside_snapshots(directory: Path, sequences: list[int]) -> list[str]:
+    paths = [_rename_aside(snapshot_path(directory, sequence)) for sequence in sequences]
+    return [f"snapshot {path.name} is damaged, or depends on damaged records" for path in paths]
 
 
 def set_aside(directory: Path) -> None:
-    """Set all segments aside: something else has the word.
+    """Rename all segments to `.aside` files, because another source of the dataset supersedes them.
 
     Raises:
-        OSError: a file can't be renamed.
+        OSError: A file cannot be renamed.
     """
     for first in first_sequences(directory):
-        _aside(segment_path(directory, first))
+        _rename_aside(segment_path(directory, first))
 
 
-def _cut(directory: Path, first: int, offset: int, later: list[int]) -> list[str]:
+def _split_damaged_segment(directory: Path, first: int, offset: int, later_segments: list[int]) -> list[str]:
     path = segment_path(directory, first)
-    kept = None
+    intact_copy = None
     if offset > HEADER_BYTES:
-        kept = path.with_name(f"{path.name}.kept")
+        intact_copy = path.with_name(f"{path.name}.kept")
         with path.open("rb") as source:
-            write_synced(kept, source.read(offset))
-    said = [f"{_aside(path).name} holds what was damaged, {path.name} what came before it"]
-    if kept is not None:
-        kept.replace(path)
-    said += [f"{_aside(segment_path(directory, sequence)).name} came after it" for sequence in later]
+            write_synced(intact_copy, source.read(offset))
+    findings = [f"{_rename_aside(path).name} holds the damaged data, and {path.name} the records before it"]
+    if intact_copy is not None:
+        intact_copy.replace(path)
+    findings += [
+        f"{_rename_aside(segment_path(directory, sequence)).name} followed the damage"
+        for sequence in later_segments
+    ]
     sync_folder(directory / FOLDER)
-    return said
+    return findings
 
 
-def _aside(path: Path) -> Path:
+def _rename_aside(path: Path) -> Path:
     number = 0
     while (target := path.with_name(f"{path.name}.{number}.aside")).exists():
         number += 1

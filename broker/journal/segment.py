@@ -1,13 +1,14 @@
-r"""One file of the journal: a header, then records one after another.
+r"""Reading and writing of a segment, one file of the journal: a header followed by records.
 
 ::
 
     "TWJ\r\n\x1a\n\0"  version u32  first sequence u64  time in ms u64  writer, 16 bytes  crc32 u32     little endian
 
-The torn tail.  A process or a machine can die while it appends, so the last record of the last segment may be a
-prefix, or end in zeros where the file was made longer before its bytes came.  That, and nothing else, is no damage: it
-was never acknowledged as safe, is left out by readers, and is cut off when the journal is opened for appending.  A
-whole record never ends in a zero byte, so no single wrong bit in it looks like a torn tail.
+Torn tails. A process or machine can die during an append. The last record of the last segment may then be
+incomplete, or end in zeros if the file was extended before the data was written. This is the only irregularity that
+does not count as damage. Such a record was never acknowledged as durable; readers ignore it, and opening the journal
+for appending truncates it. A complete record never ends in a zero byte, so a flipped bit cannot look like a
+torn tail.
 """
 
 from __future__ import annotations
@@ -30,16 +31,16 @@ from .record import HEADER, MAGIC, Frame
 
 FOLDER = "journal"
 EVERY = sys.maxsize
-_SIGN = b"TWJ\r\n\x1a\n\0"  # as PNG's: a copy that changes line ends shows at once
-_VERSION = 1
+_FILE_SIGNATURE = b"TWJ\r\n\x1a\n\0"  # like PNG's, it reveals a copy that converted line endings
+_FORMAT_VERSION = 1
 _FILE_HEADER = struct.Struct("<8sIQQ16sI")
 HEADER_BYTES = _FILE_HEADER.size
-_NAME = re.compile(r"(\d{20})\.twj")
+_SEGMENT_NAME_PATTERN = re.compile(r"(\d{20})\.twj")
 _CHUNK = 1024 * 1024
 
 
 class SegmentHeader(NamedTuple):
-    """What a segment says of itself; the time is that of its first record."""
+    """Header of a segment: the sequence number and time of its first record, and the Oxigraph version that wrote it."""
 
     first: int
     time_ms: int
@@ -47,52 +48,54 @@ class SegmentHeader(NamedTuple):
 
 
 def segment_path(directory: Path, first: int) -> Path:
-    """Where the segment that begins with this record is; `directory` is the whole journal's."""
+    """Return the path of the segment that starts with record `first`, in the data directory `directory`."""
     return directory / FOLDER / f"{first:020}.twj"
 
 
 def first_sequences(directory: Path) -> list[int]:
-    """The first sequence numbers of the segments, by their names, in order."""
+    """Return the first sequence number of every segment, in ascending order, from the file names."""
     try:
         names = [path.name for path in (directory / FOLDER).iterdir()]
     except FileNotFoundError:
         return []
-    return sorted(int(found[1]) for name in names if (found := _NAME.fullmatch(name)))
+    return sorted(int(match[1]) for name in names if (match := _SEGMENT_NAME_PATTERN.fullmatch(name)))
 
 
 def file_header(first: int, time_ms: int) -> bytes:
-    """The bytes that a new segment begins with."""
-    unchecked = _FILE_HEADER.pack(_SIGN, _VERSION, first, time_ms, WRITER.encode()[:16], 0)[:-4]
-    return unchecked + zlib.crc32(unchecked).to_bytes(4, "little")
+    """Encode the header of a new segment."""
+    body = _FILE_HEADER.pack(_FILE_SIGNATURE, _FORMAT_VERSION, first, time_ms, WRITER.encode()[:16], 0)[:-4]
+    return body + zlib.crc32(body).to_bytes(4, "little")
 
 
 def read_header(path: Path) -> SegmentHeader | None:
-    """A segment's header; None where its writing was cut short.
+    """Read the header of a segment, or return None if the header was not written completely.
 
     Raises:
-        JournalDamaged: it is not the header of this segment.
+        JournalDamaged: The header is invalid, or belongs to another segment.
     """
     with path.open("rb") as file:
         data = file.read(HEADER_BYTES)
     written = data.rstrip(b"\0")
-    if (len(data) < HEADER_BYTES or not written) and written[: len(_SIGN)] == _SIGN[: len(written)]:
+    if (len(data) < HEADER_BYTES or not written) and written[: len(_FILE_SIGNATURE)] == _FILE_SIGNATURE[
+        : len(written)
+    ]:
         return None
-    if len(data) < HEADER_BYTES or not data.startswith(_SIGN):
+    if len(data) < HEADER_BYTES or not data.startswith(_FILE_SIGNATURE):
         raise JournalDamaged(str(path), 0, "the beginning of a segment")
-    _, version, first, time_ms, writer, check = _FILE_HEADER.unpack(data)
-    if zlib.crc32(data[:-4]) != check:
+    _, version, first, time_ms, oxigraph_version, crc = _FILE_HEADER.unpack(data)
+    if zlib.crc32(data[:-4]) != crc:
         raise JournalDamaged(str(path), 0, "a segment's header with its checksum")
-    if version != _VERSION:
-        raise JournalDamaged(str(path), 8, f"version {_VERSION} of the format, not {version}")
+    if version != _FORMAT_VERSION:
+        raise JournalDamaged(str(path), 8, f"version {_FORMAT_VERSION} of the format, not {version}")
     if path.name != f"{first:020}.twj":
         raise JournalDamaged(str(path), 12, f"the sequence number of the file's name, not {first}")
-    return SegmentHeader(first, time_ms, writer.rstrip(b"\0").decode("ascii", "replace"))
+    return SegmentHeader(first, time_ms, oxigraph_version.rstrip(b"\0").decode("ascii", "replace"))
 
 
 class SegmentReader:
-    """The records of one segment, from its first; `next` is the one at `offset`.
+    """Sequential reader of one segment. `next_sequence` is the number of the record at `offset`.
 
-    It can be asked again after it came to the end, while another thread or process appends.
+    After reaching the end, the reader can continue with records that another thread or process has appended since.
     """
 
     def __init__(self, path: Path) -> None:
@@ -104,93 +107,102 @@ class SegmentReader:
         self._fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
 
     def frames(self, limit: int = EVERY) -> Iterator[Frame]:
-        """The whole records that are there, up to `limit`; what lies after that one is not looked at.
+        """Yield the complete records up to sequence number `limit`, without inspecting later bytes.
 
         Raises:
-            JournalDamaged: something is there that is neither a record nor a torn tail.
+            JournalDamaged: The data is neither a record nor a torn tail.
         """
-        want = _CHUNK if self.header is not None else 0
-        while want and self.next <= limit:
-            data = os.pread(self._fd, want, self.offset)
-            begin = self.offset
-            more = yield from self._frames_in(data, limit)
-            # A record longer than what was read is asked for as a whole.
-            rest = _record_bytes(data, self.offset - begin)
-            want = max(_CHUNK, rest) if more and len(data) == want else 0
+        read_size = _CHUNK if self.header is not None else 0
+        while read_size and self.next <= limit:
+            data = os.pread(self._fd, read_size, self.offset)
+            start_offset = self.offset
+            may_continue = yield from self._parse_frames(data, limit)
+            # If a record is larger than the chunk, read the entire record next time.
+            next_record_bytes = _declared_record_size(data, self.offset - start_offset)
+            read_size = max(_CHUNK, next_record_bytes) if may_continue and len(data) == read_size else 0
 
-    def _frames_in(self, data: bytes, limit: int) -> Generator[Frame, None, bool]:
-        """The records in `data`; returns whether there can be more after it."""
-        unpack, crc32, header_bytes = HEADER.unpack_from, zlib.crc32, HEADER.size  # a start reads millions
-        at, last = 0, len(data) - header_bytes
-        while at <= last and self.next <= limit:
-            magic, flags, length, check, sequence, time_ms, header_check = unpack(data, at)
-            body = at + header_bytes
-            if magic != MAGIC or crc32(data[at : body - 4]) != header_check:
-                self._stop("the beginning of a record" if magic != MAGIC else "a header with its checksum")
+    def _parse_frames(self, data: bytes, limit: int) -> Generator[Frame, None, bool]:
+        """Yield the frames in `data`, and return whether more frames may follow."""
+        unpack, crc32, header_bytes = (
+            HEADER.unpack_from,
+            zlib.crc32,
+            HEADER.size,
+        )  # locals, since recovery reads millions
+        position, last_header_start = 0, len(data) - header_bytes
+        while position <= last_header_start and self.next <= limit:
+            magic, flags, length, payload_crc, sequence, time_ms, header_crc = unpack(data, position)
+            payload_start = position + header_bytes
+            if magic != MAGIC or crc32(data[position : payload_start - 4]) != header_crc:
+                self._require_torn_tail(
+                    "the beginning of a record" if magic != MAGIC else "a header with its checksum"
+                )
                 return False
-            end = body + length
+            end = payload_start + length
             if end > len(data):
                 return True
-            payload = data[body:end]
-            if crc32(payload) != check:
-                self._stop("a record with its checksum")
+            payload = data[payload_start:end]
+            if crc32(payload) != payload_crc:
+                self._require_torn_tail("a record with its checksum")
                 return False
             if sequence != self.next:
-                raise self._damaged(f"record {self.next}, not {sequence}")
-            self.offset += end - at
+                raise self._damage_error(f"record {self.next}, not {sequence}")
+            self.offset += end - position
             self.next += 1
-            at = end
+            position = end
             yield Frame(sequence, time_ms, flags, payload)
         return True
 
     def finish(self, *, last: bool) -> int:
-        """How many bytes of a torn tail follow what was read.
+        """Check the bytes after the last record that was read, and return the size of the torn tail.
 
         Raises:
-            JournalDamaged: there are some, and it is not the last segment; or they are no torn tail.
+            JournalDamaged: Bytes remain that are not a torn tail, or that are not in the last segment.
         """
-        rest = os.fstat(self._fd).st_size - self.offset
+        tail_bytes = os.fstat(self._fd).st_size - self.offset
         if not last and self.header is None:
-            raise self._damaged("a segment's header: later segments follow")
-        if rest and not last:
-            raise self._damaged(f"record {self.next} in full: later segments follow")
-        if rest:
-            self._stop("the beginning of a record")
-        return rest
+            raise self._damage_error("a segment's header: later segments follow")
+        if tail_bytes and not last:
+            raise self._damage_error(f"record {self.next} in full: later segments follow")
+        if tail_bytes:
+            self._require_torn_tail("the beginning of a record")
+        return tail_bytes
 
     def close(self) -> None:
-        """Let go of the file."""
+        """Close the segment file."""
         if self._fd >= 0:
             os.close(self._fd)
             self._fd = -1
 
-    def _stop(self, expected: str) -> None:
-        """Raises JournalDamaged where what is left is not something whose writing was cut short."""
-        rest = os.pread(self._fd, os.fstat(self._fd).st_size, self.offset)
-        written = rest.rstrip(b"\0")
+    def _require_torn_tail(self, expected: str) -> None:
+        """Raise `JournalDamaged` unless the rest of the file is an interrupted write."""
+        tail = os.pread(self._fd, os.fstat(self._fd).st_size, self.offset)
+        written = tail.rstrip(b"\0")
         if self.header is None:
-            torn = len(written) < HEADER_BYTES  # how it begins was looked at when it was opened
+            is_torn = len(written) < HEADER_BYTES  # `read_header` has already checked the signature
         else:
-            torn = len(written) < _record_bytes(rest, 0) and written[: len(MAGIC)] == MAGIC[: len(written)]
-        if not torn:
-            raise self._damaged(expected)
+            is_torn = (
+                len(written) < _declared_record_size(tail, 0)
+                and written[: len(MAGIC)] == MAGIC[: len(written)]
+            )
+        if not is_torn:
+            raise self._damage_error(expected)
 
-    def _damaged(self, expected: str) -> JournalDamaged:
+    def _damage_error(self, expected: str) -> JournalDamaged:
         return JournalDamaged(str(self.path), self.offset, expected)
 
 
-def _record_bytes(data: bytes, at: int) -> int:
-    """How long the record at `at` says it is; only its header where that is not there in full, or wrong."""
-    header = data[at : at + HEADER.size]
+def _declared_record_size(data: bytes, offset: int) -> int:
+    """Return the size that the record at `offset` declares, or the header size if its header is incomplete or invalid."""
+    header = data[offset : offset + HEADER.size]
     if len(header) < HEADER.size or zlib.crc32(header[:-4]) != int.from_bytes(header[-4:], "little"):
         return HEADER.size
     return HEADER.size + int(HEADER.unpack(header)[2])
 
 
 class SegmentWriter:
-    """Appends to one segment, all of a record or nothing of it.
+    """Writer that appends records to one segment, each record completely or not at all.
 
-    What failed to be written in full is taken away before the next record comes.
+    The remains of a failed write are truncated before the next record is appended.
     """
 
     def __init__(self, path: Path, first: int, fd: int, size: int) -> None:
@@ -198,21 +210,21 @@ class SegmentWriter:
         self.first = first
         self.size = size
         self._fd = fd
-        self._ragged = False
-        self._syncing = threading.Lock()  # held by who syncs on another thread, so that the file stays open
+        self._has_trailing_garbage = False
+        self._sync_lock = threading.Lock()  # keeps the file open while another thread syncs
 
     @classmethod
     def create(cls, directory: Path, first: int, time_ms: int) -> SegmentWriter:
-        """A new segment that begins with record `first`.
+        """Create a segment that starts with record `first`.
 
         Raises:
-            StoreError: it can't be written; then it is not there.
+            StoreError: The segment cannot be written. No file is left behind.
         """
         path = segment_path(directory, first)
         try:
             fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_APPEND | os.O_CLOEXEC, 0o644)
         except OSError as error:
-            raise _failed(path, error) from error
+            raise _write_error(path, error) from error
         writer = cls(path, first, fd, 0)
         try:
             writer.append(file_header(first, time_ms))
@@ -221,20 +233,20 @@ class SegmentWriter:
         except (StoreError, OSError) as error:
             os.close(fd)
             path.unlink(missing_ok=True)
-            raise error if isinstance(error, StoreError) else _failed(path, error) from error
+            raise error if isinstance(error, StoreError) else _write_error(path, error) from error
         return writer
 
     @classmethod
     def reopen(cls, path: Path, first: int, size: int) -> SegmentWriter:
-        """The segment that was written last, whatever lies after `size` cut off.
+        """Open an existing segment for appending, and truncate it to `size` bytes.
 
         Raises:
-            StoreError: it can't be written.
+            StoreError: The segment cannot be written.
         """
         try:
             fd = os.open(path, os.O_RDWR | os.O_APPEND | os.O_CLOEXEC)
         except OSError as error:
-            raise _failed(path, error) from error
+            raise _write_error(path, error) from error
         writer = cls(path, first, fd, size)
         if os.fstat(fd).st_size != size:
             try:
@@ -245,58 +257,58 @@ class SegmentWriter:
         return writer
 
     def append(self, data: bytes) -> None:
-        """Write `data` at the end, in one call to the system where it takes it so.
+        """Append `data` to the segment, in a single system call if possible.
 
         Raises:
-            StoreError: there is no room, or the disk failed; nothing of `data` is there.
+            StoreError: The disk is full or failed. No part of `data` remains in the segment.
         """
-        if self._ragged:
+        if self._has_trailing_garbage:
             self._truncate(self.size)
         try:
             written = os.write(self._fd, data)
             while written < len(data):
                 written += os.write(self._fd, data[written:])
         except OSError as error:
-            self._ragged = True
+            self._has_trailing_garbage = True
             self._truncate(self.size, error)
-            raise _failed(self.path, error) from error
+            raise _write_error(self.path, error) from error
         self.size += len(data)
 
-    def take_back(self, count: int) -> None:
-        """Take away the last `count` bytes, which nobody needs to be gone for sure.
+    def take_back(self, byte_count: int) -> None:
+        """Remove the last `byte_count` bytes of the segment, without syncing.
 
         Raises:
-            StoreError: the disk failed; the next record takes their place all the same.
+            StoreError: The disk failed. The next record still replaces those bytes.
         """
-        self.size -= count
-        self._ragged = True
+        self.size -= byte_count
+        self._has_trailing_garbage = True
         self._truncate(self.size)
 
     def cut(self, size: int) -> None:
-        """Take away what lies after `size`, safely.
+        """Truncate the segment to `size` bytes, and sync it.
 
         Raises:
-            StoreError: the disk failed.
+            StoreError: The disk failed.
         """
         self.take_back(self.size - size)
         try:
             os.fsync(self._fd)
         except OSError as error:
-            raise _failed(self.path, error) from error
+            raise _write_error(self.path, error) from error
 
     def sync(self) -> None:
-        """Make what was appended safe from a loss of power; on any thread, while another one appends or closes.
+        """Make the appended data durable. This is safe while another thread appends to or closes the segment.
 
         Raises:
-            OSError: the disk failed.
+            OSError: The disk failed.
         """
-        with self._syncing:
-            if self._fd >= 0:  # whoever closed it has synced before
+        with self._sync_lock:
+            if self._fd >= 0:  # a closed segment was synced before closing
                 os.fsync(self._fd)
 
     def close(self) -> None:
-        """Let go of the file."""
-        with self._syncing:
+        """Close the segment file."""
+        with self._sync_lock:
             os.close(self._fd)
             self._fd = -1
 
@@ -304,9 +316,9 @@ class SegmentWriter:
         try:
             os.ftruncate(self._fd, size)
         except OSError as error:
-            raise _failed(self.path, cause or error) from error
-        self._ragged = False
+            raise _write_error(self.path, cause or error) from error
+        self._has_trailing_garbage = False
 
 
-def _failed(path: Path, error: OSError) -> StoreError:
+def _write_error(path: Path, error: OSError) -> StoreError:
     return StoreError(f"the journal can't be written: {error.strerror} ({path})")

@@ -1,4 +1,4 @@
-"""The segments of one journal, the last of them open for appending."""
+"""Management of a journal's segment files: appending, rotation and retention."""
 
 from __future__ import annotations
 
@@ -29,33 +29,37 @@ from .segment import (
 
 
 class StoredSegment(NamedTuple):
-    """A segment on disk: its first record, that one's time, and its size."""
+    """A segment on disk: the sequence number and time of its first record, and its size in bytes."""
 
     first: int
     time_ms: int
     size: int
 
 
-def dispensable(segments: Sequence[StoredSegment], covered: int, config: JournalConfig, now_ms: int) -> int:
-    """How many of the oldest segments may go; the newest never may.
+def dispensable(
+    segments: Sequence[StoredSegment], covered_sequence: int, config: JournalConfig, now_ms: int
+) -> int:
+    """Return how many of the oldest segments may be deleted. The newest segment is always kept.
 
-    One may where every snapshot holds all its records (`covered` is the oldest snapshot's number), so that the
-    dataset can be made again even if only that snapshot is whole; and where it is too old, or all are too large.
+    A segment may be deleted if it is too old or the journal is too large, and every snapshot covers all its records.
+    `covered_sequence` is the number of the oldest snapshot, so recovery works even if only that snapshot is intact.
     """
-    size = sum(segment.size for segment in segments)
+    total_bytes = sum(segment.size for segment in segments)
     oldest_ms = now_ms - config.keep_s * 1000
     count = 0
-    for segment, following in pairwise(segments):
-        if following.first - 1 > covered or not (size > config.keep_bytes or following.time_ms < oldest_ms):
+    for segment, next_segment in pairwise(segments):
+        if next_segment.first - 1 > covered_sequence or not (
+            total_bytes > config.keep_bytes or next_segment.time_ms < oldest_ms
+        ):
             break
-        size -= segment.size
+        total_bytes -= segment.size
         count += 1
     return count
 
 
 @dataclass(frozen=True, slots=True)
 class End:
-    """Where the records end: the last one's number and time, and what of a torn tail was cut off behind it."""
+    """End of the journal: the number and time of the last record, and the size of the torn tail that was truncated."""
 
     sequence: int
     time_ms: int
@@ -63,101 +67,106 @@ class End:
 
 
 class Segments:
-    """What is on disk; `append` and `cut` are the writer's, the rest may be called by other threads too."""
+    """The segment files of a journal, of which the last is open for appending.
+
+    Only the writer's thread may call `append` and `undo_append`. Other methods may be called from any thread.
+    """
 
     def __init__(self, directory: Path, config: JournalConfig) -> None:
         self._directory = directory
         self._config = config
-        self._files = threading.Lock()  # which segments there are, and which one is written
-        self._stored: list[StoredSegment] = []
+        self._segments_lock = threading.Lock()  # guards the list of segments and the current writer
+        self._stored_segments: list[StoredSegment] = []
         self._writer: SegmentWriter | None = None
         self._failure = ""
 
     def find_end(self) -> End:
-        """Read the last segment to its end, cut off a torn tail, and make ready to append.
+        """Read the last segment to its end, truncate a torn tail, and prepare for appending.
 
         Raises:
-            JournalDamaged: it can't be trusted.
-            StoreError, OSError: it can't be read or written.
+            JournalDamaged: The last segment is damaged.
+            StoreError, OSError: The segment cannot be read or written.
         """
-        firsts = first_sequences(self._directory)
-        unbegun = self._remove_unbegun(firsts[-1]) if firsts else None
-        if unbegun is not None:
-            firsts.pop()
-        self._stored = [self._look_at(first) for first in firsts]
-        if not firsts:
-            return End(0, 0, unbegun or 0)
-        with closing(SegmentReader(segment_path(self._directory, firsts[-1]))) as reader:
-            return self._read_last(reader, unbegun)
+        segment_starts = first_sequences(self._directory)
+        headerless_bytes = self._remove_if_headerless(segment_starts[-1]) if segment_starts else None
+        if headerless_bytes is not None:
+            segment_starts.pop()
+        self._stored_segments = [self._stat_segment(first) for first in segment_starts]
+        if not segment_starts:
+            return End(0, 0, headerless_bytes or 0)
+        with closing(SegmentReader(segment_path(self._directory, segment_starts[-1]))) as reader:
+            return self._read_last_segment(reader, headerless_bytes)
 
-    def _remove_unbegun(self, first: int) -> int | None:
-        """Take away a segment whose header was never written in full; how many bytes it had, None where it was."""
+    def _remove_if_headerless(self, first: int) -> int | None:
+        """Delete a segment with an incomplete header and return its size, or return None if the header is complete."""
         with closing(SegmentReader(segment_path(self._directory, first))) as reader:
             if reader.header is not None:
                 return None
-            torn = reader.finish(last=True)
+            torn_bytes = reader.finish(last=True)
         reader.path.unlink()
         sync_folder(reader.path.parent)
-        return torn
+        return torn_bytes
 
-    def _look_at(self, first: int) -> StoredSegment:
+    def _stat_segment(self, first: int) -> StoredSegment:
         path = segment_path(self._directory, first)
         header = read_header(path)
         if header is None:
             raise JournalDamaged(str(path), 0, "a segment's header: later segments follow")
         return StoredSegment(first, header.time_ms, path.stat().st_size)
 
-    def _read_last(self, reader: SegmentReader, unbegun: int | None) -> End:
-        time_ms = self._stored[-1].time_ms
+    def _read_last_segment(self, reader: SegmentReader, headerless_bytes: int | None) -> End:
+        time_ms = self._stored_segments[-1].time_ms
         for frame in reader.frames():
             time_ms = frame.time_ms
-        # The next segment is begun when this one is safe on disk.
-        torn = reader.finish(last=unbegun is None)
-        self._stored[-1] = StoredSegment(reader.first, self._stored[-1].time_ms, reader.offset)
+        # A new segment starts only after the previous segment was synced, so that segment cannot be torn.
+        torn_bytes = reader.finish(last=headerless_bytes is None)
+        self._stored_segments[-1] = StoredSegment(
+            reader.first, self._stored_segments[-1].time_ms, reader.offset
+        )
         assert reader.header is not None
-        # A segment is of one version: another version begins a new one with its next record.
+        # A segment has lines of only one Oxigraph version. After an upgrade, the next record starts a new segment.
         if reader.header.writer == WRITER:
             self._writer = SegmentWriter.reopen(reader.path, reader.first, reader.offset)
-        elif torn:
+        elif torn_bytes:
             SegmentWriter.reopen(reader.path, reader.first, reader.offset).close()
-        return End(reader.next - 1, time_ms, torn + (unbegun or 0))
+        return End(reader.next - 1, time_ms, torn_bytes + (headerless_bytes or 0))
 
     @property
     def first(self) -> int | None:
-        """The first record that is kept, None where there is no segment."""
-        with self._files:
-            return self._stored[0].first if self._stored else None
+        """Sequence number of the oldest retained record, or None if there are no segments."""
+        with self._segments_lock:
+            return self._stored_segments[0].first if self._stored_segments else None
 
     @property
     def count(self) -> int:
-        """How many there are."""
-        with self._files:
-            return len(self._stored)
+        """Number of segments."""
+        with self._segments_lock:
+            return len(self._stored_segments)
 
     @property
     def size(self) -> int:
-        """How much they take on disk."""
+        """Total size of all segments in bytes."""
         return sum(segment.size for segment in self.stored())
 
     def size_after(self, sequence: int) -> int:
-        """How much there is behind a record; the whole of the segment that it is in."""
+        """Return the total size of the segments that may contain records after `sequence`."""
         stored = self.stored()
         ends = [segment.first - 1 for segment in stored[1:]] + [EVERY]
         return sum(segment.size for segment, end in zip(stored, ends, strict=False) if end > sequence)
 
     def stored(self) -> list[StoredSegment]:
-        """All of them, oldest first."""
-        with self._files:
-            stored = list(self._stored)
+        """Return all segments with their current sizes, oldest first."""
+        with self._segments_lock:
+            stored = list(self._stored_segments)
             if self._writer is not None:
                 stored[-1] = stored[-1]._replace(size=self._writer.size)
             return stored
 
     def append(self, data: bytes, sequence: int, time_ms: int, *, anew: bool = False) -> None:
-        """Write one record, into a new segment where this one is full, or where it is to begin `anew`.
+        """Append one encoded record, starting a new segment if the current segment is full or `new_segment` is set.
 
         Raises:
-            StoreError: it can't be written; nothing has changed.
+            StoreError: The write failed. The journal is unchanged.
         """
         if self._failure:
             raise StoreError(self._failure)
@@ -165,44 +174,45 @@ class Segments:
         if writer is None or (
             writer.size > HEADER_BYTES and (anew or writer.size + len(data) > self._config.segment_bytes)
         ):
-            writer = self._begin(sequence, time_ms)
+            writer = self._start_segment(sequence, time_ms)
         writer.append(data)
 
     def try_room(self, size: int) -> None:
-        """Find out whether so many bytes could be appended; on the writer's thread, or while it can't write.
+        """Check that `size` bytes could be appended. This must not run concurrently with `append`.
 
         Raises:
-            StoreError: they can't be.
+            StoreError: The bytes cannot be written.
         """
         if self._failure:
             raise StoreError(self._failure)
         if self._writer is not None:
-            # Zeros behind the last record are a torn tail: nobody reads them, whatever happens now.
+            # Zeros after the last record count as a torn tail, so a crash here is harmless.
             self._writer.append(bytes(size))
             self._writer.take_back(size)
 
-    def cut(self, count: int) -> None:
-        """Take back the last `count` bytes, safely.
+    def cut(self, byte_count: int) -> None:
+        """Durably remove the last `byte_count` bytes of the current segment.
 
         Raises:
-            StoreError: the disk failed; nothing more can be appended.
+            StoreError: The disk failed. Further appends are rejected.
         """
         assert self._writer is not None
         try:
-            self._writer.cut(self._writer.size - count)
+            self._writer.cut(self._writer.size - byte_count)
         except StoreError as error:
-            self._failure = f"the journal holds a change that the store has not: {error.description}"
+            self._failure = f"the journal holds a change that is not in the store: {error.description}"
             raise
 
     def sync(self) -> None:
-        """Make all that was appended safe from a loss of power.
+        """Make all appended records durable with fsync.
 
         Raises:
-            StoreError: the disk failed, now or before; what it lost can't be known, so nothing is appended until `go_on`.
+            StoreError: This or an earlier sync failed. It is unknown which records were lost, so appending
+                fails until `resume_after_failure` is called.
         """
-        if self._failure:  # the system tells of a failure once, and then says that all is well
+        if self._failure:  # the kernel reports an fsync error only once, and later calls succeed
             raise StoreError(self._failure)
-        with self._files:
+        with self._segments_lock:
             writer = self._writer
         if writer is None:
             return
@@ -215,31 +225,31 @@ class Segments:
             raise StoreError(self._failure) from error
 
     def go_on(self, sequence: int, time_ms: int) -> None:
-        """Begin a segment after a failure; for when a snapshot holds every record before `sequence`.
+        """Start a new segment after a failure. A snapshot must already hold every record before `sequence`.
 
         Raises:
-            StoreError: the disk still fails.
+            StoreError: The disk still fails.
         """
         if self._writer is not None:
             self._writer.take_back(0)
             self.abandon()
-        self._begin(sequence, time_ms)
+        self._start_segment(sequence, time_ms)
         self._failure = ""
 
-    def retain(self, covered: int, now_ms: int) -> int:
-        """Drop what the settings let go of what every snapshot holds; returns how many went."""
-        return self._drop(dispensable(self.stored(), covered, self._config, now_ms))
+    def retain(self, covered_sequence: int, now_ms: int) -> int:
+        """Delete the segments up to `covered_sequence` that exceed the retention limits, and return their number."""
+        return self._delete_oldest(dispensable(self.stored(), covered_sequence, self._config, now_ms))
 
     @property
     def failure(self) -> str:
-        """Why nothing can be appended any more; empty where it can."""
+        """The error that blocks appending, or an empty string."""
         return self._failure
 
     def close(self) -> None:
-        """Make everything safe and let go of the files.
+        """Sync and close the current segment.
 
         Raises:
-            StoreError: the disk failed.
+            StoreError: The disk failed.
         """
         try:
             if not self._failure:
@@ -248,32 +258,34 @@ class Segments:
             self.abandon()
 
     def abandon(self) -> None:
-        """Let go of the files as they are."""
-        with self._files:
+        """Close the current segment without syncing it."""
+        with self._segments_lock:
             if self._writer is not None:
-                self._stored[-1] = self._stored[-1]._replace(size=self._writer.size)
+                self._stored_segments[-1] = self._stored_segments[-1]._replace(size=self._writer.size)
                 self._writer.close()
                 self._writer = None
 
-    def _begin(self, sequence: int, time_ms: int) -> SegmentWriter:
+    def _start_segment(self, sequence: int, time_ms: int) -> SegmentWriter:
         previous = self._writer
         if previous is not None:
             self.sync()  # so that only the last segment can have a torn tail
         writer = SegmentWriter.create(self._directory, sequence, time_ms)
-        with self._files:
-            if self._stored and self._stored[-1].first == sequence:  # empty, and of another version
-                self._stored.pop()
+        with self._segments_lock:
+            if (
+                self._stored_segments and self._stored_segments[-1].first == sequence
+            ):  # an empty segment from another Oxigraph version
+                self._stored_segments.pop()
             elif previous is not None:
-                self._stored[-1] = self._stored[-1]._replace(size=previous.size)
-            self._stored.append(StoredSegment(sequence, time_ms, writer.size))
+                self._stored_segments[-1] = self._stored_segments[-1]._replace(size=previous.size)
+            self._stored_segments.append(StoredSegment(sequence, time_ms, writer.size))
             self._writer = writer
         if previous is not None:
             previous.close()
         return writer
 
-    def _drop(self, count: int) -> int:
-        with self._files:
-            dropped, self._stored[:count] = self._stored[:count], []
+    def _delete_oldest(self, count: int) -> int:
+        with self._segments_lock:
+            dropped, self._stored_segments[:count] = self._stored_segments[:count], []
         for segment in dropped:
             segment_path(self._directory, segment.first).unlink(missing_ok=True)
         if dropped:

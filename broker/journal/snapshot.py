@@ -1,8 +1,8 @@
-"""The whole dataset in a folder: N-Quads in gzip parts, and a manifest that checks them.
+"""Snapshot format: a folder with the full dataset as gzipped N-Quads parts, and a manifest with their checksums.
 
-A snapshot is written while updates go on, so it is not of one sequence number but between two: it holds every record
-up to `sequence`, perhaps some or all of those up to `until`, and nothing of what came later.  Records say exactly what
-came and went, so replaying from `sequence` on makes it right, whatever it already holds.
+A snapshot is written while updates continue, so it lies between two sequence numbers. It holds every record up to
+`sequence`, possibly some or all records up to `until`, and nothing later. Records list exactly the added and removed
+quads, so replaying the records after `sequence` gives the correct dataset, whichever of them the snapshot holds.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ from .quad_lines import WRITER, rewritten
 
 FOLDER = "snapshots"
 MANIFEST = "manifest.json"
-_FORMAT = 1
-_NAME = re.compile(r"\d{20}")
+_FORMAT_VERSION = 1
+_SNAPSHOT_NAME_PATTERN = re.compile(r"\d{20}")
 GZIP = 31  # zlib's window bits for gzip's header and trailer
 
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """One file of a snapshot; its checksum is of its bytes as they lie there."""
+    """Manifest entry for one file of a snapshot. The checksum covers the compressed bytes."""
 
     name: str
     size: int
@@ -40,7 +40,7 @@ class Part:
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """What a snapshot holds; `graphs` are all named graphs, also those without a quad."""
+    """Description of a snapshot's contents, stored as JSON. `graphs` lists all named graphs, including empty graphs."""
 
     sequence: int
     until: int
@@ -51,28 +51,28 @@ class Manifest:
     writer: str = WRITER
 
     def encode(self) -> bytes:
-        """The manifest as it is written: JSON, with a checksum of its content."""
-        content = {"format": _FORMAT, **asdict(self)}
+        """Encode the manifest as JSON, with a checksum of its content."""
+        content = {"format": _FORMAT_VERSION, **asdict(self)}
         return json.dumps({"content": content, "sha256": _checksum(content)}, indent=1).encode()
 
     @classmethod
     def decode(cls, data: bytes) -> Manifest:
-        """The manifest of those bytes.
+        """Decode and verify a manifest.
 
         Raises:
-            ValueError: they are not one.
+            ValueError: The data is not a valid manifest.
         """
         try:
             document = json.loads(data)
             content = document["content"]
             if document["sha256"] != _checksum(content):
                 raise ValueError("its checksum is wrong")
-            if content.pop("format") != _FORMAT:
-                raise ValueError(f"its format is not {_FORMAT}")
+            if content.pop("format") != _FORMAT_VERSION:
+                raise ValueError(f"its format is not {_FORMAT_VERSION}")
             parts = tuple(Part(**part) for part in content.pop("parts"))
             return cls(parts=parts, graphs=tuple(content.pop("graphs")), **content)
         except (KeyError, TypeError) as error:
-            raise ValueError(f"it is no manifest: {error!r}") from error
+            raise ValueError(f"invalid manifest: {error!r}") from error
 
 
 def _checksum(content: dict[str, Any]) -> str:
@@ -81,17 +81,17 @@ def _checksum(content: dict[str, Any]) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """A snapshot whose manifest could be read."""
+    """A snapshot on disk whose manifest has been read."""
 
     path: Path
     manifest: Manifest
 
     @classmethod
     def open(cls, directory: Path, sequence: int) -> Snapshot:
-        """The snapshot of that number.
+        """Open the snapshot with number `sequence`, reading only its manifest.
 
         Raises:
-            JournalDamaged: its manifest can't be trusted.
+            JournalDamaged: The manifest is missing or damaged.
         """
         path = snapshot_path(directory, sequence)
         try:
@@ -106,36 +106,40 @@ class Snapshot:
 
     @classmethod
     def checked(cls, directory: Path, sequence: int) -> Snapshot:
-        """The same, all of it read; raises as `open` and `check` do."""
+        """Open the snapshot with number `sequence`, and verify all its parts.
+
+        Raises:
+            JournalDamaged: The manifest or a part is missing or damaged.
+        """
         snapshot = cls.open(directory, sequence)
         snapshot.check()
         return snapshot
 
     @property
     def size(self) -> int:
-        """How much it takes on disk."""
+        """Total size of the snapshot's parts in bytes."""
         return sum(part.size for part in self.manifest.parts)
 
     def check(self) -> None:
-        """Read all of it.
+        """Read every part of the snapshot and verify its checksum.
 
         Raises:
-            JournalDamaged: a part is not what was written.
+            JournalDamaged: A part is missing or damaged.
         """
         for part in self.manifest.parts:
-            self._read(part)
+            self._read_part(part)
 
     def texts(self) -> Iterator[bytes]:
-        """Its quads as N-Quads, part by part.
+        """Yield the snapshot's quads as N-Quads, one part at a time.
 
         Raises:
-            JournalDamaged: a part is not what was written.
+            JournalDamaged: A part is missing or damaged.
         """
         for part in self.manifest.parts:
-            text = zlib.decompress(self._read(part), GZIP)
+            text = zlib.decompress(self._read_part(part), GZIP)
             yield text if self.manifest.writer == WRITER else rewritten(text)
 
-    def _read(self, part: Part) -> bytes:
+    def _read_part(self, part: Part) -> bytes:
         path = self.path / part.name
         try:
             data = path.read_bytes()
@@ -147,21 +151,21 @@ class Snapshot:
 
 
 def snapshot_path(directory: Path, sequence: int) -> Path:
-    """Where the snapshot of that number is."""
+    """Return the folder of the snapshot with number `sequence`."""
     return directory / FOLDER / f"{sequence:020}"
 
 
 def snapshot_sequences(directory: Path) -> list[int]:
-    """The sequence numbers of the snapshots, whole or not, in order."""
+    """Return the sequence numbers of all snapshots, including damaged snapshots, in ascending order."""
     try:
         names = [path.name for path in (directory / FOLDER).iterdir()]
     except FileNotFoundError:
         return []
-    return sorted(int(name) for name in names if _NAME.fullmatch(name))
+    return sorted(int(name) for name in names if _SNAPSHOT_NAME_PATTERN.fullmatch(name))
 
 
 def remove_snapshot(directory: Path, sequence: int) -> None:
-    """Take a snapshot away, its manifest first, so that none looks whole while it goes."""
+    """Delete a snapshot, starting with its manifest so that a partly deleted snapshot never looks intact."""
     path = snapshot_path(directory, sequence)
     (path / MANIFEST).unlink(missing_ok=True)
     shutil.rmtree(path, ignore_errors=True)

@@ -1,4 +1,4 @@
-"""Writes a snapshot of a live store while another thread writes into it, and lets go of what that makes dispensable."""
+"""Writing of snapshots from a store that is being updated, and deletion of the files that become obsolete."""
 
 from __future__ import annotations
 
@@ -31,16 +31,16 @@ from .snapshot import (
     snapshot_sequences,
 )
 
-# A part is loaded in one piece: large enough for the loader's speed, small enough for memory.
+# A part is loaded in one call, so it must be large enough for the loader's speed and small enough for memory.
 _PART_BYTES = 16 * 1024 * 1024
-# Oxigraph gives 8 KiB at a time; each Python step on them would hold up the other threads.
+# Oxigraph writes 8 KiB at a time. Processing each such write in Python would hold up the other threads.
 _BLOCK_BYTES = 1024 * 1024
 _SETTLE_S = 60.0
 
 
 @dataclass(frozen=True, slots=True)
 class Draft:
-    """A snapshot that is written but has no manifest yet, so nobody will take it for one."""
+    """A snapshot whose parts are written, but which readers ignore because it has no manifest yet."""
 
     directory: Path
     path: Path
@@ -49,10 +49,10 @@ class Draft:
     parts: tuple[Part, ...]
 
     def publish(self, until: int, time_ms: int) -> Snapshot:
-        """Give it its manifest and its name; a snapshot of that name is replaced.
+        """Write the manifest and move the draft to its final name, replacing a snapshot with the same number.
 
         Raises:
-            StoreError: it can't be written.
+            StoreError: The snapshot cannot be written.
         """
         manifest = Manifest(
             sequence=self.sequence,
@@ -70,52 +70,52 @@ class Draft:
             self.path.rename(path)
             sync_folder(path.parent)
         except OSError as error:
-            raise _failed(path, error) from error
+            raise _write_error(path, error) from error
         return Snapshot(path, manifest)
 
     def discard(self) -> None:
-        """Take it away."""
+        """Delete the draft's files."""
         shutil.rmtree(self.path, ignore_errors=True)
 
 
 def write_draft(directory: Path, store: pyoxigraph.Store, sequence: int) -> Draft:
-    """All quads and graphs of `store`, which holds every record up to `sequence`.
+    """Write all quads and graphs of `store`, which holds every record up to `sequence`, as a snapshot draft.
 
     Raises:
-        StoreError: it can't be written; then nothing is there.
+        StoreError: The draft cannot be written. No files are left behind.
     """
     folder = directory / FOLDER
     path = folder / f"{sequence:020}.draft"
     try:
         folder.mkdir(parents=True, exist_ok=True)
-        for left in folder.glob("*.draft"):
-            shutil.rmtree(left)
+        for stale_draft in folder.glob("*.draft"):
+            shutil.rmtree(stale_draft)
         path.mkdir()
         graphs = tuple(sorted(graph_text(graph) for graph in store.named_graphs()))
-        parts = _Parts(path)
-        store.dump(parts, format=RdfFormat.N_QUADS)  # type: ignore[arg-type]  # write() and flush() are enough
-        parts.close()
+        part_writer = _PartWriter(path)
+        store.dump(part_writer, format=RdfFormat.N_QUADS)  # type: ignore[arg-type]  # Oxigraph needs only write() and flush()
+        part_writer.close()
     except OSError as error:
         shutil.rmtree(path, ignore_errors=True)
-        raise _failed(path, error) from error
-    return Draft(directory, path, sequence, graphs, tuple(parts.written))
+        raise _write_error(path, error) from error
+    return Draft(directory, path, sequence, graphs, tuple(part_writer.written))
 
 
-class _Parts:
-    """A binary file to Oxigraph; parts on disk, each ending with a line's end."""
+class _PartWriter:
+    """File-like object that splits Oxigraph's dump at line ends into gzipped snapshot parts."""
 
     def __init__(self, folder: Path) -> None:
         self.written: list[Part] = []
         self._folder = folder
         self._blocks: list[bytes] = []
         self._block_bytes = 0
-        self._deflated: list[bytes] = []
+        self._compressed_chunks: list[bytes] = []
         self._text_bytes = 0
-        self._quads = 0
-        self._deflate = zlib.compressobj(1, zlib.DEFLATED, GZIP)
+        self._quad_count = 0
+        self._compressor = zlib.compressobj(1, zlib.DEFLATED, GZIP)
 
     def write(self, data: bytes) -> int:
-        """Take some bytes."""
+        """Buffer `data`, and compress the buffer once it holds a full block."""
         self._blocks.append(data)
         self._block_bytes += len(data)
         if self._block_bytes >= _BLOCK_BYTES:
@@ -123,39 +123,39 @@ class _Parts:
         return len(data)
 
     def flush(self) -> None:
-        """Nothing: parts are whole or not there."""
+        """Do nothing, because a part is written only when it is complete."""
 
     def close(self) -> None:
-        """Write what is left."""
+        """Write the remaining data as the last part."""
         self._take()
         if self._text_bytes:
-            self._end_part()
+            self._write_part()
 
     def _take(self) -> None:
         text = b"".join(self._blocks)
         is_full = self._text_bytes + len(text) >= _PART_BYTES
         end = text.rfind(b"\n") + 1 if is_full else 0
-        taken, rest = (text[:end], text[end:]) if end else (text, b"")
-        self._blocks = [rest]
-        self._block_bytes = len(rest)
-        self._deflated.append(self._deflate.compress(taken))
-        self._text_bytes += len(taken)
-        self._quads += taken.count(b"\n")
+        block, remainder = (text[:end], text[end:]) if end else (text, b"")
+        self._blocks = [remainder]
+        self._block_bytes = len(remainder)
+        self._compressed_chunks.append(self._compressor.compress(block))
+        self._text_bytes += len(block)
+        self._quad_count += block.count(b"\n")
         if end:
-            self._end_part()
+            self._write_part()
 
-    def _end_part(self) -> None:
-        self._deflated.append(self._deflate.flush())
-        data = b"".join(self._deflated)
+    def _write_part(self) -> None:
+        self._compressed_chunks.append(self._compressor.flush())
+        data = b"".join(self._compressed_chunks)
         name = f"part-{len(self.written):05}.nq.gz"
         write_synced(self._folder / name, data)
-        self.written.append(Part(name, len(data), hashlib.sha256(data).hexdigest(), self._quads))
-        self._deflated.clear()
-        self._text_bytes = self._quads = 0
-        self._deflate = zlib.compressobj(1, zlib.DEFLATED, GZIP)
+        self.written.append(Part(name, len(data), hashlib.sha256(data).hexdigest(), self._quad_count))
+        self._compressed_chunks.clear()
+        self._text_bytes = self._quad_count = 0
+        self._compressor = zlib.compressobj(1, zlib.DEFLATED, GZIP)
 
 
-def _failed(path: Path, error: OSError) -> StoreError:
+def _write_error(path: Path, error: OSError) -> StoreError:
     return StoreError(f"a snapshot can't be written: {error} ({path})")
 
 
@@ -164,48 +164,48 @@ def checkpoint(
     store: pyoxigraph.Store,
     config: JournalConfig,
     now: float,
-    make: Callable[[Path, pyoxigraph.Store, int], Draft] = write_draft,
+    create_draft: Callable[[Path, pyoxigraph.Store, int], Draft] = write_draft,
 ) -> Snapshot:
-    """Write a snapshot, let the oldest go, and drop segments that are not needed any more.
+    """Write a snapshot, then delete the oldest snapshots and the segments that are no longer needed.
 
-    One at a time, on any thread but the writer's, while updates go on.  `make` is `write_draft`, or does the same in
-    another way.
+    Updates continue meanwhile. Run only one call at a time, on any thread except the writer's. `create_draft` is
+    `write_draft` or an equivalent function.
 
     Raises:
-        StoreError: it can't be written; the snapshots and segments are as they were.
+        StoreError: The snapshot cannot be written. The existing snapshots and segments are unchanged.
     """
     appended_bytes = journal.appended_bytes
     sequence = journal.settled_sequence
     try:
         snapshot = Snapshot.checked(journal.directory, sequence)
-    except JournalDamaged:  # there is none of this number yet, or no whole one
+    except JournalDamaged:  # no intact snapshot with this number exists yet
         snapshot = None
-    snapshot = snapshot or _publish(journal, make(journal.directory, store, sequence), now)
-    for old in snapshot_sequences(journal.directory)[: -max(config.snapshots_kept, 1)]:
-        remove_snapshot(journal.directory, old)
+    snapshot = snapshot or _publish_draft(journal, create_draft(journal.directory, store, sequence), now)
+    for old_sequence in snapshot_sequences(journal.directory)[: -max(config.snapshots_kept, 1)]:
+        remove_snapshot(journal.directory, old_sequence)
     journal.snapshot_made(appended_bytes)
     journal.retain(now)
     return snapshot
 
 
-def _publish(journal: Journal, draft: Draft, now: float) -> Snapshot:
+def _publish_draft(journal: Journal, draft: Draft, now: float) -> Snapshot:
     try:
-        until = _last_held(journal)
-        journal.sync()  # what the snapshot may hold must not be lost from the journal behind it
+        until = _await_last_included_sequence(journal)
+        journal.sync()  # every record that the snapshot may contain must be durable in the journal
         return draft.publish(until, max(int(now * 1000), journal.last_time_ms))
     except StoreError:
         draft.discard()
         raise
 
 
-def _last_held(journal: Journal) -> int:
-    """The last record that the store can have had when the draft was done."""
+def _await_last_included_sequence(journal: Journal) -> int:
+    """Return the last record that a finished draft may contain, waiting until that record is committed or undone."""
     until = journal.last_sequence
     deadline = time.monotonic() + _SETTLE_S
     while journal.settled_sequence < until <= journal.last_sequence:
         if time.monotonic() > deadline:
             raise StoreError(
-                f"record {until} of the journal was not settled in {_SETTLE_S:.0f} s; no snapshot is made"
+                f"record {until} of the journal was not committed within {_SETTLE_S:.0f} s; no snapshot is made"
             )
         time.sleep(0.001)
     return min(until, journal.settled_sequence)

@@ -1,9 +1,11 @@
-"""Following: a broker's journal over HTTP, and the broker that has its dataset from there.
+"""Replication of a dataset between brokers.
 
-- `JournalGate` serves `/journal` and `/journal/snapshot` of the leader (gate.py); their bytes are those of
+A follower replicates the journal of a leader over HTTP:
+
+- The leader serves `/journal` and `/journal/snapshot` (`gates/journal_feed.py`), in the format of
   `broker/journal/feed.py`.
-- `Follower` keeps a connection to the leader and carries out its changes here (follower.py).
-- `Forwarder` sends updates that come here to the leader, and waits until they are here (forwarder.py).
+- `Follower` stays connected to the leader and applies the leader's changes locally (follower.py).
+- `UpdateForwarder` sends updates to the leader, and waits until they are replicated back (forwarder.py).
 
-Or brokers share a journal, as a topic of Kafka: `Replica` is one broker's part in that (replica.py).
+Alternatively, brokers share a journal that is a Kafka topic. Each of them then runs a `KafkaReplica` (replica.py).
 """

@@ -1,9 +1,10 @@
-"""A broker that has its dataset from another: a snapshot first, then each change as it was made there.
+"""Replication from a leader: the follower loads a snapshot, then applies each of the leader's changes in order.
 
-It waits for a leader that is not there yet, as after both machines have lost power.  What else can go wrong, and what
-comes of it: a lost or silent connection is made anew, from the record after the last one that was carried out.  Where the leader does not keep that record any more, or has given its number to another change,
-a new snapshot is fetched, and the difference to what is here is carried out as one change: subscribers hear of it like
-of any other.  Meanwhile queries are answered from what there is.
+At startup the follower waits for the leader, which may also be restarting after a power loss. If the connection is
+lost or goes silent, the follower reconnects and continues after the last applied record. If the leader no longer
+retains the next record, or has reused its number for another change, the follower resynchronizes: it fetches a new
+snapshot and applies the difference as a single change, which subscribers see like any other. Queries are answered
+from the local data throughout.
 """
 
 from __future__ import annotations
@@ -39,15 +40,15 @@ from .leader import leader_auth, leader_client
 log = logging.getLogger("triplewire.broker.replication")
 
 MAX_RETRY_DELAY_S = 5.0
-_SPOOL_BYTES = 16 * 1024 * 1024
-_GONE = 410
-_TIMEOUT = 408
-_SILENT_S = 3.0  # beats come more often
+_MAX_IN_MEMORY_SNAPSHOT_BYTES = 16 * 1024 * 1024
+_HTTP_GONE = 410
+_HTTP_REQUEST_TIMEOUT = 408
+_MAX_HEARTBEAT_GAP_S = 3.0  # the leader sends heartbeats more often than this
 
 
 @dataclass(slots=True)
 class Following:
-    """How it goes; times are of the leader's clock, in ms since 1970."""
+    """Progress of replication. The `*_ms` times are by the leader's clock, in milliseconds since the epoch."""
 
     connected: bool = False
     sequence: int = 0
@@ -60,13 +61,15 @@ class Following:
 
     @property
     def lag_s(self) -> float:
-        """How far behind: 0 where all that the leader told of is here, and it told of something just now."""
-        silent = time.monotonic() - self.heard_at
-        behind = self.leader_time_ms - self.time_ms if self.sequence < self.leader_sequence else 0
-        return max(0.0, behind / 1000) + (silent if silent > _SILENT_S or not self.connected else 0.0)
+        """Replication lag in seconds: 0 if all announced records are applied and the leader was heard from recently."""
+        silence_s = time.monotonic() - self.heard_at
+        behind_ms = self.leader_time_ms - self.time_ms if self.sequence < self.leader_sequence else 0
+        return max(0.0, behind_ms / 1000) + (
+            silence_s if silence_s > _MAX_HEARTBEAT_GAP_S or not self.connected else 0.0
+        )
 
     def told(self, leader: str) -> dict[str, Any]:
-        """The same for operators."""
+        """Return the replication state as it appears in `/health`."""
         return {
             "leader": leader,
             "connected": self.connected,
@@ -79,8 +82,8 @@ class Following:
 
 
 @dataclass(slots=True)
-class _Fetched:
-    """A dataset of the leader's; `quads` is their number."""
+class _FetchedDataset:
+    """A copy of the leader's dataset at one sequence number."""
 
     store: pyoxigraph.Store
     quads: int
@@ -88,26 +91,26 @@ class _Fetched:
     epoch: str
 
 
-class LeaderGone(Exception):
-    """The connection ended, or never was; it is made anew."""
+class LeaderUnavailable(Exception):
+    """Error raised when the connection to the leader fails or ends. The follower reconnects."""
 
 
-class LeaderRefuses(LeaderGone):
-    """It answers, and will not be followed: asking again is of no use before somebody has changed something."""
+class LeaderRefused(LeaderUnavailable):
+    """Error raised when the leader rejects the follower. Retrying is useless until the configuration changes."""
 
 
-class OutOfReach(Exception):
-    """The leader does not have what follows on what is here."""
+class ResyncRequired(Exception):
+    """Error raised when the leader does not have the record that follows the follower's last record."""
 
 
 class Follower:
-    """Carries out the leader's changes through the scheduler; made on the event loop."""
+    """Client that applies a leader's changes through the local scheduler. Create it on the event loop."""
 
     def __init__(self, config: FollowConfig, paths: PathsConfig, dataset: Dataset) -> None:
         self.state = Following()
-        self.trouble = ""  # why it did not follow the last time
+        self.trouble = ""  # why replication last failed
         self._config = config
-        self._journal = f"{config.url.rstrip('/')}{paths.journal}"
+        self._journal_url = f"{config.url.rstrip('/')}{paths.journal}"
         self._dataset = dataset
         self._epoch = ""
         self.auth = leader_auth(config, paths)
@@ -115,206 +118,214 @@ class Follower:
         self.arrivals = Arrivals()
 
     async def begin(self) -> None:
-        """Fill the dataset with a snapshot, as soon as the leader has one; before anybody has asked.
+        """Fill the dataset from the leader's snapshot, waiting for the leader if needed. Call this before serving.
 
         Raises:
-            StoreError: the leader has nothing to follow, or not for this broker.
+            StoreError: The leader has no journal, or refuses this broker.
         """
         backoff = Backoff(max_s=MAX_RETRY_DELAY_S)
         while True:
             try:
-                found = await self._fetch()
+                fetched = await self._fetch_dataset()
                 break
-            except LeaderRefuses as error:
-                raise StoreError(f"{self._journal} can't be followed: {error}") from error
-            except (LeaderGone, OutOfReach) as error:
-                self._failed(f"waiting for it: {error}")
+            except LeaderRefused as error:
+                raise StoreError(f"{self._journal_url} can't be followed: {error}") from error
+            except (LeaderUnavailable, ResyncRequired) as error:
+                self._failed(f"waiting for the leader: {error}")
             await asyncio.sleep(backoff.next_s())
-        self._dataset.adopt(found.store, found.quads, found.sequence)
-        self._at(found)
-        log.info("= %s: begun with %d quads, record %d", self._config.url, found.quads, found.sequence)
+        self._dataset.adopt(fetched.store, fetched.quads, fetched.sequence)
+        self._at(fetched)
+        log.info("%s: started with %d quads at record %d", self._config.url, fetched.quads, fetched.sequence)
 
     async def run(self, scheduler: Scheduler) -> None:
-        """Follow until cancelled."""
+        """Replicate the leader's changes until canceled, reconnecting after errors."""
         backoff = Backoff(max_s=MAX_RETRY_DELAY_S)
         while True:
-            heard = self.state.heard_at
+            last_received_at = self.state.heard_at
             try:
                 await self._follow(scheduler)
                 continue
-            except (LeaderGone, OutOfReach, BrokerError, OSError) as error:
+            except (LeaderUnavailable, ResyncRequired, BrokerError, OSError) as error:
                 self._failed(str(error))
-            except Exception as error:  # an error of ours must not end it without a word
+            except Exception as error:  # a bug must not stop replication silently
                 self.trouble = repr(error)
-                log.exception("! %s can't be followed", self._config.url)
+                log.exception("%s can't be followed", self._config.url)
             finally:
                 self.state.connected = False
-            if self.state.heard_at != heard:
+            if self.state.heard_at != last_received_at:
                 backoff.reset()
             await asyncio.sleep(backoff.next_s())
 
-    def _failed(self, trouble: str) -> None:
-        if trouble != self.trouble:
-            log.warning("= %s: %s", self._config.url, trouble)
-        self.trouble = trouble
+    def _failed(self, message: str) -> None:
+        if message != self.trouble:
+            log.warning("%s: %s", self._config.url, message)
+        self.trouble = message
 
     async def _follow(self, scheduler: Scheduler) -> None:
-        """Until the connection ends; a new snapshot where the leader does not have what follows on what is here."""
+        """Replicate until the connection ends, or resynchronize from a snapshot if the leader lacks the next record."""
         try:
-            await self._go_on(scheduler)
-        except OutOfReach as reason:
+            await self._replicate(scheduler)
+        except ResyncRequired as reason:
             self._failed(str(reason))
-            await self._leap(scheduler)
+            await self._resync(scheduler)
 
-    async def _go_on(self, scheduler: Scheduler) -> None:
-        async with self._records(self._epoch, self.state.sequence) as response:
+    async def _replicate(self, scheduler: Scheduler) -> None:
+        async with self._open_record_feed(self._epoch, self.state.sequence) as response:
             self._epoch = response.headers.get(EPOCH, "")
             self.state.connected = True
             self.state.connections += 1
             if self.trouble:
-                log.info("= %s: followed again from record %d on", self._config.url, self.state.sequence)
+                log.info("%s: replication resumed after record %d", self._config.url, self.state.sequence)
                 self.trouble = ""
             await self._take(response, scheduler)
-        raise LeaderGone("the leader ended the connection")
+        raise LeaderUnavailable("the leader ended the connection")
 
     @contextlib.asynccontextmanager
-    async def _records(self, epoch: str, after: int) -> AsyncIterator[httpx.Response]:
+    async def _open_record_feed(self, epoch: str, after: int) -> AsyncIterator[httpx.Response]:
         parameters = {"epoch": epoch, "after": str(after)}
         try:
-            async with self._http.stream("GET", self._journal, params=parameters) as response:
-                if response.status_code == _GONE:
-                    raise OutOfReach(await _reason(response))
-                await _check(response)
+            async with self._http.stream("GET", self._journal_url, params=parameters) as response:
+                if response.status_code == _HTTP_GONE:
+                    raise ResyncRequired(await _describe_response(response))
+                await _raise_for_status(response)
                 yield response
         except httpx.HTTPError as error:
-            raise LeaderGone(f"the connection broke: {error!r:.200}") from error
+            raise LeaderUnavailable(f"the connection broke: {error!r:.200}") from error
         except ClientError as error:
-            raise _without_token(error) from error
+            raise _translate_token_error(error) from error
         except (ValueError, SyntaxError) as error:
-            raise LeaderGone(f"the leader's bytes are not to be understood: {error}") from error
+            raise LeaderUnavailable(f"invalid data from the leader: {error}") from error
 
     async def _take(self, response: httpx.Response, scheduler: Scheduler) -> None:
         parser = FeedParser(self._config.record_bytes)
-        writer = response.headers.get(WRITER_FIELD, WRITER)
-        waiting: deque[tuple[Frame, asyncio.Future[Updated | None]]] = deque()
+        oxigraph_version = response.headers.get(WRITER_FIELD, WRITER)
+        pending: deque[tuple[Frame, asyncio.Future[Updated | None]]] = deque()
         try:
             async for data in response.aiter_raw():
                 self.state.heard_at = time.monotonic()
-                for item in parser.feed(data):
-                    if isinstance(item, Beat):
-                        self.state.leader_sequence = max(self.state.leader_sequence, item.sequence)
-                        self.state.leader_time_ms = item.time_ms
+                for message in parser.feed(data):
+                    if isinstance(message, Beat):
+                        self.state.leader_sequence = max(self.state.leader_sequence, message.sequence)
+                        self.state.leader_time_ms = message.time_ms
                         continue
-                    change = Replay(record_of(item, writer).delta(), item.sequence)
-                    self.state.leader_sequence = max(self.state.leader_sequence, item.sequence)
-                    self.state.leader_time_ms = max(self.state.leader_time_ms, item.time_ms)
-                    waiting.append((item, scheduler.replay(change)))
-                    if len(waiting) > self._config.waiting:
-                        await self._done(waiting, self._config.waiting // 2)
-                await self._done(waiting, 0)
+                    change = Replay(record_of(message, oxigraph_version).delta(), message.sequence)
+                    self.state.leader_sequence = max(self.state.leader_sequence, message.sequence)
+                    self.state.leader_time_ms = max(self.state.leader_time_ms, message.time_ms)
+                    pending.append((message, scheduler.replay(change)))
+                    if len(pending) > self._config.waiting:
+                        await self._await_pending(pending, self._config.waiting // 2)
+                await self._await_pending(pending, 0)
         finally:
-            # Those that are under way are carried out, or refused because one before them was.
-            await asyncio.gather(*(future for _, future in waiting), return_exceptions=True)
-            for frame, future in waiting:
+            # Each pending record is either applied, or rejected because an earlier record was.
+            await asyncio.gather(*(future for _, future in pending), return_exceptions=True)
+            for frame, future in pending:
                 if future.done() and not future.cancelled() and future.exception() is None:
-                    self._carried_out(frame.sequence, frame.time_ms, future.result())
+                    self._mark_applied(frame.sequence, frame.time_ms, future.result())
 
-    async def _done(self, waiting: deque[tuple[Frame, asyncio.Future[Updated | None]]], left: int) -> None:
-        while len(waiting) > left:
-            frame, future = waiting[0]
-            updated = await asyncio.shield(future)
-            waiting.popleft()
-            self._carried_out(frame.sequence, frame.time_ms, updated)
+    async def _await_pending(
+        self, pending: deque[tuple[Frame, asyncio.Future[Updated | None]]], max_remaining: int
+    ) -> None:
+        while len(pending) > max_remaining:
+            frame, future = pending[0]
+            result = await asyncio.shield(future)
+            pending.popleft()
+            self._mark_applied(frame.sequence, frame.time_ms, result)
 
-    def _carried_out(self, sequence: int, time_ms: int, updated: Updated | None) -> None:
+    def _mark_applied(self, sequence: int, time_ms: int, result: Updated | None) -> None:
         self.state.sequence, self.state.time_ms = sequence, time_ms
-        self.arrivals.came(sequence, updated)
+        self.arrivals.came(sequence, result)
 
-    async def _leap(self, scheduler: Scheduler) -> None:
-        found = await self._fetch()
-        delta = await asyncio.to_thread(difference, self._dataset.store, found.store)
-        await scheduler.replay(Replay(delta, found.sequence, leap=True))
-        self._at(found)
+    async def _resync(self, scheduler: Scheduler) -> None:
+        fetched = await self._fetch_dataset()
+        delta = await asyncio.to_thread(difference, self._dataset.store, fetched.store)
+        await scheduler.replay(Replay(delta, fetched.sequence, leap=True))
+        self._at(fetched)
         log.info(
-            "= %s: leapt to record %d, +%d -%d quads",
+            "%s: resynchronized to record %d, +%d -%d quads",
             self._config.url,
-            found.sequence,
+            fetched.sequence,
             len(delta.inserted),
             len(delta.deleted),
         )
 
-    def _at(self, found: _Fetched) -> None:
-        self._epoch = found.epoch
+    def _at(self, fetched: _FetchedDataset) -> None:
+        self._epoch = fetched.epoch
         self.state.snapshots += 1
-        self.state.sequence = self.state.leader_sequence = found.sequence
+        self.state.sequence = self.state.leader_sequence = fetched.sequence
         self.state.heard_at = time.monotonic()
-        self.arrivals.leapt(found.sequence)
+        self.arrivals.leapt(fetched.sequence)
 
-    async def _fetch(self) -> _Fetched:
-        """The leader's dataset of now: a snapshot, brought forward by the records behind it."""
-        head, store = await self._snapshot()
-        found = _Fetched(store, head.quads, head.sequence, head.epoch)
-        async with self._records(head.epoch, head.sequence) as response:
+    async def _fetch_dataset(self) -> _FetchedDataset:
+        """Fetch the leader's current dataset: a snapshot, with the later records applied to it."""
+        header, store = await self._download_snapshot()
+        fetched = _FetchedDataset(store, header.quads, header.sequence, header.epoch)
+        async with self._open_record_feed(header.epoch, header.sequence) as response:
             parser = FeedParser(self._config.record_bytes)
-            writer = response.headers.get(WRITER_FIELD, WRITER)
+            oxigraph_version = response.headers.get(WRITER_FIELD, WRITER)
             async for data in response.aiter_raw():
-                items = parser.feed(data)
-                frames = [item for item in items if not isinstance(item, Beat)]
-                deltas = [record_of(frame, writer).delta() for frame in frames]
-                found.quads += await asyncio.to_thread(bring_forward, store, deltas)
+                messages = parser.feed(data)
+                frames = [message for message in messages if not isinstance(message, Beat)]
+                deltas = [record_of(frame, oxigraph_version).delta() for frame in frames]
+                fetched.quads += await asyncio.to_thread(bring_forward, store, deltas)
                 if frames:
-                    found.sequence = frames[-1].sequence
-                if len(frames) < len(items):  # the first beat: all that there was has come
-                    return found
-        raise LeaderGone("the leader ended the connection")
+                    fetched.sequence = frames[-1].sequence
+                if len(frames) < len(messages):  # the first heartbeat follows the last existing record
+                    return fetched
+        raise LeaderUnavailable("the leader ended the connection")
 
-    async def _snapshot(self) -> tuple[SnapshotHead, pyoxigraph.Store]:
-        with tempfile.SpooledTemporaryFile(max_size=_SPOOL_BYTES) as file:
+    async def _download_snapshot(self) -> tuple[SnapshotHead, pyoxigraph.Store]:
+        with tempfile.SpooledTemporaryFile(max_size=_MAX_IN_MEMORY_SNAPSHOT_BYTES) as file:
             try:
-                async with self._http.stream("GET", f"{self._journal}/snapshot") as response:
-                    await _check(response)
+                async with self._http.stream("GET", f"{self._journal_url}/snapshot") as response:
+                    await _raise_for_status(response)
                     async for data in response.aiter_raw():
                         file.write(data)
             except httpx.HTTPError as error:
-                raise LeaderGone(f"no snapshot came: {error!r:.200}") from error
+                raise LeaderUnavailable(f"the snapshot download failed: {error!r:.200}") from error
             except ClientError as error:
-                raise _without_token(error) from error
+                raise _translate_token_error(error) from error
             except OSError as error:
-                raise LeaderGone(
+                raise LeaderUnavailable(
                     f"no room for its snapshot in {tempfile.gettempdir()}: {error.strerror}"
                 ) from error
             file.seek(0)
             try:
-                return await asyncio.to_thread(_loaded, file)
+                return await asyncio.to_thread(_load_into_new_store, file)
             except (ValueError, SyntaxError, OSError) as error:
-                raise LeaderGone(f"the snapshot is not to be understood: {error}") from error
+                raise LeaderUnavailable(f"invalid snapshot: {error}") from error
 
     async def close(self) -> None:
-        """Let go of the connections."""
+        """Close the HTTP connections to the leader."""
         await self._http.aclose()
 
     def health(self) -> dict[str, Any]:
-        """The state, for operators."""
+        """Return the replication state for `/health`."""
         return self.state.told(self._config.url)
 
 
-def _loaded(file: IO[bytes]) -> tuple[SnapshotHead, pyoxigraph.Store]:
+def _load_into_new_store(file: IO[bytes]) -> tuple[SnapshotHead, pyoxigraph.Store]:
     store = pyoxigraph.Store()
     return load_snapshot(file, store), store
 
 
-async def _check(response: httpx.Response) -> None:
-    """Raises LeaderRefuses or LeaderGone where it is no success."""
+async def _raise_for_status(response: httpx.Response) -> None:
+    """Raise `LeaderRefused` or `LeaderUnavailable` unless the response is successful."""
     if not response.is_success:
-        kind = LeaderRefuses if response.is_client_error and response.status_code != _TIMEOUT else LeaderGone
-        raise kind(await _reason(response))
+        error_class = (
+            LeaderRefused
+            if response.is_client_error and response.status_code != _HTTP_REQUEST_TIMEOUT
+            else LeaderUnavailable
+        )
+        raise error_class(await _describe_response(response))
 
 
-def _without_token(error: ClientError) -> LeaderGone:
-    kind = LeaderRefuses if isinstance(error, BrokerRefused) and error.status < 500 else LeaderGone
-    return kind(f"there is no token for it: {error}")
+def _translate_token_error(error: ClientError) -> LeaderUnavailable:
+    error_class = (
+        LeaderRefused if isinstance(error, BrokerRefused) and error.status < 500 else LeaderUnavailable
+    )
+    return error_class(f"there is no token for the leader: {error}")
 
 
-async def _reason(response: httpx.Response) -> str:
+async def _describe_response(response: httpx.Response) -> str:
     body = (await response.aread())[:300].decode("utf-8", "replace")
     return f"{response.status_code} {body}"

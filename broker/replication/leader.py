@@ -1,4 +1,4 @@
-"""HTTP to the leader: whom this broker believes there, and the tokens by which it is believed."""
+"""HTTP client for the leader, with its TLS trust and this broker's bearer tokens."""
 
 from __future__ import annotations
 
@@ -10,20 +10,22 @@ from triplewire.clients.settings import ClientSettings
 from triplewire.gates.bearer_auth import BearerAuth
 from triplewire.gates.identity import tokens_at
 
-# The follower tries again by itself.
-_RETRIES = 1
+# Few, because the follower has a retry loop of its own.
+_TOKEN_REQUEST_RETRIES = 1
 
 
 def leader_auth(config: FollowConfig, paths: PathsConfig) -> BearerAuth | None:
-    """The identity of `follow.identity` at the leader; None where none is set."""
-    tokens = tokens_at(config.url, config, paths, _settings(config))
+    """Create the authentication for `follow.identity` at the leader, or return None if no identity is set."""
+    tokens = tokens_at(config.url, config, paths, _client_settings(config))
     return BearerAuth(tokens) if tokens is not None else None
 
 
 def leader_client(config: FollowConfig, timeout: httpx.Timeout, auth: BearerAuth | None) -> httpx.AsyncClient:
-    """Connections to the leader."""
+    """Create an HTTP client for the leader that trusts the certificate authority in `follow.ca`."""
     return httpx.AsyncClient(timeout=timeout, verify=client_context(config.ca), auth=auth)
 
 
-def _settings(config: FollowConfig) -> ClientSettings:
-    return ClientSettings(timeout_s=config.timeout_s, retries=_RETRIES, ca_file=config.ca or None)
+def _client_settings(config: FollowConfig) -> ClientSettings:
+    return ClientSettings(
+        timeout_s=config.timeout_s, retries=_TOKEN_REQUEST_RETRIES, ca_file=config.ca or None
+    )

@@ -1,4 +1,4 @@
-"""Elects the one broker that writes a shared dataset, and has the updates of all carried out by that one."""
+"""Election of the single writer of a shared dataset, and routing of all updates to that writer."""
 
 from __future__ import annotations
 
@@ -30,187 +30,199 @@ from triplewire.broker.runtime.kafka import consumer_ended
 from .forwarder import Forwarder
 from .topic import Topic
 
-# The least that Kafka allows, if it is not told otherwise
-_SESSION_MS = 6000
-_HEARTBEAT_MS = 500
-_FOREVER_MS = 10**12
+# The minimum that Kafka allows by default.
+_SESSION_TIMEOUT_MS = 6000
+_HEARTBEAT_INTERVAL_MS = 500
+_UNLIMITED_POLL_INTERVAL_MS = 10**12
 _AGAIN_S = 0.1
-# What the writer answers when it has not done it
-_NOT_DONE = frozenset({"not_the_writer", "shutting_down"})
+# Error codes with which the writer reports that it did not apply an update.
+_NOT_APPLIED_CODES = frozenset({"not_the_writer", "shutting_down"})
 
 
 class Election:
-    """Who writes: the broker that has the journal's one partition in the consumer group of all that share it.
+    """This broker's membership in the election of the writer, implemented as an aiokafka partition assignor.
 
-    Kafka notices who is gone, and has one of the others give the partition away.  That one leaves it where it is, if it
-    can.  With it each broker is told the URL of the writer.  Being elected is not yet writing: that begins with a producer
-    that shuts out the one before (topic.py).
-
-    This is one broker's part; aiokafka asks it as it would ask one of its own assignors.
+    All brokers join one consumer group, and the broker that is assigned the journal's only partition is
+    elected. Kafka
+    detects failed members and asks a remaining member to assign the partition, which stays with its owner if
+    possible.
+    The assignment tells every broker the writer's URL. An elected broker starts writing only after its producer has
+    fenced the previous writer (topic.py).
     """
 
     name = "triplewire"
 
     def __init__(self, topic: Topic, url: str) -> None:
         self.url = url
-        self.writer = ""  # the URL of the one who writes
+        self.writer = ""
         self.is_won = False
-        self.changed = asyncio.Event()  # of the present writer; the next one has another
-        self._term = 0  # how often there was an election
+        self.changed = asyncio.Event()  # replaced by a new event for each writer
+        self._term = 0  # number of elections so far
         self._topic = topic
-        self._group: Any = None
+        self._group_consumer: Any = None
 
     async def join(self) -> None:
-        """Take part.  Raises KafkaError."""
-        group = AIOKafkaConsumer(
+        """Join the consumer group that elects the writer.
+
+        Raises:
+            KafkaError: Kafka is unavailable, or refuses the member.
+        """
+        consumer = AIOKafkaConsumer(
             self._topic.name,
             **self._topic.connection,
             group_id=self._topic.name,
             partition_assignment_strategy=(self,),
-            session_timeout_ms=_SESSION_MS,
-            heartbeat_interval_ms=_HEARTBEAT_MS,
-            max_poll_interval_ms=_FOREVER_MS,  # nothing is read by it
+            session_timeout_ms=_SESSION_TIMEOUT_MS,
+            heartbeat_interval_ms=_HEARTBEAT_INTERVAL_MS,
+            max_poll_interval_ms=_UNLIMITED_POLL_INTERVAL_MS,  # this consumer never reads
             enable_auto_commit=False,
         )
-        self._group = group
-        await group.start()
+        self._group_consumer = consumer
+        await consumer.start()
 
     async def confirm(self) -> None:
-        """Raises KafkaError where somebody else was elected, and it has not been told here yet."""
-        await self._group.commit({self._topic.partition: 0})
+        """Raise `KafkaError` if another broker has been elected and this broker has not been notified yet."""
+        await self._group_consumer.commit({self._topic.partition: 0})
 
     async def leave(self) -> None:
-        """Let the others elect another one, at once."""
-        group, self._group = self._group, None
-        if group is not None:
-            await consumer_ended(group)
+        """Leave the consumer group, so that the other brokers can elect a writer immediately."""
+        consumer, self._group_consumer = self._group_consumer, None
+        if consumer is not None:
+            await consumer_ended(consumer)
 
     def metadata(self, topics: Iterable[str]) -> Any:
-        """What the others are told of this one."""
-        told = {"url": self.url, "term": self._term, "writes": self.is_won}
-        return ConsumerProtocolMemberMetadata(0, sorted(topics), json.dumps(told).encode())
+        """Return this broker's URL, term and role as its member metadata. Called by aiokafka."""
+        candidacy = {"url": self.url, "term": self._term, "writes": self.is_won}
+        return ConsumerProtocolMemberMetadata(0, sorted(topics), json.dumps(candidacy).encode())
 
     def assign(self, _: object, members: Mapping[str, Any]) -> dict[str, Any]:
-        """Who is elected: who was the last time, else anybody."""
-        told = {member: json.loads(found.user_data) for member, found in members.items()}
-        term = max(each["term"] for each in told.values())
-        chosen = max(told, key=lambda member: (told[member]["writes"] * (told[member]["term"] + 1), member))
-        message = json.dumps({"writer": told[chosen]["url"], "term": term + 1}).encode()
+        """Assign the partition to the most recent writer if it is still a member, or else to any member."""
+        candidacies = {member: json.loads(metadata.user_data) for member, metadata in members.items()}
+        term = max(candidacy["term"] for candidacy in candidacies.values())
+        elected = max(
+            candidacies,
+            key=lambda member: (candidacies[member]["writes"] * (candidacies[member]["term"] + 1), member),
+        )
+        message = json.dumps({"writer": candidacies[elected]["url"], "term": term + 1}).encode()
         return {
             member: ConsumerProtocolMemberAssignment(
-                0, [(self._topic.name, [0])] if member == chosen else [], message
+                0, [(self._topic.name, [0])] if member == elected else [], message
             )
             for member in members
         }
 
     def on_assignment(self, assignment: Any) -> None:
-        """Who was elected."""
-        told = json.loads(assignment.user_data)
-        self._term = told["term"]
+        """Store the result of an election. Called by aiokafka."""
+        result = json.loads(assignment.user_data)
+        self._term = result["term"]
         self.is_won = bool(assignment.assignment)
-        if told["writer"] != self.writer:
-            self.writer = told["writer"]
+        if result["writer"] != self.writer:
+            self.writer = result["writer"]
             self.changed.set()
             self.changed = asyncio.Event()
 
 
 class SharedWrites:
-    """Carries out updates here, or has the broker that writes do it; see `gates.sparql.update.Writes`.
+    """`WriteExecutor` that applies updates locally if this broker is the writer, and forwards them otherwise.
 
-    Where that one is lost on the way, or there is none, an update is sent again.  It has a key, so it is carried out once.
+    An update is retried if there is no writer or the writer is lost. Its idempotency key ensures it is applied once.
     """
 
     def __init__(
         self,
         scheduler: Scheduler,
-        outgoing: Outgoing,
+        journal_queue: Outgoing,
         forwarder: Forwarder,
         timeout_s: float,
-        caught_up: Callable[[float], Awaitable[None]],
+        wait_until_caught_up: Callable[[float], Awaitable[None]],
     ) -> None:
-        """`caught_up` waits until what the writer has carried out is here, too."""
+        """Create the router. `wait_until_caught_up` waits until the writer's changes have been applied locally."""
         self.election: Election | None = None
         self._scheduler = scheduler
-        self._outgoing = outgoing
+        self._journal_queue = journal_queue
         self._forwarder = forwarder
         self._timeout_s = timeout_s
-        self._caught_up = caught_up
-        self._lanes: list[_Lane] = []
+        self._wait_until_caught_up = wait_until_caught_up
+        self._lanes: list[_KeySequence] = []
 
     async def submit(self, request: Request, *, bulk: bool = False) -> Updated | None:
-        """Have a write carried out by the broker that writes; while there is none, that is waited for.
+        """Submit a write to the current writer, waiting for an election if there is no writer.
 
         Raises:
-            Overloaded: none has answered within follow.timeout_s.
-            BrokerError: what the writer says.
+            Overloaded: No writer responded within `follow.timeout_s`.
+            BrokerError: The writer rejected the request.
         """
         if not isinstance(request, Update | GraphWrite) or request.key:
-            return await self._carried_out(request, bulk=bulk)
-        lane = self._lanes.pop() if self._lanes else _Lane()
+            return await self._submit_with_retries(request, bulk=bulk)
+        key_sequence = self._lanes.pop() if self._lanes else _KeySequence()
         try:
-            updated = await self._carried_out(replace(request, key=lane.next()), bulk=bulk)
-            # The client has sent its request once, however often this broker did
-            return updated and replace(updated, replayed=False)
+            result = await self._submit_with_retries(replace(request, key=key_sequence.next()), bulk=bulk)
+            # The client sent its request only once, however often this broker retried.
+            return result and replace(result, replayed=False)
         finally:
-            self._lanes.append(lane)
+            self._lanes.append(key_sequence)
 
-    async def _carried_out(self, request: Request, *, bulk: bool) -> Updated | None:
-        until, is_first = time.monotonic() + self._timeout_s, True
+    async def _submit_with_retries(self, request: Request, *, bulk: bool) -> Updated | None:
+        deadline, is_first_attempt = time.monotonic() + self._timeout_s, True
         while True:
             try:
-                updated = await self._tried(request, bulk=bulk)
+                result = await self._submit_once(request, bulk=bulk)
             except ShuttingDown:
                 raise
             except (Overloaded, EndpointError) as error:
                 if not may_be_sent_again(request, error):
                     raise
-                if time.monotonic() > until:
+                if time.monotonic() > deadline:
                     raise NotTheWriter(f"no broker writes at this moment: {error.description}") from error
             else:
-                if not is_first and not self._outgoing.is_open:  # it may have been done the first time
-                    await self._caught_up(self._timeout_s)
-                return updated
-            is_first = False
+                if (
+                    not is_first_attempt and not self._journal_queue.is_open
+                ):  # an earlier attempt may have been applied
+                    await self._wait_until_caught_up(self._timeout_s)
+                return result
+            is_first_attempt = False
             await asyncio.sleep(_AGAIN_S)
 
-    async def _tried(self, request: Request, *, bulk: bool) -> Updated | None:
-        if self._outgoing.is_open:
+    async def _submit_once(self, request: Request, *, bulk: bool) -> Updated | None:
+        if self._journal_queue.is_open:
             return await self._scheduler.submit(request, bulk=bulk)
         election = self.election
         if election is None or election.is_won or not election.writer:
-            raise NotTheWriter("one is being elected")
+            raise NotTheWriter("a writer is being elected")
         self._forwarder.lead(election.writer, shared=True)
-        sent = asyncio.create_task(self._forwarder.submit(request, bulk=bulk))
-        changed = asyncio.create_task(election.changed.wait())
+        forward_task = asyncio.create_task(self._forwarder.submit(request, bulk=bulk))
+        writer_changed_task = asyncio.create_task(election.changed.wait())
         try:
-            await asyncio.wait({sent, changed}, return_when=asyncio.FIRST_COMPLETED)
-            if sent.done():
-                return sent.result()
+            await asyncio.wait({forward_task, writer_changed_task}, return_when=asyncio.FIRST_COMPLETED)
+            if forward_task.done():
+                return forward_task.result()
         finally:
-            sent.cancel()
-            changed.cancel()
-        raise OutcomeUnknown("another broker writes since it was sent")
+            forward_task.cancel()
+            writer_changed_task.cancel()
+        raise OutcomeUnknown("the writer changed after the update was sent")
 
     async def close(self) -> None:
-        """Let go of the connections."""
+        """Close the HTTP connections to the writer."""
         await self._forwarder.close()
 
 
-class _Lane:
-    """Keys for updates that come one after another."""
+class _KeySequence:
+    """Generator of numbered idempotency keys for updates that are sent one after another."""
 
     def __init__(self) -> None:
-        self._name = secrets.token_hex(8)
-        self._number = 0
+        self._key_prefix = secrets.token_hex(8)
+        self._last_number = 0
 
     def next(self) -> str:
-        self._number += 1
-        return f"{self._name}:{self._number}"
+        self._last_number += 1
+        return f"{self._key_prefix}:{self._last_number}"
 
 
 def may_be_sent_again(request: Request, error: BrokerError) -> bool:
     """Return whether a retry is safe: the request was not applied, or it has an idempotency key."""
-    if error.code in _NOT_DONE or isinstance(error.__cause__, httpx.ConnectError | httpx.ConnectTimeout):
+    if error.code in _NOT_APPLIED_CODES or isinstance(
+        error.__cause__, httpx.ConnectError | httpx.ConnectTimeout
+    ):
         return True
     has_key = isinstance(request, Update | GraphWrite) and bool(request.key)
     return has_key and (error.code == "outcome_unknown" or isinstance(error, EndpointError))

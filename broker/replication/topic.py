@@ -1,7 +1,7 @@
-"""Keeps the journal in a topic of Kafka, with one partition: each message is a record, in the order of making.
+"""Storage of the journal in a Kafka topic with one partition, one record in each message.
 
-Only one producer can write: its transactional id is the topic's name, and Kafka refuses whoever began before the last
-one that began.  Readers see what was committed.  Beside it is a topic for snapshots.
+Only one producer can write. Its transactional ID is the topic's name, so Kafka fences all earlier producers.
+Readers see only committed messages. A second topic holds the snapshots.
 """
 
 from __future__ import annotations
@@ -31,18 +31,18 @@ from triplewire.broker.model import Receipt
 from triplewire.broker.runtime.kafka import consumer_ended, producer_ended
 from triplewire.clients.kafka.journal import Head, JournalTopics, batches
 
-# With room for what a message has besides its record
-_MESSAGE_BYTES = MOST_BYTES + 64 * 1024
-_WRITTEN_BY = [("writer", WRITER.encode())]  # which version of Oxigraph
-_KEPT = {"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}
-_BATCH_BYTES = 512 * 1024
-_TRANSACTION_MS = 30_000
-_AT_ONCE = 1000
-_SPOOL_BYTES = 16 * 1024 * 1024
+# Leaves room for the message's overhead besides the record.
+_MAX_MESSAGE_BYTES = MOST_BYTES + 64 * 1024
+_OXIGRAPH_VERSION_HEADERS = [("writer", WRITER.encode())]
+_REQUIRED_RETENTION_SETTINGS = {"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}
+_MAX_BATCH_BYTES = 512 * 1024
+_TRANSACTION_TIMEOUT_MS = 30_000
+_MAX_RECORDS_PER_READ = 1000
+_MAX_IN_MEMORY_SNAPSHOT_BYTES = 16 * 1024 * 1024
 
 
 class Topic:
-    """One broker's connections to it; for one event loop."""
+    """This broker's consumer and producer for the journal's Kafka topic. For one event loop."""
 
     def __init__(self, topics: JournalTopics) -> None:
         self.server = topics.address.shown
@@ -50,117 +50,128 @@ class Topic:
         self.partition = topics.records
         self.connection = topics.connection
         self._topics = topics
-        self._reader: Any = None
-        self._writer: Any = None
+        self._consumer: Any = None
+        self._producer: Any = None
 
     async def open(self) -> None:
-        """Connect; what is not there is made.
+        """Connect to Kafka, and create the topic if it does not exist.
 
         Raises:
-            KafkaError: Kafka is not there.
-            StoreError: the topic is not one that could keep a dataset.
+            KafkaError: Kafka is unavailable.
+            StoreError: The topic's retention settings would lose data.
         """
-        await _make_topic(self.connection, self.name, partitions=1)
-        reader = await self._topics.reader()
-        reader.assign([self.partition])
-        self._reader = reader
+        await _ensure_topic(self.connection, self.name, partitions=1)
+        consumer = await self._topics.reader()
+        consumer.assign([self.partition])
+        self._consumer = consumer
 
     async def first(self) -> int:
-        """The offset that the topic begins with."""
-        found = await self._reader.beginning_offsets([self.partition])
-        return int(found[self.partition])
+        """Return the offset of the oldest retained message."""
+        offsets = await self._consumer.beginning_offsets([self.partition])
+        return int(offsets[self.partition])
 
     async def end(self) -> int:
-        """The offset behind all that is committed."""
-        found = await self._reader.end_offsets([self.partition])
-        return int(found[self.partition])
+        """Return the offset after the last committed message."""
+        offsets = await self._consumer.end_offsets([self.partition])
+        return int(offsets[self.partition])
 
     async def since(self, time_ms: int) -> int | None:
-        """The first offset with a record of that time or later; None where there is none."""
-        found = await self._reader.offsets_for_times({self.partition: time_ms})
-        return None if found[self.partition] is None else int(found[self.partition].offset)
+        """Return the offset of the first record at or after `time_ms`, or None if there is no such record."""
+        offsets = await self._consumer.offsets_for_times({self.partition: time_ms})
+        return None if offsets[self.partition] is None else int(offsets[self.partition].offset)
 
     async def position(self) -> int:
-        """The offset that is read next."""
-        return int(await self._reader.position(self.partition))
+        """Return the offset that the consumer reads next."""
+        return int(await self._consumer.position(self.partition))
 
     def go_to(self, offset: int) -> None:
-        """Read on from there."""
-        self._reader.seek(self.partition, offset)
+        """Make the consumer continue reading at `offset`."""
+        self._consumer.seek(self.partition, offset)
 
-    async def read(self, within_s: float) -> list[Any]:
-        """The next messages, none where none come in time; they have an `offset` and a `value`.
+    async def read(self, timeout_s: float) -> list[Any]:
+        """Return the next Kafka messages, or an empty list if none arrive within `timeout_s` seconds.
 
         Raises:
-            OffsetOutOfRangeError: what comes next is not kept any more.
+            OffsetOutOfRangeError: The next message is no longer retained.
         """
-        found = await self._reader.getmany(
-            self.partition, timeout_ms=int(within_s * 1000), max_records=_AT_ONCE
+        messages = await self._consumer.getmany(
+            self.partition, timeout_ms=int(timeout_s * 1000), max_records=_MAX_RECORDS_PER_READ
         )
-        return list(found.get(self.partition, ()))
+        return list(messages.get(self.partition, ()))
 
     async def begin_writing(self) -> None:
-        """Be the one who writes: whoever did before can't from here on.  Raises KafkaError."""
-        await self.stop_writing()
-        writer = AIOKafkaProducer(
-            **self.connection,
-            transactional_id=self.name,
-            transaction_timeout_ms=_TRANSACTION_MS,
-            max_batch_size=_BATCH_BYTES,
-            max_request_size=_MESSAGE_BYTES,
-        )
-        try:
-            await writer.start()
-        except BaseException:
-            await producer_ended(writer)
-            raise
-        self._writer = writer
-
-    async def commit(
-        self, records: list[bytes], beside: tuple[TopicPartition, bytes] | None = None
-    ) -> list[int]:
-        """Write records, and a message `beside` them, all or nothing; their offsets.
+        """Start the transactional producer, which fences the previous writer.
 
         Raises:
-            KafkaError: they may be there, or not; begin anew.
+            KafkaError: The producer cannot start.
         """
-        writer = self._writer
-        if writer is None:
+        await self.stop_writing()
+        producer = AIOKafkaProducer(
+            **self.connection,
+            transactional_id=self.name,
+            transaction_timeout_ms=_TRANSACTION_TIMEOUT_MS,
+            max_batch_size=_MAX_BATCH_BYTES,
+            max_request_size=_MAX_MESSAGE_BYTES,
+        )
+        try:
+            await producer.start()
+        except BaseException:
+            await producer_ended(producer)
+            raise
+        self._producer = producer
+
+    async def commit(
+        self, records: list[bytes], extra_message: tuple[TopicPartition, bytes] | None = None
+    ) -> list[int]:
+        """Write `records` and an optional `extra_message` in one transaction, and return their offsets.
+
+        Raises:
+            KafkaError: The messages may or may not have been written. The producer must be restarted.
+        """
+        producer = self._producer
+        if producer is None:
             raise KafkaError("this broker does not write")
-        await writer.begin_transaction()
-        sent = [await writer.send(self.name, record, partition=0, headers=_WRITTEN_BY) for record in records]
-        if beside is not None:
-            place, message = beside
-            sent.append(await writer.send(place.topic, message, partition=place.partition))
-        told = await asyncio.gather(*sent)
-        await writer.commit_transaction()  # where it fails, nothing is aborted: that would wait for Kafka
-        offsets = [int(each.offset) for each in told]
+        await producer.begin_transaction()
+        send_futures = [
+            await producer.send(self.name, record, partition=0, headers=_OXIGRAPH_VERSION_HEADERS)
+            for record in records
+        ]
+        if extra_message is not None:
+            partition, message = extra_message
+            send_futures.append(await producer.send(partition.topic, message, partition=partition.partition))
+        acknowledgments = await asyncio.gather(*send_futures)
+        await producer.commit_transaction()  # do not abort on failure, which would wait for Kafka
+        offsets = [int(acknowledgment.offset) for acknowledgment in acknowledgments]
         if min(offsets) < 0:
-            raise KafkaError("Kafka has the records, and does not say where")
+            raise KafkaError("Kafka stored the records but returned no offsets")
         return offsets
 
     async def stop_writing(self) -> None:
-        """Another one may write."""
-        writer, self._writer = self._writer, None
-        if writer is not None:
-            await producer_ended(writer)
+        """Stop the producer, if it is running."""
+        producer, self._producer = self._producer, None
+        if producer is not None:
+            await producer_ended(producer)
 
     async def forget_before(self, offset: int) -> None:
-        """Let go of older records.  Raises KafkaError."""
-        await _forget(self.connection, self.partition, offset)
+        """Delete the records before `offset` from the topic.
+
+        Raises:
+            KafkaError: Kafka is unavailable or refuses.
+        """
+        await _delete_records(self.connection, self.partition, offset)
 
     async def close(self) -> None:
-        """Let go of all connections."""
+        """Close the producer and the consumer."""
         await self.stop_writing()
-        reader, self._reader = self._reader, None
-        if reader is not None:
-            await consumer_ended(reader)
+        consumer, self._consumer = self._consumer, None
+        if consumer is not None:
+            await consumer_ended(consumer)
 
 
 class TopicSnapshots:
-    """Snapshots for those who come later, in a topic beside the journal's, so that the journal may forget what they hold.
+    """Snapshots in a second Kafka topic, which let new brokers start after old records have been deleted.
 
-    A snapshot's head is committed together with the journal's records: so nobody can publish a snapshot who may not write.
+    A snapshot's manifest is committed together with the journal's records, so only the writer can publish a snapshot.
     The receipts of requests with idempotency keys precede the snapshot's bytes, under a message key of their own.
     """
 
@@ -172,43 +183,47 @@ class TopicSnapshots:
         """Load the newest snapshot and its receipts. Without a snapshot, the store is empty.
 
         Raises:
-            KafkaError: Kafka is not there, or another one has taken its place just now.
+            KafkaError: Kafka is unavailable, or a newer snapshot replaced this snapshot during the read.
         """
-        await _make_topic(self._topics.connection, self.heads.topic, partitions=2)
+        await _ensure_topic(self._topics.connection, self.heads.topic, partitions=2)
         store = pyoxigraph.Store()
         receipts: list[Receipt] = []
-        reader = await self._topics.reader()
+        consumer = await self._topics.reader()
         try:
-            head = await self._topics.newest(reader)
-            if head is not None:
-                receipts = await self._read_receipts(reader, head)
-                with tempfile.SpooledTemporaryFile(max_size=_SPOOL_BYTES) as file:
-                    async for chunk in self._topics.chunks(reader, head):
+            manifest = await self._topics.newest(consumer)
+            if manifest is not None:
+                receipts = await self._read_receipts(consumer, manifest)
+                with tempfile.SpooledTemporaryFile(max_size=_MAX_IN_MEMORY_SNAPSHOT_BYTES) as file:
+                    async for chunk in self._topics.chunks(consumer, manifest):
                         file.write(chunk)
                     file.seek(0)
                     await asyncio.to_thread(load_snapshot, file, store)
         except (ValueError, TypeError, SyntaxError, OSError) as error:
-            raise KafkaError(f"the newest snapshot is not whole: {error}") from error
+            raise KafkaError(f"the newest snapshot is incomplete: {error}") from error
         finally:
-            await consumer_ended(reader)
-        return head, store, receipts
+            await consumer_ended(consumer)
+        return manifest, store, receipts
 
-    async def _read_receipts(self, reader: Any, head: Head) -> list[Receipt]:
-        receipts = receipts_from_counters(head.known)
-        async with aclosing(batches(reader, self._topics.parts, head.first, head.end)) as message_batches:
+    async def _read_receipts(self, consumer: Any, manifest: Head) -> list[Receipt]:
+        receipts = receipts_from_counters(manifest.known)
+        async with aclosing(
+            batches(consumer, self._topics.parts, manifest.first, manifest.end)
+        ) as message_batches:
             async for messages in message_batches:
                 for message in messages:
-                    if message.key == head.name.encode():
+                    if message.key == manifest.name.encode():
                         return receipts
-                    if message.key == _receipts_key(head.name):
+                    if message.key == _receipts_key(manifest.name):
                         receipts += decode_receipts(message.value)
         return receipts
 
     async def write(self, dataset: Dataset, sequence: int, offset: int, receipts: list[Receipt]) -> Head:
-        """Write all but its head, for the dataset of which the journal has all up to `sequence`.
+        """Write a snapshot of `dataset`, and return its manifest for the caller to commit.
+
+        The topic must already have all records up to `sequence`.
 
         Raises:
-            KafkaError, StoreError: it can't be written.
+            KafkaError, StoreError: The snapshot cannot be written.
         """
         name = secrets.token_hex(8)
         with tempfile.TemporaryDirectory(prefix="triplewire-") as folder:
@@ -218,61 +233,71 @@ class TopicSnapshots:
             stream = SnapshotStream(directory, "")
             try:
                 async with AIOKafkaProducer(
-                    **self._topics.connection, enable_idempotence=True, max_request_size=_MESSAGE_BYTES
-                ) as writer:
+                    **self._topics.connection, enable_idempotence=True, max_request_size=_MAX_MESSAGE_BYTES
+                ) as producer:
                     messages = chain(
                         ((line, _receipts_key(name)) for line in encode_receipts(receipts)),
                         ((chunk, name.encode()) for chunk in stream.chunks()),
                     )
                     offsets = [
-                        (await writer.send_and_wait(self._topics.parts.topic, value, key, 0)).offset
+                        (await producer.send_and_wait(self._topics.parts.topic, value, key, 0)).offset
                         for value, key in messages
                     ]
             finally:
                 stream.close()
         return Head(name, offsets[0], offsets[-1] + 1, sequence, offset, {})
 
-    async def forget_others(self, head: Head, offset: int) -> None:
-        """Let go of those before this one, whose head is at `offset`.  Raises KafkaError."""
-        await _forget(self._topics.connection, self.heads, offset)
-        await _forget(self._topics.connection, self._topics.parts, head.first)
+    async def forget_others(self, manifest: Head, offset: int) -> None:
+        """Delete the snapshots before the snapshot whose `manifest` is at `offset`.
+
+        Raises:
+            KafkaError: Kafka is unavailable or refuses.
+        """
+        await _delete_records(self._topics.connection, self.heads, offset)
+        await _delete_records(self._topics.connection, self._topics.parts, manifest.first)
 
 
 def _receipts_key(snapshot_name: str) -> bytes:
     return f"{snapshot_name}/receipts".encode()
 
 
-async def _make_topic(connection: dict[str, Any], name: str, partitions: int) -> None:
-    """Make a topic that keeps everything, if there is none of that name.
+async def _ensure_topic(connection: dict[str, Any], name: str, partitions: int) -> None:
+    """Create a topic with unlimited retention, unless a topic with that name exists.
 
     Raises:
-        KafkaError: Kafka is not there, or refuses.
-        StoreError: it is there, and forgets.
+        KafkaError: Kafka is unavailable or refuses.
+        StoreError: The topic exists, but would delete messages.
     """
     admin = AIOKafkaAdminClient(**connection)
     try:
         await admin.start()
-        settings = {**_KEPT, "max.message.bytes": str(_MESSAGE_BYTES)}
-        new = NewTopic(name, partitions, -1, {}, settings)  # with as many copies as is usual there
-        for _, code, *_ in (await admin.create_topics([new])).topic_errors:
+        settings = {**_REQUIRED_RETENTION_SETTINGS, "max.message.bytes": str(_MAX_MESSAGE_BYTES)}
+        new_topic = NewTopic(
+            name, partitions, -1, {}, settings
+        )  # -1: the cluster's default replication factor
+        for _, code, *_ in (await admin.create_topics([new_topic])).topic_errors:
             error = for_code(code)
             if code and error is not TopicAlreadyExistsError:
                 raise error(f"the topic {name} can't be made")
         resource = ConfigResource(ConfigResourceType.TOPIC, name)
-        for answer in await admin.describe_configs([resource]):
-            for _, _, _, _, entries in answer.resources:
-                found = {key: value for key, value, *_ in entries}
-                wrong = [
-                    f"{key}={wanted}" for key, wanted in _KEPT.items() if found.get(key, wanted) != wanted
+        for response in await admin.describe_configs([resource]):
+            for _, _, _, _, entries in response.resources:
+                actual_settings = {key: value for key, value, *_ in entries}
+                missing_settings = [
+                    f"{key}={required}"
+                    for key, required in _REQUIRED_RETENTION_SETTINGS.items()
+                    if actual_settings.get(key, required) != required
                 ]
-                if wrong:
-                    raise StoreError(f"the topic {name} would forget the dataset: give it {', '.join(wrong)}")
+                if missing_settings:
+                    raise StoreError(
+                        f"the topic {name} would forget the dataset: give it {', '.join(missing_settings)}"
+                    )
     finally:
         await admin.close()
 
 
-async def _forget(connection: dict[str, Any], partition: TopicPartition, offset: int) -> None:
-    """Let go of a partition's messages before `offset`.  Raises KafkaError."""
+async def _delete_records(connection: dict[str, Any], partition: TopicPartition, offset: int) -> None:
+    """Delete the messages of `partition` before `offset`. Errors are raised as `KafkaError`."""
     admin = AIOKafkaAdminClient(**connection)
     try:
         await admin.start()

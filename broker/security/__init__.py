@@ -1,1 +1,1 @@
-"""Who may do what: clients and their secrets, tokens and the keys that sign them, permissions."""
+"""Authentication and authorization: clients and their secrets, tokens and signing keys, and permissions."""

@@ -1,4 +1,4 @@
-"""Keeps a list of listeners, and calls them at each change until they unregister."""
+"""A list of callbacks that are notified of each change until they unregister."""
 
 from __future__ import annotations
 
@@ -9,28 +9,28 @@ _log = logging.getLogger("triplewire.broker.security")
 
 
 class Audience:
-    """Of one thing that changes, which `name` says for the log; on the event loop only."""
+    """Registry of listeners for changes to one subject, which `name` identifies in the log. Event loop only."""
 
     def __init__(self, name: str) -> None:
         self._name = name
         self._listeners: dict[int, Callable[[], None]] = {}
-        self._listened = 0
+        self._last_listener_id = 0
 
-    def listen(self, changed: Callable[[], None]) -> Callable[[], None]:
-        """Have `changed` called at each change; what is returned ends that."""
-        self._listened += 1
-        number = self._listened
-        self._listeners[number] = changed
+    def listen(self, on_change: Callable[[], None]) -> Callable[[], None]:
+        """Register `on_change` to be called at each change, and return a function that unregisters it."""
+        self._last_listener_id += 1
+        listener_id = self._last_listener_id
+        self._listeners[listener_id] = on_change
 
-        def end() -> None:
-            self._listeners.pop(number, None)
+        def unregister() -> None:
+            self._listeners.pop(listener_id, None)
 
-        return end
+        return unregister
 
     def tell(self) -> None:
-        """Something is another: all hear of it, whatever becomes of one of them."""
+        """Call every listener, even if some listeners raise exceptions."""
         for listener in tuple(self._listeners.values()):
             try:
                 listener()
-            except Exception:  # noqa: BLE001 - the next one has to act by it, too
-                _log.exception("who listens to %s failed", self._name)
+            except Exception:  # noqa: BLE001 - the remaining listeners must still be notified
+                _log.exception("a listener for %s failed", self._name)

@@ -1,4 +1,4 @@
-"""Declares what the gates ask before anything else: who bears a token, and what that lets them do."""
+"""Interfaces through which the gates authenticate a bearer token and learn what it permits."""
 
 from __future__ import annotations
 
@@ -9,62 +9,63 @@ from triplewire.broker.rights import OPEN, Access
 
 
 class Judge(Protocol):
-    """Judges tokens; on the event loop only."""
+    """Interface for turning a bearer token into an `Access`. Event loop only."""
 
     def known(self, token: str) -> Access | None:
-        """What a token that was judged before is good for, if it still is; costs a look-up."""
+        """Return the access of a token that was verified earlier and is still valid, or None. Costs one lookup."""
 
     async def access(self, token: str | None) -> Access:
-        """What a token is good for, None where there is none; where it has to be fetched, a provider's key is.
+        """Verify a token and return its access, fetching the provider's keys if needed. `token` is None if absent.
 
         Raises:
-            Unauthorized: it is missing, wrong, expired or revoked.
-            Overloaded: whoever judges can't just now.
+            Unauthorized: The token is missing, invalid, expired or revoked.
+            Overloaded: The token cannot be verified at the moment.
         """
 
     def listen(self, changed: Callable[[], None]) -> Callable[[], None]:
-        """Have `changed` called when something was revoked or permissions are others; what is returned ends that."""
+        """Register a callback for revocations and permission changes, and return a function that unregisters it."""
 
 
 class Authority(Judge, Protocol):
-    """A judge that can tell what became of what it said."""
+    """Authenticator that can also revalidate an access that it granted earlier."""
 
     def still(self, access: Access) -> Access | None:
-        """The same by what is known now: None where its token has expired or was revoked; scopes and rights may differ."""
+        """Return `access` with its current scopes and rights, or None if its token has expired or was revoked."""
 
 
-async def access_of(judge: Judge, token: str | None) -> Access:
-    """What a token is good for: by what is known, without asking anybody, where it can be.
+async def access_of(authenticator: Judge, token: str | None) -> Access:
+    """Return the access of a token, from the cache if possible and by verifying the token otherwise.
 
     Raises:
-        Unauthorized, Overloaded: see `Judge.access`.
+        Unauthorized: The token is missing, invalid, expired or revoked.
+        Overloaded: The token cannot be verified at the moment.
     """
-    known = judge.known(token) if token is not None else None
-    return known if known is not None else await judge.access(token)
+    cached = authenticator.known(token) if token is not None else None
+    return cached if cached is not None else await authenticator.access(token)
 
 
 class Revocations(Protocol):
-    """What was taken back before its time."""
+    """Interface for checking whether a token was revoked before its expiry."""
 
     def is_revoked(self, client_id: str, jti: str, issued_at: float) -> bool:
-        """Whether a token, or its client, was revoked; `issued_at` in seconds since the epoch. Costs look-ups in memory."""
+        """Return whether a token or its client was revoked, without I/O. `issued_at` is in seconds since the epoch."""
 
 
 class OpenAuthority:
-    """The authority of a broker where nobody has to say who they are."""
+    """Authority of a broker without authentication, which grants full access to every client."""
 
     def known(self, token: str) -> Access | None:  # noqa: ARG002 - clients may send tokens anyway
-        """See `Authority`."""
+        """Return full access for any token."""
         return OPEN
 
     async def access(self, token: str | None) -> Access:  # noqa: ARG002 - clients may send tokens anyway
-        """See `Authority`."""
+        """Return full access, with or without a token."""
         return OPEN
 
     def still(self, access: Access) -> Access | None:
-        """See `Authority`."""
+        """Return `access` unchanged, because open access never expires."""
         return access
 
     def listen(self, changed: Callable[[], None]) -> Callable[[], None]:  # noqa: ARG002 - nothing ever changes
-        """See `Authority`."""
+        """Ignore the callback, because open access never changes."""
         return lambda: None

@@ -1,4 +1,4 @@
-"""What a verified token says (RFC 7519, 4.1; RFC 9068, 2.2), each claim of its type or the token is refused."""
+"""Typed access to the claims of a token (RFC 7519, 4.1; RFC 9068, 2.2). A claim of the wrong type rejects the token."""
 
 from __future__ import annotations
 
@@ -11,15 +11,15 @@ from triplewire.broker.rights import Scope
 
 from .jws import refused
 
-_SCOPES = {scope.value: scope for scope in Scope}
+_SCOPES_BY_NAME = {scope.value: scope for scope in Scope}
 
 
 @dataclass(frozen=True, slots=True)
 class Claims:
-    """Who bears a token and what it is for; `issued_at` and `expires` in seconds since the epoch.
+    """The verified claims of an access token. `issued_at` and `expires` are in seconds since the epoch.
 
-    `scopes` is None where the token names none of ours; `expires` has its issuer's leeway in it.  What the issuer
-    leaves out is empty, and 0 for `issued_at`.
+    `scopes` is None if the token names none of the broker's scopes. `expires` includes the leeway for its issuer.
+    Claims that the issuer omitted are empty, or 0 for `issued_at`.
     """
 
     issuer: str
@@ -32,36 +32,36 @@ class Claims:
 
 
 def text(claims: Mapping[str, Any], name: str) -> str:
-    """A claim that must be there.  Raises Unauthorized."""
+    """Return the claim `name`, or raise `Unauthorized` if it is not a non-empty string."""
     value = claims.get(name)
     if not isinstance(value, str) or not value:
-        raise refused(f"the token's claim {name} must be a text")
+        raise refused(f"the token's claim {name} must be a string")
     return value
 
 
 def moment(claims: Mapping[str, Any], name: str) -> float:
-    """A NumericDate (RFC 7519, 2) that must be there.  Raises Unauthorized."""
+    """Return the claim `name`, or raise `Unauthorized` if it is not a NumericDate (RFC 7519, 2)."""
     value = claims.get(name)
-    if isinstance(value, bool) or not isinstance(value, int | float) or not math.isfinite(_float(value)):
+    if isinstance(value, bool) or not isinstance(value, int | float) or not math.isfinite(_to_float(value)):
         raise refused(f"the token's claim {name} must be a number of seconds")
     return float(value)
 
 
-def _float(value: float) -> float:
+def _to_float(value: float) -> float:
     try:
         return float(value)
-    except OverflowError:  # JSON's whole numbers have no end
+    except OverflowError:  # JSON integers are unbounded
         return math.inf
 
 
 def check_times(claims: Mapping[str, Any], now: float, leeway: float = 0.0) -> float:
-    """When the token ends, with the leeway; nbf and iat are checked where they are there.
+    """Validate the `exp` claim, and `nbf` and `iat` if present. Return the expiry time plus `leeway`.
 
     Raises:
-        Unauthorized: it has expired, is not yet valid, or says nonsense.
+        Unauthorized: The token has expired, is not yet valid, or has an invalid time claim.
     """
     expires = moment(claims, "exp") + leeway
-    if expires <= now:  # RFC 7519, 4.1.4: on or after it
+    if expires <= now:  # RFC 7519, 4.1.4: expired "on or after" that time
         raise refused("the token has expired")
     if "nbf" in claims and moment(claims, "nbf") > now + leeway:
         raise refused("the token is not yet valid")
@@ -71,5 +71,5 @@ def check_times(claims: Mapping[str, Any], now: float, leeway: float = 0.0) -> f
 
 
 def named_scopes(names: str) -> frozenset[Scope]:
-    """Those of ours among scopes that are separated by spaces (RFC 6749, 3.3)."""
-    return frozenset(_SCOPES[name] for name in names.split() if name in _SCOPES)
+    """Parse a space-separated scope list (RFC 6749, 3.3), ignoring scopes that the broker does not define."""
+    return frozenset(_SCOPES_BY_NAME[name] for name in names.split() if name in _SCOPES_BY_NAME)

@@ -1,8 +1,8 @@
-"""The clients that are registered and what was revoked, in one SQLite file: `clients.db`.
+"""Registered clients and revocations, stored in the SQLite file `clients.db`.
 
-What is asked with every token, whether it was revoked, is held in memory; everything else is read when a client logs
-in.  A revocation is on the disk before it is answered.  The file is locked while the broker runs: another broker on it
-would not hear of revocations.
+Revocations are checked for every token, so they are also held in memory. Everything else is read when a client logs
+in. A revocation is durable before it is acknowledged. The file is locked while the broker runs, because a second
+broker that used the file would miss revocations.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from threading import Lock
 from triplewire.broker.errors import ConfigError, EngineError, NotFound, Overloaded, Unauthorized
 
 NAME = "clients.db"
-_VERSION = 1
+_SCHEMA_VERSION = 1
 _SCHEMA = """
 CREATE TABLE clients (
     client_id TEXT PRIMARY KEY, identity TEXT NOT NULL, secret_hash TEXT NOT NULL,
@@ -30,17 +30,17 @@ CREATE TABLE revoked_before (client_id TEXT PRIMARY KEY, before REAL NOT NULL, e
 STRICT, WITHOUT ROWID;
 PRAGMA user_version = 1;
 """
-_SELECT = "SELECT client_id, identity, secret_hash, registered_at, revoked_at FROM clients"
-# Beyond so many tokens, all that the client has are revoked at once, which is one entry.
+_SELECT_CLIENTS = "SELECT client_id, identity, secret_hash, registered_at, revoked_at FROM clients"
+# Beyond this many revoked tokens, revoking a token revokes all tokens of its client, which takes only one entry.
 _TOKENS = 100_000
-_PURGE_S = 60.0
-# What a token's life may have been before the setting was changed.
-_LEAST_KEPT_S = 30 * 24 * 3600.0
+_PURGE_INTERVAL_S = 60.0
+# Covers tokens that were issued with a longer lifetime, before the setting was changed.
+_MIN_REVOCATION_RETENTION_S = 30 * 24 * 3600.0
 
 
 @dataclass(frozen=True, slots=True)
 class Client:
-    """One that is registered; times in seconds since the epoch."""
+    """A registered OAuth client. Times are in seconds since the epoch."""
 
     client_id: str
     identity: str
@@ -50,7 +50,10 @@ class Client:
 
 
 class Clients:
-    """The file.  Methods but `is_revoked` wait for the disk and are not for the event loop; any thread may call them."""
+    """Thread-safe database of registered clients and revocations.
+
+    All methods except `is_revoked` block on the disk, and must not run on the event loop.
+    """
 
     def __init__(
         self,
@@ -61,163 +64,164 @@ class Clients:
         lock_s: float = 5.0,
         now: Callable[[], float] = time.time,
     ) -> None:
-        """`most` clients at once; no token lives longer than `longest_s`; `lock_s` another broker may take to end.
+        """Open or create the database in `directory`, waiting up to `lock_timeout_s` for another broker to release it.
 
         Raises:
-            ConfigError: the file can't be opened, is of a newer version, or another broker has it.
+            ConfigError: The file cannot be opened, has a newer schema, or is in use by another broker.
         """
-        self._most = most
-        self._kept_s = max(longest_s, _LEAST_KEPT_S)
+        self._max_clients = most
+        self._revocation_retention_s = max(longest_s, _MIN_REVOCATION_RETENTION_S)
         self._now = now
         self._lock = Lock()
         self._path = directory / NAME
         try:
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-            # SQLite gives the files beside it the same mode.
+            # SQLite gives its auxiliary files the same mode.
             os.close(os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600))
             self._path.chmod(0o600)
-            self._database = _opened(self._path, lock_s)
+            self._database = _open_database(self._path, lock_s)
         except (OSError, sqlite3.Error) as error:
             raise ConfigError(f"security.directory: {self._path} can't be used: {error}") from error
-        self._blocked: set[str] = set()
+        self._revoked_clients: set[str] = set()
         self._tokens: dict[str, float] = {}
         self._before: dict[str, tuple[float, float]] = {}
-        self._purge_at = 0.0
+        self._next_purge_at = 0.0
         try:
-            self._read()
+            self._load_revocations()
         except sqlite3.Error as error:
             self._database.close()
             raise ConfigError(f"security.directory: {self._path} can't be read: {error}") from error
 
-    def _read(self) -> None:
+    def _load_revocations(self) -> None:
         rows = self._database.execute("SELECT client_id FROM clients WHERE revoked_at IS NOT NULL")
-        self._blocked = {client_id for (client_id,) in rows}
+        self._revoked_clients = {client_id for (client_id,) in rows}
         self._tokens = dict(self._database.execute("SELECT jti, expires FROM revoked_tokens"))
         rows = self._database.execute("SELECT client_id, before, expires FROM revoked_before")
         self._before = {client_id: (before, expires) for client_id, before, expires in rows}
 
     def close(self) -> None:
-        """Let go of the file."""
+        """Close the database and release its lock."""
         with self._lock:
             self._database.close()
 
     def is_revoked(self, client_id: str, jti: str, issued_at: float) -> bool:
-        """Whether a token is not to be taken any more, whatever its signature says; costs three look-ups."""
-        if client_id in self._blocked or jti in self._tokens:
+        """Return whether a token or its client was revoked, using only three lookups in memory."""
+        if client_id in self._revoked_clients or jti in self._tokens:
             return True
-        before = self._before.get(client_id)
-        return before is not None and issued_at <= before[0]
+        cutoff = self._before.get(client_id)
+        return cutoff is not None and issued_at <= cutoff[0]
 
     def find(self, client_id: str) -> Client | None:
-        """One that may log in: None where it is not registered or was revoked."""
+        """Return the client with this ID, or None if it is not registered or was revoked."""
         with self._lock:
-            found = _one(self._database, client_id)
-        return found if found is not None and found.revoked_at is None else None
+            client = _select_client(self._database, client_id)
+        return client if client is not None and client.revoked_at is None else None
 
     def check(self, identity: str, *, again: bool = False) -> None:
-        """Whether `add` would take the identity just now, without the price of a hash.
+        """Check that `add` would accept `identity`, before the caller spends time on hashing a secret.
 
         Raises:
-            Unauthorized: see `add`.
+            Unauthorized: The identity is already registered, or was revoked.
         """
         with self._lock:
-            _check(_one(self._database, identity), again=again)
+            _check_may_register(_select_client(self._database, identity), allow_reregistration=again)
 
     def add(self, identity: str, secret_hash: str, *, again: bool = False) -> None:
-        """Register an identity, whose name is its client_id; `again` gives one that is registered another secret.
+        """Register `identity`, which becomes the client ID. With `allow_reregistration`, replace an existing secret.
 
         Raises:
-            Unauthorized: it is registered already, or was revoked; not_authorized_identity.
-            Overloaded: there are as many clients as may be.
+            Unauthorized: The identity is already registered, or was revoked (`not_authorized_identity`).
+            Overloaded: The maximum number of clients is registered.
         """
-        with self._writing() as database:
-            known = _one(database, identity)
-            _check(known, again=again)
-            if known is None:
-                self._check_room(database)
+        with self._transaction() as database:
+            existing_client = _select_client(database, identity)
+            _check_may_register(existing_client, allow_reregistration=again)
+            if existing_client is None:
+                self._check_capacity(database)
             database.execute(
                 "INSERT OR REPLACE INTO clients VALUES (?, ?, ?, ?, NULL)",
                 (identity, identity, secret_hash, self._now()),
             )
 
-    def _check_room(self, database: sqlite3.Connection) -> None:
+    def _check_capacity(self, database: sqlite3.Connection) -> None:
         (count,) = database.execute("SELECT count(*) FROM clients").fetchone()
-        if count >= self._most:
+        if count >= self._max_clients:
             raise Overloaded(
                 f"there are {count} clients, as many as may be registered (security.clients)",
                 code="storing_credentials",
             )
 
     def page(self, after: str = "", limit: int = 1000) -> list[Client]:
-        """Up to `limit` clients in the order of their ids, revoked ones as well."""
+        """Return up to `limit` clients with IDs greater than `after`, in order, including revoked clients."""
         with self._lock:
             rows = self._database.execute(
-                f"{_SELECT} WHERE client_id > ? ORDER BY client_id LIMIT ?", (after, limit)
+                f"{_SELECT_CLIENTS} WHERE client_id > ? ORDER BY client_id LIMIT ?", (after, limit)
             ).fetchall()
         return [Client(*row) for row in rows]
 
     def revoke(self, client_id: str, *, readmit: bool = False) -> None:
-        """None of its tokens is good any more, nor its secret; only with `readmit` may the identity register again.
+        """Revoke a client's secret and all its tokens. The identity may register again only if `readmit` is set.
 
         Raises:
-            NotFound: there is no such client.
+            NotFound: There is no such client.
         """
         now = self._now()
-        with self._writing() as database:
+        with self._transaction() as database:
             if readmit:
-                done = database.execute("DELETE FROM clients WHERE client_id = ?", (client_id,))
+                cursor = database.execute("DELETE FROM clients WHERE client_id = ?", (client_id,))
             else:
-                done = database.execute(
+                cursor = database.execute(
                     "UPDATE clients SET revoked_at = coalesce(revoked_at, ?) WHERE client_id = ?",
                     (now, client_id),
                 )
-            if not done.rowcount:
+            if not cursor.rowcount:
                 raise NotFound("no client of that id is registered here")
-            self._note_before(database, client_id, now)
-        self._before[client_id] = (now, now + self._kept_s)
+            self._store_revoked_before(database, client_id, now)
+        self._before[client_id] = (now, now + self._revocation_retention_s)
         if readmit:
-            self._blocked.discard(client_id)
+            self._revoked_clients.discard(client_id)
         else:
-            self._blocked.add(client_id)
+            self._revoked_clients.add(client_id)
 
     def revoke_token(self, client_id: str, jti: str, expires: float) -> None:
-        """One token of a client is not good any more; it would have been until `expires`."""
+        """Revoke one token of a client. The revocation is retained until the token `expires`."""
         now = self._now()
         if expires <= now or jti in self._tokens:
             return
-        with self._writing() as database:
-            if now >= self._purge_at:
-                self._purge(database, now)
-            one = len(self._tokens) < _TOKENS
-            if one:
+        with self._transaction() as database:
+            if now >= self._next_purge_at:
+                self._purge_expired(database, now)
+            revoke_individually = len(self._tokens) < _TOKENS
+            if revoke_individually:
                 database.execute("INSERT OR REPLACE INTO revoked_tokens VALUES (?, ?)", (jti, expires))
             else:
-                self._note_before(database, client_id, now)
-        if one:
+                self._store_revoked_before(database, client_id, now)
+        if revoke_individually:
             self._tokens[jti] = expires
         else:
-            self._before[client_id] = (now, now + self._kept_s)
+            self._before[client_id] = (now, now + self._revocation_retention_s)
 
-    def _note_before(self, database: sqlite3.Connection, client_id: str, now: float) -> None:
+    def _store_revoked_before(self, database: sqlite3.Connection, client_id: str, now: float) -> None:
         database.execute(
-            "INSERT OR REPLACE INTO revoked_before VALUES (?, ?, ?)", (client_id, now, now + self._kept_s)
+            "INSERT OR REPLACE INTO revoked_before VALUES (?, ?, ?)",
+            (client_id, now, now + self._revocation_retention_s),
         )
 
-    def _purge(self, database: sqlite3.Connection, now: float) -> None:
-        """What no token outlives need not be kept."""
+    def _purge_expired(self, database: sqlite3.Connection, now: float) -> None:
+        """Delete the revocations whose tokens have all expired."""
         database.execute("DELETE FROM revoked_tokens WHERE expires <= ?", (now,))
         database.execute("DELETE FROM revoked_before WHERE expires <= ?", (now,))
-        self._purge_at = now + _PURGE_S
-        # New dicts: `is_revoked` may look at the old ones on another thread.
+        self._next_purge_at = now + _PURGE_INTERVAL_S
+        # Build new dicts, because `is_revoked` may be reading the old dicts on another thread.
         self._tokens = {jti: expires for jti, expires in self._tokens.items() if expires > now}
         self._before = {client: entry for client, entry in self._before.items() if entry[1] > now}
 
     @contextmanager
-    def _writing(self) -> Iterator[sqlite3.Connection]:
-        """All of it or nothing, and on the disk afterwards.
+    def _transaction(self) -> Iterator[sqlite3.Connection]:
+        """Run the block in a transaction that is durable when the block ends.
 
         Raises:
-            EngineError: the disk is full, or the file is damaged.
+            EngineError: The disk is full, or the file is damaged.
         """
         try:
             with self._lock, self._database:
@@ -227,8 +231,8 @@ class Clients:
             raise EngineError("the clients can't be stored", code="storing_credentials") from error
 
 
-def _opened(path: Path, lock_s: float) -> sqlite3.Connection:
-    database = sqlite3.connect(path, timeout=lock_s, isolation_level=None, check_same_thread=False)
+def _open_database(path: Path, lock_timeout_s: float) -> sqlite3.Connection:
+    database = sqlite3.connect(path, timeout=lock_timeout_s, isolation_level=None, check_same_thread=False)
     try:
         database.execute("PRAGMA locking_mode = EXCLUSIVE")
         database.execute("PRAGMA journal_mode = WAL")
@@ -238,7 +242,7 @@ def _opened(path: Path, lock_s: float) -> sqlite3.Connection:
         database.execute("COMMIT")
         (version,) = database.execute("PRAGMA user_version").fetchone()
         _check_version(path, version)
-        if version < _VERSION:
+        if version < _SCHEMA_VERSION:
             database.executescript(f"BEGIN;{_SCHEMA}COMMIT;")
     except BaseException:
         database.close()
@@ -247,18 +251,18 @@ def _opened(path: Path, lock_s: float) -> sqlite3.Connection:
 
 
 def _check_version(path: Path, version: int) -> None:
-    if version > _VERSION:
+    if version > _SCHEMA_VERSION:
         raise ConfigError(
             f"security.directory: {path} is of version {version}, written by a newer broker; this one"
-            f" reads up to {_VERSION}"
+            f" reads up to {_SCHEMA_VERSION}"
         )
 
 
-def _one(database: sqlite3.Connection, client_id: str) -> Client | None:
-    row = database.execute(f"{_SELECT} WHERE client_id = ?", (client_id,)).fetchone()
+def _select_client(database: sqlite3.Connection, client_id: str) -> Client | None:
+    row = database.execute(f"{_SELECT_CLIENTS} WHERE client_id = ?", (client_id,)).fetchone()
     return None if row is None else Client(*row)
 
 
-def _check(known: Client | None, *, again: bool) -> None:
-    if known is not None and (known.revoked_at is not None or not again):
+def _check_may_register(existing_client: Client | None, *, allow_reregistration: bool) -> None:
+    if existing_client is not None and (existing_client.revoked_at is not None or not allow_reregistration):
         raise Unauthorized("the identity may not register", code="not_authorized_identity")

@@ -1,8 +1,8 @@
-"""Authenticates bearer tokens, the broker's own and a provider's, and says what each allows.
+"""Authentication of bearer tokens from this broker or an identity provider, with a cache.
 
-A token is verified once.  What it says is kept, and what it lets its bearer do is worked out of that, the permissions
-and the revocations; again whenever one of these has changed, which a generation's number tells.  So `known`, which is
-asked at every request, is a hash, a look-up and two comparisons.
+A token is verified once, and its claims are cached. Its access is computed from the claims, the permissions and the
+revocations. A generation counter increases when permissions or revocations change, which makes the access be
+recomputed. So `cached_access`, which runs for every request, costs one hash, one lookup and two comparisons.
 """
 
 from __future__ import annotations
@@ -27,31 +27,31 @@ from .tokens import Tokens
 if TYPE_CHECKING:
     from .provider import Provider
 
-_REALM = 'Bearer realm="triplewire"'
+_BEARER_CHALLENGE = 'Bearer realm="triplewire"'
 
 
 @dataclass(frozen=True, slots=True)
-class Borne(Access):
-    """Access with what it was worked out of, so that it can be worked out again; made here only."""
+class TokenAccess(Access):
+    """An `Access` that carries its token's claims, so that it can be recomputed. Created only by this module."""
 
     claims: Claims | None = None
 
 
 @dataclass(slots=True)
-class _Known:
+class _CachedToken:
     access: Access
     claims: Claims
-    ends: float  # when it has to be verified again, seconds since the epoch
+    ends: float  # when the token must be verified again, in seconds since the epoch
     generation: int
 
 
 class Guarded:
-    """See `Authority`; `most` tokens are remembered, those of a provider for as long as its keys are.
+    """`Authority` that verifies bearer tokens, and caches up to `max_cached_tokens` of them.
 
-    Without `tokens` of its own, only the provider's are good.
+    A provider's tokens are cached for as long as its keys. If `tokens` is None, only the provider's tokens are valid.
     """
 
-    def __init__(  # noqa: PLR0913 - what it joins
+    def __init__(  # noqa: PLR0913 - one argument for each collaborator
         self,
         tokens: Tokens | None,
         permissions: Permissions,
@@ -61,112 +61,116 @@ class Guarded:
         most: int = 10_000,
         now: Callable[[], float] = time.time,
     ) -> None:
-        """Raises ConfigError where the provider has the name of this broker, or nobody's tokens would be good."""
+        """Create the authority.
+
+        Raises:
+            ConfigError: There is no token issuer at all, or the provider has the same issuer name as this broker.
+        """
         if provider is None and tokens is None:
-            raise ConfigError("security.provider: nobody makes tokens that are good here")
+            raise ConfigError("security.provider: required, because this broker issues no tokens")
         if provider is not None and tokens is not None and provider.issuer == tokens.issuer:
-            raise ConfigError("security.issuer and security.provider must differ: whose token would it be?")
+            raise ConfigError("security.issuer and security.provider must differ")
         self._tokens = tokens
         self._permissions = permissions
         self._revocations = revocations
         self._provider = provider
-        self._most = most
+        self._max_cached_tokens = most
         self._now = now
         self._generation = 0
-        self._known: OrderedDict[bytes, _Known] = OrderedDict()
+        self._known: OrderedDict[bytes, _CachedToken] = OrderedDict()
         self._audience = Audience("permissions and revocations")
 
     def known(self, token: str) -> Access | None:
-        """See `Authority`."""
+        """Return the access of a cached token that is still valid, or None."""
         if len(token) > MOST_CHARS:
             return None
-        key = _key(token)
-        known = self._known.get(key)
-        if known is None:
+        key = _cache_key(token)
+        entry = self._known.get(key)
+        if entry is None:
             return None
-        if known.ends <= self._now():
+        if entry.ends <= self._now():
             del self._known[key]
             return None
-        if known.generation != self._generation and not self._renew(key, known):
+        if entry.generation != self._generation and not self._refresh_entry(key, entry):
             return None
         self._known.move_to_end(key)
-        return known.access
+        return entry.access
 
     async def access(self, token: str | None) -> Access:
-        """See `Authority`.
+        """Verify a token, cache it, and return its access.
 
         Raises:
-            Unauthorized: the token is missing, wrong, expired or revoked.
-            Overloaded: its provider's keys are not known, and it is away.
+            Unauthorized: The token is missing, invalid, expired or revoked.
+            Overloaded: The provider's keys are not cached, and the provider is unreachable.
         """
         if not token:
-            text = "no token: send Authorization: Bearer"
-            raise Unauthorized(text, code="invalid_request", challenge=_REALM)
-        if (known := self.known(token)) is not None:
-            return known
+            description = "no token: send Authorization: Bearer"
+            raise Unauthorized(description, code="invalid_request", challenge=_BEARER_CHALLENGE)
+        if (cached := self.known(token)) is not None:
+            return cached
         jws = Jws.parse(token)
-        # The claim is not verified: it only chooses who verifies, and each insists on its own name.
+        # The unverified claim only selects the verifier, and each verifier checks the issuer itself.
         if self._provider is not None and jws.claims.get("iss") == self._provider.issuer:
             claims = await self._provider.judge(jws)
-            ends = min(claims.expires, self._now() + self._provider.cache_s)
+            valid_until = min(claims.expires, self._now() + self._provider.cache_s)
         elif self._tokens is not None:
             claims = self._tokens.judge(jws)
-            ends = claims.expires
+            valid_until = claims.expires
         else:
             raise refused("the token is another issuer's")
-        return self._remember(token, claims, ends)
+        return self._cache_token(token, claims, valid_until)
 
     def still(self, access: Access) -> Access | None:
-        """See `Authority`; of access that was not made here, None."""
-        if not isinstance(access, Borne) or access.claims is None:
+        """Recompute `access`, or return None if its token expired, was revoked, or was not verified by this class."""
+        if not isinstance(access, TokenAccess) or access.claims is None:
             return None
         if access.expires <= self._now() or self._is_revoked(access.claims):
             return None
-        return self._borne(access.claims)
+        return self._compute_access(access.claims)
 
     def listen(self, changed: Callable[[], None]) -> Callable[[], None]:
-        """See `Authority`."""
+        """Register a callback for revocations and permission changes, and return a function that unregisters it."""
         return self._audience.listen(changed)
 
     def changed(self) -> None:
-        """Something was revoked, or permissions are others: nobody goes by what was worked out before, all are told."""
+        """Invalidate all cached access and notify the listeners, after a revocation or a change of permissions."""
         self._generation += 1
         self._audience.tell()
 
     def reread(self) -> bool:
-        """Read the permissions again; whether they are now the file's.  See `Permissions.reread`."""
+        """Reload the permissions file, and return whether that succeeded."""
         if not self._permissions.reread():
             return False
         self.changed()
         return True
 
-    def _renew(self, key: bytes, known: _Known) -> bool:
-        if self._is_revoked(known.claims):
+    def _refresh_entry(self, key: bytes, entry: _CachedToken) -> bool:
+        if self._is_revoked(entry.claims):
             del self._known[key]
             return False
-        known.access, known.generation = self._borne(known.claims), self._generation
+        entry.access, entry.generation = self._compute_access(entry.claims), self._generation
         return True
 
-    def _remember(self, token: str, claims: Claims, ends: float) -> Access:
+    def _cache_token(self, token: str, claims: Claims, valid_until: float) -> Access:
         if self._is_revoked(claims):
             raise refused("the token was revoked")
-        access = self._borne(claims)
-        if self._most:
-            self._known[_key(token)] = _Known(access, claims, ends, self._generation)
-            if len(self._known) > self._most:
+        access = self._compute_access(claims)
+        if self._max_cached_tokens:
+            self._known[_cache_key(token)] = _CachedToken(access, claims, valid_until, self._generation)
+            if len(self._known) > self._max_cached_tokens:
                 self._known.popitem(last=False)
         return access
 
     def _is_revoked(self, claims: Claims) -> bool:
         return self._revocations.is_revoked(claims.client, claims.jti, claims.issued_at)
 
-    def _borne(self, claims: Claims) -> Borne:
-        provider = self._tokens is None or claims.issuer != self._tokens.issuer
-        allowed, rights = self._permissions.of(claims.client, claims.groups, provider=provider)
-        scopes = allowed if claims.scopes is None else allowed & claims.scopes
-        return Borne(claims.client, scopes, rights, claims.expires, claims.issuer, claims.jti, claims)
+    def _compute_access(self, claims: Claims) -> TokenAccess:
+        is_from_provider = self._tokens is None or claims.issuer != self._tokens.issuer
+        allowed_scopes, rights = self._permissions.of(claims.client, claims.groups, provider=is_from_provider)
+        scopes = allowed_scopes if claims.scopes is None else allowed_scopes & claims.scopes
+        return TokenAccess(claims.client, scopes, rights, claims.expires, claims.issuer, claims.jti, claims)
 
 
-def _key(token: str) -> bytes:
-    # A lone surrogate, which JSON lets through, is no token, and no reason to fail.
+def _cache_key(token: str) -> bytes:
+    # JSON allows lone surrogates. Such a token is invalid, but must not raise an encoding error.
     return hashlib.sha256(token.encode("utf-8", "surrogatepass")).digest()

@@ -1,7 +1,7 @@
-"""Parses a signed JSON Web Token in compact serialization (RFC 7515, 7.1) strictly, and verifies its signature.
+"""Strict parsing and signature verification of a JSON Web Token in compact serialization (RFC 7515, 7.1).
 
-What is read here is what anybody may have written, until `verify` has returned.  The header chooses no key and no
-algorithm: `jwk`, `jku`, `x5u` and `x5c` are not looked at, and whoever verifies says with what.
+Everything in a token is untrusted until `verify` has returned. The header selects neither the key nor the algorithm:
+`jwk`, `jku`, `x5u` and `x5c` are ignored, and the caller passes both.
 """
 
 from __future__ import annotations
@@ -20,20 +20,20 @@ from triplewire.broker.errors import Unauthorized
 
 from .keys import PublicKey
 
-MOST_CHARS = 8192  # a token; servers of HTTP take headers of this size, and hardly larger ones
-_COMPACT = re.compile(r"([A-Za-z0-9_-]+)\.([A-Za-z0-9_-]+)\.[A-Za-z0-9_-]+")
-# RFC 9068, 2.1 has at+jwt; many providers write JWT, or nothing.
+MOST_CHARS = 8192  # HTTP servers rarely accept larger headers
+_COMPACT_JWS_PATTERN = re.compile(r"([A-Za-z0-9_-]+)\.([A-Za-z0-9_-]+)\.[A-Za-z0-9_-]+")
+# RFC 9068, 2.1 specifies at+jwt. Many providers write JWT, or omit the type.
 ACCESS_TOKEN = frozenset({"at+jwt", "application/at+jwt"})
-_JWS = PyJWS(options={"verify_signature": True, "enforce_minimum_key_length": True})
+_JWS_VERIFIER = PyJWS(options={"verify_signature": True, "enforce_minimum_key_length": True})
 
 
 def refused(description: str) -> Unauthorized:
-    """The error for a token that is not good (RFC 6750, 3.1); the text must have nothing of the token in it."""
+    """Build the error for an invalid token (RFC 6750, 3.1). `description` must not contain any part of the token."""
     return _unauthorized(description, "invalid_grant")
 
 
-def unreadable(description: str) -> Unauthorized:
-    """The error for what is no token at all; SEPA has another code for that."""
+def malformed_token_error(description: str) -> Unauthorized:
+    """Build the error for a string that is not a token at all, for which SEPA uses a different error code."""
     return _unauthorized(description, "invalid_request")
 
 
@@ -44,7 +44,7 @@ def _unauthorized(description: str, code: str) -> Unauthorized:
 
 @dataclass(frozen=True, slots=True)
 class Jws:
-    """A token that could be read; header and claims are not to be believed before `verify`."""
+    """A parsed JSON Web Token. Its header and claims are untrusted until `verify` has returned."""
 
     token: str = field(repr=False)
     header: dict[str, Any] = field(repr=False)
@@ -52,59 +52,69 @@ class Jws:
 
     @classmethod
     def parse(cls, token: str) -> Jws:
-        """Raises Unauthorized, invalid_request, where it is too long or not of the form."""
+        """Parse a token without verifying its signature.
+
+        Raises:
+            Unauthorized: The token is too long or malformed (`invalid_request`), or has critical extensions.
+        """
         if len(token) > MOST_CHARS:
-            raise unreadable(f"the token has more than {MOST_CHARS} characters")
-        if (parts := _COMPACT.fullmatch(token)) is None:
-            raise unreadable("the token is not a signed JSON Web Token")
-        jws = cls(token, _object(parts[1], "header"), _object(parts[2], "payload"))
+            raise malformed_token_error(f"the token has more than {MOST_CHARS} characters")
+        if (parts := _COMPACT_JWS_PATTERN.fullmatch(token)) is None:
+            raise malformed_token_error("the token is not a signed JSON Web Token")
+        jws = cls(token, _decode_json_object(parts[1], "header"), _decode_json_object(parts[2], "payload"))
         if not isinstance(jws.header.get("alg"), str) or not isinstance(jws.header.get("kid", ""), str):
-            raise unreadable("the token's header needs alg, a text, and kid must be one")
-        # RFC 7515, 4.1.11: what is not understood is refused, and nothing is understood
+            raise malformed_token_error("the token's header needs alg, and alg and kid must be strings")
+        # RFC 7515, 4.1.11: unsupported critical extensions must be rejected, and none are supported.
         if "crit" in jws.header:
             raise refused("the token's header has critical extensions")
         return jws
 
     @property
     def algorithm(self) -> str:
-        """As the header says."""
+        """The signature algorithm that the token's header names."""
         return str(self.header["alg"])
 
     @property
     def kid(self) -> str | None:
-        """As the header says; a name to look up among known keys, nothing else."""
+        """The key ID in the token's header, to be used only for a lookup among known keys."""
         return self.header.get("kid")
 
     def verify(self, key: PublicKey | Ed25519PublicKey, algorithm: str) -> None:
-        """Raises Unauthorized where the header names another algorithm than the key's, or the signature is wrong."""
+        """Verify the token's signature with `key`.
+
+        Raises:
+            Unauthorized: The header names an algorithm other than `algorithm`, or the signature is wrong.
+        """
         if self.algorithm != algorithm:
             raise refused("the token is not signed by its key's algorithm")
         try:
-            _JWS.decode(self.token, key, algorithms=[algorithm])
+            _JWS_VERIFIER.decode(self.token, key, algorithms=[algorithm])
         except PyJWTError as error:
             raise refused("the token's signature is wrong") from error
 
 
-def _object(segment: str, name: str) -> dict[str, Any]:
+def _decode_json_object(segment: str, name: str) -> dict[str, Any]:
     try:
-        found = json.loads(
-            base64url_decode(segment).decode("utf-8"), object_pairs_hook=_unique, parse_constant=_no_number
+        document = json.loads(
+            base64url_decode(segment).decode("utf-8"),
+            object_pairs_hook=_reject_duplicate_members,
+            parse_constant=_reject_json_constant,
         )
     except (ValueError, RecursionError):
-        # Without a cause: what the JSON decoder says has the token's text in it.
-        raise unreadable(f"the token's {name} is not JSON, or has a member twice") from None
-    if not isinstance(found, dict):
-        raise unreadable(f"the token's {name} is not a JSON object")
-    return found
+        # Drop the cause, because the JSON decoder's error contains the token's text.
+        raise malformed_token_error(f"the token's {name} is not JSON, or has a member twice") from None
+    if not isinstance(document, dict):
+        raise malformed_token_error(f"the token's {name} is not a JSON object")
+    return document
 
 
-def _unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    # RFC 7519, 4 leaves open which of two claims counts; who verifies and who looks could differ.
+def _reject_duplicate_members(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    # RFC 7519, 4 leaves open which of two equal names counts, so a verifier and a consumer could disagree.
     members = dict(pairs)
     if len(members) != len(pairs):
-        raise ValueError("a member is there twice")
+        raise ValueError("duplicate member")
     return members
 
 
-def _no_number(constant: str) -> NoReturn:
-    raise ValueError(f"{constant} is no JSON")
+def _reject_json_constant(constant: str) -> NoReturn:
+    raise ValueError(f"{constant} is not valid JSON")

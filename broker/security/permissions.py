@@ -1,8 +1,8 @@
-"""What each client may do: a TOML file of clients, groups and a default; conf/permissions.toml explains it.
+"""Permissions of clients, from a TOML file with clients, groups and a default (see conf/permissions.toml).
 
-What is not there is not allowed, but that the scopes publish and subscribe are good for all streams where none are named: a client has the union of its own lines and those of its groups.  A client that is not
-named, and is in no group that is, has the lines under [default].  Without a file everybody may do everything but
-administer.
+Anything that the file does not grant is denied, except that the scopes `publish` and `subscribe` apply to all streams
+if no streams are listed. A client gets the union of its own entry and its groups' entries. A client that is not
+listed, and is in no listed group, gets `[default]`. Without a file, every client may do everything but administer.
 """
 
 from __future__ import annotations
@@ -21,42 +21,46 @@ from triplewire.broker.wire.marked_text import toml_of
 
 _log = logging.getLogger("triplewire.broker.security")
 
-Granted: TypeAlias = tuple[frozenset[Scope], Rights]
+ScopesAndRights: TypeAlias = tuple[frozenset[Scope], Rights]
 
-_NOTHING: Granted = (frozenset(), NONE)
-_WITHOUT_A_FILE: Granted = (frozenset(Scope) - {Scope.ADMIN}, ALL)
-_SCOPES = {scope.value: scope for scope in Scope}
-_GRANT = ("scopes", "read", "append", "write", "publish", "follow")
-_KNOWN = 10_000  # unions that are kept, so that clients with the same groups share one
+_NO_PERMISSIONS: ScopesAndRights = (frozenset(), NONE)
+_PERMISSIONS_WITHOUT_FILE: ScopesAndRights = (frozenset(Scope) - {Scope.ADMIN}, ALL)
+_SCOPES_BY_NAME = {scope.value: scope for scope in Scope}
+_PERMISSION_KEYS = ("scopes", "read", "append", "write", "publish", "follow")
+_MAX_CACHED_UNIONS = 10_000  # the cache lets clients with the same groups share one union
 
 
 @dataclass(frozen=True, slots=True)
-class _Client:
-    own: Granted
+class _ClientEntry:
+    own: ScopesAndRights
     groups: frozenset[str]
     provider: bool
 
 
 @dataclass(frozen=True, slots=True)
-class _Table:
-    """One reading of the file."""
+class _PermissionTable:
+    """The parsed contents of a permissions file."""
 
-    default: Granted = _WITHOUT_A_FILE
-    groups: Mapping[str, Granted] = field(default_factory=dict)
-    clients: Mapping[str, _Client] = field(default_factory=dict)
-    unions: dict[tuple[str | None, frozenset[str]], Granted] = field(default_factory=dict)
+    default: ScopesAndRights = _PERMISSIONS_WITHOUT_FILE
+    groups: Mapping[str, ScopesAndRights] = field(default_factory=dict)
+    clients: Mapping[str, _ClientEntry] = field(default_factory=dict)
+    unions: dict[tuple[str | None, frozenset[str]], ScopesAndRights] = field(default_factory=dict)
 
 
 class Permissions:
-    """Scopes and rights of clients, as the file has them."""
+    """The scopes and rights of clients, as defined by the permissions file."""
 
     def __init__(self, path: Path | None = None) -> None:
-        """Raises ConfigError, with the path into the file, where it can't be read or has what it can't mean."""
+        """Load the permissions file, or use the built-in default if `path` is None.
+
+        Raises:
+            ConfigError: The file is unreadable or invalid. The message names the offending key.
+        """
         self._path = path
-        self._table = _Table() if path is None else _read(path)
+        self._table = _PermissionTable() if path is None else _read(path)
 
     def reread(self) -> bool:
-        """Read the file again; whether the permissions are now its.  If it is wrong, that is logged, and they stay."""
+        """Reload the file and return whether that succeeded. On an error, log it and keep the old permissions."""
         if self._path is None:
             return True
         try:
@@ -64,64 +68,70 @@ class Permissions:
         except ConfigError as error:
             _log.error("the permissions stay as they were: %s", error)
             return False
-        _log.info("= permissions of %d clients from %s", len(self._table.clients), self._path)
+        _log.info("loaded the permissions of %d clients from %s", len(self._table.clients), self._path)
         return True
 
-    def of(self, client_id: str, groups: Iterable[str] = (), *, provider: bool = False) -> Granted:
-        """What a client may do: its scopes, and its rights to graphs.
+    def of(self, client_id: str, groups: Iterable[str] = (), *, provider: bool = False) -> ScopesAndRights:
+        """Return the scopes and rights of a client.
 
-        `groups` are those that an identity provider puts it into; unknown ones mean nothing.  `provider` says that
-        it is the provider that vouches for the client: lines of `provider = true` are for such clients only.
+        Args:
+            client_id: ID of the client.
+            groups: Groups to which an identity provider assigns the client. Unknown groups are ignored.
+            provider: Whether the provider authenticated the client. Entries with `provider = true` apply only
+                to such clients.
         """
         table = self._table
         client = table.clients.get(client_id)
         if client is not None and client.provider and not provider:
             client = None
-        its = table.groups.keys() & (frozenset(groups) | (client.groups if client else frozenset()))
-        if client is None and not its:
+        client_groups = table.groups.keys() & (frozenset(groups) | (client.groups if client else frozenset()))
+        if client is None and not client_groups:
             return table.default
-        key = (client_id if client else None, frozenset(its))
-        if (known := table.unions.get(key)) is None:
-            own = client.own if client else _NOTHING
-            known = _union([own, *(table.groups[name] for name in sorted(its))])
-            if len(table.unions) >= _KNOWN:
+        key = (client_id if client else None, frozenset(client_groups))
+        if (union := table.unions.get(key)) is None:
+            own_permissions = client.own if client else _NO_PERMISSIONS
+            union = _union([own_permissions, *(table.groups[name] for name in sorted(client_groups))])
+            if len(table.unions) >= _MAX_CACHED_UNIONS:
                 table.unions.clear()
-            table.unions[key] = known
-        return known
+            table.unions[key] = union
+        return union
 
     def lists(self, identity: str) -> bool:
-        """Whether the file names the client, and lets it register here."""
+        """Return whether the file has an entry for `identity` that lets it register with this broker."""
         client = self._table.clients.get(identity)
         return client is not None and not client.provider
 
 
-def _union(parts: list[Granted]) -> Granted:
-    scopes, rights = _NOTHING
-    for more, wider in parts:
-        scopes, rights = scopes | more, rights | wider
+def _union(parts: list[ScopesAndRights]) -> ScopesAndRights:
+    scopes, rights = _NO_PERMISSIONS
+    for part_scopes, part_rights in parts:
+        scopes, rights = scopes | part_scopes, rights | part_rights
     return scopes, rights
 
 
-def _read(path: Path) -> _Table:
+def _read(path: Path) -> _PermissionTable:
     try:
         document = toml_of(path.read_bytes())
     except (OSError, ValueError) as error:
         raise ConfigError(f"{path}: {error}") from error
     try:
-        return _table(document)
+        return _parse_document(document)
     except ConfigError as error:
         raise ConfigError(f"{path}: {error}") from error
 
 
-def _table(document: dict[str, Any]) -> _Table:
+def _parse_document(document: dict[str, Any]) -> _PermissionTable:
     _check_keys(document, "", ("default", "groups", "clients"))
-    groups = {name: _granted(table, f"groups.{name}", _GRANT) for name, table in _tables(document, "groups")}
-    clients = {name: _client(table, name, groups) for name, table in _tables(document, "clients")}
+    groups = {
+        name: _parse_permissions(table, f"groups.{name}", _PERMISSION_KEYS)
+        for name, table in _section_tables(document, "groups")
+    }
+    clients = {name: _client(table, name, groups) for name, table in _section_tables(document, "clients")}
     default = document.get("default", {})
-    return _Table(_granted(default, "default", _GRANT), groups, clients)
+    return _PermissionTable(_parse_permissions(default, "default", _PERMISSION_KEYS), groups, clients)
 
 
-def _tables(document: dict[str, Any], section: str) -> Iterable[tuple[str, Any]]:
+def _section_tables(document: dict[str, Any], section: str) -> Iterable[tuple[str, Any]]:
     tables = document.get(section, {})
     if not isinstance(tables, dict):
         raise ConfigError(f"{section} must be a table of tables: [{section}.NAME]")
@@ -130,35 +140,37 @@ def _tables(document: dict[str, Any], section: str) -> Iterable[tuple[str, Any]]
     return tables.items()
 
 
-def _client(table: Any, name: str, groups: Mapping[str, Granted]) -> _Client:
+def _client(table: Any, name: str, groups: Mapping[str, ScopesAndRights]) -> _ClientEntry:
     path = f"clients.{name}"
-    own = _granted(table, path, (*_GRANT, "groups", "provider"))
-    its = _texts(table, "groups", path)
-    for group in its:
+    own_permissions = _parse_permissions(table, path, (*_PERMISSION_KEYS, "groups", "provider"))
+    client_groups = _texts(table, "groups", path)
+    for group in client_groups:
         if group not in groups:
             raise ConfigError(f"{path}.groups: there is no [groups.{group}]")
     provider = table.get("provider", False)
     if not isinstance(provider, bool):
         raise ConfigError(f"{path}.provider must be true or false, not {provider!r}")
-    return _Client(own, frozenset(its), provider)
+    return _ClientEntry(own_permissions, frozenset(client_groups), provider)
 
 
-def _granted(table: Any, path: str, keys: Collection[str]) -> Granted:
+def _parse_permissions(table: Any, path: str, keys: Collection[str]) -> ScopesAndRights:
     if not isinstance(table, dict):
         raise ConfigError(f"{path} must be a table: [{path}]")
     _check_keys(table, path, keys)
     scopes = _texts(table, "scopes", path)
     for scope in scopes:
-        if scope not in _SCOPES:
-            raise ConfigError(f"{path}.scopes: {scope!r} is no scope; there are {', '.join(_SCOPES)}")
+        if scope not in _SCOPES_BY_NAME:
+            raise ConfigError(
+                f"{path}.scopes: {scope!r} is not a scope; expected one of {', '.join(_SCOPES_BY_NAME)}"
+            )
     rights = Rights(
-        _graphs(table, "read", path),
-        _graphs(table, "append", path),
-        _graphs(table, "write", path),
-        _streams(table, "publish", path, granted=Scope.PUBLISH.value in scopes),
-        _streams(table, "follow", path, granted=Scope.SUBSCRIBE.value in scopes),
+        _parse_graphs(table, "read", path),
+        _parse_graphs(table, "append", path),
+        _parse_graphs(table, "write", path),
+        _streams(table, "publish", path, has_scope=Scope.PUBLISH.value in scopes),
+        _streams(table, "follow", path, has_scope=Scope.SUBSCRIBE.value in scopes),
     )
-    return frozenset(_SCOPES[scope] for scope in scopes), rights
+    return frozenset(_SCOPES_BY_NAME[scope] for scope in scopes), rights
 
 
 def _check_keys(table: dict[str, Any], path: str, keys: Collection[str]) -> None:
@@ -171,32 +183,35 @@ def _check_keys(table: dict[str, Any], path: str, keys: Collection[str]) -> None
 def _texts(table: dict[str, Any], key: str, path: str) -> list[str]:
     value = table.get(key, [])
     if not isinstance(value, list) or not all(isinstance(part, str) for part in value):
-        raise ConfigError(f"{path}.{key} must be a list of texts, not {value!r}")
+        raise ConfigError(f"{path}.{key} must be a list of strings, not {value!r}")
     return value
 
 
-def _graphs(table: dict[str, Any], key: str, path: str) -> Graphs:
+def _parse_graphs(table: dict[str, Any], key: str, path: str) -> Graphs:
     names = _texts(table, key, path)
     if "*" in names:
         if len(names) > 1:
-            raise ConfigError(f'{path}.{key}: "*" is all graphs: it stands alone')
+            raise ConfigError(f'{path}.{key}: "*" means all graphs, and must be the only entry')
         return None
-    return frozenset(_graph(name, f"{path}.{key}") for name in names)
+    return frozenset(_parse_graph_name(name, f"{path}.{key}") for name in names)
 
 
-def _streams(table: dict[str, Any], key: str, path: str, *, granted: bool) -> Streams:
-    """Lines that do not give the scope must not widen what others give: of a union, those are all."""
+def _streams(table: dict[str, Any], key: str, path: str, *, has_scope: bool) -> Streams:
+    """Parse a list of stream names, in which None means all streams.
+
+    A missing list means all streams only if the entry grants the scope. Otherwise the entry would widen any union.
+    """
     if key not in table:
-        return None if granted else frozenset()
+        return None if has_scope else frozenset()
     names = _texts(table, key, path)
     if "*" in names:
         if len(names) > 1:
-            raise ConfigError(f'{path}.{key}: "*" is all streams: it stands alone')
+            raise ConfigError(f'{path}.{key}: "*" means all streams, and must be the only entry')
         return None
     return frozenset(names)
 
 
-def _graph(name: str, path: str) -> str:
+def _parse_graph_name(name: str, path: str) -> str:
     if name == "default":
         return DEFAULT
     try:

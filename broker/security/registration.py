@@ -1,6 +1,6 @@
-"""Decides which identities may become clients: those that are listed, of a pattern, all, or none.
+"""Policy for which identities may register as clients: listed identities, those matching a pattern, all, or none.
 
-A client's client_id is its identity, as SEPA has it: permissions can name a client before it is there.
+As in SEPA, a client's ID is its identity, so the permissions file can name a client before it registers.
 """
 
 from __future__ import annotations
@@ -14,24 +14,27 @@ from triplewire.broker.rights import Scope
 
 from .permissions import Permissions
 
-# SEPA's test client: its secret is its name, and everybody knows it.
+# SEPA's test client. Its secret equals its name, and is public.
 TEST_IDENTITY = "SEPATest"
-_TEST_LIFE_S = 5.0
+_TEST_TOKEN_LIFETIME_S = 5.0
 IDENTITY_CHARS = 256
 
 
 class Registration:
-    """The policy; pure but for the permissions, which may be read again while it is used."""
+    """Rules for registering clients, and for the scopes and lifetime of their tokens.
+
+    The policy has no state apart from the permissions, which may be reloaded while it is in use.
+    """
 
     def __init__(self, config: SecurityConfig, permissions: Permissions) -> None:
-        """Reads registration, identity_pattern, reregistration, test_identity and token_s of the settings.
+        """Read the settings `registration`, `identity_pattern`, `reregistration`, `test_identity` and `token_s`.
 
         Raises:
-            ConfigError: identity_pattern is not a regular expression.
+            ConfigError: `identity_pattern` is not a regular expression.
         """
         self._policy = config.registration
-        self._tests = config.test_identity
-        self._life_s = config.token_s
+        self._allows_test_identity = config.test_identity
+        self._token_lifetime_s = config.token_s
         self._permissions = permissions
         self.again = config.reregistration
         try:
@@ -42,24 +45,25 @@ class Registration:
             ) from error
 
     def admit(self, identity: str, *, local: bool) -> None:
-        """Raises what the identity is told when it may not register, whether or not it has done so before.
+        """Check that the policy lets `identity` register, regardless of whether it is registered already.
 
-        Whoever is first to know an identity gets it, so that of an administrator is given on this machine only: `local`.
+        The first caller to register an identity gets it, so an administrator may register only from this
+        machine (`local`).
 
         Raises:
-            RequestError: nobody can have that name; invalid_client_metadata (RFC 7591, 3.2.2).
-            Unauthorized: this one may not; not_authorized_identity.
+            RequestError: The name is invalid (`invalid_client_metadata`, RFC 7591, 3.2.2).
+            Unauthorized: The identity may not register (`not_authorized_identity`).
         """
         if not identity or len(identity) > IDENTITY_CHARS or not identity.isprintable():
             raise RequestError(
                 f"client_identity must be 1 to {IDENTITY_CHARS} characters that can be printed",
                 code="invalid_client_metadata",
             )
-        allowed = self._allows(identity) and (local or Scope.ADMIN not in self.scopes(identity))
+        allowed = self._policy_allows(identity) and (local or Scope.ADMIN not in self.scopes(identity))
         if not self.is_test(identity) and not allowed:
             raise Unauthorized("the identity may not register", code="not_authorized_identity")
 
-    def _allows(self, identity: str) -> bool:
+    def _policy_allows(self, identity: str) -> bool:
         match self._policy:
             case "open":
                 return True
@@ -71,18 +75,22 @@ class Registration:
                 return False
 
     def is_test(self, client_id: str) -> bool:
-        """Whether it is the client that everybody may be, which there is in a test setting only."""
-        return self._tests and client_id == TEST_IDENTITY
+        """Return whether `client_id` is SEPA's public test client, and that client is enabled."""
+        return self._allows_test_identity and client_id == TEST_IDENTITY
 
     def knows_test(self, secret: str) -> bool:
-        """Whether the test client logs in with its secret."""
+        """Return whether `secret` is the secret of SEPA's test client."""
         return hmac.compare_digest(secret.encode("utf-8", "surrogatepass"), TEST_IDENTITY.encode())
 
     def life_s(self, client_id: str) -> float:
-        """How long a token of the client lives, in seconds."""
-        return min(_TEST_LIFE_S, self._life_s) if self.is_test(client_id) else self._life_s
+        """Return the lifetime of the client's tokens in seconds."""
+        return (
+            min(_TEST_TOKEN_LIFETIME_S, self._token_lifetime_s)
+            if self.is_test(client_id)
+            else self._token_lifetime_s
+        )
 
     def scopes(self, client_id: str) -> frozenset[Scope]:
-        """What a token of the client may be good for; the test client never rules."""
+        """Return the scopes that the client's tokens may have. The test client never gets the admin scope."""
         scopes, _ = self._permissions.of(client_id)
         return scopes - {Scope.ADMIN} if self.is_test(client_id) else scopes

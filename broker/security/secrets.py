@@ -1,8 +1,8 @@
-"""Protects clients' secrets: keeps them as salted hashes of Argon2id (RFC 9106), and makes guessing them slow.
+"""Protection of client secrets: salted Argon2id hashes (RFC 9106), and a rate limit on guessing.
 
-A random secret of 256 bits needs no expensive hash; one that is chosen by somebody does, and whoever steals the file can't
-tell which it is.  What a trial costs is a setting, and the same whether the client is known or not: the time of an
-answer tells nobody which identities are registered.
+A random 256-bit secret needs no expensive hash, but a secret chosen by a person does, and a stolen file does not show
+which is which. The cost of a verification is configurable. It is the same for known and unknown clients, so response
+times do not reveal which identities are registered.
 """
 
 from __future__ import annotations
@@ -24,97 +24,102 @@ from triplewire.broker.errors import ConfigError, TooManyRequests
 from .sites import site_of
 
 _SECRET_BYTES = 32
-_REMEMBERED = 10_000
-# RFC 9106, 3.1: of memory at least 8 KiB a lane, of rounds one.
-_LEAST_KIB, _MOST_KIB = 8, 4 * 1024 * 1024
-_MOST_ROUNDS = 1000
-WINDOW_S = 60.0
-_ADDRESSES = 10_000
+_DEFAULT_CACHE_SIZE = 10_000
+# RFC 9106, 3.1: at least 8 KiB of memory for each lane, and at least one round.
+_MIN_MEMORY_KIB, _MAX_MEMORY_KIB = 8, 4 * 1024 * 1024
+_MAX_HASH_ROUNDS = 1000
+FAILURE_WINDOW_S = 60.0
+_MAX_TRACKED_ADDRESSES = 10_000
 
 
 class Secrets:
-    """Makes, hashes and tries secrets; any thread may, and `hash` and `matches` should not be on the event loop."""
+    """Thread-safe generator, hasher and verifier of client secrets. Keep `hash` and `matches` off the event loop."""
 
-    def __init__(self, kib: int, rounds: int, remembered: int = _REMEMBERED) -> None:
-        """`kib` of memory and `rounds` over it are what one trial costs; `remembered` clients are spared it.
+    def __init__(self, memory_kib: int, rounds: int, remembered: int = _DEFAULT_CACHE_SIZE) -> None:
+        """Set the Argon2 cost of one verification, and the number of clients whose verified secret is cached.
 
         Raises:
-            ConfigError: Argon2 can't do with so little, or the machine with so much.
+            ConfigError: The cost is too low for Argon2, or too high for a machine.
         """
-        if not _LEAST_KIB <= kib <= _MOST_KIB:
-            raise ConfigError(f"security.secret_kib must be {_LEAST_KIB} to {_MOST_KIB}, not {kib}")
-        if not 1 <= rounds <= _MOST_ROUNDS:
-            raise ConfigError(f"security.secret_rounds must be 1 to {_MOST_ROUNDS}, not {rounds}")
-        self._argon2 = PasswordHasher(time_cost=rounds, memory_cost=kib, parallelism=1)
-        self._nobodys = self._argon2.hash(self.new())
+        if not _MIN_MEMORY_KIB <= memory_kib <= _MAX_MEMORY_KIB:
+            raise ConfigError(
+                f"security.secret_kib must be {_MIN_MEMORY_KIB} to {_MAX_MEMORY_KIB}, not {memory_kib}"
+            )
+        if not 1 <= rounds <= _MAX_HASH_ROUNDS:
+            raise ConfigError(f"security.secret_rounds must be 1 to {_MAX_HASH_ROUNDS}, not {rounds}")
+        self._argon2 = PasswordHasher(time_cost=rounds, memory_cost=memory_kib, parallelism=1)
+        self._dummy_hash = self._argon2.hash(self.new())
         self._key = secrets.token_bytes(32)
         self._remembered: OrderedDict[str, bytes] = OrderedDict()
-        self._most = remembered
+        self._cache_size = remembered
         self._lock = Lock()
 
     @staticmethod
     def new() -> str:
-        """A secret of 256 random bits; without `:`, `%` and `+`, which HTTP's Basic scheme and forms could garble."""
+        """Generate a random 256-bit secret without `:`, `%` and `+`, which Basic authentication or forms could garble."""
         return secrets.token_urlsafe(_SECRET_BYTES)
 
     def hash(self, secret: str) -> str:
-        """What is kept of a secret: Argon2's own text, with its salt and its costs."""
+        """Hash a secret into Argon2's encoded form, which includes the salt and the cost parameters."""
         return self._argon2.hash(secret)
 
     def matches(self, hashed: str | None, secret: str) -> bool:
-        """Whether the secret is the one that was hashed; None, for a client that there is not, costs the same."""
+        """Return whether `secret` matches the hash. For an unknown client, pass None, which takes the same time."""
         try:
-            right = self._argon2.verify(hashed or self._nobodys, secret.encode("utf-8", "surrogatepass"))
+            is_match = self._argon2.verify(
+                hashed or self._dummy_hash, secret.encode("utf-8", "surrogatepass")
+            )
         except (Argon2Error, InvalidHashError):
             return False
-        return right and hashed is not None
+        return is_match and hashed is not None
 
     def recall(self, client_id: str, hashed: str, secret: str) -> bool:
-        """Whether this secret matched this hash a while ago; costs a microsecond instead of a trial."""
-        known = self._remembered.get(client_id)
-        return known is not None and hmac.compare_digest(known, self._digest(hashed, secret))
+        """Return whether the cache shows that `secret` matches the hash. This takes about a microsecond."""
+        cached_digest = self._remembered.get(client_id)
+        return cached_digest is not None and hmac.compare_digest(cached_digest, self._digest(hashed, secret))
 
     def remember(self, client_id: str, hashed: str, secret: str) -> None:
-        """Note that the secret matches; the oldest note goes when there are too many."""
+        """Cache that `secret` matches the hash, evicting the oldest entry if the cache is full."""
         with self._lock:
             self._remembered[client_id] = self._digest(hashed, secret)
             self._remembered.move_to_end(client_id)
-            while len(self._remembered) > self._most:
+            while len(self._remembered) > self._cache_size:
                 self._remembered.popitem(last=False)
 
     def forget(self, client_id: str) -> None:
-        """Note nothing of a client any more."""
+        """Remove a client's entry from the cache of verified secrets."""
         with self._lock:
             self._remembered.pop(client_id, None)
 
     def _digest(self, hashed: str, secret: str) -> bytes:
-        # With the hash in it, as a note must not outlive it: a trial may end after its client got another secret.
+        # Include the hash, so that an entry cannot outlive it: a verification may finish after the client got a new
+        # secret.
         return hmac.new(self._key, f"{hashed}\0{secret}".encode("utf-8", "surrogatepass"), sha256).digest()
 
 
 class Attempts:
-    """Limits how often an address may fail within a minute, at secrets and at identities; on the event loop only."""
+    """Limit on the failed logins and registrations of each address in a minute. Event loop only."""
 
     def __init__(self, limit: int, now: Callable[[], float] = time.monotonic) -> None:
-        """`limit` failures are one too many for more; 0: any number."""
+        """Create a limiter that blocks an address after `limit` failures. A limit of 0 disables it."""
         self._limit = limit
         self._now = now
         self._failures: OrderedDict[str, deque[float]] = OrderedDict()
 
     def __len__(self) -> int:
-        """How many addresses are remembered."""
+        """Return the number of tracked addresses."""
         return len(self._failures)
 
     def check(self, address: str) -> None:
-        """Called before something that can fail is tried.
+        """Check that `address` may make another attempt.
 
         Raises:
-            TooManyRequests: the address has failed too often; `retry_after_s` says when to come back.
+            TooManyRequests: The address has failed too often. `retry_after_s` says when to retry.
         """
         failures = self._failures.get(site_of(address))
         if failures is None or len(failures) < self._limit:
             return
-        wait_s = failures[0] + WINDOW_S - self._now()
+        wait_s = failures[0] + FAILURE_WINDOW_S - self._now()
         if wait_s > 0:
             error = TooManyRequests(
                 f"{self._limit} wrong secrets or registrations from this address within a minute"
@@ -124,12 +129,12 @@ class Attempts:
             raise error
 
     def failed(self, address: str) -> None:
-        """Something failed; the address that did so first is forgotten when there are too many."""
+        """Count a failed attempt of `address`, evicting the least recent address if too many are tracked."""
         if not self._limit:
             return
-        holder = site_of(address)
-        failures = self._failures.setdefault(holder, deque(maxlen=self._limit))
+        site = site_of(address)
+        failures = self._failures.setdefault(site, deque(maxlen=self._limit))
         failures.append(self._now())
-        self._failures.move_to_end(holder)
-        while len(self._failures) > _ADDRESSES:
+        self._failures.move_to_end(site)
+        while len(self._failures) > _MAX_TRACKED_ADDRESSES:
             self._failures.popitem(last=False)

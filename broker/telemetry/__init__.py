@@ -1,1 +1,1 @@
-"""What the broker tells of itself: logs, metrics, traces, health."""
+"""Observability of the broker: logs, metrics, traces and health."""

@@ -1,7 +1,7 @@
-"""Whether the broker is well: what does not work now, since when, and why.
+"""Health of the broker: which components are failing, since when, and why.
 
-`/health`, the log, and the alert rules by way of `/metrics`, go by the same facts.  They are looked at anew each time, so that
-nobody has to remember to say that something works again.
+`/health`, the log and the alert rules (through `/metrics`) use the same facts. The components are polled each time,
+so no component has to report its own recovery.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from typing import Any
 
 log = logging.getLogger("triplewire.broker.health")
 
-# What can fail: each is a value of the metric's label, and shown from the start.
+# The components that can fail. Each is a value of the metric's label, and is exported from the start.
 PARTS = (
     "core",
     "updates",
@@ -34,61 +34,63 @@ PARTS = (
     "outputs",
     "inputs",
 )
-# Where this fails, nothing but the process' end helps.
-_STUCK = "core"
+# Only restarting the process recovers from a failure of this component.
+_FATAL_COMPONENT = "core"
 
 
 @dataclass(frozen=True, slots=True)
-class Problem:
-    """One of `PARTS` that does not work; `since` is in seconds since 1970."""
+class ComponentFailure:
+    """Failure of one of `HEALTH_COMPONENTS`. `since` is in seconds since the epoch."""
 
     since: float
     reason: str
 
 
 class Health:
-    """Remembers since when; for one thread."""
+    """Tracker of which components are failing and since when. Not thread-safe."""
 
-    def __init__(self, look: Callable[[], Mapping[str, str]]) -> None:
-        """`look` says what does not work at this moment, and why."""
-        self._look = look
-        self._problems: dict[str, Problem] = {}
+    def __init__(self, poll_failures: Callable[[], Mapping[str, str]]) -> None:
+        """Create a monitor. `poll_failures` returns the reason for each component that is failing now."""
+        self._poll_failures = poll_failures
+        self._problems: dict[str, ComponentFailure] = {}
 
-    def problems(self) -> dict[str, Problem]:
-        """What does not work now; what is new, and what works again, is logged."""
-        before, now = self._problems, time.time()
-        found = self._look()
-        assert found.keys() <= set(PARTS), found
+    def problems(self) -> dict[str, ComponentFailure]:
+        """Poll and return the current failures, and log new failures and recoveries."""
+        previous, now = self._problems, time.time()
+        reasons = self._poll_failures()
+        assert reasons.keys() <= set(PARTS), reasons
         self._problems = {
-            part: Problem(before[part].since if part in before else now, found[part])
-            for part in PARTS
-            if part in found
+            component: ComponentFailure(
+                previous[component].since if component in previous else now, reasons[component]
+            )
+            for component in PARTS
+            if component in reasons
         }
-        for part in self._problems.keys() - before.keys():
-            log.error("! %s: %s", part, found[part])
-        for part in before.keys() - self._problems.keys():
-            log.warning("= %s: well again, after %.0f s", part, now - before[part].since)
+        for component in self._problems.keys() - previous.keys():
+            log.error("%s: %s", component, reasons[component])
+        for component in previous.keys() - self._problems.keys():
+            log.warning("%s: recovered after %.0f s", component, now - previous[component].since)
         return self._problems
 
     def told(self) -> dict[str, Any]:
-        """The same for operators: a `status`, and the `problems`."""
+        """Return the overall `status` and the current `problems`, as they appear in `/health`."""
         problems = self.problems()
         return {
-            "status": "stuck" if _STUCK in problems else "degraded" if problems else "ok",
+            "status": "stuck" if _FATAL_COMPONENT in problems else "degraded" if problems else "ok",
             "problems": {
-                part: {
+                component: {
                     "since": datetime.fromtimestamp(problem.since, UTC).isoformat(timespec="seconds"),
                     "reason": problem.reason,
                 }
-                for part, problem in problems.items()
+                for component, problem in problems.items()
             },
         }
 
 
 def files() -> str:
-    """Why no file can be opened and no connection taken; empty where they can."""
+    """Return an error message if the process cannot open files or accept connections, or else an empty string."""
     try:
         os.close(os.open(os.devnull, os.O_RDONLY | os.O_CLOEXEC))
     except OSError as error:
-        return f"no file can be opened, and no connection taken: {error.strerror}"
+        return f"no file can be opened, and no connection accepted: {error.strerror}"
     return ""

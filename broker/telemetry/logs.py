@@ -1,4 +1,4 @@
-"""How the log is written: a line of text for people, or a JSON object a line for programs that keep logs."""
+"""Logging setup: lines of text for people, or one JSON object on each line for log collectors."""
 
 from __future__ import annotations
 
@@ -16,75 +16,77 @@ from functools import lru_cache
 
 from .tracing import COURSE
 
-_TEXT = "%(asctime)s %(levelname)s %(name)s %(message)s"
-_write: Callable[[str], object] | None = None  # where lines of text go, once `configure` has said so
+_TEXT_FORMAT = "%(asctime)s %(levelname)s %(name)s %(message)s"
+_write: Callable[[str], object] | None = None  # writes text lines; set by `configure`
 _waiting: deque[tuple[float, str, str, tuple[object, ...]]] = deque()
 
 
-def configure(level: str, form: str) -> None:
-    """Log to standard error from `level` on, as `text` or as `json`."""
-    # Nobody is told these, and finding them out takes half the time of a line (see logging's HOWTO, "Optimization")
+def configure(level: str, log_format: str) -> None:
+    """Configure logging to standard error at `level`, in the format `text` or `json`."""
+    # These record attributes are never shown, and take half the time of a line (logging HOWTO, "Optimization").
     for name in ("logThreads", "logProcesses", "logMultiprocessing", "logAsyncioTasks"):
         setattr(logging, name, False)
-    setattr(logging, "_srcfile", None)  # noqa: B010 - where a line comes from
-    global _write  # noqa: PLW0603 - logging is the process's, too
-    _write = None if form == "json" else sys.stderr.write
-    target = logging.StreamHandler(sys.stderr)
-    target.setFormatter(JsonLines() if form == "json" else logging.Formatter(_TEXT))
-    target.addFilter(write_waiting)
+    setattr(logging, "_srcfile", None)  # noqa: B010 - skips the lookup of the caller's source line
+    global _write  # noqa: PLW0603 - logging is process-wide anyway
+    _write = None if log_format == "json" else sys.stderr.write
+    handler = logging.StreamHandler(sys.stderr)
+    handler.setFormatter(JsonLines() if log_format == "json" else logging.Formatter(_TEXT_FORMAT))
+    handler.addFilter(write_waiting)
     atexit.register(write_waiting)
     os.register_at_fork(after_in_child=_waiting.clear)
-    logging.basicConfig(level=level.upper(), handlers=[target])
+    logging.basicConfig(level=level.upper(), handlers=[handler])
 
 
-def put_down(logger: logging.Logger, text: str, values: tuple[object, ...]) -> bool:
-    """As `logger.info`, at a small part of the cost: lines of text wait for `write_waiting`, or for any other line.
+def put_down(logger: logging.Logger, message: str, arguments: tuple[object, ...]) -> bool:
+    """Log like `logger.info`, but much cheaper, by buffering text lines until `flush_buffered` or any other log line.
 
-    Returns whether this is the first that waits.
+    Return whether the line is the first in the buffer.
     """
     if not logger.isEnabledFor(logging.INFO):
         return False
     if _write is None:
-        logger.info(text, *values)
+        logger.info(message, *arguments)
         return False
-    _waiting.append((time.time(), logger.name, text, values))
+    _waiting.append((time.time(), logger.name, message, arguments))
     return len(_waiting) == 1
 
 
 def write_waiting(_: logging.LogRecord | None = None) -> bool:
-    """Write the lines that wait; on any thread.  As a filter of other lines, it lets each pass."""
+    """Write the buffered log lines, from any thread. Always return True, so that it can serve as a logging filter."""
     lines = []
     with contextlib.suppress(IndexError):
         while True:
-            at, name, text, values = _waiting.popleft()
-            lines.append(f"{_second(int(at))},{int(at % 1 * 1000):03d} INFO {name} {text % values}\n")
+            timestamp, name, message, arguments = _waiting.popleft()
+            lines.append(
+                f"{_format_second(int(timestamp))},{int(timestamp % 1 * 1000):03d} INFO {name} {message % arguments}\n"
+            )
     if lines and _write is not None:
-        with contextlib.suppress(OSError, ValueError):  # nobody reads the log any more
+        with contextlib.suppress(OSError, ValueError):  # standard error is closed
             _write("".join(lines))
     return True
 
 
 @lru_cache(maxsize=1)
-def _second(at: int) -> str:
-    return time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(at))
+def _format_second(timestamp: int) -> str:
+    return time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(timestamp))
 
 
 class JsonLines(logging.Formatter):
-    """One object a line: time (RFC 3339), level, logger, message; trace_id and exception where there are such."""
+    """Log formatter that writes JSON with `time` (RFC 3339), `level`, `logger`, `message`, `trace_id` and `exception`."""
 
     def format(self, record: logging.LogRecord) -> str:
-        """See `logging.Formatter`."""
-        at = datetime.fromtimestamp(record.created, UTC)
-        said = {
-            "time": at.isoformat(timespec="milliseconds").replace("+00:00", "Z"),
+        """Format a log record as one line of JSON, omitting `trace_id` and `exception` if there are none."""
+        timestamp = datetime.fromtimestamp(record.created, UTC)
+        fields = {
+            "time": timestamp.isoformat(timespec="milliseconds").replace("+00:00", "Z"),
             "level": record.levelname,
             "logger": record.name,
             "message": record.getMessage(),
         }
-        course = COURSE.get()
-        if course is not None and course.trace_id:
-            said["trace_id"] = course.trace_id
+        trace = COURSE.get()
+        if trace is not None and trace.trace_id:
+            fields["trace_id"] = trace.trace_id
         if record.exc_info:
-            said["exception"] = self.formatException(record.exc_info)
-        # A lone surrogate, which a client may send, is no UTF-8: it stays escaped
-        return json.dumps(said)
+            fields["exception"] = self.formatException(record.exc_info)
+        # Keep ASCII escapes, because a client may send a lone surrogate, which UTF-8 cannot encode.
+        return json.dumps(fields)

@@ -1,10 +1,10 @@
-"""What is counted where it happens, for /metrics: figures of this process that no part's state tells.
+"""Counters and histograms for `/metrics` that cannot be derived from the state of a component.
 
-A process is one broker, so they are the module's.  Every label has few values, all known here, and each of them is shown
-from the start: a rate needs a zero before its first one.
+A process runs one broker, so the metrics are module globals. Every label has a few known values, and each is exported
+from the start, because a rate needs a zero before the first event.
 
-Some are counted several times with each update.  So what is counted is only put down, and added up when somebody reads it
-or much has come together: counting costs next to nothing, and no thread waits for another.
+Some metrics change several times for each update. Values are therefore only appended to a deque, and summed when the
+metric is read or the deque grows long. Counting costs almost nothing, and no thread waits for another.
 """
 
 from __future__ import annotations
@@ -22,86 +22,88 @@ if TYPE_CHECKING:
     from prometheus_client.core import Metric
     from prometheus_client.registry import Collector
 else:
-    # All that it asks for is `collect`; its package is loaded when somebody reads the figures
+    # A collector only needs `collect`, so prometheus_client is not imported until the metrics are read.
     Collector = object
 
 _T = TypeVar("_T")
-_MOST = 512  # values that are put down and not added up
+_MAX_PENDING_VALUES = 512  # recorded values that have not been summed yet
 
-# From half a millisecond to a minute; what the disk does, from a tenth of one.
+# From half a millisecond to a minute. The buckets for the disk start at a tenth of a millisecond.
 SECONDS = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60)
-_DISK_SECONDS = (0.0001, 0.00025, *SECONDS[:-2])
+_DISK_DURATION_BUCKETS_S = (0.0001, 0.00025, *SECONDS[:-2])
 
-GATES = ("http", "websocket", "stream")
-# Others are shown as 4xx or 5xx, so that there is an end to them.
-STATUSES = ("400", "401", "403", "404", "405", "406", "413", "415", "429", "500", "503", "504")
+GATE_LABELS = ("http", "websocket", "stream")
+# Other statuses are reported as 4xx or 5xx, to bound the number of label values.
+STATUS_LABELS = ("400", "401", "403", "404", "405", "406", "413", "415", "429", "500", "503", "504")
 
 
 class Counter(Collector):
-    """What only grows; any thread may count."""
+    """Thread-safe Prometheus counter."""
 
-    def __init__(self, name: str, meaning: str) -> None:
+    def __init__(self, name: str, description: str) -> None:
         self._name = name
-        self._meaning = meaning
+        self._description = description
         self._lock = threading.Lock()
         self._new: deque[int] = deque()
         self._sum = 0
 
     @property
     def value(self) -> int:
-        """How much it has counted."""
-        self._add_up()
+        """Current total of the counter."""
+        self._sum_pending()
         return self._sum
 
     def inc(self, amount: int = 1) -> None:
-        """Count."""
-        new = self._new
-        new.append(amount)
-        if len(new) > _MOST:
-            self._add_up()
+        """Increase the counter by `amount`."""
+        pending = self._new
+        pending.append(amount)
+        if len(pending) > _MAX_PENDING_VALUES:
+            self._sum_pending()
 
     def collect(self) -> list[Metric]:
-        """What it has counted (the interface of a Prometheus collector)."""
-        from prometheus_client.core import CounterMetricFamily  # noqa: PLC0415 - see `Collector`
+        """Return the counter as a Prometheus metric family."""
+        from prometheus_client.core import CounterMetricFamily  # noqa: PLC0415 - imported lazily
 
-        return [CounterMetricFamily(self._name.removesuffix("_total"), self._meaning, value=self.value)]
+        return [CounterMetricFamily(self._name.removesuffix("_total"), self._description, value=self.value)]
 
-    def _add_up(self) -> None:
+    def _sum_pending(self) -> None:
         with self._lock:
-            self._sum += sum(_taken(self._new))
+            self._sum += sum(_drain(self._new))
 
 
 class Counters(Collector):
-    """Counters of one name that differ in the values of their labels."""
+    """Family of counters that share a name and differ in their label values."""
 
-    def __init__(self, name: str, meaning: str, labels: Sequence[str]) -> None:
+    def __init__(self, name: str, description: str, labels: Sequence[str]) -> None:
         self._name = name
-        self._meaning = meaning
+        self._description = description
         self._labels = tuple(labels)
         self._counters: dict[tuple[str, ...], Counter] = {}
 
     def labels(self, *values: str) -> Counter:
-        """The one with these values, in the labels' order; it is shown from now on."""
+        """Return the counter for these label values, given in label order. The counter is exported from now on."""
         assert len(values) == len(self._labels)
-        return self._counters.setdefault(values, Counter(self._name, self._meaning))
+        return self._counters.setdefault(values, Counter(self._name, self._description))
 
     def collect(self) -> list[Metric]:
-        """What all of them have counted."""
-        from prometheus_client.core import CounterMetricFamily  # noqa: PLC0415 - see `Collector`
+        """Return all counters of the family as one Prometheus metric family."""
+        from prometheus_client.core import CounterMetricFamily  # noqa: PLC0415 - imported lazily
 
-        family = CounterMetricFamily(self._name.removesuffix("_total"), self._meaning, labels=self._labels)
+        family = CounterMetricFamily(
+            self._name.removesuffix("_total"), self._description, labels=self._labels
+        )
         for values, counter in self._counters.items():
             family.add_metric(values, counter.value)
         return [family]
 
 
 class Histogram(Collector):
-    """How often which value was seen, by upper bounds; any thread may say one."""
+    """Thread-safe Prometheus histogram."""
 
-    def __init__(self, name: str, meaning: str, bounds: Sequence[float]) -> None:
-        """`bounds` rise; beyond the last one there is one more bucket."""
+    def __init__(self, name: str, description: str, bounds: Sequence[float]) -> None:
+        """Create a histogram with ascending upper `bounds`, and one more bucket for larger values."""
         self._name = name
-        self._meaning = meaning
+        self._description = description
         self._bounds = tuple(bounds)
         self._lock = threading.Lock()
         self._new: deque[float] = deque()
@@ -109,100 +111,110 @@ class Histogram(Collector):
         self._sum = 0.0
 
     def observe(self, value: float) -> None:
-        """It was seen."""
-        new = self._new
-        new.append(value)
-        if len(new) > _MOST:
-            self._add_up()
+        """Record one value in the histogram."""
+        pending = self._new
+        pending.append(value)
+        if len(pending) > _MAX_PENDING_VALUES:
+            self._sum_pending()
 
     @contextmanager
     def time(self) -> Iterator[None]:
-        """Observe the seconds of a block, however it ends."""
-        began = time.perf_counter()
+        """Record the duration of a block in seconds, even if the block raises an exception."""
+        started_at = time.perf_counter()
         try:
             yield
         finally:
-            self.observe(time.perf_counter() - began)
+            self.observe(time.perf_counter() - started_at)
 
     def collect(self) -> list[Metric]:
-        """What it has seen (the interface of a Prometheus collector)."""
-        from prometheus_client.core import HistogramMetricFamily  # noqa: PLC0415 - see `Collector`
-        from prometheus_client.utils import floatToGoString  # noqa: PLC0415 - see `Collector`
+        """Return the histogram as a Prometheus metric family."""
+        from prometheus_client.core import HistogramMetricFamily  # noqa: PLC0415 - imported lazily
+        from prometheus_client.utils import floatToGoString  # noqa: PLC0415 - imported lazily
 
-        self._add_up()
+        self._sum_pending()
         with self._lock:
             counts, total = list(accumulate(self._counts)), self._sum
         bounds = [*map(floatToGoString, self._bounds), "+Inf"]
         buckets = list(zip(bounds, counts, strict=True))
-        return [HistogramMetricFamily(self._name, self._meaning, buckets=buckets, sum_value=total)]
+        return [HistogramMetricFamily(self._name, self._description, buckets=buckets, sum_value=total)]
 
-    def _add_up(self) -> None:
+    def _sum_pending(self) -> None:
         with self._lock:
-            values = sorted(_taken(self._new))
+            values = sorted(_drain(self._new))
             self._sum += sum(values)
-            before = 0
-            for at, bound in enumerate(self._bounds):
-                within = bisect_right(values, bound)
-                self._counts[at] += within - before
-                before = within
-            self._counts[-1] += len(values) - before
+            count_below = 0
+            for index, bound in enumerate(self._bounds):
+                count_within = bisect_right(values, bound)
+                self._counts[index] += count_within - count_below
+                count_below = count_within
+            self._counts[-1] += len(values) - count_below
 
 
-def _taken(new: deque[_T]) -> list[_T]:
-    """What is there now, taken away; others may go on putting down meanwhile."""
-    return [new.popleft() for _ in range(len(new))]
+def _drain(pending: deque[_T]) -> list[_T]:
+    """Remove and return the values that are now in the deque. Other threads may keep appending."""
+    return [pending.popleft() for _ in range(len(pending))]
 
 
-def _counters(name: str, meaning: str, *labels: str) -> Counters:
-    return Counters(f"triplewire_{name}", meaning, labels)
+def _labeled_counter(name: str, description: str, *labels: str) -> Counters:
+    return Counters(f"triplewire_{name}", description, labels)
 
 
-def seconds(name: str, meaning: str, bounds: tuple[float, ...] = SECONDS) -> Histogram:
-    """How long something takes; `name` is without the project's."""
-    return Histogram(f"triplewire_{name}", meaning, bounds)
+def seconds(name: str, description: str, bounds: tuple[float, ...] = SECONDS) -> Histogram:
+    """Create a histogram of durations in seconds. The prefix `triplewire_` is added to `name`."""
+    return Histogram(f"triplewire_{name}", description, bounds)
 
 
-QUERY_SECONDS = seconds("query_seconds", "From a query's admission to the last byte of its answer")
+QUERY_SECONDS = seconds("query_seconds", "Time from a query's admission to the last byte of its results")
 SYNC_SECONDS = seconds(
-    "journal_sync_seconds", "Making what was appended safe from a loss of power (fsync)", _DISK_SECONDS
+    "journal_sync_seconds", "Time to make appended journal records durable (fsync)", _DISK_DURATION_BUCKETS_S
 )
-_JOURNAL_FAILURES = _counters("journal_failures_total", "What the journal could not do", "operation")
-_QUADS = _counters("quads_total", "Quads that updates inserted and deleted", "change")
-_ROWS = _counters("notification_rows_total", "Rows of notifications, for each subscriber", "change")
-_ERRORS = _counters("errors_total", "Requests that were answered by an error", "gate", "status")
-_TOKENS = _counters("tokens_total", "Tokens by what became of them", "event")
-_SLOW = _counters("slow_subscribers_total", "Subscribers that did not read", "outcome")
+_JOURNAL_FAILURES = _labeled_counter("journal_failures_total", "Failed journal operations", "operation")
+_CHANGED_QUADS = _labeled_counter("quads_total", "Quads that updates inserted and deleted", "change")
+_NOTIFICATION_ROWS = _labeled_counter(
+    "notification_rows_total", "Rows in notifications, counted for each subscriber", "change"
+)
+_ERRORS = _labeled_counter("errors_total", "Requests that received an error response", "gate", "status")
+_TOKEN_EVENTS = _labeled_counter("tokens_total", "Tokens that were issued, were renewed or expired", "event")
+_SLOW_SUBSCRIBERS = _labeled_counter("slow_subscribers_total", "Subscribers that read too slowly", "outcome")
 STREAM_BYTES = Counter(
-    "triplewire_stream_items_bytes_total", "Items that streams have taken, as they are kept"
+    "triplewire_stream_items_bytes_total", "Stored size of the events that streams have accepted"
 )
-_SPANS = _counters("trace_spans_total", "Spans of traces by what became of them", "outcome")
+_TRACE_SPANS = _labeled_counter(
+    "trace_spans_total", "Trace spans that were sent, failed or were dropped", "outcome"
+)
 
-APPEND_FAILED, SYNC_FAILED = (_JOURNAL_FAILURES.labels(each) for each in ("append", "sync"))
-INSERTED, DELETED = (_QUADS.labels(each) for each in ("inserted", "deleted"))
-FIRST_ROWS, ADDED_ROWS, REMOVED_ROWS = (_ROWS.labels(each) for each in ("first", "added", "removed"))
-ISSUED, RENEWED, RAN_OUT = (_TOKENS.labels(each) for each in ("issued", "renewed", "ran_out"))
-# Of a composed one the changes that wait are put together; a closed one is disconnected.
-COMPOSED, CLOSED = (_SLOW.labels(each) for each in ("composed", "closed"))
-SPANS_SENT, SPANS_FAILED, SPANS_DROPPED = (_SPANS.labels(each) for each in ("sent", "failed", "dropped"))
-_STATUS = {
-    (gate, status): _ERRORS.labels(gate, status) for gate in GATES for status in (*STATUSES, "4xx", "5xx")
+APPEND_FAILED, SYNC_FAILED = (_JOURNAL_FAILURES.labels(label) for label in ("append", "sync"))
+INSERTED, DELETED = (_CHANGED_QUADS.labels(label) for label in ("inserted", "deleted"))
+FIRST_ROWS, ADDED_ROWS, REMOVED_ROWS = (
+    _NOTIFICATION_ROWS.labels(label) for label in ("first", "added", "removed")
+)
+ISSUED, RENEWED, RAN_OUT = (_TOKEN_EVENTS.labels(label) for label in ("issued", "renewed", "ran_out"))
+# "composed": the subscriber's queued notifications were coalesced. "closed": the subscriber was disconnected.
+COMPOSED, CLOSED = (_SLOW_SUBSCRIBERS.labels(label) for label in ("composed", "closed"))
+SPANS_SENT, SPANS_FAILED, SPANS_DROPPED = (
+    _TRACE_SPANS.labels(label) for label in ("sent", "failed", "dropped")
+)
+_ERROR_COUNTERS = {
+    (gate, status): _ERRORS.labels(gate, status)
+    for gate in GATE_LABELS
+    for status in (*STATUS_LABELS, "4xx", "5xx")
 }
 
 ALL: tuple[Counter | Counters | Histogram, ...] = (
     QUERY_SECONDS,
     SYNC_SECONDS,
     _JOURNAL_FAILURES,
-    _QUADS,
-    _ROWS,
+    _CHANGED_QUADS,
+    _NOTIFICATION_ROWS,
     _ERRORS,
-    _TOKENS,
-    _SLOW,
+    _TOKEN_EVENTS,
+    _SLOW_SUBSCRIBERS,
     STREAM_BYTES,
-    _SPANS,
+    _TRACE_SPANS,
 )
 
 
 def refused(gate: str, status: int) -> None:
-    """A gate of `GATES` has answered a request by an error."""
-    found = _STATUS.get((gate, str(status)))
-    (found or _STATUS[gate, "5xx" if status >= 500 else "4xx"]).inc()
+    """Count an error response with HTTP `status` from one of the gates in `GATE_LABELS`."""
+    counter = _ERROR_COUNTERS.get((gate, str(status)))
+    (counter or _ERROR_COUNTERS[gate, "5xx" if status >= 500 else "4xx"]).inc()

@@ -1,8 +1,9 @@
-"""The course of one write, for traces: what was done when, as plain data.
+"""Trace of one write request, recorded as plain data.
 
-Whoever takes part in it says so when a step is done (`Course.done`), on whatever thread it is; spans are made of it in the
-end (`trace_export`).  Without tracing there is no course, and nothing of OpenTelemetry is imported: it costs a look at a
-variable.  The steps of one write follow one another, so a step lasts from the end of the one before it.
+Each component calls `Trace.end_span` when it finishes a step, on any thread. The steps of a write are
+sequential, so a
+span starts where the previous span ended. `trace_export` converts the result to OpenTelemetry spans. If tracing is
+disabled, there is no trace and OpenTelemetry is not imported, so the only cost is reading a variable.
 """
 
 from __future__ import annotations
@@ -14,8 +15,8 @@ from typing import NamedTuple, TypeAlias
 Attribute: TypeAlias = str | int | float | bool
 
 
-class Step(NamedTuple):
-    """One step; times are nanoseconds since 1970, as OpenTelemetry has them."""
+class RecordedSpan(NamedTuple):
+    """One finished step of a trace. Times are in nanoseconds since the epoch, as in OpenTelemetry."""
 
     name: str
     began_ns: int
@@ -24,41 +25,41 @@ class Step(NamedTuple):
 
 
 class Course:
-    """What one write has come through; `most` steps are kept, as an update can have any number of notifications."""
+    """The spans of one write request, limited to `max_spans` because an update can cause many notifications."""
 
-    def __init__(self, most: int, traceparent: str = "") -> None:
-        """`traceparent` is what another broker is told (W3C Trace Context, 3.2)."""
+    def __init__(self, max_spans: int, traceparent: str = "") -> None:
+        """Start a trace. `traceparent` is the header to send to other brokers (W3C Trace Context, 3.2)."""
         self.traceparent = traceparent
-        self.steps: list[Step] = []
+        self.steps: list[RecordedSpan] = []
         self.left_out = 0
-        self._most = most
+        self._max_spans = max_spans
         self._at = time.time_ns()
 
     @property
     def trace_id(self) -> str:
-        """32 hexadecimal digits, "" where there are none."""
+        """The trace ID as 32 hexadecimal digits, or an empty string if there is no `traceparent`."""
         return self.traceparent[3:35]
 
     def go_on(self) -> None:
-        """What comes next begins now: what was since the last step is no step."""
+        """Start the next span now, so that the time since the last span belongs to no span."""
         self._at = time.time_ns()
 
     def done(self, name: str, **attributes: Attribute) -> None:
-        """A step ends now."""
+        """Record the current span as `name`, ending now, and start the next span."""
         now = time.time_ns()
-        if len(self.steps) < self._most:
-            # A clock may be set back
-            self.steps.append(Step(name, min(self._at, now), now, attributes))
+        if len(self.steps) < self._max_spans:
+            # The system clock may have been set back.
+            self.steps.append(RecordedSpan(name, min(self._at, now), now, attributes))
         else:
             self.left_out += 1
         self._at = now
 
 
-# That of the request which the present task serves.
+# The trace of the request that the current task is serving.
 COURSE: ContextVar[Course | None] = ContextVar("triplewire.course", default=None)
 
 
 def parent_headers() -> dict[str, str]:
-    """What a request made for the present one bears, so that its spans are of the same trace."""
-    course = COURSE.get()
-    return {"traceparent": course.traceparent} if course is not None and course.traceparent else {}
+    """Return the headers that make an outgoing request part of the current trace."""
+    trace = COURSE.get()
+    return {"traceparent": trace.traceparent} if trace is not None and trace.traceparent else {}
