@@ -1,4 +1,4 @@
-"""An open journal in a directory of its own."""
+"""Fixtures for the journal's tests."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from triplewire.broker.journal.journal import Journal
 
 @pytest.fixture
 def journal(tmp_path):
-    """Empty, with segments of a few records."""
-    one = Journal.open(tmp_path, JournalConfig(segment_bytes=1000))
-    yield one
-    one.close()
+    """An open, empty journal whose segments hold only a few records."""
+    open_journal = Journal.open(tmp_path, JournalConfig(segment_bytes=1000))
+    yield open_journal
+    open_journal.close()

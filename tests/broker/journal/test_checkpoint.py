@@ -1,4 +1,4 @@
-"""Snapshots of a store that changes, and what they make dispensable."""
+"""Tests for taking snapshots of a changing store, and for deleting the files that they make obsolete."""
 
 from __future__ import annotations
 
@@ -25,25 +25,23 @@ from triplewire.broker.journal.snapshot_writer import checkpoint
 CONFIG = JournalConfig(segment_bytes=1000, keep_bytes=0, snapshots_kept=2)
 
 
-def recovered(directory):
+def recover_world(directory):
     store = pyoxigraph.Store()
     return recover(directory, store), World.of(store)
 
 
-def test_the_newest_are_kept(journal, tmp_path):
-    """As many as is set, and of the journal what the oldest of them needs."""
+def test_newest_snapshots_and_their_segments_are_retained(journal, tmp_path):
     store = pyoxigraph.Store()
-    for begin in range(0, 40, 10):
-        record(journal, replacements(begin + 10).deltas[begin:], store)
+    for start in range(0, 40, 10):
+        record(journal, replacements(start + 10).deltas[start:], store)
         checkpoint(journal, store, CONFIG, 2000)
     assert snapshot_sequences(tmp_path) == [30, 40]
     assert first_sequences(tmp_path)[0] <= 31
     shutil.rmtree(tmp_path / "snapshots" / f"{40:020}")
-    assert recovered(tmp_path)[1] == replacements(40).worlds[-1]
+    assert recover_world(tmp_path)[1] == replacements(40).worlds[-1]
 
 
-def test_one_is_always_kept(journal, tmp_path):
-    """Whatever is set."""
+def test_one_snapshot_is_retained_even_if_the_limit_is_zero(journal, tmp_path):
     store = pyoxigraph.Store()
     for number in (1, 2):
         record(journal, [replacement(number)], store)
@@ -51,27 +49,25 @@ def test_one_is_always_kept(journal, tmp_path):
     assert snapshot_sequences(tmp_path) == [2]
 
 
-def test_nothing_new_nothing_written(journal, tmp_path):
-    """The snapshot that is there will do, if it is whole."""
+def test_existing_snapshot_is_reused_unless_it_is_damaged(journal, tmp_path):
     store = pyoxigraph.Store()
     record(journal, [replacement(1)], store)
     first = checkpoint(journal, store, CONFIG, 1)
     assert checkpoint(journal, store, CONFIG, 2).manifest == first.manifest
     (first.path / "part-00000.nq.gz").write_bytes(b"")
-    again = checkpoint(journal, store, CONFIG, 5000)
-    assert again.manifest.time_ms == 5_000_000
-    again.check()
+    rewritten = checkpoint(journal, store, CONFIG, 5000)
+    assert rewritten.manifest.time_ms == 5_000_000
+    rewritten.check()
 
 
-def test_its_time_is_not_before_its_records(journal):
-    """Whatever the clock says."""
+def test_snapshot_time_is_never_before_its_last_record(journal):
     store = pyoxigraph.Store()
     record(journal, [replacement(1)], store, now=500)
     assert checkpoint(journal, store, CONFIG, 20).manifest.time_ms == 500_000
 
 
-def test_it_waits_for_the_record_on_its_way(journal, monkeypatch):
-    """The store may have it already; whether it stays is not known before it is settled or taken back."""
+def test_snapshot_waits_for_an_uncommitted_record(journal, monkeypatch):
+    """The store may already have the change, which may still be committed or undone."""
     store = pyoxigraph.Store()
     record(journal, [replacement(1)], store)
     for end in (journal.settle, journal.undo_last):
@@ -85,29 +81,28 @@ def test_it_waits_for_the_record_on_its_way(journal, monkeypatch):
     record(journal, [replacement(3)], store)
     monkeypatch.setattr(snapshot_writer, "_SETTLE_S", 0.01)
     journal.append(replacement(4), "", 0)
-    with pytest.raises(StoreError, match="was not settled"):
+    with pytest.raises(StoreError, match="not committed"):
         checkpoint(journal, store, CONFIG, 0)
     assert not list(journal.directory.glob("snapshots/*.draft"))
 
 
-def test_the_journal_is_safe_before_the_snapshot_is_there(journal, tmp_path, monkeypatch):
-    """Else a loss of power could leave a snapshot of what the journal has lost."""
+def test_journal_is_synced_before_the_snapshot_is_published(journal, tmp_path, monkeypatch):
+    """Otherwise a power loss could leave a snapshot with records that the journal has lost."""
     store = pyoxigraph.Store()
     record(journal, [replacement(1)], store)
     synced = []
-    real = os.fsync
+    real_fsync = os.fsync
 
     def sync(fd):
         synced.append((str(Path(f"/proc/self/fd/{fd}").readlink()), snapshot_sequences(tmp_path)))
-        real(fd)
+        real_fsync(fd)
 
     monkeypatch.setattr(os, "fsync", sync)
     checkpoint(journal, store, CONFIG, 0)
     assert (str(tmp_path / "journal" / f"{1:020}.twj"), []) in synced
 
 
-def test_a_failure_leaves_all_as_it_was(journal, tmp_path):
-    """The older snapshots, and the journal behind them."""
+def test_failed_snapshot_leaves_existing_files_unchanged(journal, tmp_path):
     store = pyoxigraph.Store()
     record(journal, replacements(20).deltas, store)
     checkpoint(journal, store, CONFIG, 0)
@@ -122,15 +117,14 @@ def test_a_failure_leaves_all_as_it_was(journal, tmp_path):
     assert (snapshot_sequences(tmp_path), first_sequences(tmp_path)) == before
 
 
-def test_while_updates_go_on(journal, tmp_path):
-    """Snapshots of a store that never stands still, and each of them leads to the dataset as it is."""
+def test_snapshots_taken_during_updates_recover_the_final_dataset(journal, tmp_path):
     store = pyoxigraph.Store()
     done = threading.Event()
-    made = []
+    manifests = []
 
     def snapshots():
         while not done.is_set():
-            made.append(checkpoint(journal, store, JournalConfig(snapshots_kept=1000), 0).manifest)
+            manifests.append(checkpoint(journal, store, JournalConfig(snapshots_kept=1000), 0).manifest)
 
     writer = threading.Thread(target=snapshots)
     writer.start()
@@ -140,10 +134,10 @@ def test_while_updates_go_on(journal, tmp_path):
         journal.settle()
     done.set()
     writer.join()
-    assert any(manifest.until > manifest.sequence for manifest in made)
+    assert any(manifest.until > manifest.sequence for manifest in manifests)
     worlds = replacements(400).worlds
     for sequence in sorted(snapshot_sequences(tmp_path), reverse=True)[:25]:
-        found, world = recovered(tmp_path)
-        assert (found.sequence, found.snapshot) == (400, sequence)
+        result, world = recover_world(tmp_path)
+        assert (result.sequence, result.snapshot) == (400, sequence)
         assert world == worlds[400]
         shutil.rmtree(tmp_path / "snapshots" / f"{sequence:020}")

@@ -1,4 +1,4 @@
-"""Which times records bear when the system's clock is set."""
+"""Tests for the timestamps of records when the system clock is changed."""
 
 from __future__ import annotations
 
@@ -18,54 +18,51 @@ DAY = 24 * 3600
 
 @pytest.fixture
 def steady(monkeypatch):
-    """Seconds since the boot, which the test lets pass."""
-    passed = [1000]
-    monkeypatch.setattr(journal_module, "since_boot_ms", lambda: passed[0] * 1000)
-    return passed
+    """A list with the seconds since boot, which the test advances."""
+    seconds_since_boot = [1000]
+    monkeypatch.setattr(journal_module, "since_boot_ms", lambda: seconds_since_boot[0] * 1000)
+    return seconds_since_boot
 
 
-def written(journal, steady, times):
-    """A record every ten seconds, the clock being at these times."""
+def write_at_times(journal, steady, times):
+    """Append a record every ten seconds with the clock at `times`, and return the records' timestamps."""
     for number, now in enumerate(times, 1):
         steady[0] += 10
         record(journal, [replacement(number)], now=now)
-    return [each.time_ms // 1000 for each in journal.read()]
+    return [entry.time_ms // 1000 for entry in journal.read()]
 
 
 @pytest.mark.parametrize(
-    ("times", "borne"),
+    ("times", "expected"),
     [
         ([1000, 1010, 1020], [1000, 1010, 1020]),
-        # Adjusted by a little
+        # A small adjustment.
         ([1000, 1010, 1008, 1028], [1000, 1010, 1010, 1028]),
-        # Ahead for one record, and as before again
+        # Ahead for one record, then corrected.
         ([1000, 4610, 1020, 1030], [1000, 4610, 1020, 1030]),
-        # Set right after it had been ahead, or wrong from now on: nobody can say
+        # Ambiguous: either corrected after being ahead, or wrong from now on.
         ([5000, 5010, 1420, 1430], [5000, 5010, 5010, 5010]),
-        # Far ahead, or behind everything that is kept
+        # Far ahead, or before all retained records.
         ([1000, 1010, 1020 + 400 * DAY, 5000, 5010], [1000, 1010, 1020 + 400 * DAY, 5000, 5010]),
         ([1000, 10, 20, 1030], [1000, 1000, 1000, 1030]),
         ([400 * DAY, 10, 20, 400 * DAY + 30], [400 * DAY, 400 * DAY, 400 * DAY, 400 * DAY + 30]),
     ],
 )
-def test_times(journal, steady, times, borne):
-    """They go back only where the clock surely was wrong before."""
-    assert written(journal, steady, times) == borne
+def test_timestamps_decrease_only_if_the_clock_was_clearly_ahead(journal, steady, times, expected):
+    assert write_at_times(journal, steady, times) == expected
 
 
-def test_also_after_a_start(journal, steady, tmp_path):
-    """What was known of the clock is gone then, but a year is a year."""
-    written(journal, steady, [1000, 1010 + 400 * DAY])
+def test_clock_that_was_a_year_ahead_is_corrected_after_a_restart(journal, steady, tmp_path):
+    write_at_times(journal, steady, [1000, 1010 + 400 * DAY])
     journal.close()
-    again = Journal.open(tmp_path, JournalConfig())
-    record(again, [replacement(3)], now=1020)
-    assert [each.time_ms for each in again.read(2)] == [1_020_000]
-    again.close()
+    reopened = Journal.open(tmp_path, JournalConfig())
+    record(reopened, [replacement(3)], now=1020)
+    assert [entry.time_ms for entry in reopened.read(2)] == [1_020_000]
+    reopened.close()
 
 
-def test_moments_are_found_all_the_same(journal, steady, tmp_path):
-    """A segment begins with the right time; whoever asks for a time near it is told of the doubt."""
-    written(journal, steady, [1000, 4610, 1020, 1030])
+def test_lookup_by_time_works_and_warns_after_a_clock_correction(journal, steady, tmp_path):
+    write_at_times(journal, steady, [1000, 4610, 1020, 1030])
     assert first_sequences(tmp_path) == [1, 3]
 
     def at(seconds):
@@ -76,11 +73,10 @@ def test_moments_are_found_all_the_same(journal, steady, tmp_path):
     assert doubt(tmp_path, 1)
 
 
-def test_no_doubt(steady, tmp_path):
-    """Where the clock only went forward; there is some where it stood still for long."""
+def test_clock_anomaly_is_reported_only_if_the_clock_stood_still(steady, tmp_path):
     assert not doubt(tmp_path, 0)
     journal = Journal.open(tmp_path, JournalConfig())
-    written(journal, steady, [1000 + 10 * number for number in range(150)])
+    write_at_times(journal, steady, [1000 + 10 * number for number in range(150)])
     assert not any(doubt(tmp_path, sequence) for sequence in range(0, 151, 10))
     for number in range(200):
         record(journal, [replacement(number)], now=2500)

@@ -1,12 +1,11 @@
-"""The journal's settings."""
+"""Tests for the journal's settings."""
 
 from __future__ import annotations
 
 from triplewire.broker.config import JournalConfig
 
 
-def test_the_defaults():
-    """A second of what was answered is the most that a loss of power takes."""
+def test_default_settings_lose_at_most_one_second_on_power_loss():
     config = JournalConfig()
     assert config.fsync in {"always", "interval", "never"}
     assert config.fsync_s <= 1

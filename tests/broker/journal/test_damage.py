@@ -1,4 +1,4 @@
-"""The promise of it all: after damage there is the dataset of some record, or an error, and never anything else."""
+"""Tests that recovery from damaged files gives the dataset of some record or an error, and never other data."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ from triplewire.broker.journal.snapshot_writer import checkpoint
 CONFIG = JournalConfig(segment_bytes=1500, snapshots_kept=2)
 
 
-def written(directory, history, data):
-    """A journal of several segments, with snapshots; its files."""
+def write_journal_files(directory, history, data):
+    """Write a journal with several segments and snapshots, and return the paths of its files."""
     store = pyoxigraph.Store()
     journal = Journal.open(directory, CONFIG)
     for delta in history.deltas:
@@ -36,8 +36,8 @@ def written(directory, history, data):
     )
 
 
-def recovered(directory):
-    """The number and the dataset that a start would come to, None where it stops."""
+def try_recover(directory):
+    """Return the sequence number and dataset that recovery reaches, or None if it reports damage."""
     store = pyoxigraph.Store()
     try:
         return recover(directory, store).sequence, World.of(store)
@@ -47,44 +47,42 @@ def recovered(directory):
 
 @given(histories(min_size=3, max_size=10), st.data())
 @examples(40)
-def test_a_wrong_bit_anywhere(history, data):
-    """It is told, or it was in something that another whole thing replaces: nothing is lost in silence."""
+def test_flipped_bit_is_reported_or_does_not_affect_recovery(history, data):
     logging.disable()
     with fresh_directory() as directory:
-        files = written(directory, history, data)
+        files = write_journal_files(directory, history, data)
         for _ in range(12):
             path = data.draw(st.sampled_from(files))
-            whole = path.read_bytes()
-            place = data.draw(st.integers(0, len(whole) * 8 - 1))
-            wrong = bytearray(whole)
-            wrong[place // 8] ^= 1 << place % 8
-            path.write_bytes(wrong)
-            found = recovered(directory)
-            if found is not None:
-                assert found == (len(history.deltas), history.worlds[-1])
+            original = path.read_bytes()
+            bit_index = data.draw(st.integers(0, len(original) * 8 - 1))
+            corrupted = bytearray(original)
+            corrupted[bit_index // 8] ^= 1 << bit_index % 8
+            path.write_bytes(corrupted)
+            result = try_recover(directory)
+            if result is not None:
+                assert result == (len(history.deltas), history.worlds[-1])
             if path.suffix == ".twj":
                 assert str(path) in "".join(verify(directory).problems)
-            path.write_bytes(whole)
+            path.write_bytes(original)
     logging.disable(logging.NOTSET)
 
 
 @given(histories(min_size=3, max_size=10), st.data())
 @examples(40)
-def test_a_file_cut_short_anywhere(history, data):
-    """At the end of the journal, the records before it are left; elsewhere it is told, or does not matter."""
+def test_truncated_file_is_reported_or_loses_only_the_journal_tail(history, data):
     logging.disable()
     with fresh_directory() as directory:
-        files = written(directory, history, data)
+        files = write_journal_files(directory, history, data)
         last = max(path for path in files if path.suffix == ".twj")
         for _ in range(12):
             path = data.draw(st.sampled_from([*files, last, last]))
-            whole = path.read_bytes()
-            size = data.draw(st.integers(0, len(whole) - 1))
-            path.write_bytes(whole[:size] + bytes(data.draw(st.sampled_from([0, 0, 1, 100]))))
-            found = recovered(directory)
-            if found is not None:
-                sequence, world = found
+            original = path.read_bytes()
+            size = data.draw(st.integers(0, len(original) - 1))
+            path.write_bytes(original[:size] + bytes(data.draw(st.sampled_from([0, 0, 1, 100]))))
+            result = try_recover(directory)
+            if result is not None:
+                sequence, world = result
                 assert world == history.worlds[sequence]
                 assert path == last or sequence == len(history.deltas)
-            path.write_bytes(whole)
+            path.write_bytes(original)
     logging.disable(logging.NOTSET)

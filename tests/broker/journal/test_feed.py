@@ -1,4 +1,4 @@
-"""Bytes between a leader and its followers: whole however they are split, refused where they were changed."""
+"""Tests for the wire format between a leader and its followers."""
 
 from __future__ import annotations
 
@@ -25,30 +25,29 @@ from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.quad_lines import WRITER
 from triplewire.broker.journal.snapshot_writer import checkpoint
 
-MOST = 1_000_000
+MAX_RECORD_BYTES = 1_000_000
 
 
 @examples(60)
 @given(histories(), st.data())
-def test_records_come_through_however_they_are_split(history, data):
-    """And beats between them."""
+def test_records_and_heartbeats_are_parsed_from_any_split(history, data):
     with fresh_directory() as directory:
         journal = Journal.open(directory, JournalConfig(segment_bytes=300))
         record(journal, history.deltas)
         with journal.read() as reader:
             sent = b"".join(encoded + beat_bytes(sequence) for sequence, encoded in reader.encoded())
         journal.close()
-    parser = FeedParser(MOST)
-    items = []
+    parser = FeedParser(MAX_RECORD_BYTES)
+    messages = []
     while sent:
         size = data.draw(st.integers(1, len(sent)))
-        items += parser.feed(sent[:size])
+        messages += parser.feed(sent[:size])
         sent = sent[size:]
-    assert [item.sequence for item in items if isinstance(item, Beat)] == list(
+    assert [message.sequence for message in messages if isinstance(message, Beat)] == list(
         range(1, len(history.deltas) + 1)
     )
-    records = [record_of(item, WRITER) for item in items if not isinstance(item, Beat)]
-    assert [one.delta() for one in records] == history.deltas
+    records = [record_of(message, WRITER) for message in messages if not isinstance(message, Beat)]
+    assert [entry.delta() for entry in records] == history.deltas
 
 
 @pytest.fixture
@@ -57,27 +56,25 @@ def sent(journal):
     return b"".join(encoded for _, encoded in journal.read().encoded()) + beat_bytes(3)
 
 
-def test_any_flipped_bit_is_found(sent):
-    """Wherever it is: nothing wrong is ever handed on."""
-    right = FeedParser(MOST).feed(sent)
-    for at in range(len(sent)):
-        wrong = bytearray(sent)
-        wrong[at] ^= 1 << (at % 8)
+def test_flipped_bit_never_yields_a_wrong_message(sent):
+    expected = FeedParser(MAX_RECORD_BYTES).feed(sent)
+    for index in range(len(sent)):
+        corrupted = bytearray(sent)
+        corrupted[index] ^= 1 << (index % 8)
         try:
-            items = FeedParser(MOST).feed(bytes(wrong))
+            messages = FeedParser(MAX_RECORD_BYTES).feed(bytes(corrupted))
         except ValueError:
             continue
-        assert items == right[: len(items)]
-        assert len(items) < len(right)
+        assert messages == expected[: len(messages)]
+        assert len(messages) < len(expected)
 
 
-def test_a_record_that_is_too_long_is_refused(sent):
-    """Before its bytes have come."""
+def test_oversized_record_is_rejected_from_its_header(sent):
     with pytest.raises(ValueError, match="header"):
         FeedParser(10).feed(sent[:60])
 
 
-def filled(journal, history, config):
+def write_history_and_snapshot(journal, history, config):
     store = pyoxigraph.Store()
     record(journal, history.deltas, store)
     checkpoint(journal, store, config, 2000.0)
@@ -86,33 +83,30 @@ def filled(journal, history, config):
 
 @examples(30)
 @given(histories())
-def test_a_snapshot_comes_through(history):
-    """With its graphs and its number."""
+def test_streamed_snapshot_round_trips(history):
     config = JournalConfig()
     with fresh_directory() as directory:
         journal = Journal.open(directory, config)
-        filled(journal, history, config)
+        write_history_and_snapshot(journal, history, config)
         journal.close()
         stream = SnapshotStream(directory, "epoch")
         sent = b"".join(stream.chunks())
         stream.close()
     store = pyoxigraph.Store()
-    head = load_snapshot(io.BytesIO(sent), store)
-    assert (head.epoch, head.sequence) == ("epoch", len(history.deltas))
-    assert head.quads == len(history.worlds[-1].quads)
+    header = load_snapshot(io.BytesIO(sent), store)
+    assert (header.epoch, header.sequence) == ("epoch", len(history.deltas))
+    assert header.quads == len(history.worlds[-1].quads)
     assert World.of(store) == history.worlds[-1]
 
 
-def test_an_empty_journal_is_an_empty_snapshot(tmp_path):
-    """Before record 1 there was nothing."""
+def test_empty_journal_streams_an_empty_snapshot(tmp_path):
     Journal.open(tmp_path, JournalConfig()).close()
     stream = SnapshotStream(tmp_path, "e")
-    head = load_snapshot(io.BytesIO(b"".join(stream.chunks())), pyoxigraph.Store())
-    assert (head.sequence, head.quads) == (0, 0)
+    header = load_snapshot(io.BytesIO(b"".join(stream.chunks())), pyoxigraph.Store())
+    assert (header.sequence, header.quads) == (0, 0)
 
 
-def test_what_is_dropped_meanwhile_is_still_sent(tmp_path, monkeypatch):
-    """Its files are held."""
+def test_snapshot_deleted_during_streaming_is_still_sent(tmp_path, monkeypatch):
     monkeypatch.setattr(feed, "_CHUNK", 10)
     config = JournalConfig(snapshots_kept=1)
     journal = Journal.open(tmp_path, config)
@@ -127,14 +121,13 @@ def test_what_is_dropped_meanwhile_is_still_sent(tmp_path, monkeypatch):
     sent += b"".join(chunks)
     stream.close()
     journal.close()
-    again = pyoxigraph.Store()
-    assert load_snapshot(io.BytesIO(sent), again).sequence == 1
-    assert frozenset(again) == replacement(1).inserted
+    loaded_store = pyoxigraph.Store()
+    assert load_snapshot(io.BytesIO(sent), loaded_store).sequence == 1
+    assert frozenset(loaded_store) == replacement(1).inserted
 
 
 @pytest.mark.parametrize("cut", [0, 1, 20, -1, -30])
-def test_a_snapshot_that_is_cut_off_is_refused(tmp_path, cut):
-    """However much of it came."""
+def test_truncated_snapshot_stream_is_rejected(tmp_path, cut):
     config = JournalConfig()
     journal = Journal.open(tmp_path, config)
     store = pyoxigraph.Store()
@@ -148,14 +141,13 @@ def test_a_snapshot_that_is_cut_off_is_refused(tmp_path, cut):
         load_snapshot(io.BytesIO(sent[:cut]), pyoxigraph.Store())
 
 
-def test_without_any_there_is_an_error(tmp_path):
-    """Where the journal does not reach back to the beginning."""
+def test_streaming_fails_without_a_snapshot_or_the_first_record(tmp_path):
     config = JournalConfig(segment_bytes=200, keep_bytes=0, snapshots_kept=1)
     journal = Journal.open(tmp_path, config)
     store = pyoxigraph.Store()
     record(journal, [replacement(number) for number in range(1, 10)], store)
-    made = checkpoint(journal, store, config, 2000.0)
+    snapshot = checkpoint(journal, store, config, 2000.0)
     journal.close()
-    (made.path / "manifest.json").unlink()
-    with pytest.raises(StoreError, match="no whole snapshot"):
+    (snapshot.path / "manifest.json").unlink()
+    with pytest.raises(StoreError, match="no intact snapshot"):
         SnapshotStream(tmp_path, "e")

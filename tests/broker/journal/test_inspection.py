@@ -1,4 +1,4 @@
-"""Looking at a journal, whole or damaged, open or not."""
+"""Tests for verifying and dumping a journal that may be open or damaged."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from triplewire.broker.journal.snapshot_writer import checkpoint
 
 @pytest.fixture
 def directory(journal):
-    """Twenty records in several segments, and a snapshot after ten; the journal is open."""
+    """The directory of an open journal with twenty records in several segments, and a snapshot after ten."""
     store = pyoxigraph.Store()
     deltas = replacements(20).deltas
     record(journal, deltas[:10], store)
@@ -24,8 +24,7 @@ def directory(journal):
     return journal.directory
 
 
-def test_a_whole_one(directory):
-    """Its segments one after another, its snapshots, and no problem."""
+def test_verify_lists_the_files_of_an_intact_journal(directory):
     report = verify(directory)
     assert report.problems == ()
     assert [segment.first for segment in report.segments] == first_sequences(directory)
@@ -36,47 +35,43 @@ def test_a_whole_one(directory):
     assert snapshot.size > 0
 
 
-def test_every_problem_is_found(directory):
-    """A damaged file does not keep the others from being looked at."""
-    firsts = first_sequences(directory)
-    path = segment_path(directory, firsts[1])
+def test_verify_reports_every_damaged_file(directory):
+    segment_starts = first_sequences(directory)
+    path = segment_path(directory, segment_starts[1])
     data = bytearray(path.read_bytes())
     data[-10] ^= 4
     path.write_bytes(data)
-    segment_path(directory, firsts[-2]).unlink()
-    with segment_path(directory, firsts[-1]).open("ab") as file:
+    segment_path(directory, segment_starts[-2]).unlink()
+    with segment_path(directory, segment_starts[-1]).open("ab") as file:
         file.write(b"TW")
     (directory / "snapshots" / f"{10:020}" / "manifest.json").unlink()
     report = verify(directory)
     assert [segment.torn_bytes for segment in report.segments][-1] == 2
     damaged, missing, snapshot = report.problems
     assert f"{path} is damaged at byte" in damaged
-    assert f"a segment that begins with record {firsts[-2]}, not {firsts[-1]}" in missing
+    assert f"a segment that begins with record {segment_starts[-2]}, not {segment_starts[-1]}" in missing
     assert "manifest.json is damaged" in snapshot
 
 
-def test_nothing_at_all(tmp_path):
-    """Has no problem."""
+def test_verify_finds_no_problems_in_an_empty_directory(tmp_path):
     report = verify(tmp_path)
     assert (report.segments, report.snapshots, report.problems) == ((), (), ())
 
 
-def test_records_between(directory):
-    """After one number and up to another."""
-    found = list(dump(directory, 3, 6))
-    assert [one.sequence for one in found] == [4, 5, 6]
-    assert [one.delta() for one in found] == [replacement(n) for n in (4, 5, 6)]
+def test_dump_yields_the_requested_range_of_records(directory):
+    dumped = list(dump(directory, 3, 6))
+    assert [entry.sequence for entry in dumped] == [4, 5, 6]
+    assert [entry.delta() for entry in dumped] == [replacement(n) for n in (4, 5, 6)]
     assert len(list(dump(directory))) == 20
     assert list(dump(directory, 20)) == []
 
 
-def test_records_before_damage(directory):
-    """Come; then it is told."""
+def test_dump_raises_for_damaged_or_deleted_records(directory):
     path = segment_path(directory, first_sequences(directory)[1])
     path.write_bytes(path.read_bytes()[:-1])
-    found = []
+    dumped = []
     with pytest.raises(JournalDamaged):
-        found.extend(one.sequence for one in dump(directory))
+        dumped.extend(entry.sequence for entry in dump(directory))
     segment_path(directory, 1).unlink()
     with pytest.raises(StoreError, match="record 1 is not kept"):
         list(dump(directory))

@@ -1,4 +1,4 @@
-"""Appending, taking back, syncing, and beginning again after the last record."""
+"""Tests for appending, undoing, syncing and reopening the journal."""
 
 from __future__ import annotations
 
@@ -27,63 +27,57 @@ from triplewire.broker.telemetry import metrics
 CONFIG = JournalConfig(segment_bytes=1000)
 
 
-def sequences(journal, after=0):
+def read_sequences(journal, after=0):
     with journal.read(after) as reader:
-        return [one.sequence for one in reader]
+        return [entry.sequence for entry in reader]
 
 
-def test_an_empty_one(journal):
-    """There is nothing, and no file yet."""
+def test_new_journal_has_no_records_or_segments(journal):
     assert (journal.last_sequence, journal.settled_sequence, journal.first_sequence) == (0, 0, 1)
-    assert sequences(journal) == []
+    assert read_sequences(journal) == []
     assert journal.statistics().segments == 0
     assert not journal.is_sync_due(0)
     journal.sync()
 
 
-def test_records_are_numbered_from_one(journal):
-    """And come back with who, when and what."""
+def test_records_are_numbered_from_one_and_keep_client_and_time(journal):
     assert journal.append(replacement(1), "alice", 12.5) == 1
     journal.settle()
     assert journal.append(replacement(2), "bob", 13.25) == 2
     journal.settle()
-    found = [(one.sequence, one.client, one.time_ms, one.delta()) for one in journal.read()]
-    assert found == [(1, "alice", 12_500, replacement(1)), (2, "bob", 13_250, replacement(2))]
+    records = [(entry.sequence, entry.client, entry.time_ms, entry.delta()) for entry in journal.read()]
+    assert records == [(1, "alice", 12_500, replacement(1)), (2, "bob", 13_250, replacement(2))]
 
 
-def test_time_never_goes_back(journal, tmp_path):
-    """Also after a new start."""
+def test_timestamps_do_not_decrease_across_a_restart(journal, tmp_path):
     record(journal, [replacement(1)], now=50)
     record(journal, [replacement(2)], now=20)
     journal.close()
-    again = Journal.open(tmp_path, CONFIG)
-    record(again, [replacement(3)], now=10)
-    assert [one.time_ms for one in again.read()] == [50_000] * 3
-    again.close()
+    reopened = Journal.open(tmp_path, CONFIG)
+    record(reopened, [replacement(3)], now=10)
+    assert [entry.time_ms for entry in reopened.read()] == [50_000] * 3
+    reopened.close()
 
 
-def test_an_append_is_one_call(journal, monkeypatch):
-    """To the system, when a segment is open."""
+def test_append_makes_one_write_system_call(journal, monkeypatch):
     record(journal, [replacement(1)])
     calls = []
-    real = os.write
-    monkeypatch.setattr(os, "write", lambda fd, data: calls.append(fd) or real(fd, data))
+    real_write = os.write
+    monkeypatch.setattr(os, "write", lambda fd, data: calls.append(fd) or real_write(fd, data))
     record(journal, [replacement(2)])
     assert len(calls) == 1
 
 
-def test_readers_see_what_is_settled(journal):
-    """A record that the store does not have yet may still be taken back; the next one settles it."""
+def test_readers_see_only_committed_records(journal):
     journal.append(replacement(1), "", 0)
-    assert sequences(journal) == []
+    assert read_sequences(journal) == []
     journal.append(replacement(2), "", 0)
-    assert (sequences(journal), journal.settled_sequence) == ([1], 1)
+    assert (read_sequences(journal), journal.settled_sequence) == ([1], 1)
     journal.settle()
-    assert sequences(journal) == [1, 2]
+    assert read_sequences(journal) == [1, 2]
 
 
-def test_taking_back(journal):
-    """The record never was, and its number is used again."""
+def test_undo_removes_the_record_and_reuses_its_number(journal):
     record(journal, [replacement(1)])
     before = journal.statistics()
     journal.append(replacement(2), "", 0)
@@ -93,26 +87,25 @@ def test_taking_back(journal):
         journal.undo_last()
     assert journal.append(replacement(3), "", 0) == 2
     journal.settle()
-    assert [one.delta() for one in journal.read()] == [replacement(1), replacement(3)]
+    assert [entry.delta() for entry in journal.read()] == [replacement(1), replacement(3)]
 
 
-def test_taking_back_the_first_of_a_segment(journal, tmp_path):
-    """The segment stays, and is none the worse for it after a new start either."""
+def test_undoing_the_first_record_of_a_segment_survives_a_restart(journal, tmp_path):
     while len(first_sequences(tmp_path)) < 2:
         journal.settle()
         last = journal.append(replacement(1), "", 0)
     journal.undo_last()
-    assert sequences(journal) == list(range(1, last))
+    assert read_sequences(journal) == list(range(1, last))
     journal.close()
-    again = Journal.open(tmp_path, CONFIG)
-    assert again.append(replacement(1), "", 0) == last
-    again.settle()
-    assert sequences(again) == list(range(1, last + 1))
-    again.close()
+    reopened = Journal.open(tmp_path, CONFIG)
+    assert reopened.append(replacement(1), "", 0) == last
+    reopened.settle()
+    assert read_sequences(reopened) == list(range(1, last + 1))
+    reopened.close()
 
 
-def test_what_can_t_be_taken_back_stops_the_journal(journal, monkeypatch):
-    """It would hold a change that the store does not have."""
+def test_failed_undo_blocks_further_appends(journal, monkeypatch):
+    """The journal would otherwise hold a change that the store lacks."""
     journal.append(replacement(1), "", 0)
 
     def refuse(fd, size):
@@ -122,59 +115,55 @@ def test_what_can_t_be_taken_back_stops_the_journal(journal, monkeypatch):
     with pytest.raises(StoreError):
         journal.undo_last()
     monkeypatch.undo()
-    with pytest.raises(StoreError, match="the store has not"):
+    with pytest.raises(StoreError, match="not in the store"):
         journal.append(replacement(2), "", 0)
 
 
-def test_segments_are_as_large_as_is_set(journal, tmp_path):
-    """No record is in two; one that is larger has a segment of its own."""
+def test_segments_rotate_at_the_size_limit_without_splitting_records(journal, tmp_path):
     record(journal, replacements(30).deltas)
     record(journal, [replacement(31)], client="x" * 3000)
     record(journal, [replacement(32)])
-    firsts = first_sequences(tmp_path)
-    assert len(firsts) > 5
-    assert firsts[-2:] == [31, 32]
-    sizes = [segment_path(tmp_path, first).stat().st_size for first in firsts]
+    segment_starts = first_sequences(tmp_path)
+    assert len(segment_starts) > 5
+    assert segment_starts[-2:] == [31, 32]
+    sizes = [segment_path(tmp_path, first).stat().st_size for first in segment_starts]
     assert all(size <= 1000 for size in sizes[:-2])
-    assert sequences(journal) == list(range(1, 33))
-    assert sequences(journal, after=17) == list(range(18, 33))
+    assert read_sequences(journal) == list(range(1, 33))
+    assert read_sequences(journal, after=17) == list(range(18, 33))
     statistics = journal.statistics()
     assert (statistics.size, statistics.segments) == (sum(sizes), len(sizes))
 
 
-def test_a_new_start_goes_on(journal, tmp_path):
-    """After the last record; in the same segment."""
+def test_reopened_journal_continues_in_the_last_segment(journal, tmp_path):
     record(journal, replacements(3).deltas)
     journal.close()
-    again = Journal.open(tmp_path, CONFIG)
-    assert (again.last_sequence, again.settled_sequence) == (3, 3)
-    record(again, [replacement(4)])
-    assert sequences(again) == [1, 2, 3, 4]
+    reopened = Journal.open(tmp_path, CONFIG)
+    assert (reopened.last_sequence, reopened.settled_sequence) == (3, 3)
+    record(reopened, [replacement(4)])
+    assert read_sequences(reopened) == [1, 2, 3, 4]
     assert first_sequences(tmp_path) == [1]
-    again.close()
+    reopened.close()
 
 
-def test_a_torn_tail_at_every_byte_is_cut_off():
-    """And the next record takes its place."""
+def test_torn_tail_of_any_length_is_truncated_on_open():
     with fresh_directory() as directory:
         journal = Journal.open(directory, CONFIG)
         record(journal, replacements(3).deltas)
         journal.close()
         path = segment_path(directory, 1)
-        whole = path.read_bytes()
-        for size in range(len(whole)):
-            path.write_bytes(whole[:size])
-            again = Journal.open(directory, CONFIG)
-            kept = again.last_sequence
-            assert again.torn_bytes == size - (path.stat().st_size if path.exists() else 0)
-            record(again, replacements(3).deltas[kept:])
-            with again.read() as reader:
-                assert [one.delta() for one in reader] == replacements(3).deltas
-            again.close()
+        original = path.read_bytes()
+        for size in range(len(original)):
+            path.write_bytes(original[:size])
+            reopened = Journal.open(directory, CONFIG)
+            retained = reopened.last_sequence
+            assert reopened.torn_bytes == size - (path.stat().st_size if path.exists() else 0)
+            record(reopened, replacements(3).deltas[retained:])
+            with reopened.read() as reader:
+                assert [entry.delta() for entry in reader] == replacements(3).deltas
+            reopened.close()
 
 
-def test_damage_stops_the_start(journal, tmp_path):
-    """And lets go of the lock, so that the tools of the next one can look."""
+def test_damaged_journal_fails_to_open_and_releases_the_lock(journal, tmp_path):
     record(journal, replacements(3).deltas)
     journal.close()
     path = segment_path(tmp_path, 1)
@@ -188,75 +177,73 @@ def test_damage_stops_the_start(journal, tmp_path):
             Journal.open(tmp_path, CONFIG)
 
 
-def test_a_header_is_needed_before_the_last_segment(journal, tmp_path):
-    """Only the last one can have been begun and no more."""
+def test_incomplete_header_before_the_last_segment_is_damage(journal, tmp_path):
     record(journal, replacements(20).deltas)
     journal.close()
-    firsts = first_sequences(tmp_path)
-    os.truncate(segment_path(tmp_path, firsts[-2]), 10)
+    segment_starts = first_sequences(tmp_path)
+    os.truncate(segment_path(tmp_path, segment_starts[-2]), 10)
     with pytest.raises(JournalDamaged, match="a segment's header"):
         Journal.open(tmp_path, CONFIG)
 
 
-def test_before_a_segment_that_was_hardly_begun_all_is_whole(journal, tmp_path):
-    """A segment is begun when the one before it is safe: its tail can't be torn."""
+def test_segment_before_a_headerless_segment_must_be_complete(journal, tmp_path):
+    """A segment starts only after its predecessor was synced, so the predecessor cannot be torn."""
     record(journal, replacements(3).deltas)
     journal.close()
     segment_path(tmp_path, 4).write_bytes(b"TWJ")
-    again = Journal.open(tmp_path, CONFIG)
-    assert (again.last_sequence, again.torn_bytes) == (3, 3)
+    reopened = Journal.open(tmp_path, CONFIG)
+    assert (reopened.last_sequence, reopened.torn_bytes) == (3, 3)
     assert first_sequences(tmp_path) == [1]
-    again.close()
+    reopened.close()
     segment_path(tmp_path, 4).write_bytes(b"")
     os.truncate(segment_path(tmp_path, 1), segment_path(tmp_path, 1).stat().st_size - 1)
     with pytest.raises(JournalDamaged, match="record 3 in full"):
         Journal.open(tmp_path, CONFIG)
 
 
-def test_numbers_of_a_lost_journal_are_not_used_again(journal, tmp_path):
-    """The snapshots of before it still say what they mean."""
+def test_sequence_numbers_of_deleted_segments_are_not_reused(journal, tmp_path):
+    """Existing snapshots still refer to those numbers."""
     store = pyoxigraph.Store()
     record(journal, replacements(5).deltas, store)
     checkpoint(journal, store, CONFIG, 0)
     journal.close()
     for first in first_sequences(tmp_path):
         segment_path(tmp_path, first).unlink()
-    again = Journal.open(tmp_path, CONFIG)
-    assert (again.last_sequence, again.first_sequence) == (5, 6)
-    record(again, [replacement(6)])
-    assert sequences(again, after=5) == [6]
-    again.close()
+    reopened = Journal.open(tmp_path, CONFIG)
+    assert (reopened.last_sequence, reopened.first_sequence) == (5, 6)
+    record(reopened, [replacement(6)])
+    assert read_sequences(reopened, after=5) == [6]
+    reopened.close()
 
 
-def test_another_version_of_oxigraph_begins_a_segment(journal, tmp_path, monkeypatch):
-    """So that the lines of a segment are of one version, and those of others can be written anew."""
+def test_new_oxigraph_version_starts_a_new_segment(journal, tmp_path, monkeypatch):
+    """Each segment must have lines of one version, so that they can be normalized."""
     record(journal, replacements(2).deltas)
     journal.close()
     monkeypatch.setattr(segment, "WRITER", "9.9.9")
     monkeypatch.setattr(segments, "WRITER", "9.9.9")
     for _ in range(2):
-        again = Journal.open(tmp_path, CONFIG)
-        again.append(replacement(3), "", 0)
-        again.undo_last()
+        reopened = Journal.open(tmp_path, CONFIG)
+        reopened.append(replacement(3), "", 0)
+        reopened.undo_last()
         assert first_sequences(tmp_path) == [1, 3]
-        again.close()
+        reopened.close()
     monkeypatch.undo()
     with segment_path(tmp_path, 3).open("ab") as file:
         file.write(b"TW")
-    again = Journal.open(tmp_path, CONFIG)
-    assert again.torn_bytes == 2
-    record(again, [replacement(3)])
-    assert [one.delta() for one in again.read()] == replacements(3).deltas
+    reopened = Journal.open(tmp_path, CONFIG)
+    assert reopened.torn_bytes == 2
+    record(reopened, [replacement(3)])
+    assert [entry.delta() for entry in reopened.read()] == replacements(3).deltas
     assert first_sequences(tmp_path) == [1, 3]
-    assert again.statistics().segments == 2
-    again.close()
+    assert reopened.statistics().segments == 2
+    reopened.close()
 
 
 @pytest.mark.parametrize(
     ("policy", "due"), [("always", [True, True]), ("interval", [False, True]), ("never", [False, False])]
 )
-def test_when_to_sync(tmp_path, policy, due):
-    """The policy says; nothing is due when nothing was appended."""
+def test_fsync_policy_decides_when_a_sync_is_due(tmp_path, policy, due):
     journal = Journal.open(tmp_path, JournalConfig(fsync=policy, fsync_s=10))
     journal.sync(100)
     assert not journal.is_sync_due(1000)
@@ -269,8 +256,8 @@ def test_when_to_sync(tmp_path, policy, due):
     journal.close()
 
 
-def test_a_disk_that_can_t_sync_stops_the_journal(journal, monkeypatch):
-    """What it lost can't be known: the system forgets that it failed."""
+def test_failed_sync_blocks_further_appends(journal, monkeypatch):
+    """The kernel reports an fsync error only once, so it is unknown what was lost."""
     record(journal, [replacement(1)])
 
     def fail(fd):
@@ -287,8 +274,8 @@ def test_a_disk_that_can_t_sync_stops_the_journal(journal, monkeypatch):
     assert counted == {"sync": 1, "append": 1, "syncs": 1}
 
 
-def test_a_full_segment_is_safe_before_the_next_begins(journal, tmp_path, monkeypatch):
-    """Else more than the last one could have a torn tail."""
+def test_full_segment_is_synced_before_the_next_is_created(journal, tmp_path, monkeypatch):
+    """Otherwise a segment other than the last could have a torn tail."""
     order = []
     real_sync, real_open = os.fsync, os.open
     monkeypatch.setattr(
@@ -302,21 +289,23 @@ def test_a_full_segment_is_safe_before_the_next_begins(journal, tmp_path, monkey
     while len(first_sequences(tmp_path)) < 2:
         record(journal, [replacement(1)])
     first, second = (str(segment_path(tmp_path, first)) for first in first_sequences(tmp_path))
-    begun = order.index(f"open {second}")
-    assert first in order[:begun]
-    assert order[begun + 1 : begun + 4] == [second, f"open {tmp_path / 'journal'}", str(tmp_path / "journal")]
+    open_index = order.index(f"open {second}")
+    assert first in order[:open_index]
+    assert order[open_index + 1 : open_index + 4] == [
+        second,
+        f"open {tmp_path / 'journal'}",
+        str(tmp_path / "journal"),
+    ]
 
 
-def test_another_process_is_kept_out(journal, tmp_path):
-    """Until it is closed."""
+def test_journal_cannot_be_opened_twice(journal, tmp_path):
     with pytest.raises(StoreError, match="in use by another broker"):
         Journal.open(tmp_path, CONFIG)
     journal.close()
     Journal.open(tmp_path, CONFIG).close()
 
 
-def test_a_place_that_can_t_be_written_into(tmp_path, monkeypatch):
-    """Is told before anything is lost."""
+def test_unwritable_directory_fails_on_open(tmp_path, monkeypatch):
     (tmp_path / "journal").touch()
     with pytest.raises(StoreError, match="can't be written into"):
         Journal.open(tmp_path, CONFIG)
@@ -325,8 +314,7 @@ def test_a_place_that_can_t_be_written_into(tmp_path, monkeypatch):
     Journal.open(tmp_path, CONFIG).close()
 
 
-def test_old_segments_go_when_snapshots_hold_them(tmp_path):
-    """By their size or their age; never what no snapshot holds."""
+def test_retention_deletes_only_segments_that_snapshots_cover(tmp_path):
     config = JournalConfig(segment_bytes=1000, keep_bytes=3000, snapshots_kept=2)
     journal = Journal.open(tmp_path, config)
     store = pyoxigraph.Store()
@@ -335,17 +323,16 @@ def test_old_segments_go_when_snapshots_hold_them(tmp_path):
     assert journal.retain(10**10) == 0
     checkpoint(journal, store, config, 0)
     assert journal.statistics().size <= 3000
-    firsts = first_sequences(tmp_path)
-    assert journal.first_sequence == firsts[0] > 20
-    assert journal.retain(10**10) == len(firsts) - 1
-    assert first_sequences(tmp_path) == firsts[-1:]
+    segment_starts = first_sequences(tmp_path)
+    assert journal.first_sequence == segment_starts[0] > 20
+    assert journal.retain(10**10) == len(segment_starts) - 1
+    assert first_sequences(tmp_path) == segment_starts[-1:]
     record(journal, [replacement(41)])
-    assert sequences(journal, after=40) == [41]
+    assert read_sequences(journal, after=40) == [41]
     journal.close()
 
 
-def test_when_a_snapshot_is_due(tmp_path):
-    """After so many bytes of records, also of those of before the start."""
+def test_snapshot_is_due_after_the_configured_bytes_across_restarts(tmp_path):
     config = JournalConfig(segment_bytes=1000, snapshot_bytes=2000)
     journal, store = Journal.open(tmp_path, config), pyoxigraph.Store()
     numbers = itertools.count(1)
@@ -366,41 +353,39 @@ def test_when_a_snapshot_is_due(tmp_path):
 
 @given(st.lists(st.sampled_from(["append", "undo", "reopen", "tear"]), max_size=25))
 @examples(60)
-def test_any_life_of_a_journal(steps):
-    """Whatever is appended, taken back and torn, what was settled is what there is."""
+def test_committed_records_survive_any_sequence_of_undo_reopen_and_tear(steps):
     with fresh_directory() as directory:
         journal = Journal.open(directory, CONFIG)
-        kept = []
+        retained = []
         for number, step in enumerate(steps):
             if step == "append":
                 record(journal, [replacement(number)])
-                kept.append(replacement(number))
+                retained.append(replacement(number))
             elif step == "undo":
                 journal.append(replacement(number), "x" * 300, 0)
                 journal.undo_last()
             else:
                 journal.close()
-                firsts = first_sequences(directory)
-                if step == "tear" and firsts:
-                    with segment_path(directory, firsts[-1]).open("ab") as file:
+                segment_starts = first_sequences(directory)
+                if step == "tear" and segment_starts:
+                    with segment_path(directory, segment_starts[-1]).open("ab") as file:
                         file.write(b"TWJr torn")
                 journal = Journal.open(directory, CONFIG)
-            assert journal.last_sequence == len(kept)
+            assert journal.last_sequence == len(retained)
         with journal.read() as reader:
-            assert [one.delta() for one in reader] == kept
+            assert [entry.delta() for entry in reader] == retained
         journal.close()
 
 
-def test_a_reader_follows_a_writer(tmp_path):
-    """On another thread, across segments, and past records that are taken back again."""
+def test_concurrent_reader_sees_all_committed_and_no_undone_records(tmp_path):
     journal = Journal.open(tmp_path, JournalConfig(segment_bytes=5000))
     count = 1000
-    found = []
+    records = []
 
     def follow():
         with journal.read() as reader:
-            while len(found) < count:
-                found.extend(one.delta() for one in reader)
+            while len(records) < count:
+                records.extend(entry.delta() for entry in reader)
 
     reader = threading.Thread(target=follow)
     reader.start()
@@ -410,5 +395,5 @@ def test_a_reader_follows_a_writer(tmp_path):
             journal.undo_last()
         record(journal, [replacement(number)])
     reader.join(60)
-    assert found == replacements(count).deltas
+    assert records == replacements(count).deltas
     journal.close()

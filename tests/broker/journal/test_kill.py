@@ -1,4 +1,4 @@
-"""What was acknowledged survives the death of the process, at any moment of its life."""
+"""Tests that acknowledged records survive killing the process at any moment."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from triplewire.broker.journal.recovery import recover
 
 pytestmark = pytest.mark.slow
 
-CHILD = """
+CHILD_SCRIPT = """
 import sys
 from pathlib import Path
 import pyoxigraph
@@ -46,11 +46,11 @@ while True:
 """
 
 
-def killed(directory, seconds):
-    """Let a child append until it is killed; the last number that it told us of."""
+def append_until_killed(directory, seconds):
+    """Let a child process append until it is killed, and return the last sequence number that it acknowledged."""
     paths = [path for path in sys.path if path.endswith("tests")]
     child = subprocess.Popen(
-        [sys.executable, "-c", f"import sys; sys.path += {paths!r}\n{CHILD}", str(directory)],
+        [sys.executable, "-c", f"import sys; sys.path += {paths!r}\n{CHILD_SCRIPT}", str(directory)],
         stdout=subprocess.PIPE,
     )
     first = b"".join(child.stdout.readline() for _ in range(51))  # progress even on a busy machine
@@ -58,19 +58,19 @@ def killed(directory, seconds):
     timer.start()
     rest, _ = child.communicate()
     timer.join()
-    # The last line may have been cut.
+    # The last line may be incomplete.
     return int((first + rest).rsplit(b"\n", 1)[0].rsplit(b"\n", 1)[-1])
 
 
-def test_killed_twenty_times(tmp_path):
-    """In the middle of appending, of beginning segments, and of writing snapshots."""
+def test_acknowledged_records_survive_twenty_kills(tmp_path):
+    """The kills hit appends, segment rotations and snapshots."""
     rng = random.Random(20)
     acknowledged = 0
     for _ in range(20):
-        acknowledged = killed(tmp_path, rng.uniform(0.0, 0.1))
+        acknowledged = append_until_killed(tmp_path, rng.uniform(0.0, 0.1))
         store = pyoxigraph.Store()
-        found = recover(tmp_path, store)
-        assert acknowledged <= found.sequence <= acknowledged + 1
-        assert frozenset(store) == replacement(found.sequence).inserted
+        result = recover(tmp_path, store)
+        assert acknowledged <= result.sequence <= acknowledged + 1
+        assert frozenset(store) == replacement(result.sequence).inserted
         Journal.open(tmp_path, JournalConfig()).close()
     assert acknowledged > 1000

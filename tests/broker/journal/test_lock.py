@@ -1,4 +1,4 @@
-"""One process at a time."""
+"""Tests for the lock on the data directory."""
 
 from __future__ import annotations
 
@@ -12,8 +12,7 @@ from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.journal import DirectoryLock
 
 
-def test_a_second_one_is_told_who_has_it(tmp_path):
-    """Also within one process."""
+def test_second_lock_fails_and_names_the_holding_process(tmp_path):
     lock = DirectoryLock(tmp_path / "data")
     with pytest.raises(StoreError, match=f"data is in use by another broker \\(process {os.getpid()}\\)"):
         DirectoryLock(tmp_path / "data")
@@ -22,8 +21,7 @@ def test_a_second_one_is_told_who_has_it(tmp_path):
     DirectoryLock(tmp_path / "data").release()
 
 
-def test_it_goes_with_the_process(tmp_path):
-    """However it ends, nobody has to clean up."""
+def test_lock_is_released_when_its_process_is_killed(tmp_path):
     code = (
         "import os, signal, sys; from pathlib import Path\n"
         "from triplewire.broker.journal.journal import DirectoryLock\n"
@@ -38,8 +36,7 @@ def test_it_goes_with_the_process(tmp_path):
     DirectoryLock(tmp_path).release()
 
 
-def test_a_directory_that_can_t_be_made(tmp_path):
-    """A file is in its place."""
+def test_lock_fails_if_the_directory_cannot_be_created(tmp_path):
     (tmp_path / "file").touch()
     with pytest.raises(StoreError, match="can't be written into"):
         DirectoryLock(tmp_path / "file" / "data")

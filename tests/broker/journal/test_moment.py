@@ -1,4 +1,4 @@
-"""Moments as sequence numbers."""
+"""Tests for converting points in time to sequence numbers."""
 
 from __future__ import annotations
 
@@ -16,58 +16,51 @@ from triplewire.broker.journal.segment import first_sequences, segment_path
 from triplewire.broker.journal.snapshot_writer import checkpoint
 
 
-def at(seconds):
+def utc_time(seconds):
     return datetime.fromtimestamp(seconds, UTC)
 
 
-def test_a_number_is_itself(tmp_path):
-    """Whether it is kept is not asked here."""
+def test_sequence_number_is_returned_unchanged(tmp_path):
     assert sequence_at(tmp_path, 17) == 17
 
 
-def test_times_between_records(journal, tmp_path):
-    """The last record that is not later; a record a second, from 1000 on, in several segments."""
+def test_time_maps_to_the_last_record_at_or_before_it(journal, tmp_path):
     record(journal, replacements(30).deltas, now=1000)
     assert len(first_sequences(tmp_path)) > 3
     for number in range(1, 31):
-        assert sequence_at(tmp_path, at(999 + number)) == number
-        assert sequence_at(tmp_path, at(999.5 + number)) == number
-    assert sequence_at(tmp_path, at(999.9)) == 0
-    assert sequence_at(tmp_path, at(99999)) == 30
+        assert sequence_at(tmp_path, utc_time(999 + number)) == number
+        assert sequence_at(tmp_path, utc_time(999.5 + number)) == number
+    assert sequence_at(tmp_path, utc_time(999.9)) == 0
+    assert sequence_at(tmp_path, utc_time(99999)) == 30
 
 
-def test_any_zone_will_do(journal, tmp_path):
-    """But there must be one."""
+def test_time_needs_a_time_zone_and_accepts_any(journal, tmp_path):
     record(journal, replacements(3).deltas, now=1000)
     from datetime import timezone
 
-    assert sequence_at(tmp_path, at(1001).astimezone(timezone(timedelta(hours=5)))) == 2
+    assert sequence_at(tmp_path, utc_time(1001).astimezone(timezone(timedelta(hours=5)))) == 2
     with pytest.raises(StoreError, match="needs a time zone"):
-        sequence_at(tmp_path, datetime(2026, 1, 1))  # noqa: DTZ001 - the point
+        sequence_at(tmp_path, datetime(2026, 1, 1))  # noqa: DTZ001 - deliberately naive
 
 
-def test_equal_times(journal, tmp_path):
-    """The last of them."""
+def test_equal_timestamps_map_to_the_last_such_record(journal, tmp_path):
     for delta in replacements(10).deltas:
         record(journal, [delta], now=1000)
-    assert sequence_at(tmp_path, at(1000)) == 10
-    assert sequence_at(tmp_path, at(999)) == 0
+    assert sequence_at(tmp_path, utc_time(1000)) == 10
+    assert sequence_at(tmp_path, utc_time(999)) == 0
 
 
-def test_nothing_at_all(tmp_path):
-    """Was empty at any time."""
-    assert sequence_at(tmp_path, at(1000)) == 0
+def test_empty_directory_maps_every_time_to_zero(tmp_path):
+    assert sequence_at(tmp_path, utc_time(1000)) == 0
 
 
-def test_a_segment_that_was_hardly_begun(journal, tmp_path):
-    """Has no time."""
+def test_headerless_segment_is_ignored_in_a_time_lookup(journal, tmp_path):
     record(journal, replacements(3).deltas, now=1000)
     segment_path(tmp_path, 4).touch()
-    assert sequence_at(tmp_path, at(2000)) == 3
+    assert sequence_at(tmp_path, utc_time(2000)) == 3
 
 
-def test_what_is_not_kept(journal, tmp_path):
-    """Is said so; a snapshot tells where the kept records go on."""
+def test_time_before_retained_records_uses_a_snapshot_or_fails(journal, tmp_path):
     store = pyoxigraph.Store()
     deltas = replacements(40).deltas
     record(journal, deltas[:20], store, now=1000)
@@ -75,22 +68,21 @@ def test_what_is_not_kept(journal, tmp_path):
     record(journal, deltas[20:21], now=2000, client=os.urandom(500).hex())  # too long for the same segment
     assert journal.retain(10**10) > 0
     assert journal.first_sequence == 21
-    assert sequence_at(tmp_path, at(2000)) == 21
-    assert sequence_at(tmp_path, at(1999)) == sequence_at(tmp_path, at(1500)) == 20
-    with pytest.raises(StoreError, match="what was at 1970-01-01T00:24:59"):
-        sequence_at(tmp_path, at(1499))
+    assert sequence_at(tmp_path, utc_time(2000)) == 21
+    assert sequence_at(tmp_path, utc_time(1999)) == sequence_at(tmp_path, utc_time(1500)) == 20
+    with pytest.raises(StoreError, match="1970-01-01T00:24:59"):
+        sequence_at(tmp_path, utc_time(1499))
     (tmp_path / "snapshots" / f"{20:020}" / "manifest.json").write_bytes(b"")
     with pytest.raises(StoreError, match="is not kept"):
-        sequence_at(tmp_path, at(1500))
+        sequence_at(tmp_path, utc_time(1500))
 
 
-def test_without_a_journal(journal, tmp_path):
-    """The snapshot knows of itself only."""
+def test_without_segments_only_times_after_the_snapshot_resolve(journal, tmp_path):
     store = pyoxigraph.Store()
     record(journal, replacements(3).deltas, store, now=1000)
     checkpoint(journal, store, JournalConfig(), 1500)
     journal.close()
     segment_path(tmp_path, 1).unlink()
-    assert sequence_at(tmp_path, at(1600)) == 3
+    assert sequence_at(tmp_path, utc_time(1600)) == 3
     with pytest.raises(StoreError, match="is not kept"):
-        sequence_at(tmp_path, at(1400))
+        sequence_at(tmp_path, utc_time(1400))

@@ -1,4 +1,4 @@
-"""Many changes as one."""
+"""Tests for combining many records into one net change."""
 
 from __future__ import annotations
 
@@ -11,57 +11,55 @@ from triplewire.broker.journal.record import Record
 from triplewire.broker.journal.recovery import NetChange
 
 
-def records(history):
+def make_records(history):
     return [Record.of(delta, number, 0, "") for number, delta in enumerate(history.deltas, 1)]
 
 
-def carried_out(net, world):
-    """What the dataset is after a net change."""
-    kept = net.without_named(lines(world.quads))
-    text = kept + b"".join(line + b"\n" for line in net.there())
+def apply_net_change(net, world):
+    """Return the dataset that results from applying a net change to `world`."""
+    remaining = net.without_named(lines(world.quads))
+    text = remaining + b"".join(line + b"\n" for line in net.there())
     named = dict.fromkeys(map(graph_text, world.graphs), True) | net.graphs
     return World(
         frozenset(read_lines(text)),
-        frozenset(read_graph(name) for name, is_there in named.items() if is_there),
+        frozenset(read_graph(name) for name, is_present in named.items() if is_present),
     )
 
 
 @given(histories(), st.data())
 @examples()
-def test_redone_from_any_state_between(history, data):
-    """Replaying what the dataset already has changes nothing: that is why a snapshot may be late."""
-    held = data.draw(st.integers(0, len(history.deltas)))
-    since = data.draw(st.integers(0, held))
+def test_redo_reaches_the_final_state_from_any_intermediate_state(history, data):
+    """Replay is idempotent, which is why a snapshot may include later records."""
+    snapshot_position = data.draw(st.integers(0, len(history.deltas)))
+    since = data.draw(st.integers(0, snapshot_position))
     net = NetChange()
-    for record in records(history)[since:]:
+    for record in make_records(history)[since:]:
         net.redo(record)
-    assert carried_out(net, history.worlds[held]) == history.worlds[-1]
+    assert apply_net_change(net, history.worlds[snapshot_position]) == history.worlds[-1]
 
 
 @given(histories(), st.data())
 @examples()
-def test_undone_from_any_state_after(history, data):
-    """The quads are exactly those of before; of graphs at least all that were there."""
-    at = data.draw(st.integers(0, len(history.deltas)))
-    held = data.draw(st.integers(at, len(history.deltas)))
+def test_undo_restores_the_earlier_quads_and_at_least_the_earlier_graphs(history, data):
+    target = data.draw(st.integers(0, len(history.deltas)))
+    snapshot_position = data.draw(st.integers(target, len(history.deltas)))
     net = NetChange()
-    for record in records(history)[at:]:
+    for record in make_records(history)[target:]:
         net.undo(record)
-    found = carried_out(net, history.worlds[held])
-    assert found.quads == history.worlds[at].quads
-    assert found.graphs >= history.worlds[at].graphs
+    result = apply_net_change(net, history.worlds[snapshot_position])
+    assert result.quads == history.worlds[target].quads
+    assert result.graphs >= history.worlds[target].graphs
 
 
 @given(histories(), st.data())
 @examples()
-def test_redone_and_undone(history, data):
-    """A snapshot somewhere around the moment that is looked for."""
-    at, held = (data.draw(st.integers(0, len(history.deltas))) for _ in range(2))
-    since = data.draw(st.integers(0, min(at, held)))
+def test_redo_and_undo_reach_the_target_from_any_snapshot(history, data):
+    target, snapshot_position = (data.draw(st.integers(0, len(history.deltas))) for _ in range(2))
+    since = data.draw(st.integers(0, min(target, snapshot_position)))
     net = NetChange()
-    for record in records(history)[since:]:
-        if record.sequence <= at:
+    for record in make_records(history)[since:]:
+        if record.sequence <= target:
             net.redo(record)
         else:
             net.undo(record)
-    assert carried_out(net, history.worlds[held]).quads == history.worlds[at].quads
+    assert apply_net_change(net, history.worlds[snapshot_position]).quads == history.worlds[target].quads

@@ -1,4 +1,4 @@
-"""The dataset of any moment, from snapshots before and after it."""
+"""Tests for rebuilding past states of the dataset from earlier and later snapshots."""
 
 from __future__ import annotations
 
@@ -27,17 +27,16 @@ from triplewire.broker.journal.snapshot_writer import checkpoint, write_draft
 CONFIG = JournalConfig(segment_bytes=1000, snapshots_kept=1000)
 
 
-def world(found):
-    text = b"".join(found.texts())
+def to_world(state):
+    text = b"".join(state.texts())
     quads = list(read_lines(text))
     assert len(quads) == len(set(quads)) == text.count(b"\n") - text.count(b"\n\n")
-    return World(frozenset(quads), frozenset(map(read_graph, found.graphs)))
+    return World(frozenset(quads), frozenset(map(read_graph, state.graphs)))
 
 
 @given(histories(max_size=12), st.data())
 @examples(60)
-def test_every_moment(history, data):
-    """From snapshots that were written at any time, and late, between any two records."""
+def test_every_past_state_is_rebuilt_from_arbitrary_snapshots(history, data):
     count = len(history.deltas)
     with fresh_directory() as directory:
         journal = Journal.open(directory, CONFIG)
@@ -51,117 +50,111 @@ def test_every_moment(history, data):
                 write_delta(store, delta)
             write_draft(directory, store, sequence).publish(until, 0)
         journal.close()
-        assert world(past(directory)) == history.worlds[-1]
-        for at, expected in enumerate(history.worlds):
-            found = past(directory, at)
-            assert found.sequence == at
-            assert world(found).quads == expected.quads
-            assert world(found).graphs >= expected.graphs
-            if at:
-                assert past(directory, datetime.fromtimestamp(999 + at, UTC)).sequence == at
+        assert to_world(past(directory)) == history.worlds[-1]
+        for target, expected in enumerate(history.worlds):
+            state = past(directory, target)
+            assert state.sequence == target
+            assert to_world(state).quads == expected.quads
+            assert to_world(state).graphs >= expected.graphs
+            if target:
+                assert past(directory, datetime.fromtimestamp(999 + target, UTC)).sequence == target
 
 
 @pytest.fixture
 def held(journal):
-    """Forty records, and snapshots after 10, 20 and 30."""
+    """A data directory with forty records, and snapshots after records 10, 20 and 30."""
     store = pyoxigraph.Store()
-    for begin in range(0, 40, 10):
-        record(journal, replacements(begin + 10).deltas[begin:], store)
-        if begin < 30:
+    for start in range(0, 40, 10):
+        record(journal, replacements(start + 10).deltas[start:], store)
+        if start < 30:
             checkpoint(journal, store, CONFIG, 0)
     return journal.directory
 
 
-def snapshot_of(found):
-    return found.snapshot.manifest.sequence if found.snapshot else None
+def base_snapshot_sequence(state):
+    return state.snapshot.manifest.sequence if state.snapshot else None
 
 
-def test_the_nearest_snapshot_before_it(held):
-    """And the records between."""
+def test_rebuild_starts_from_the_nearest_earlier_snapshot(held):
     for up_to, snapshot, records in (
         (None, 30, 10),
         (40, 30, 10),
         (30, 30, 0),
         (29, 20, 9),
         (10, 10, 0),
-        (9, 10, 1),  # none is before it: a later one, and back from there
+        (9, 10, 1),  # no earlier snapshot exists, so a later snapshot is rolled back
     ):
-        found = past(held, up_to)
-        assert (snapshot_of(found), found.records) == (snapshot, records)
-        assert world(found) == replacements(40).worlds[up_to or 40]
+        state = past(held, up_to)
+        assert (base_snapshot_sequence(state), state.records) == (snapshot, records)
+        assert to_world(state) == replacements(40).worlds[up_to or 40]
 
 
-def test_a_broken_snapshot_is_passed_over(held, caplog):
-    """With a warning, for an older one; in the end for the first record."""
+def test_damaged_snapshot_is_skipped_with_a_warning(held, caplog):
     caplog.set_level(logging.WARNING)
     for sequence, older in ((30, 20), (20, 10), (10, None)):
         (held / "snapshots" / f"{sequence:020}" / "part-00000.nq.gz").write_bytes(b"x")
-        found = past(held)
-        assert snapshot_of(found) == older
-        assert world(found) == replacements(40).worlds[-1]
-        assert f"snapshot {sequence} is passed over: " in caplog.text
+        state = past(held)
+        assert base_snapshot_sequence(state) == older
+        assert to_world(state) == replacements(40).worlds[-1]
+        assert f"skipping snapshot {sequence}: " in caplog.text
 
 
-def test_before_the_first_record_that_is_kept(held):
-    """What is gone is gone; what a later snapshot and the records before it tell is not."""
-    firsts = first_sequences(held)
-    kept = next(first for first in firsts if first > 11)
-    for first in firsts[: firsts.index(kept)]:
+def test_later_snapshot_rolls_back_only_as_far_as_retained_records(held):
+    segment_starts = first_sequences(held)
+    first_retained = next(first for first in segment_starts if first > 11)
+    for first in segment_starts[: segment_starts.index(first_retained)]:
         segment_path(held, first).unlink()
     shutil.rmtree(held / "snapshots" / f"{10:020}")
-    assert kept < 19
-    for at in range(kept - 1, 20):
-        assert snapshot_of(past(held, at)) == 20
-        assert world(past(held, at)) == replacements(40).worlds[at]
+    assert first_retained < 19
+    for target in range(first_retained - 1, 20):
+        assert base_snapshot_sequence(past(held, target)) == 20
+        assert to_world(past(held, target)) == replacements(40).worlds[target]
     with pytest.raises(
-        StoreError, match=f"the journal begins with record {kept}; record {kept - 1} is not kept"
+        StoreError,
+        match=f"the journal begins with record {first_retained}; record {first_retained - 1} is not kept",
     ):
-        past(held, kept - 2)
+        past(held, first_retained - 2)
 
 
-def test_what_has_not_come(held):
-    """Is no moment yet."""
-    with pytest.raises(StoreError, match="the journal ends with record 40; record 41 has not come"):
+def test_future_sequence_number_is_rejected(held):
+    with pytest.raises(StoreError, match=r"record 40.*record 41"):
         past(held, 41)
 
 
-def test_nothing_at_all(tmp_path):
-    """A directory that never had a journal holds the empty dataset."""
-    assert world(past(tmp_path)) == World()
+def test_empty_directory_rebuilds_the_empty_dataset(tmp_path):
+    assert to_world(past(tmp_path)) == World()
     assert past(tmp_path).sequence == past(tmp_path, 0).sequence == 0
 
 
-def test_without_a_whole_snapshot_or_a_beginning(held):
-    """There is no dataset, and none is made up."""
+def test_rebuild_fails_without_an_intact_snapshot_or_the_first_record(held):
     segment_path(held, 1).unlink()
     for sequence in (10, 20, 30):
         (held / "snapshots" / f"{sequence:020}" / "manifest.json").write_bytes(b"x")
-    with pytest.raises(JournalDamaged, match="expected a whole snapshot: the journal begins with record"):
+    with pytest.raises(JournalDamaged, match="intact snapshot: the journal begins with record"):
         past(held)
     shutil.rmtree(held / "journal")
-    with pytest.raises(JournalDamaged, match="expected a whole snapshot: there is no journal"):
+    with pytest.raises(JournalDamaged, match="intact snapshot: there is no journal"):
         past(held)
     shutil.rmtree(held / "snapshots")
-    assert world(past(held)) == World()
+    assert to_world(past(held)) == World()
 
 
-def test_a_journal_that_begins_on_a_dataset(tmp_path):
-    """Its first snapshot is number 0; without it, the records alone are not the dataset."""
+def test_journal_started_on_existing_data_requires_snapshot_zero(tmp_path):
     store = pyoxigraph.Store()
     write_delta(store, replacement(1))
     journal = Journal.open(tmp_path, CONFIG)
     base = checkpoint(journal, store, CONFIG, 0)
     record(journal, [replacement(2)], store)
     journal.close()
-    assert world(past(tmp_path)) == replacements(2).worlds[-1]
-    assert world(past(tmp_path, 0)) == replacements(1).worlds[-1]
+    assert to_world(past(tmp_path)) == replacements(2).worlds[-1]
+    assert to_world(past(tmp_path, 0)) == replacements(1).worlds[-1]
     (base.path / "manifest.json").write_bytes(b"x")
-    with pytest.raises(JournalDamaged, match="a whole snapshot"):
+    with pytest.raises(JournalDamaged, match="intact snapshot"):
         past(tmp_path)
 
 
-def test_records_that_a_snapshot_may_hold_must_be_there(tmp_path):
-    """Half of what came after its number would make a dataset that never was."""
+def test_rebuild_fails_if_records_that_a_snapshot_may_contain_are_missing(tmp_path):
+    """Applying only some of them would give a dataset that never existed."""
     store = pyoxigraph.Store()
     journal = Journal.open(tmp_path, JournalConfig())
     record(journal, replacements(5).deltas, store)
@@ -176,11 +169,10 @@ def test_records_that_a_snapshot_may_hold_must_be_there(tmp_path):
         past(tmp_path, 2)
 
 
-def test_what_was_loaded_before_the_first_record_is_there_at_each(tmp_path):
-    """Also when snapshot 0, which alone had it before record 1, is gone: a later one leads back."""
+def test_initially_loaded_data_is_in_every_state_after_snapshot_zero_is_deleted(tmp_path):
     (tmp_path / "data.nt").write_text("<urn:loaded> <urn:p> <urn:o> .\n")
-    with OfflineLoad(tmp_path / "data", "memory") as into, (tmp_path / "data.nt").open("rb") as source:
-        into.load(source, pyoxigraph.RdfFormat.N_TRIPLES, "http://localhost/", None)
+    with OfflineLoad(tmp_path / "data", "memory") as loader, (tmp_path / "data.nt").open("rb") as source:
+        loader.load(source, pyoxigraph.RdfFormat.N_TRIPLES, "http://localhost/", None)
     config = JournalConfig(segment_bytes=100_000, snapshot_bytes=2000)
     dataset = open_dataset(StoreConfig(data=str(tmp_path / "data")), config)
     for number in range(1, 200):
@@ -191,5 +183,5 @@ def test_what_was_loaded_before_the_first_record_is_there_at_each(tmp_path):
     assert 0 not in snapshot_sequences(tmp_path / "data")
     assert first_sequences(tmp_path / "data")[0] == 1
     loaded = next(read_lines(b"<urn:loaded> <urn:p> <urn:o> .\n"))
-    for at in (0, 1, 150, 199):
-        assert loaded in world(past(tmp_path / "data", at)).quads
+    for target in (0, 1, 150, 199):
+        assert loaded in to_world(past(tmp_path / "data", target)).quads

@@ -1,4 +1,4 @@
-"""Quads as lines: read back as they were, and equal lines for equal quads."""
+"""Tests for the canonical N-Quads lines of the journal."""
 
 from __future__ import annotations
 
@@ -27,8 +27,7 @@ from triplewire.broker.journal.quad_lines import (
 
 @given(st.frozensets(quads))
 @examples()
-def test_quads_come_back(some):
-    """Every kind of term, blank nodes by their labels; a line each."""
+def test_quads_round_trip_with_one_line_each(some):
     text = lines(some)
     assert frozenset(read_lines(text)) == some
     assert text.count(b"\n") == len(some)
@@ -36,8 +35,7 @@ def test_quads_come_back(some):
 
 @given(st.frozensets(quads))
 @examples()
-def test_a_store_writes_the_same_lines(some):
-    """A snapshot's lines can be compared with those of the journal."""
+def test_store_dump_has_the_same_lines_as_the_journal(some):
     store = pyoxigraph.Store()
     store.extend(some)
     dumped = store.dump(format=RdfFormat.N_QUADS)
@@ -46,15 +44,13 @@ def test_a_store_writes_the_same_lines(some):
 
 @given(st.frozensets(quads))
 @examples()
-def test_lines_of_another_version_are_written_anew(some):
-    """What this version would write is what comes of them."""
+def test_normalized_lines_equal_freshly_serialized_lines(some):
     assert rewritten(lines(some)) == lines(list(read_lines(lines(some))))
 
 
 @given(st.frozensets(quads))
 @examples()
-def test_a_store_is_filled_with_labels_kept(some):
-    """Only the lines that may name a blank node need the parser; together they are all."""
+def test_loading_split_lines_preserves_blank_node_labels(some):
     plain, labeled = by_blank_nodes(lines(some))
     store = pyoxigraph.Store()
     load_plain(store, plain)
@@ -62,46 +58,43 @@ def test_a_store_is_filled_with_labels_kept(some):
     assert frozenset(store) == some
 
 
-def test_oxigraph_s_loading_gives_new_labels():
-    """The reason for two ways; should this ever fail, one is enough."""
+def test_oxigraph_bulk_load_relabels_blank_nodes():
+    """This is why there are two ways to load. If this test fails, one is enough."""
     quad = Quad(BlankNode("a"), NamedNode(EX), Literal("x"))
     store = pyoxigraph.Store()
     store.load(lines([quad]), format=RdfFormat.N_QUADS, lenient=True)
     assert list(store) != [quad]
 
 
-def test_many_quads_are_written_in_pieces():
-    """More than are read back at once."""
-    some = frozenset(Quad(BlankNode(f"n{n}"), NamedNode(EX), Literal("x")) for n in range(25_000))
-    assert frozenset(read_lines(lines(some))) == some
+def test_quads_beyond_one_batch_round_trip():
+    quad_set = frozenset(Quad(BlankNode(f"n{n}"), NamedNode(EX), Literal("x")) for n in range(25_000))
+    assert frozenset(read_lines(lines(quad_set))) == quad_set
 
 
 @pytest.mark.parametrize("code", ["003E", "005C", "000A"])
-def test_what_would_not_come_back_is_refused(code):
-    """An IRI that a lenient reader let in may not poison the journal."""
+def test_iri_that_cannot_round_trip_is_rejected(code):
+    """An IRI from a lenient parser must not corrupt the journal."""
     text = f"<http://a\\u{code}b> <http://p> <http://o> .".encode()
     (quad,) = pyoxigraph.parse(text, format=RdfFormat.N_QUADS, lenient=True)
     with pytest.raises(MalformedRequest, match="can't be written as N-Quads"):
         lines([quad])
 
 
-def test_a_forged_graph_is_refused():
-    """An IRI that would be read as two."""
+def test_iri_that_injects_a_graph_name_is_rejected():
     text = b"<http://s> <http://p> <http://o\\u003E\\u0020\\u003Chttp://g> ."
     (quad,) = pyoxigraph.parse(text, format=RdfFormat.N_QUADS, lenient=True)
     with pytest.raises(MalformedRequest):
         lines([quad])
 
 
-FORGED = st.lists(st.sampled_from(["x", "> <", '> "', '"^^<', "> .\n<", " ", "\\"]), max_size=2).map(
+FORGED_IRIS = st.lists(st.sampled_from(["x", "> <", '> "', '"^^<', "> .\n<", " ", "\\"]), max_size=2).map(
     lambda parts: "<a:{}>".format("".join(f"\\u{ord(each):04X}" for each in "".join(parts)))
 )
 
 
-@given(FORGED, FORGED, FORGED | FORGED.map('"x"^^{}'.format), FORGED | st.just(""))
+@given(FORGED_IRIS, FORGED_IRIS, FORGED_IRIS | FORGED_IRIS.map('"x"^^{}'.format), FORGED_IRIS | st.just(""))
 @examples()
-def test_lines_that_are_not_read_back_would_come_back(subject, predicate, object_, graph):
-    """Whatever several IRIs of a quad make up together."""
+def test_forged_iris_are_rejected_or_round_trip(subject, predicate, object_, graph):
     (quad,) = read_lines(f"{subject} {predicate} {object_} {graph} .".encode())
     with suppress(MalformedRequest):
         assert list(read_lines(lines([quad]))) == [quad]
@@ -109,14 +102,12 @@ def test_lines_that_are_not_read_back_would_come_back(subject, predicate, object
 
 @given(graphs | blanks)
 @examples()
-def test_names_of_graphs_come_back(graph):
-    """IRIs and blank nodes are told apart."""
+def test_graph_names_round_trip(graph):
     assert read_graph(graph_text(graph)) == graph
 
 
-def test_graphs_of_quads():
-    """The default graph has no name."""
+def test_named_graphs_exclude_the_default_graph():
     node = NamedNode(EX)
     blank = BlankNode("g")
-    some = [Quad(node, node, node), Quad(node, node, node, node), Quad(node, node, node, blank)]
-    assert graphs_of(some) == {node, blank}
+    quad_set = [Quad(node, node, node), Quad(node, node, node, node), Quad(node, node, node, blank)]
+    assert graphs_of(quad_set) == {node, blank}

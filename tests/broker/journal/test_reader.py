@@ -1,4 +1,4 @@
-"""Records in order, across segments, read late, and read on."""
+"""Tests for reading records in order across segments."""
 
 from __future__ import annotations
 
@@ -15,111 +15,104 @@ from triplewire.broker.journal.segment import first_sequences, segment_path
 from triplewire.broker.journal.snapshot_writer import checkpoint
 
 
-def sequences(reader):
-    return [one.sequence for one in reader]
+def read_sequences(reader):
+    return [entry.sequence for entry in reader]
 
 
-def test_no_journal_no_records(tmp_path):
-    """A directory that never had one."""
+def test_directory_without_a_journal_has_no_records(tmp_path):
     with JournalReader(tmp_path) as reader:
-        assert sequences(reader) == []
+        assert read_sequences(reader) == []
 
 
-def test_from_any_record_on(journal, tmp_path):
-    """Whatever segment it is in; behind the last there is nothing."""
+def test_reader_starts_after_any_sequence_number(journal, tmp_path):
     record(journal, replacements(30).deltas)
     for after in range(33):
         with JournalReader(tmp_path, after) as reader:
-            assert sequences(reader) == list(range(after + 1, 31))
+            assert read_sequences(reader) == list(range(after + 1, 31))
 
 
-def test_reading_on(journal):
-    """What was appended meanwhile, each record once, also where the reader stopped in the middle."""
+def test_iterating_again_continues_with_new_records(journal):
     record(journal, replacements(10).deltas)
     with journal.read(2) as reader:
         assert next(iter(reader)).sequence == 3
         assert next(iter(reader)).sequence == 4
         assert reader.next == 5
-        assert sequences(reader) == list(range(5, 11))
-        assert sequences(reader) == []
+        assert read_sequences(reader) == list(range(5, 11))
+        assert read_sequences(reader) == []
         record(journal, replacements(20).deltas)
-        assert sequences(reader) == list(range(11, 31))
+        assert read_sequences(reader) == list(range(11, 31))
 
 
-def test_a_torn_tail_is_left_out_and_counted(journal, tmp_path):
-    """Other processes may be writing it."""
+def test_torn_tail_is_skipped_and_counted(journal, tmp_path):
     record(journal, replacements(3).deltas)
     with segment_path(tmp_path, 1).open("ab") as file:
         file.write(b"TWJr, the beginning of")
     with JournalReader(tmp_path) as reader:
-        assert sequences(reader) == [1, 2, 3]
+        assert read_sequences(reader) == [1, 2, 3]
         assert reader.torn_bytes == 22
 
 
-def test_a_missing_segment_is_damage(journal, tmp_path):
-    """In the middle; records may not be skipped."""
+def test_missing_middle_segment_is_damage(journal, tmp_path):
     record(journal, replacements(30).deltas)
-    firsts = first_sequences(tmp_path)
-    segment_path(tmp_path, firsts[2]).unlink()
+    segment_starts = first_sequences(tmp_path)
+    segment_path(tmp_path, segment_starts[2]).unlink()
     with JournalReader(tmp_path) as reader:
         with pytest.raises(
-            JournalDamaged, match=f"a segment that begins with record {firsts[2]}, not {firsts[3]}"
+            JournalDamaged,
+            match=f"a segment that begins with record {segment_starts[2]}, not {segment_starts[3]}",
         ):
-            sequences(reader)
-        assert reader.next == firsts[2]
+            read_sequences(reader)
+        assert reader.next == segment_starts[2]
 
 
-def test_a_segment_that_ends_too_early_is_damage(journal, tmp_path):
-    """At a record's end too: later segments show that some are missing."""
+def test_truncated_middle_segment_is_damage(journal, tmp_path):
     record(journal, replacements(30).deltas)
-    whole = segment_path(tmp_path, 1).read_bytes()
-    segment_path(tmp_path, 1).write_bytes(whole[:-1])
+    original = segment_path(tmp_path, 1).read_bytes()
+    segment_path(tmp_path, 1).write_bytes(original[:-1])
     with JournalReader(tmp_path) as reader, pytest.raises(JournalDamaged, match="later segments follow"):
-        sequences(reader)
+        read_sequences(reader)
     second = segment_path(tmp_path, first_sequences(tmp_path)[1])
-    segment_path(tmp_path, 1).write_bytes(whole)
+    segment_path(tmp_path, 1).write_bytes(original)
     second.write_bytes(second.read_bytes()[:60])
     with JournalReader(tmp_path) as reader, pytest.raises(JournalDamaged, match="in full"):
-        sequences(reader)
+        read_sequences(reader)
 
 
-def test_records_that_are_not_kept(tmp_path, journal):
-    """A reader that asks for them, or is too slow for them, is told; those it has open it still gets."""
+def test_reading_deleted_records_raises_store_error(tmp_path, journal):
     store = pyoxigraph.Store()
     record(journal, replacements(30).deltas, store)
-    slow = journal.read()
-    assert next(iter(slow)).sequence == 1
+    slow_reader = journal.read()
+    assert next(iter(slow_reader)).sequence == 1
     checkpoint(journal, store, JournalConfig(), 0)
     journal.retain(10**10)
-    kept = journal.first_sequence
-    with pytest.raises(StoreError, match=f"the journal begins with record {kept}; record 3 is not kept"):
-        sequences(journal.read(2))
+    first_retained = journal.first_sequence
+    with pytest.raises(
+        StoreError, match=f"the journal begins with record {first_retained}; record 3 is not kept"
+    ):
+        read_sequences(journal.read(2))
     with pytest.raises(StoreError, match="is not kept any more; it was read too late"):
-        sequences(slow)
-    assert 1 < slow.next < kept
-    slow.close()
+        read_sequences(slow_reader)
+    assert 1 < slow_reader.next < first_retained
+    slow_reader.close()
 
 
-def test_a_segment_that_goes_as_it_is_opened(tmp_path, journal, monkeypatch):
-    """Between the look at the folder and the opening."""
+def test_segment_deleted_between_listing_and_opening_raises_store_error(tmp_path, journal, monkeypatch):
     record(journal, replacements(3).deltas)
     monkeypatch.setattr(reader_module, "first_sequences", lambda _: [2])
     with JournalReader(tmp_path, 2) as reader, pytest.raises(StoreError, match="read too late"):
-        sequences(reader)
+        read_sequences(reader)
 
 
-def test_lines_of_another_version(tmp_path, journal, monkeypatch):
-    """Are written anew, so that they compare with today's."""
+def test_lines_from_another_oxigraph_version_are_normalized(tmp_path, journal, monkeypatch):
     record(journal, [replacement(1)])
     monkeypatch.setattr(reader_module, "WRITER", "9.9.9")
     monkeypatch.setattr(record_module, "rewritten", lambda text: text.upper())
     with JournalReader(tmp_path) as reader:
-        (one,) = reader
-    assert b"HTTP://EXAMPLE.ORG/SENSOR" in one.inserted
+        (entry,) = reader
+    assert b"HTTP://EXAMPLE.ORG/SENSOR" in entry.inserted
 
 
-def test_a_payload_of_another_program_is_damage(tmp_path, journal, monkeypatch):
-    """The checksum is right, and yet it is no record."""
+def test_unparsable_payload_with_a_valid_checksum_is_damage(tmp_path, journal, monkeypatch):
     record(journal, [replacement(1)])
     monkeypatch.setattr(reader_module, "WRITER", "9.9.9")
 
@@ -128,14 +121,13 @@ def test_a_payload_of_another_program_is_damage(tmp_path, journal, monkeypatch):
 
     monkeypatch.setattr(record_module, "rewritten", refuse)
     with JournalReader(tmp_path) as reader, pytest.raises(JournalDamaged, match="not N-Quads"):
-        sequences(reader)
+        read_sequences(reader)
 
 
-def test_where_a_reader_stands(tmp_path, journal):
-    """For errors that are found by others."""
+def test_damage_error_has_the_current_path_and_offset(tmp_path, journal):
     with JournalReader(tmp_path) as reader:
         assert reader.damaged("x").path == str(tmp_path / "journal")
         record(journal, [replacement(1)])
-        sequences(reader)
+        read_sequences(reader)
         path = segment_path(tmp_path, 1)
         assert (reader.damaged("x").path, reader.damaged("x").offset) == (str(path), path.stat().st_size)

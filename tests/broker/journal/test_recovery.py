@@ -1,4 +1,4 @@
-"""An empty store, filled with what was."""
+"""Tests for recovering the dataset into an empty store."""
 
 from __future__ import annotations
 
@@ -22,37 +22,34 @@ CONFIG = JournalConfig(segment_bytes=1000)
 
 @given(histories(max_size=10), st.data())
 @examples(60)
-def test_the_dataset_comes_back(history, data):
-    """Quads, graphs without a quad, and blank nodes by their labels; with a snapshot or without."""
+def test_recovery_restores_quads_empty_graphs_and_blank_node_labels(history, data):
     with fresh_directory() as directory:
         store = pyoxigraph.Store()
         journal = Journal.open(directory, CONFIG)
-        at = data.draw(st.none() | st.integers(0, len(history.deltas)))
-        record(journal, history.deltas[: at or 0], store)
-        if at is not None:
+        snapshot_sequence = data.draw(st.none() | st.integers(0, len(history.deltas)))
+        record(journal, history.deltas[: snapshot_sequence or 0], store)
+        if snapshot_sequence is not None:
             checkpoint(journal, store, CONFIG, 0)
-        record(journal, history.deltas[at or 0 :], store)
+        record(journal, history.deltas[snapshot_sequence or 0 :], store)
         journal.close()
-        again = pyoxigraph.Store()
-        found = recover(directory, again)
-        assert World.of(again) == World.of(store) == history.worlds[-1]
-        assert (found.sequence, found.snapshot) == (len(history.deltas), at)
-        assert found.records == len(history.deltas) - (at or 0)
+        recovered_store = pyoxigraph.Store()
+        result = recover(directory, recovered_store)
+        assert World.of(recovered_store) == World.of(store) == history.worlds[-1]
+        assert (result.sequence, result.snapshot) == (len(history.deltas), snapshot_sequence)
+        assert result.records == len(history.deltas) - (snapshot_sequence or 0)
 
 
-def test_what_it_took(journal, tmp_path):
-    """Is told, with what was left out."""
+def test_recovery_reports_its_records_and_torn_bytes(journal, tmp_path):
     record(journal, replacements(3).deltas)
     with segment_path(tmp_path, 1).open("ab") as file:
         file.write(b"TWJr")
     store = pyoxigraph.Store()
-    found = recover(tmp_path, store)
-    assert (found.sequence, found.snapshot, found.records, found.torn_bytes) == (3, None, 3, 4)
-    assert 0 < found.seconds < 10
+    result = recover(tmp_path, store)
+    assert (result.sequence, result.snapshot, result.records, result.torn_bytes) == (3, None, 3, 4)
+    assert 0 < result.seconds < 10
 
 
-def test_up_to_a_moment(journal, tmp_path):
-    """As it was after a record."""
+def test_recovery_stops_at_the_requested_sequence_number(journal, tmp_path):
     record(journal, replacements(5).deltas)
     store = pyoxigraph.Store()
     assert recover(tmp_path, store, 3).sequence == 3
@@ -60,26 +57,30 @@ def test_up_to_a_moment(journal, tmp_path):
 
 
 @pytest.mark.slow
-def test_more_than_fits_one_part(journal, tmp_path):
-    """Many quads, blank and not, and a graph that is empty in the end."""
+def test_recovery_handles_more_quads_than_one_chunk(journal, tmp_path):
     node = NamedNode(EX)
-    some = frozenset(
+    quads = frozenset(
         Quad(node if n % 3 else BlankNode(), node, Literal(str(n)), node) for n in range(110_000)
     )
-    passing = Quad(node, node, node, NamedNode(f"{EX}empty"))
-    record(journal, [QuadDelta(some | {passing}, frozenset()), QuadDelta(frozenset(), frozenset([passing]))])
+    temporary_quad = Quad(node, node, node, NamedNode(f"{EX}empty"))
+    record(
+        journal,
+        [
+            QuadDelta(quads | {temporary_quad}, frozenset()),
+            QuadDelta(frozenset(), frozenset([temporary_quad])),
+        ],
+    )
     store = pyoxigraph.Store()
     recover(tmp_path, store)
-    assert World.of(store) == World(some, frozenset([node, NamedNode(f"{EX}empty")]))
+    assert World.of(store) == World(quads, frozenset([node, NamedNode(f"{EX}empty")]))
 
 
-def test_a_store_that_refuses(journal, tmp_path):
-    """Is told as the store's failure."""
+def test_store_failure_during_recovery_raises_store_error(journal, tmp_path):
 
-    class Full:
+    class FullStore:
         def load(self, *_, **__):
             raise OSError("No space left on device")
 
     record(journal, replacements(1).deltas)
     with pytest.raises(StoreError, match="could not be filled from the journal: No space left"):
-        recover(tmp_path, Full())
+        recover(tmp_path, FullStore())

@@ -1,4 +1,4 @@
-"""The dataset as it was, as a file."""
+"""Tests for restoring a past state of the dataset as an N-Quads file."""
 
 from __future__ import annotations
 
@@ -10,21 +10,19 @@ from triplewire.broker.journal.backup import Restored, restore
 from triplewire.broker.journal.quad_lines import read_lines
 
 
-def test_any_moment(journal, tmp_path):
-    """While the journal is open; one file that any tool reads."""
+def test_restore_writes_any_past_state_while_the_journal_is_open(journal, tmp_path):
     record(journal, replacements(5).deltas)
     out = tmp_path / "then.nq"
-    for at, world in enumerate(replacements(5).worlds):
-        assert restore(tmp_path, out, at) == Restored(at, len(world.quads))
+    for sequence, world in enumerate(replacements(5).worlds):
+        assert restore(tmp_path, out, sequence) == Restored(sequence, len(world.quads))
         assert frozenset(read_lines(out.read_bytes())) == world.quads
     assert restore(tmp_path, out).sequence == 5
 
 
-def test_a_moment_that_is_not_kept_leaves_the_file(journal, tmp_path):
-    """As it was; so does a place that can't be written to."""
+def test_failed_restore_leaves_the_output_file_unchanged(journal, tmp_path):
     out = tmp_path / "then.nq"
     out.write_text("before")
-    with pytest.raises(StoreError, match="has not come"):
+    with pytest.raises(StoreError, match="record 1"):
         restore(tmp_path, out, 1)
     assert out.read_text() == "before"
     with pytest.raises(StoreError, match="can't be written: No such file"):

@@ -1,4 +1,4 @@
-"""Appending all of a record or nothing of it, whatever the disk says."""
+"""Tests that a segment writer appends a record completely or not at all, even if the disk fails."""
 
 from __future__ import annotations
 
@@ -19,60 +19,56 @@ from triplewire.broker.journal.segment import HEADER_BYTES, SegmentWriter, segme
 
 @pytest.fixture
 def writer(tmp_path):
-    """A new segment."""
+    """A writer for a new segment."""
     (tmp_path / "journal").mkdir()
-    one = SegmentWriter.create(tmp_path, 1, 0)
-    yield one
-    one.close()
+    segment_writer = SegmentWriter.create(tmp_path, 1, 0)
+    yield segment_writer
+    segment_writer.close()
 
 
-def content(writer):
+def read_body(writer):
     return writer.path.read_bytes()[HEADER_BYTES:]
 
 
-def test_bytes_one_after_another(writer):
-    """And its size is known without asking the system."""
+def test_appends_are_contiguous_and_update_the_size(writer):
     writer.append(b"one")
     writer.append(b"two")
-    assert content(writer) == b"onetwo"
+    assert read_body(writer) == b"onetwo"
     assert writer.size == HEADER_BYTES + 6
 
 
-def test_a_write_in_pieces(writer, monkeypatch):
-    """The system may take a part at a time."""
-    real = os.write
-    monkeypatch.setattr(os, "write", lambda fd, data: real(fd, data[:2]))
+def test_short_writes_are_continued(writer, monkeypatch):
+    real_write = os.write
+    monkeypatch.setattr(os, "write", lambda fd, data: real_write(fd, data[:2]))
     writer.append(b"seven77")
-    assert content(writer) == b"seven77"
+    assert read_body(writer) == b"seven77"
 
 
-def test_what_was_written_in_part_is_taken_away(writer, monkeypatch):
-    """The disk is full in the middle of a record."""
+def test_partial_write_on_a_full_disk_is_truncated(writer, monkeypatch):
     writer.append(b"one")
-    real = os.write
+    real_write = os.write
 
     def full(fd, data):
         if len(data) < 5:
             raise OSError(errno.ENOSPC, "No space left on device")
-        return real(fd, data[:2])
+        return real_write(fd, data[:2])
 
     monkeypatch.setattr(os, "write", full)
     with pytest.raises(StoreError, match="can't be written: No space left on device"):
         writer.append(b"abcdef")
-    assert content(writer) == b"one"
+    assert read_body(writer) == b"one"
     monkeypatch.undo()
     writer.append(b"two")
-    assert content(writer) == b"onetwo"
+    assert read_body(writer) == b"onetwo"
 
 
-def test_what_can_t_be_taken_away_at_once_is_later(writer, monkeypatch):
-    """Nothing is appended behind half a record."""
-    real = os.write
+def test_failed_truncation_is_retried_before_the_next_append(writer, monkeypatch):
+    real_write = os.write
 
     def broken(fd, data):
         if len(data) < 5:
             raise OSError(errno.EIO, "Input/output error")
-        return real(fd, data[:2])
+        return real_write(fd, data[:2])
 
     def refuse(fd, size):
         raise OSError(errno.EIO, "Input/output error")
@@ -82,14 +78,13 @@ def test_what_can_t_be_taken_away_at_once_is_later(writer, monkeypatch):
     for _ in range(2):
         with pytest.raises(StoreError):
             writer.append(b"abcdef")
-    assert content(writer) == b"ab"
+    assert read_body(writer) == b"ab"
     monkeypatch.undo()
     writer.append(b"two")
-    assert content(writer) == b"two"
+    assert read_body(writer) == b"two"
 
 
-def test_a_segment_that_can_t_be_begun_is_not_there(tmp_path, monkeypatch):
-    """The journal goes on with the one before."""
+def test_failed_segment_creation_leaves_no_file(tmp_path, monkeypatch):
     (tmp_path / "journal").mkdir()
 
     def full(fd, data):
@@ -103,19 +98,18 @@ def test_a_segment_that_can_t_be_begun_is_not_there(tmp_path, monkeypatch):
         SegmentWriter.create(tmp_path / "absent", 1, 0)
 
 
-def test_reopened_without_its_tail(writer):
-    """What lies behind the given size is cut off; a file that is gone can't be reopened."""
+def test_reopen_truncates_to_the_given_size(writer):
     writer.append(b"onetwo")
-    again = SegmentWriter.reopen(writer.path, 1, HEADER_BYTES + 3)
-    again.append(b"2")
-    again.close()
-    assert content(writer) == b"one2"
+    reopened = SegmentWriter.reopen(writer.path, 1, HEADER_BYTES + 3)
+    reopened.append(b"2")
+    reopened.close()
+    assert read_body(writer) == b"one2"
     with pytest.raises(StoreError, match="No such file"):
         SegmentWriter.reopen(writer.path.with_name("absent"), 1, 0)
 
 
-def test_a_cut_that_is_not_safe(writer, monkeypatch):
-    """Is told: after a loss of power, what was taken away could be there again."""
+def test_failed_sync_after_truncation_raises_store_error(writer, monkeypatch):
+    """After a power loss, the truncated bytes could reappear."""
 
     def fail(fd):
         raise OSError(errno.EIO, "Input/output error")
@@ -130,8 +124,8 @@ def test_a_cut_that_is_not_safe(writer, monkeypatch):
 
 
 @contextmanager
-def limited_files(size):
-    """No file of this process may become larger."""
+def limit_file_size(size):
+    """Limit the size of all files that this process writes."""
     soft, hard = resource.getrlimit(resource.RLIMIT_FSIZE)
     resource.setrlimit(resource.RLIMIT_FSIZE, (size, hard))
     try:
@@ -140,30 +134,29 @@ def limited_files(size):
         resource.setrlimit(resource.RLIMIT_FSIZE, (soft, hard))
 
 
-def test_a_limit_of_the_system(tmp_path):
-    """The real thing: the record that does not fit leaves no trace, and the next one comes when there is room."""
+def test_append_beyond_the_file_size_limit_leaves_no_trace(tmp_path):
     journal = Journal.open(tmp_path, JournalConfig())
     record(journal, replacements(3).deltas)
     size = segment_path(tmp_path, 1).stat().st_size
-    with limited_files(size + 50):
+    with limit_file_size(size + 50):
         for _ in range(2):
             with pytest.raises(StoreError, match="can't be written: File too large"):
                 journal.append(replacement(4), "x", 0)
             assert segment_path(tmp_path, 1).stat().st_size == size
     assert journal.last_sequence == 3
     record(journal, [replacement(4)])
-    assert [one.sequence for one in journal.read()] == [1, 2, 3, 4]
+    assert [entry.sequence for entry in journal.read()] == [1, 2, 3, 4]
     journal.close()
 
 
 @pytest.fixture
 def small_disk(tmp_path):
-    """A file system of one MiB."""
+    """A mounted file system of one MiB."""
     path = tmp_path / "disk"
     path.mkdir()
-    mounting = ["mount", "-t", "tmpfs", "-o", "size=1m", "triplewire-test", str(path)]
+    mount_command = ["mount", "-t", "tmpfs", "-o", "size=1m", "triplewire-test", str(path)]
     try:
-        mounted = subprocess.run(mounting, capture_output=True, check=False)
+        mounted = subprocess.run(mount_command, capture_output=True, check=False)
     except FileNotFoundError:
         pytest.skip("there is no mount here")
     if mounted.returncode:
@@ -172,8 +165,7 @@ def small_disk(tmp_path):
     subprocess.run(["umount", "-l", str(path)], check=True)
 
 
-def test_a_full_disk(small_disk):
-    """Every record that was acknowledged is there, also after the disk was full, and no other."""
+def test_full_disk_keeps_exactly_the_acknowledged_records(small_disk):
     journal = Journal.open(small_disk, JournalConfig(segment_bytes=100_000))
     number = 0
 
@@ -187,7 +179,7 @@ def test_a_full_disk(small_disk):
         fill()
     with pytest.raises(StoreError, match="No space left on device"):
         journal.append(replacement(number + 1), os.urandom(5000).hex(), 0)
-    assert [one.sequence for one in journal.read()] == list(range(1, number + 1))
+    assert [entry.sequence for entry in journal.read()] == list(range(1, number + 1))
     for path in sorted(small_disk.glob("journal/*"))[:2]:
         path.unlink()
     record(journal, [replacement(number + 1)])

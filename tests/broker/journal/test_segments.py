@@ -1,4 +1,4 @@
-"""The files of one journal: where they end, how large they are, and which may go."""
+"""Tests for the rotation, retention and reopening of segment files."""
 
 from __future__ import annotations
 
@@ -15,31 +15,29 @@ CONFIG = JournalConfig(segment_bytes=200, keep_bytes=0)
 
 @pytest.fixture
 def segments(tmp_path):
-    """Three of them, a record of 100 bytes in each; what is in a record is of no account here."""
+    """Three segments, each with 100 bytes of arbitrary record data."""
     (tmp_path / "journal").mkdir()
-    some = Segments(tmp_path, CONFIG)
-    assert some.find_end() == End(0, 0, 0)
+    segment_files = Segments(tmp_path, CONFIG)
+    assert segment_files.find_end() == End(0, 0, 0)
     for sequence in (1, 2, 3):
-        some.append(bytes(100) + b"\n", sequence, sequence * 1000)
-    yield some
-    some.close()
+        segment_files.append(bytes(100) + b"\n", sequence, sequence * 1000)
+    yield segment_files
+    segment_files.close()
 
 
-def sizes(segments):
+def describe_segments(segments):
     return [(segment.first, segment.time_ms, segment.size) for segment in segments.stored()]
 
 
-def test_a_full_one_is_followed_by_the_next(segments, tmp_path):
-    """Each begins with its first record's number and time."""
+def test_full_segment_is_followed_by_a_new_segment(segments, tmp_path):
     size = len(file_header(1, 0)) + 101
-    assert sizes(segments) == [(1, 1000, size), (2, 2000, size), (3, 3000, size)]
+    assert describe_segments(segments) == [(1, 1000, size), (2, 2000, size), (3, 3000, size)]
     assert (segments.first, segments.count, segments.size) == (1, 3, 3 * size)
     assert [segment_path(tmp_path, first).stat().st_size for first in (1, 2, 3)] == [size] * 3
     assert [segments.size_after(sequence) for sequence in (0, 1, 2, 3)] == [3 * size, 2 * size, size, size]
 
 
-def test_what_goes(segments, tmp_path):
-    """As far as snapshots hold it."""
+def test_retention_deletes_segments_up_to_the_covered_sequence(segments, tmp_path):
     assert segments.retain(0, 9000) == 0
     assert segments.retain(1, 9000) == 1
     assert segments.first == 2
@@ -48,21 +46,19 @@ def test_what_goes(segments, tmp_path):
     assert first_sequences(tmp_path) == [3]
 
 
-def test_nothing_after_a_failure(segments, tmp_path, monkeypatch):
-    """The last segment's records are kept as they are."""
+def test_append_is_rejected_after_a_failure(segments, tmp_path, monkeypatch):
     monkeypatch.setattr(segments, "_failure", "the disk is gone")
     with pytest.raises(StoreError, match="the disk is gone"):
         segments.append(b"x", 4, 0)
     assert first_sequences(tmp_path) == [1, 2, 3]
 
 
-def test_the_end_of_real_records(journal, tmp_path):
-    """Is found again, with the last one's time; damage is told."""
+def test_reopening_finds_the_last_record_or_reports_damage(journal, tmp_path):
     record(journal, replacements(12).deltas, now=1000)
     journal.close()
-    again = Segments(tmp_path, JournalConfig())
-    assert again.find_end() == End(12, 1_011_000, 0)
-    again.close()
+    reopened = Segments(tmp_path, JournalConfig())
+    assert reopened.find_end() == End(12, 1_011_000, 0)
+    reopened.close()
     path = segment_path(tmp_path, first_sequences(tmp_path)[-1])
     path.write_bytes(path.read_bytes()[:-1] + b"\x0b")
     with pytest.raises(JournalDamaged, match="a record with its checksum"):

@@ -1,4 +1,4 @@
-"""A snapshot says what it holds, and notices when it does not."""
+"""Tests for snapshot manifests and the detection of damaged snapshots."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ manifests = st.builds(
 
 @pytest.fixture
 def snapshot(tmp_path):
-    """Of five quads."""
+    """A snapshot with five quads."""
     store = pyoxigraph.Store()
     store.extend(QUADS)
     return write_draft(tmp_path, store, 7).publish(9, 1000)
@@ -49,32 +49,29 @@ def snapshot(tmp_path):
 
 @given(manifests)
 @examples()
-def test_manifests_come_back(manifest):
-    """As JSON that people can read."""
+def test_manifest_round_trips_as_json(manifest):
     assert Manifest.decode(manifest.encode()) == manifest
     assert json.loads(manifest.encode())["content"]["format"] == 1
 
 
-def test_what_it_holds(snapshot, tmp_path):
-    """By its number."""
-    again = Snapshot.open(tmp_path, 7)
-    assert again == snapshot
-    again.check()
-    assert frozenset(read_lines(b"".join(again.texts()))) == QUADS
-    assert (again.manifest.sequence, again.manifest.until, again.manifest.quads) == (7, 9, 5)
-    assert again.manifest.graphs == (EX,)
-    assert again.size == sum(path.stat().st_size for path in again.path.glob("part-*"))
+def test_reopened_snapshot_has_its_quads_and_metadata(snapshot, tmp_path):
+    reopened = Snapshot.open(tmp_path, 7)
+    assert reopened == snapshot
+    reopened.check()
+    assert frozenset(read_lines(b"".join(reopened.texts()))) == QUADS
+    assert (reopened.manifest.sequence, reopened.manifest.until, reopened.manifest.quads) == (7, 9, 5)
+    assert reopened.manifest.graphs == (EX,)
+    assert reopened.size == sum(path.stat().st_size for path in reopened.path.glob("part-*"))
 
 
-def test_any_zcat_can_read_it(snapshot):
-    """Parts are N-Quads in gzip."""
+def test_snapshot_parts_are_plain_gzip_files(snapshot):
     import gzip
 
     assert gzip.decompress((snapshot.path / "part-00000.nq.gz").read_bytes()).count(b"\n") == 5
 
 
-def looked_at(directory):
-    """Which file is damaged, or what the manifest says."""
+def inspect_snapshot(directory):
+    """Return the path of the damaged file and None, or None and the manifest."""
     try:
         snapshot = Snapshot.open(directory, 7)
         snapshot.check()
@@ -84,25 +81,24 @@ def looked_at(directory):
 
 
 @pytest.mark.parametrize("name", ["manifest.json", "part-00000.nq.gz"])
-def test_a_wrong_bit_at_every_byte(snapshot, tmp_path, name):
-    """Is found, or was of no account: a space in the JSON."""
+def test_flipped_bit_in_a_snapshot_is_detected_or_harmless(snapshot, tmp_path, name):
+    """A change to the JSON's whitespace is harmless."""
     path = snapshot.path / name
-    whole = bytearray(path.read_bytes())
-    for place in range(len(whole)):
-        whole[place] ^= 1 << place % 8
-        path.write_bytes(whole)
-        damaged, manifest = looked_at(tmp_path)
+    original = bytearray(path.read_bytes())
+    for index in range(len(original)):
+        original[index] ^= 1 << index % 8
+        path.write_bytes(original)
+        damaged, manifest = inspect_snapshot(tmp_path)
         assert damaged == str(path) or (name == "manifest.json" and manifest == snapshot.manifest)
-        whole[place] ^= 1 << place % 8
+        original[index] ^= 1 << index % 8
 
 
 @pytest.mark.parametrize("name", ["manifest.json", "part-00000.nq.gz"])
-def test_cut_short_at_every_byte(snapshot, tmp_path, name):
-    """Or not there at all."""
+def test_truncated_or_missing_snapshot_file_is_detected(snapshot, tmp_path, name):
     path = snapshot.path / name
-    whole = path.read_bytes()
-    for size in range(len(whole)):
-        path.write_bytes(whole[:size])
+    original = path.read_bytes()
+    for size in range(len(original)):
+        path.write_bytes(original[:size])
         with pytest.raises(JournalDamaged):
             Snapshot.open(tmp_path, 7).check()
     path.unlink()
@@ -110,37 +106,32 @@ def test_cut_short_at_every_byte(snapshot, tmp_path, name):
         Snapshot.open(tmp_path, 7).check()
 
 
-def test_under_another_number(snapshot, tmp_path):
-    """It says where it belongs."""
+def test_renamed_snapshot_is_rejected(snapshot, tmp_path):
     snapshot.path.rename(snapshot_path(tmp_path, 8))
     with pytest.raises(JournalDamaged, match="the folder's name, 8"):
         Snapshot.open(tmp_path, 8)
 
 
 @pytest.mark.parametrize("content", ["{}", "[]", "1", '{"content": {}, "sha256": ""}', "\x00"])
-def test_no_manifest(content):
-    """Any other JSON."""
+def test_json_that_is_not_a_manifest_is_rejected(content):
     with pytest.raises(ValueError, match=r"."):
         Manifest.decode(content.encode())
 
 
-def test_another_format():
-    """By its number."""
+def test_unknown_manifest_format_is_rejected():
     content = json.loads(Manifest(1, 1, 1, 0, (), ()).encode())["content"] | {"format": 2}
     document = {"content": content, "sha256": snapshot_module._checksum(content)}
     with pytest.raises(ValueError, match="its format is not 1"):
         Manifest.decode(json.dumps(document).encode())
 
 
-def test_lines_of_another_version(snapshot, monkeypatch):
-    """Are written anew, so that they compare with today's."""
+def test_snapshot_from_another_oxigraph_version_is_normalized(snapshot, monkeypatch):
     monkeypatch.setattr(snapshot_module, "WRITER", "9.9.9")
     monkeypatch.setattr(snapshot_module, "rewritten", lambda text: text.upper())
     assert b"HTTP://EXAMPLE.ORG/" in b"".join(snapshot.texts())
 
 
-def test_only_snapshots_are_listed(snapshot, tmp_path):
-    """Drafts and other folders are none."""
+def test_listing_ignores_drafts_and_other_folders(snapshot, tmp_path):
     (tmp_path / "snapshots" / f"{8:020}.draft").mkdir()
     (tmp_path / "snapshots" / "notes").mkdir()
     assert snapshot_sequences(tmp_path) == [7]

@@ -1,4 +1,4 @@
-"""Writing a snapshot of a live store."""
+"""Tests for writing snapshot drafts and publishing them."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from triplewire.broker.journal.snapshot_writer import write_draft
 NODE = NamedNode(EX)
 
 
-def world(snapshot):
+def to_world(snapshot):
     return World(
         frozenset(read_lines(b"".join(snapshot.texts()))),
         frozenset(map(read_graph, snapshot.manifest.graphs)),
@@ -30,44 +30,40 @@ def world(snapshot):
 
 @given(histories())
 @examples(50)
-def test_all_of_the_dataset(history):
-    """Every kind of term, blank nodes by their labels, graphs without a quad."""
+def test_snapshot_contains_the_entire_dataset(history):
     store = pyoxigraph.Store()
     for delta in history.deltas:
         write_delta(store, delta)
     with fresh_directory() as directory:
         snapshot = write_draft(directory, store, 1).publish(1, 0)
-        assert world(snapshot) == history.worlds[-1]
+        assert to_world(snapshot) == history.worlds[-1]
         assert snapshot.manifest.quads == len(store)
 
 
-def test_an_empty_dataset(tmp_path):
-    """Has a manifest and no parts."""
+def test_snapshot_of_an_empty_dataset_has_no_parts(tmp_path):
     snapshot = write_draft(tmp_path, pyoxigraph.Store(), 0).publish(0, 0)
-    assert world(snapshot) == World()
+    assert to_world(snapshot) == World()
     assert snapshot.manifest.parts == ()
 
 
 @pytest.mark.parametrize("block", [1, 100, 1000, 100_000])
-def test_parts_end_with_a_line(tmp_path, monkeypatch, block):
-    """However the store's pieces fall, and where a line is longer than a part."""
+def test_snapshot_parts_end_at_line_boundaries(tmp_path, monkeypatch, block):
     monkeypatch.setattr(snapshot_writer, "_PART_BYTES", 20_000)
     monkeypatch.setattr(snapshot_writer, "_BLOCK_BYTES", block)
     store = pyoxigraph.Store()
-    some = {Quad(BlankNode(), NODE, Literal(str(n))) for n in range(2000)}
-    some |= {Quad(NODE, NODE, Literal(letter * 50_000)) for letter in "xyz"}
-    store.extend(some)
+    quads = {Quad(BlankNode(), NODE, Literal(str(n))) for n in range(2000)}
+    quads |= {Quad(NODE, NODE, Literal(letter * 50_000)) for letter in "xyz"}
+    store.extend(quads)
     snapshot = write_draft(tmp_path, store, 1).publish(1, 0)
     assert len(snapshot.manifest.parts) > 3
     assert all(text.endswith(b"\n") for text in snapshot.texts())
     assert [text.count(b"\n") for text in snapshot.texts()] == [
         part.quads for part in snapshot.manifest.parts
     ]
-    assert world(snapshot).quads == some
+    assert to_world(snapshot).quads == quads
 
 
-def test_a_draft_is_no_snapshot(tmp_path):
-    """Until it has its manifest and its name; drafts of a process that died are cleared away."""
+def test_drafts_are_not_listed_and_stale_drafts_are_removed(tmp_path):
     first = write_draft(tmp_path, pyoxigraph.Store(), 1)
     assert snapshot_sequences(tmp_path) == []
     second = write_draft(tmp_path, pyoxigraph.Store(), 2)
@@ -78,8 +74,7 @@ def test_a_draft_is_no_snapshot(tmp_path):
         second.publish(2, 0)
 
 
-def test_one_of_the_same_number_is_replaced(tmp_path):
-    """It was not whole, or nobody would have written another."""
+def test_publishing_replaces_a_snapshot_with_the_same_number(tmp_path):
     store = pyoxigraph.Store()
     write_draft(tmp_path, store, 1).publish(1, 0)
     store.add(Quad(NODE, NODE, NODE))
@@ -87,8 +82,7 @@ def test_one_of_the_same_number_is_replaced(tmp_path):
     assert Snapshot.open(tmp_path, 1).manifest.quads == 1
 
 
-def test_a_full_disk(tmp_path, monkeypatch):
-    """Leaves nothing behind."""
+def test_draft_on_a_full_disk_leaves_no_files(tmp_path, monkeypatch):
 
     def full(fd):
         raise OSError(errno.ENOSPC, "No space left on device")
@@ -101,8 +95,7 @@ def test_a_full_disk(tmp_path, monkeypatch):
     assert list((tmp_path / "snapshots").iterdir()) == []
 
 
-def test_a_full_disk_in_the_middle(tmp_path, monkeypatch):
-    """While Oxigraph is writing into us: its error is ours again."""
+def test_disk_error_during_the_dump_raises_store_error(tmp_path, monkeypatch):
 
     def full(path, data):
         raise OSError(errno.ENOSPC, "No space left on device")

@@ -1,4 +1,4 @@
-"""A leader, and brokers that follow it, each a process of its own."""
+"""Fixtures that run a leader and its followers as separate processes."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ import pytest
 from support.running import RunningBroker
 
 
-class Pair:
-    """A leader with a directory, and whoever follows it."""
+class LeaderAndFollowers:
+    """A running leader with a data directory, and the followers that a test starts."""
 
     def __init__(self, directory):
         self.directory = directory
@@ -34,6 +34,6 @@ class Pair:
 
 @pytest.fixture
 def pair(tmp_path):
-    one = Pair(tmp_path / "data")
-    yield one
-    one.stop()
+    brokers = LeaderAndFollowers(tmp_path / "data")
+    yield brokers
+    brokers.stop()

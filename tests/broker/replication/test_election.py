@@ -1,4 +1,4 @@
-"""Who writes: the one who did, as long as it takes part."""
+"""Tests for the election of the writer."""
 
 from __future__ import annotations
 
@@ -10,15 +10,14 @@ TOPIC = SimpleNamespace(name="topic", server="nowhere")
 
 
 def elect(members):
-    """An election among those, held by the first."""
-    told = {name: member.metadata(["topic"]) for name, member in members.items()}
-    for name, assignment in next(iter(members.values())).assign(None, told).items():
+    """Run an election with the first member as the assignor, and return the names of the elected members."""
+    metadata = {name: member.metadata(["topic"]) for name, member in members.items()}
+    for name, assignment in next(iter(members.values())).assign(None, metadata).items():
         members[name].on_assignment(assignment)
     return [name for name, member in members.items() if member.is_won]
 
 
-def test_the_writer_stays():
-    """However many come; all know its URL."""
+def test_writer_stays_elected_when_members_join():
     members = {"m": Election(TOPIC, "http://m")}
     assert elect(members) == ["m"]
     members |= {"a": Election(TOPIC, "http://a"), "z": Election(TOPIC, "http://z")}
@@ -26,8 +25,7 @@ def test_the_writer_stays():
     assert {member.writer for member in members.values()} == {"http://m"}
 
 
-def test_who_wakes_up_as_a_writer_is_none():
-    """It was elected before the other one was; and it is told that things have changed."""
+def test_returning_former_writer_loses_to_the_current_writer():
     old, new = Election(TOPIC, "http://old"), Election(TOPIC, "http://new")
     elect({"z": old, "a": new})
     changed = old.changed

@@ -1,4 +1,4 @@
-"""A follower has its leader's dataset, hears what it hears, and comes back from everything."""
+"""Tests that a follower replicates its leader's dataset and notifications, and recovers from failures."""
 
 from __future__ import annotations
 
@@ -19,8 +19,7 @@ from triplewire.clients.subscriber import Subscriber
 pytestmark = pytest.mark.slow
 
 
-def test_it_begins_with_what_there_is(pair):
-    """Graphs without a quad and blank nodes too, and goes on with what comes."""
+def test_follower_starts_with_the_leader_dataset_and_applies_later_updates(pair):
     update(pair.leader, "INSERT DATA { :a :p [ :q 1 ] . GRAPH :g { :b :p 'x'@en } } ; CREATE GRAPH :empty")
     follower = pair.follow()
     assert dataset(follower) == dataset(pair.leader)
@@ -36,14 +35,15 @@ def test_idempotency_keys_hold_at_the_leader_and_its_followers(pair):
     assert_replayed(follower, "b", send_keyed_requests(pair.leader, "b"))
 
 
-def test_what_is_written_to_it_is_there_when_it_answers(pair):
-    """The leader has it first; the answer tells what changed, as the leader's own would."""
+def test_forwarded_write_is_visible_on_the_follower_when_it_responds(pair):
     follower = pair.follow()
     for number in range(20):
-        said = update(follower, f"DELETE WHERE {{ :a :p ?o }} ; INSERT DATA {{ :a :p {number} }}", quads="")
+        response = update(
+            follower, f"DELETE WHERE {{ :a :p ?o }} ; INSERT DATA {{ :a :p {number} }}", quads=""
+        )
         assert rows(follower, "SELECT ?o { :a :p ?o }") == [str(number)]
         assert rows(pair.leader, "SELECT ?o { :a :p ?o }") == [str(number)]
-        assert said.json()["quads"]["added"][0]["object"]["value"] == str(number)
+        assert response.json()["quads"]["added"][0]["object"]["value"] == str(number)
     assert update(follower, "DELETE DATA { :nobody :is :there }").status_code == 200
     graph = f"{follower.http}/rdf-graph-store?graph=http://example.org/g"
     turtle = {"Content-Type": "text/turtle"}
@@ -59,20 +59,22 @@ def test_what_is_written_to_it_is_there_when_it_answers(pair):
     assert dataset(follower) == dataset(pair.leader)
 
 
-def test_what_the_leader_refuses_is_refused(pair):
-    """With its words and its status."""
+def test_follower_returns_the_error_response_of_the_leader(pair):
     follower = pair.follow()
-    wrong = {"content": "INSERT DATA { oops", "headers": {"Content-Type": "application/sparql-update"}}
-    here, there = (
-        httpx.post(f"{broker.http}/update", **wrong, timeout=30) for broker in (follower, pair.leader)
+    invalid_request = {
+        "content": "INSERT DATA { oops",
+        "headers": {"Content-Type": "application/sparql-update"},
+    }
+    at_follower, at_leader = (
+        httpx.post(f"{broker.http}/update", **invalid_request, timeout=30)
+        for broker in (follower, pair.leader)
     )
-    assert (here.status_code, here.json()) == (there.status_code, there.json())
-    gone = httpx.delete(f"{follower.http}/rdf-graph-store?graph=urn:nowhere", timeout=30)
-    assert gone.status_code == 404
+    assert (at_follower.status_code, at_follower.json()) == (at_leader.status_code, at_leader.json())
+    missing_graph = httpx.delete(f"{follower.http}/rdf-graph-store?graph=urn:nowhere", timeout=30)
+    assert missing_graph.status_code == 404
 
 
-def test_updates_may_be_refused(pair):
-    """By setting; it says where they go."""
+def test_follower_can_be_set_to_reject_updates_and_names_the_leader(pair):
     follower = pair.follow("--set=follow.updates=refuse")
     response = httpx.post(
         f"{follower.http}/update", data={"update": "INSERT DATA { <a:a> <a:b> 1 }"}, timeout=30
@@ -82,19 +84,18 @@ def test_updates_may_be_refused(pair):
 
 
 @pytest.mark.parametrize("updates", [200, pytest.param(10_000, marks=pytest.mark.soak)])
-def test_its_subscribers_hear_what_the_leaders_hear(pair, updates):
-    """Change for change, over random updates."""
+def test_follower_and_leader_send_the_same_notifications(pair, updates):
     rng = random.Random(5)
-    # A reader process that gets the processor late would move the query beside the core, where changes come composed
-    patient = "--set=scheduler.evaluation_s=30"
+    # If a reader process were scheduled late, the query would move to the background, where changes are coalesced.
+    long_evaluation = "--set=scheduler.evaluation_s=30"
     pair.leader.stop()
-    pair.leader = pair.lead(patient)
-    follower = pair.follow(patient)
-    heard = {}
+    pair.leader = pair.lead(long_evaluation)
+    follower = pair.follow(long_evaluation)
+    received = {}
     query = "PREFIX : <http://example.org/> SELECT ?s ?o { ?s :p ?o OPTIONAL { ?o :q ?x } FILTER NOT EXISTS { ?s :no ?o } }"
     subscribers = []
     for name, broker in (("leader", pair.leader), ("follower", follower)):
-        deltas = heard[name] = []
+        deltas = received[name] = []
         subscriber = Subscriber(broker.ws)
         subscriber.subscribe(query, on_notification=deltas.append)
         subscribers.append(subscriber)
@@ -103,13 +104,18 @@ def test_its_subscribers_hear_what_the_leaders_hear(pair, updates):
     update(pair.leader, "DROP ALL ; INSERT DATA { :end :p :end }")
     caught_up(pair.leader, follower)
     until(
-        lambda: all(notifications and _is_end_marker(notifications[-1]) for notifications in heard.values())
+        lambda: all(
+            notifications and _is_end_marker(notifications[-1]) for notifications in received.values()
+        )
     )
     for subscriber in subscribers:
         subscriber.close()
-    shown = {name: [_shown(told.delta) for told in notifications] for name, notifications in heard.items()}
-    assert shown["follower"] == shown["leader"]
-    assert len(shown["leader"]) > updates / 8
+    formatted = {
+        name: [_format_delta(notification.delta) for notification in notifications]
+        for name, notifications in received.items()
+    }
+    assert formatted["follower"] == formatted["leader"]
+    assert len(formatted["leader"]) > updates / 8
 
 
 def _is_end_marker(notification):
@@ -131,15 +137,14 @@ def _random_update(rng, number):
     )
 
 
-def _shown(delta):
+def _format_delta(delta):
     def side(rows):
         return sorted(" ".join(map(str, row)) for row in rows)
 
     return side(delta.added.elements()), side(delta.removed.elements())
 
 
-def test_the_leader_dies_and_comes_back(pair):
-    """The follower answers meanwhile, and goes on from where it was."""
+def test_follower_serves_queries_and_resumes_across_a_leader_restart(pair):
     follower = pair.follow()
     update(pair.leader, "INSERT DATA { :a :p 1 }")
     caught_up(pair.leader, follower)
@@ -155,69 +160,67 @@ def test_the_leader_dies_and_comes_back(pair):
     update(leader, "INSERT DATA { :a :p 2 }")
     caught_up(leader, follower)
     assert dataset(follower) == dataset(leader)
-    found = following(follower)
-    assert found["snapshots"] == 1
-    assert found["connections"] == 2
+    state = following(follower)
+    assert state["snapshots"] == 1
+    assert state["connections"] == 2
 
 
-def test_a_leader_that_lost_its_end_is_believed(pair):
-    """The follower knew more; it leaps back, and its subscribers hear of it."""
+def test_follower_resyncs_to_a_leader_that_lost_its_last_records(pair):
     follower = pair.follow()
     update(pair.leader, "INSERT DATA { :a :p 1 }")
-    kept = {path: path.read_bytes() for path in (pair.directory / "journal").iterdir()}
+    saved_segments = {path: path.read_bytes() for path in (pair.directory / "journal").iterdir()}
     update(pair.leader, "INSERT DATA { :a :p 2 }")
     caught_up(pair.leader, follower)
-    heard = []
+    received = []
     subscriber = Subscriber(follower.ws)
-    subscriber.subscribe("SELECT ?o { ?s ?p ?o }", on_notification=heard.append)
+    subscriber.subscribe("SELECT ?o { ?s ?p ?o }", on_notification=received.append)
     port = int(pair.leader.http.rsplit(":", 1)[1])
     pair.leader.kill()
-    for path, content in kept.items():
+    for path, content in saved_segments.items():
         path.write_bytes(content)
     leader = pair.lead(port=port)
     update(leader, "INSERT DATA { :a :p 3 }")
     until(lambda: following(follower)["snapshots"] >= 2)
     caught_up(leader, follower)
     assert rows(follower, "SELECT ?o { :a :p ?o }") == ["1", "3"]
-    until(lambda: any(notification.delta.removed for notification in heard))
+    until(lambda: any(notification.delta.removed for notification in received))
     subscriber.close()
-    assert sum(told.delta.removed.total() for told in heard) == 1
+    assert sum(told.delta.removed.total() for told in received) == 1
 
 
-def test_what_is_not_kept_any_more_is_leapt_over(pair):
-    """Cut off for so long that the journal has gone on without it."""
+def test_follower_resyncs_if_the_leader_deleted_the_next_records(pair):
     pair.leader.stop()
-    small = [
+    small_journal = [
         "--set=journal.segment_bytes=2000",
         "--set=journal.keep_bytes=0",
         "--set=journal.snapshot_bytes=4000",
     ]
-    leader = pair.lead(*small)
+    leader = pair.lead(*small_journal)
     follower = pair.follow(url=leader.http)
     update(leader, "INSERT DATA { :a :p 0 }")
     caught_up(leader, follower)
     port = int(leader.http.rsplit(":", 1)[1])
     leader.stop()
-    elsewhere = pair.lead(*small)
+    leader_on_other_port = pair.lead(*small_journal)
     follower_sequence, numbers = following(follower)["sequence"], count()
 
     def write_and_check_truncation():
         number = next(numbers)
         update(
-            elsewhere, f"DELETE WHERE {{ :a :p ?o }} ; INSERT DATA {{ :a :p {number} ; :q '{number:0500}' }}"
+            leader_on_other_port,
+            f"DELETE WHERE {{ :a :p ?o }} ; INSERT DATA {{ :a :p {number} ; :q '{number:0500}' }}",
         )
-        return journal(elsewhere)["first_sequence"] > follower_sequence + 1
+        return journal(leader_on_other_port)["first_sequence"] > follower_sequence + 1
 
     until(write_and_check_truncation)
-    elsewhere.stop()
-    leader = pair.lead(*small, port=port)
+    leader_on_other_port.stop()
+    leader = pair.lead(*small_journal, port=port)
     until(lambda: following(follower)["snapshots"] >= 2)
     caught_up(leader, follower)
     assert dataset(follower) == dataset(leader)
 
 
-def test_a_follower_that_is_killed_begins_anew(pair):
-    """Under load, several times; it converges each time."""
+def test_follower_killed_under_load_converges_after_a_restart(pair):
     stop = threading.Event()
 
     def write():
@@ -248,8 +251,8 @@ def test_a_follower_that_is_killed_begins_anew(pair):
     assert dataset(follower) == dataset(pair.leader)
 
 
-def test_nothing_to_follow_is_told():
-    """A leader that keeps nothing; one that is not there is waited for (tests/end_to_end/test_faults.py)."""
+def test_following_a_leader_without_a_journal_fails_at_startup():
+    """For a leader that is unreachable, see tests/end_to_end/test_faults.py."""
     leader = RunningBroker.start()
     try:
         with pytest.raises(RuntimeError, match="start with --data"):
@@ -258,8 +261,7 @@ def test_nothing_to_follow_is_told():
         leader.stop()
 
 
-def test_followers_are_bounded(pair):
-    """The one too many is told, and the others go on."""
+def test_follower_beyond_the_limit_is_rejected(pair):
     pair.leader.stop()
     leader = pair.lead("--set=journal.followers=1")
     follower = pair.follow(url=leader.http)
@@ -281,8 +283,7 @@ def test_bad_requests_for_the_journal_are_rejected(pair):
         assert response.json()["error_description"]
 
 
-def test_a_follower_keeps_nothing(tmp_path):
-    """It is told by the settings."""
+def test_follow_and_data_options_exclude_each_other(tmp_path):
     with pytest.raises(RuntimeError, match=r"follow\.url excludes"):
         RunningBroker.start("--follow", "http://127.0.0.1:9", "--data", str(tmp_path), memory=False)
     assert not list(Path(tmp_path).iterdir())

@@ -1,3 +1,5 @@
+"""Tests for forwarding updates to the leader."""
+
 import pytest
 
 from triplewire.broker.config import FollowConfig, PathsConfig
@@ -8,8 +10,8 @@ from triplewire.broker.rights import ALL, Rights
 
 
 @pytest.mark.parametrize("rights", [Rights(write=frozenset()), Rights(read=frozenset({"urn:g"}))])
-async def test_what_only_the_leader_can_judge_is_refused(rights):
-    """It would not know who sent it, and take it as this broker's own."""
+async def test_write_with_restricted_rights_is_not_forwarded(rights):
+    """The leader would apply the write with the follower's rights instead of the client's."""
     forwarder = Forwarder(FollowConfig(url="http://leader:8000"), PathsConfig(), None, Arrivals())
     try:
         for request in (

@@ -1,3 +1,5 @@
+"""Tests for the HTTP client with which a follower authenticates to its leader."""
+
 import httpx
 import pytest
 
@@ -7,7 +9,7 @@ from triplewire.broker.replication.leader import BearerAuth, leader_auth, leader
 from triplewire.clients.protocol.authorization import Token
 
 
-class Tokens:
+class ScriptedTokenSource:
     def __init__(self, *texts):
         self.texts = list(texts)
         self.refused = []
@@ -19,39 +21,35 @@ class Tokens:
         return Token(self.texts.pop(0))
 
 
-async def asked(tokens, *statuses):
-    answers, seen = iter(statuses), []
+async def post_to_mock_leader(tokens, *statuses):
+    remaining_statuses, authorizations = iter(statuses), []
 
     def leader(request):
-        seen.append(request.headers["Authorization"])
-        return httpx.Response(next(answers))
+        authorizations.append(request.headers["Authorization"])
+        return httpx.Response(next(remaining_statuses))
 
     async with httpx.AsyncClient(transport=httpx.MockTransport(leader), auth=BearerAuth(tokens)) as http:
         response = await http.post("https://leader/update", content=b"CLEAR ALL")
-    return response.status_code, seen
+    return response.status_code, authorizations
 
 
-async def test_a_token_goes_with_each_request():
-    """One is enough where it is taken."""
-    assert await asked(Tokens("one"), 200) == (200, ["Bearer one"])
+async def test_request_to_the_leader_has_a_bearer_token():
+    assert await post_to_mock_leader(ScriptedTokenSource("one"), 200) == (200, ["Bearer one"])
 
 
-async def test_another_token_is_tried_once():
-    """Then the leader's answer stands."""
-    tokens = Tokens("one", "two")
+async def test_rejected_token_is_replaced_once():
+    tokens = ScriptedTokenSource("one", "two")
 
-    assert await asked(tokens, 401, 401) == (401, ["Bearer one", "Bearer two"])
+    assert await post_to_mock_leader(tokens, 401, 401) == (401, ["Bearer one", "Bearer two"])
     assert tokens.refused == [None, "one"]
 
 
-async def test_without_a_token_nothing_is_sent():
-    """The reason is raised."""
+async def test_token_failure_is_raised_before_sending():
     with pytest.raises(BrokerRefused, match="revoked"):
-        await asked(Tokens())
+        await post_to_mock_leader(ScriptedTokenSource())
 
 
-def test_the_identity_is_a_setting(tmp_path):
-    """Without it, no tokens are sent."""
+def test_leader_auth_exists_only_if_an_identity_is_set(tmp_path):
     assert leader_auth(FollowConfig(url="http://leader:8000"), PathsConfig()) is None
 
     config = FollowConfig(url="https://leader:8443/", identity="me", credentials=str(tmp_path / "c.json"))
@@ -60,7 +58,6 @@ def test_the_identity_is_a_setting(tmp_path):
     assert (auth._tokens.identity, auth._tokens.at) == ("me", "https://leader:8443/oauth/token")
 
 
-async def test_a_client_has_the_settings_times():
-    """And no token where there is no identity."""
+async def test_leader_client_uses_the_given_timeout_and_auth():
     async with leader_client(FollowConfig(url="http://leader"), httpx.Timeout(3), None) as http:
         assert (http.timeout.read, http.auth) == (3, None)

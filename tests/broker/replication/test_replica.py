@@ -1,4 +1,4 @@
-"""Brokers that share a dataset on a real Kafka: whatever becomes of the one that writes, each update is made once."""
+"""Tests that brokers which share a journal on a real Kafka apply each update once, whatever happens to the writer."""
 
 from __future__ import annotations
 
@@ -16,55 +16,55 @@ from support.idempotency import assert_replayed, send_keyed_requests
 from support.sharing import Client, Folded, Sharing
 from support.subscriber import Subscriber, values
 
-# On a busy machine, Kafka takes a minute to start
+# On a busy machine, Kafka takes a minute to start.
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 SEED = int(os.environ.get("TRIPLEWIRE_SEED", "1"))
 
 
 @pytest.fixture
 def sharing(kafka):
-    one = Sharing(kafka)
-    yield one
-    one.stop()
+    cluster = Sharing(kafka)
+    yield cluster
+    cluster.stop()
 
 
-def same(brokers, within_s=60.0):
-    """Wait until all have the same; that."""
-    until = time.monotonic() + within_s
+def same(brokers, timeout_s=60.0):
+    """Wait until all brokers have the same dataset, and return that dataset."""
+    deadline = time.monotonic() + timeout_s
     while True:
         first, *others = map(dataset, brokers)
         if all(other == first for other in others):
             return first
-        assert time.monotonic() < until, (first, others)
+        assert time.monotonic() < deadline, (first, others)
         time.sleep(0.1)
 
 
-def test_any_broker_can_be_asked(sharing):
-    """Whoever it was sent to has an update when it answers, and all have it soon."""
+def test_any_broker_accepts_updates_and_all_converge(sharing):
     sharing.start(3)
     update(
         sharing.brokers[0], "INSERT DATA { :a :p [ :q 1 ] . GRAPH :g { :b :p 'x'@en } } ; CREATE GRAPH :empty"
     )
     for number in range(9):
         broker = sharing.brokers[number % 3]
-        said = update(broker, f"DELETE WHERE {{ :c :p ?o }} ; INSERT DATA {{ :c :p {number} }}", quads="")
+        response = update(broker, f"DELETE WHERE {{ :c :p ?o }} ; INSERT DATA {{ :c :p {number} }}", quads="")
         assert rows(broker, "SELECT ?o { :c :p ?o }") == [str(number)]
-        assert said.json()["quads"]["added"][0]["object"]["value"] == str(number)
+        assert response.json()["quads"]["added"][0]["object"]["value"] == str(number)
     for number, broker in enumerate(sharing.brokers):
         graph = f"{broker.http}/rdf-graph-store?graph=urn:g{number}"
         turtle = {"Content-Type": "text/turtle"}
         assert httpx.put(graph, content="<urn:s> <urn:p> 1 .", headers=turtle, timeout=30).status_code == 201
         assert "urn:s" in httpx.get(graph, timeout=30).text
-        wrong = httpx.post(f"{broker.http}/update", data={"update": "INSERT DATA { oops"}, timeout=30)
-        assert wrong.status_code == 400
+        invalid_response = httpx.post(
+            f"{broker.http}/update", data={"update": "INSERT DATA { oops"}, timeout=30
+        )
+        assert invalid_response.status_code == 400
     assert len(same(sharing.brokers)) > 6
 
 
 @pytest.mark.parametrize(
     "takeovers", [2, pytest.param(30, marks=[pytest.mark.soak, pytest.mark.timeout(3600)])]
 )
-def test_writers_come_and_go(sharing, takeovers):
-    """Killed, or stopped for longer than Kafka waits and woken up again, while clients count and others listen."""
+def test_updates_apply_exactly_once_while_writers_are_killed_or_paused(sharing, takeovers):
     rng = random.Random(SEED)
     sharing.start(3)
     names = [f"c{number}" for number in range(8)]
@@ -77,21 +77,21 @@ def test_writers_come_and_go(sharing, takeovers):
     orders = (first, second, third), (second, third, first), (third, first, second)
     folded = [Folded(brokers, "SELECT ?s ?n { ?s :n ?n }") for brokers in orders]
     for number in range(takeovers):
-        made(clients, rng.randint(20, 100))
+        wait_for_updates(clients, rng.randint(20, 100))
         writer = sharing.writer()
         if number % 2:
             sharing.kill(writer)
             sharing.writer(but=writer)
-            made(clients, 1)
+            wait_for_updates(clients, 1)
             sharing.start(port=int(writer.http.rpartition(":")[2]))
         else:
             writer.process.send_signal(signal.SIGSTOP)
             sharing.brokers.remove(writer)
             sharing.writer(but=writer)
-            made(clients, 1)
+            wait_for_updates(clients, 1)
             writer.process.send_signal(signal.SIGCONT)
             sharing.brokers.append(writer)
-    made(clients, 5)
+    wait_for_updates(clients, 5)
     done.set()
     for client in clients:
         client.join(60)
@@ -100,24 +100,23 @@ def test_writers_come_and_go(sharing, takeovers):
     expected = sorted((f"http://example.org/{client.called}", str(client.made)) for client in clients)
     for broker in sharing.brokers:
         assert [tuple(row.split(",")) for row in rows(broker, "SELECT ?s ?n { ?s :n ?n }")] == expected
-    until = time.monotonic() + 60
-    for answer in folded:
-        while sorted(answer.rows.elements()) != expected:
-            assert time.monotonic() < until, (answer.rows, expected)
+    deadline = time.monotonic() + 60
+    for folded_results in folded:
+        while sorted(folded_results.rows.elements()) != expected:
+            assert time.monotonic() < deadline, (folded_results.rows, expected)
             time.sleep(0.05)
-        answer.close()
+        folded_results.close()
 
 
-def made(clients, count, within_s=120.0):
-    """Wait until clients have made so many more."""
-    before, until = sum(client.made for client in clients), time.monotonic() + within_s
+def wait_for_updates(clients, count, timeout_s=120.0):
+    """Wait until the clients have made `count` more updates."""
+    before, deadline = sum(client.made for client in clients), time.monotonic() + timeout_s
     while sum(client.made for client in clients) < before + count:
-        assert time.monotonic() < until, [client.refused for client in clients]
+        assert time.monotonic() < deadline, [client.refused for client in clients]
         time.sleep(0.01)
 
 
-def test_a_newcomer_begins_with_a_snapshot(kafka):
-    """The topic has forgotten what that holds; so has it of updates that come again."""
+def test_new_broker_starts_from_a_snapshot_with_its_idempotency_keys(kafka):
     sharing = Sharing(kafka, "journal.snapshot_bytes=20000", "journal.keep_s=0")
     try:
         broker = sharing.start()
@@ -130,9 +129,9 @@ def test_a_newcomer_begins_with_a_snapshot(kafka):
         in_snapshot = send_keyed_requests(broker, "early")
         for number in range(20):
             update(broker, f"INSERT DATA {{ GRAPH :g{number % 3} {{ :n{number} :p '{'x' * 2000}', [] }} }}")
-        until = time.monotonic() + 60
-        while following(broker)["snapshots"] < 1 or not kept_from(kafka, sharing.topic):
-            assert time.monotonic() < until, broker.log
+        deadline = time.monotonic() + 60
+        while following(broker)["snapshots"] < 1 or not first_retained_offset(kafka, sharing.topic):
+            assert time.monotonic() < deadline, broker.log
             time.sleep(0.1)
         update(broker, "DELETE WHERE { GRAPH :g1 { ?s ?p ?o } }")
         newcomer = sharing.start()
@@ -149,8 +148,8 @@ def test_a_newcomer_begins_with_a_snapshot(kafka):
         sharing.stop()
 
 
-def test_a_broker_that_slept_catches_up_by_one_change(kafka):
-    """The topic has forgotten what it missed, and the snapshot was made while updates went on: no row is told twice."""
+def test_paused_broker_resyncs_without_duplicate_rows(kafka):
+    """The topic has deleted the missed records, and the snapshot was taken during updates."""
     sharing = Sharing(kafka, "journal.snapshot_bytes=20000", "journal.keep_s=0")
     try:
         writer, names = sharing.start(), [f"c{number}" for number in range(4)]
@@ -166,7 +165,7 @@ def test_a_broker_that_slept_catches_up_by_one_change(kafka):
                 for client in clients:
                     client.start()
                 while following(writer)["snapshots"] < 2:
-                    made(clients, 1)
+                    wait_for_updates(clients, 1)
                 done.set()
                 for client in clients:
                     client.join(60)
@@ -176,27 +175,29 @@ def test_a_broker_that_slept_catches_up_by_one_change(kafka):
             same(sharing.brokers)
             assert following(sleeper)["snapshots"] >= 1
             update(writer, "INSERT DATA { :last :n -1 }")
-            held = values(notified["addedResults"])
-            while "-1" not in [row["n"] for row in held]:
+            current_rows = values(notified["addedResults"])
+            while "-1" not in [row["n"] for row in current_rows]:
                 notified = subscriber.notification()
                 for row in values(notified["removedResults"]):
-                    held.remove(row)
-                held += values(notified["addedResults"])
-        assert sorted(int(row["n"]) for row in held) == sorted([-1, *(client.made for client in clients)])
+                    current_rows.remove(row)
+                current_rows += values(notified["addedResults"])
+        assert sorted(int(row["n"]) for row in current_rows) == sorted(
+            [-1, *(client.made for client in clients)]
+        )
     finally:
         sharing.stop()
 
 
-def kept_from(kafka, topic):
-    """The first offset that is there."""
+def first_retained_offset(kafka, topic):
+    """Return the first offset that the topic retains."""
     import asyncio
 
-    async def asked():
+    async def fetch_offset():
         async with AIOKafkaConsumer(bootstrap_servers=kafka.address) as reader:
-            place = TopicPartition(topic, 0)
-            return (await reader.beginning_offsets([place]))[place]
+            partition = TopicPartition(topic, 0)
+            return (await reader.beginning_offsets([partition]))[partition]
 
-    return asyncio.run(asked())
+    return asyncio.run(fetch_offset())
 
 
 def update_with_retry(broker, text):
@@ -206,8 +207,7 @@ def update_with_retry(broker, text):
         assert time.monotonic() < deadline, broker.log
 
 
-def test_kafka_goes_and_comes_back(kafka):
-    """Meanwhile queries are answered, and updates are refused with when to try again; nothing is lost."""
+def test_kafka_outage_rejects_updates_serves_queries_and_loses_nothing(kafka):
     sharing = Sharing(kafka, "follow.timeout_s=2")
     try:
         sharing.start(2)

@@ -1,4 +1,4 @@
-"""Brokers that share a dataset on a Kafka that requires TLS and a login."""
+"""Tests for brokers that share a journal on a Kafka that requires TLS and a login."""
 
 from __future__ import annotations
 
@@ -16,8 +16,7 @@ from triplewire.clients.historic.journal.place import OriginError, Place
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 
-def test_brokers_log_in_over_tls(tmp_path):
-    """By either mechanism, for records, the election and snapshots; a wrong password is named as a possible cause."""
+def test_brokers_log_in_to_kafka_over_tls_with_either_sasl_mechanism(tmp_path):
     authority, secret = LocalAuthority(tmp_path), tmp_path / "secret"
     secret.write_text(f"{PASSWORD}\r\n", encoding="utf-8-sig")
     kafka = RunningKafka.start(tmp_path / "kafka", authority)
@@ -32,9 +31,9 @@ def test_brokers_log_in_over_tls(tmp_path):
     try:
         first = sharing.start()
         update(first, "INSERT DATA { :a :p 1 }")
-        until = time.monotonic() + 60
+        deadline = time.monotonic() + 60
         while following(first)["snapshots"] < 1:
-            assert time.monotonic() < until, first.log
+            assert time.monotonic() < deadline, first.log
             time.sleep(0.1)
         sharing.settings.append("--set=journal.sasl=SCRAM-SHA-512")
         second = sharing.start()

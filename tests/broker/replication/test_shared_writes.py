@@ -1,4 +1,4 @@
-"""An update for several brokers is sent again where that can't carry it out twice."""
+"""Tests that a forwarded write is retried only if it cannot be applied twice."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from triplewire.broker.replication.shared_writes import may_be_sent_again
 UPDATE, WRITE = Update("CLEAR ALL", key="a:1"), GraphWrite(GraphEdit.DROP, None)
 
 
-def refused_by(cause):
+def endpoint_error_from(cause):
     error = EndpointError("the leader can't be reached")
     error.__cause__ = cause
     return error
@@ -23,14 +23,13 @@ def refused_by(cause):
     [
         (NotTheWriter("x"), True, True),
         (Overloaded("x", code="shutting_down"), True, True),
-        (refused_by(httpx.ConnectError("x")), True, True),
-        (refused_by(httpx.ReadError("x")), True, False),
+        (endpoint_error_from(httpx.ConnectError("x")), True, True),
+        (endpoint_error_from(httpx.ReadError("x")), True, False),
         (OutcomeUnknown("x"), True, False),
         (TooManyRequests("x"), False, False),
     ],
 )
-def test_what_is_sent_again(error, update, write):
-    """Without a key only what was surely not done."""
+def test_write_without_a_key_is_retried_only_if_surely_not_applied(error, update, write):
     assert may_be_sent_again(UPDATE, error) is update
     assert may_be_sent_again(WRITE, error) is write
 

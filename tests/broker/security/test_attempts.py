@@ -1,4 +1,4 @@
-"""Failures by address: bounded within a minute, and bounded in memory."""
+"""Tests for the limit on failed attempts from one address."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from triplewire.broker.errors import TooManyRequests
 from triplewire.broker.security.secrets import Attempts
 
 
-class Clock:
+class ManualClock:
     now = 1000.0
 
     def __call__(self):
@@ -23,9 +23,8 @@ def is_refused(attempts, address):
     return False
 
 
-def test_so_many_failures_within_a_minute_and_no_more():
-    """Then it is told when to come back; the others are not concerned."""
-    clock = Clock()
+def test_address_is_blocked_after_the_failure_limit_with_retry_after():
+    clock = ManualClock()
     attempts = Attempts(3, clock)
     for _ in range(3):
         attempts.check("192.0.2.1")
@@ -38,9 +37,8 @@ def test_so_many_failures_within_a_minute_and_no_more():
     attempts.check("192.0.2.2")
 
 
-def test_a_minute_slides():
-    """One failure leaves the window: one more may be tried, not three."""
-    clock = Clock()
+def test_failures_expire_one_by_one_in_a_sliding_window():
+    clock = ManualClock()
     attempts = Attempts(3, clock)
     for _ in range(3):
         attempts.failed("192.0.2.1")
@@ -53,8 +51,7 @@ def test_a_minute_slides():
     assert not is_refused(attempts, "192.0.2.1")
 
 
-def test_zero_is_any_number():
-    """Nothing is counted then."""
+def test_limit_of_zero_disables_tracking():
     attempts = Attempts(0)
     for _ in range(1000):
         attempts.failed("192.0.2.1")
@@ -62,8 +59,7 @@ def test_zero_is_any_number():
     assert len(attempts) == 0
 
 
-def test_one_network_of_ipv6_is_one():
-    """Who has one address of a /64 has them all."""
+def test_ipv6_addresses_in_one_prefix_share_a_limit():
     attempts = Attempts(2)
     attempts.failed("2001:db8::1")
     attempts.failed("2001:db8::ffff:2")
@@ -71,8 +67,8 @@ def test_one_network_of_ipv6_is_one():
     assert not is_refused(attempts, "2001:db8:0:1::3")
 
 
-def test_ipv4_within_ipv6_is_ipv4():
-    """Strangers who come by it must not share one network."""
+def test_ipv4_mapped_address_counts_as_its_ipv4_address():
+    """Otherwise all such addresses would share one IPv6 prefix."""
     attempts = Attempts(2)
     attempts.failed("::ffff:192.0.2.1")
     attempts.failed("192.0.2.1")
@@ -81,15 +77,13 @@ def test_ipv4_within_ipv6_is_ipv4():
 
 
 @pytest.mark.parametrize("address", ["", "unix", "fe80::1%eth0", "testclient"])
-def test_whatever_is_said_of_an_address_counts(address):
-    """A name is one, too."""
+def test_address_that_is_not_a_plain_ip_is_also_limited(address):
     attempts = Attempts(1)
     attempts.failed(address)
     assert is_refused(attempts, address)
 
 
-def test_addresses_have_an_end():
-    """Ten thousand; the one that failed longest ago is forgotten, and none keeps more than counts."""
+def test_tracked_addresses_are_bounded_and_the_oldest_is_evicted():
     attempts = Attempts(2)
     attempts.failed("192.0.2.1")
     attempts.failed("192.0.2.2")

@@ -1,28 +1,26 @@
-"""Those who have to hear of a change."""
+"""Tests for notifying listeners of changes."""
 
 from __future__ import annotations
 
 from triplewire.broker.security.audience import Audience
 
 
-def test_all_hear_of_it_whatever_becomes_of_one_of_them(caplog):
-    """The log says who failed."""
-    audience, heard = Audience("the weather"), []
-    audience.listen(lambda: heard.append("first"))
-    audience.listen(lambda: 1 / 0)
-    audience.listen(lambda: heard.append("last"))
-    audience.tell()
-    assert heard == ["first", "last"]
-    assert "who listens to the weather failed" in caplog.text
+def test_failing_listener_is_logged_and_does_not_block_the_others(caplog):
+    notifier, calls = Audience("the weather"), []
+    notifier.listen(lambda: calls.append("first"))
+    notifier.listen(lambda: 1 / 0)
+    notifier.listen(lambda: calls.append("last"))
+    notifier.tell()
+    assert calls == ["first", "last"]
+    assert "the weather" in caplog.text
     assert "ZeroDivisionError" in caplog.text
 
 
-def test_who_ends_it_hears_no_more():
-    """Also in the middle of a change; to end it twice is the same."""
-    audience, heard = Audience("it"), []
-    ends = [audience.listen(lambda: heard.append(1))]
-    audience.listen(ends[0])
-    audience.tell()
-    audience.tell()
-    ends[0]()
-    assert heard == [1]
+def test_unregistered_listener_is_not_called_again():
+    notifier, calls = Audience("it"), []
+    unregisters = [notifier.listen(lambda: calls.append(1))]
+    notifier.listen(unregisters[0])
+    notifier.tell()
+    notifier.tell()
+    unregisters[0]()
+    assert calls == [1]

@@ -1,4 +1,4 @@
-"""Where nobody has to say who they are."""
+"""Tests for the open authority, and for authenticating with a cache."""
 
 from __future__ import annotations
 
@@ -6,8 +6,7 @@ from triplewire.broker.rights import OPEN
 from triplewire.broker.security.authority import OpenAuthority, access_of
 
 
-async def test_everybody_may_do_everything():
-    """With any token, or none."""
+async def test_open_authority_grants_full_access_with_or_without_a_token():
     authority = OpenAuthority()
     assert authority.known("anything") is OPEN
     assert await authority.access(None) is OPEN
@@ -15,8 +14,8 @@ async def test_everybody_may_do_everything():
     authority.listen(lambda: None)()
 
 
-class Asked:
-    """Knows one token, and has to ask somebody for others."""
+class RecordingAuthenticator:
+    """Authenticator that has one token cached, and records the tokens that it has to verify."""
 
     def __init__(self):
         self.asked = []
@@ -29,8 +28,7 @@ class Asked:
         return OPEN
 
 
-async def test_nobody_is_asked_for_what_is_known():
-    """Who shows no token is judged as well."""
-    judge = Asked()
-    assert [await access_of(judge, token) for token in ("known", "other", None)] == [OPEN] * 3
-    assert judge.asked == ["other", None]
+async def test_cached_token_is_not_verified_again():
+    authenticator = RecordingAuthenticator()
+    assert [await access_of(authenticator, token) for token in ("known", "other", None)] == [OPEN] * 3
+    assert authenticator.asked == ["other", None]

@@ -1,4 +1,4 @@
-"""What tokens say, each of its type."""
+"""Tests for the validation of token claims."""
 
 from __future__ import annotations
 
@@ -8,55 +8,50 @@ from triplewire.broker.errors import Unauthorized
 from triplewire.broker.rights import Scope
 from triplewire.broker.security.claims import check_times, moment, named_scopes, text
 
-GOOD = {"exp": 100, "nbf": 50, "iat": 40}
+VALID_TIME_CLAIMS = {"exp": 100, "nbf": 50, "iat": 40}
 
 
 @pytest.mark.parametrize("value", [None, "", 5, ["x"], {"x": 1}, True])
-def test_a_text_must_be_one(value):
-    """And not an empty one."""
+def test_string_claim_must_be_a_non_empty_string(value):
     with pytest.raises(Unauthorized, match="claim iss"):
         text({"iss": value}, "iss")
     assert text({"iss": "x"}, "iss") == "x"
 
 
 @pytest.mark.parametrize("value", [None, "100", True, [100], float("inf"), float("nan"), 10**400, -(10**400)])
-def test_a_moment_must_be_a_number(value):
-    """A finite one: JSON's numbers have no end."""
+def test_time_claim_must_be_a_finite_number(value):
     with pytest.raises(Unauthorized, match="claim exp"):
         moment({"exp": value}, "exp")
 
 
-def test_a_moment_may_have_parts_of_a_second():
+def test_time_claim_may_have_fractional_seconds():
     """RFC 7519, 2: NumericDate."""
     assert moment({"exp": 1.25}, "exp") == 1.25
     assert moment({"exp": 7}, "exp") == 7.0
 
 
-def test_a_token_is_good_from_nbf_on_and_before_exp():
-    """RFC 7519, 4.1.4 and 4.1.5: on exp it is not."""
-    assert check_times(GOOD, 50) == 100
-    assert check_times(GOOD, 99.999) == 100
-    for now, told in ((100, "expired"), (1e9, "expired"), (49.999, "not yet")):
-        with pytest.raises(Unauthorized, match=told):
-            check_times(GOOD, now)
+def test_token_is_valid_from_nbf_until_just_before_exp():
+    """RFC 7519, 4.1.4 and 4.1.5."""
+    assert check_times(VALID_TIME_CLAIMS, 50) == 100
+    assert check_times(VALID_TIME_CLAIMS, 99.999) == 100
+    for now, keyword in ((100, "expired"), (1e9, "expired"), (49.999, "not yet")):
+        with pytest.raises(Unauthorized, match=keyword):
+            check_times(VALID_TIME_CLAIMS, now)
 
 
-def test_iat_in_the_future_is_refused():
-    """Its issuer's clock can't be right."""
+def test_iat_in_the_future_is_rejected():
     with pytest.raises(Unauthorized, match="future"):
         check_times({"exp": 100, "iat": 60}, 50)
 
 
-def test_leeway_is_for_both_ends():
-    """Of clocks that differ."""
-    assert check_times(GOOD, 105, leeway=10) == 110
-    assert check_times(GOOD, 41, leeway=10) == 110
+def test_leeway_extends_both_ends_of_the_validity():
+    assert check_times(VALID_TIME_CLAIMS, 105, leeway=10) == 110
+    assert check_times(VALID_TIME_CLAIMS, 41, leeway=10) == 110
     with pytest.raises(Unauthorized, match="expired"):
-        check_times(GOOD, 110, leeway=10)
+        check_times(VALID_TIME_CLAIMS, 110, leeway=10)
 
 
-def test_only_exp_is_needed():
-    """What a provider leaves out it has not promised."""
+def test_exp_is_the_only_required_time_claim():
     assert check_times({"exp": 100}, 50) == 100
     with pytest.raises(Unauthorized, match="claim exp"):
         check_times({}, 50)
@@ -71,6 +66,6 @@ def test_only_exp_is_needed():
         ("QUERY queryx", set()),
     ],
 )
-def test_scopes_of_ours_are_found_among_others(names, scopes):
-    """RFC 6749, 3.3: separated by spaces, and capitals count."""
+def test_scope_parsing_is_case_sensitive_and_ignores_unknown_scopes(names, scopes):
+    """RFC 6749, 3.3."""
     assert named_scopes(names) == scopes

@@ -1,4 +1,4 @@
-"""The file of clients and revocations: what it keeps over a restart, and who may read it."""
+"""Tests for the database of clients and revocations."""
 
 from __future__ import annotations
 
@@ -12,10 +12,19 @@ from triplewire.broker.security import clients as module
 from triplewire.broker.security.clients import NAME, Clients
 
 NOW = 1_800_000_000.0
-NAMES = ["sensor", "a:b:c", "'; DROP TABLE clients; --", "' OR '1'='1", "Größe", "%_\\", "x" * 256, "a/../b"]
+UNUSUAL_IDENTITIES = [
+    "sensor",
+    "a:b:c",
+    "'; DROP TABLE clients; --",
+    "' OR '1'='1",
+    "Größe",
+    "%_\\",
+    "x" * 256,
+    "a/../b",
+]
 
 
-class Clock:
+class ManualClock:
     now = NOW
 
     def __call__(self):
@@ -24,7 +33,7 @@ class Clock:
 
 @pytest.fixture
 def clock():
-    return Clock()
+    return ManualClock()
 
 
 @pytest.fixture
@@ -39,32 +48,29 @@ def clients(folder, clock):
     opened.close()
 
 
-def reopened(clients, folder, clock, **settings):
+def reopen_database(clients, folder, clock, **settings):
     clients.close()
     return Clients(folder, now=clock, **settings)
 
 
-@pytest.mark.parametrize("identity", NAMES)
-def test_a_client_is_found_by_its_identity(clients, identity):
-    """Whatever is in the name; nobody else is."""
+@pytest.mark.parametrize("identity", UNUSUAL_IDENTITIES)
+def test_client_is_found_by_any_identity(clients, identity):
     assert clients.find(identity) is None
     clients.add(identity, "hash")
     clients.add("other", "another hash")
-    found = clients.find(identity)
-    assert (found.client_id, found.identity, found.secret_hash) == (identity, identity, "hash")
-    assert found.registered_at == NOW and found.revoked_at is None
+    result = clients.find(identity)
+    assert (result.client_id, result.identity, result.secret_hash) == (identity, identity, "hash")
+    assert result.registered_at == NOW and result.revoked_at is None
     assert clients.find("other").secret_hash == "another hash"
     assert len(clients.page()) == 2
 
 
-def test_its_hash_is_not_shown(clients):
-    """Neither by repr nor by str."""
+def test_secret_hash_is_not_in_the_client_repr(clients):
     clients.add("sensor", "the hash")
     assert "the hash" not in repr(clients.find("sensor")) + str(clients.page())
 
 
-def test_one_registration_of_an_identity(clients):
-    """Unless the policy gives another secret."""
+def test_identity_registers_only_once_unless_reregistration_is_allowed(clients):
     clients.check("sensor")
     clients.add("sensor", "first")
     for attempt in (clients.check, lambda identity: clients.add(identity, "second")):
@@ -78,8 +84,7 @@ def test_one_registration_of_an_identity(clients):
     assert len(clients.page()) == 1
 
 
-def test_of_many_that_register_one_identity_at_once_one_wins(clients):
-    """Whichever."""
+def test_exactly_one_concurrent_registration_of_an_identity_succeeds(clients):
 
     def attempt(number):
         try:
@@ -89,12 +94,11 @@ def test_of_many_that_register_one_identity_at_once_one_wins(clients):
         return f"hash {number}"
 
     with ThreadPoolExecutor(8) as pool:
-        won = [made for made in pool.map(attempt, range(64)) if made is not None]
-    assert won == [clients.find("sensor").secret_hash]
+        winners = [secret_hash for secret_hash in pool.map(attempt, range(64)) if secret_hash is not None]
+    assert winners == [clients.find("sensor").secret_hash]
 
 
-def test_a_revoked_client_is_none_and_its_tokens_are_no_good(clients, clock):
-    """Those to come as well: nobody could have got one."""
+def test_revoked_client_is_not_found_and_all_its_tokens_are_revoked(clients, clock):
     clients.add("sensor", "hash")
     clients.add("other", "hash")
     assert not clients.is_revoked("sensor", "jti", NOW)
@@ -110,8 +114,7 @@ def test_a_revoked_client_is_none_and_its_tokens_are_no_good(clients, clock):
 
 
 @pytest.mark.parametrize("again", [False, True])
-def test_a_revoked_identity_does_not_register_again(clients, again):
-    """Whatever the policy: an administrator has to let it."""
+def test_revoked_identity_cannot_register_again(clients, again):
     clients.add("sensor", "hash")
     clients.revoke("sensor")
     with pytest.raises(Unauthorized, match="may not register"):
@@ -120,8 +123,7 @@ def test_a_revoked_identity_does_not_register_again(clients, again):
         clients.check("sensor", again=again)
 
 
-def test_a_readmitted_identity_registers_again(clients, clock):
-    """What it had before the revocation stays no good."""
+def test_readmitted_identity_registers_again_but_old_tokens_stay_revoked(clients, clock):
     clients.add("sensor", "hash")
     clock.now += 10
     clients.revoke("sensor", readmit=True)
@@ -132,16 +134,14 @@ def test_a_readmitted_identity_registers_again(clients, clock):
     assert not clients.is_revoked("sensor", "young", NOW + 10.001)
 
 
-def test_who_is_not_there_is_not_revoked(clients):
-    """And it is said."""
+def test_revoking_an_unknown_client_raises_not_found(clients):
     for readmit in (False, True):
         with pytest.raises(NotFound):
             clients.revoke("nobody", readmit=readmit)
     assert not clients.is_revoked("nobody", "jti", NOW)
 
 
-def test_one_token_is_revoked_until_it_expires(clients, clock):
-    """The others of the client are not; what has expired is not kept."""
+def test_single_token_is_revoked_until_it_expires(clients, clock):
     clients.revoke_token("sensor", "one", NOW + 50)
     clients.revoke_token("sensor", "expired", NOW - 1)
     clients.revoke_token("sensor", "one", NOW + 50)
@@ -153,8 +153,7 @@ def test_one_token_is_revoked_until_it_expires(clients, clock):
     assert list(clients._tokens) == ["three"]
 
 
-def test_more_revoked_tokens_than_are_kept_are_all_of_the_client(clients, monkeypatch):
-    """Nothing that was revoked is ever good again, and no other client suffers."""
+def test_revoking_beyond_the_token_limit_revokes_all_tokens_of_the_client(clients, monkeypatch):
     monkeypatch.setattr(module, "_TOKENS", 3)
     for number in range(5):
         clients.revoke_token("busy", f"jti {number}", NOW + 100)
@@ -165,28 +164,26 @@ def test_more_revoked_tokens_than_are_kept_are_all_of_the_client(clients, monkey
     assert len(clients._tokens) == 3
 
 
-def test_all_is_kept_over_a_restart(clients, folder, clock):
-    """Clients, revoked clients, tokens, and what was revoked before a time."""
+def test_clients_and_revocations_survive_a_restart(clients, folder, clock):
     for identity in ("kept", "revoked", "readmitted"):
         clients.add(identity, f"hash of {identity}")
     clients.revoke("revoked")
     clients.revoke("readmitted", readmit=True)
     clients.revoke_token("kept", "one", NOW + 50)
-    again = reopened(clients, folder, clock)
+    reopened_clients = reopen_database(clients, folder, clock)
     try:
-        assert again.find("kept").secret_hash == "hash of kept"
-        assert again.find("revoked") is None
-        assert again.is_revoked("revoked", "x", NOW + 1)
-        assert again.is_revoked("readmitted", "x", NOW)
-        assert not again.is_revoked("readmitted", "x", NOW + 1)
-        assert again.is_revoked("kept", "one", NOW)
-        assert not again.is_revoked("kept", "two", NOW)
+        assert reopened_clients.find("kept").secret_hash == "hash of kept"
+        assert reopened_clients.find("revoked") is None
+        assert reopened_clients.is_revoked("revoked", "x", NOW + 1)
+        assert reopened_clients.is_revoked("readmitted", "x", NOW)
+        assert not reopened_clients.is_revoked("readmitted", "x", NOW + 1)
+        assert reopened_clients.is_revoked("kept", "one", NOW)
+        assert not reopened_clients.is_revoked("kept", "two", NOW)
     finally:
-        again.close()
+        reopened_clients.close()
 
 
-def test_only_its_owner_can_read_it(clients, folder):
-    """Also what SQLite puts beside it."""
+def test_database_files_are_readable_only_by_their_owner(clients, folder):
     clients.add("sensor", "hash")
     assert folder.stat().st_mode & 0o777 == 0o700
     modes = {path.name: path.stat().st_mode & 0o777 for path in folder.iterdir()}
@@ -194,24 +191,22 @@ def test_only_its_owner_can_read_it(clients, folder):
     assert set(modes.values()) == {0o600}
 
 
-def test_a_file_that_others_could_read_is_closed_to_them(clients, folder, clock):
-    """As when it was copied."""
+def test_permissions_of_a_readable_database_are_restricted_on_open(clients, folder, clock):
     clients.close()
     (folder / NAME).chmod(0o644)
-    reopened(clients, folder, clock).close()
+    reopen_database(clients, folder, clock).close()
     assert (folder / NAME).stat().st_mode & 0o777 == 0o600
 
 
-def test_two_brokers_can_not_have_one_file(clients, folder):
-    """The second would not hear of the first's revocations; it is told so."""
+def test_database_cannot_be_opened_by_two_brokers(clients, folder):
+    """The second broker would miss the first broker's revocations."""
     with pytest.raises(ConfigError, match=r"security\.directory: .*clients\.db can't be used.*locked"):
         Clients(folder, lock_s=0.05)
     clients.close()
     Clients(folder, lock_s=0.05).close()
 
 
-def test_a_file_of_a_newer_version(clients, folder):
-    """The start stops, and nothing is changed."""
+def test_database_with_a_newer_schema_is_rejected(clients, folder):
     clients.close()
     database = sqlite3.connect(folder / NAME)
     database.execute("PRAGMA user_version = 2")
@@ -223,8 +218,7 @@ def test_a_file_of_a_newer_version(clients, folder):
 
 
 @pytest.mark.parametrize("content", [b"this is no database, it is a text of more than a hundred bytes" * 3])
-def test_a_file_that_is_something_else(folder, content):
-    """The start stops, and nothing is changed."""
+def test_file_that_is_not_a_database_is_rejected_and_left_unchanged(folder, content):
     folder.mkdir()
     (folder / NAME).write_bytes(content)
     with pytest.raises(ConfigError, match=r"clients\.db can't be used"):
@@ -232,15 +226,13 @@ def test_a_file_that_is_something_else(folder, content):
     assert (folder / NAME).read_bytes() == content
 
 
-def test_a_place_that_is_none(tmp_path):
-    """A file where the directory should be."""
+def test_file_in_place_of_the_directory_raises_config_error(tmp_path):
     (tmp_path / "file").write_text("")
     with pytest.raises(ConfigError, match=r"security\.directory"):
         Clients(tmp_path / "file")
 
 
-def test_clients_have_an_end(folder, clock):
-    """One more is refused; a new secret for one that is there is not."""
+def test_client_limit_rejects_new_clients_but_allows_a_new_secret(folder, clock):
     clients = Clients(folder, most=2, now=clock)
     try:
         clients.add("one", "hash")
@@ -254,21 +246,19 @@ def test_clients_have_an_end(folder, clock):
         clients.close()
 
 
-def test_pages_are_in_the_order_of_ids(clients):
-    """None twice, none left out."""
+def test_paging_lists_every_client_once_in_order(clients):
     names = sorted(f"client {number}" for number in range(25))
     for name in names:
         clients.add(name, "hash")
-    found, after = [], ""
+    result, after = [], ""
     while page := clients.page(after, 10):
         assert len(page) <= 10
-        found += [client.client_id for client in page]
-        after = found[-1]
-    assert found == names
+        result += [client.client_id for client in page]
+        after = result[-1]
+    assert result == names
 
 
-def test_a_write_that_fails_changes_nothing(clients):
-    """Neither on the disk nor in memory; the sender hears no details."""
+def test_failed_database_write_changes_nothing(clients):
     clients.add("sensor", "hash")
     clients._database.execute("PRAGMA query_only = ON")
     for write in (

@@ -1,4 +1,4 @@
-"""The authority of a closed broker: what it remembers, and when it thinks again."""
+"""Tests for the token authority: its cache, and the recomputation of access."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from triplewire.broker.rights import ALL, OPEN, Scope
 from triplewire.broker.security.guarded import Guarded
 from triplewire.broker.security.permissions import Permissions
 
-SOME = frozenset({Scope.QUERY, Scope.UPDATE})
+QUERY_AND_UPDATE = frozenset({Scope.QUERY, Scope.UPDATE})
 
 
 @pytest.fixture
@@ -22,7 +22,7 @@ def world(tmp_path):
 
 @pytest.fixture
 def listed(tmp_path):
-    """A world with a file of permissions, which `write` writes."""
+    """A `World` with a permissions file, which the test can replace by calling `write`."""
     path = tmp_path / "permissions.toml"
     path.write_text("[clients.a]\nscopes = ['query', 'subscribe']\nread = ['urn:one']\n")
     world = World(tmp_path / "security")
@@ -32,30 +32,28 @@ def listed(tmp_path):
     return world
 
 
-def issue(world, client="a", scopes=SOME, life_s=60):
+def issue_token(world, client="a", scopes=QUERY_AND_UPDATE, life_s=60):
     return world.tokens.issue(client, scopes, life_s).token
 
 
-async def test_what_a_token_lets_do(listed):
-    """Its scopes and the permissions' together, its client's rights, its end."""
-    issued = listed.tokens.issue("a", SOME, 60)
+async def test_access_combines_token_scopes_with_client_permissions(listed):
+    issued = listed.tokens.issue("a", QUERY_AND_UPDATE, 60)
     access = await listed.guarded.access(issued.token)
     assert (access.client, access.scopes, access.rights.read) == ("a", {Scope.QUERY}, {"urn:one"})
     assert (access.expires, access.issuer, access.jti) == (issued.expires, ISSUER, issued.jti)
 
 
 @pytest.mark.parametrize("token", [None, ""])
-async def test_no_token(world, token):
-    """RFC 6750, 3.1: no error code for whoever did not try."""
+async def test_missing_token_gets_a_challenge_without_an_error_code(world, token):
+    """RFC 6750, 3.1."""
     with pytest.raises(Unauthorized, match="Authorization: Bearer") as caught:
         await world.guarded.access(token)
     assert (caught.value.code, caught.value.status) == ("invalid_request", 401)
     assert caught.value.challenge == 'Bearer realm="triplewire"'
 
 
-async def test_a_token_is_verified_once(world, monkeypatch):
-    """Then it is known."""
-    token = issue(world)
+async def test_token_is_verified_only_once(world, monkeypatch):
+    token = issue_token(world)
     assert world.guarded.known(token) is None
     access = await world.guarded.access(token)
     monkeypatch.setattr(world.tokens, "judge", lambda _: pytest.fail("verified again"))
@@ -63,9 +61,8 @@ async def test_a_token_is_verified_once(world, monkeypatch):
     assert await world.guarded.access(token) is access
 
 
-async def test_a_token_is_known_until_it_ends(world):
-    """To the moment."""
-    token = issue(world, life_s=5)
+async def test_token_is_cached_exactly_until_it_expires(world):
+    token = issue_token(world, life_s=5)
     await world.guarded.access(token)
     world.clock.now += 4.999
     assert world.guarded.known(token) is not None
@@ -75,10 +72,9 @@ async def test_a_token_is_known_until_it_ends(world):
         await world.guarded.access(token)
 
 
-async def test_only_so_many_are_remembered(world):
-    """The one that was asked for longest ago goes."""
+async def test_token_cache_evicts_the_least_recently_used_token(world):
     world.guarded = Guarded(world.tokens, world.permissions, world.revoked, most=3, now=world.clock)
-    tokens = [issue(world) for _ in range(4)]
+    tokens = [issue_token(world) for _ in range(4)]
     for token in tokens[:3]:
         await world.guarded.access(token)
     assert world.guarded.known(tokens[0])
@@ -86,23 +82,20 @@ async def test_only_so_many_are_remembered(world):
     assert [world.guarded.known(token) is not None for token in tokens] == [True, False, True, True]
 
 
-async def test_none_may_be_remembered(world):
-    """Each is verified each time."""
+async def test_cache_size_of_zero_disables_caching(world):
     world.guarded = Guarded(world.tokens, world.permissions, world.revoked, most=0, now=world.clock)
-    token = issue(world)
+    token = issue_token(world)
     assert (await world.guarded.access(token)).client == "a"
     assert world.guarded.known(token) is None
 
 
 @pytest.mark.parametrize("token", ["", "x", "\ud800", "A" * 100_000, "ä" * 50])
-def test_any_text_may_be_asked_for(world, token):
-    """It is not known."""
+def test_cache_lookup_of_any_string_returns_none(world, token):
     assert world.guarded.known(token) is None
 
 
-async def test_a_revoked_token_is_forgotten(world):
-    """When the authority is told."""
-    issued = world.tokens.issue("a", SOME, 60)
+async def test_revoked_token_is_evicted_from_the_cache(world):
+    issued = world.tokens.issue("a", QUERY_AND_UPDATE, 60)
     access = await world.guarded.access(issued.token)
     world.revoked.tokens.add(issued.jti)
     world.guarded.changed()
@@ -112,96 +105,87 @@ async def test_a_revoked_token_is_forgotten(world):
         await world.guarded.access(issued.token)
 
 
-async def test_permissions_of_now(listed):
-    """A token that is known has other scopes and rights from the rereading on, also more."""
-    token = issue(listed)
+async def test_cached_token_gets_the_reloaded_permissions(listed):
+    token = issue_token(listed)
     before = await listed.guarded.access(token)
     listed.write("[clients.a]\nscopes = ['update', 'query']\nwrite = ['*']\n")
     assert listed.guarded.known(token) is before
     assert listed.guarded.reread()
     after = listed.guarded.known(token)
-    assert (after.scopes, after.rights.read, after.rights.write) == (SOME, set(), None)
+    assert (after.scopes, after.rights.read, after.rights.write) == (QUERY_AND_UPDATE, set(), None)
     assert listed.guarded.still(before) == after
 
 
-async def test_a_rereading_that_fails_tells_nobody(listed):
-    """Nothing has changed."""
-    heard = []
-    listed.guarded.listen(lambda: heard.append(1))
+async def test_failed_reload_does_not_notify_listeners(listed):
+    calls = []
+    listed.guarded.listen(lambda: calls.append(1))
     listed.write("[")
     assert not listed.guarded.reread()
-    assert heard == []
+    assert calls == []
 
 
-async def test_still(world):
-    """The same access while nothing has changed; none from its end on."""
-    access = await world.guarded.access(issue(world, life_s=5))
+async def test_revalidate_returns_the_access_until_it_expires(world):
+    access = await world.guarded.access(issue_token(world, life_s=5))
     assert world.guarded.still(access) == access
     world.clock.now += 5
     assert world.guarded.still(access) is None
 
 
-async def test_still_of_a_token_that_was_forgotten(world):
-    """What it says is in the access itself: no table decides how long a subscription lives."""
+async def test_revalidate_works_after_the_token_was_evicted(world):
+    """The cache size must not decide how long a subscription lives."""
     world.guarded = Guarded(world.tokens, world.permissions, world.revoked, most=1, now=world.clock)
-    access = await world.guarded.access(issue(world))
-    await world.guarded.access(issue(world, "b"))
+    access = await world.guarded.access(issue_token(world))
+    await world.guarded.access(issue_token(world, "b"))
     assert world.guarded.still(access) == access
 
 
-def test_still_of_what_was_made_elsewhere(world):
-    """Nobody vouches for it."""
+def test_revalidate_rejects_access_from_another_authority(world):
     assert world.guarded.still(OPEN) is None
 
 
-async def test_listeners(world):
-    """Each is told until it ends it, and one that fails is no reason not to tell the others."""
-    heard = []
+async def test_listeners_are_notified_until_they_unregister_even_if_one_fails(world):
+    calls = []
 
     def fails():
-        heard.append("fails")
+        calls.append("fails")
         raise RuntimeError("oh")
 
-    end_one = world.guarded.listen(lambda: heard.append("one"))
+    end_one = world.guarded.listen(lambda: calls.append("one"))
     end_fails = world.guarded.listen(fails)
-    end_two = world.guarded.listen(lambda: heard.append("two"))
+    end_two = world.guarded.listen(lambda: calls.append("two"))
     world.guarded.changed()
-    assert heard == ["one", "fails", "two"]
+    assert calls == ["one", "fails", "two"]
     end_one()
     end_one()
     end_fails()
     world.guarded.changed()
-    assert heard[3:] == ["two"]
+    assert calls[3:] == ["two"]
     end_two()
 
 
-async def test_a_listener_may_end_itself(world):
-    """While it is told."""
-    heard = []
+async def test_listener_can_unregister_during_a_notification(world):
+    calls = []
     ends = []
-    ends.append(world.guarded.listen(lambda: (heard.append(1), ends[0]())))
+    ends.append(world.guarded.listen(lambda: (calls.append(1), ends[0]())))
     world.guarded.changed()
     world.guarded.changed()
-    assert heard == [1]
+    assert calls == [1]
 
 
-def test_a_provider_must_have_another_name(world):
-    """Else nobody could tell whose token it is."""
+def test_provider_with_the_broker_issuer_name_is_rejected(world):
     provider = dataclasses.make_dataclass("P", ["issuer"])(ISSUER)
     with pytest.raises(ConfigError, match=r"security\.provider"):
         Guarded(world.tokens, world.permissions, world.revoked, provider)
 
 
-async def test_no_token_is_kept(world):
-    """The table has hashes, and its repr and that of what it gives show none."""
-    token = issue(world)
+async def test_cache_and_access_do_not_contain_the_token(world):
+    token = issue_token(world)
     access = await world.guarded.access(token)
-    shown = repr(world.guarded._known) + repr(access)
-    assert all(part not in shown for part in token.split("."))
+    printed = repr(world.guarded._known) + repr(access)
+    assert all(part not in printed for part in token.split("."))
     assert access.rights == ALL
 
 
-def test_somebodys_tokens_must_be_good(world):
-    """A judge that believes nobody is a mistake of the settings."""
+def test_authority_without_any_issuer_is_rejected(world):
     with pytest.raises(ConfigError, match=r"security\.provider"):
         Guarded(None, world.permissions, world.revoked)

@@ -1,4 +1,4 @@
-"""The outer form of tokens."""
+"""Tests for parsing JSON Web Tokens."""
 
 from __future__ import annotations
 
@@ -15,13 +15,12 @@ from triplewire.broker.security.keys import SigningKey
 HEADER = {"alg": "ES256", "kid": "k"}
 
 
-def compact(header, payload, signature="AAAA"):
+def build_compact_token(header, payload, signature="AAAA"):
     return f"{segment(header)}.{segment(payload)}.{signature}"
 
 
-def test_header_and_claims_are_read():
-    """As they stand, without belief."""
-    jws = Jws.parse(compact(HEADER, {"iss": "x"}))
+def test_parse_reads_header_and_claims_without_verifying():
+    jws = Jws.parse(build_compact_token(HEADER, {"iss": "x"}))
     assert (jws.algorithm, jws.kid, jws.claims) == ("ES256", "k", {"iss": "x"})
 
 
@@ -33,35 +32,35 @@ def test_header_and_claims_are_read():
         "a.b",
         "a.b.c.d",
         "..",
-        compact(HEADER, {}, ""),
-        " " + compact(HEADER, {}),
-        compact(HEADER, {}) + "\n",
-        compact(HEADER, {}, "AAAA="),
-        compact(HEADER, {}, "AA+/"),
-        compact(HEADER, {}, "AAAÄ"),
-        compact(HEADER, {}, "A\ud800AA"),
-        compact([], {}),
-        compact(HEADER, "text"),
-        compact({}, {}),
-        compact({"alg": 5}, {}),
-        compact({"alg": "ES256", "kid": 5}, {}),
-        compact({"alg": "ES256", "kid": ["k"]}, {}),
-        compact(b"{", {}),
-        compact(HEADER, b"[" * 5000),
-        compact(HEADER, b'{"exp":' + b"9" * 5000 + b"}"),
-        compact(HEADER, b'{"exp": NaN}'),
-        compact(HEADER, b'{"exp": -Infinity}'),
-        compact(HEADER, b"\xff\xfe{\x00}\x00"),
-        compact(HEADER, b'{"a": "\xff"}'),
-        compact(b'{"alg": "none", "alg": "ES256"}', {}),
-        compact(HEADER, b'{"aud": "x", "aud": "triplewire"}'),
-        compact(HEADER, b'{"a": {"b": 1, "b": 2}}'),
-        compact(HEADER, {"a": "x" * MOST_CHARS}),
+        build_compact_token(HEADER, {}, ""),
+        " " + build_compact_token(HEADER, {}),
+        build_compact_token(HEADER, {}) + "\n",
+        build_compact_token(HEADER, {}, "AAAA="),
+        build_compact_token(HEADER, {}, "AA+/"),
+        build_compact_token(HEADER, {}, "AAAÄ"),
+        build_compact_token(HEADER, {}, "A\ud800AA"),
+        build_compact_token([], {}),
+        build_compact_token(HEADER, "text"),
+        build_compact_token({}, {}),
+        build_compact_token({"alg": 5}, {}),
+        build_compact_token({"alg": "ES256", "kid": 5}, {}),
+        build_compact_token({"alg": "ES256", "kid": ["k"]}, {}),
+        build_compact_token(b"{", {}),
+        build_compact_token(HEADER, b"[" * 5000),
+        build_compact_token(HEADER, b'{"exp":' + b"9" * 5000 + b"}"),
+        build_compact_token(HEADER, b'{"exp": NaN}'),
+        build_compact_token(HEADER, b'{"exp": -Infinity}'),
+        build_compact_token(HEADER, b"\xff\xfe{\x00}\x00"),
+        build_compact_token(HEADER, b'{"a": "\xff"}'),
+        build_compact_token(b'{"alg": "none", "alg": "ES256"}', {}),
+        build_compact_token(HEADER, b'{"aud": "x", "aud": "triplewire"}'),
+        build_compact_token(HEADER, b'{"a": {"b": 1, "b": 2}}'),
+        build_compact_token(HEADER, {"a": "x" * MOST_CHARS}),
     ],
     ids=range(29),
 )
-def test_what_is_no_token_is_unreadable(token):
-    """SEPA's code for that is invalid_request."""
+def test_malformed_token_is_rejected_as_invalid_request(token):
+    """SEPA uses this error code."""
     with pytest.raises(Unauthorized) as caught:
         Jws.parse(token)
     assert caught.value.code == "invalid_request"
@@ -69,51 +68,45 @@ def test_what_is_no_token_is_unreadable(token):
     assert caught.value.challenge == f'Bearer error="invalid_token", error_description="{caught.value}"'
 
 
-def test_critical_extensions_are_refused():
-    """Nothing is understood, so nothing critical is."""
+def test_critical_extensions_are_rejected():
     header = HEADER | {"crit": ["b64"], "b64": True}
     with pytest.raises(Unauthorized, match="critical") as caught:
-        Jws.parse(compact(header, {}))
+        Jws.parse(build_compact_token(header, {}))
     assert caught.value.code == "invalid_grant"
 
 
-def test_the_largest_token_is_read_and_one_more_is_not():
-    """The bound is exact, and what is over it is not looked at."""
-    beginning = compact(HEADER, {}, "")
+def test_token_length_limit_is_exact():
+    beginning = build_compact_token(HEADER, {}, "")
     token = beginning + "A" * (MOST_CHARS - len(beginning))
     assert Jws.parse(token).kid == "k"
     with pytest.raises(Unauthorized, match=str(MOST_CHARS)):
         Jws.parse(token + "A")
 
 
-def test_the_header_does_not_choose_the_algorithm():
-    """Who verifies says it."""
+def test_header_cannot_choose_the_verification_algorithm():
     key = SigningKey.make("ES256", 0)
-    jws = Jws.parse(compact({"alg": "ES384"}, {}))
+    jws = Jws.parse(build_compact_token({"alg": "ES384"}, {}))
     with pytest.raises(Unauthorized, match="algorithm"):
         jws.verify(key.public, "ES256")
 
 
-def test_nothing_of_a_token_is_shown():
-    """Neither by its repr nor by an error's text or causes."""
-    token = compact(HEADER, {"sub": "somebody"})
+def test_repr_and_errors_do_not_reveal_the_token():
+    token = build_compact_token(HEADER, {"sub": "somebody"})
     assert repr(Jws.parse(token)) == "Jws()"
     with pytest.raises(Unauthorized) as caught:
-        Jws.parse(compact(HEADER, b'{"secret": '))
+        Jws.parse(build_compact_token(HEADER, b'{"secret": '))
     assert caught.value.__cause__ is None
     assert caught.value.__suppress_context__
 
 
-def test_a_challenge_is_one_header():
-    """RFC 6750, 3: no quote, backslash or line break gets into it."""
+def test_challenge_has_the_format_of_rfc_6750():
     challenge = refused("the token has expired").challenge
     assert challenge == 'Bearer error="invalid_token", error_description="the token has expired"'
 
 
 @settings(max_examples=examples(300), deadline=None)
-@given(st.text(max_size=200) | st.binary(max_size=60).map(lambda b: compact(b, b, segment(b))))
-def test_any_text_is_a_token_or_unauthorized(text):
-    """And nothing else is raised."""
+@given(st.text(max_size=200) | st.binary(max_size=60).map(lambda b: build_compact_token(b, b, segment(b))))
+def test_parsing_any_text_succeeds_or_raises_unauthorized(text):
     try:
         jws = Jws.parse(text)
     except Unauthorized:

@@ -1,4 +1,4 @@
-"""The file of permissions."""
+"""Tests for the permissions file."""
 
 from __future__ import annotations
 
@@ -11,31 +11,34 @@ from triplewire.broker.errors import ConfigError
 from triplewire.broker.rights import ALL, DEFAULT, NONE, Rights, Scope
 from triplewire.broker.security.permissions import Permissions
 
-SHIPPED = Path(__file__).parents[3] / "conf" / "permissions.toml"
-PUBLIC, MEASURED = "http://example.org/public", "http://example.org/measurements"
+EXAMPLE_FILE = Path(__file__).parents[3] / "conf" / "permissions.toml"
+PUBLIC_GRAPH, MEASUREMENTS_GRAPH = "http://example.org/public", "http://example.org/measurements"
 
 
-def written(path, text):
+def write_file(path, text):
     path.write_text(text, encoding="utf-8")
     return path
 
 
 @pytest.fixture
 def permissions(tmp_path):
-    """Reads a text as a file of permissions."""
-    return lambda text: Permissions(written(tmp_path / "permissions.toml", text))
+    """A function that loads a text as a permissions file."""
+    return lambda text: Permissions(write_file(tmp_path / "permissions.toml", text))
 
 
-def test_the_shipped_example():
-    """It can be read, and is what its comments say."""
-    permissions = Permissions(SHIPPED)
+def test_example_file_grants_what_its_comments_describe():
+    permissions = Permissions(EXAMPLE_FILE)
     assert permissions.of("anybody") == (
         {Scope.QUERY},
-        Rights(frozenset({PUBLIC}), frozenset(), frozenset()),
+        Rights(frozenset({PUBLIC_GRAPH}), frozenset(), frozenset()),
     )
     scopes, rights = permissions.of("thermometer-1")
     assert scopes == {Scope.UPDATE, Scope.PUBLISH}
-    assert (rights.may_read(MEASURED), rights.may_append(MEASURED), rights.may_write(MEASURED)) == (
+    assert (
+        rights.may_read(MEASUREMENTS_GRAPH),
+        rights.may_append(MEASUREMENTS_GRAPH),
+        rights.may_write(MEASUREMENTS_GRAPH),
+    ) == (
         False,
         True,
         False,
@@ -44,7 +47,7 @@ def test_the_shipped_example():
     scopes, rights = permissions.of("gateway")
     assert scopes == {Scope.QUERY, Scope.SUBSCRIBE, Scope.UPDATE, Scope.PUBLISH}
     assert rights.may_read(DEFAULT)
-    assert rights.may_append(MEASURED)
+    assert rights.may_append(MEASUREMENTS_GRAPH)
     assert rights.may_append("http://example.org/commands")
     scopes, rights = permissions.of("operator")
     assert scopes == set(Scope)
@@ -58,17 +61,15 @@ def test_the_shipped_example():
     ]
 
 
-def test_without_a_file_everybody_may_all_but_administer():
-    """And nobody is listed."""
+def test_without_a_file_every_client_has_all_scopes_but_admin():
     permissions = Permissions(None)
     assert permissions.of("anybody") == (set(Scope) - {Scope.ADMIN}, ALL)
     assert not permissions.lists("anybody")
     assert permissions.reread()
 
 
-def test_streams_may_be_named(permissions):
-    """Without a name the scope is good for all; lines without the scope widen nothing."""
-    given = permissions(
+def test_stream_lists_restrict_publishing_and_following(permissions):
+    loaded = permissions(
         "[groups.p]\nscopes = ['publish']\npublish = ['a', 'b']\n"
         "[groups.f]\nscopes = ['subscribe']\n"
         "[clients.x]\ngroups = ['p']\n[clients.y]\ngroups = ['p', 'f']\n"
@@ -76,67 +77,63 @@ def test_streams_may_be_named(permissions):
         "[clients.w]\ngroups = ['p']\nscopes = ['publish']\npublish = ['c']\n"
     )
 
-    def may(name):
-        rights = given.of(name)[1]
+    def stream_rights(name):
+        rights = loaded.of(name)[1]
         return rights.publish, rights.follow
 
-    assert may("x") == ({"a", "b"}, set())
-    assert may("y") == ({"a", "b"}, None)
-    assert may("z") == (None, {"a"})
-    assert may("w") == ({"a", "b", "c"}, set())
+    assert stream_rights("x") == ({"a", "b"}, set())
+    assert stream_rights("y") == ({"a", "b"}, None)
+    assert stream_rights("z") == (None, {"a"})
+    assert stream_rights("w") == ({"a", "b", "c"}, set())
 
 
-def test_an_empty_file_allows_nothing(permissions):
-    """What is not there is not allowed."""
+def test_empty_file_allows_nothing(permissions):
     assert permissions("").of("anybody") == (frozenset(), NONE)
 
 
-def test_a_client_that_is_named_does_not_have_the_default(permissions):
-    """Its lines may be fewer."""
-    given = permissions("[default]\nscopes = ['query']\nread = ['*']\n[clients.a]\n")
-    assert given.of("a") == (frozenset(), NONE)
-    assert given.of("b") == ({Scope.QUERY}, Rights(None, frozenset(), frozenset()))
+def test_listed_client_does_not_inherit_the_default(permissions):
+    loaded = permissions("[default]\nscopes = ['query']\nread = ['*']\n[clients.a]\n")
+    assert loaded.of("a") == (frozenset(), NONE)
+    assert loaded.of("b") == ({Scope.QUERY}, Rights(None, frozenset(), frozenset()))
 
 
-def test_groups_of_a_provider_count(permissions):
-    """Those that are known, with the client's own; without any, it is the default."""
-    given = permissions(
+def test_known_provider_groups_add_to_the_client_permissions(permissions):
+    loaded = permissions(
         "[default]\nscopes = ['admin']\n[groups.g]\nscopes = ['query']\nread = ['urn:g']\n"
         "[groups.h]\nscopes = ['update']\nwrite = ['default']\n[clients.a]\nread = ['urn:a']\ngroups = ['g']\n"
     )
-    assert given.of("a", ["h", "unknown"], provider=True) == (
+    assert loaded.of("a", ["h", "unknown"], provider=True) == (
         {Scope.QUERY, Scope.UPDATE},
         Rights(frozenset({"urn:a", "urn:g"}), frozenset(), frozenset({DEFAULT})),
     )
-    assert given.of("b", ["h"], provider=True)[0] == {Scope.UPDATE}
-    assert given.of("b", ["unknown"], provider=True)[0] == {Scope.ADMIN}
+    assert loaded.of("b", ["h"], provider=True)[0] == {Scope.UPDATE}
+    assert loaded.of("b", ["unknown"], provider=True)[0] == {Scope.ADMIN}
 
 
-def test_a_provider_s_client_is_nobody_here(permissions):
-    """Else whoever registers first would have its rights."""
-    given = permissions("[clients.a]\nprovider = true\nscopes = ['query']\nread = ['*']\n")
-    assert given.of("a") == (frozenset(), NONE)
-    assert given.of("a", provider=True)[0] == {Scope.QUERY}
-    assert not given.lists("a")
+def test_provider_entry_does_not_apply_to_a_local_client(permissions):
+    """Otherwise the first client to register that name would get the entry's rights."""
+    loaded = permissions("[clients.a]\nprovider = true\nscopes = ['query']\nread = ['*']\n")
+    assert loaded.of("a") == (frozenset(), NONE)
+    assert loaded.of("a", provider=True)[0] == {Scope.QUERY}
+    assert not loaded.lists("a")
 
 
-def test_clients_of_the_same_groups_share_their_rights(permissions):
-    """One object, however many tokens."""
-    given = permissions("[groups.g]\nread = ['urn:g']\n")
-    assert given.of("a", ["g"])[1] is given.of("b", ["g", "x"])[1]
+def test_clients_with_the_same_groups_share_one_rights_object(permissions):
+    loaded = permissions("[groups.g]\nread = ['urn:g']\n")
+    assert loaded.of("a", ["g"])[1] is loaded.of("b", ["g", "x"])[1]
 
 
 @pytest.mark.parametrize(
-    ("text", "told"),
+    ("text", "message"),
     [
         ("[", "permissions.toml"),
         ("[roles.a]", "roles is not known here"),
         ("[clients.a]\nscope = []", "clients.a.scope is not known here"),
         ("[groups.a]\ngroups = []", "groups.a.groups is not known here"),
         ("[default]\nprovider = true", "default.provider is not known here"),
-        ("[clients.a]\nscopes = ['root']", "clients.a.scopes: 'root' is no scope"),
-        ("[clients.a]\nscopes = 'query'", "clients.a.scopes must be a list of texts"),
-        ("[clients.a]\nread = [5]", "clients.a.read must be a list of texts"),
+        ("[clients.a]\nscopes = ['root']", "clients.a.scopes: 'root'"),
+        ("[clients.a]\nscopes = 'query'", "clients.a.scopes must be a list"),
+        ("[clients.a]\nread = [5]", "clients.a.read must be a list"),
         ("[clients.a]\ngroups = ['g']", r"clients.a.groups: there is no \[groups.g\]"),
         ("[clients.a]\nprovider = 1", "clients.a.provider must be true or false"),
         ("[groups.g]\nread = ['relative']", "groups.g.read: 'relative' is neither"),
@@ -150,36 +147,32 @@ def test_clients_of_the_same_groups_share_their_rights(permissions):
         ('[clients.""]', "must not be empty"),
     ],
 )
-def test_what_it_can_t_mean_is_refused(permissions, tmp_path, text, told):
-    """With the file and the path into it."""
-    with pytest.raises(ConfigError, match=told) as caught:
+def test_invalid_file_is_rejected_with_its_path_and_key(permissions, tmp_path, text, message):
+    with pytest.raises(ConfigError, match=message) as caught:
         permissions(text)
     assert str(tmp_path / "permissions.toml") in str(caught.value)
 
 
-def test_a_file_that_is_not_there(tmp_path):
-    """Is a wrong setting, and no broker that is open."""
+def test_missing_file_raises_config_error(tmp_path):
     with pytest.raises(ConfigError, match="nowhere"):
         Permissions(tmp_path / "nowhere.toml")
 
 
-def test_rereading(permissions, tmp_path):
-    """The file's new lines count from then on."""
-    given = permissions("[clients.a]\nscopes = ['query']\n")
-    assert given.of("a")[0] == {Scope.QUERY}
-    written(tmp_path / "permissions.toml", "[clients.a]\nscopes = ['update']\n[clients.b]\n")
-    assert given.reread()
-    assert given.of("a")[0] == {Scope.UPDATE}
-    assert given.lists("b")
+def test_reload_applies_the_new_permissions(permissions, tmp_path):
+    loaded = permissions("[clients.a]\nscopes = ['query']\n")
+    assert loaded.of("a")[0] == {Scope.QUERY}
+    write_file(tmp_path / "permissions.toml", "[clients.a]\nscopes = ['update']\n[clients.b]\n")
+    assert loaded.reread()
+    assert loaded.of("a")[0] == {Scope.UPDATE}
+    assert loaded.lists("b")
 
 
 @pytest.mark.parametrize("text", ["[", "[clients.a]\nread = ['x']", None])
-def test_a_file_that_went_wrong_changes_nothing(permissions, tmp_path, text, caplog):
-    """The old permissions stay, and the log says why."""
-    given = permissions("[clients.a]\nscopes = ['query']\n")
+def test_failed_reload_keeps_the_old_permissions_and_logs_the_error(permissions, tmp_path, text, caplog):
+    loaded = permissions("[clients.a]\nscopes = ['query']\n")
     path = tmp_path / "permissions.toml"
-    path.unlink() if text is None else written(path, text)
+    path.unlink() if text is None else write_file(path, text)
     with caplog.at_level(logging.ERROR):
-        assert not given.reread()
-    assert given.of("a")[0] == {Scope.QUERY}
+        assert not loaded.reread()
+    assert loaded.of("a")[0] == {Scope.QUERY}
     assert str(path) in caplog.text

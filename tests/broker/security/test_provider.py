@@ -1,4 +1,4 @@
-"""Tokens of an identity provider: one made of Authlib's parts, in a process of its own."""
+"""Tests for tokens from an identity provider, which is built on Authlib and runs in its own process."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ from triplewire.broker.security.keys import SigningKey
 from triplewire.broker.security.permissions import Permissions
 from triplewire.broker.security.provider import Provider, ProviderKeys
 
-URL = "https://provider.example/realm"
-KEY = SigningKey.make("ES256", 0)
+PROVIDER_URL = "https://provider.example/realm"
+PROVIDER_KEY = SigningKey.make("ES256", 0)
 
 
 @pytest.fixture(scope="module")
@@ -34,19 +34,19 @@ def running():
 
 @pytest.fixture
 def provider(running):
-    """The one of the module, good again afterwards."""
+    """The module's running provider, reset after the test."""
     yield running
     running.control(claims=None, audience=None)
 
 
-class Known:
-    """A provider's keys, without the provider."""
+class StaticProviderKeys:
+    """Replacement for `ProviderKeys` that has one fixed key and counts its lookups."""
 
     asked = 0
 
     async def find(self, kid, algorithm):
         self.asked += 1
-        return PyJWK(KEY.jwk()) if (kid, algorithm) == (KEY.kid, "ES256") else None
+        return PyJWK(PROVIDER_KEY.jwk()) if (kid, algorithm) == (PROVIDER_KEY.kid, "ES256") else None
 
 
 @pytest.fixture
@@ -56,21 +56,20 @@ def clock():
 
 @pytest.fixture
 def judge(clock):
-    """Has a token with other claims, or another header, judged by the settings."""
+    """A function that verifies a provider token built from the given settings, header and claims."""
 
-    def judged(settings=(), header=(), **claims):
-        config = SecurityConfig(provider=URL, **dict(settings))
-        payload = {"iss": URL, "aud": "triplewire", "exp": clock() + 60, "sub": "user"} | claims
+    def verify_token(settings=(), header=(), **claims):
+        config = SecurityConfig(provider=PROVIDER_URL, **dict(settings))
+        payload = {"iss": PROVIDER_URL, "aud": "triplewire", "exp": clock() + 60, "sub": "user"} | claims
         payload = {name: value for name, value in payload.items() if value is not None}
-        header = {"alg": "ES256", "kid": KEY.kid, "typ": "JWT"} | dict(header)
-        token = PyJWS().encode(json.dumps(payload).encode(), KEY.private, headers=header)
-        return Provider(config, clock, Known()).judge(Jws.parse(token))
+        header = {"alg": "ES256", "kid": PROVIDER_KEY.kid, "typ": "JWT"} | dict(header)
+        token = PyJWS().encode(json.dumps(payload).encode(), PROVIDER_KEY.private, headers=header)
+        return Provider(config, clock, StaticProviderKeys()).judge(Jws.parse(token))
 
-    return judged
+    return verify_token
 
 
-async def test_a_token_of_the_provider(provider):
-    """By discovery, its key, and what it says."""
+async def test_provider_token_is_verified_through_discovery(provider):
     before = int(time.time())
     claims = await Provider(SecurityConfig(provider=provider.issuer, provider_timeout_s=30.0)).judge(
         Jws.parse(provider.token("query openid"))
@@ -80,8 +79,7 @@ async def test_a_token_of_the_provider(provider):
     assert claims.jti
 
 
-async def test_the_whole_authority(provider, tmp_path):
-    """The permissions' groups, the provider's scopes; and its own tokens beside them."""
+async def test_authority_combines_provider_groups_and_scopes_with_permissions(provider, tmp_path):
     path = tmp_path / "permissions.toml"
     path.write_text(
         "[groups.staff]\nscopes = ['query', 'update']\nread = ['urn:g']\n[clients.app]\nprovider = true\nread = ['urn:a']\n"
@@ -89,10 +87,10 @@ async def test_the_whole_authority(provider, tmp_path):
     provider.control(claims={"groups": ["staff", "others"]})
     world = World(tmp_path / "security")
     world.clock.now = time.time()
-    ours = Permissions(path)
+    permissions = Permissions(path)
     guarded = Guarded(
         world.tokens,
-        ours,
+        permissions,
         world.revoked,
         Provider(SecurityConfig(provider=provider.issuer, provider_timeout_s=30.0)),
     )
@@ -102,23 +100,24 @@ async def test_the_whole_authority(provider, tmp_path):
     assert access.rights == Rights(frozenset({"urn:a", "urn:g"}), frozenset(), frozenset())
     assert access.issuer == provider.issuer
     assert guarded.known(token) is access
-    own = await guarded.access(world.tokens.issue("app", frozenset(Scope), 60).token)
-    assert (own.client, own.scopes) == ("app", frozenset())  # the name is the provider's to give
+    own_access = await guarded.access(world.tokens.issue("app", frozenset(Scope), 60).token)
+    assert (own_access.client, own_access.scopes) == (
+        "app",
+        frozenset(),
+    )  # the entry applies only to the provider's client
     world.revoked.tokens.add(access.jti)
     guarded.changed()
     with pytest.raises(Unauthorized, match="revoked"):
         await guarded.access(token)
 
 
-async def test_a_provider_that_knows_nothing_of_our_scopes(provider):
-    """The permissions decide alone."""
+async def test_token_without_broker_scopes_leaves_the_decision_to_permissions(provider):
     token = provider.token("openid profile")
     judge = Provider(SecurityConfig(provider=provider.issuer, provider_timeout_s=30.0))
     assert (await judge.judge(Jws.parse(token))).scopes is None
 
 
-async def test_a_rotation_of_its_key(provider):
-    """Tokens of the new key are good after a fetch, those of the old one no more."""
+async def test_provider_key_rotation_accepts_new_and_rejects_old_tokens(provider):
     keys_clock = Clock()
     config = SecurityConfig(provider=provider.issuer, provider_timeout_s=30.0)
     judge = Provider(config, keys=ProviderKeys(config, keys_clock))
@@ -132,8 +131,8 @@ async def test_a_rotation_of_its_key(provider):
         await judge.judge(Jws.parse(old))
 
 
-async def test_its_death(tmp_path):
-    """What is known goes on, what is new can't be judged: 503 and not 401, as the client's token may be good."""
+async def test_unreachable_provider_gives_503_after_the_cached_keys_expire(tmp_path):
+    """The status is not 401, because the client's token may be valid."""
     running = RunningProvider.start()
     keys_clock = Clock()
     config = SecurityConfig(provider=running.issuer)
@@ -149,15 +148,15 @@ async def test_its_death(tmp_path):
     assert caught.value.status == 503
 
 
-async def test_its_tokens_are_known_only_as_long_as_its_keys(tmp_path, clock):
-    """A key that the provider withdrew is not good for a token's whole life."""
-    config = SecurityConfig(provider=URL, provider_cache_s=30.0)
+async def test_provider_tokens_are_cached_only_as_long_as_its_keys(tmp_path, clock):
+    """A withdrawn key must not stay valid for a token's entire lifetime."""
+    config = SecurityConfig(provider=PROVIDER_URL, provider_cache_s=30.0)
     world = World(tmp_path)
-    provider = Provider(config, world.clock, Known())
+    provider = Provider(config, world.clock, StaticProviderKeys())
     guarded = Guarded(world.tokens, world.permissions, Revoked(), provider, now=world.clock)
-    payload = {"iss": URL, "aud": "triplewire", "exp": world.clock() + 600, "sub": "user"}
+    payload = {"iss": PROVIDER_URL, "aud": "triplewire", "exp": world.clock() + 600, "sub": "user"}
     token = PyJWS().encode(
-        json.dumps(payload).encode(), KEY.private, headers={"alg": "ES256", "kid": KEY.kid}
+        json.dumps(payload).encode(), PROVIDER_KEY.private, headers={"alg": "ES256", "kid": PROVIDER_KEY.kid}
     )
     access = await guarded.access(token)
     world.clock.now += 29
@@ -169,8 +168,7 @@ async def test_its_tokens_are_known_only_as_long_as_its_keys(tmp_path, clock):
     assert provider._keys.asked == 2
 
 
-async def test_a_stranger_s_issuer(provider, tmp_path):
-    """It is judged as a token of ours, and is none; nothing is fetched for it."""
+async def test_unknown_issuer_is_rejected_without_fetching_keys(provider, tmp_path):
     world = World(tmp_path)
     guarded = Guarded(
         world.tokens,
@@ -178,28 +176,30 @@ async def test_a_stranger_s_issuer(provider, tmp_path):
         world.revoked,
         Provider(SecurityConfig(provider=provider.issuer, provider_timeout_s=30.0)),
     )
-    asked = provider.asked(JWKS)
+    request_count = provider.asked(JWKS)
     payload = json.dumps(world.claims(iss="https://evil.example")).encode()
-    token = PyJWS().encode(payload, KEY.private, headers={"alg": "ES256", "kid": KEY.kid, "typ": "at+jwt"})
+    token = PyJWS().encode(
+        payload, PROVIDER_KEY.private, headers={"alg": "ES256", "kid": PROVIDER_KEY.kid, "typ": "at+jwt"}
+    )
     with pytest.raises(Unauthorized, match="key is not known"):
         await guarded.access(token)
-    assert provider.asked(JWKS) == asked
+    assert provider.asked(JWKS) == request_count
 
 
-async def test_our_claims_by_the_provider_s_key_and_the_other_way_round(tmp_path):
-    """Who signs can't speak for the other."""
+async def test_broker_and_provider_cannot_sign_for_each_other(tmp_path):
     world = World(tmp_path)
-    provider = Provider(SecurityConfig(provider=URL), world.clock, Known())
+    provider = Provider(SecurityConfig(provider=PROVIDER_URL), world.clock, StaticProviderKeys())
     guarded = Guarded(world.tokens, world.permissions, world.revoked, provider, now=world.clock)
     with pytest.raises(Unauthorized, match="key is not known"):
-        await guarded.access(world.signed(key=KEY))
+        await guarded.access(world.signed(key=PROVIDER_KEY))
     with pytest.raises(Unauthorized, match="key is not one of the provider's"):
-        await guarded.access(world.signed(world.claims(iss=URL)))
-    assert (await guarded.access(world.signed(world.claims(iss=URL), key=KEY))).issuer == URL
+        await guarded.access(world.signed(world.claims(iss=PROVIDER_URL)))
+    assert (
+        await guarded.access(world.signed(world.claims(iss=PROVIDER_URL), key=PROVIDER_KEY))
+    ).issuer == PROVIDER_URL
 
 
-async def test_the_leeway(judge, clock):
-    """Its clock may differ; the token ends with it, so that nothing is taken and at once dropped."""
+async def test_leeway_tolerates_clock_skew_and_extends_the_expiry(judge, clock):
     claims = await judge(exp=clock() - 5, nbf=clock() - 60, iat=clock() + 5)
     assert claims.expires == clock() + 5
     with pytest.raises(Unauthorized, match="expired"):
@@ -209,16 +209,14 @@ async def test_the_leeway(judge, clock):
 
 
 @pytest.mark.parametrize("aud", ["triplewire", ["triplewire"], ["account", "triplewire"]])
-async def test_audiences(judge, aud):
-    """One of several, or the only one."""
+async def test_audience_may_be_a_string_or_in_a_list(judge, aud):
     assert (await judge(aud=aud)).client == "user"
 
 
 @pytest.mark.parametrize(
     "aud", [None, "", "account", ["account"], [], 5, {"triplewire": 1}, "triplewire account"]
 )
-async def test_wrong_audiences(judge, aud):
-    """A token for something else is none for this broker."""
+async def test_token_for_another_audience_is_rejected(judge, aud):
     with pytest.raises(Unauthorized, match="audience"):
         await judge(aud=aud)
 
@@ -226,7 +224,7 @@ async def test_wrong_audiences(judge, aud):
 @pytest.mark.parametrize(
     ("claims", "is_good"),
     [
-        # Keycloak, Auth0, Entra (v1, v2), Okta: as their documents have them
+        # Keycloak, Auth0, Entra (v1, v2) and Okta, as their documentation shows.
         ({"aud": ["triplewire", "account"], "azp": "app", "scope": "profile", "typ": "Bearer"}, True),
         ({"aud": "triplewire", "azp": "app", "gty": "client-credentials"}, True),
         ({"aud": "triplewire", "appid": "app", "roles": ["query"], "ver": "1.0"}, True),
@@ -241,8 +239,7 @@ async def test_wrong_audiences(judge, aud):
         ({"aud": "triplewire", "azp": "triplewire", "typ": "ID"}, False),
     ],
 )
-async def test_tokens_as_providers_make_them(judge, claims, is_good):
-    """An ID token tells an application who somebody is, and lets nobody in."""
+async def test_access_tokens_of_common_providers_pass_and_id_tokens_fail(judge, claims, is_good):
     if is_good:
         assert await judge(**claims)
     else:
@@ -250,8 +247,7 @@ async def test_tokens_as_providers_make_them(judge, claims, is_good):
             await judge(**claims)
 
 
-async def test_an_audience_of_its_own(judge):
-    """security.provider_audience takes the place of security.audience."""
+async def test_provider_audience_setting_overrides_the_audience(judge):
     assert await judge({"provider_audience": "api://broker"}, aud="api://broker")
     with pytest.raises(Unauthorized, match="audience"):
         await judge({"provider_audience": "api://broker"}, aud="triplewire")
@@ -268,8 +264,7 @@ async def test_an_audience_of_its_own(judge):
         ({"provider_client_claim": "a.b"}, {"a": {"b": "n"}}, "n"),
     ],
 )
-async def test_who_the_client_is(judge, settings, claims, client):
-    """The claim of the settings, or client_id, azp, sub."""
+async def test_client_id_comes_from_the_configured_or_standard_claims(judge, settings, claims, client):
     assert (await judge(settings, **claims)).client == client
 
 
@@ -284,8 +279,7 @@ async def test_who_the_client_is(judge, settings, claims, client):
         ({"provider_client_claim": "a.b"}, {"a": "b"}),
     ],
 )
-async def test_who_it_is_not(judge, settings, claims):
-    """No guess is made where the claim is missing or something else."""
+async def test_missing_or_mistyped_client_claim_is_rejected(judge, settings, claims):
     with pytest.raises(Unauthorized, match=r"client|claim"):
         await judge(settings, **claims)
 
@@ -301,8 +295,7 @@ async def test_who_it_is_not(judge, settings, claims):
         ({"provider_groups_claim": ""}, {"groups": ["a"]}, ()),
     ],
 )
-async def test_groups(judge, settings, claims, groups):
-    """A list, or a text with spaces."""
+async def test_groups_are_read_from_a_list_or_a_space_separated_string(judge, settings, claims, groups):
     assert (await judge(settings, **claims)).groups == groups
 
 
@@ -318,8 +311,7 @@ async def test_groups(judge, settings, claims, groups):
         ({}, None),
     ],
 )
-async def test_scopes(judge, claims, scopes):
-    """As providers write them."""
+async def test_scopes_are_read_from_scope_or_scp(judge, claims, scopes):
     assert (await judge(**claims)).scopes == scopes
 
 
@@ -340,52 +332,48 @@ async def test_scopes(judge, claims, scopes):
         {"iss": "https://provider.example"},
     ],
 )
-async def test_claims_of_wrong_types_or_values(judge, claims):
-    """Refused, whoever signed it."""
+async def test_claims_with_wrong_types_or_values_are_rejected(judge, claims):
     with pytest.raises(Unauthorized):
         await judge(**claims)
 
 
 @pytest.mark.parametrize("typ", ["JWT", "jwt", "at+jwt", "application/at+jwt", ""])
-async def test_types(judge, typ):
-    """Most providers write JWT, or nothing."""
+async def test_common_token_types_are_accepted(judge, typ):
     assert await judge(header={"typ": typ})
 
 
 @pytest.mark.parametrize("typ", ["logout+jwt", "id_token", "dpop+jwt", 5])
-async def test_other_types(judge, typ):
-    """They are not for access."""
+async def test_non_access_token_types_are_rejected(judge, typ):
     with pytest.raises(Unauthorized, match="access token"):
         await judge(header={"typ": typ})
 
 
-async def test_algorithms(clock):
-    """Only those of the settings, none of them by a shared secret."""
-    keys = Known()
-    judge = Provider(SecurityConfig(provider=URL, provider_algorithms=("RS256",)), clock, keys)
-    payload = {"iss": URL, "aud": "triplewire", "exp": clock() + 60, "sub": "user"}
+async def test_only_configured_asymmetric_algorithms_are_accepted(clock):
+    keys = StaticProviderKeys()
+    judge = Provider(SecurityConfig(provider=PROVIDER_URL, provider_algorithms=("RS256",)), clock, keys)
+    payload = {"iss": PROVIDER_URL, "aud": "triplewire", "exp": clock() + 60, "sub": "user"}
     signed = PyJWS().encode(
-        json.dumps(payload).encode(), KEY.private, headers={"alg": "ES256", "kid": KEY.kid}
+        json.dumps(payload).encode(), PROVIDER_KEY.private, headers={"alg": "ES256", "kid": PROVIDER_KEY.kid}
     )
-    for token in (signed, by_secret({"alg": "HS256", "kid": KEY.kid}, payload, KEY.pem())):
+    for token in (signed, by_secret({"alg": "HS256", "kid": PROVIDER_KEY.kid}, payload, PROVIDER_KEY.pem())):
         with pytest.raises(Unauthorized, match="algorithm"):
             await judge.judge(Jws.parse(token))
     assert keys.asked == 0
 
 
-async def test_nothing_is_fetched_for_what_is_wrong_anyway(clock):
-    """An expired token is no reason to ask the provider."""
-    keys = Known()
-    judge = Provider(SecurityConfig(provider=URL), clock, keys)
-    payload = {"iss": URL, "aud": "triplewire", "exp": clock() - 60, "sub": "user"}
-    token = PyJWS().encode(json.dumps(payload).encode(), KEY.private, headers={"alg": "ES256", "kid": "new"})
+async def test_expired_token_does_not_cause_a_key_fetch(clock):
+    keys = StaticProviderKeys()
+    judge = Provider(SecurityConfig(provider=PROVIDER_URL), clock, keys)
+    payload = {"iss": PROVIDER_URL, "aud": "triplewire", "exp": clock() - 60, "sub": "user"}
+    token = PyJWS().encode(
+        json.dumps(payload).encode(), PROVIDER_KEY.private, headers={"alg": "ES256", "kid": "new"}
+    )
     with pytest.raises(Unauthorized, match="expired"):
         await judge.judge(Jws.parse(token))
     assert keys.asked == 0
 
 
-async def test_nothing_of_a_token_is_logged(provider, caplog):
-    """Not even while its key is fetched."""
+async def test_provider_token_is_not_logged_during_a_key_fetch(provider, caplog):
     token = provider.token()
     with caplog.at_level(logging.DEBUG):
         await Provider(SecurityConfig(provider=provider.issuer, provider_timeout_s=30.0)).judge(

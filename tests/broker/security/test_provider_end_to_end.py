@@ -1,4 +1,4 @@
-"""Brokers that take the tokens of others: of another broker over TLS, and of a provider made of Authlib's parts."""
+"""End-to-end tests for brokers that accept tokens from another broker over TLS, or from an Authlib provider."""
 
 from __future__ import annotations
 
@@ -8,16 +8,16 @@ from support.certificates import LocalAuthority
 from support.identity_provider import RunningProvider
 from support.running import RunningBroker, free_port
 
-ASK = {"query": "ASK {}"}
+ASK_QUERY = {"query": "ASK {}"}
 
 
-def settings(*pairs):
+def set_options(*pairs):
     return tuple(part for pair in pairs for part in ("--set", pair))
 
 
-def status_of(broker, token, path="/query", **form):
+def request_status(broker, token, path="/query", **form):
     headers = {"Authorization": f"Bearer {token}"} if token else {}
-    return httpx.post(f"{broker.http}{path}", data=form or ASK, headers=headers, timeout=60).status_code
+    return httpx.post(f"{broker.http}{path}", data=form or ASK_QUERY, headers=headers, timeout=60).status_code
 
 
 @pytest.fixture
@@ -25,21 +25,20 @@ def port():
     return free_port()
 
 
-def test_a_second_broker_is_a_provider(tmp_path, port):
-    """Registered and logged in at one, let in by the other, which found the keys by itself; its own word counts too."""
+def test_broker_accepts_tokens_from_another_broker_as_provider(tmp_path, port):
     authority = LocalAuthority(tmp_path)
     issuer = f"https://localhost:{port}"
-    one = RunningBroker.start(
+    issuing_broker = RunningBroker.start(
         *authority.settings(),
-        *settings(
+        *set_options(
             f"tls.https_port={port}",
             "security.enabled=true",
             f"security.directory={tmp_path / 'one'}",
             "security.registration=open",
         ),
     )
-    other = RunningBroker.start(
-        *settings(
+    accepting_broker = RunningBroker.start(
+        *set_options(
             "security.enabled=true",
             f"security.directory={tmp_path / 'other'}",
             f"security.provider={issuer}",
@@ -56,37 +55,40 @@ def test_a_second_broker_is_a_provider(tmp_path, port):
                 data={"grant_type": "client_credentials"},
                 auth=(credentials["client_id"], credentials["client_secret"]),
             ).json()["access_token"]
-        assert status_of(other, None) == 401
-        assert status_of(other, token) == 200
-        assert status_of(one, token) == 200
-        assert status_of(other, token[:-4] + "AAAA") == 401
-        assert all(part not in broker.log for broker in (one, other) for part in token.split("."))
+        assert request_status(accepting_broker, None) == 401
+        assert request_status(accepting_broker, token) == 200
+        assert request_status(issuing_broker, token) == 200
+        assert request_status(accepting_broker, token[:-4] + "AAAA") == 401
+        assert all(
+            part not in broker.log
+            for broker in (issuing_broker, accepting_broker)
+            for part in token.split(".")
+        )
     finally:
-        one.stop()
-        other.stop()
+        issuing_broker.stop()
+        accepting_broker.stop()
 
 
-def test_a_provider_and_permissions_by_groups(tmp_path):
-    """Its groups are the file's; its death leaves what is known."""
+def test_provider_groups_grant_permissions_and_survive_a_provider_outage(tmp_path):
     provider = RunningProvider.start()
     permissions = tmp_path / "permissions.toml"
     permissions.write_text("[groups.readers]\nscopes = ['query']\nread = ['*']\n")
     broker = RunningBroker.start(
-        *settings(
+        *set_options(
             "security.enabled=true",
             f"security.provider={provider.issuer}",
             f"security.permissions={permissions}",
         )
     )
     try:
-        stranger = provider.token()
+        token_without_groups = provider.token()
         provider.control(claims={"groups": ["readers"]})
-        reader = provider.token()
-        assert status_of(broker, stranger) == 403
-        assert status_of(broker, reader) == 200
-        assert status_of(broker, reader, "/update", update="INSERT DATA {<a:a> <a:b> 1}") == 403
+        reader_token = provider.token()
+        assert request_status(broker, token_without_groups) == 403
+        assert request_status(broker, reader_token) == 200
+        assert request_status(broker, reader_token, "/update", update="INSERT DATA {<a:a> <a:b> 1}") == 403
         provider.stop()
-        assert status_of(broker, reader) == 200
+        assert request_status(broker, reader_token) == 200
     finally:
         broker.stop()
         if provider.process.poll() is None:

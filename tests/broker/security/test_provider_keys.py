@@ -1,4 +1,4 @@
-"""A provider's keys: where they come from, how often, and what is not taken for one."""
+"""Tests for fetching, caching and validating the keys of an identity provider."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def clock():
 
 @pytest.fixture
 def stub():
-    """An HTTP server that says one thing at every path."""
+    """An HTTP server that gives the same response for every path."""
     stub = Stub()
     yield stub
     stub.close()
@@ -51,7 +51,7 @@ def running():
 
 @pytest.fixture
 def provider(running):
-    """The one of the module, good again afterwards."""
+    """The module's running provider, reset after the test."""
     yield running
     running.control(
         issuer=None, jwks_uri=None, padding=None, compress=None, redirect=None, delay=None, status=None
@@ -63,8 +63,8 @@ def of(provider, clock, **settings):
     return ProviderKeys(SecurityConfig(**settings), clock)
 
 
-def says(stub, keys, clock, **settings):
-    """Keys of a stub whose JWK Set is `keys`."""
+def keys_from_stub(stub, keys, clock, **settings):
+    """Create a `ProviderKeys` that fetches the JWK Set `keys` from the stub server."""
     stub.answer = (200, "application/json", json.dumps({"keys": keys}))
     config = SecurityConfig(
         provider="https://x.example", provider_jwks=stub.url, provider_timeout_s=30.0, **settings
@@ -72,75 +72,69 @@ def says(stub, keys, clock, **settings):
     return ProviderKeys(config, clock)
 
 
-def kid_of(provider):
+def current_kid(provider):
     with urlopen(f"{provider.issuer}{JWKS}") as response:
         return json.load(response)["keys"][0]["kid"]
 
 
-async def settle(keys):
-    """Whatever is fetched in the background has come."""
+async def await_background_fetch(keys):
+    """Wait until the running background fetch, if any, has finished."""
     if keys._fetching is not None:
         await keys._fetching
 
 
-async def test_keys_are_found_by_discovery(provider, clock):
-    """And fetched once."""
-    kid, keys = kid_of(provider), of(provider, clock)
-    asked = provider.asked(DISCOVERY), provider.asked(JWKS)
-    found = await keys.find(kid, "RS256")
-    assert found.key_id == kid
+async def test_keys_are_discovered_and_fetched_once(provider, clock):
+    kid, keys = current_kid(provider), of(provider, clock)
+    request_count = provider.asked(DISCOVERY), provider.asked(JWKS)
+    result = await keys.find(kid, "RS256")
+    assert result.key_id == kid
     assert (await keys.find(kid, "RS256")).key_id == kid
-    assert (provider.asked(DISCOVERY), provider.asked(JWKS)) == (asked[0] + 1, asked[1] + 1)
+    assert (provider.asked(DISCOVERY), provider.asked(JWKS)) == (request_count[0] + 1, request_count[1] + 1)
 
 
-async def test_an_address_of_keys_needs_no_discovery(provider, clock):
-    """security.provider_jwks."""
-    asked = provider.asked(DISCOVERY)
+async def test_configured_jwks_url_skips_discovery(provider, clock):
+    request_count = provider.asked(DISCOVERY)
     keys = of(provider, clock, provider_jwks=provider.issuer + JWKS)
-    assert await keys.find(kid_of(provider), "RS256")
-    assert provider.asked(DISCOVERY) == asked
+    assert await keys.find(current_kid(provider), "RS256")
+    assert provider.asked(DISCOVERY) == request_count
 
 
-async def test_many_tokens_at_once_are_one_fetch(provider, clock):
-    """The others wait for it."""
-    kid, keys, asked = kid_of(provider), of(provider, clock), provider.asked(JWKS)
-    found = await asyncio.gather(*(keys.find(kid, "RS256") for _ in range(50)))
-    assert all(key.key_id == kid for key in found)
-    assert provider.asked(JWKS) == asked + 1
+async def test_concurrent_lookups_share_one_fetch(provider, clock):
+    kid, keys, request_count = current_kid(provider), of(provider, clock), provider.asked(JWKS)
+    result = await asyncio.gather(*(keys.find(kid, "RS256") for _ in range(50)))
+    assert all(key.key_id == kid for key in result)
+    assert provider.asked(JWKS) == request_count + 1
 
 
-async def test_who_gives_up_waiting_stops_nobody_else(provider, clock):
-    """The fetch goes on."""
-    kid, keys = kid_of(provider), of(provider, clock)
-    one, other = (asyncio.create_task(keys.find(kid, "RS256")) for _ in range(2))
+async def test_canceled_lookup_does_not_cancel_the_shared_fetch(provider, clock):
+    kid, keys = current_kid(provider), of(provider, clock)
+    first, other = (asyncio.create_task(keys.find(kid, "RS256")) for _ in range(2))
     await asyncio.sleep(0)
-    one.cancel()
+    first.cancel()
     assert (await other).key_id == kid
-    assert one.cancelled() or one.cancelling()
+    assert first.cancelled() or first.cancelling()
 
 
-async def test_an_unknown_kid_fetches_again_but_not_at_once(provider, clock):
-    """At most once every few seconds, whoever makes names up."""
+async def test_unknown_kids_cause_fetches_at_a_limited_rate(provider, clock):
     keys = of(provider, clock)
-    await keys.find(kid_of(provider), "RS256")
-    asked = provider.asked(JWKS)
+    await keys.find(current_kid(provider), "RS256")
+    request_count = provider.asked(JWKS)
     assert await keys.find("made-up", "RS256") is None
-    assert provider.asked(JWKS) == asked + 1
+    assert provider.asked(JWKS) == request_count + 1
     assert await keys.find("another", "RS256") is None
-    assert provider.asked(JWKS) == asked + 1
+    assert provider.asked(JWKS) == request_count + 1
     clock.now += 5
     for number in range(20):
         assert await keys.find(f"made-up-{number}", "RS256") is None
-    assert provider.asked(JWKS) == asked + 2
+    assert provider.asked(JWKS) == request_count + 2
 
 
-async def test_a_key_that_is_newer_than_the_last_fetch(provider, clock):
-    """Its first token is good, however short ago that was."""
+async def test_key_created_just_after_a_fetch_is_found(provider, clock):
     keys = of(provider, clock)
-    await keys.find(kid_of(provider), "RS256")
+    await keys.find(current_kid(provider), "RS256")
     provider.control(rotate=True)
     clock.now += 1
-    new = kid_of(provider)
+    new = current_kid(provider)
     assert (await keys.find(new, "RS256")).key_id == new
 
 
@@ -164,46 +158,42 @@ async def test_a_key_that_is_newer_than_the_last_fetch(provider, clock):
         ),
     ],
 )
-def test_where_metadata_is(issuer, places):
-    """OpenID Connect has it behind the issuer's path, RFC 8414 between host and path."""
+def test_metadata_urls_follow_openid_connect_and_rfc_8414(issuer, places):
     assert _places(issuer) == places
 
 
-async def test_rotation(provider, clock):
-    """The new key is met by its name, the old one is gone with it."""
-    old, keys = kid_of(provider), of(provider, clock)
+async def test_rotation_finds_the_new_key_and_drops_the_old_key(provider, clock):
+    old, keys = current_kid(provider), of(provider, clock)
     await keys.find(old, "RS256")
     provider.control(rotate=True)
     clock.now += 6
-    new = kid_of(provider)
+    new = current_kid(provider)
     assert (await keys.find(new, "RS256")).key_id == new
     assert await keys.find(old, "RS256") is None
 
 
-async def test_old_keys_are_fetched_again_in_the_background(provider, clock):
-    """Nobody waits for it."""
-    kid, keys = kid_of(provider), of(provider, clock, provider_cache_s=300.0)
+async def test_stale_keys_are_refreshed_in_the_background(provider, clock):
+    kid, keys = current_kid(provider), of(provider, clock, provider_cache_s=300.0)
     await keys.find(kid, "RS256")
-    asked = provider.asked(JWKS)
+    request_count = provider.asked(JWKS)
     clock.now += 299
     await keys.find(kid, "RS256")
     assert keys._fetching is None
     clock.now += 2
     assert await keys.find(kid, "RS256")
     assert not keys._fetching.done()
-    await settle(keys)
-    assert provider.asked(JWKS) == asked + 1
+    await await_background_fetch(keys)
+    assert provider.asked(JWKS) == request_count + 1
 
 
-async def test_a_provider_that_is_away(clock, caplog):
-    """Its keys are used for an hour more; then, and for unknown ones at once, it is 503."""
+async def test_keys_of_an_unreachable_provider_are_used_for_another_hour(clock, caplog):
     running = RunningProvider.start()
-    kid, keys = kid_of(running), of(running, clock)
+    kid, keys = current_kid(running), of(running, clock)
     await keys.find(kid, "RS256")
     running.stop()
     clock.now += 3800  # the cache's 300 s and nearly the hour
     assert (await keys.find(kid, "RS256")).key_id == kid
-    await settle(keys)
+    await await_background_fetch(keys)
     assert (await keys.find(kid, "RS256")).key_id == kid
     with pytest.raises(Overloaded, match="identity provider") as caught:
         await keys.find("another", "RS256")
@@ -214,8 +204,7 @@ async def test_a_provider_that_is_away(clock, caplog):
     assert "could not be fetched" in caplog.text
 
 
-async def test_a_provider_that_was_away_is_back(clock):
-    """The next token that comes after the pause is judged."""
+async def test_keys_are_fetched_after_the_provider_recovers(clock):
     running = RunningProvider.start()
     port = int(running.issuer.rpartition(":")[2])
     keys = of(running, clock)
@@ -224,7 +213,7 @@ async def test_a_provider_that_was_away_is_back(clock):
         await keys.find("k", "RS256")
     running = RunningProvider.start(port)
     try:
-        kid = kid_of(running)
+        kid = current_kid(running)
         with pytest.raises(Overloaded):
             await keys.find(kid, "RS256")  # too soon
         clock.now += 6
@@ -234,7 +223,7 @@ async def test_a_provider_that_was_away_is_back(clock):
 
 
 @pytest.mark.parametrize(
-    ("told", "logged"),
+    ("behavior", "logged"),
     [
         ({"issuer": "http://127.0.0.1:1"}, "another issuer"),
         ({"jwks_uri": "http://keys.example/jwks"}, "no jwks_uri of https"),
@@ -247,17 +236,17 @@ async def test_a_provider_that_was_away_is_back(clock):
     ],
     ids=["issuer", "plain", "file", "huge", "compressed", "redirect", "broken", "missing"],
 )
-async def test_documents_that_are_not_taken(provider, clock, told, logged, caplog):
-    """The log says why, the client only that it can't be judged now."""
-    provider.control(**told)
+async def test_unusable_provider_response_is_logged_and_hidden_from_the_client(
+    provider, clock, behavior, logged, caplog
+):
+    provider.control(**behavior)
     with caplog.at_level(logging.WARNING), pytest.raises(Overloaded) as caught:
         await of(provider, clock).find("k", "RS256")
     assert logged in caplog.text
     assert provider.issuer not in str(caught.value)
 
 
-async def test_a_slow_provider_is_not_waited_for(clock, caplog):
-    """A provider that accepts the connection and never answers is given up after the timeout."""
+async def test_silent_provider_times_out(clock, caplog):
     with socket.create_server(("127.0.0.1", 0)) as silent:
         config = SecurityConfig(
             provider=f"http://127.0.0.1:{silent.getsockname()[1]}", provider_timeout_s=0.3
@@ -270,25 +259,22 @@ async def test_a_slow_provider_is_not_waited_for(clock, caplog):
 @pytest.mark.parametrize(
     "text", ["", "[]", "{", "5", '{"keys": 5}', '{"keys": [5]}', "[" * 100_000, b"\xff\xfe", '{"a": 1}']
 )
-async def test_what_is_no_jwk_set(stub, clock, text):
-    """Whatever the provider says, nothing breaks."""
-    keys = says(stub, [], clock)
+async def test_invalid_jwk_set_raises_overloaded(stub, clock, text):
+    keys = keys_from_stub(stub, [], clock)
     stub.answer = (200, "application/json", text)
     with pytest.raises(Overloaded):
         await keys.find("k", "RS256")
 
 
-async def test_a_set_of_too_many_keys(stub, clock, caplog):
-    """Nobody has a hundred."""
+async def test_jwk_set_with_too_many_keys_is_rejected(stub, clock, caplog):
     with pytest.raises(Overloaded):
-        await says(stub, [EC.jwk()] * 101, clock).find(EC.kid, "ES256")
+        await keys_from_stub(stub, [EC.jwk()] * 101, clock).find(EC.kid, "ES256")
     assert "more than 100 keys" in caplog.text
 
 
-async def test_a_key_is_for_its_own_algorithm(stub, clock):
-    """Where it names one, and where its kind has several."""
+async def test_key_is_found_only_for_a_matching_algorithm(stub, clock):
     unnamed = {name: value for name, value in RSA.jwk().items() if name != "alg"} | {"kid": "unnamed"}
-    keys = says(stub, [RSA.jwk(), EC.jwk(), unnamed], clock)
+    keys = keys_from_stub(stub, [RSA.jwk(), EC.jwk(), unnamed], clock)
     assert (await keys.find(RSA.kid, "RS256")).algorithm_name == "RS256"
     assert (await keys.find(EC.kid, "ES256")).algorithm_name == "ES256"
     assert (await keys.find("unnamed", "PS256")).algorithm_name == "PS256"
@@ -320,27 +306,25 @@ def private_jwk():
     ],
     ids=["encryption", "tiny", "number", "secret", "empty", "nothing", "private"],
 )
-async def test_what_is_no_public_key_for_signatures(stub, clock, jwk):
-    """It is not found, or verifies nothing; the others of the set are."""
-    keys = says(stub, [jwk, EC.jwk()], clock)
-    found = await keys.find("k", "RS256")
-    if found is not None:  # a key that is too short for its algorithm is refused when it is used
-        assert found.key.key_size < 2048
+async def test_unsuitable_jwk_is_unusable_and_does_not_affect_other_keys(stub, clock, jwk):
+    keys = keys_from_stub(stub, [jwk, EC.jwk()], clock)
+    result = await keys.find("k", "RS256")
+    if result is not None:  # a key that is too short for its algorithm is refused when it is used
+        assert result.key.key_size < 2048
     assert await keys.find(EC.kid, "ES256")
 
 
-async def test_two_keys_of_one_name_are_none(stub, clock):
-    """Which one would it be?"""
-    twice = [EC.jwk(), SigningKey.make("ES256", 0).jwk() | {"kid": EC.kid}]
-    assert await says(stub, twice, clock).find(EC.kid, "ES256") is None
+async def test_ambiguous_kid_matches_no_key(stub, clock):
+    duplicate_keys = [EC.jwk(), SigningKey.make("ES256", 0).jwk() | {"kid": EC.kid}]
+    assert await keys_from_stub(stub, duplicate_keys, clock).find(EC.kid, "ES256") is None
 
 
-async def test_a_token_without_kid(stub, clock):
-    """RFC 7515, 4.1.4 leaves it out: the one key that there is for its algorithm."""
-    keys = says(stub, [EC.jwk(), RSA.jwk()], clock)
+async def test_token_without_kid_uses_the_only_key_for_its_algorithm(stub, clock):
+    """RFC 7515, 4.1.4 makes `kid` optional."""
+    keys = keys_from_stub(stub, [EC.jwk(), RSA.jwk()], clock)
     assert (await keys.find(None, "ES256")).key_id == EC.kid
-    two = says(stub, [EC.jwk(), SigningKey.make("ES256", 0).jwk()], clock)
-    assert await two.find(None, "ES256") is None
+    ambiguous_keys = keys_from_stub(stub, [EC.jwk(), SigningKey.make("ES256", 0).jwk()], clock)
+    assert await ambiguous_keys.find(None, "ES256") is None
 
 
 @pytest.mark.parametrize(
@@ -357,25 +341,23 @@ async def test_a_token_without_kid(stub, clock):
         {"provider": "https://x", "provider_algorithms": ("none",)},
     ],
 )
-def test_settings_that_nobody_should_have(settings):
-    """Keys that come in plain text from elsewhere, or that are shared secrets."""
+def test_insecure_provider_urls_and_algorithms_are_rejected(settings):
     with pytest.raises(ConfigError, match=r"security\.provider"):
         ProviderKeys(SecurityConfig(**settings))
 
 
-async def test_a_short_key_verifies_nothing(stub, clock):
+async def test_short_rsa_key_fails_verification(stub, clock):
     """RFC 7518, 3.3."""
-    short = rsa.generate_private_key(65537, 1024)
-    jwk = RSAAlgorithm.to_jwk(short.public_key(), as_dict=True) | {"kid": "k"}
-    found = await says(stub, [jwk], clock).find("k", "RS256")
+    short_key = rsa.generate_private_key(65537, 1024)
+    jwk = RSAAlgorithm.to_jwk(short_key.public_key(), as_dict=True) | {"kid": "k"}
+    result = await keys_from_stub(stub, [jwk], clock).find("k", "RS256")
     with warnings.catch_warnings(action="ignore"):
-        token = jwt.encode({"a": 1}, short, "RS256", headers={"kid": "k"})
+        token = jwt.encode({"a": 1}, short_key, "RS256", headers={"kid": "k"})
     with pytest.raises(Unauthorized, match="signature"):
-        Jws.parse(token).verify(found.key, "RS256")
+        Jws.parse(token).verify(result.key, "RS256")
 
 
-async def test_a_provider_that_drips_is_not_waited_for(clock):
-    """The time-out is for all of it, not for each byte."""
+async def test_timeout_covers_the_entire_fetch_from_a_trickling_provider(clock):
 
     writers = set()
 
@@ -399,8 +381,7 @@ async def test_a_provider_that_drips_is_not_waited_for(clock):
         await until(lambda: not writers)
 
 
-async def test_a_certificate_of_an_authority_of_one_s_own(tmp_path, clock):
-    """security.provider_ca has it trusted; otherwise it is a stranger."""
+async def test_private_certificate_authority_is_trusted_only_if_configured(tmp_path, clock):
     authority = LocalAuthority(tmp_path)
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     context.load_cert_chain(authority.certificate, authority.key)
@@ -424,8 +405,7 @@ async def test_a_certificate_of_an_authority_of_one_s_own(tmp_path, clock):
 
 
 @pytest.mark.parametrize("content", [None, "no certificate"])
-def test_an_authority_that_can_t_be_read(tmp_path, content):
-    """By the setting's name and the file's."""
+def test_unreadable_provider_ca_raises_config_error(tmp_path, content):
     path = tmp_path / "ca.pem"
     if content is not None:
         path.write_text(content)

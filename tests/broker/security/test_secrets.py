@@ -1,4 +1,4 @@
-"""Secrets: random, hashed with salt at a price, remembered without being kept."""
+"""Tests for generating, hashing and caching client secrets."""
 
 from __future__ import annotations
 
@@ -15,56 +15,54 @@ def secrets():
     return Secrets(KIB, ROUNDS)
 
 
-def test_secrets_are_long_and_all_different():
-    """256 bits; nothing in them that the Basic scheme or a form could garble."""
-    made = {Secrets.new() for _ in range(1000)}
-    assert len(made) == 1000
-    assert all(len(secret) == 43 and secret.replace("-", "").replace("_", "").isalnum() for secret in made)
+def test_generated_secrets_are_unique_and_url_safe():
+    generated = {Secrets.new() for _ in range(1000)}
+    assert len(generated) == 1000
+    assert all(
+        len(secret) == 43 and secret.replace("-", "").replace("_", "").isalnum() for secret in generated
+    )
 
 
-def test_a_hash_is_argon2id_with_the_costs_of_the_settings(secrets):
-    """And salted: the same secret never has the same hash."""
-    one, other = secrets.hash("a secret"), secrets.hash("a secret")
-    assert one.startswith(f"$argon2id$v=19$m={KIB},t={ROUNDS},p=1$")
-    assert one != other
-    assert secrets.matches(one, "a secret")
+def test_hash_is_salted_argon2id_with_the_configured_costs(secrets):
+    first, other = secrets.hash("a secret"), secrets.hash("a secret")
+    assert first.startswith(f"$argon2id$v=19$m={KIB},t={ROUNDS},p=1$")
+    assert first != other
+    assert secrets.matches(first, "a secret")
     assert secrets.matches(other, "a secret")
-    assert not secrets.matches(one, "a secreT")
+    assert not secrets.matches(first, "a secreT")
 
 
-def test_a_hash_of_other_costs_still_matches(secrets):
-    """A changed setting locks nobody out."""
+def test_hash_with_other_costs_still_matches(secrets):
+    """Changing the settings must not lock clients out."""
     assert secrets.matches(Secrets(2 * KIB, 2 * ROUNDS).hash("old"), "old")
 
 
 @pytest.mark.parametrize("hashed", ["", "plain", "$argon2id$v=19$m=64,t=1,p=1$x", None])
-def test_what_is_no_hash_matches_nothing(secrets, hashed):
-    """Nor does a client that there is not."""
+def test_invalid_or_missing_hash_matches_nothing(secrets, hashed):
     assert not secrets.matches(hashed, "plain")
     assert not secrets.matches(hashed, "")
 
 
 @pytest.mark.parametrize("secret", ["", "\0", "\ud800", "x" * 100_000, "Ω" * 1000])
-def test_strange_secrets_are_wrong_ones(secrets, secret):
-    """Never another error."""
+def test_unusual_secrets_do_not_match_and_raise_no_error(secrets, secret):
     assert not secrets.matches(secrets.hash("right"), secret)
     assert not secrets.recall("client", secrets.hash("right"), secret)
 
 
-def test_an_unknown_client_costs_the_same_trial(secrets, monkeypatch):
-    """One run of Argon2 with the same costs, whoever asks."""
-    trials = []
+def test_unknown_client_costs_the_same_argon2_run(secrets, monkeypatch):
+    verified_hashes = []
     argon2 = type(secrets._argon2)
     verify = argon2.verify
-    monkeypatch.setattr(argon2, "verify", lambda self, *args: trials.append(args[0]) or verify(self, *args))
-    known = secrets.hash("right")
-    assert not secrets.matches(known, "wrong")
+    monkeypatch.setattr(
+        argon2, "verify", lambda self, *args: verified_hashes.append(args[0]) or verify(self, *args)
+    )
+    known_hash = secrets.hash("right")
+    assert not secrets.matches(known_hash, "wrong")
     assert not secrets.matches(None, "wrong")
-    assert [hashed.split("$")[:4] for hashed in trials] == [known.split("$")[:4]] * 2
+    assert [hashed.split("$")[:4] for hashed in verified_hashes] == [known_hash.split("$")[:4]] * 2
 
 
-def test_what_was_right_is_recalled_while_its_hash_stands(secrets):
-    """Neither with another hash, nor of another client, nor after it was forgotten."""
+def test_cached_match_applies_only_to_the_same_client_hash_and_secret(secrets):
     hashed = secrets.hash("right")
     assert not secrets.recall("client", hashed, "right")
     secrets.remember("client", hashed, "right")
@@ -77,8 +75,7 @@ def test_what_was_right_is_recalled_while_its_hash_stands(secrets):
     secrets.forget("client")
 
 
-def test_no_more_is_remembered_than_may_be():
-    """The oldest goes."""
+def test_match_cache_evicts_the_oldest_entry():
     secrets = Secrets(KIB, ROUNDS, remembered=3)
     for number in range(5):
         secrets.remember(f"client {number}", "hash", "secret")
@@ -86,8 +83,7 @@ def test_no_more_is_remembered_than_may_be():
     assert recalled == [False, False, True, True, True]
 
 
-def test_what_is_remembered_has_no_secret_in_it(secrets):
-    """A digest by a key of this process."""
+def test_match_cache_holds_keyed_digests_instead_of_secrets(secrets):
     secrets.remember("client", "hash", "the secret itself")
     assert b"the secret itself" not in b"".join(secrets._remembered.values())
     other = Secrets(KIB, ROUNDS)
@@ -96,7 +92,6 @@ def test_what_is_remembered_has_no_secret_in_it(secrets):
 
 
 @pytest.mark.parametrize(("kib", "rounds"), [(7, 1), (64, 0), (5 * 1024 * 1024, 1), (64, 100_000)])
-def test_costs_that_argon2_has_not(kib, rounds):
-    """The start stops and says which setting."""
+def test_out_of_range_argon2_costs_raise_config_error(kib, rounds):
     with pytest.raises(ConfigError, match=r"security\.secret_(kib|rounds) must be"):
         Secrets(kib, rounds)

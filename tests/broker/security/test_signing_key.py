@@ -1,4 +1,4 @@
-"""One key that signs."""
+"""Tests for a single signing key."""
 
 from __future__ import annotations
 
@@ -20,21 +20,24 @@ from support.requirements import program
 from triplewire.broker.security.keys import SigningKey, _thumbprint
 
 
-def pem_of(private, encryption=None):
+def encode_pem(private, encryption=None):
     return private.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, encryption or NoEncryption())
 
 
 @pytest.mark.parametrize("algorithm", ["RS256", "ES256"])
-def test_a_key_survives_its_file(algorithm):
-    """What is written is read as the same key."""
+def test_key_round_trips_through_pem(algorithm):
     key = SigningKey.make(algorithm, 12.5)
-    read = SigningKey.from_pem(key.pem(), 12.5)
-    assert (read.kid, read.algorithm, read.created, read.jwk()) == (key.kid, algorithm, 12.5, key.jwk())
+    loaded = SigningKey.from_pem(key.pem(), 12.5)
+    assert (loaded.kid, loaded.algorithm, loaded.created, loaded.jwk()) == (
+        key.kid,
+        algorithm,
+        12.5,
+        key.jwk(),
+    )
 
 
 @pytest.mark.parametrize("algorithm", ["RS256", "ES256"])
-def test_the_kid_is_the_thumbprint(algorithm):
-    """Another implementation of RFC 7638 comes to the same."""
+def test_kid_equals_the_thumbprint_from_joserfc(algorithm):
     key = SigningKey.make(algorithm, 0)
     assert JWKRegistry.import_key(key.jwk()).thumbprint() == key.kid
 
@@ -43,15 +46,13 @@ def test_the_kid_is_the_thumbprint(algorithm):
     ("algorithm", "members"),
     [("RS256", {"kty", "n", "e"}), ("ES256", {"kty", "crv", "x", "y"})],
 )
-def test_a_jwk_has_nothing_secret(algorithm, members):
-    """Public members, and what the key is for."""
+def test_jwk_has_only_public_members(algorithm, members):
     jwk = SigningKey.make(algorithm, 0).jwk()
     assert set(jwk) == members | {"use", "alg", "kid"}
     assert (jwk["use"], jwk["alg"]) == ("sig", algorithm)
 
 
-def test_the_thumbprint_of_the_rfc():
-    """RFC 7638, 3.1 has a public key and its thumbprint."""
+def test_thumbprint_matches_the_example_in_rfc_7638():
     n = (
         "0vx7agoebGcQSuuPiLJXZptN9nndrQmbXEps2aiAFbWhM78LhWx4cbbfAAtVT86zwu1RK7aPFFxuhDR1L6tSoc_BJECPebWKRXjBZCi"
         "FV4n3oknjhMstn64tZ_2W-5JsGY4Hc5n9yBXArwl93lqt7_RN5w6Cf0h4QyQ5v-65YGjQR0_FDW2QvzqY368QQMicAtaSqzs8KJZgnYb"
@@ -63,41 +64,38 @@ def test_the_thumbprint_of_the_rfc():
 
 
 @pytest.mark.parametrize(
-    ("pem", "told"),
+    ("pem", "keyword"),
     [
         (b"no key", "PEM"),
-        (pem_of(rsa.generate_private_key(65537, 1024)), "2048"),
-        (pem_of(ec.generate_private_key(ec.SECP384R1())), "P-256"),
-        (pem_of(ed25519.Ed25519PrivateKey.generate()), "P-256"),
-        (pem_of(ec.generate_private_key(ec.SECP256R1()), BestAvailableEncryption(b"x")), "encrypted"),
+        (encode_pem(rsa.generate_private_key(65537, 1024)), "2048"),
+        (encode_pem(ec.generate_private_key(ec.SECP384R1())), "P-256"),
+        (encode_pem(ed25519.Ed25519PrivateKey.generate()), "P-256"),
+        (encode_pem(ec.generate_private_key(ec.SECP256R1()), BestAvailableEncryption(b"x")), "encrypted"),
     ],
     ids=["text", "short", "curve", "kind", "encrypted"],
 )
-def test_what_is_no_key_for_tokens_is_refused(pem, told):
-    """By a sentence that says what was expected, without the key in it."""
-    with pytest.raises(ValueError, match=told) as caught:
+def test_unsuitable_key_is_rejected_without_revealing_it(pem, keyword):
+    with pytest.raises(ValueError, match=keyword) as caught:
         SigningKey.from_pem(pem, 0)
     assert pem.split(b"\n")[1 if b"\n" in pem else 0].decode() not in str(caught.value)
 
 
-def test_a_key_is_never_shown():
-    """Neither its repr nor what it publishes has a private number."""
+def test_repr_and_jwk_do_not_reveal_the_private_key():
     key = SigningKey.make("ES256", 0)
     secret = key.private.private_numbers().private_value
-    shown = repr(key) + json.dumps(key.jwk())
-    assert str(secret) not in shown
-    assert f"{secret:x}" not in shown
-    assert "PRIVATE" not in shown
+    printed = repr(key) + json.dumps(key.jwk())
+    assert str(secret) not in printed
+    assert f"{secret:x}" not in printed
+    assert "PRIVATE" not in printed
 
 
-def test_openssl_reads_the_file():
-    """It is an ordinary PEM file."""
+def test_openssl_reads_the_pem_file():
     pem = SigningKey.make("RS256", 0).pem()
-    done = subprocess.run(
+    result = subprocess.run(
         [program("openssl"), "pkey", "-noout", "-text"],
         input=pem,
         capture_output=True,
         check=True,
         timeout=30,
     )
-    assert b"2048 bit" in done.stdout
+    assert b"2048 bit" in result.stdout

@@ -1,4 +1,4 @@
-"""Counters and histograms, compared with those of Prometheus' own client."""
+"""Tests that compare the counters and histograms with those of prometheus_client."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ BOUNDS = (0.0005, 0.1, 1, 2.5, 60)
 VALUES = st.one_of(st.sampled_from([*BOUNDS, 0, 1e9]), st.floats(min_value=0, max_value=100))
 
 
-def page(*collectors):
-    """What they look like to Prometheus, but for when each was made."""
+def render_metrics(*collectors):
+    """Return the lines of the Prometheus exposition, without the `_created` samples."""
     registry = CollectorRegistry()
     for collector in collectors:
         registry.register(collector)
@@ -25,36 +25,34 @@ def page(*collectors):
 
 
 @given(values=st.lists(VALUES, max_size=50))
-def test_a_histogram_is_told_as_theirs(values):
-    """Values on a bound are below it; what is over all bounds is counted, too; sums are added in another order."""
+def test_histogram_output_equals_prometheus_client(values):
+    """The sums are approximate, because the values are added in a different order."""
     ours = Histogram("a_seconds", "How long", BOUNDS)
     theirs = prometheus_client.Histogram("a_seconds", "How long", buckets=BOUNDS, registry=None)
     for value in values:
         ours.observe(value)
         theirs.observe(value)
-    told, expected = page(ours), page(theirs)
-    assert told[:-1] == expected[:-1]
-    assert float(told[-1].split()[1]) == pytest.approx(float(expected[-1].split()[1]))
+    actual, expected = render_metrics(ours), render_metrics(theirs)
+    assert actual[:-1] == expected[:-1]
+    assert float(actual[-1].split()[1]) == pytest.approx(float(expected[-1].split()[1]))
 
 
 @given(amounts=st.lists(st.tuples(st.sampled_from(["a", "b"]), st.integers(0, 10**6)), max_size=30))
-def test_counters_are_told_as_theirs(amounts):
-    """With labels and without; what was never counted is 0."""
+def test_counter_output_equals_prometheus_client(amounts):
     ours = Counters("b_total", "How many", ["kind"]), Counter("c_total", "How many")
     theirs = (
         prometheus_client.Counter("b_total", "How many", ["kind"], registry=None),
         prometheus_client.Counter("c_total", "How many", registry=None),
     )
-    for several, one in (ours, theirs):
-        several.labels("a")
+    for labeled, plain in (ours, theirs):
+        labeled.labels("a")
         for kind, amount in amounts:
-            several.labels(kind).inc(amount)
-            one.inc(amount)
-    assert page(*ours) == page(*theirs)
+            labeled.labels(kind).inc(amount)
+            plain.inc(amount)
+    assert render_metrics(*ours) == render_metrics(*theirs)
 
 
-def test_little_waits_to_be_added_up():
-    """Also where nobody asks."""
+def test_pending_values_are_bounded_without_reads():
     counter, histogram = Counter("f_total", "How many"), Histogram("f_seconds", "How long", BOUNDS)
     for _ in range(5000):
         counter.inc()
@@ -63,8 +61,7 @@ def test_little_waits_to_be_added_up():
     assert counter.value == 5000
 
 
-def test_threads_lose_nothing():
-    """Each is told once, while others are read."""
+def test_concurrent_increments_and_reads_lose_no_values():
     counter, histogram = Counter("d_total", "How many"), Histogram("d_seconds", "How long", BOUNDS)
 
     def count():
@@ -84,13 +81,12 @@ def test_threads_lose_nothing():
     ] == 40_000
 
 
-def test_a_block_is_timed_however_it_ends():
-    """Its seconds are observed."""
+def test_timed_block_is_observed_even_if_it_raises():
     histogram = Histogram("e_seconds", "How long", BOUNDS)
     with histogram.time():
         pass
     with pytest.raises(KeyError), histogram.time():
         raise KeyError
-    found = {sample.name: sample.value for sample in histogram.collect()[0].samples}
-    assert found["e_seconds_count"] == 2
-    assert 0 < found["e_seconds_sum"] < 1
+    samples = {sample.name: sample.value for sample in histogram.collect()[0].samples}
+    assert samples["e_seconds_count"] == 2
+    assert 0 < samples["e_seconds_sum"] < 1

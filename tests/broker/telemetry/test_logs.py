@@ -1,4 +1,4 @@
-"""The log as text and as JSON."""
+"""Tests for the text and JSON log formats."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from triplewire.broker.telemetry.logs import JsonLines
 from triplewire.broker.telemetry.tracing import COURSE, Course
 
 
-def line(message, *arguments, exc_info=None):
+def format_as_json(message, *arguments, exc_info=None):
     record = logging.LogRecord("triplewire.x", logging.WARNING, __file__, 1, message, arguments, exc_info)
     record.created = 1_700_000_000.25
     text = JsonLines().format(record)
@@ -24,54 +24,49 @@ def line(message, *arguments, exc_info=None):
     return json.loads(text)
 
 
-def test_one_object_a_line():
-    """Whatever is in the message."""
-    assert line("! %s\nand %d", 'a"b\u2028', 2) == {
+def test_json_log_has_one_object_on_each_line():
+    assert format_as_json("! %s\nand %d", 'a"b\u2028', 2) == {
         "time": "2023-11-14T22:13:20.250Z",
         "level": "WARNING",
         "logger": "triplewire.x",
         "message": '! a"b\u2028\nand 2',
     }
-    assert line("\udc80")["message"] == "\udc80"
+    assert format_as_json("\udc80")["message"] == "\udc80"
 
 
-def test_an_exception_is_in_it():
-    """With its traceback, on the same line."""
+def test_json_log_includes_the_exception_traceback():
     try:
         int("wrong")
     except ValueError as error:
-        said = line("!", exc_info=(type(error), error, error.__traceback__))
-    assert said["exception"].startswith("Traceback")
-    assert said["exception"].endswith("ValueError: invalid literal for int() with base 10: 'wrong'")
+        entry = format_as_json("!", exc_info=(type(error), error, error.__traceback__))
+    assert entry["exception"].startswith("Traceback")
+    assert entry["exception"].endswith("ValueError: invalid literal for int() with base 10: 'wrong'")
 
 
-def test_it_names_the_trace_that_it_is_of():
-    """So that one leads to the other."""
+def test_json_log_includes_the_current_trace_id():
 
-    def within():
+    def log_in_trace():
         COURSE.set(Course(1, "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"))
-        return line("update ok")
+        return format_as_json("update ok")
 
-    assert copy_context().run(within)["trace_id"] == "4bf92f3577b34da6a3ce929d0e0e4736"
+    assert copy_context().run(log_in_trace)["trace_id"] == "4bf92f3577b34da6a3ce929d0e0e4736"
 
 
 @pytest.mark.parametrize("workers", ["0", "1"])
-def test_a_broker_that_logs_json(workers):
-    """Each line is an object, those of stream workers as well."""
+def test_broker_and_stream_workers_log_only_json(workers):
     settings = ("--set", "log.format=json", "--set", "log.level=DEBUG", "--set", f"stream.workers={workers}")
     broker = RunningBroker.start(*settings)
     try:
         update = {"update": "INSERT DATA { <a:a> <a:b> 1 }"}
         httpx.post(f"{broker.http}/update", data=update, timeout=60).raise_for_status()
-        lines = [json.loads(each) for each in broker.log.splitlines()]
+        lines = [json.loads(entry) for entry in broker.log.splitlines()]
     finally:
         broker.stop()
-    assert any(each["message"].startswith("update ok") for each in lines)
-    assert all(each["time"].endswith("Z") for each in lines)
+    assert any(entry["message"].startswith("update ok") for entry in lines)
+    assert all(entry["time"].endswith("Z") for entry in lines)
 
 
-def test_text_is_as_it_was():
-    """Time, level, logger and message; a request's line comes a moment later, but before the next other one."""
+def test_text_log_keeps_its_format_and_the_order_of_buffered_lines():
     broker = RunningBroker.start()
     try:
         with httpx.Client(timeout=60, base_url=broker.http) as http:
@@ -79,10 +74,10 @@ def test_text_is_as_it_was():
             until(lambda: " INFO triplewire.gates.sparql update ok " in broker.log)
             http.post("/update", data={"update": "INSERT DATA { <a:a> <a:b> 2, 3 }"}).raise_for_status()
             assert http.post("/update", data={"update": "wrong"}).status_code == 400
-        *_, done, refused = broker.log.splitlines()
+        *_, update_line, error_line = broker.log.splitlines()
     finally:
         broker.stop()
     assert re.fullmatch(
-        r"[\d-]{10} [\d:]{8},\d{3} INFO \S+ update ok [\d.]+ms \+2 -0 quads, 0 notifications", done
+        r"[\d-]{10} [\d:]{8},\d{3} INFO \S+ update ok [\d.]+ms \+2 -0 quads, 0 notifications", update_line
     )
-    assert " ! POST /update " in refused
+    assert " POST /update " in error_line

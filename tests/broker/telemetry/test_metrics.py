@@ -1,4 +1,4 @@
-"""What is counted where it happens."""
+"""Tests for the module-level metrics."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from triplewire.broker.telemetry import metrics
 from triplewire.broker.telemetry.metrics import Counter, Counters, Histogram
 
 
-def count(gate, status):
+def error_count(gate, status):
     return metrics._ERRORS.labels(gate, status).value
 
 
@@ -16,27 +16,27 @@ def count(gate, status):
     ("status", "shown"),
     [(401, "401"), (418, "4xx"), (599, "5xx"), (503, "503"), (200, "4xx"), (12345, "5xx")],
 )
-def test_an_errors_status_is_one_of_few(status, shown):
-    """A remote endpoint or a leader may answer anything."""
-    before = count("http", shown)
+def test_unlisted_error_status_is_counted_as_4xx_or_5xx(status, shown):
+    """A remote endpoint or a leader may respond with any status."""
+    before = error_count("http", shown)
     samples = len(metrics._ERRORS.collect()[0].samples)
     metrics.refused("http", status)
-    assert count("http", shown) == before + 1
+    assert error_count("http", shown) == before + 1
     assert len(metrics._ERRORS.collect()[0].samples) == samples
 
 
-def test_all_are_shown_from_the_start():
-    """Whoever adds one shows it."""
-    there = [each for each in vars(metrics).values() if isinstance(each, Counter | Counters | Histogram)]
-    told = {each.collect()[0].name for each in metrics.ALL}
-    assert {each.collect()[0].name for each in there} == told
-    assert all(each in metrics.ALL for each in there if not isinstance(each, Counter))
-    assert all(each.collect()[0].samples for each in metrics.ALL)
+def test_every_metric_is_exported_from_the_start():
+    defined = [
+        metric for metric in vars(metrics).values() if isinstance(metric, Counter | Counters | Histogram)
+    ]
+    exported_names = {metric.collect()[0].name for metric in metrics.ALL}
+    assert {metric.collect()[0].name for metric in defined} == exported_names
+    assert all(metric in metrics.ALL for metric in defined if not isinstance(metric, Counter))
+    assert all(metric.collect()[0].samples for metric in metrics.ALL)
 
 
-def test_labels_are_few():
-    """Under a hundred samples each: nobody outside can make one."""
-    for each in metrics.ALL:
-        (family,) = each.collect()
+def test_each_metric_has_fewer_than_100_samples():
+    for metric in metrics.ALL:
+        (family,) = metric.collect()
         assert len(family.samples) < 100
         assert not any(sample.name.endswith("_created") for sample in family.samples)

@@ -1,4 +1,4 @@
-"""Spans and how they are sent; with a real collector see test_tracing_end_to_end.py."""
+"""Tests for exporting spans. For a real collector, see test_tracing_end_to_end.py."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ from triplewire.broker.telemetry.trace_export import Tracer, traces_url
 PARENT = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 
 
-class Kept(SpanExporter):
-    """Keeps what it is given, once it is `open`; or fails."""
+class RecordingExporter(SpanExporter):
+    """Span exporter that records spans once its `open` event is set, and can simulate failures."""
 
     def __init__(self, *, fails=None):
         self.spans = []
@@ -35,7 +35,7 @@ class Kept(SpanExporter):
         pass
 
 
-def counted():
+def span_counts():
     return {
         outcome: counter.value
         for outcome, counter in (
@@ -46,80 +46,78 @@ def counted():
     }
 
 
-def since(before):
+def span_counts_since(before):
     return {
-        outcome: count - before[outcome] for outcome, count in counted().items() if count != before[outcome]
+        outcome: count - before[outcome]
+        for outcome, count in span_counts().items()
+        if count != before[outcome]
     }
 
 
-def config(**settings):
+def make_config(**settings):
     return TracingConfig(
         **({"endpoint": "http://127.0.0.1:9", "interval_s": 0.01, "timeout_s": 30.0} | settings)
     )
 
 
-def write(tracer, *, steps=1, traceparent=None, failure=None):
-    course = tracer.begin(traceparent, None)
+def trace_write(tracer, *, steps=1, traceparent=None, failure=None):
+    trace = tracer.begin(traceparent, None)
     for _ in range(steps):
-        course.done("commit", inserted=1)
-    tracer.end(course, failure)
-    return course
+        trace.done("commit", inserted=1)
+    tracer.end(trace, failure)
+    return trace
 
 
-def test_a_course_becomes_a_span_with_its_steps_below_it():
-    """In the trace of the request, and told on as that."""
-    kept, before = Kept(), counted()
-    tracer = Tracer(config(), kept)
-    course = write(tracer, steps=2, traceparent=PARENT)
+def test_trace_is_exported_as_a_root_span_with_children():
+    exporter, before = RecordingExporter(), span_counts()
+    tracer = Tracer(make_config(), exporter)
+    trace = trace_write(tracer, steps=2, traceparent=PARENT)
     tracer.close()
-    *steps, whole = kept.spans
-    assert [(span.name, span.parent.span_id == whole.context.span_id) for span in steps] == [
+    *child_spans, root_span = exporter.spans
+    assert [(span.name, span.parent.span_id == root_span.context.span_id) for span in child_spans] == [
         ("commit", True)
     ] * 2
-    assert course.traceparent == f"00-{PARENT[3:35]}-{whole.context.span_id:016x}-01"
-    assert whole.resource.attributes["service.name"] == "triplewire"
-    assert since(before) == {"sent": 3}
+    assert trace.traceparent == f"00-{PARENT[3:35]}-{root_span.context.span_id:016x}-01"
+    assert root_span.resource.attributes["service.name"] == "triplewire"
+    assert span_counts_since(before) == {"sent": 3}
 
 
-def test_a_course_without_a_step_is_forgotten():
-    """It was a query, or the request was no write at all; one that failed is told."""
-    kept = Kept()
-    tracer = Tracer(config(), kept)
-    write(tracer, steps=0)
-    write(tracer, steps=0, failure=("too_many_requests", 429))
-    write(tracer, steps=0, failure=("internal", 500))
+def test_trace_without_spans_is_exported_only_if_it_failed():
+    exporter = RecordingExporter()
+    tracer = Tracer(make_config(), exporter)
+    trace_write(tracer, steps=0)
+    trace_write(tracer, steps=0, failure=("too_many_requests", 429))
+    trace_write(tracer, steps=0, failure=("internal", 500))
     tracer.close()
-    assert [span.attributes["http.response.status_code"] for span in kept.spans] == [429, 500]
-    assert [span.status.is_ok for span in kept.spans] == [True, False]
+    assert [span.attributes["http.response.status_code"] for span in exporter.spans] == [429, 500]
+    assert [span.status.is_ok for span in exporter.spans] == [True, False]
 
 
 @pytest.mark.parametrize("fails", ["says so", "raises"])
-def test_what_could_not_be_sent_is_counted(fails, caplog):
-    """And the next batch is tried."""
-    before = counted()
-    tracer = Tracer(config(), Kept(fails=fails))
-    write(tracer)
+def test_failed_export_is_counted(fails, caplog):
+    before = span_counts()
+    tracer = Tracer(make_config(), RecordingExporter(fails=fails))
+    trace_write(tracer)
     tracer.close()
-    assert since(before) == {"failed": 2}
+    assert span_counts_since(before) == {"failed": 2}
     assert ("could not be sent" in caplog.text) == (fails == "raises")
 
 
-def test_there_is_an_end_to_what_waits():
-    """The rest is dropped, and counted, and nobody waits for the collector."""
-    kept, before = Kept(), counted()
-    kept.open.clear()
-    tracer = Tracer(config(waiting=10, interval_s=60.0), kept)
+def test_spans_beyond_the_queue_limit_are_dropped_and_counted():
+    exporter, before = RecordingExporter(), span_counts()
+    exporter.open.clear()
+    tracer = Tracer(make_config(waiting=10, interval_s=60.0), exporter)
     for _ in range(10):
-        write(tracer)
-    assert since(before) == {"dropped": 10}
-    kept.open.set()
+        trace_write(tracer)
+    assert span_counts_since(before) == {"dropped": 10}
+    exporter.open.set()
     tracer.close()
-    assert since(before) == {"dropped": 10, "sent": 10}
+    assert span_counts_since(before) == {"dropped": 10, "sent": 10}
 
 
-def test_a_process_that_is_forked_starts_no_thread(monkeypatch):
-    """Readers are forked: they send nothing, and may take no lock that another thread held."""
-    tracer = Tracer(config(interval_s=60.0), Kept())
+def test_forked_process_starts_no_exporter_thread(monkeypatch):
+    """Reader processes are forked, and must not take a lock that another thread held."""
+    tracer = Tracer(make_config(interval_s=60.0), RecordingExporter())
     started = []
     start = threading.Thread.start
     monkeypatch.setattr(threading.Thread, "start", lambda thread: (started.append(thread), start(thread)))
@@ -137,6 +135,5 @@ def test_a_process_that_is_forked_starts_no_thread(monkeypatch):
         ("https://there/otlp/v1/traces", "https://there/otlp/v1/traces"),
     ],
 )
-def test_where_traces_go(endpoint, url):
-    """OTLP's own path, where none is given."""
+def test_otlp_path_is_added_only_to_an_endpoint_without_a_path(endpoint, url):
     assert traces_url(endpoint) == url

@@ -1,4 +1,4 @@
-"""The course of a write."""
+"""Tests for recording the trace of a write."""
 
 from __future__ import annotations
 
@@ -9,44 +9,41 @@ from triplewire.broker.telemetry.tracing import COURSE, Course, parent_headers
 PARENT = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 
 
-def test_steps_follow_one_another():
-    """Each begins where the last one ended, but for what was no step."""
-    course = Course(10)
-    course.done("first", quads=3)
-    course.done("second")
-    course.go_on()
-    course.done("third")
-    first, second, third = course.steps
-    assert [step.name for step in course.steps] == ["first", "second", "third"]
+def test_each_span_starts_where_the_previous_ended_unless_resumed():
+    trace = Course(10)
+    trace.done("first", quads=3)
+    trace.done("second")
+    trace.go_on()
+    trace.done("third")
+    first, second, third = trace.steps
+    assert [span.name for span in trace.steps] == ["first", "second", "third"]
     assert first.attributes == {"quads": 3}
     assert first.began_ns <= first.ended_ns == second.began_ns <= second.ended_ns <= third.began_ns
 
 
-def test_there_is_an_end_to_them():
-    """The rest is counted."""
-    course = Course(2)
+def test_spans_beyond_the_limit_are_counted_as_dropped():
+    trace = Course(2)
     for _ in range(5):
-        course.done("notification")
-    assert (len(course.steps), course.left_out) == (2, 3)
+        trace.done("notification")
+    assert (len(trace.steps), trace.left_out) == (2, 3)
 
 
-def test_a_clock_that_is_set_back_makes_no_step_of_less_than_nothing(monkeypatch):
-    """OpenTelemetry's spans must not end before they begin."""
+def test_clock_set_back_gives_no_negative_duration(monkeypatch):
+    """OpenTelemetry spans must not end before they start."""
     times = iter([1000, 400, 500])
     monkeypatch.setattr("triplewire.broker.telemetry.tracing.time.time_ns", lambda: next(times))
-    course = Course(10)
-    course.done("back")
-    course.done("on")
-    assert [(step.began_ns, step.ended_ns) for step in course.steps] == [(400, 400), (400, 500)]
+    trace = Course(10)
+    trace.done("back")
+    trace.done("on")
+    assert [(span.began_ns, span.ended_ns) for span in trace.steps] == [(400, 400), (400, 500)]
 
 
-def test_another_broker_is_told_of_the_present_trace():
-    """And of none where there is none."""
+def test_parent_headers_carry_the_current_trace():
     assert parent_headers() == {}
 
-    def within():
+    def read_in_trace():
         COURSE.set(Course(10, PARENT))
         return parent_headers(), COURSE.get().trace_id
 
-    assert copy_context().run(within) == ({"traceparent": PARENT}, "4bf92f3577b34da6a3ce929d0e0e4736")
+    assert copy_context().run(read_in_trace) == ({"traceparent": PARENT}, "4bf92f3577b34da6a3ce929d0e0e4736")
     assert Course(10).trace_id == ""
