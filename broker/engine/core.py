@@ -57,7 +57,7 @@ from triplewire.broker.model import (
     Update,
     Updated,
 )
-from triplewire.broker.store.embedded import Store
+from triplewire.broker.store.protocol import Store
 from triplewire.broker.telemetry import metrics
 from triplewire.broker.telemetry.tracing import Attribute, Course
 from triplewire.spu.cases import Case

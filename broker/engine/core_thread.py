@@ -33,7 +33,7 @@ from triplewire.broker.errors import (
 )
 from triplewire.broker.model import Done, Leave, Outcome, Replay, Request, SubscriberId, Tick, Updated
 from triplewire.broker.runtime.threads import Workers
-from triplewire.broker.store.embedded import Store
+from triplewire.broker.store.protocol import Store
 from triplewire.broker.telemetry import metrics
 from triplewire.broker.telemetry.tracing import Course
 

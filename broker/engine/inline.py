@@ -26,7 +26,7 @@ from collections.abc import Callable, Iterable, Sized
 from triplewire.broker.errors import NotAtOnce
 from triplewire.broker.model import Outcome, Update
 from triplewire.broker.sparql.budget import Rests, form_of
-from triplewire.broker.store.embedded import Store
+from triplewire.broker.store.protocol import Store
 
 _MAX_INLINE_UPDATE_CHARS = 4096
 _MAX_INLINE_QUERY_GROUPS = 4

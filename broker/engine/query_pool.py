@@ -17,7 +17,7 @@ from triplewire.broker.errors import TooManyRequests
 from triplewire.broker.model import Bindings, Query
 from triplewire.broker.readers.question import Choose
 from triplewire.broker.runtime.threads import Workers
-from triplewire.broker.store.embedded import Store
+from triplewire.broker.store.protocol import Store
 from triplewire.broker.telemetry import metrics
 
 from .answer import Answer

@@ -39,7 +39,7 @@ from triplewire.broker.model import (
     Updated,
 )
 from triplewire.broker.readers.question import Choose
-from triplewire.broker.store.embedded import Store
+from triplewire.broker.store.protocol import Store
 from triplewire.broker.telemetry.tracing import COURSE
 
 from .answer import Answer
@@ -109,7 +109,7 @@ class Scheduler:
                 return result
         return await self._writes.enqueue(request, bulk=bulk)
 
-    def queue(self, update: Update, *, is_alone: bool = False) -> Updated | asyncio.Future[Updated | None]:  # noqa: ARG002 - has no effect
+    def queue(self, update: Update) -> asyncio.Future[Updated | None]:
         """Queue an update and return the future of its result, for callers that do not run in a task.
 
         The call and the future raise the same errors as `submit`.

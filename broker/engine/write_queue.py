@@ -39,7 +39,7 @@ from triplewire.broker.model import (
     Updated,
 )
 from triplewire.broker.runtime.threads import Workers
-from triplewire.broker.store.embedded import Store
+from triplewire.broker.store.protocol import Store
 from triplewire.broker.telemetry import metrics
 from triplewire.broker.telemetry.tracing import COURSE
 

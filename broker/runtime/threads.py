@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import sys
 import threading
 import time
 from collections.abc import Callable
@@ -14,11 +13,6 @@ log = logging.getLogger("triplewire.broker.threads")
 
 # Oxigraph's parser and evaluator recurse. The limits of the SPARQL guard need far less stack than this.
 STACK_BYTES = 64 * 1024 * 1024
-
-
-def run_side_by_side() -> bool:
-    """Return whether Python is free-threaded and no extension has enabled the GIL again."""
-    return not getattr(sys, "_is_gil_enabled", lambda: True)()
 
 
 class FairLock:

@@ -18,8 +18,9 @@ from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.repair import repair as repair_journal
 from triplewire.broker.readers.pool import ReaderProcesses
 from triplewire.broker.readers.sources import ForkedStore, OpenedStore
-from triplewire.broker.store.embedded import EmbeddedStore, Store
+from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.store.evaluators import Evaluators
+from triplewire.broker.store.protocol import Store
 from triplewire.gates.tls import Certificate
 from triplewire.gates.websocket.server import WebSocketGate
 

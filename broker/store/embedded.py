@@ -55,10 +55,8 @@ from triplewire.broker.update.validation import parse_absolute_iri
 from .evaluation import bindings, evaluated
 from .evaluators import CopiedDataset, Evaluators
 from .prepared_queries import PreparedQueries
-from .protocol import Before, CheckedSink, Store, ignore_change, no_deadline
+from .protocol import Before, CheckedSink, ignore_change, no_deadline
 from .repeats import Repeats
-
-__all__ = ["Before", "EmbeddedStore", "Store"]
 
 _MAX_CACHED_QUERY_CHARS = 4096
 _LARGE_DELTA_QUADS = 20_000

@@ -42,7 +42,7 @@ from functools import partial
 from typing import Any
 
 from .connection import ConnectionLimits, HttpConnection
-from .prepared import Answering, Declined, Later, Quick, Waiting
+from .prepared import Answering, Declined, Later, Quick
 from .response import Written
 
 _MAX_BODY_BYTES = 16 * 1024
@@ -146,9 +146,7 @@ class FastPathConnection(HttpConnection):
             return False
         is_only_client = fast_path.last_connection_id == id(self)
         fast_path.last_connection_id = id(self)
-        response = handler(
-            body, self._client_address, Waiting.ALONE if is_only_client else Waiting.WITH_OTHERS
-        )
+        response = handler(body, self._client_address, True)
         if isinstance(response, Declined):
             self._declined = response
             return False
@@ -226,7 +224,7 @@ class FastPathConnection(HttpConnection):
         if handler is None:
             return Declined.UNCOUNTED
         self._cache_head(handler, len(body))
-        response = handler(body, self._client_address, Waiting.NEVER)
+        response = handler(body, self._client_address, False)
         assert not isinstance(response, Later), "the parser may have read the next request"
         return response
 

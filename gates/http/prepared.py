@@ -32,14 +32,6 @@ class Later(NamedTuple, Generic[_T]):
     result: Callable[[], _T]
 
 
-class Waiting(Enum):
-    """Whether, and how, a prepared handler may wait for the core thread and return a `PendingResult`."""
-
-    NEVER = auto()
-    ALONE = auto()  # the previous request on the fast path came from the same connection
-    WITH_OTHERS = auto()  # the requests of one event loop iteration should be executed as a batch
-
-
 class Declined(Enum):
     """The result of a prepared handler that leaves the request to the general path, without having changed any data."""
 
@@ -52,16 +44,17 @@ class Operation(NamedTuple):
 
     Attributes:
         scope: The scope that the client needs.
-        execute: Takes the request body, the client's access and a wait policy, and returns the reply. Returns None,
-            without having changed any data, if the request needs the general path. Exceptions become error responses.
+        execute: Takes the request body, the client's access, and whether the request may be queued for the core
+            thread. Returns the reply, or None, without having changed any data, if the request needs the general path.
+            Exceptions become error responses.
     """
 
     scope: Scope
-    answer: Callable[[bytes, Access, Waiting], Reply | Later[Reply] | None]
+    answer: Callable[[bytes, Access, bool], Reply | Later[Reply] | None]
 
 
-# Takes the request body, the client's address and a wait policy.
-Answering: TypeAlias = "Callable[[bytes, str | None, Waiting], Written | Later[Written] | Declined]"
+# Takes the request body, the client's address, and whether the request may be queued for the core thread.
+Answering: TypeAlias = "Callable[[bytes, str | None, bool], Written | Later[Written] | Declined]"
 
 
 class Quick(Protocol):
@@ -99,7 +92,7 @@ class PreparedHead:
         self._quotas = quotas
 
     def answer(
-        self, body: bytes, address: str | None, wait_policy: Waiting
+        self, body: bytes, address: str | None, may_queue: bool
     ) -> Written | Later[Written] | Declined:
         """Serve one request that has this head, or decline it."""
         # Only cached tokens are accepted here, because verifying a new or missing token may take time.
@@ -108,9 +101,9 @@ class PreparedHead:
             return Declined.UNCOUNTED
         try:
             if access.client or self._quotas.limits_addresses:
-                reply = self._execute_within_quotas(body, access, address, wait_policy)
+                reply = self._execute_within_quotas(body, access, address, may_queue)
             else:
-                reply = self._answer(body, access, wait_policy)
+                reply = self._answer(body, access, may_queue)
         except Exception as error:  # noqa: BLE001 - the error is logged and sent to the client
             reply = reply_to(error, self._request, access.client or address)
         if reply is None:
@@ -120,7 +113,7 @@ class PreparedHead:
         return written(self._request, reply)
 
     def _execute_within_quotas(
-        self, body: bytes, access: Access, address: str | None, wait_policy: Waiting
+        self, body: bytes, access: Access, address: str | None, may_queue: bool
     ) -> Reply | Later[Reply] | None:
         quotas, client = self._quotas, access.client
         is_declined = False
@@ -129,9 +122,9 @@ class PreparedHead:
             quotas.request(client, None)
             if self._is_query:
                 with quotas.holding("queries", client, address):
-                    reply = self._answer(body, access, wait_policy)
+                    reply = self._answer(body, access, may_queue)
             else:
-                reply = self._answer(body, access, wait_policy)
+                reply = self._answer(body, access, may_queue)
             is_declined = reply is None
             return reply
         finally:

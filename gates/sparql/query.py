@@ -30,7 +30,7 @@ from triplewire.broker.wire.marked_text import MARK
 from triplewire.broker.wire.media import GRAPHS, JSON, RESULTS, TSV, AnswerFormat, formats_of, negotiate
 from triplewire.broker.wire.results import encode_rows
 from triplewire.gates.http.parameters import Parameters
-from triplewire.gates.http.prepared import Operation, Waiting
+from triplewire.gates.http.prepared import Operation
 from triplewire.gates.http.request import FORM, ClientGone, HttpRequest
 from triplewire.gates.http.response import HttpResponse, Reply, accepts_gzip
 
@@ -103,7 +103,7 @@ class QueryGate:
             return None
         look_up, content_type = self._scheduler.look_up, JSON.content_type
 
-        def execute(body: bytes, access: Access, _: Waiting) -> Reply | None:
+        def execute(body: bytes, access: Access, _may_queue: bool) -> Reply | None:
             query = parse_query(body, access)
             started_at = time.perf_counter()
             results = look_up(query)

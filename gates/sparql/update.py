@@ -17,7 +17,7 @@ from triplewire.broker.rights import Access, Graphs, Scope
 from triplewire.broker.wire.marked_text import MARK
 from triplewire.broker.wire.results import count_quads, encode_quad_delta
 from triplewire.gates.http.parameters import Parameters
-from triplewire.gates.http.prepared import Later, Operation, Waiting
+from triplewire.gates.http.prepared import Later, Operation
 from triplewire.gates.http.request import FORM, HttpRequest
 from triplewire.gates.http.response import JSON_TYPE, HttpResponse, Reply
 
@@ -72,7 +72,7 @@ class UpdateGate:
         )
         using_graphs, using_named_graphs = _graphs(request.parameters())
 
-        def execute(body: bytes, access: Access, wait_policy: Waiting) -> Reply | Later[Reply] | None:
+        def execute(body: bytes, access: Access, may_queue: bool) -> Reply | Later[Reply] | None:
             if is_form:
                 update = update_from_form(request.form_in(body), access)
             else:
@@ -85,11 +85,9 @@ class UpdateGate:
             updated = scheduler.at_once(update)
             if updated is not None:
                 return _build_response(updated, access.rights.read, encode_quads, started_at)
-            if wait_policy is Waiting.NEVER:
+            if not may_queue:
                 return None
-            outcome = scheduler.queue(update, is_alone=wait_policy is Waiting.ALONE)
-            if isinstance(outcome, Updated):
-                return _build_response(outcome, access.rights.read, encode_quads, started_at)
+            outcome = scheduler.queue(update)
             return Later(
                 outcome,
                 lambda: _build_response(outcome.result(), access.rights.read, encode_quads, started_at),

@@ -1,8 +1,7 @@
 """CPU cost of the /metrics meters per update, compared with meters that do nothing.
 
-Updates go from the scheduler to a send queue in one process, so the network does not hide the cost. Short
-runs alternate
-on one scheduler. The last row compares identical runs, which shows the noise.
+Updates go from the scheduler to a send queue in one process, so the network does not hide the cost. Short runs
+alternate on one scheduler. The last row compares identical runs, which shows the noise.
 """
 
 from __future__ import annotations
@@ -10,17 +9,18 @@ from __future__ import annotations
 import asyncio
 import gc
 import statistics
+import sys
 import time
 from contextlib import contextmanager, nullcontext
 from functools import partial
 from types import SimpleNamespace
 
+import pytest
 from support.benchmarks import Table
 from support.scheduling import Inbox
 from support.stores import embedded
 
 from triplewire.broker.config import LimitsConfig, SchedulerConfig
-from triplewire.broker.engine import core, scheduler
 from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.engine.subscriptions import Subscriptions
@@ -54,16 +54,15 @@ NO_OP_METERS = SimpleNamespace(
 @contextmanager
 def meters_disabled(subject):
     """Disable the meters of a scheduler and its core. Classes are not patched, as that would slow them down afterwards."""
-    histograms = {name: getattr(subject, name) for name in ("waited", "worked", "answered")}
-    core.meters = scheduler.meters = NO_OP_METERS
-    for name in histograms:
-        setattr(subject, name, NoOpMeter())
-    try:
+    with pytest.MonkeyPatch.context() as patch:
+        for name, module in sys.modules.items():
+            if name.startswith("triplewire.broker.engine.") and getattr(module, "metrics", None) is metrics:
+                patch.setattr(module, "metrics", NO_OP_METERS)
+        for owner in (subject._writes, subject._writes.core_thread):
+            for name, value in vars(owner).items():
+                if isinstance(value, Histogram):
+                    patch.setattr(owner, name, NoOpMeter())
         yield
-    finally:
-        core.meters = scheduler.meters = metrics
-        for name, histogram in histograms.items():
-            setattr(subject, name, histogram)
 
 
 def one_value(number):

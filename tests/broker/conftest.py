@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from support.cores import Double
 from support.scheduling import Running
 from support.stores import embedded, fill, remote
 from support.stub_endpoint import Stub
@@ -63,17 +62,6 @@ def stub_store(stub):
 def core(memory):
     """A core with real SPUs on an in-memory store."""
     return Core(memory, Subscriptions(LimitsConfig(subscriptions_per_socket=50)))
-
-
-@pytest.fixture
-def doubles(memory):
-    """A core whose SPUs are test doubles, and a mapping from each query to its double."""
-    units = {}
-
-    def unit(query):
-        return units.setdefault(query, Double(query))
-
-    return Core(memory, Subscriptions(LimitsConfig(), unit)), units
 
 
 @pytest.fixture
