@@ -1,7 +1,8 @@
-"""What is wrong with a profile: everything that can be told without sending it anywhere.
+"""Static validation of a JSAP profile.
 
-Each query and update is bound with its defaults, or with samples where a value is required, and Oxigraph is asked
-whether it is SPARQL; nothing is evaluated and nothing reaches the network.
+Each query and update is bound with its defaults, or with sample values where a value is required, and then
+checked for
+syntax errors. Nothing is evaluated and nothing reaches the network.
 """
 
 from __future__ import annotations
@@ -22,89 +23,93 @@ from .forced_bindings import did_you_mean
 from .shape import Members, at, flag, members, strings, text
 from .terms import checked, iri
 
-# Each finds problems and may raise ProfileError at a member that is not of its shape; `check` reports that too.
+# Each checker yields problems, and may raise ProfileError for a member of the wrong type, which `check` reports
+# too.
 
 
-def unknown_members(holder: Members, known: Collection[str], path: str) -> Iterator[Problem]:
-    """Members that nobody reads."""
-    for name in holder:
-        if name not in known:
-            yield warning(at(path, name), f"not a member that is read{did_you_mean(name, known)}")
+def check_member_names(parent: Members, known_names: Collection[str], path: str) -> Iterator[Problem]:
+    """Warn about the members of a JSON object that are not in `known_names`."""
+    for name in parent:
+        if name not in known_names:
+            yield warning(at(path, name), f"unknown member{did_you_mean(name, known_names)}")
 
 
 def oauth_problems(document: Members) -> Iterator[Problem]:
-    """OAuth switched on, and no way to get a token."""
-    found = parts.oauth(document)
-    if found.enable and not found.token:
+    """Warn if OAuth is enabled without a token URL."""
+    oauth = parts.oauth(document)
+    if oauth.enable and not oauth.token:
         yield warning("oauth", "enabled, but there is no URL to get tokens from")
 
 
 def host_problems(document: Members) -> Iterator[Problem]:
-    """A profile that can be sent nowhere."""
+    """Warn if the profile names no host to send operations to."""
     hosts = (text(members(document, protocol), "host", protocol) for protocol in (HTTP, SE))
     if not text(document, "host") and not all(hosts):
         yield warning("host", "missing; operations can't be sent anywhere")
 
 
 def namespace_problems(document: Members) -> Iterator[Problem]:
-    """Namespaces that are not IRIs."""
+    """Report the namespaces that are not valid IRIs."""
     for prefix, namespace in parts.namespaces(document).items():
-        yield from _iri(namespace, at("namespaces", prefix))
+        yield from _check_iri(namespace, at("namespaces", prefix))
 
 
 def usable_namespaces(document: Members) -> dict[str, str]:
-    """The namespaces, with something in the place of those that are not IRIs: they are a problem once, not at each use."""
-    own = document.get("namespaces")
-    found: dict[str, str] = dict(parts.KNOWN_NAMESPACES)
-    for prefix, namespace in own.items() if isinstance(own, dict) else ():
-        usable = isinstance(namespace, str) and not any(_iri(namespace, ""))
-        found[prefix] = namespace if usable else f"urn:undeclared:{prefix}:"
-    return found
+    """Read the namespaces, replacing invalid ones by placeholders so that each is reported once and not at every use."""
+    declared = document.get("namespaces")
+    namespaces: dict[str, str] = dict(parts.KNOWN_NAMESPACES)
+    for prefix, namespace in declared.items() if isinstance(declared, dict) else ():
+        is_valid = isinstance(namespace, str) and not any(_check_iri(namespace, ""))
+        namespaces[prefix] = namespace if is_valid else f"urn:undeclared:{prefix}:"
+    return namespaces
 
 
-def graph_problems(holder: Members, path: str) -> Iterator[Problem]:
-    """Graphs that are not IRIs, and names of lists that nobody reads."""
-    found, where = members(holder, "graphs", path), at(path, "graphs")
-    yield from unknown_members(found, GRAPHS, where)
+def graph_problems(parent: Members, path: str) -> Iterator[Problem]:
+    """Report invalid IRIs and unknown members in the `graphs` of a profile or an entry."""
+    graphs, graphs_path = members(parent, "graphs", path), at(path, "graphs")
+    yield from check_member_names(graphs, GRAPHS, graphs_path)
     for name in GRAPHS:
-        for graph in strings(found, name, where) or ():
-            yield from _iri(graph, at(where, name))
+        for graph in strings(graphs, name, graphs_path) or ():
+            yield from _check_iri(graph, at(graphs_path, name))
 
 
-def protocol_problems(holder: Members, path: str) -> Iterator[Problem]:
-    """Protocol, port, paths, methods and formats for queries and updates, of a profile or an entry."""
-    http, where = members(holder, HTTP, path), at(path, HTTP)
-    yield from _one_of(http, "protocol", (*SCHEMES[HTTP], "jena_api", "jena-api"), where)
-    port_number(http.get("port"), where)
+def protocol_problems(parent: Members, path: str) -> Iterator[Problem]:
+    """Check the protocol, port, paths, methods and formats in the `sparql11protocol` of a profile or an entry."""
+    http, protocol_path = members(parent, HTTP, path), at(path, HTTP)
+    yield from _check_choice(http, "protocol", (*SCHEMES[HTTP], "jena_api", "jena-api"), protocol_path)
+    port_number(http.get("port"), protocol_path)
     for operation in ("query", "update"):
-        found = members(http, operation, where)
-        yield from _path(found, at(where, operation))
-        yield from _one_of(found, "method", METHODS[operation], at(where, operation))
-        yield from _one_of(found, "format", FORMATS[operation], at(where, operation))
+        settings = members(http, operation, protocol_path)
+        yield from _path(settings, at(protocol_path, operation))
+        yield from _check_choice(settings, "method", METHODS[operation], at(protocol_path, operation))
+        yield from _check_choice(settings, "format", FORMATS[operation], at(protocol_path, operation))
 
 
-def subscription_problems(holder: Members, path: str) -> Iterator[Problem]:
-    """The same of the SE Protocol."""
-    protocol, here = members(holder, SE, path), at(path, SE)
-    flag(protocol, "reconnect", here, default=True)
-    available, where = members(protocol, "availableProtocols", here), at(here, "availableProtocols")
+def subscription_problems(parent: Members, path: str) -> Iterator[Problem]:
+    """Check the schemes, ports and paths in the `sparql11seprotocol` of a profile or an entry."""
+    protocol, protocol_path = members(parent, SE, path), at(path, SE)
+    flag(protocol, "reconnect", protocol_path, default=True)
+    available, available_path = (
+        members(protocol, "availableProtocols", protocol_path),
+        at(protocol_path, "availableProtocols"),
+    )
     for name in available:
-        found = members(available, name, where)
-        yield from _one_of(found, "scheme", SCHEMES[SE], at(where, name))
-        port_number(found.get("port"), at(where, name))
-        yield from _path(found, at(where, name))
+        settings = members(available, name, available_path)
+        yield from _check_choice(settings, "scheme", SCHEMES[SE], at(available_path, name))
+        port_number(settings.get("port"), at(available_path, name))
+        yield from _path(settings, at(available_path, name))
     if available:
-        yield from _one_of(protocol, "protocol", available, here)
+        yield from _check_choice(protocol, "protocol", available, protocol_path)
 
 
-def _one_of(holder: Members, name: str, known: Collection[str], path: str) -> Iterator[Problem]:
-    value = text(holder, name, path)
-    if value is not None and value not in known:
-        yield error(at(path, name), f"{value!r} is none of {', '.join(known)}")
+def _check_choice(parent: Members, name: str, choices: Collection[str], path: str) -> Iterator[Problem]:
+    value = text(parent, name, path)
+    if value is not None and value not in choices:
+        yield error(at(path, name), f"{value!r} is none of {', '.join(choices)}")
 
 
-def _path(holder: Members, path: str) -> Iterator[Problem]:
-    value = text(holder, "path", path)
+def _path(parent: Members, path: str) -> Iterator[Problem]:
+    value = text(parent, "path", path)
     if value is None:
         return
     if value != value.strip():
@@ -113,94 +118,103 @@ def _path(holder: Members, path: str) -> Iterator[Problem]:
         yield warning(at(path, "path"), f"{value!r} does not begin with /; one is added")
 
 
-def _iri(value: str, path: str) -> Iterator[Problem]:
+def _check_iri(value: str, path: str) -> Iterator[Problem]:
     try:
         checked(value)
     except ValueError as problem:
         yield error(path, str(problem))
 
 
-_PROFILE = ("host", "oauth", HTTP, SE, "graphs", "namespaces", "extended", "updates", "queries")
-_ENTRY = ("sparql", "forcedBindings", "graphs", HTTP, SE, "authentication", "host")
-_BINDING = ("type", "value", "datatype", "language")
+_PROFILE_MEMBERS = ("host", "oauth", HTTP, SE, "graphs", "namespaces", "extended", "updates", "queries")
+_ENTRY_MEMBERS = ("sparql", "forcedBindings", "graphs", HTTP, SE, "authentication", "host")
+_BINDING_MEMBERS = ("type", "value", "datatype", "language")
 
 
 def check(path: str | Path) -> list[Problem]:
-    """The problems of the profile at `path`, in the order of the document; none if it is as it should be."""
+    """Validate a profile without contacting a broker.
+
+    Args:
+        path: The JSON or YAML file of the profile.
+
+    Returns:
+        The problems in document order, or an empty list if the profile is valid.
+    """
     try:
         document = load(Path(path))
     except MalformedProfile as malformed:
         return [error(malformed.path, malformed.reason, malformed.line, malformed.column)]
     except ProfileError as problem:
         return [error(problem.path, problem.description)]
-    return [*_profile(document), *_entries(document)]
+    return [*_profile(document), *_check_entries(document)]
 
 
 def _profile(document: Members) -> Iterator[Problem]:
-    yield from unknown_members(document, _PROFILE, "")
+    yield from check_member_names(document, _PROFILE_MEMBERS, "")
     if not document.get("updates") and not document.get("queries"):
         yield warning("", "there are no updates and no queries")
-    yield from _guarded(host_problems(document))
-    yield from _guarded(oauth_problems(document))
-    yield from _guarded(protocol_problems(document, ""))
-    yield from _guarded(subscription_problems(document, ""))
-    yield from _guarded(graph_problems(document, ""))
-    yield from _guarded(namespace_problems(document))
+    yield from _catch_profile_error(host_problems(document))
+    yield from _catch_profile_error(oauth_problems(document))
+    yield from _catch_profile_error(protocol_problems(document, ""))
+    yield from _catch_profile_error(subscription_problems(document, ""))
+    yield from _catch_profile_error(graph_problems(document, ""))
+    yield from _catch_profile_error(namespace_problems(document))
 
 
-def _entries(document: Members) -> Iterator[Problem]:
+def _check_entries(document: Members) -> Iterator[Problem]:
     namespaces = usable_namespaces(document)
     for kind in ("updates", "queries"):
-        yield from _guarded(_kind(document, kind, namespaces))
+        yield from _catch_profile_error(_check_section(document, kind, namespaces))
 
 
-def _kind(document: Members, kind: str, namespaces: Mapping[str, str]) -> Iterator[Problem]:
-    general = parts.Graphs()
-    with suppress(ProfileError):  # that is told where the profile's own members are
-        general = parts.Graphs.of(document)
+def _check_section(document: Members, kind: str, namespaces: Mapping[str, str]) -> Iterator[Problem]:
+    profile_graphs = parts.Graphs()
+    with suppress(ProfileError):  # `_check_top_level` reports this error
+        profile_graphs = parts.Graphs.of(document)
     for name, value in members(document, kind).items():
-        yield from _guarded(_entry(value, kind, name, namespaces, general))
+        yield from _catch_profile_error(_check_entry(value, kind, name, namespaces, profile_graphs))
 
 
-def _entry(
-    value: Members, kind: str, name: str, namespaces: Mapping[str, str], general: parts.Graphs
+def _check_entry(
+    value: Members, kind: str, name: str, namespaces: Mapping[str, str], profile_graphs: parts.Graphs
 ) -> Iterator[Problem]:
     entry = parts.entry(name, value, at(kind, name))
-    yield from unknown_members(value, _ENTRY, entry.path)
+    yield from check_member_names(value, _ENTRY_MEMBERS, entry.path)
     yield from protocol_problems(value, entry.path)
     yield from subscription_problems(value, entry.path)
     yield from graph_problems(value, entry.path)
     for variable, binding in members(value, "forcedBindings").items():
-        where = f"{entry.path}.forcedBindings.{variable}"
-        yield from unknown_members(binding, _BINDING, where)
+        binding_path = f"{entry.path}.forcedBindings.{variable}"
+        yield from check_member_names(binding, _BINDING_MEMBERS, binding_path)
         if "type" not in binding:
-            yield warning(at(where, "type"), "missing; taken for a literal")
+            yield warning(at(binding_path, "type"), "missing; taken for a literal")
     is_update = kind == "updates"
     yield from entry_problems(entry, namespaces, is_update=is_update)
-    yield from _unreachable(entry, general, namespaces, is_update=is_update)
+    yield from _check_unreachable_graphs(entry, profile_graphs, namespaces, is_update=is_update)
     if is_update:
-        yield from _two_datasets(entry, general)
+        yield from _check_dataset_conflict(entry, profile_graphs)
 
 
-def _two_datasets(entry: parts.Entry, general: parts.Graphs) -> Iterator[Problem]:
+def _check_dataset_conflict(entry: parts.Entry, profile_graphs: parts.Graphs) -> Iterator[Problem]:
     # SPARQL 1.1 Protocol 2.2.3
-    own = next((token for token in tokens(entry.sparql) if token.is_word("WITH", "USING")), None)
-    if own is not None and any(entry.graphs.of_update(general)):
-        reason = f"{own.text} is refused beside using-graph-uri or using-named-graph-uri in `graphs`"
-        yield error(at(entry.path, "sparql"), reason, *place(entry.sparql, own.start))
+    keyword = next((token for token in tokens(entry.sparql) if token.is_word("WITH", "USING")), None)
+    if keyword is not None and any(entry.graphs.of_update(profile_graphs)):
+        reason = f"{keyword.text} is refused beside using-graph-uri or using-named-graph-uri in `graphs`"
+        yield error(at(entry.path, "sparql"), reason, *place(entry.sparql, keyword.start))
 
 
-def _unreachable(
-    entry: parts.Entry, general: parts.Graphs, namespaces: Mapping[str, str], *, is_update: bool
+def _check_unreachable_graphs(
+    entry: parts.Entry, profile_graphs: parts.Graphs, namespaces: Mapping[str, str], *, is_update: bool
 ) -> Iterator[Problem]:
-    """Patterns that find nothing, as the graph that they name is not in the dataset that `graphs` says."""
-    default, named = entry.graphs.of_update(general) if is_update else entry.graphs.of_query(general)
+    """Warn about GRAPH patterns that cannot match because `graphs` does not list their graph."""
+    default, named = (
+        entry.graphs.of_update(profile_graphs) if is_update else entry.graphs.of_query(profile_graphs)
+    )
     if not (default or named):
         return
-    found = list(tokens(entry.sparql))
-    wheres = (number for number, token in enumerate(found) if token.is_word("WHERE"))
-    begin = next(wheres, len(found) if is_update else 0)
-    for token, name in pairwise(found[begin:]):
+    all_tokens = list(tokens(entry.sparql))
+    where_indexes = (index for index, token in enumerate(all_tokens) if token.is_word("WHERE"))
+    start = next(where_indexes, len(all_tokens) if is_update else 0)
+    for token, name in pairwise(all_tokens[start:]):
         if not token.is_word("GRAPH") or name.kind not in {"iri", "pname"}:
             continue
         with suppress(ValueError):
@@ -210,8 +224,8 @@ def _unreachable(
                 yield warning(at(entry.path, "sparql"), reason, *place(entry.sparql, name.start))
 
 
-def _guarded(problems: Iterator[Problem]) -> Iterator[Problem]:
-    """These problems; a member of the wrong shape is one too, and ends them."""
+def _catch_profile_error(problems: Iterator[Problem]) -> Iterator[Problem]:
+    """Yield the problems of a checker. If the checker raises ProfileError, yield that error as the last problem."""
     try:
         yield from problems
     except ProfileError as problem:

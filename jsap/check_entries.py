@@ -1,8 +1,6 @@
-"""Finds the problems of a query or an update: its forced bindings, its prefixes, and whether it is SPARQL once it is bound.
+"""Validation of one query or update of a profile: its forced bindings, its prefixes, and its syntax after binding.
 
-Oxigraph tells the last, without evaluating anything.  A query is given a value for a variable that it does not have, so
-it is refused once it is parsed, and no SERVICE reaches the network.  An update is parsed behind an operation that fails,
-so none of its own is run, LOAD included.
+The syntax check evaluates nothing, so neither SERVICE nor LOAD reaches the network.
 """
 
 from __future__ import annotations
@@ -34,12 +32,12 @@ if TYPE_CHECKING:
 
 Severity: TypeAlias = Literal["error", "warning"]
 
-# What begins an IRI and is no prefix somebody forgot to declare.
-_SCHEMES = re.compile(
+# Common URI schemes, which must not be reported as undeclared prefixes.
+_URI_SCHEMES = re.compile(
     r"https?|urn|mailto|tel|file|ftp|data|did|geo|info|tag|wss?|mqtts?|coaps?|sip", re.IGNORECASE
 )
 
-_SAMPLES = {
+_SAMPLE_BY_DATATYPE = {
     **dict.fromkeys(INTEGERS | {XSD + "decimal", XSD + "double", XSD + "float"}, "1"),
     XSD + "boolean": "true",
     XSD + "dateTime": "2000-01-01T00:00:00Z",
@@ -49,17 +47,22 @@ _SAMPLES = {
 }
 
 # Relative IRIs need a base; which one does not matter here.
-_BASE = "http://localhost/"
-_EMPTY = Store()
-# What a broker would refuse by its defaults would end this process, too.
-_LIMITS = LimitsConfig()
+_DUMMY_BASE_IRI = "http://localhost/"
+_EMPTY_STORE = Store()
+# A text that exceeds the broker's default limits could crash this process too.
+_DEFAULT_LIMITS = LimitsConfig()
 
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """Something wrong at `path` of the document; with an error, something of the profile can't be used.
+    """An error or a warning that `check` reports for a profile.
 
-    Line and column count from 1, in the text at `path`, or in the file where the path is empty.
+    Attributes:
+        path: Dotted path of the member in the document, or an empty string for the whole file.
+        severity: "error" if a part of the profile is unusable, otherwise "warning".
+        message: Description of the problem.
+        line: Line number from 1, in the text at `path`, or in the file if `path` is empty.
+        column: Column number from 1.
     """
 
     path: str
@@ -69,221 +72,242 @@ class Problem:
     column: int | None = None
 
     def __str__(self) -> str:
-        place = "" if self.line is None else f"line {self.line}, column {self.column}"
-        where = ", ".join(part for part in (self.path, place) if part)
+        position = "" if self.line is None else f"line {self.line}, column {self.column}"
+        where = ", ".join(part for part in (self.path, position) if part)
         return f"{self.severity}: {where}: {self.message}" if where else f"{self.severity}: {self.message}"
 
 
 def error(path: str, message: str, line: int | None = None, column: int | None = None) -> Problem:
-    """A problem that makes something unusable."""
+    """Create a problem that makes a part of the profile unusable."""
     return Problem(path, "error", message, line, column)
 
 
 def warning(path: str, message: str, line: int | None = None, column: int | None = None) -> Problem:
-    """A problem that may be meant."""
+    """Create a problem for something that is suspicious but may be intended."""
     return Problem(path, "warning", message, line, column)
 
 
 def entry_problems(entry: Entry, namespaces: Mapping[str, str], *, is_update: bool) -> Iterator[Problem]:
-    """Everything that is wrong with an entry of the right shape."""
-    names = places.read(entry.sparql).names()
-    bindings = [
+    """Yield the problems in the forced bindings, prefixes and syntax of a query or update."""
+    variable_names = places.read(entry.sparql).names()
+    binding_problems = [
         problem
         for name, declared in entry.forced_bindings.items()
-        for problem in _binding(name, declared, names, namespaces, f"{entry.path}.forcedBindings.{name}")
+        for problem in _check_binding(
+            name, declared, variable_names, namespaces, f"{entry.path}.forcedBindings.{name}"
+        )
     ]
-    yield from bindings
-    undeclared = _undeclared(entry.sparql, namespaces, at(entry.path, "sparql"))
+    yield from binding_problems
+    undeclared = _find_undeclared_prefixes(entry.sparql, namespaces, at(entry.path, "sparql"))
     yield from undeclared.values()
-    if not any(problem.severity == "error" for problem in bindings):
+    if not any(problem.severity == "error" for problem in binding_problems):
         # So that a missing prefix does not hide what else is wrong with the text.
-        known = {**namespaces, **{prefix: f"urn:undeclared:{prefix}:" for prefix in undeclared}}
-        yield from _text(entry, known, is_update=is_update)
+        all_namespaces = {**namespaces, **{prefix: f"urn:undeclared:{prefix}:" for prefix in undeclared}}
+        yield from _check_bound_syntax(entry, all_namespaces, is_update=is_update)
 
 
-def _binding(
-    name: str, declared: ForcedBinding, names: frozenset[str], namespaces: Mapping[str, str], path: str
+def _check_binding(
+    name: str,
+    binding: ForcedBinding,
+    variable_names: frozenset[str],
+    namespaces: Mapping[str, str],
+    path: str,
 ) -> Iterator[Problem]:
     if not is_variable_name(name):
         yield error(path, f"{name!r} is not the name of a variable")
-    elif name not in names:
-        yield warning(path, f"?{name} does not occur in the text{did_you_mean(name, names)}")
-    if declared.type not in TYPES:
-        yield error(at(path, "type"), f"{declared.type!r} is not a type; there are {', '.join(TYPES)}")
+    elif name not in variable_names:
+        yield warning(path, f"?{name} does not occur in the text{did_you_mean(name, variable_names)}")
+    if binding.type not in TYPES:
+        yield error(at(path, "type"), f"{binding.type!r} is not a type; there are {', '.join(TYPES)}")
         return
-    if declared.datatype is not None:
-        yield from _datatype(declared.datatype, namespaces, at(path, "datatype"))
-    yield from _default(name, declared, namespaces, path)
+    if binding.datatype is not None:
+        yield from _check_datatype(binding.datatype, namespaces, at(path, "datatype"))
+    yield from _check_default(name, binding, namespaces, path)
 
 
-def _datatype(datatype: str, namespaces: Mapping[str, str], path: str) -> Iterator[Problem]:
+def _check_datatype(datatype: str, namespaces: Mapping[str, str], path: str) -> Iterator[Problem]:
     try:
-        full = iri(datatype, namespaces)
+        datatype_iri = iri(datatype, namespaces)
     except ValueError:
-        return  # the default, or the sample, can't be written with it either: reported there
-    yield from _forgotten_prefix(datatype, namespaces, path)
-    local = full.removeprefix(XSD)
-    if full.startswith(XSD) and local not in XSD_NAMES:
-        meant = next((known for known in XSD_NAMES if known.lower() == local.lower()), None)
-        hint = f"; did you mean xsd:{meant}?" if meant else did_you_mean(local, XSD_NAMES)
-        yield warning(path, f"XSD has no datatype {local}{hint}")
+        return  # `_check_default` reports the invalid datatype
+    yield from _check_iri_prefix(datatype, namespaces, path)
+    local_name = datatype_iri.removeprefix(XSD)
+    if datatype_iri.startswith(XSD) and local_name not in XSD_NAMES:
+        suggestion = next(
+            (xsd_name for xsd_name in XSD_NAMES if xsd_name.lower() == local_name.lower()), None
+        )
+        hint = f"; did you mean xsd:{suggestion}?" if suggestion else did_you_mean(local_name, XSD_NAMES)
+        yield warning(path, f"XSD has no datatype {local_name}{hint}")
 
 
-def _default(
-    name: str, declared: ForcedBinding, namespaces: Mapping[str, str], path: str
+def _check_default(
+    name: str, binding: ForcedBinding, namespaces: Mapping[str, str], path: str
 ) -> Iterator[Problem]:
-    value = _sample(name, declared, namespaces) if declared.is_required else declared.value
+    value = _make_sample_value(name, binding, namespaces) if binding.is_required else binding.value
     values = value if isinstance(value, tuple) else (value,)
     for item in values:
         try:
-            term(item, declared, namespaces)
+            term(item, binding, namespaces)
         except ProfileError as problem:
             yield error(at(path, "value"), problem.description)
             continue
-        if isinstance(item, str) and declared.type == "uri" and not declared.is_required:
-            yield from _forgotten_prefix(item, namespaces, at(path, "value"))
-        if declared.type in {"literal", "typed-literal"} and declared.datatype:
-            yield from _form(item, iri(declared.datatype, namespaces), at(path, "value"))
+        if isinstance(item, str) and binding.type == "uri" and not binding.is_required:
+            yield from _check_iri_prefix(item, namespaces, at(path, "value"))
+        if binding.type in {"literal", "typed-literal"} and binding.datatype:
+            yield from _check_lexical_form(item, iri(binding.datatype, namespaces), at(path, "value"))
 
 
-def _form(value: object, datatype: str, path: str) -> Iterator[Problem]:
+def _check_lexical_form(value: object, datatype: str, path: str) -> Iterator[Problem]:
     if isinstance(value, Mapping):
         return
-    form = value if isinstance(value, str) else lexical(value, datatype)[0]
-    if not is_valid(form, datatype):
-        yield warning(path, f"{form!r} is not a value of {datatype.replace(XSD, 'xsd:')}")
+    lexical_form = value if isinstance(value, str) else lexical(value, datatype)[0]
+    if not is_valid(lexical_form, datatype):
+        yield warning(path, f"{lexical_form!r} is not a value of {datatype.replace(XSD, 'xsd:')}")
 
 
-def _forgotten_prefix(written: str, namespaces: Mapping[str, str], path: str) -> Iterator[Problem]:
-    prefix, colon, local = written.partition(":")
-    if written.startswith("<"):
-        return  # it says itself that it is a full IRI
-    if colon and prefix not in namespaces and not _SCHEMES.fullmatch(prefix) and not local.startswith("//"):
-        yield warning(path, f"{prefix} is not a declared prefix; {written!r} is taken for a full IRI")
+def _check_iri_prefix(iri_text: str, namespaces: Mapping[str, str], path: str) -> Iterator[Problem]:
+    prefix, colon, local_name = iri_text.partition(":")
+    if iri_text.startswith("<"):
+        return  # angle brackets mark a full IRI
+    if (
+        colon
+        and prefix not in namespaces
+        and not _URI_SCHEMES.fullmatch(prefix)
+        and not local_name.startswith("//")
+    ):
+        yield warning(path, f"{prefix} is not a declared prefix; {iri_text!r} is taken for a full IRI")
 
 
-def _undeclared(sparql: str, namespaces: Mapping[str, str], path: str) -> dict[str, Problem]:
-    known = namespaces.keys() | prologue.declared_anywhere(sparql)
+def _find_undeclared_prefixes(sparql: str, namespaces: Mapping[str, str], path: str) -> dict[str, Problem]:
+    declared_prefixes = namespaces.keys() | prologue.declared_anywhere(sparql)
     return {
         prefix: error(
             path,
-            f"the prefix {prefix}: is not declared{did_you_mean(prefix, known)}",
+            f"the prefix {prefix}: is not declared{did_you_mean(prefix, declared_prefixes)}",
             *place(sparql, token.start),
         )
         for prefix, token in prologue.used(sparql).items()
-        if prefix not in known
+        if prefix not in declared_prefixes
     }
 
 
-def _text(entry: Entry, namespaces: Mapping[str, str], *, is_update: bool) -> Iterator[Problem]:
+def _check_bound_syntax(entry: Entry, namespaces: Mapping[str, str], *, is_update: bool) -> Iterator[Problem]:
     path, values = at(entry.path, "sparql"), sample_values(entry, namespaces)
     try:
-        done = changes(
+        edits = changes(
             entry.sparql, entry.forced_bindings, values, namespaces, path=f"{entry.path}.forcedBindings"
         )
-        bound = splice(entry.sparql, done)
-        prefixes = prologue.missing(bound, namespaces)
+        bound_sparql = splice(entry.sparql, edits)
+        prefixes = prologue.missing(bound_sparql, namespaces)
     except ProfileError as problem:
         yield error(problem.path, problem.description)
         return
-    if not first_word(bound):
+    if not first_word(bound_sparql):
         yield error(path, f"there is no {'update' if is_update else 'query'} in it")
         return
-    fault_of, as_the_other = (update_fault, query_fault) if is_update else (query_fault, update_fault)
-    fault = fault_of(prefixes + bound)
+    find_fault, find_fault_as_other_kind = (
+        (update_fault, query_fault) if is_update else (query_fault, update_fault)
+    )
+    fault = find_fault(prefixes + bound_sparql)
     if fault is None:
         return
-    if as_the_other(prefixes + bound) is None:
-        here, there = ("a query", "queries") if is_update else ("an update", "updates")
-        yield error(path, f"this is {here}; it belongs under {there}")
+    if find_fault_as_other_kind(prefixes + bound_sparql) is None:
+        actual_kind, correct_section = ("a query", "queries") if is_update else ("an update", "updates")
+        yield error(path, f"this is {actual_kind}; it belongs under {correct_section}")
     elif fault.offset is None:
         yield error(path, fault.reason)
     else:
-        offset = source_offset(done, fault.offset - len(prefixes))
-        yield error(path, fault.reason + _bound_here(entry, offset), *place(entry.sparql, offset))
+        offset = source_offset(edits, fault.offset - len(prefixes))
+        yield error(
+            path, fault.reason + _describe_bound_variable(entry, offset), *place(entry.sparql, offset)
+        )
 
 
-def _bound_here(entry: Entry, offset: int) -> str:
-    """Whose value the text found there is, as it is not in the source."""
-    found = (token for token in tokens(entry.sparql) if token.kind == "variable" and token.start == offset)
-    name = next((token.text[1:] for token in found), None)
+def _describe_bound_variable(entry: Entry, offset: int) -> str:
+    """Return a message suffix that names the forced variable at `offset`, or an empty string if there is none."""
+    variable_tokens = (
+        token for token in tokens(entry.sparql) if token.kind == "variable" and token.start == offset
+    )
+    name = next((token.text[1:] for token in variable_tokens), None)
     return f", a value of ?{name}" if name in entry.forced_bindings else ""
 
 
-def source_offset(done: list[Change], offset: int) -> int:
-    """The place in the source of a place in the text that these changes made of it."""
-    grown = 0
-    for start, end, replacement in done:
-        if offset < start + grown:
+def source_offset(edits: list[Change], offset: int) -> int:
+    """Map an offset in the edited text back to the offset in the original text."""
+    growth = 0
+    for start, end, replacement in edits:
+        if offset < start + growth:
             break
-        if offset < start + grown + len(replacement):
+        if offset < start + growth + len(replacement):
             return start
-        grown += len(replacement) - (end - start)
-    return max(0, offset - grown)
+        growth += len(replacement) - (end - start)
+    return max(0, offset - growth)
 
 
 def sample_values(entry: Entry, namespaces: Mapping[str, str]) -> dict[str, object]:
-    """A value for each variable that has no default."""
+    """Make a sample value for each forced binding that has no default."""
     return {
-        name: _sample(name, declared, namespaces)
-        for name, declared in entry.forced_bindings.items()
-        if declared.is_required
+        name: _make_sample_value(name, binding, namespaces)
+        for name, binding in entry.forced_bindings.items()
+        if binding.is_required
     }
 
 
-def _sample(name: str, declared: ForcedBinding, namespaces: Mapping[str, str]) -> str:
-    """Some value of the declared type, for a variable that has no default."""
-    match declared.type:
+def _make_sample_value(name: str, binding: ForcedBinding, namespaces: Mapping[str, str]) -> str:
+    """Make an arbitrary value of the binding's declared type."""
+    match binding.type:
         case "uri":
             return f"<urn:sample:{name}>"
         case "bnode":
             return "_:sample"
     try:
-        datatype = iri(declared.datatype or "xsd:string", namespaces)
+        datatype = iri(binding.datatype or "xsd:string", namespaces)
     except ValueError:
-        datatype = ""  # `term` will say so
-    return _SAMPLES.get(datatype, "sample")
+        datatype = ""  # `format_term` reports the invalid datatype
+    return _SAMPLE_BY_DATATYPE.get(datatype, "sample")
 
 
-class Fault(NamedTuple):
-    """Why a text is not SPARQL; `offset` is the place in it, None where it is the whole."""
+class SyntaxFault(NamedTuple):
+    """The reason why a text is not valid SPARQL, and the offset of the mistake if it is known."""
 
     reason: str
     offset: int | None
 
 
-def query_fault(text: str) -> Fault | None:
-    """Find what is wrong with a query. Return None if nothing is."""
-    return _fault(text, update=False)
+def query_fault(text: str) -> SyntaxFault | None:
+    """Return the syntax error or exceeded limit of a query, or None if the query is valid."""
+    return _find_fault(text, update=False)
 
 
-def update_fault(text: str) -> Fault | None:
-    """Find what is wrong with an update. Return None if nothing is."""
-    return _fault(text, update=True)
+def update_fault(text: str) -> SyntaxFault | None:
+    """Return the syntax error or exceeded limit of an update, or None if the update is valid."""
+    return _find_fault(text, update=True)
 
 
-def _fault(text: str, *, update: bool) -> Fault | None:
+def _find_fault(text: str, *, update: bool) -> SyntaxFault | None:
     try:
-        (check_update if update else check_query)(text, _LIMITS)
-        check_syntax(text.rstrip(), Prologue(_BASE), update=update)
+        (check_update if update else check_query)(text, _DEFAULT_LIMITS)
+        check_syntax(text.rstrip(), Prologue(_DUMMY_BASE_IRI), update=update)
     except SparqlSyntaxError as error:
-        return Fault(error.reason, error.offset)
+        return SyntaxFault(error.reason, error.offset)
     except RequestError as error:
-        return Fault(error.description, None)
+        return SyntaxFault(error.description, None)
     return None
 
 
 def is_valid(lexical: str, datatype: str) -> bool:
-    """Whether `lexical` is a form of this datatype; where Oxigraph does not know the datatype, it is."""
+    """Return whether Oxigraph can cast a lexical form to a datatype. Unknown datatypes accept every form."""
     escaped = "".join(f"\\U{ord(character):08X}" for character in lexical)
     try:
-        answer = _EMPTY.query(f'ASK {{ BIND(<{datatype}>("{escaped}") AS ?value) FILTER(BOUND(?value)) }}')
+        can_cast = _EMPTY_STORE.query(
+            f'ASK {{ BIND(<{datatype}>("{escaped}") AS ?value) FILTER(BOUND(?value)) }}'
+        )
     except (SyntaxError, RuntimeError):
         return True
-    return bool(answer)
+    return bool(can_cast)
 
 
 def place(text: str, offset: int) -> tuple[int, int]:
-    """Line and column of an offset, counted from 1."""
+    """Return the line and column of an offset in a text, counted from 1."""
     before = text[:offset]
     return before.count("\n") + 1, offset - (before.rfind("\n") + 1) + 1

@@ -1,8 +1,9 @@
-"""Reads a profile's files, JSON or YAML, into one document: in the present spelling, and with all that they include.
+"""Loading of JSON and YAML profile files: parsing, merging included files, and upgrading legacy layouts.
 
-YAML 1.1 guesses types that JSON has not: `no` would be false, `12:30` the number 750 and `2018-06-28T00:00:00` a date.
-Here true, false, and the numbers of both YAML 1.1 and JSON are what they look like.  All else is a string, so that a
-profile means the same in both syntaxes.
+YAML 1.1 infers types that JSON does not: `no` would be false, `12:30` the number 750 and
+`2018-06-28T00:00:00` a date.
+This loader recognizes only true, false, and numbers that are valid in both YAML 1.1 and JSON. Every other scalar is a
+string, so that a profile means the same in both syntaxes.
 """
 
 from __future__ import annotations
@@ -26,71 +27,73 @@ Document: TypeAlias = dict[str, Any]
 YAML_SUFFIXES = frozenset({".yaml", ".yml", ".ysap"})
 GRAPHS = ("default-graph-uri", "named-graph-uri", "using-graph-uri", "using-named-graph-uri")
 
-# Deeper than any profile that a person wrote, and far from Python's own limit.
-_DEEPEST = 100
-# The same for files that include each other; cycles are found by themselves.
-_MOST_INCLUDED = 16
+# Deeper than any realistic profile, and far below Python's recursion limit.
+_MAX_NESTING_DEPTH = 100
+# Include cycles are detected separately.
+_MAX_INCLUDE_DEPTH = 16
 
 
 class MalformedProfile(ProfileError):
-    """The file is not JSON or not YAML; `line` and `column` count from 1, None where unknown."""
+    """A syntax error in a JSON or YAML profile. `line` and `column` count from 1, and are None if unknown."""
 
     def __init__(self, reason: str, *, line: int | None = None, column: int | None = None) -> None:
-        place = "" if line is None else f" (line {line}, column {column})"
-        super().__init__("", f"{reason}{place}")
+        position = "" if line is None else f" (line {line}, column {column})"
+        super().__init__("", f"{reason}{position}")
         self.reason = reason
         self.line = line
         self.column = column
 
 
-class _Loader(yaml.SafeLoader):
-    """PyYAML's safe loader, with JSON's types only."""
+class _JsonTypesYamlLoader(yaml.SafeLoader):
+    """PyYAML's safe loader, restricted to the types of JSON."""
 
     def construct_mapping(self, node: yaml.MappingNode, deep: bool = False) -> dict[Hashable, Any]:
-        """An object, whose members have the names that are written."""
+        """Construct a mapping whose keys are all read as strings."""
         for name, _ in node.value:
             if isinstance(name, yaml.ScalarNode) and name.tag != "tag:yaml.org,2002:merge":
                 name.tag = "tag:yaml.org,2002:str"
         return super().construct_mapping(node, deep)
 
 
-_NUMBER = r"-?(?:0|[1-9][0-9]*)"
-_TYPES = (
+_INTEGER_PATTERN = r"-?(?:0|[1-9][0-9]*)"
+_JSON_SCALAR_RESOLVERS = (
     ("bool", "true|false", "tf"),
-    ("int", _NUMBER, "-0123456789"),
-    ("float", rf"{_NUMBER}\.[0-9]+(?:[eE][-+][0-9]+)?", "-0123456789"),
+    ("int", _INTEGER_PATTERN, "-0123456789"),
+    ("float", rf"{_INTEGER_PATTERN}\.[0-9]+(?:[eE][-+][0-9]+)?", "-0123456789"),
 )
-_GUESSED = {f"tag:yaml.org,2002:{name}" for name in ("bool", "int", "float", "timestamp")}
-_Loader.yaml_implicit_resolvers = {
-    first: [(tag, pattern) for tag, pattern in resolvers if tag not in _GUESSED]
+_REPLACED_YAML_TAGS = {f"tag:yaml.org,2002:{name}" for name in ("bool", "int", "float", "timestamp")}
+_JsonTypesYamlLoader.yaml_implicit_resolvers = {
+    first: [(tag, pattern) for tag, pattern in resolvers if tag not in _REPLACED_YAML_TAGS]
     for first, resolvers in yaml.SafeLoader.yaml_implicit_resolvers.items()
 }
-for _name, _pattern, _first in _TYPES:
-    _Loader.add_implicit_resolver(f"tag:yaml.org,2002:{_name}", re.compile(f"^(?:{_pattern})$"), list(_first))
+for _name, _pattern, _first in _JSON_SCALAR_RESOLVERS:
+    _JsonTypesYamlLoader.add_implicit_resolver(
+        f"tag:yaml.org,2002:{_name}", re.compile(f"^(?:{_pattern})$"), list(_first)
+    )
 
 
 def read(path: Path) -> dict[str, Any]:
-    """The document in the file at `path`.
+    """Read and parse a JSON or YAML file, without resolving its includes.
 
     Raises:
-        ProfileError: the file can't be read, or is not an object in JSON or YAML.
+        ProfileError: The file is unreadable, or does not contain a JSON or YAML object.
     """
     try:
         content = decoded(path.read_bytes())
     except (OSError, UnicodeDecodeError, ValueError) as error:
-        raise ProfileError("", f"{path} can't be read: {_reason(error)}") from error
+        raise ProfileError("", f"{path} can't be read: {_describe_error(error)}") from error
     return parse(content, name=str(path), is_yaml=path.suffix.lower() in YAML_SUFFIXES)
 
 
 def parse(content: str, *, name: str = "the profile", is_yaml: bool = False) -> dict[str, Any]:
-    """The document that `content` is.
+    """Parse JSON or YAML text into a dictionary.
 
     Raises:
-        MalformedProfile: it is not JSON, or not YAML; the description names the place.
-        ProfileError: it is something else than an object.
+        MalformedProfile: The text has a syntax error. The description gives its position.
+        ProfileError: The top-level value is not an object.
     """
     try:
-        document = plain(_yaml(content, name) if is_yaml else _json(content, name))
+        document = plain(_parse_yaml(content, name) if is_yaml else _parse_json(content, name))
     except RecursionError as error:
         raise ProfileError("", f"{name} is nested too deep") from error
     if not isinstance(document, dict):
@@ -99,13 +102,13 @@ def parse(content: str, *, name: str = "the profile", is_yaml: bool = False) -> 
 
 
 def plain(value: Any, depth: int = 0) -> Any:
-    """A copy of `value` in plain dicts and lists, with strings as the names of members.
+    """Copy a value recursively into plain dicts and lists, converting keys to strings.
 
     Raises:
-        ProfileError: it is nested too deep.
+        ProfileError: The value is nested too deeply.
     """
-    if depth > _DEEPEST:
-        raise ProfileError("", f"the profile is nested more than {_DEEPEST} deep")
+    if depth > _MAX_NESTING_DEPTH:
+        raise ProfileError("", f"the profile is nested more than {_MAX_NESTING_DEPTH} deep")
     if isinstance(value, Mapping):
         return {str(key): plain(member, depth + 1) for key, member in value.items()}
     if isinstance(value, list | tuple):
@@ -113,7 +116,7 @@ def plain(value: Any, depth: int = 0) -> Any:
     return value
 
 
-def _json(content: str, name: str) -> Any:
+def _parse_json(content: str, name: str) -> Any:
     try:
         return json.loads(content)
     except json.JSONDecodeError as error:
@@ -121,73 +124,77 @@ def _json(content: str, name: str) -> Any:
         raise MalformedProfile(reason, line=error.lineno, column=error.colno) from error
 
 
-def _yaml(content: str, name: str) -> Any:
+def _parse_yaml(content: str, name: str) -> Any:
     try:
-        return yaml.load(content, _Loader)  # noqa: S506 - a SafeLoader
+        return yaml.load(content, _JsonTypesYamlLoader)  # noqa: S506 - a SafeLoader
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark
         line, column = (mark.line + 1, mark.column + 1) if mark else (None, None)
         raise MalformedProfile(f"{name} is not YAML: {error.problem}", line=line, column=column) from error
     except (yaml.YAMLError, ValueError) as error:
-        raise MalformedProfile(f"{name} is not YAML: {_reason(error)}") from error
+        raise MalformedProfile(f"{name} is not YAML: {_describe_error(error)}") from error
 
 
-def _reason(error: Exception) -> str:
+def _describe_error(error: Exception) -> str:
     return getattr(error, "strerror", None) or " ".join(str(error).split())
 
 
 # --- includes ---------------------------------------------------------------------------------------------------------
 
 
-def load(path: Path, trail: tuple[Path, ...] = ()) -> Document:
-    """The file at `path` with its children, as one document in the present spelling; the files of `trail` include it.
+def load(path: Path, include_chain: tuple[Path, ...] = ()) -> Document:
+    """Load a profile file and merge the files that it includes. `include_chain` lists the files that led to this one.
 
     Raises:
-        ProfileError: a file is missing or malformed, or includes itself.
+        ProfileError: A file is missing or malformed, or includes itself.
     """
-    real = path.resolve()
-    if real in trail:
-        circle = " -> ".join(step.name for step in (*trail[trail.index(real) :], real))
-        raise ProfileError("include", f"{path} includes itself: {circle}")
-    if len(trail) > _MOST_INCLUDED:
-        raise ProfileError("include", f"{path} is included more than {_MOST_INCLUDED} files deep")
-    return resolved(read(path), path.parent, (*trail, real))
+    real_path = path.resolve()
+    if real_path in include_chain:
+        cycle = " -> ".join(
+            file.name for file in (*include_chain[include_chain.index(real_path) :], real_path)
+        )
+        raise ProfileError("include", f"{path} includes itself: {cycle}")
+    if len(include_chain) > _MAX_INCLUDE_DEPTH:
+        raise ProfileError("include", f"{path} is included more than {_MAX_INCLUDE_DEPTH} files deep")
+    return resolved(read(path), path.parent, (*include_chain, real_path))
 
 
-def resolved(document: Members, folder: Path | None, trail: tuple[Path, ...] = ()) -> Document:
-    """`document` in the present spelling with the children it names, looked up from `folder`."""
-    whole = present(document)
-    for index, name in enumerate(whole.pop("include", ())):
-        child = _file(name, folder, f"include[{index}]")
-        whole = merged(whole, load(child, trail))
-    return whole
+def resolved(document: Members, folder: Path | None, include_chain: tuple[Path, ...] = ()) -> Document:
+    """Upgrade a document to the current layout, and merge in the files that it includes, relative to `folder`."""
+    result = present(document)
+    for index, name in enumerate(result.pop("include", ())):
+        included_path = _find_included_file(name, folder, f"include[{index}]")
+        result = merged(result, load(included_path, include_chain))
+    return result
 
 
 def merged(parent: Members, child: Members) -> Document:
-    """What a parent and one of its children are together.
+    """Merge an included document (`child`) into the document that includes it (`parent`).
 
-    Children are loaded after their parent and win: a child's scalar replaces its parent's, graphs are united, entries and
-    namespaces of the same name are replaced whole, `extended` is merged to its depths with arrays appended.
+    The child takes precedence. Its scalars, and its entries and namespaces of the same name, replace the
+    parent's. Lists of
+    graphs are united. `extended` is merged recursively, and its arrays are concatenated.
     """
-    return {**parent, **{name: _joined(name, parent, value) for name, value in child.items()}}
+    return {**parent, **{name: _merge_member(name, parent, value) for name, value in child.items()}}
 
 
 def deeply(parent: Any, child: Any, *, append: bool = False) -> Any:
-    """Objects merged to their depths, the child winning; with `append`, arrays one after the other."""
+    """Merge two JSON values recursively, preferring `child`. With `append`, concatenate arrays instead of replacing them."""
     if isinstance(parent, dict) and isinstance(child, dict):
-        both = {
+        common_members = {
             name: deeply(parent[name], child[name], append=append) for name in parent.keys() & child.keys()
         }
-        return {**parent, **child, **both}
+        return {**parent, **child, **common_members}
     if append and isinstance(parent, list) and isinstance(child, list):
         return [*parent, *child]
     return child
 
 
-def _file(name: str, folder: Path | None, path: str) -> Path:
-    """The file that an include names: a path or a file URI, from the folder of the file that says so.
+def _find_included_file(name: str, folder: Path | None, path: str) -> Path:
+    """Resolve an include, given as a path or a file URI, against the folder of the including file.
 
-    `file:///queries.jsap` means the file beside this one, unless there is one at the root (SEPA's own files do so).
+    `file:///queries.jsap` means a file in that folder unless the file exists at the root. SEPA's own profiles
+    rely on this.
     """
     if folder is None:
         raise ProfileError(path, f"there is no folder to look for {name!r} in")
@@ -197,163 +204,173 @@ def _file(name: str, folder: Path | None, path: str) -> Path:
         raise ProfileError(path, f"{name!r} names no file: {error}") from error
     if parts.scheme not in {"", "file"} and len(parts.scheme) > 1:  # one letter is a drive
         raise ProfileError(path, f"{name!r} is not a file; only files are included")
-    found = Path(unquote(parts.path) if parts.scheme == "file" else name)
-    beside = folder / found.relative_to(found.anchor) if parts.scheme == "file" else folder / found
-    for candidate in (found, beside) if found.is_absolute() else (beside,):
+    named_path = Path(unquote(parts.path) if parts.scheme == "file" else name)
+    sibling_path = (
+        folder / named_path.relative_to(named_path.anchor) if parts.scheme == "file" else folder / named_path
+    )
+    for candidate in (named_path, sibling_path) if named_path.is_absolute() else (sibling_path,):
         if candidate.is_file():
             return candidate
-    raise ProfileError(path, f"there is no file {beside} to include")
+    raise ProfileError(path, f"there is no file {sibling_path} to include")
 
 
-def _joined(name: str, parent: Members, child: Any) -> Any:
-    before = parent.get(name)
+def _merge_member(name: str, parent: Members, child: Any) -> Any:
+    parent_value = parent.get(name)
     if name == "extended":
-        return child if before is None else deeply(before, child, append=True)
-    if not isinstance(before, dict):
+        return child if parent_value is None else deeply(parent_value, child, append=True)
+    if not isinstance(parent_value, dict):
         return child
     if not isinstance(child, dict):
         raise ProfileError(name, f"an object in one file, {name_of(child)} in another")
     match name:
         case "updates" | "queries" | "namespaces":
-            return {**before, **child}
+            return {**parent_value, **child}
         case "graphs":
-            return {**before, **{key: _united(before.get(key), value) for key, value in child.items()}}
+            return {
+                **parent_value,
+                **{key: _merge_graph_lists(parent_value.get(key), value) for key, value in child.items()},
+            }
         case _:
-            return deeply(before, child)
+            return deeply(parent_value, child)
 
 
-def _united(before: Any, after: Any) -> Any:
-    if isinstance(before, list) and isinstance(after, list):
-        return list(dict.fromkeys([*before, *after]))
-    return after
+def _merge_graph_lists(parent_graphs: Any, child_graphs: Any) -> Any:
+    if isinstance(parent_graphs, list) and isinstance(child_graphs, list):
+        return list(dict.fromkeys([*parent_graphs, *child_graphs]))
+    return child_graphs
 
 
-# --- older spellings --------------------------------------------------------------------------------------------------
+# --- legacy layouts ---
 
 
 def present(document: Members) -> Document:
-    """The document in the present spelling, whatever older files and other clients write.
+    """Convert a document from the layouts of older SEPA versions and other clients to the current JSAP layout.
 
-    - Until March 2018 everything stood under `parameters`: `host`, `ports`, `paths`, `methods`, `formats`, `security`.
-    - Then OAuth's paths stood under `sparql11seprotocol.security`, and `securePath` went before the path of wss.
-    - The names of `graphs` have hyphens or underscores, and one graph needs no array.
-    - `#include` is documented, `include` is what the code reads.
+    - Until March 2018, `parameters` contained `host`, `ports`, `paths`, `methods`, `formats` and `security`.
+    - Later, the OAuth paths were in `sparql11seprotocol.security`, and `securePath` was a prefix of the wss path.
+    - The keys of `graphs` may have hyphens or underscores, and a single graph needs no array.
+    - SEPA documents `#include`, but its code reads `include`.
 
-    A member in the present spelling wins over the same one in an older spelling.  Members that nobody knows stay.
+    A member in the current layout takes precedence over its legacy equivalent. Unknown members are preserved.
 
     Raises:
-        ProfileError: a member that has to be respelled is not of its shape.
+        ProfileError: A member that must be converted has the wrong type.
     """
-    top = {name: value for name, value in document.items() if name != "parameters"}
-    spelled = {**_from_parameters(members(document, "parameters")), **top}
-    _move_security(spelled)
-    _move_include(spelled)
-    _respell_graphs(spelled)
+    top_level = {name: value for name, value in document.items() if name != "parameters"}
+    upgraded = {**_convert_legacy_parameters(members(document, "parameters")), **top_level}
+    _move_legacy_security(upgraded)
+    _normalize_includes(upgraded)
+    _normalize_graphs(upgraded)
     for kind in ("updates", "queries"):
-        if isinstance(spelled.get(kind), dict):
-            spelled[kind] = {name: _entry(entry) for name, entry in spelled[kind].items()}
-    return spelled
+        if isinstance(upgraded.get(kind), dict):
+            upgraded[kind] = {name: _entry(entry) for name, entry in upgraded[kind].items()}
+    return upgraded
 
 
 def _entry(entry: Any) -> Any:
-    """An entry in the present spelling; whatever else it is, its reader will say what is wrong with it."""
+    """Convert a query or update to the current layout. Other values are returned unchanged, and reported later."""
     if not isinstance(entry, dict):
         return entry
-    spelled = dict(entry)
-    _respell_graphs(spelled)
-    return spelled
+    upgraded = dict(entry)
+    _normalize_graphs(upgraded)
+    return upgraded
 
 
-def _respell_graphs(holder: Document) -> None:
-    graphs = holder.get("graphs")
+def _normalize_graphs(parent: Document) -> None:
+    graphs = parent.get("graphs")
     if isinstance(graphs, dict):
-        holder["graphs"] = dict(_graphs(name, value) for name, value in graphs.items())
+        parent["graphs"] = dict(_normalize_graph_member(name, value) for name, value in graphs.items())
 
 
-def _graphs(name: str, value: Any) -> tuple[str, Any]:
-    spelled = name.strip().replace("_", "-")
-    if spelled not in GRAPHS:
+def _normalize_graph_member(name: str, value: Any) -> tuple[str, Any]:
+    normalized_name = name.strip().replace("_", "-")
+    if normalized_name not in GRAPHS:
         return name, value
-    return spelled, [value] if isinstance(value, str) else value
+    return normalized_name, [value] if isinstance(value, str) else value
 
 
-def _move_include(document: Document) -> None:
-    found: list[str] = []
+def _normalize_includes(document: Document) -> None:
+    includes: list[str] = []
     for name in ("include", "#include"):
-        found += strings(document, name) or ()
+        includes += strings(document, name) or ()
         document.pop(name, None)
-    if found:
-        document["include"] = found
+    if includes:
+        document["include"] = includes
 
 
-def _from_parameters(old: Members) -> Document:
-    """The members of the first years in the present spelling."""
-    if not old:
+def _convert_legacy_parameters(parameters: Members) -> Document:
+    """Convert the legacy `parameters` object to top-level members of the current layout."""
+    if not parameters:
         return {}
-    ports, paths = members(old, "ports", "parameters"), members(old, "paths", "parameters")
-    moved = ("ports", "paths", "methods", "formats", "security")
-    document: Document = {name: value for name, value in old.items() if name not in moved}
-    if any(name in old for name in moved):
-        document.setdefault("sparql11protocol", _old_protocol(old, ports, paths))
-        document.setdefault("sparql11seprotocol", _old_se_protocol(ports, paths))
-        oauth = _old_oauth(document.get("host"), ports.get("https"), paths)
-        security = dict(members(old, "security", "parameters"))
-        document.setdefault("oauth", {**oauth, **_given(authentication=security or None)})
+    ports, paths = members(parameters, "ports", "parameters"), members(parameters, "paths", "parameters")
+    converted_names = ("ports", "paths", "methods", "formats", "security")
+    document: Document = {name: value for name, value in parameters.items() if name not in converted_names}
+    if any(name in parameters for name in converted_names):
+        document.setdefault("sparql11protocol", _convert_legacy_http_protocol(parameters, ports, paths))
+        document.setdefault("sparql11seprotocol", _convert_legacy_se_protocol(ports, paths))
+        oauth = _convert_legacy_oauth(document.get("host"), ports.get("https"), paths)
+        security = dict(members(parameters, "security", "parameters"))
+        document.setdefault("oauth", {**oauth, **_drop_none_values(authentication=security or None)})
     return document
 
 
-def _old_protocol(old: Members, ports: Members, paths: Members) -> Document:
-    methods, formats = members(old, "methods", "parameters"), members(old, "formats", "parameters")
+def _convert_legacy_http_protocol(parameters: Members, ports: Members, paths: Members) -> Document:
+    methods, formats = (
+        members(parameters, "methods", "parameters"),
+        members(parameters, "formats", "parameters"),
+    )
     operations = {
-        name: _given(path=paths.get(name), method=methods.get(name), format=formats.get(name))
+        name: _drop_none_values(path=paths.get(name), method=methods.get(name), format=formats.get(name))
         for name in ("query", "update")
     }
-    return {"protocol": "http", **_given(port=ports.get("http")), **operations}
+    return {"protocol": "http", **_drop_none_values(port=ports.get("http")), **operations}
 
 
-def _old_se_protocol(ports: Members, paths: Members) -> Document:
+def _convert_legacy_se_protocol(ports: Members, paths: Members) -> Document:
     path = text(paths, "subscribe", "parameters.paths") or "/subscribe"
-    secure = text(paths, "securePath", "parameters.paths") or ""
+    secure_prefix = text(paths, "securePath", "parameters.paths") or ""
     return {
         "protocol": "ws",
         "availableProtocols": {
-            "ws": _given(port=ports.get("ws"), path=path, scheme="ws"),
-            "wss": _given(port=ports.get("wss"), path=secure + path, scheme="wss"),
+            "ws": _drop_none_values(port=ports.get("ws"), path=path, scheme="ws"),
+            "wss": _drop_none_values(port=ports.get("wss"), path=secure_prefix + path, scheme="wss"),
         },
     }
 
 
-def _move_security(document: Document) -> None:
-    """OAuth's members out of the SE protocol, where they stood in 2018."""
+def _move_legacy_security(document: Document) -> None:
+    """Move the OAuth settings from `sparql11seprotocol.security` (the layout of 2018) to `oauth`."""
     protocol = document.get("sparql11seprotocol")
     if not isinstance(protocol, dict) or not protocol.get("security"):
         return
     security = members(protocol, "security", "sparql11seprotocol")
-    moved = dict(protocol)
-    moved.pop("security")
-    secure = text(security, "securePath", "sparql11seprotocol.security") or ""
+    new_protocol = dict(protocol)
+    new_protocol.pop("security")
+    secure_prefix = text(security, "securePath", "sparql11seprotocol.security") or ""
     available = dict(members(protocol, "availableProtocols", "sparql11seprotocol"))
     wss = dict(members(available, "wss", "sparql11seprotocol.availableProtocols"))
     path = wss.get("path", "/subscribe")
-    if secure and isinstance(path, str) and not path.startswith(secure):
-        available["wss"] = {**wss, "path": secure + path}
-        moved["availableProtocols"] = available
-    document["sparql11seprotocol"] = moved
-    old = _old_oauth(document.get("host"), security.get("port"), security)
-    document["oauth"] = {**old, "authentication": dict(security), **members(document, "oauth")}
+    if secure_prefix and isinstance(path, str) and not path.startswith(secure_prefix):
+        available["wss"] = {**wss, "path": secure_prefix + path}
+        new_protocol["availableProtocols"] = available
+    document["sparql11seprotocol"] = new_protocol
+    legacy_oauth = _convert_legacy_oauth(document.get("host"), security.get("port"), security)
+    document["oauth"] = {**legacy_oauth, "authentication": dict(security), **members(document, "oauth")}
 
 
-def _old_oauth(host: Any, port: Any, paths: Members) -> Document:
-    """Registration and tokens were on HTTPS, port 8443, beside the data."""
+def _convert_legacy_oauth(host: Any, port: Any, paths: Members) -> Document:
+    """Build the `oauth` member from legacy paths, which refer to the broker's host over HTTPS, by default on port 8443."""
 
-    def url(*names: str) -> str | None:
-        found = next((paths[name] for name in names if isinstance(paths.get(name), str)), None)
-        if found is None or "://" in found or not host:
-            return found
-        return f"https://{host}:{port or 8443}/{found.strip().lstrip('/')}"
+    def build_url(*names: str) -> str | None:
+        url_path = next((paths[name] for name in names if isinstance(paths.get(name), str)), None)
+        if url_path is None or "://" in url_path or not host:
+            return url_path
+        return f"https://{host}:{port or 8443}/{url_path.strip().lstrip('/')}"
 
-    return _given(register=url("register", "registration"), tokenRequest=url("tokenRequest"))
+    return _drop_none_values(
+        register=build_url("register", "registration"), tokenRequest=build_url("tokenRequest")
+    )
 
 
-def _given(**found: Any) -> Document:
-    return {name: value for name, value in found.items() if value is not None}
+def _drop_none_values(**values: Any) -> Document:
+    return {name: value for name, value in values.items() if value is not None}

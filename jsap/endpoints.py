@@ -1,6 +1,6 @@
-"""Where a profile's operations are sent: SPARQL 1.1 Protocol and SE Protocol endpoints, out of their members.
+"""Construction of SPARQL 1.1 Protocol and SE Protocol endpoints from the members of a profile.
 
-Defaults are those of SEPA's Java client, and for TLS the scheme's own port.
+The defaults are those of SEPA's Java client. With TLS, the default port is 443.
 """
 
 from __future__ import annotations
@@ -17,12 +17,18 @@ SCHEMES = {HTTP: ("http", "https"), SE: ("ws", "wss")}
 METHODS = {"query": ("GET", "POST", "URL_ENCODED_POST"), "update": ("POST", "URL_ENCODED_POST")}
 FORMATS = {"query": ("JSON", "XML", "CSV"), "update": ("JSON", "HTML")}
 
-_PORTS = {"http": 8000, "https": 443, "ws": 9000, "wss": 443}
+_DEFAULT_PORTS = {"http": 8000, "https": 443, "ws": 9000, "wss": 443}
 
 
 @dataclass(frozen=True, slots=True)
 class Endpoint:
-    """A URL, and for HTTP how SEPA's clients are told to ask it."""
+    """The address of a query, update or subscription service.
+
+    Attributes:
+        url: The service's URL.
+        method: "GET", "POST" or "URL_ENCODED_POST". Empty for subscriptions.
+        format: The requested response format, such as "JSON". Empty for subscriptions.
+    """
 
     url: str
     method: str = ""
@@ -30,54 +36,56 @@ class Endpoint:
 
 
 def http_endpoint(operation: str, protocol: Members, host: str | None) -> Endpoint:
-    """Where queries or updates go; `operation` is "query" or "update".
+    """Build the HTTP endpoint for an `operation`, which is "query" or "update".
 
     Raises:
-        ProfileError: no host is known, or a member is not what it has to be.
+        ProfileError: The host is missing, or a member is invalid.
     """
-    name = text(protocol, "protocol", HTTP)
-    # jena_api is SEPA's engine in the client's own process; what is left of it is HTTP
-    scheme = "https" if name == "https" else "http"
-    found = members(protocol, operation, HTTP)
-    path = text(found, "path", at(HTTP, operation)) or "/sparql"
+    protocol_name = text(protocol, "protocol", HTTP)
+    # jena_api means SEPA's in-process engine; such a profile is served over HTTP here.
+    scheme = "https" if protocol_name == "https" else "http"
+    settings = members(protocol, operation, HTTP)
+    path = text(settings, "path", at(HTTP, operation)) or "/sparql"
     return Endpoint(
-        _url(scheme, host, protocol.get("port"), path, HTTP),
-        (text(found, "method", at(HTTP, operation)) or "URL_ENCODED_POST").upper(),
-        (text(found, "format", at(HTTP, operation)) or "JSON").upper(),
+        _build_url(scheme, host, protocol.get("port"), path, HTTP),
+        (text(settings, "method", at(HTTP, operation)) or "URL_ENCODED_POST").upper(),
+        (text(settings, "format", at(HTTP, operation)) or "JSON").upper(),
     )
 
 
 def subscribe_endpoint(protocol: Members, host: str | None) -> Endpoint:
-    """Where subscriptions are held: the one of the available protocols that is chosen.
+    """Build the WebSocket endpoint for the protocol that the profile selects from `availableProtocols`.
 
     Raises:
-        ProfileError: no host is known, or the chosen protocol is not available.
+        ProfileError: The host is missing, or the selected protocol is not available.
     """
     name = text(protocol, "protocol", SE) or "ws"
     available = members(protocol, "availableProtocols", SE)
     if name not in available and name not in SCHEMES[SE]:
         raise ProfileError(at(SE, "protocol"), f"{name!r} is none of the availableProtocols")
     path = at(SE, f"availableProtocols.{name}")
-    chosen = members(available, name, at(SE, "availableProtocols"))
-    scheme = text(chosen, "scheme", path) or (name if name in SCHEMES[SE] else "ws")
+    settings = members(available, name, at(SE, "availableProtocols"))
+    scheme = text(settings, "scheme", path) or (name if name in SCHEMES[SE] else "ws")
     if scheme not in SCHEMES[SE]:
         raise ProfileError(at(path, "scheme"), f"expected ws or wss, not {scheme!r}")
-    return Endpoint(_url(scheme, host, chosen.get("port"), text(chosen, "path", path) or "/subscribe", path))
+    return Endpoint(
+        _build_url(scheme, host, settings.get("port"), text(settings, "path", path) or "/subscribe", path)
+    )
 
 
-def _url(scheme: str, host: str | None, port: Any, path: str, where: str) -> str:
-    name = (host or "").strip()
-    if not name:
+def _build_url(scheme: str, host: str | None, port: Any, path: str, member_path: str) -> str:
+    hostname = (host or "").strip()
+    if not hostname:
         raise ProfileError("host", "no host is given")
-    if any(character in name for character in "/?#@ "):
-        raise ProfileError("host", f"{name!r} is not the name of a host")
-    if ":" in name and not name.startswith("["):
-        name = f"[{name}]"  # RFC 3986, 3.2.2: an IPv6 address
-    return f"{scheme}://{name}:{port_number(port, where) or _PORTS[scheme]}/{path.strip().lstrip('/')}"
+    if any(character in hostname for character in "/?#@ "):
+        raise ProfileError("host", f"{hostname!r} is not the name of a host")
+    if ":" in hostname and not hostname.startswith("["):
+        hostname = f"[{hostname}]"  # RFC 3986, 3.2.2: an IPv6 address
+    return f"{scheme}://{hostname}:{port_number(port, member_path) or _DEFAULT_PORTS[scheme]}/{path.strip().lstrip('/')}"
 
 
-def port_number(port: Any, where: str) -> int | None:
-    """The port that a member says, None where it says nothing."""
+def port_number(port: Any, member_path: str) -> int | None:
+    """Convert the value of a `port` member to a port number. Return None if the value is None."""
     if port is None:
         return None
     try:
@@ -85,5 +93,5 @@ def port_number(port: Any, where: str) -> int | None:
     except (TypeError, ValueError):
         number = -1
     if isinstance(port, bool) or not 0 < number < 65536:
-        raise ProfileError(at(where, "port"), f"{port!r} is not a port")
+        raise ProfileError(at(member_path, "port"), f"{port!r} is not a port")
     return number

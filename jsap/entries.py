@@ -1,4 +1,4 @@
-"""The parts of a profile as nouns: its queries and updates with their forced bindings, graphs and OAuth."""
+"""The data classes of a profile's queries, updates, graphs and OAuth settings, and the functions that read them from JSON."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from .lexical import RDF, XSD
 from .shape import Members, at, flag, frozen, members, name_of, strings, text
 from .terms import ForcedBinding
 
-_Said: TypeAlias = tuple[str, ...] | None
-_OwnAndGeneral: TypeAlias = tuple[_Said, _Said]
+_OptionalGraphs: TypeAlias = tuple[str, ...] | None
+_EntryAndProfileGraphs: TypeAlias = tuple[_OptionalGraphs, _OptionalGraphs]
 Dataset: TypeAlias = tuple[tuple[str, ...], tuple[str, ...]]
 
 
-def _nothing() -> Members:
+def _empty_members() -> Members:
     return MappingProxyType({})
 
 
@@ -34,7 +34,7 @@ KNOWN_NAMESPACES = {
 
 @dataclass(frozen=True, slots=True)
 class Graphs:
-    """The protocol's dataset: None where it is not said, () where it is said to be empty."""
+    """The `graphs` member of a profile or an entry. A list is None if it is unspecified, and () if it is explicitly empty."""
 
     default: tuple[str, ...] | None = None
     named: tuple[str, ...] | None = None
@@ -42,29 +42,47 @@ class Graphs:
     using_named: tuple[str, ...] | None = None
 
     @classmethod
-    def of(cls, holder: Members, path: str = "") -> Graphs:
-        """The `graphs` of a profile or an entry."""
-        graphs = members(holder, "graphs", path)
+    def of(cls, parent: Members, path: str = "") -> Graphs:
+        """Read the `graphs` member of a profile or an entry."""
+        graphs = members(parent, "graphs", path)
         return cls(*(strings(graphs, name, at(path, "graphs")) for name in GRAPHS))
 
-    def of_query(self, general: Graphs) -> Dataset:
-        """The default and the named graphs of an entry's query, where the profile has these in `general`."""
-        return _dataset((self.default, general.default), (self.named, general.named))
+    def of_query(self, profile_graphs: Graphs) -> Dataset:
+        """Return the default and named graphs for an entry's query, falling back to `profile_graphs`."""
+        return _dataset((self.default, profile_graphs.default), (self.named, profile_graphs.named))
 
-    def of_update(self, general: Graphs) -> Dataset:
-        """The same of an update."""
-        return _dataset((self.using, general.using), (self.using_named, general.using_named))
+    def of_update(self, profile_graphs: Graphs) -> Dataset:
+        """Return the USING and USING NAMED graphs for an entry's update, falling back to `profile_graphs`."""
+        return _dataset((self.using, profile_graphs.using), (self.using_named, profile_graphs.using_named))
 
 
-def _dataset(default: _OwnAndGeneral, named: _OwnAndGeneral) -> Dataset:
-    """An entry that says "none" means it.  Where no named graphs are said, GRAPH finds the default ones, as in SEPA."""
-    defaults, others = (own if own is not None else general for own, general in (default, named))
-    return defaults or (), (defaults if others is None else others) or ()
+def _dataset(default: _EntryAndProfileGraphs, named: _EntryAndProfileGraphs) -> Dataset:
+    """Choose between an entry's graphs and the profile's. An entry's explicitly empty list overrides the profile.
+
+    If no named graphs are specified, the default graphs are also the named graphs, as in SEPA.
+    """
+    default_graphs, named_graphs = (
+        entry_graphs if entry_graphs is not None else profile_graphs
+        for entry_graphs, profile_graphs in (default, named)
+    )
+    return default_graphs or (), (default_graphs if named_graphs is None else named_graphs) or ()
 
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """A query or an update of the profile; the protocols are the entry's own members, over the profile's."""
+    """A named query or update of a profile.
+
+    Attributes:
+        id: The entry's name.
+        path: The entry's dotted path in the document, for error messages.
+        sparql: The text before binding.
+        forced_bindings: The variables that callers bind, by name.
+        graphs: The entry's own dataset.
+        host: The entry's own host, if any.
+        protocol: The entry's overrides of the profile's `sparql11protocol`.
+        se_protocol: The entry's overrides of the profile's `sparql11seprotocol`.
+        authentication: The entry's own credentials.
+    """
 
     id: str
     path: str
@@ -79,7 +97,7 @@ class Entry:
 
 @dataclass(frozen=True, slots=True)
 class OAuth:
-    """How a client of a secure broker gets its tokens; credentials are kept as they stand, and out of the repr."""
+    """The OAuth settings with which a client obtains tokens. Credentials are stored unchanged, and omitted from the repr."""
 
     enable: bool = False
     provider: str = "sepa"
@@ -87,23 +105,23 @@ class OAuth:
     token: str | None = None
     ssl: str | None = None
     trust_all: bool = False
-    trust_material: Members = field(default_factory=_nothing, repr=False)
-    registration: Members = field(default_factory=_nothing, repr=False)
-    authentication: Members = field(default_factory=_nothing, repr=False)
+    trust_material: Members = field(default_factory=_empty_members, repr=False)
+    registration: Members = field(default_factory=_empty_members, repr=False)
+    authentication: Members = field(default_factory=_empty_members, repr=False)
 
 
 def entries(document: Members, kind: str) -> Mapping[str, Entry]:
-    """The entries under `updates` or `queries` by their id.
+    """Read the `updates` or `queries` of a document into a mapping from ID to entry.
 
     Raises:
-        ProfileError: one of them is not an entry.
+        ProfileError: An entry is malformed.
     """
-    found = members(document, kind)
-    return MappingProxyType({name: entry(name, value, f"{kind}.{name}") for name, value in found.items()})
+    section = members(document, kind)
+    return MappingProxyType({name: entry(name, value, f"{kind}.{name}") for name, value in section.items()})
 
 
 def entry(name: str, value: Any, path: str) -> Entry:
-    """The entry that `value` describes."""
+    """Build a query or update entry from its JSON object."""
     if not isinstance(value, Mapping):
         raise ProfileError(path, f"expected an object, not {name_of(value)}")
     sparql = text(value, "sparql", path)
@@ -113,7 +131,7 @@ def entry(name: str, value: Any, path: str) -> Entry:
         id=name,
         path=path,
         sparql=sparql,
-        forced_bindings=_forced_bindings(value, path),
+        forced_bindings=_read_forced_bindings(value, path),
         graphs=Graphs.of(value, path),
         host=text(value, "host", path),
         protocol=frozen(members(value, HTTP, path)),
@@ -123,42 +141,45 @@ def entry(name: str, value: Any, path: str) -> Entry:
 
 
 def namespaces(document: Members) -> Mapping[str, str]:
-    """The profile's namespaces over the well-known ones."""
-    own = members(document, "namespaces")
-    found = {prefix: text(own, prefix, "namespaces") for prefix in own}
+    """Return the built-in namespaces, extended and overridden by those of the profile."""
+    declared = members(document, "namespaces")
+    iri_by_prefix = {prefix: text(declared, prefix, "namespaces") for prefix in declared}
     return MappingProxyType(
-        {**KNOWN_NAMESPACES, **{prefix: iri for prefix, iri in found.items() if iri is not None}}
+        {**KNOWN_NAMESPACES, **{prefix: iri for prefix, iri in iri_by_prefix.items() if iri is not None}}
     )
 
 
 def oauth(document: Members) -> OAuth:
-    """The profile's OAuth, in either shape."""
-    found = members(document, "oauth")
-    registration = members(found, "registration", "oauth")
-    authentication = members(found, "authentication", "oauth")
+    """Read the profile's OAuth settings, whose URLs are either top-level members or nested `endpoint` members."""
+    settings = members(document, "oauth")
+    registration = members(settings, "registration", "oauth")
+    authentication = members(settings, "authentication", "oauth")
     return OAuth(
-        enable=flag(found, "enable", "oauth", default=False),
-        provider=text(found, "provider", "oauth") or "sepa",
-        register=text(registration, "endpoint", "oauth.registration") or text(found, "register", "oauth"),
+        enable=flag(settings, "enable", "oauth", default=False),
+        provider=text(settings, "provider", "oauth") or "sepa",
+        register=text(registration, "endpoint", "oauth.registration") or text(settings, "register", "oauth"),
         token=text(authentication, "endpoint", "oauth.authentication")
-        or text(found, "tokenRequest", "oauth"),
-        ssl=text(found, "ssl", "oauth"),
-        trust_all=flag(found, "trustall", "oauth", default=False),
-        trust_material=frozen(members(found, "loadTrustMaterial", "oauth")),
+        or text(settings, "tokenRequest", "oauth"),
+        ssl=text(settings, "ssl", "oauth"),
+        trust_all=flag(settings, "trustall", "oauth", default=False),
+        trust_material=frozen(members(settings, "loadTrustMaterial", "oauth")),
         registration=frozen(registration),
         authentication=frozen(authentication),
     )
 
 
-def _forced_bindings(value: Members, path: str) -> Mapping[str, ForcedBinding]:
-    where = at(path, "forcedBindings")
-    found = members(value, "forcedBindings", path)
+def _read_forced_bindings(value: Members, path: str) -> Mapping[str, ForcedBinding]:
+    bindings_path = at(path, "forcedBindings")
+    bindings = members(value, "forcedBindings", path)
     return MappingProxyType(
-        {name: _forced_binding(members(found, name, where), at(where, name)) for name in found}
+        {
+            name: _read_forced_binding(members(bindings, name, bindings_path), at(bindings_path, name))
+            for name in bindings
+        }
     )
 
 
-def _forced_binding(value: Members, path: str) -> ForcedBinding:
+def _read_forced_binding(value: Members, path: str) -> ForcedBinding:
     return ForcedBinding(
         type=text(value, "type", path) or "literal",
         value=frozen(value.get("value")),

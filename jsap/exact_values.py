@@ -30,7 +30,7 @@ class ExactValue:
         return self
 
     def lexical(self, datatype: str | None) -> tuple[str, str]:
-        """Return the lexical form and the datatype, as `lexical.lexical` does for other values."""
+        """Return the lexical form and the datatype, as `to_lexical_form` does for other values."""
         if self.term is not None and (datatype is None or datatype in self.DATATYPES):
             return self.term.value, datatype or self.term.datatype.value
         return lexical(self, datatype)

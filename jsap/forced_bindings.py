@@ -1,16 +1,18 @@
-"""Forced bindings: terms in the place of a text's variables.
+"""Substitution of forced bindings: replacing the variables of a SPARQL text by terms.
 
-The text is cut into tokens, so strings, comments, IRIs and longer names are never touched, and what stands in the place
-of a variable is one term, whatever the value.  Where SPARQL wants a variable, the term comes in another way:
+The text is tokenized, so strings, comments, IRIs and longer names are never changed, and every value becomes
+exactly one
+term. In positions where SPARQL requires a variable, the syntax is adapted:
 
-    SELECT ?v             SELECT (term AS ?v)      the column stays; a subselect drops it, being the same in each row
-    GROUP BY ?v           GROUP BY (term)          ORDER BY alike
+    SELECT ?v             SELECT (term AS ?v)      keeps the column; a subselect drops the constant column
+    GROUP BY ?v           GROUP BY (term)          likewise ORDER BY
     BOUND(?v)             (true)
-    LIMIT ?v              LIMIT 10                 OFFSET alike; only a non-negative integer is accepted
-    expr AS ?v, VALUES ?v                          refused: the text itself gives ?v its values
+    LIMIT ?v              LIMIT 10                 likewise OFFSET; only a non-negative integer is accepted
+    expr AS ?v, VALUES ?v                          rejected, because the text itself assigns ?v
 
-Several values for a variable of a query leave the variable, and begin its WHERE group with `VALUES ?v { ... }`.  In
-`IN (?v)` and `NOT IN (?v)`, in updates too, the values become the members of the list.
+If a variable of a query has several values, the variable stays, and `VALUES ?v { ... }` is inserted at the
+start of the
+WHERE group. In `IN (?v)` and `NOT IN (?v)`, in updates too, the values become the members of the list.
 """
 
 from __future__ import annotations
@@ -32,11 +34,11 @@ from .terms import ForcedBinding, term
 if TYPE_CHECKING:
     Change = tuple[int, int, str]
 
-_MOST_NAMED = 10
-_ABSOLUTE = re.compile(r"<[A-Za-z][A-Za-z0-9+.-]*:")  # RFC 3986, 3.1
+_MAX_LISTED_NAMES = 10
+_ABSOLUTE_IRI = re.compile(r"<[A-Za-z][A-Za-z0-9+.-]*:")  # RFC 3986, 3.1
 # Oxigraph evaluates `?s NOT IN ()` to an error if ?s is an IRI, so an empty list gets a member that matches nothing.
-_EMPTY_LIST = "<urn:triplewire:empty-list>"
-_COUNT = re.compile(r'"\+?([0-9]+)"(?:\^\^<(.*)>)?')  # a literal as `term` writes it
+_EMPTY_LIST_MEMBER = "<urn:triplewire:empty-list>"
+_INTEGER_LITERAL = re.compile(r'"\+?([0-9]+)"(?:\^\^<(.*)>)?')  # a literal as `format_term` writes it
 
 
 def bind(
@@ -47,23 +49,32 @@ def bind(
     *,
     path: str = "",
 ) -> str:
-    """`sparql` with a term in the place of each variable in `forced_bindings`.
+    """Replace the forced variables of a SPARQL text by terms.
 
-    Where `values` has none for a variable, or None, its default stands.  A list, tuple or set is several values.
+    Args:
+        sparql: A query or an update.
+        forced_bindings: The type and default of each variable to replace.
+        values: The values by variable name. A missing value or None selects the default. A list, tuple or set gives
+            several values.
+        namespaces: The prefixes that values and datatypes may use.
+        path: Prefix for the paths in error messages.
+
+    Returns:
+        The text with the values substituted.
 
     Raises:
-        ProfileError: a value is missing, is none of its type, or is for a variable that is not one of these; or the
-            text assigns the variable itself.  It starts with `path`.
+        ProfileError: A value is missing, does not fit its type, or belongs to no forced binding; or the text assigns
+            the variable itself.
     """
     return splice(sparql, changes(sparql, forced_bindings, values, namespaces, path=path))
 
 
 def check_names(sparql: str, values: Mapping[str, object]) -> None:
-    """Raises ProfileError where a value is for no variable of the text: it would be left out without a word."""
-    known = read(sparql).names()
+    """Raise ProfileError if a value names no variable of the text, instead of silently ignoring the value."""
+    variable_names = read(sparql).names()
     for name in values:
-        if name not in known:
-            raise ProfileError(name, f"there is no ?{name} in the text{near(name, known)}")
+        if name not in variable_names:
+            raise ProfileError(name, f"there is no ?{name} in the text{near(name, variable_names)}")
 
 
 def changes(
@@ -74,152 +85,159 @@ def changes(
     *,
     path: str = "",
 ) -> list[Change]:
-    """What `bind` does to the text, as changes for `splice`."""
-    given = _values(forced_bindings, values, path)
-    if not given:
+    """Compute the text edits that `bind` applies, sorted by offset as `splice` requires."""
+    resolved_values = _values(forced_bindings, values, path)
+    if not resolved_values:
         return []
-    single: dict[str, str] = {}
-    several: dict[str, list[str]] = {}
-    for name, value in given.items():
-        declared, place = forced_bindings[name], at(path, name)
+    single_terms: dict[str, str] = {}
+    term_lists: dict[str, list[str]] = {}
+    for name, value in resolved_values.items():
+        binding, binding_path = forced_bindings[name], at(path, name)
         if isinstance(value, list | tuple):
-            several[name] = [term(item, declared, namespaces, place) for item in value]
+            term_lists[name] = [term(item, binding, namespaces, binding_path) for item in value]
         elif isinstance(value, set | frozenset):
-            several[name] = sorted(term(item, declared, namespaces, place) for item in value)
+            term_lists[name] = sorted(term(item, binding, namespaces, binding_path) for item in value)
         else:
-            single[name] = term(value, declared, namespaces, place)
-    reading = read(sparql)
-    _check_references(reading, single, values, path)
-    found = [*_Single(reading, single, path).changes(), *_Several(reading, several, path).changes()]
-    return sorted(found, key=lambda change: change[:2])
+            single_terms[name] = term(value, binding, namespaces, binding_path)
+    scan = read(sparql)
+    _reject_relative_iris(scan, single_terms, values, path)
+    edits = [
+        *_SingleValueBinder(scan, single_terms, path).changes(),
+        *_MultiValueBinder(scan, term_lists, path).changes(),
+    ]
+    return sorted(edits, key=lambda edit: edit[:2])
 
 
-def did_you_mean(name: str, known: Iterable[str]) -> str:
-    """The end of a sentence: which of the known names was probably meant; empty where none is close."""
-    close = difflib.get_close_matches(name, known, n=3, cutoff=0.6)
-    return f"; did you mean {' or '.join(close)}?" if close else ""
+def did_you_mean(name: str, candidates: Iterable[str]) -> str:
+    """Return a message suffix that suggests candidates similar to `name`, or an empty string if none is similar."""
+    close_matches = difflib.get_close_matches(name, candidates, n=3, cutoff=0.6)
+    return f"; did you mean {' or '.join(close_matches)}?" if close_matches else ""
 
 
-def near(name: str, known: Iterable[str]) -> str:
-    """The same, or else which names there are."""
-    names = list(known)
+def near(name: str, candidates: Iterable[str]) -> str:
+    """Return a message suffix that suggests candidates similar to `name`, or else lists the candidates."""
+    names = list(candidates)
     if hint := did_you_mean(name, names):
         return hint
-    if len(names) > _MOST_NAMED:
-        return f"; there are {', '.join(sorted(names)[:_MOST_NAMED])} and {len(names) - _MOST_NAMED} more"
+    if len(names) > _MAX_LISTED_NAMES:
+        return f"; there are {', '.join(sorted(names)[:_MAX_LISTED_NAMES])} and {len(names) - _MAX_LISTED_NAMES} more"
     return f"; there are {', '.join(sorted(names))}" if names else "; there are none"
 
 
 def _values(
     forced_bindings: Mapping[str, ForcedBinding], values: Mapping[str, object], path: str
 ) -> dict[str, object]:
-    """A value for each forced variable: the caller's, or the default."""
+    """Return the value of each forced variable: the caller's value if there is one, otherwise the default."""
     for name in values:
         if name not in forced_bindings:
             raise ProfileError(
                 at(path, name), f"no forced binding is called {name!r}{near(name, forced_bindings)}"
             )
-    given: dict[str, object] = {}
-    for name, declared in forced_bindings.items():
+    resolved_values: dict[str, object] = {}
+    for name, binding in forced_bindings.items():
         value = values.get(name)
         if value is None:
-            if declared.is_required:
+            if binding.is_required:
                 raise ProfileError(at(path, name), f"?{name} needs a value; it has no default")
-            value = declared.value
-        given[name] = value
-    return given
+            value = binding.value
+        resolved_values[name] = value
+    return resolved_values
 
 
-def _check_references(
-    reading: Reading, terms: Mapping[str, str], given: Mapping[str, object], path: str
+def _reject_relative_iris(
+    scan: Reading, terms: Mapping[str, str], caller_values: Mapping[str, object], path: str
 ) -> None:
-    """A relative reference means what the text's BASE says; without one, whoever wrote `room1` meant something else."""
-    if any(token.is_word("BASE") for token in reading.tokens):
+    """Raise ProfileError if the caller gave a relative IRI, such as `room1`, and the text has no BASE to resolve it."""
+    if any(token.is_word("BASE") for token in scan.tokens):
         return
-    for name, written in terms.items():
-        if written.startswith("<") and given.get(name) is not None and not _ABSOLUTE.match(written):
+    for name, term_text in terms.items():
+        if (
+            term_text.startswith("<")
+            and caller_values.get(name) is not None
+            and not _ABSOLUTE_IRI.match(term_text)
+        ):
             raise ProfileError(
-                at(path, name), f"{written} is not an absolute IRI, and the text has no BASE to complete it"
+                at(path, name), f"{term_text} is not an absolute IRI, and the text has no BASE to complete it"
             )
 
 
 @dataclass
-class _Single:
-    """The changes that one value for each variable makes."""
+class _SingleValueBinder:
+    """Generator of the text edits for variables that have one value each."""
 
     reading: Reading
     terms: Mapping[str, str]
     path: str
 
     def changes(self) -> Iterable[Change]:
-        """In the order of the text."""
+        """Yield an edit for each use of a bound variable, in text order."""
         for use in self.reading.uses:
-            written = self.terms.get(use.name)
-            if written is not None and (written != "UNDEF" or use.place is Place.DATA):
-                yield self._change(use, written)
+            term_text = self.terms.get(use.name)
+            if term_text is not None and (term_text != "UNDEF" or use.place is Place.DATA):
+                yield self._change(use, term_text)
 
-    def _change(self, use: Use, written: str) -> Change:
+    def _change(self, use: Use, term_text: str) -> Change:
         if use.place is Place.ASSIGNED:
             raise ProfileError(
                 at(self.path, use.name), f"?{use.name} can't be forced: the text assigns it by AS or VALUES"
             )
         if use.place is Place.COUNT:
-            return self._over(use.at, use.at, self._count(use, written))
-        if written.startswith("_:"):
-            self._check_node(use, written)
+            return self._over(use.at, use.at, self._count(use, term_text))
+        if term_text.startswith("_:"):
+            self._check_blank_node(use, term_text)
         if use.place is Place.BOUND:
-            return self._over(use.at - 2, use.at + 1, "(true)")  # FILTER wants the parentheses
+            return self._over(use.at - 2, use.at + 1, "(true)")  # FILTER requires the parentheses
         if use.place is Place.CONDITION:
-            return self._over(use.at, use.at, f"({written})")
+            return self._over(use.at, use.at, f"({term_text})")
         if use.place is Place.PROJECTED:
-            return self._over(use.at, use.at, self._column(use, written))
-        return self._over(use.at, use.at, written)
+            return self._over(use.at, use.at, self._format_column(use, term_text))
+        return self._over(use.at, use.at, term_text)
 
-    def _count(self, use: Use, written: str) -> str:
+    def _count(self, use: Use, term_text: str) -> str:
         """Return the bare digits that LIMIT and OFFSET require; a string of digits is accepted too."""
-        match = _COUNT.fullmatch(written)
+        match = _INTEGER_LITERAL.fullmatch(term_text)
         if match is None or (match[2] is not None and match[2] not in INTEGERS):
             raise ProfileError(
                 at(self.path, use.name),
-                f"LIMIT and OFFSET take a non-negative xsd:integer, not {written:.100}",
+                f"LIMIT and OFFSET take a non-negative xsd:integer, not {term_text:.100}",
             )
         return match[1]
 
-    def _check_node(self, use: Use, written: str) -> None:
-        """A label makes a node where a text makes triples, and in a pattern SPARQL takes it for any node at all."""
-        place = at(self.path, use.name)
+    def _check_blank_node(self, use: Use, term_text: str) -> None:
+        """Reject a blank node outside of templates and data, because in a pattern it would match any term."""
+        binding_path = at(self.path, use.name)
         if use.place in {Place.PROJECTED, Place.CONDITION}:
             raise ProfileError(
-                place, f"a blank node can't stand {use.place.value} ({written} for ?{use.name})"
+                binding_path, f"a blank node can't stand {use.place.value} ({term_text} for ?{use.name})"
             )
         if not self.reading.makes_triples(use.at):
             raise ProfileError(
-                place,
-                f"SPARQL can't name a blank node: {written} would match any term; give the node an IRI, or find it by "
+                binding_path,
+                f"SPARQL can't name a blank node: {term_text} would match any term; give the node an IRI, or find it by "
                 "what it has",
             )
 
-    def _column(self, use: Use, written: str) -> str:
+    def _format_column(self, use: Use, term_text: str) -> str:
         if use.scope == 0:
-            return f"({written} AS ?{use.name})"
-        # Outside of the subselect the term stands for the variable too, and its name there may be taken by a column.
+            return f"({term_text} AS ?{use.name})"
+        # The variable is replaced outside the subselect too, and an outer column may already have its name.
         scope = self.reading.scopes[use.scope]
-        if self._keeps_a_column(scope) or use.name != scope.projected[0]:
+        if self._has_remaining_column(scope) or use.name != scope.projected[0]:
             return ""
-        return f"({written} AS ?{self._fresh(use.name)})"
+        return f"({term_text} AS ?{self._unused_variable_name(use.name)})"
 
-    def _keeps_a_column(self, scope: Scope) -> bool:
+    def _has_remaining_column(self, scope: Scope) -> bool:
         return scope.projects_expressions or any(
             self.terms.get(name, "UNDEF") == "UNDEF" for name in scope.projected
         )
 
-    def _fresh(self, name: str) -> str:
+    def _unused_variable_name(self, name: str) -> str:
         while name in self.reading.names():
             name += "_"
         return name
 
     def _over(self, first: int, last: int, replacement: str) -> Change:
-        """The tokens from `first` to `last` replaced; spaces keep the neighbors from growing into the term."""
+        """Build the edit that replaces the tokens from `first` to `last`, adding spaces to separate adjacent tokens."""
         tokens = self.reading.tokens
         start, end = tokens[first].start, tokens[last].end
         touches_before = first > 0 and tokens[first - 1].end == start and tokens[first - 1].text not in "({,"
@@ -230,12 +248,14 @@ class _Single:
 
 
 @dataclass
-class _Several:
-    """The changes that several values for a variable of a query make: the variable stays, and VALUES says what it may be.
+class _MultiValueBinder:
+    """Generator of the text edits for variables that have several values, which go into a VALUES block.
 
-    The block begins the WHERE group of the query, or that of the subselect which the variable stands in.  A variable that
-    stands in a subselect and outside of it is one variable only if the subselect returns it; if not, no block could hold
-    both to the same value, and the binding is refused.
+    The block is inserted at the start of the WHERE group of the query or subselect that uses the variable. A
+    name that is
+    used both inside and outside a subselect is one variable only if the subselect projects it. Otherwise no
+    block could
+    keep both uses equal, and the binding is rejected.
     """
 
     reading: Reading
@@ -243,26 +263,26 @@ class _Several:
     path: str
 
     def changes(self) -> Iterator[Change]:
-        """In no order.
+        """Yield the edits for all multi-valued variables, in no particular order.
 
         Raises:
-            ProfileError: these values can't stand in this text.
+            ProfileError: The text uses a variable in a position that does not allow several values.
         """
         blocks: dict[int, str] = {}
         for name, terms in self.terms.items():
             if any(term.startswith("_:") for term in terms):
                 raise ProfileError(at(self.path, name), "a blank node can't be one of several values")
-            yield from self._spelled_out(name, " ".join(terms))
+            yield from self._inline_values(name, " ".join(terms))
             yield from self._expand_lists(name, terms)
-            for scope in self._scopes(name):
+            for scope in self._scopes_needing_values(name):
                 blocks[scope] = blocks.get(scope, "") + f" VALUES ?{name} {{ {' '.join(terms)} }}"
         for scope, block in blocks.items():
-            yield from self._insert(self.reading.scopes[scope], block)
+            yield from self._insert_values_block(self.reading.scopes[scope], block)
 
-    def _spelled_out(self, name: str, terms: str) -> Iterator[Change]:
-        """The values themselves, where a list of terms may stand: in data, and after DESCRIBE."""
+    def _inline_values(self, name: str, terms: str) -> Iterator[Change]:
+        """Replace a variable by all its values where SPARQL allows a sequence of terms: in VALUES data and after DESCRIBE."""
         for use in self.reading.uses:
-            if use.name == name and (use.place is Place.DATA or self._is_described(use.scope)):
+            if use.name == name and (use.place is Place.DATA or self._is_describe_without_where(use.scope)):
                 token = self.reading.tokens[use.at]
                 yield token.start, token.end, terms
 
@@ -286,9 +306,9 @@ class _Several:
             if use.name == name and self._is_expanded(use):
                 if "UNDEF" in terms:
                     raise ProfileError(at(self.path, name), f"UNDEF can't stand {use.place.value}")
-                yield tokens[use.at].start, tokens[use.at].end, ", ".join(terms) or _EMPTY_LIST
+                yield tokens[use.at].start, tokens[use.at].end, ", ".join(terms) or _EMPTY_LIST_MEMBER
 
-    def _scopes(self, name: str) -> list[int]:
+    def _scopes_needing_values(self, name: str) -> list[int]:
         """Return the indexes of the scopes whose WHERE group needs the VALUES block."""
         uses = [
             use
@@ -301,29 +321,29 @@ class _Several:
             raise ProfileError(
                 at(self.path, name), f"?{name} can't be forced: the text assigns it by AS or VALUES"
             )
-        found = sorted({use.scope for use in uses if not self._is_described(use.scope)})
-        scopes = [self.reading.scopes[index] for index in found]
+        scope_indexes = sorted({use.scope for use in uses if not self._is_describe_without_where(use.scope)})
+        scopes = [self.reading.scopes[index] for index in scope_indexes]
         if not all(scope.form for scope in scopes):
             raise ProfileError(at(self.path, name), "an update takes one value at a time")
-        hidden = [
+        non_projecting_scopes = [
             scope for scope in scopes if scope.depth and not (scope.projects_all or name in scope.projected)
         ]
-        if hidden and len(scopes) > 1:
+        if non_projecting_scopes and len(scopes) > 1:
             raise ProfileError(
                 at(self.path, name),
                 f"?{name} stands in a subselect that does not return it: one value at a time",
             )
-        return found
+        return scope_indexes
 
-    def _is_described(self, index: int) -> bool:
+    def _is_describe_without_where(self, index: int) -> bool:
         scope = self.reading.scopes[index]
         return scope.form == "DESCRIBE" and scope.opening is None
 
-    def _insert(self, scope: Scope, block: str) -> Iterator[Change]:
+    def _insert_values_block(self, scope: Scope, block: str) -> Iterator[Change]:
         tokens = self.reading.tokens
         opening, closing = scope.opening, scope.closing
         if opening is None or closing is None:
-            return  # braces that do not match; Oxigraph will say so
+            return  # unbalanced braces, which the parser reports later
         start, end = tokens[opening].end, tokens[closing].start
         if scope.form == "CONSTRUCT" and scope.template is None:
             # CONSTRUCT WHERE { } takes triples only; VALUES may end every query.

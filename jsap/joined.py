@@ -1,7 +1,8 @@
-"""Several updates as one, which is carried out as a whole or not at all.
+"""Concatenation of several updates into one atomic request.
 
-Each text has prefixes and blank nodes of its own.  So prefixed names are written out, and labels get their text's number:
-what two texts call alike stays two things.
+Each update has its own prefixes and blank node labels. To avoid collisions, prefixed names are expanded to
+full IRIs, and
+each label is prefixed with the number of its update.
 """
 
 from __future__ import annotations
@@ -17,21 +18,21 @@ from .terms import iri
 
 
 def joined(texts: Iterable[str]) -> str:
-    """One update that does what `texts` do, in their order.
+    """Concatenate updates into one request that applies them in order.
 
     Raises:
-        ProfileError: one of them has a BASE, which would hold for the others.
+        ProfileError: An update declares a BASE, which would also affect the following updates.
     """
-    return " ;\n".join(text for text in map(_alone, texts, count(1)) if text)
+    return " ;\n".join(text for text in map(_make_self_contained, texts, count(1)) if text)
 
 
-def _alone(text: str, number: int) -> str:
-    """The text without a prologue and without a semicolon at its end."""
+def _make_self_contained(text: str, number: int) -> str:
+    """Rewrite an update without declarations and trailing semicolon, with full IRIs and numbered blank node labels."""
     prefixes: dict[str, str] = {}
-    changes: list[tuple[int, int, str]] = []
-    declared_until = end = 0
+    edits: list[tuple[int, int, str]] = []
+    declaration_end = end = 0
     for token in tokens(text):
-        if token.start < declared_until:
+        if token.start < declaration_end:
             continue
         if token.is_word("BASE", "PREFIX", "VERSION") and (
             declaration := next(read_declarations(text, token.start), None)
@@ -42,13 +43,13 @@ def _alone(text: str, number: int) -> str:
                 )
             if declaration.prefix is not None and declaration.iri is not None:
                 prefixes[declaration.prefix] = declaration.iri[1:-1]
-            declared_until = end = declaration.end
-            changes.append((token.start, end, ""))
+            declaration_end = end = declaration.end
+            edits.append((token.start, end, ""))
             continue
         if token.kind == "pname" and token.text.partition(":")[0] in prefixes:
-            changes.append((token.start, token.end, f"<{iri(token.text, prefixes)}>"))
+            edits.append((token.start, token.end, f"<{iri(token.text, prefixes)}>"))
         elif token.kind == "bnode":
-            changes.append((token.start, token.end, f"_:u{number}_{token.text[2:]}"))
+            edits.append((token.start, token.end, f"_:u{number}_{token.text[2:]}"))
         end = token.end
     # A comment at the end would swallow what follows.
-    return splice(text[:end], changes).strip().removesuffix(";").rstrip()
+    return splice(text[:end], edits).strip().removesuffix(";").rstrip()

@@ -1,14 +1,16 @@
-"""What the place of a variable in a SPARQL text asks of a term that shall stand there instead.
+"""Classification of each variable in a SPARQL text by its syntactic role, which decides how a term can replace it.
 
-Most places take a term as they take a variable.  The others are found by walking over the tokens with a small memory:
-the clause we are in, the parentheses open in it, and the SELECT that it belongs to.  A brace begins a clause of its own
-and its end brings back the clause before it.
+Most positions accept a term in place of a variable. The others are found in one pass over the tokens, which
+tracks the
+current clause, its open parentheses, and the enclosing SELECT. An opening brace saves this state, and the
+closing brace
+restores it.
 
     SELECT ?v (COUNT(?v) AS ?n) { ?v :p ?o FILTER BOUND(?v) } GROUP BY ?v
            |         |      |     |                     |              |
     projected     term  assigned  term                bound    condition
 
-A *scope* is a query, a subselect, or an update: names of variables hold within it, and outside where it projects them.
+A *scope* is a query, a subselect or an update. A variable is visible outside its scope only if the scope projects it.
 """
 
 from __future__ import annotations
@@ -22,7 +24,7 @@ from triplewire.broker.sparql.lexer import Token, tokens
 
 
 class Place(Enum):
-    """Where a variable stands."""
+    """The syntactic position in which a variable occurs. The values are phrases for error messages."""
 
     TERM = "a term fits as it is"
     PROJECTED = "in the list after SELECT"
@@ -36,7 +38,7 @@ class Place(Enum):
 
 
 class Use(NamedTuple):
-    """A variable in the text: `tokens[at]`."""
+    """One occurrence of a variable in a SPARQL text."""
 
     name: str
     at: int
@@ -46,9 +48,9 @@ class Use(NamedTuple):
 
 @dataclass(slots=True)
 class Scope:
-    """A query, a subselect or an update; `opening` and `closing` are the braces of its WHERE group among the tokens.
+    """A query, a subselect or an update, with its projection and the token indexes of the braces of its WHERE group.
 
-    `form` is empty for an update.
+    `query_form` is empty for an update.
     """
 
     depth: int = 0
@@ -63,49 +65,49 @@ class Scope:
 
 @dataclass(slots=True)
 class Reading:
-    """A text that was walked over: its tokens, and each use of a variable in order."""
+    """The tokens of a SPARQL text, its scopes, and every occurrence of a variable in text order."""
 
     tokens: list[Token]
     uses: list[Use] = field(default_factory=list)
     scopes: list[Scope] = field(default_factory=lambda: [Scope()])
 
     def names(self) -> frozenset[str]:
-        """The variables of the text."""
+        """Return the names of all variables in the text."""
         return frozenset(use.name for use in self.uses)
 
     def word(self, index: int, *words: str) -> bool:
-        """Whether the token there is one of these keywords."""
+        """Return whether the token at `index` is one of the given keywords."""
         return 0 <= index < len(self.tokens) and self.tokens[index].is_word(*words)
 
     def symbol(self, index: int, text: str) -> bool:
-        """Whether the token there is this symbol."""
+        """Return whether the token at `index` is the given symbol."""
         return 0 <= index < len(self.tokens) and self.tokens[index].text == text
 
     def makes_triples(self, index: int) -> bool:
-        """Whether what stands there is in the template or the data of an INSERT or a CONSTRUCT."""
+        """Return whether the token at `index` is in the template or data of an INSERT or a CONSTRUCT."""
         depth = 0
-        for at in range(index, -1, -1):
-            text = self.tokens[at].text
+        for position in range(index, -1, -1):
+            text = self.tokens[position].text
             depth += (text == "{") - (text == "}")
             if text == "{" and depth > 0:
-                if self.word(at - 1, "INSERT", "CONSTRUCT"):
+                if self.word(position - 1, "INSERT", "CONSTRUCT"):
                     return True
-                if self.word(at - 1, "DATA"):
-                    return self.word(at - 2, "INSERT")
+                if self.word(position - 1, "DATA"):
+                    return self.word(position - 2, "INSERT")
                 depth = 0
         return False
 
 
-@lru_cache(maxsize=256)  # profiles have some hundred texts, each bound again and again
+@lru_cache(maxsize=256)  # a profile has up to a few hundred texts, which are bound repeatedly
 def read(text: str) -> Reading:
-    """Walk over `text`; it need not be right, a variable in a place that makes no sense counts as a term.
+    """Find and classify the variables of a SPARQL text. In invalid syntax, a variable counts as an ordinary term.
 
-    The reading is shared: it is not to be changed.
+    The result is cached, so the caller must not modify it.
     """
-    walk = _Walk(Reading(list(tokens(text))))
-    for index, token in enumerate(walk.reading.tokens):
-        walk.step(index, token)
-    return walk.reading
+    scanner = _VariableScanner(Reading(list(tokens(text))))
+    for index, token in enumerate(scanner.reading.tokens):
+        scanner.step(index, token)
+    return scanner.reading
 
 
 class _Clause(Enum):
@@ -116,8 +118,8 @@ class _Clause(Enum):
     DATA = auto()
 
 
-class _Memory(NamedTuple):
-    """What holds again after the closing brace."""
+class _OuterState(NamedTuple):
+    """The scanner state that is saved at an opening brace and restored at the closing brace."""
 
     opening: int
     clause: _Clause
@@ -125,122 +127,124 @@ class _Memory(NamedTuple):
     scope: int
 
 
-class _Walk:
-    """One walk over the tokens; `step` is called for each in order."""
+class _VariableScanner:
+    """State machine that fills a `VariableScan`. Call `visit_token` for each token in order."""
 
-    def __init__(self, reading: Reading) -> None:
-        self.reading = reading
+    def __init__(self, scan: Reading) -> None:
+        self.reading = scan
         self._clause = _Clause.OTHER
-        self._parentheses = 0
-        self._scope = 0
-        self._braces: list[_Memory] = []
+        self._parenthesis_depth = 0
+        self._scope_index = 0
+        self._outer_states: list[_OuterState] = []
         self._open_parentheses: list[int] = []  # token indexes, across clauses
 
     def step(self, index: int, token: Token) -> None:
         if token.kind == "variable":
-            self._use(index, token.text[1:])
+            self._record_variable(index, token.text[1:])
         elif token.kind == "word":
-            self._word(index, token.text.upper())
+            self._visit_keyword(index, token.text.upper())
         elif token.kind == "symbol":
-            self._symbol(index, token.text)
+            self._visit_symbol(index, token.text)
 
-    def _use(self, index: int, name: str) -> None:
-        place = self._place(index)
-        if place is Place.PROJECTED:
+    def _record_variable(self, index: int, name: str) -> None:
+        role = self._place(index)
+        if role is Place.PROJECTED:
             self._current.projected.append(name)
-        self.reading.uses.append(Use(name, index, place, self._scope))
+        self.reading.uses.append(Use(name, index, role, self._scope_index))
 
     def _place(self, index: int) -> Place:
-        reading = self.reading
+        scan = self.reading
         if self._clause is _Clause.DATA:
             return Place.DATA
-        if self._clause is _Clause.NAMES or reading.word(index - 1, "AS"):
+        if self._clause is _Clause.NAMES or scan.word(index - 1, "AS"):
             return Place.ASSIGNED
-        if (
-            reading.word(index - 2, "BOUND")
-            and reading.symbol(index - 1, "(")
-            and reading.symbol(index + 1, ")")
-        ):
+        if scan.word(index - 2, "BOUND") and scan.symbol(index - 1, "(") and scan.symbol(index + 1, ")"):
             return Place.BOUND
-        if reading.word(index - 1, "LIMIT", "OFFSET"):
+        if scan.word(index - 1, "LIMIT", "OFFSET"):
             return Place.COUNT
         if self._is_list_member(index):
-            return Place.NOT_IN_LIST if reading.word(self._open_parentheses[-1] - 2, "NOT") else Place.IN_LIST
-        if self._parentheses == 0 and self._clause is _Clause.SELECT:
+            return Place.NOT_IN_LIST if scan.word(self._open_parentheses[-1] - 2, "NOT") else Place.IN_LIST
+        if self._parenthesis_depth == 0 and self._clause is _Clause.SELECT:
             return Place.PROJECTED
-        if self._parentheses == 0 and self._clause is _Clause.SORT:
+        if self._parenthesis_depth == 0 and self._clause is _Clause.SORT:
             return Place.CONDITION
         return Place.TERM
 
     def _is_list_member(self, index: int) -> bool:
         """Return whether the token is a whole member of the list of IN or NOT IN, not a part of an expression."""
-        reading = self.reading
+        scan = self.reading
         return (
             bool(self._open_parentheses)
-            and reading.word(self._open_parentheses[-1] - 1, "IN")
-            and (reading.symbol(index - 1, "(") or reading.symbol(index - 1, ","))
-            and (reading.symbol(index + 1, ")") or reading.symbol(index + 1, ","))
+            and scan.word(self._open_parentheses[-1] - 1, "IN")
+            and (scan.symbol(index - 1, "(") or scan.symbol(index - 1, ","))
+            and (scan.symbol(index + 1, ")") or scan.symbol(index + 1, ","))
         )
 
-    def _word(self, index: int, word: str) -> None:
+    def _visit_keyword(self, index: int, word: str) -> None:
         match word:
             case "SELECT":
                 self._select()
-            case "ASK" | "CONSTRUCT" | "DESCRIBE" if not self._braces:
+            case "ASK" | "CONSTRUCT" | "DESCRIBE" if not self._outer_states:
                 self._current.form = word
             case "FROM" | "WHERE" if self._clause is _Clause.SELECT:
-                self._enter(_Clause.OTHER)
+                self._enter_clause(_Clause.OTHER)
             case "GROUP" | "ORDER" if self.reading.word(index + 1, "BY"):
-                self._enter(_Clause.SORT)
+                self._enter_clause(_Clause.SORT)
             case "HAVING" | "LIMIT" | "OFFSET":
-                self._enter(_Clause.OTHER)
+                self._enter_clause(_Clause.OTHER)
             case "VALUES":
-                self._enter(_Clause.NAMES)
+                self._enter_clause(_Clause.NAMES)
 
-    def _symbol(self, index: int, symbol: str) -> None:
+    def _visit_symbol(self, index: int, symbol: str) -> None:
         match symbol:
             case "(":
-                if self._clause is _Clause.SELECT and self._parentheses == 0:
+                if self._clause is _Clause.SELECT and self._parenthesis_depth == 0:
                     self._current.projects_expressions = True
-                self._parentheses += 1
+                self._parenthesis_depth += 1
                 self._open_parentheses.append(index)
             case ")":
-                self._parentheses -= 1
+                self._parenthesis_depth -= 1
                 del self._open_parentheses[-1:]
-            case "*" if self._clause is _Clause.SELECT and self._parentheses == 0:
+            case "*" if self._clause is _Clause.SELECT and self._parenthesis_depth == 0:
                 self._current.projects_all = True
             case "{":
                 self._open(index)
-            case "}" if self._braces:
-                self._close(index)
+            case "}" if self._outer_states:
+                self._close_brace(index)
 
     def _select(self) -> None:
-        if self._braces:
-            self._scope = len(self.reading.scopes)
-            self.reading.scopes.append(Scope(depth=len(self._braces)))
+        if self._outer_states:
+            self._scope_index = len(self.reading.scopes)
+            self.reading.scopes.append(Scope(depth=len(self._outer_states)))
         self._current.form = "SELECT"
-        self._enter(_Clause.SELECT)
+        self._enter_clause(_Clause.SELECT)
 
     def _open(self, index: int) -> None:
         scope, is_data = self._current, self._clause is _Clause.NAMES
-        if len(self._braces) == scope.depth and not is_data and scope.form:
+        if len(self._outer_states) == scope.depth and not is_data and scope.form:
             if scope.form == "CONSTRUCT" and self.reading.word(index - 1, "CONSTRUCT"):
                 scope.template = index
             elif scope.opening is None:
                 scope.opening = index
-        outer = self._clause if self._clause is _Clause.SORT else _Clause.OTHER
-        self._braces.append(_Memory(index, outer, self._parentheses, self._scope))
-        self._enter(_Clause.DATA if is_data else _Clause.OTHER)
+        outer_clause = self._clause if self._clause is _Clause.SORT else _Clause.OTHER
+        self._outer_states.append(
+            _OuterState(index, outer_clause, self._parenthesis_depth, self._scope_index)
+        )
+        self._enter_clause(_Clause.DATA if is_data else _Clause.OTHER)
 
-    def _close(self, index: int) -> None:
-        memory = self._braces.pop()
-        self._clause, self._parentheses, self._scope = memory.clause, memory.parentheses, memory.scope
-        if memory.opening == self._current.opening:
+    def _close_brace(self, index: int) -> None:
+        outer_state = self._outer_states.pop()
+        self._clause, self._parenthesis_depth, self._scope_index = (
+            outer_state.clause,
+            outer_state.parentheses,
+            outer_state.scope,
+        )
+        if outer_state.opening == self._current.opening:
             self._current.closing = index
 
-    def _enter(self, clause: _Clause) -> None:
-        self._clause, self._parentheses = clause, 0
+    def _enter_clause(self, clause: _Clause) -> None:
+        self._clause, self._parenthesis_depth = clause, 0
 
     @property
     def _current(self) -> Scope:
-        return self.reading.scopes[self._scope]
+        return self.reading.scopes[self._scope_index]

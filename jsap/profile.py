@@ -5,7 +5,7 @@
     query = profile.query("SENT", receiver="chat:Bob")
     profile.subscribe_url("SENT")        # ws://localhost:9000/subscribe
 
-A profile never changes: what a call binds is forgotten after it, and what it returns is the caller's.
+A profile is immutable. Bindings apply to one call only, and the caller may modify the objects that a call returns.
 """
 
 from __future__ import annotations
@@ -30,7 +30,17 @@ from .shape import Members, at, flag, frozen, members, text, thawed
 
 @dataclass(frozen=True, slots=True)
 class Profile:
-    """An application profile, read-only to its depths."""
+    """An immutable JSAP profile: an application's named queries and updates, and the address of its broker.
+
+    Attributes:
+        host: The broker's host, unless a protocol or an entry overrides it.
+        updates: The updates by ID.
+        queries: The queries by ID.
+        namespaces: The IRI of each prefix.
+        graphs: The dataset of entries that specify none.
+        oauth: The settings for obtaining tokens.
+        reconnect: Whether subscribers reconnect after losing the connection.
+    """
 
     host: str | None
     updates: Mapping[str, Entry]
@@ -45,16 +55,17 @@ class Profile:
 
     @classmethod
     def load(cls, path: str | Path, *, overrides: Mapping[str, object] | None = None) -> Profile:
-        """The profile in a file, JSON or (`.yaml`, `.yml`, `.ysap`) YAML, with the files that it includes.
+        """Load a profile from a JSON or YAML (`.yaml`, `.yml`, `.ysap`) file, with the files that it includes.
 
         Args:
-            path: a path, or a file: URL.
-            overrides: members to set over what the files say, by their path, as `{"sparql11protocol.port": 8001}`.
+            path: A path or a `file:` URL.
+            overrides: Values that replace members of the files, by dotted path, as in
+                `{"sparql11protocol.port": 8001}`.
 
         Raises:
-            ProfileError: a file is missing or malformed, or a member is not of its shape.
+            ProfileError: A file is missing or malformed, or a member has the wrong type.
         """
-        return cls._read(load(_local(path)), overrides)
+        return cls._from_document(load(_to_local_path(path)), overrides)
 
     @classmethod
     def of(
@@ -64,66 +75,91 @@ class Profile:
         *,
         overrides: Mapping[str, object] | None = None,
     ) -> Profile:
-        """The profile that a document is; only with a `base_dir` may it include files."""
+        """Build a profile from a parsed JSON document.
+
+        Args:
+            document: The content of the profile.
+            base_dir: The folder of included files. Without it, the document cannot include files.
+            overrides: Values that replace members of the document, by dotted path.
+
+        Raises:
+            ProfileError: An included file is missing or malformed, or a member has the wrong type.
+        """
         folder = None if base_dir is None else Path(base_dir)
-        return cls._read(resolved(plain(document), folder), overrides)
+        return cls._from_document(resolved(plain(document), folder), overrides)
 
     @property
     def extended(self) -> Any:
-        """The application's own data; each time a copy, which is the caller's."""
+        """A mutable copy of the profile's `extended` member, which holds application-specific data."""
         return thawed(self._extended)
 
     def update(
         self, update_id: str, values: Mapping[str, object] | None = None, /, **bindings: object
     ) -> Update:
-        """The update with its forced bindings, from `values` and keywords alike, and its dataset (see `query`).
+        """Build the update with this ID, substituting its forced bindings.
+
+        Args:
+            update_id: The name of the update in the profile.
+            values: The values by variable name.
+            **bindings: More values, which take precedence over `values`.
+
+        Returns:
+            The update with its dataset, which is determined as for `query`.
 
         Raises:
-            ProfileError: there is no such update, or a value is missing, wrong, or for no variable of it.
+            ProfileError: The update does not exist, or a value is missing, invalid, or for an unknown variable.
         """
-        entry = self._entry("updates", update_id)
-        text = self._bound(entry, {**(values or {}), **bindings})
-        return Update(text, *entry.graphs.of_update(self.graphs))
+        entry = self._get_entry("updates", update_id)
+        sparql = self._bind_entry(entry, {**(values or {}), **bindings})
+        return Update(sparql, *entry.graphs.of_update(self.graphs))
 
     def query(
         self, query_id: str, values: Mapping[str, object] | None = None, /, **bindings: object
     ) -> Query:
-        """The query with its forced bindings, from `values` and keywords alike, and its dataset.
+        """Build the query with this ID, substituting its forced bindings.
 
-        Where the profile names default graphs only, GRAPH finds these, too, as in SEPA.
+        Args:
+            query_id: The name of the query in the profile.
+            values: The values by variable name.
+            **bindings: More values, which take precedence over `values`.
+
+        Returns:
+            The query with its dataset. If the profile names only default graphs, GRAPH matches them too, as in SEPA.
 
         Raises:
-            ProfileError: there is no such query, or a value is missing, wrong, or for no variable of it.
+            ProfileError: The query does not exist, or a value is missing, invalid, or for an unknown variable.
         """
-        entry = self._entry("queries", query_id)
-        text = self._bound(entry, {**(values or {}), **bindings})
-        return Query(text, *entry.graphs.of_query(self.graphs))
+        entry = self._get_entry("queries", query_id)
+        sparql = self._bind_entry(entry, {**(values or {}), **bindings})
+        return Query(sparql, *entry.graphs.of_query(self.graphs))
 
     def query_endpoint(self, query_id: str) -> Endpoint:
-        """The URL, method and format for this query."""
-        return self._http("query", self._entry("queries", query_id))
+        """Return the URL, HTTP method and result format for the query with this ID."""
+        return self._http("query", self._get_entry("queries", query_id))
 
     def update_endpoint(self, update_id: str) -> Endpoint:
-        """The URL, method and format for this update."""
-        return self._http("update", self._entry("updates", update_id))
+        """Return the URL, HTTP method and response format for the update with this ID."""
+        return self._http("update", self._get_entry("updates", update_id))
 
     def query_url(self, query_id: str) -> str:
-        """Where this query is sent."""
+        """Return the HTTP URL for the query with this ID."""
         return self.query_endpoint(query_id).url
 
     def update_url(self, update_id: str) -> str:
-        """Where this update is sent."""
+        """Return the HTTP URL for the update with this ID."""
         return self.update_endpoint(update_id).url
 
     def subscribe_url(self, query_id: str) -> str:
-        """Where this query is subscribed to."""
-        entry = self._entry("queries", query_id)
-        return subscribe_endpoint(*self._overlaid(entry, SE, entry.se_protocol, self._se_protocol)).url
+        """Return the WebSocket URL for subscribing to the query with this ID."""
+        entry = self._get_entry("queries", query_id)
+        return subscribe_endpoint(
+            *self._merge_protocol_settings(entry, SE, entry.se_protocol, self._se_protocol)
+        ).url
 
     @classmethod
-    def _read(cls, document: Members, overrides: Mapping[str, object] | None) -> Profile:
+    def _from_document(cls, document: Members, overrides: Mapping[str, object] | None) -> Profile:
         for path, value in (overrides or {}).items():
-            document = deeply(document, _nested(path, value))
+            document = deeply(document, _nest_at_path(path, value))
         se_protocol = members(document, SE)
         return cls(
             host=text(document, "host"),
@@ -138,45 +174,50 @@ class Profile:
             _extended=frozen(document.get("extended", {})),
         )
 
-    def _bound(self, entry: Entry, values: Mapping[str, object]) -> str:
-        bound = bind(
+    def _bind_entry(self, entry: Entry, values: Mapping[str, object]) -> str:
+        bound_sparql = bind(
             entry.sparql,
             entry.forced_bindings,
             values,
             self.namespaces,
             path=at(entry.path, "forcedBindings"),
         )
-        return prologue.missing(entry.sparql, self.namespaces) + bound
+        return prologue.missing(entry.sparql, self.namespaces) + bound_sparql
 
-    def _entry(self, kind: str, name: str) -> Entry:
-        known = self.updates if kind == "updates" else self.queries
-        if name not in known:
-            raise ProfileError(at(kind, name), f"there is no {name!r} among the {kind}{near(name, known)}")
-        return known[name]
+    def _get_entry(self, kind: str, name: str) -> Entry:
+        entries = self.updates if kind == "updates" else self.queries
+        if name not in entries:
+            raise ProfileError(at(kind, name), f"there is no {name!r} among the {kind}{near(name, entries)}")
+        return entries[name]
 
     def _http(self, operation: str, entry: Entry) -> Endpoint:
-        return http_endpoint(operation, *self._overlaid(entry, HTTP, entry.protocol, self._protocol))
-
-    def _overlaid(
-        self, entry: Entry, name: str, own: Members, general: Members
-    ) -> tuple[Members, str | None]:
-        """The entry's own members of a protocol over the profile's, and the host that is said nearest to the entry."""
-        host = (
-            text(own, "host", at(entry.path, name)) or entry.host or text(general, "host", name) or self.host
+        return http_endpoint(
+            operation, *self._merge_protocol_settings(entry, HTTP, entry.protocol, self._protocol)
         )
-        return deeply(thawed(general), thawed(own)), host
+
+    def _merge_protocol_settings(
+        self, entry: Entry, name: str, entry_settings: Members, profile_settings: Members
+    ) -> tuple[Members, str | None]:
+        """Merge an entry's protocol settings over the profile's. Return the result and the most specific host."""
+        host = (
+            text(entry_settings, "host", at(entry.path, name))
+            or entry.host
+            or text(profile_settings, "host", name)
+            or self.host
+        )
+        return deeply(thawed(profile_settings), thawed(entry_settings)), host
 
 
-def _local(path: str | Path) -> Path:
+def _to_local_path(path: str | Path) -> Path:
     if isinstance(path, Path) or "://" not in path:
         return Path(path)
-    parts = urlsplit(path)
-    if parts.scheme != "file":
+    url_parts = urlsplit(path)
+    if url_parts.scheme != "file":
         raise ProfileError("", f"{path} is not a file; a profile is read from files only")
-    return Path(unquote(parts.path))
+    return Path(unquote(url_parts.path))
 
 
-def _nested(path: str, value: object) -> dict[str, Any]:
-    """`value` at `path`, as the objects around it."""
-    first, dot, rest = path.partition(".")
-    return {first: _nested(rest, value) if dot else value}
+def _nest_at_path(path: str, value: object) -> dict[str, Any]:
+    """Wrap a value in nested dictionaries, one for each segment of a dotted path."""
+    first, dot, remaining_path = path.partition(".")
+    return {first: _nest_at_path(remaining_path, value) if dot else value}

@@ -1,7 +1,8 @@
-"""The prologue of a SPARQL text: the prefixes that it declares, those it uses, and those a profile has to add.
+"""The prefixes that a SPARQL text declares and uses, and the declarations that a profile must add.
 
-Declarations are added before everything else and without a new line: BASE and PREFIX may stand in any order, and the
-lines that an error message counts stay those of the author.
+Declarations are prepended without a line break, so that line numbers in error messages match the original
+text. BASE and
+PREFIX may appear in any order.
 """
 
 from __future__ import annotations
@@ -18,12 +19,14 @@ from .terms import checked
 
 
 def declared(text: str) -> frozenset[str]:
-    """The prefixes that the prologue at the beginning of `text` declares."""
-    return frozenset(one.prefix for one in read_declarations(text) if one.prefix is not None)
+    """Return the prefixes that are declared at the start of a text."""
+    return frozenset(
+        declaration.prefix for declaration in read_declarations(text) if declaration.prefix is not None
+    )
 
 
 def declared_anywhere(text: str) -> frozenset[str]:
-    """The prefixes that `text` declares, also between the operations of an update."""
+    """Return the prefixes that a text declares, including those between the operations of an update."""
     return frozenset(
         token.text.removesuffix(":")
         for word, token in pairwise(tokens(text))
@@ -32,34 +35,34 @@ def declared_anywhere(text: str) -> frozenset[str]:
 
 
 def used(text: str) -> dict[str, Token]:
-    """The prefixes that `text` uses or declares, each with the first token that does so."""
-    found: dict[str, Token] = {}
+    """Map each prefix that a text uses or declares to the first token that has the prefix."""
+    first_tokens: dict[str, Token] = {}
     for token in tokens(text):
         if token.kind == "pname":
-            found.setdefault(token.text.partition(":")[0], token)
-    return found
+            first_tokens.setdefault(token.text.partition(":")[0], token)
+    return first_tokens
 
 
 def missing(text: str, namespaces: Mapping[str, str]) -> str:
-    """The declarations, on one line, of the prefixes that `text` uses and leaves to the profile.
+    """Build PREFIX declarations, on one line, for the namespaces that a text uses but does not declare.
 
     Raises:
-        ProfileError: one of these namespaces is not an IRI.
+        ProfileError: A required namespace is not a valid IRI.
     """
-    prefixes = _left_open(text)
+    prefixes = _undeclared_prefixes(text)
     return "".join(
-        f"PREFIX {prefix}: <{_iri(prefix, namespace)}> "
+        f"PREFIX {prefix}: <{_validate_namespace(prefix, namespace)}> "
         for prefix, namespace in namespaces.items()
         if prefix in prefixes
     )
 
 
-@lru_cache(maxsize=256)  # profiles have some hundred texts, each bound again and again
-def _left_open(text: str) -> frozenset[str]:
+@lru_cache(maxsize=256)  # a profile has up to a few hundred texts, which are bound repeatedly
+def _undeclared_prefixes(text: str) -> frozenset[str]:
     return frozenset(used(text).keys() - declared(text))
 
 
-def _iri(prefix: str, namespace: str) -> str:
+def _validate_namespace(prefix: str, namespace: str) -> str:
     try:
         return checked(namespace)
     except ValueError as error:

@@ -1,4 +1,4 @@
-"""The members of a document, taken out with their shape checked: the path of what is wrong is in each error."""
+"""Type-checked access to the members of a JSON document. Each error names the dotted path of the invalid member."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ _NAMES = {dict: "an object", list: "an array", str: "a string", bool: "a boolean
 
 
 def name_of(value: object) -> str:
-    """What JSON calls the kind of `value`."""
-    return next((name for kind, name in _NAMES.items() if isinstance(value, kind)), "a number")
+    """Return the name of a value's JSON type, such as "an object", for error messages."""
+    return next((name for python_type, name in _NAMES.items() if isinstance(value, python_type)), "a number")
 
 
 def members(document: Members, name: str, path: str = "") -> Members:
-    """The object under `name`, empty where there is none."""
+    """Return the object in the member `name`, or an empty mapping if the member is absent."""
     value = document.get(name)
     if value is None:
         return {}
@@ -29,7 +29,7 @@ def members(document: Members, name: str, path: str = "") -> Members:
 
 
 def text(document: Members, name: str, path: str = "") -> str | None:
-    """The string under `name`, None where there is none."""
+    """Return the string in the member `name`, or None if the member is absent."""
     value = document.get(name)
     if value is not None and not isinstance(value, str):
         raise ProfileError(at(path, name), f"expected a string, not {name_of(value)}")
@@ -37,7 +37,7 @@ def text(document: Members, name: str, path: str = "") -> str | None:
 
 
 def flag(document: Members, name: str, path: str = "", *, default: bool) -> bool:
-    """The boolean under `name`; the words true and false are taken too."""
+    """Return the boolean in the member `name`, or `default`. The strings "true" and "false" are accepted too."""
     value = document.get(name)
     if value is None:
         return default
@@ -49,7 +49,7 @@ def flag(document: Members, name: str, path: str = "", *, default: bool) -> bool
 
 
 def strings(document: Members, name: str, path: str = "") -> tuple[str, ...] | None:
-    """The strings under `name`, where one alone needs no array; None where there is no such member."""
+    """Return the string or array of strings in the member `name` as a tuple, or None if the member is absent."""
     value = document.get(name)
     if value is None:
         return None
@@ -60,12 +60,12 @@ def strings(document: Members, name: str, path: str = "") -> tuple[str, ...] | N
 
 
 def at(path: str, name: str) -> str:
-    """The path of the member `name` of what is at `path`."""
+    """Append a member name to a dotted path."""
     return f"{path}.{name}" if path else name
 
 
 def frozen(value: Any) -> Any:
-    """A copy of JSON that nobody can change: objects as read-only mappings, arrays as tuples."""
+    """Make an immutable deep copy of a JSON value, with read-only mappings and tuples."""
     if isinstance(value, Mapping):
         return MappingProxyType({key: frozen(member) for key, member in value.items()})
     if isinstance(value, list | tuple):
@@ -74,7 +74,7 @@ def frozen(value: Any) -> Any:
 
 
 def thawed(value: Any) -> Any:
-    """A copy of JSON that belongs to the caller: plain dicts and lists."""
+    """Make a mutable deep copy of a JSON value, with plain dicts and lists."""
     if isinstance(value, Mapping):
         return {key: thawed(member) for key, member in value.items()}
     if isinstance(value, list | tuple):

@@ -1,6 +1,6 @@
-"""Converts the terms in results to Python values (`value_of`), and rdflib's terms and NumPy's scalars to ours (`own`).
+"""Conversion of result terms to Python values, and of rdflib terms and NumPy scalars to values that can be bound.
 
-Which of Python's types a binding accepts, and how each is written, is in `lexical.py`.
+`lexical.py` defines which Python types a binding accepts, and how each is serialized.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from .lexical import INTEGERS, XSD, day_time_duration, form, is_computable
 
 
 class Iri(str):
-    """An IRI as a string that knows what it is: handed to a query or an update, it is the IRI again."""
+    """A string that represents an IRI. When it is bound to a variable, it is written as an IRI and not as a literal."""
 
     __slots__ = ()
 
@@ -28,16 +28,16 @@ class Iri(str):
 
 
 class Text(str):
-    """A text in a language; handed to a query or an update, it has that language again."""
+    """A string with a language tag. When it is bound to a variable, the literal keeps the tag."""
 
     __slots__ = ("language",)
     language: str
 
     def __new__(cls, text: str, language: str) -> Self:
-        """A text and its language tag, as `en` or `pt-br`."""
-        made = super().__new__(cls, text)
-        made.language = language
-        return made
+        """Create a string with a language tag such as `en` or `pt-br`."""
+        instance = super().__new__(cls, text)
+        instance.language = language
+        return instance
 
     def __getnewargs__(self) -> tuple[str, str]:  # type: ignore[override]  # for copies and pickles
         return str(self), self.language
@@ -79,34 +79,34 @@ def value_of(term: NamedNode | BlankNode | Literal | Triple) -> Value:
     if term.language is not None:
         return term if term.direction is not None else Text(term.value, term.language)
     datatype = term.datatype.value
-    if datatype == _STRING:
+    if datatype == _XSD_STRING:
         return term.value
-    read = _READ.get(datatype)
-    if read is None:
+    reader = _READ.get(datatype)
+    if reader is None:
         return term
     try:
-        return read(form(term.value, datatype), term)
+        return reader(form(term.value, datatype), term)
     except (ValueError, OverflowError):
         return term
 
 
 def own(value: object) -> object:
-    """A term of rdflib as one of ours, a scalar of NumPy as Python's; anything else as it is.
+    """Convert an rdflib term to a pyoxigraph term, and a NumPy scalar to a Python value. Return other values unchanged.
 
-    Neither library is loaded for that.
+    Neither library is imported for this.
 
     Raises:
-        ValueError: it is no value for a variable.
+        ValueError: The value cannot be bound to a variable.
     """
     rdflib, numpy = sys.modules.get("rdflib.term"), sys.modules.get("numpy")
     if rdflib is not None and isinstance(value, rdflib.Identifier):
-        return _of_rdflib(value, rdflib)
+        return _convert_rdflib_term(value, rdflib)
     if numpy is not None and isinstance(value, numpy.generic):
-        return _of_numpy(value, numpy)
+        return _convert_numpy_scalar(value, numpy)
     return value
 
 
-def _of_rdflib(value: Any, rdflib: Any) -> NamedNode | BlankNode | Literal:
+def _convert_rdflib_term(value: Any, rdflib: Any) -> NamedNode | BlankNode | Literal:
     if isinstance(value, rdflib.URIRef):
         return NamedNode(str(value))
     if isinstance(value, rdflib.BNode):
@@ -118,20 +118,22 @@ def _of_rdflib(value: Any, rdflib: Any) -> NamedNode | BlankNode | Literal:
     raise ValueError(f"a {type(value).__name__} of rdflib is no value for a variable")
 
 
-def _of_numpy(value: Any, numpy: Any) -> object:
+def _convert_numpy_scalar(value: Any, numpy: Any) -> object:
     if isinstance(value, numpy.datetime64 | numpy.timedelta64):
         if numpy.isnat(value):
             raise ValueError("NaT is no value for a variable")
-        exact = value.astype("datetime64[us]" if isinstance(value, numpy.datetime64) else "timedelta64[us]")
-        if exact != value:
-            return _of_numpy_nanoseconds(value, numpy)
-        return value.item() if numpy.datetime_data(value.dtype)[0] == "D" else exact.item()
+        in_microseconds = value.astype(
+            "datetime64[us]" if isinstance(value, numpy.datetime64) else "timedelta64[us]"
+        )
+        if in_microseconds != value:
+            return _convert_numpy_nanoseconds(value, numpy)
+        return value.item() if numpy.datetime_data(value.dtype)[0] == "D" else in_microseconds.item()
     if isinstance(value, numpy.floating):
         return float(str(value))  # 0.1 with 32 bits is not meant as 0.10000000149011612
     return value.item()
 
 
-def _of_numpy_nanoseconds(value: Any, numpy: Any) -> Value:
+def _convert_numpy_nanoseconds(value: Any, numpy: Any) -> Value:
     """Convert a datetime64 or timedelta64 that has fractions of a microsecond."""
     if isinstance(value, numpy.datetime64):
         return value_of(Literal(numpy.datetime_as_string(value), datatype=NamedNode(XSD + "dateTime")))
@@ -185,7 +187,7 @@ def _read_duration(text: str, term: Literal) -> timedelta:
 _BELOW_MICROSECOND: Final = re.compile(r"\.\d{6}0*[1-9]")
 _ZONE: Final = re.compile(r"(?:Z|[+-]\d\d:\d\d)$")
 _DAY_TIME_DURATION: Final = re.compile(r"(-?)P(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+)(?:\.(\d+))?S)?)?")
-_STRING: Final = XSD + "string"
+_XSD_STRING: Final = XSD + "string"
 # Each reader takes a valid lexical form, and the literal that it belongs to.
 _READ: Final[dict[str, Callable[[str, Literal], Value]]] = {
     **dict.fromkeys(INTEGERS, lambda text, _: int(text)),

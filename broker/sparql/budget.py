@@ -1,8 +1,10 @@
-"""What the core thread may evaluate itself.
+"""The decision whether a query is fast enough to be evaluated on the core thread.
 
-Nothing stops a query inside Oxigraph but the end of its process.  So the core evaluates only what is known to be short:
-where the dataset is so small that even the worst join of as many patterns is, or where a query of this form was short a
-moment ago and little has come since.  All others are asked in a reader process, in time.
+A running Oxigraph query can only be stopped by killing its process. So the core evaluates only queries that
+are known to be
+fast: either the dataset is so small that even the worst join of the query's patterns is cheap, or a similar
+query was fast
+recently and few quads were written since. All other queries run in a reader process, with a timeout.
 """
 
 from __future__ import annotations
@@ -16,77 +18,89 @@ from typing import NamedTuple
 from .shapes import split_unchecked
 from .sorting import sorts
 
-# Solutions that a join may have to go through: some milliseconds.
-_STEPS = math.log(30_000)
-# Short enough to be evaluated on the core thread again, as a part of what is allowed.
-_SHORT = 0.2
-# As long as fewer quads have come than this, and than this part of what was there, a query takes about as long.
-_FEW_QUADS = 50
-_PART = 0.25
-_REMEMBERED = 10_000
-_LONG = 4 * 1024  # characters
-_NAME = re.compile(r"[\w.-]*+:[\w.:%-]*+")
+# A join over this many solutions takes a few milliseconds.
+_LOG_MAX_JOIN_STEPS = math.log(30_000)
+# A query may run on the core thread again if it took at most this fraction of the budget.
+_FAST_FRACTION = 0.2
+# A timing stays valid until the number of written quads exceeds both this count and this fraction of the dataset.
+_MIN_STALE_QUADS = 50
+_STALE_FRACTION = 0.25
+_MAX_TIMINGS = 10_000
+_MAX_FINGERPRINT_CHARS = 4 * 1024
+_PREFIXED_NAME = re.compile(r"[\w.-]*+:[\w.:%-]*+")
 
 
-class _Seen(NamedTuple):
+class _QueryTiming(NamedTuple):
     seconds: float
-    until: float  # the number of quads that have come by then
+    until: float  # the count of written quads at which the timing becomes stale
 
 
 class Budget:
-    """Remembers how long queries took; for one thread."""
+    """A record of recent query durations that predicts which queries are fast enough for the core thread. Not thread-safe."""
 
     def __init__(self, seconds: float) -> None:
-        """`seconds` are what one evaluation may take the core."""
+        """Create a budget that allows one evaluation to occupy the core thread for `seconds`."""
         self.seconds = seconds
-        self._come = 0
-        self._seen: dict[Hashable, _Seen] = {}
-        self._doubted: set[Hashable] = set()
+        self._written_quads = 0
+        self._timings: dict[Hashable, _QueryTiming] = {}
+        self._possibly_slow: set[Hashable] = set()
 
     def wrote(self, quads: int) -> None:
-        """So many quads have come."""
-        self._come += quads
+        """Count written quads, which make earlier timings stale."""
+        self._written_quads += quads
 
-    def allows(self, like: Hashable, sparql: str, keys: int | None, live: int) -> bool:
-        """Whether a query is known to be short: by those that are `like` it, or as little as there is.
+    def allows(self, fingerprint: Hashable, sparql: str, key_count: int | None, quad_count: int) -> bool:
+        """Return whether a query is known to be fast, from the timing of its fingerprint or because the dataset is small.
 
-        `keys` are the rows that it is restricted to, None for all.
+        `key_count` is the number of rows that the query is restricted to, or None if it is unrestricted.
         """
-        if sorts(sparql):  # however short, it can end the process
+        if sorts(sparql):  # even a fast sort can abort the process
             return False
-        seen = self._seen.get((like, keys is None))
-        if seen is not None and self._come <= seen.until:
-            return seen.seconds * (keys or 1) <= self.seconds * _SHORT
-        return live <= 1 or sum(map(sparql.count, "{.;,/*+[")) * math.log(live) <= _STEPS
+        timing = self._timings.get((fingerprint, key_count is None))
+        if timing is not None and self._written_quads <= timing.until:
+            return timing.seconds * (key_count or 1) <= self.seconds * _FAST_FRACTION
+        return (
+            quad_count <= 1
+            or sum(map(sparql.count, "{.;,/*+[")) * math.log(quad_count) <= _LOG_MAX_JOIN_STEPS
+        )
 
-    def clock(self, like: Hashable) -> Callable[[], float]:
-        """What to time a query on the core thread by.
+    def clock(self, fingerprint: Hashable) -> Callable[[], float]:
+        """Return the clock with which to time a query on the core thread.
 
-        By the time of day it seems longer where others keep the processor busy.  But to ask for a thread's own time
-        takes about as long as a small query: that is for those that seemed long.
+        Wall-clock time overestimates on a busy machine. But reading the thread's CPU time costs as much as a
+        small query, so
+        that clock is used only for queries that seemed slow.
         """
-        return time.thread_time if like in self._doubted else time.perf_counter
+        return time.thread_time if fingerprint in self._possibly_slow else time.perf_counter
 
     def saw(
-        self, like: Hashable, keys: int | None, live: int, seconds: float, *, certain: bool = True
+        self,
+        fingerprint: Hashable,
+        key_count: int | None,
+        quad_count: int,
+        seconds: float,
+        *,
+        certain: bool = True,
     ) -> None:
-        """A query took so long; if that is not `certain`, it may have waited for the processor."""
-        if not certain and seconds > self.seconds * _SHORT * (keys or 1):
-            if len(self._doubted) >= _REMEMBERED:
-                self._doubted.clear()
-            self._doubted.add(like)
+        """Record the duration of a query. Unless `certain` is set, the duration may include waiting for the processor."""
+        if not certain and seconds > self.seconds * _FAST_FRACTION * (key_count or 1):
+            if len(self._possibly_slow) >= _MAX_TIMINGS:
+                self._possibly_slow.clear()
+            self._possibly_slow.add(fingerprint)
             return
-        self._doubted.discard(like)
-        if len(self._seen) >= _REMEMBERED:
-            self._seen.pop(next(iter(self._seen)))
-        until = self._come + max(_FEW_QUADS, live * _PART)
-        self._seen[like, keys is None] = _Seen(seconds / (keys or 1), until)
+        self._possibly_slow.discard(fingerprint)
+        if len(self._timings) >= _MAX_TIMINGS:
+            self._timings.pop(next(iter(self._timings)))
+        valid_until_quads = self._written_quads + max(_MIN_STALE_QUADS, quad_count * _STALE_FRACTION)
+        self._timings[fingerprint, key_count is None] = _QueryTiming(
+            seconds / (key_count or 1), valid_until_quads
+        )
 
 
 class Rests:
-    """Forms of texts that were too much lately: each is let go a while before it is tried again."""
+    """The fingerprints of texts that recently exceeded the budget. Each is skipped a number of times before the next attempt."""
 
-    _FORMS, _TIMES = 500, 50
+    _MAX_FINGERPRINTS, _SKIPS_PER_COOLDOWN = 500, 50
 
     def __init__(self) -> None:
         self._left: dict[Hashable, int] = {}
@@ -94,25 +108,25 @@ class Rests:
     def __bool__(self) -> bool:
         return bool(self._left)
 
-    def rests(self, form: Hashable) -> bool:
-        """Whether a text of this form is not to be tried."""
-        left = self._left.get(form, 0)
-        if left:
-            self._left[form] = left - 1
-        return left > 0
+    def rests(self, fingerprint: Hashable) -> bool:
+        """Return whether the fingerprint is in its cooldown, and count this call as one skipped attempt."""
+        remaining = self._left.get(fingerprint, 0)
+        if remaining:
+            self._left[fingerprint] = remaining - 1
+        return remaining > 0
 
-    def begin(self, form: Hashable, *, certain: bool = True) -> None:
-        """A text of this form was too much; where that is not `certain`, it counts the second time in a row."""
-        if len(self._left) >= self._FORMS:
+    def begin(self, fingerprint: Hashable, *, certain: bool = True) -> None:
+        """Start the cooldown of a fingerprint. Unless `certain` is set, it starts only at the second consecutive call."""
+        if len(self._left) >= self._MAX_FINGERPRINTS:
             self._left.clear()
-        self._left[form] = self._TIMES if certain or form in self._left else 0
+        self._left[fingerprint] = self._SKIPS_PER_COOLDOWN if certain or fingerprint in self._left else 0
 
-    def end(self, form: Hashable) -> None:
-        """A text of this form was short."""
-        self._left.pop(form, None)
+    def end(self, fingerprint: Hashable) -> None:
+        """End the cooldown of a fingerprint after a fast evaluation."""
+        self._left.pop(fingerprint, None)
 
 
 def form_of(sparql: str) -> str:
-    """What queries have in common that differ in constants only; the text where it is long."""
-    found = split_unchecked(sparql)
-    return sparql[:_LONG] if found is None else _NAME.sub(":", found[0].between)
+    """Return a key that is equal for queries that differ only in constants. For a long query, return the start of its text."""
+    split = split_unchecked(sparql)
+    return sparql[:_MAX_FINGERPRINT_CHARS] if split is None else _PREFIXED_NAME.sub(":", split[0].between)

@@ -40,16 +40,17 @@ def spell_out_star(parsed: Parsed[Select], rewriter: Rewriter) -> None:
 
 
 class ColumnInliner:
-    """Puts the expression of an earlier column where a later column uses its name.
+    """A rewriter that substitutes the expression of an earlier SELECT column where a later column uses its name.
 
-    The standard allows `SELECT (COUNT(*) AS ?n) (?n + 1 AS ?m)`, but Oxigraph refuses it in a query with aggregates. Call
+    The standard allows `SELECT (COUNT(*) AS ?n) (?n + 1 AS ?m)`, but Oxigraph refuses it in a query with
+    aggregates. Call
     `visit` for each expression in the order of `tree.walk`, so that a column is complete before it is copied.
     """
 
     def __init__(self, parsed: Parsed[Select], rewriter: Rewriter) -> None:
         self._text = parsed.text
         self._rewriter = rewriter
-        self._uses: dict[
+        self._column_uses: dict[
             Expression, tuple[str, Expression]
         ] = {}  # a variable or a BOUND: the name and its definition
         for node in walk(parsed.root, services=False):
@@ -63,7 +64,7 @@ class ColumnInliner:
     def _find_uses(self, expression: Expression, earlier: dict[str, Expression]) -> None:
         match expression:
             case Variable(name) | Call("BOUND", [Variable(name)]) if name in earlier:
-                self._uses[expression] = (name, earlier[name])
+                self._column_uses[expression] = (name, earlier[name])
             case Call(name) if name in AGGREGATES:
                 pass  # inside an aggregate, the name is a variable of the pattern
             case _:
@@ -76,9 +77,9 @@ class ColumnInliner:
         Raises:
             SparqlSyntaxError: The column cannot be copied. The message says what to write instead.
         """
-        if expression not in self._uses:
+        if expression not in self._column_uses:
             return
-        name, definition = self._uses[expression]
+        name, definition = self._column_uses[expression]
         text = f"( {self._rewriter.spelling(definition.start, definition.end)} )"
         if definition.functions & VOLATILE_FUNCTIONS or definition.groups or len(text) > _MAX_INLINED_CHARS:
             reason = (

@@ -31,15 +31,15 @@ _TYPOGRAPHIC_QUOTES = "\u2018\u2019\u201c\u201d\u201e"
 
 
 def syntax_error(text: str, offset: int, reason: str) -> SparqlSyntaxError:
-    """Build the error for a mistake at `offset`."""
+    """Build a SparqlSyntaxError with the line, the column and an excerpt of the text at `offset`."""
     # The reason can quote the client's text, and ends up in logs and terminals.
     reason = "".join(character if character.isprintable() else repr(character)[1:-1] for character in reason)
     line = text.count("\n", 0, offset) + 1
     column = offset - text.rfind("\n", 0, offset)
     excerpt = text[offset : offset + _EXCERPT_CHARS].partition("\n")[0].strip()
-    place = f"near {excerpt!r}" if excerpt else "at the end"
+    location = f"near {excerpt!r}" if excerpt else "at the end"
     error = SparqlSyntaxError(
-        f"Parsing failed: line {line}, column {column}, {place}: {reason}", line=line, column=column
+        f"Parsing failed: line {line}, column {column}, {location}: {reason}", line=line, column=column
     )
     error.offset, error.reason = offset, reason
     return error
@@ -67,16 +67,16 @@ def undeclared_prefix(text: str, token: Token) -> SparqlSyntaxError:
 def unexpected_token(text: str, token: Token, expected: str) -> SparqlSyntaxError:
     """Build the error for a token that the grammar does not allow. `expected` describes what would fit there."""
     offset, reason = (
-        _foreign_operator(text, token)
-        or _unknown_word(text, token, expected)
-        or _stray_character(text, token)
-        or _unbalanced_bracket(text, token)
+        _explain_foreign_operator(text, token)
+        or _explain_unknown_word(text, token, expected)
+        or _explain_stray_character(text, token)
+        or _explain_unbalanced_bracket(text, token)
         or (token.start, f"expected {expected}")
     )
     return syntax_error(text, offset, reason)
 
 
-def _whole_word(text: str, token: Token) -> tuple[int, str]:
+def _find_enclosing_word(text: str, token: Token) -> tuple[int, str]:
     """Find the word that a token is part of, and its offset. The lexer splits `total` into the keyword TO and a rest."""
     before = _WORD_START.search(text, max(0, token.start - _EXCERPT_CHARS), token.start)
     after = _WORD_END.match(text, token.start, token.start + _EXCERPT_CHARS)
@@ -86,21 +86,21 @@ def _whole_word(text: str, token: Token) -> tuple[int, str]:
     return start, text[start : after.end()]
 
 
-def _foreign_operator(text: str, token: Token) -> tuple[int, str] | None:
+def _explain_foreign_operator(text: str, token: Token) -> tuple[int, str] | None:
     if token.kind == "word":
-        start, written = _whole_word(text, token)
+        start, spelling = _find_enclosing_word(text, token)
     elif token.text in {"=", ">"} and text[token.start - 1 : token.end] in _OPERATORS_OF_OTHER_LANGUAGES:
-        start, written = token.start - 1, text[token.start - 1 : token.end]
+        start, spelling = token.start - 1, text[token.start - 1 : token.end]
     else:
-        start, written = token.start, token.text if token.kind == "symbol" else ""
-    operator = _OPERATORS_OF_OTHER_LANGUAGES.get(written.upper())
-    return None if operator is None else (start, f"use {operator} instead of {written}")
+        start, spelling = token.start, token.text if token.kind == "symbol" else ""
+    operator = _OPERATORS_OF_OTHER_LANGUAGES.get(spelling.upper())
+    return None if operator is None else (start, f"use {operator} instead of {spelling}")
 
 
-def _unknown_word(text: str, token: Token, expected: str) -> tuple[int, str] | None:
+def _explain_unknown_word(text: str, token: Token, expected: str) -> tuple[int, str] | None:
     if token.kind != "word" and not (token.kind == "other" and token.text[:1].isalpha()):
         return None
-    start, word = _whole_word(text, token)
+    start, word = _find_enclosing_word(text, token)
     if word == "A":
         return start, "write a in lower case for rdf:type"
     is_keyword = word.upper() in KEYWORDS
@@ -118,7 +118,7 @@ def _unknown_word(text: str, token: Token, expected: str) -> tuple[int, str] | N
     return start, f"{word} is not a SPARQL keyword; expected {expected}"
 
 
-def _stray_character(text: str, token: Token) -> tuple[int, str] | None:
+def _explain_stray_character(text: str, token: Token) -> tuple[int, str] | None:
     if token.text.lower() in {"@prefix", "@base"}:
         return (
             token.start,
@@ -140,7 +140,7 @@ def _stray_character(text: str, token: Token) -> tuple[int, str] | None:
     return token.start, f"the character {name} is not allowed here{advice}"
 
 
-def _unbalanced_bracket(text: str, token: Token) -> tuple[int, str] | None:
+def _explain_unbalanced_bracket(text: str, token: Token) -> tuple[int, str] | None:
     if token.kind != "end" and token.text not in _OPENER_OF:
         return None
     open_brackets: list[Token] = []

@@ -23,11 +23,11 @@ from .tree import (
 )
 from .triple_parser import TripleParser
 
-_COMPARISON = 2
+_COMPARISON_PRECEDENCE = 2
 _PRECEDENCE = {
     "||": 0,
     "&&": 1,
-    **dict.fromkeys(("=", "!=", "<", ">", "<=", ">=", "IN", "NOT"), _COMPARISON),
+    **dict.fromkeys(("=", "!=", "<", ">", "<=", ">=", "IN", "NOT"), _COMPARISON_PRECEDENCE),
     **dict.fromkeys("+-", 3),
     **dict.fromkeys("*/", 4),
 }
@@ -48,12 +48,12 @@ _FUNCTIONS_BY_ARITY = {
 }
 # The least and the greatest number of arguments of each built-in function.
 _ARITY = {name: arity for arity, names in _FUNCTIONS_BY_ARITY.items() for name in names.split()}
-_AN_EXPRESSION = "an expression: a variable, an IRI, a literal, or a function with its arguments"
+_EXPECTED_EXPRESSION = "an expression: a variable, an IRI, a literal, or a function with its arguments"
 CONSTRAINT_STARTS = IRI_STARTS | _ARITY.keys() | AGGREGATES | {"(", "EXISTS", "NOT"}
 
 
 class ExpressionParser(TripleParser, ABC):
-    """Reads expressions by precedence climbing."""
+    """The parser layer that reads expressions, by precedence climbing."""
 
     @abstractmethod
     def group(self) -> Group:
@@ -61,17 +61,17 @@ class ExpressionParser(TripleParser, ABC):
 
     def expression(self, min_precedence: int = 0) -> Expression:
         """Read an expression whose operators bind at least as tightly as `min_precedence`."""
-        left = self._unary() if self._at_unary_operator() else self._primary()
+        left = self._read_unary() if self._at_unary_operator() else self._read_primary()
         while (precedence := _PRECEDENCE.get(self.key, -1)) >= min_precedence:
             if self.key in {"IN", "NOT"}:
                 name = "NOT IN" if self.accept("NOT") else "IN"
                 self.expect("IN")
-                left = Call(name, (left, *self._arguments()), start=left.start, end=self.previous.end)
+                left = Call(name, (left, *self._read_arguments()), start=left.start, end=self.previous.end)
                 continue
             operators: list[str] = []
             operands = [left]
             while _PRECEDENCE.get(self.key) == precedence:
-                if operators and precedence == _COMPARISON:
+                if operators and precedence == _COMPARISON_PRECEDENCE:
                     self.refuse(self.token.start, "comparisons cannot be chained; join them with &&")
                 operators.append(self.take().text)
                 operands.append(self.expression(precedence + 1))
@@ -79,11 +79,11 @@ class ExpressionParser(TripleParser, ABC):
         return left
 
     def constraint(self) -> Expression:
-        """Read what FILTER, HAVING and ORDER BY take: an expression in brackets, a call, or EXISTS."""
+        """Read the operand of FILTER, HAVING or ORDER BY: an expression in brackets, a call, or EXISTS."""
         start = self.token.start
         if self.key not in CONSTRAINT_STARTS:
             self.fail("an expression in round brackets")
-        expression = self._primary()
+        expression = self._read_primary()
         if isinstance(expression, Term) and self.previous.text != ")":
             self.refuse(start, "expected an expression in round brackets")
         return expression
@@ -93,16 +93,16 @@ class ExpressionParser(TripleParser, ABC):
         token = self.token
         return Variable(self.variable(), start=token.start, end=token.end)
 
-    def _unary(self) -> Unary:
+    def _read_unary(self) -> Unary:
         operator = self.take()
         is_nested = operator.text == "!" and self._at_unary_operator()
-        operand = self._unary() if is_nested else self._primary()
+        operand = self._read_unary() if is_nested else self._read_primary()
         return Unary(operator.text, operand, start=operator.start, end=operand.end)
 
     def _at_unary_operator(self) -> bool:
         return self.key in {"!", "+", "-"} and not self.at_signed_number()
 
-    def _primary(self) -> Expression:
+    def _read_primary(self) -> Expression:
         # This is one function because each level of nesting in the text costs a stack frame for each function involved.
         key, first = self.key, self.token
         expression: Expression
@@ -113,36 +113,36 @@ class ExpressionParser(TripleParser, ABC):
             self.expect(")", "an operator or )")
         elif key in IRI_STARTS:
             iri = self.iri()
-            expression = Call(iri.text, self._arguments()) if self.key == "(" else Term(iri)
+            expression = Call(iri.text, self._read_arguments()) if self.key == "(" else Term(iri)
         elif key in _ARITY:
-            self._function_name()
+            self._read_function_name()
             # Oxigraph refuses a space after CONCAT and COALESCE.
-            expression = self._checked_call(key, self._arguments(joined_to_name=True), first.start)
+            expression = self._build_checked_call(key, self._read_arguments(joined_to_name=True), first.start)
         elif key in {"EXISTS", "NOT"}:
             self.accept("NOT")
             self.expect("EXISTS", "EXISTS after NOT; to negate an expression, use !")
             expression = Exists(self.group())
         else:
-            expression = self._other_primary()
+            expression = self._read_other_primary()
         expression.start, expression.end = first.start, self.previous.end
         return expression
 
-    def _other_primary(self) -> Expression:
+    def _read_other_primary(self) -> Expression:
         if self.key in LITERAL_STARTS:
             return Term(self.literal())
         if self.key in AGGREGATES:
-            return self._aggregate()
+            return self._read_aggregate()
         if self.key == "<<(":
-            return self._triple_expression()
-        return self.fail(_AN_EXPRESSION)
+            return self._read_triple_expression()
+        return self.fail(_EXPECTED_EXPRESSION)
 
-    def _function_name(self) -> None:
+    def _read_function_name(self) -> None:
         self.take()
         if self.key != "(":
             self.token = self.previous  # probably a bare word, such as `day`
-            self.fail(_AN_EXPRESSION)
+            self.fail(_EXPECTED_EXPRESSION)
 
-    def _arguments(self, *, joined_to_name: bool = False) -> tuple[Expression, ...]:
+    def _read_arguments(self, *, joined_to_name: bool = False) -> tuple[Expression, ...]:
         self.expect("(")
         if joined_to_name:
             self.merge_pieces(2)
@@ -154,18 +154,24 @@ class ExpressionParser(TripleParser, ABC):
         self.expect(")", "an operator, a comma or )")
         return tuple(arguments)
 
-    def _checked_call(self, name: str, arguments: tuple[Expression, ...], start: int) -> Call:
-        least, most = _ARITY[name]
-        if not least <= len(arguments) <= most:
-            count = str(least) if least == most else f"{least} or {most}"
-            self.refuse(start, f"{name} takes {count} argument{'s' * (most != 1)}, not {len(arguments)}")
+    def _build_checked_call(self, name: str, arguments: tuple[Expression, ...], start: int) -> Call:
+        min_arguments, max_arguments = _ARITY[name]
+        if not min_arguments <= len(arguments) <= max_arguments:
+            count = (
+                str(min_arguments)
+                if min_arguments == max_arguments
+                else f"{min_arguments} or {max_arguments}"
+            )
+            self.refuse(
+                start, f"{name} takes {count} argument{'s' * (max_arguments != 1)}, not {len(arguments)}"
+            )
         if name == "BOUND" and not isinstance(arguments[0], Variable):
             self.refuse(start, "BOUND takes a variable")
         return Call(name, arguments)
 
-    def _aggregate(self) -> Call:
+    def _read_aggregate(self) -> Call:
         name = self.key
-        self._function_name()
+        self._read_function_name()
         self.take()
         distinct = self.accept("DISTINCT")
         arguments = () if name == "COUNT" and self.accept("*") else (self.expression(),)
@@ -176,7 +182,7 @@ class ExpressionParser(TripleParser, ABC):
         self.expect(")", '; SEPARATOR="…" or )' if name == "GROUP_CONCAT" else "an operator or )")
         return Call(name, arguments, distinct)
 
-    def _triple_expression(self) -> Call:
+    def _read_triple_expression(self) -> Call:
         self.features.add(Feature.TRIPLE_TERM)
         self.take()
         parts: list[Expression] = []
@@ -185,7 +191,7 @@ class ExpressionParser(TripleParser, ABC):
             if self.accept("a"):
                 part: Expression = Term(Constant(TermKind.IRI, RDF_TYPE))
             else:
-                part = Term(self.iri()) if self.key in IRI_STARTS else self._primary()
+                part = Term(self.iri()) if self.key in IRI_STARTS else self._read_primary()
             part.start, part.end = token.start, self.previous.end
             parts.append(part)
         self.expect(")>>")

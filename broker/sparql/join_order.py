@@ -6,7 +6,7 @@ from enum import Enum, auto
 
 
 class Position(Enum):
-    """What is known about the subject, the predicate or the object of a pattern when it is looked up."""
+    """The state of a pattern's subject, predicate or object at lookup time: free, bound or constant."""
 
     FREE = auto()  # a variable without a value
     BOUND = auto()  # a variable that an earlier pattern has bound
@@ -14,22 +14,22 @@ class Position(Enum):
 
 
 # A subject has few quads and a predicate has many. A constant object may be a class, which many subjects have.
-_SUBJECT, _PREDICATE = 8, 2
-_OBJECT = {Position.FREE: 0, Position.BOUND: 4, Position.CONSTANT: 3}
+_SUBJECT_SCORE, _PREDICATE_SCORE = 8, 2
+_OBJECT_SCORES = {Position.FREE: 0, Position.BOUND: 4, Position.CONSTANT: 3}
 # A path that repeats or branches from one known end comes after a look-up by subject or by a bound object.
-_ONE_END_OF_PATH = 5.5
+_HALF_BOUND_PATH_SCORE = 5.5
 
 
 def pattern_score(subject: Position, predicate: Position, object_: Position) -> int:
     """Score a triple pattern. The pattern with the highest score should be joined next."""
     return (
-        _SUBJECT * (subject is not Position.FREE)
-        + _PREDICATE * (predicate is not Position.FREE)
-        + _OBJECT[object_]
+        _SUBJECT_SCORE * (subject is not Position.FREE)
+        + _PREDICATE_SCORE * (predicate is not Position.FREE)
+        + _OBJECT_SCORES[object_]
     )
 
 
 def path_score(subject: Position, object_: Position) -> float:
     """Score a path that repeats or branches, on the scale of `pattern_score`."""
     known_ends = (subject is not Position.FREE) + (object_ is not Position.FREE)
-    return (0, _ONE_END_OF_PATH, _SUBJECT + _OBJECT[Position.BOUND])[known_ends]
+    return (0, _HALF_BOUND_PATH_SCORE, _SUBJECT_SCORE + _OBJECT_SCORES[Position.BOUND])[known_ends]

@@ -32,8 +32,9 @@ _PN_PREFIX = f"[{_PN_BASE}](?:[{_PN_CHARS}.]*[{_PN_CHARS}]|)"  # `|)` is `)?`, a
 _PN_LOCAL = f"(?:[{_PN_CHARS_U}0-9:]|{_PLX})(?:(?:[{_PN_CHARS}.:]|{_PLX})*(?:[{_PN_CHARS}:]|{_PLX}))?"
 _NUMBER = r"(?:[0-9]+\.[0-9]*|\.[0-9]+|[0-9]+)[eE][+-]?[0-9]+|[0-9]*\.[0-9]+|[0-9]+"
 
-# What stands in a string, by the quotes around it: a run of plain characters, an escape, or a quote that does not end it.
-_IN_STRING = {
+# The content of a string, by its quotes: a run of plain characters, an escape, or a quote that does not end the
+# string.
+_STRING_CONTENT = {
     quotes: inner
     for quote in "\"'"
     for quotes, inner in (
@@ -41,15 +42,19 @@ _IN_STRING = {
         (quote, rf"[^{quote}\\\r\n]{{1,4096}}+|\\."),
     )
 }
-# Possessive: else a place to go back to would be kept for each character of a long literal.
-STRINGS = {quotes: f"{quotes}(?:{inner})*+{quotes}" for quotes, inner in _IN_STRING.items()}
+# Possessive, because otherwise a backtracking point would be stored for each character of a long literal.
+STRINGS = {quotes: f"{quotes}(?:{inner})*+{quotes}" for quotes, inner in _STRING_CONTENT.items()}
 STRING = "|".join(STRINGS.values())
-# One call of a regular expression holds Python's lock until it is done: a long string is read in steps.
-_STEPS = {quotes: re.compile(f"(?:{inner}){{0,64}}+", re.DOTALL) for quotes, inner in _IN_STRING.items()}
-_SHORT_STRING = "|".join(f"{one}(?!{one * 2}){_STEPS[one].pattern}{one}" for one in "\"'")
+# A regular expression holds the GIL until it returns, so a long string is scanned in chunks.
+_STRING_CHUNK_PATTERNS = {
+    quotes: re.compile(f"(?:{inner}){{0,64}}+", re.DOTALL) for quotes, inner in _STRING_CONTENT.items()
+}
+_SHORT_STRING = "|".join(
+    f"{quote}(?!{quote * 2}){_STRING_CHUNK_PATTERNS[quote].pattern}{quote}" for quote in "\"'"
+)
 IRI = r'<[^<>"{}|^`\\\x00-\x20]*+(?:\\[uU][^<>"{}|^`\\\x00-\x20]*+)*+>'
 
-# A term that is no variable and no blank node, as in VALUES; the longest that there is, or none.
+# The longest match of a term that is neither a variable nor a blank node, as in VALUES.
 CONSTANT_TERM = (
     rf"(?>{IRI}|(?:{STRING})(?:@[A-Za-z]++(?:-{{1,2}}[A-Za-z0-9]++)*+|\^\^{IRI})?+|[+-]?+(?:{_NUMBER})"
     r"|(?:(?ai:UNDEF)|true|false)(?![A-Za-z0-9_:\-])"
@@ -65,13 +70,13 @@ _TERMINALS = (
     ("lang", r"@[A-Za-z]+(?:-[A-Za-z0-9]+)*(?:--[A-Za-z]+)?"),
     ("number", _NUMBER),
     ("symbol", r"<<\(|\)>>|<<|>>|\{\||\|\}|\^\^|&&|\|\||!=|<=|>=|[{}()\[\].;,*/|^!=<>+\-?@&~]"),
-    # Last, because it takes longest to see that something is no name
+    # Last, because names are the slowest terminals to rule out.
     ("bnode", f"_:[{_PN_CHARS_U}0-9](?:[{_PN_CHARS}.]*[{_PN_CHARS}])?"),
     ("pname", f"(?:{_PN_PREFIX}|):(?:{_PN_LOCAL}|)"),
-    ("word", f"{_PN_PREFIX}|_[A-Za-z0-9_]*"),  # all that could be a prefix: see `_PARTS`
+    ("word", f"{_PN_PREFIX}|_[A-Za-z0-9_]*"),  # anything that could be a prefix; see `_WORD_PARTS`
     ("other", "."),
 )
-_WORDS = """
+_KEYWORD_TEXT = """
     A ABS ADD ADJUST ALL AS ASC ASK AVG BASE BIND BNODE BOUND BY CEIL CLEAR COALESCE CONCAT CONSTRUCT CONTAINS COPY
     COUNT CREATE DATA DATATYPE DAY DEFAULT DELETE DESC DESCRIBE DISTINCT DROP ENCODE_FOR_URI EXISTS FALSE FILTER FLOOR
     FROM GRAPH GROUP GROUP_CONCAT HASLANG HASLANGDIR HAVING HOURS IF IN INSERT INTO IRI ISBLANK ISIRI ISLITERAL
@@ -81,14 +86,15 @@ _WORDS = """
     STRLANGDIR STRLEN STRSTARTS STRUUID SUBJECT SUBSTR SUM TIMEZONE TO TRIPLE TRUE TZ UCASE UNDEF UNION URI USING UUID
     VALUES VERSION WHERE WITH YEAR
 """
-KEYWORDS = frozenset(_WORDS.split())
-# Parts of what could be a prefix and is none; keywords first, the longest before those that it begins with.
-_PARTS = re.compile(
+KEYWORDS = frozenset(_KEYWORD_TEXT.split())
+# Splits a word that turned out not to be a prefix. Keywords come first, longer ones before shorter ones.
+_WORD_PARTS = re.compile(
     f"(?P<word>(?=[A-Za-z_][A-Za-z0-9_])(?ai:{'|'.join(sorted(KEYWORDS, key=len, reverse=True))})|[A-Za-z_][A-Za-z0-9_]*)"
     f"|(?P<number>{_NUMBER})|(?P<symbol>[.-])|(?P<other>.)"
 )
-# An empty group behind each terminal tells its kind.  With a group around it, Python would enter each alternative instead of
-# passing over those that begin with another character.  The space behind a terminal is taken in the same call.
+# An empty group after each terminal identifies its kind. With a group around the terminal, Python would enter each
+# alternative instead of skipping those that begin with another character. Trailing whitespace is consumed in the
+# same call.
 _SCANNER = re.compile(
     "(?:" + "|".join(f"(?:{pattern})(?P<{kind}>)" for kind, pattern in _TERMINALS) + r")[ \t\r\n]*+",
     re.DOTALL,
@@ -104,15 +110,15 @@ NAMES = re.compile(
 _VARNAME_ONLY = re.compile(_VARNAME)
 
 # What a round bracket would open at the current position. Plain integers, because an enum is slower in the lexer's loop.
-_PATTERN = 0  # a collection, a path or a row of VALUES
-_CONSTRAINT = 1  # one expression: after FILTER or BIND
-_CLAUSE = 2  # any number of expressions: in SELECT, GROUP BY, HAVING or ORDER BY
-_EXPRESSION = 3  # a part of the expression that is open
+_IN_PATTERN = 0  # a collection, a path or a row of VALUES
+_IN_CONSTRAINT = 1  # one expression: after FILTER or BIND
+_IN_CLAUSE = 2  # any number of expressions: in SELECT, GROUP BY, HAVING or ORDER BY
+_IN_EXPRESSION = 3  # a part of the expression that is open
 _CONTEXT_AFTER = {
-    "FILTER": _CONSTRAINT,
-    "BIND": _CONSTRAINT,
-    "VALUES": _PATTERN,
-    **dict.fromkeys(("SELECT", "GROUP", "HAVING", "ORDER"), _CLAUSE),
+    "FILTER": _IN_CONSTRAINT,
+    "BIND": _IN_CONSTRAINT,
+    "VALUES": _IN_PATTERN,
+    **dict.fromkeys(("SELECT", "GROUP", "HAVING", "ORDER"), _IN_CLAUSE),
 }
 _OPENERS = frozenset({"(", "{", "<<("})
 _CLOSERS = frozenset({")", "}", ")>>"})
@@ -133,12 +139,12 @@ class Token(NamedTuple):
 
 def tokens(text: str, start: int = 0) -> Iterator[Token]:
     """Yield the tokens of `text`, without white space and comments. `start` must lie outside any expression."""
-    context, outer_contexts = _PATTERN, []
+    context, outer_contexts = _IN_PATTERN, []
     previous = Token("symbol", "", start, start)
     while True:
         for token in _longest_matches(text, start):
             kind, lexeme = token[0], token[1]
-            if context == _EXPRESSION and lexeme[0] == "<" and _ends_operand(previous):
+            if context == _IN_EXPRESSION and lexeme[0] == "<" and _ends_operand(previous):
                 operator = "<=" if lexeme.startswith("<=") else "<"
                 if lexeme != operator:
                     start = token.start + len(operator)
@@ -148,8 +154,8 @@ def tokens(text: str, start: int = 0) -> Iterator[Token]:
             elif kind == "word":
                 context = _CONTEXT_AFTER.get(lexeme.upper(), context)
             elif lexeme in _OPENERS:
-                outer_contexts.append(_PATTERN if context == _CONSTRAINT else context)
-                context = _EXPRESSION if lexeme == "(" and context != _PATTERN else _PATTERN
+                outer_contexts.append(_IN_PATTERN if context == _IN_CONSTRAINT else context)
+                context = _IN_EXPRESSION if lexeme == "(" and context != _IN_PATTERN else _IN_PATTERN
             elif lexeme in _CLOSERS and outer_contexts:
                 context = outer_contexts.pop()
             previous = token
@@ -182,7 +188,7 @@ def _longest_matches(text: str, start: int) -> Iterator[Token]:
             if kind != "word" or (lexeme.upper() in KEYWORDS and lexeme.isascii()):
                 yield new(Token, (kind, lexeme, start, end))
             else:
-                for part in _PARTS.finditer(text, start, end):
+                for part in _WORD_PARTS.finditer(text, start, end):
                     yield new(Token, (part.lastgroup, part.group(), *part.span()))
         else:
             return
@@ -190,11 +196,11 @@ def _longest_matches(text: str, start: int) -> Iterator[Token]:
 
 def _scan_string(text: str, start: int) -> Token:
     """Scan the string at `start`. An unterminated string takes the rest of the text, so that nothing is scanned twice."""
-    for quotes, step in _STEPS.items():
+    for quotes, chunk_pattern in _STRING_CHUNK_PATTERNS.items():
         if text.startswith(quotes, start):
             end = start + len(quotes)
-            while (more := step.match(text, end)) is not None and more.end() > end:
-                end = more.end()
+            while (match := chunk_pattern.match(text, end)) is not None and match.end() > end:
+                end = match.end()
             if text.startswith(quotes, end):
                 end += len(quotes)
                 return Token("string", sliced(text, start, end), start, end)
@@ -209,9 +215,9 @@ def is_variable_name(name: str) -> bool:
 def splice(text: str, changes: list[tuple[int, int, str]]) -> str:
     """Apply changes `(start, end, replacement)` to `text`. The changes must be in order and must not overlap."""
     parts: list[str] = []
-    done = 0
+    position = 0
     for start, end, replacement in changes:
-        parts += (sliced(text, done, start), replacement)
-        done = end
-    parts.append(sliced(text, done, len(text)))
+        parts += (sliced(text, position, start), replacement)
+        position = end
+    parts.append(sliced(text, position, len(text)))
     return joined(parts)

@@ -1,6 +1,7 @@
-"""Looking through a text of many megabytes, and copying it, piece by piece.
+"""Searching and copying texts of many megabytes in chunks.
 
-One call of `str.upper` or of a regular expression holds Python's lock until it is done, and nobody is answered meanwhile.
+One call of `str.upper` or of a regular expression holds the GIL until it returns, which would stall all other
+requests.
 """
 
 from __future__ import annotations
@@ -8,76 +9,83 @@ from __future__ import annotations
 import io
 from collections.abc import Iterable, Iterator
 
-PIECE = 64 * 1024  # characters
-_OVERLAP = 64  # longer than any word that is looked for
+PIECE = 64 * 1024
+_OVERLAP_CHARS = 64  # longer than any search word
 
 
-def pieces(text: str, overlap: int = _OVERLAP) -> Iterable[str]:
-    """The text in pieces; what is no longer than `overlap` is whole in one of them."""
+def pieces(text: str, overlap: int = _OVERLAP_CHARS) -> Iterable[str]:
+    """Split a text into overlapping chunks, so that any substring of up to `overlap` characters lies within one chunk."""
     if len(text) <= PIECE:
         return (text,)
     return (text[start : start + PIECE + overlap] for start in range(0, len(text), PIECE))
 
 
 def mentions(text: str, *words: str) -> bool:
-    """Whether one of these, which are in upper case, is anywhere in the text, in any case."""
-    for piece in pieces(text):
-        upper = piece.upper()  # a search that ignores case takes ten times as long
+    """Return whether the text contains any of the upper-case `words` as a substring, ignoring case."""
+    for chunk in pieces(text):
+        upper = chunk.upper()  # a search that ignores case takes ten times as long
         for word in words:
             if word in upper:
                 return True
     return False
 
 
-def occurrences(text: str, *marks: str) -> int:
-    """How often these are in the text, together; one of several characters counts where it begins."""
+def occurrences(text: str, *substrings: str) -> int:
+    """Return the total number of occurrences of the substrings in a text."""
     if len(text) <= PIECE:
-        return sum(map(text.count, marks))
-    return sum(piece.count(mark) for mark in marks for piece in pieces(text, len(mark) - 1))
+        return sum(map(text.count, substrings))
+    return sum(
+        chunk.count(substring) for substring in substrings for chunk in pieces(text, len(substring) - 1)
+    )
 
 
 def joined(texts: Iterable[str]) -> str:
-    """`"".join(texts)`.  A text that nobody else has grows where it is, so no step copies more than what it adds."""
+    """Concatenate texts like `"".join`, in short steps that let other threads run.
+
+    CPython extends a string with a single reference in place, so each step copies only the text that it adds.
+    """
     if isinstance(texts, list) and (len(texts) == 1 or sum(map(len, texts)) <= PIECE):
         return "".join(texts)  # copies little or nothing
-    whole = ""
-    for step in _steps(texts):
-        whole += step
-    return whole
+    result = ""
+    for chunk in _regroup_chunks(texts):
+        result += chunk
+    return result
 
 
-def _steps(texts: Iterable[str]) -> Iterator[str]:
-    """The texts, cut anew.  Each step is a share of those before it: few enough for a Python that copies the whole each time."""
-    some: list[str] = []
-    size = due = 0
+def _regroup_chunks(texts: Iterable[str]) -> Iterator[str]:
+    """Regroup texts into chunks that grow with the total size, so that there are few even if each append copies the result."""
+    pending: list[str] = []
+    size = next_yield_size = 0
     for text in texts:
-        for piece in pieces(text, 0):
-            some.append(piece)
-            size += len(piece)
-            if size > due + PIECE:
-                yield "".join(some)
-                some, due = [], size + size // 16
-    yield "".join(some)
+        for chunk in pieces(text, 0):
+            pending.append(chunk)
+            size += len(chunk)
+            if size > next_yield_size + PIECE:
+                yield "".join(pending)
+                pending, next_yield_size = [], size + size // 16
+    yield "".join(pending)
 
 
 def sliced(text: str, start: int, end: int) -> str:
-    """`text[start:end]`, where neither is negative."""
+    """Return `text[start:end]`, copying a long slice in chunks. The offsets must not be negative."""
     if end - start <= PIECE or end - start == len(text):
         return text[start:end]
-    return joined(text[at : min(at + PIECE, end)] for at in range(start, end, PIECE))
+    return joined(text[offset : min(offset + PIECE, end)] for offset in range(start, end, PIECE))
 
 
 class Encoded(io.RawIOBase):
-    """Texts, one after the other, as a file in UTF-8: Oxigraph reads it, and no copy of the whole is made."""
+    """A binary file that yields a sequence of texts as UTF-8, so that Oxigraph can read them without a complete copy."""
 
     def __init__(self, texts: Iterable[str]) -> None:
-        self._pieces = (piece for text in texts for piece in pieces(text, 0))
-        self._piece = io.BytesIO()
+        self._pieces = (chunk for text in texts for chunk in pieces(text, 0))
+        self._current_chunk = io.BytesIO()
 
     def read(self, size: int = -1) -> bytes:
-        """Some bytes, at most `size`; none at the end."""
+        """Read at most `size` bytes. Return empty bytes at the end of the stream."""
         while (
-            not (data := self._piece.read(size)) and size and (piece := next(self._pieces, None)) is not None
+            not (data := self._current_chunk.read(size))
+            and size
+            and (chunk := next(self._pieces, None)) is not None
         ):
-            self._piece = io.BytesIO(piece.encode())
+            self._current_chunk = io.BytesIO(chunk.encode())
         return data

@@ -1,8 +1,9 @@
-"""Updates with very many rows of VALUES in a WHERE: the rows are taken out, and solved some at a time.
+"""Batched evaluation of updates whose WHERE clause has a very large VALUES block.
 
-Everything that reads a text reads each of its terms, in Python and inside Oxigraph, whose plan for a million rows takes
-gigabytes.  What follows a VALUES in a group is worked out for each row by itself; so the solutions of some of the rows, and
-of the others, are those of all.
+Parsing is proportional to the number of terms, in Python and in Oxigraph, whose plan for a million rows takes
+gigabytes.
+The patterns after a VALUES block are evaluated for each row independently. So the rows can be cut out of the text and
+evaluated in batches, and the union of the batches' solutions equals the solutions of the whole block.
 """
 
 from __future__ import annotations
@@ -16,36 +17,36 @@ from .lexer import CONSTANT_TERM, tokens
 from .long_texts import PIECE, mentions
 from .prologue import end_of_declarations
 
-_LONG = 256 * 1024  # characters; shorter texts are read as they are
-_ROWS_AT_ONCE = 5_000
+_MIN_SPLIT_CHARS = 256 * 1024  # shorter texts are parsed unchanged
+_ROWS_PER_BATCH = 5_000
 _SPACE = r"[ \t\r\n]*+"
 _ROW = rf"(?:\({_SPACE}(?:{CONSTANT_TERM}{_SPACE})++\)|{CONSTANT_TERM}){_SPACE}"
-_VALUES = re.compile("(?ai:VALUES)")
-_OPENING = re.compile(rf"{_SPACE}(?:\([^(){{}}]*+\)|[?$]\w++){_SPACE}\{{{_SPACE}")
-_SOME = re.compile(rf"(?:{_ROW}){{1,200}}", re.DOTALL)
-_ONE = re.compile(_ROW, re.DOTALL)
+_VALUES_KEYWORD = re.compile("(?ai:VALUES)")
+_VALUES_HEADER = re.compile(rf"{_SPACE}(?:\([^(){{}}]*+\)|[?$]\w++){_SPACE}\{{{_SPACE}")
+_SEVERAL_ROWS = re.compile(rf"(?:{_ROW}){{1,200}}", re.DOTALL)
+_SINGLE_ROW = re.compile(_ROW, re.DOTALL)
 _TERM = re.compile(CONSTANT_TERM, re.DOTALL)
-_MARK = f"<{placeholders.NAMESPACE}rows>"
+_ROWS_PLACEHOLDER = f"<{placeholders.NAMESPACE}rows>"
 # NOW and SELECT apply to all rows at once. A later declaration would change the meaning of names in the rows.
 _PREVENTS_SPLITTING = ("NOW", "SELECT", "BASE", "PREFIX")
 
 
 class LongValues(NamedTuple):
-    """The rows, and the one that stands for them in the text without them."""
+    """The rows that were cut out of a large VALUES block, and the placeholder row that replaces them in the text."""
 
     rows: str
     mark: str
 
     def parts(self, where: str) -> Iterator[str]:
-        """A pattern again and again, with some of the rows each time; as it is where they are not in it."""
+        """Yield the WHERE pattern once for each batch of rows. Yield it once, unchanged, if it lacks the placeholder."""
         if self.mark not in where:
             yield where
             return
         before, _, after = where.partition(self.mark)
         start, count = 0, 0
-        for row in _ONE.finditer(self.rows):
+        for row in _SINGLE_ROW.finditer(self.rows):
             count += 1
-            if count == _ROWS_AT_ONCE:
+            if count == _ROWS_PER_BATCH:
                 yield f"{before}{self.rows[start : row.end()]}{after}"
                 start, count = row.end(), 0
         if count:
@@ -53,41 +54,45 @@ class LongValues(NamedTuple):
 
 
 def without_rows(sparql: str) -> tuple[str, LongValues] | None:
-    """An update's text with one row instead of its very many, and those; None where it is to be read as it is."""
-    if len(sparql) < _LONG or not mentions(sparql, "WHERE"):
+    """Replace the rows of an update's large VALUES block by a placeholder row.
+
+    Returns:
+        The shortened text and the extracted rows, or None if the update must be evaluated unchanged.
+    """
+    if len(sparql) < _MIN_SPLIT_CHARS or not mentions(sparql, "WHERE"):
         return None
-    start, end = next((span for span in _rows(sparql) if span[1] - span[0] > _LONG // 2), (0, 0))
+    start, end = next((span for span in _rows(sparql) if span[1] - span[0] > _MIN_SPLIT_CHARS // 2), (0, 0))
     if not end:
         return None
-    first = _ONE.match(sparql, start)
-    assert first is not None, "there are rows"
-    mark = _MARK
-    if first.group().startswith("("):
-        mark = f"( {_MARK}{' UNDEF' * (len(_TERM.findall(first.group())) - 1)} )"  # in normal spelling
-    text = f"{sparql[:start]}{mark}{sparql[end:]}"
-    return (text, LongValues(sparql[start:end], mark)) if _is_alone(text) else None
+    first_row = _SINGLE_ROW.match(sparql, start)
+    assert first_row is not None, "there are rows"
+    placeholder = _ROWS_PLACEHOLDER
+    if first_row.group().startswith("("):
+        placeholder = f"( {_ROWS_PLACEHOLDER}{' UNDEF' * (len(_TERM.findall(first_row.group())) - 1)} )"  # in normal spelling
+    text = f"{sparql[:start]}{placeholder}{sparql[end:]}"
+    return (text, LongValues(sparql[start:end], placeholder)) if _can_evaluate_in_batches(text) else None
 
 
 def _rows(sparql: str) -> Iterator[tuple[int, int]]:
-    """Where the rows of each VALUES begin and end; found in short steps, between which other threads go on."""
+    """Yield the start and end offsets of the rows of each VALUES block, scanning in chunks so that other threads can run."""
     end = 0
-    for at in range(0, len(sparql), PIECE):
-        for word in _VALUES.finditer(sparql, max(at, end), at + PIECE + len("VALUES") - 1):
-            if word.start() >= end and (opening := _OPENING.match(sparql, word.end())):
-                end = opening.end()
-                while some := _SOME.match(sparql, end):
-                    end = some.end()
+    for offset in range(0, len(sparql), PIECE):
+        for keyword in _VALUES_KEYWORD.finditer(sparql, max(offset, end), offset + PIECE + len("VALUES") - 1):
+            if keyword.start() >= end and (header := _VALUES_HEADER.match(sparql, keyword.end())):
+                end = header.end()
+                while rows := _SEVERAL_ROWS.match(sparql, end):
+                    end = rows.end()
                 if sparql.startswith("}", end):
-                    yield opening.end(), end
+                    yield header.end(), end
 
 
-def _is_alone(text: str) -> bool:
-    """Whether the rows are in a WHERE itself, and nothing is said of all its solutions together."""
-    depth, mark_depth = 0, None
+def _can_evaluate_in_batches(text: str) -> bool:
+    """Return whether the placeholder is directly in a WHERE clause, and nothing in the text depends on all rows together."""
+    depth, placeholder_depth = 0, None
     for token in tokens(text, end_of_declarations(text)):
         if token.is_word(*_PREVENTS_SPLITTING):
             return False
-        if token.text == _MARK:
-            mark_depth = depth
+        if token.text == _ROWS_PLACEHOLDER:
+            placeholder_depth = depth
         depth += (token.text == "{") - (token.text == "}")
-    return mark_depth == 2
+    return placeholder_depth == 2

@@ -1,7 +1,7 @@
-"""What could reach the network from inside Oxigraph: SERVICE and LOAD are allowed by host, or refused.
+"""Restriction of SERVICE and LOAD, with which Oxigraph reaches the network, to the hosts that the settings allow.
 
-A request that makes the broker fetch an address of the sender's choice reaches what the sender can't (request
-forgery), so nothing is allowed unless a setting names its host.
+A client could otherwise make the broker fetch addresses that the client cannot reach itself (server-side request
+forgery). So no host is allowed by default.
 """
 
 from __future__ import annotations
@@ -24,9 +24,9 @@ _GLUED_LOAD = re.compile(r"LOAD(?:SILENT)?.*:", re.IGNORECASE)
 
 
 def allow_remote(sparql: str, config: SparqlConfig) -> str:
-    """The text with LOAD and SERVICE allowed by host; what would reach elsewhere is refused.
+    """Check that SERVICE and LOAD name only allowed hosts, and return the text to execute.
 
-    `LOAD SILENT` of a host that is not allowed is a load that failed silently: it becomes an empty operation.
+    `LOAD SILENT` from a forbidden host counts as a silent failure, and is replaced by an empty operation.
 
     Raises:
         UnsupportedOperation: SERVICE or LOAD names a host that is not in the settings.
@@ -34,81 +34,84 @@ def allow_remote(sparql: str, config: SparqlConfig) -> str:
     if not mentions(sparql, "SERVICE", "LOAD"):
         return sparql
     refuse_file_name(sparql)  # such as load_rooms.ru
-    found = list(tokens(sparql))
+    all_tokens = list(tokens(sparql))
     changes: list[tuple[int, int, str]] = []
-    for place, token in enumerate(found):
+    for index, token in enumerate(all_tokens):
         if token.is_word("SERVICE"):
-            _check_service(_target(found, place), config.service_hosts)
+            _check_service(_find_target(all_tokens, index), config.service_hosts)
         elif token.is_word("LOAD"):
-            changes += _load(found, place, config.load_hosts)
+            changes += _check_load(all_tokens, index, config.load_hosts)
         elif token.kind == "pname":
-            if _is_glued_service(found, place):
+            if _is_glued_service(all_tokens, index):
                 _check_service(token, config.service_hosts)
-            elif _is_glued_load(found, place) and not _allowed(token, config.load_hosts):
-                raise _load_refused(token)
+            elif _is_glued_load(all_tokens, index) and not _is_host_allowed(token, config.load_hosts):
+                raise _build_load_error(token)
     return splice(sparql, changes)
 
 
 def _check_service(target: Token | None, hosts: Iterable[str]) -> None:
-    if not _allowed(target, hosts):
+    if not _is_host_allowed(target, hosts):
         raise UnsupportedOperation(
             f"SERVICE {target.text if target else ''} is not allowed here (sparql.service_hosts)"
         )
 
 
-def _target(found: list[Token], place: int) -> Token | None:
-    for token in found[place + 1 : place + 3]:
+def _find_target(all_tokens: list[Token], index: int) -> Token | None:
+    for token in all_tokens[index + 1 : index + 3]:
         if not token.is_word("SILENT"):
             return token
     return None
 
 
-def _is_glued_service(found: list[Token], place: int) -> bool:
-    """A name before a brace, and not that of GRAPH."""
+def _is_glued_service(all_tokens: list[Token], index: int) -> bool:
+    """Return whether Oxigraph could read a prefixed name as SERVICE plus a name: it precedes a brace and does not follow GRAPH."""
     return (
-        _GLUED_SERVICE.match(found[place].text) is not None
-        and place + 1 < len(found)
-        and found[place + 1].text == "{"
-        and not found[place - 1].is_word("GRAPH")
+        _GLUED_SERVICE.match(all_tokens[index].text) is not None
+        and index + 1 < len(all_tokens)
+        and all_tokens[index + 1].text == "{"
+        and not all_tokens[index - 1].is_word("GRAPH")
     )
 
 
-def _is_glued_load(found: list[Token], place: int) -> bool:
-    """A name where an operation begins: first, after a semicolon, or after a declaration."""
-    if _GLUED_LOAD.match(found[place].text) is None:
+def _is_glued_load(all_tokens: list[Token], index: int) -> bool:
+    """Return whether Oxigraph could read a prefixed name as LOAD plus a name, because it is at the start of an operation."""
+    if _GLUED_LOAD.match(all_tokens[index].text) is None:
         return False
-    if place == 0 or found[place - 1].text == ";" or found[place - 1].kind == "string":
+    if index == 0 or all_tokens[index - 1].text == ";" or all_tokens[index - 1].kind == "string":
         return True
-    declared = place > 1 and (found[place - 2].is_word("BASE") or found[place - 2].text.endswith(":"))
-    return found[place - 1].kind == "iri" and declared
+    follows_declaration = index > 1 and (
+        all_tokens[index - 2].is_word("BASE") or all_tokens[index - 2].text.endswith(":")
+    )
+    return all_tokens[index - 1].kind == "iri" and follows_declaration
 
 
-def _load(found: list[Token], place: int, hosts: Iterable[str]) -> list[tuple[int, int, str]]:
-    target = _target(found, place)
-    if _allowed(target, hosts):
+def _check_load(all_tokens: list[Token], index: int, hosts: Iterable[str]) -> list[tuple[int, int, str]]:
+    target = _find_target(all_tokens, index)
+    if _is_host_allowed(target, hosts):
         return []
-    if place + 1 < len(found) and found[place + 1].is_word("SILENT"):
-        end = next((token.start for token in found[place:] if token.text == ";"), found[-1].end)
-        return [(found[place].start, end, "INSERT DATA {} ")]
-    raise _load_refused(target)
+    if index + 1 < len(all_tokens) and all_tokens[index + 1].is_word("SILENT"):
+        end = next((token.start for token in all_tokens[index:] if token.text == ";"), all_tokens[-1].end)
+        return [(all_tokens[index].start, end, "INSERT DATA {} ")]
+    raise _build_load_error(target)
 
 
-def _load_refused(target: Token | None) -> UnsupportedOperation:
+def _build_load_error(target: Token | None) -> UnsupportedOperation:
     return UnsupportedOperation(
         f"LOAD {target.text if target else ''} is not allowed here (sparql.load_hosts)"
     )
 
 
-def _allowed(target: Token | None, hosts: Iterable[str]) -> bool:
-    allowed = {host.lower() for host in hosts}
-    if "*" in allowed:
+def _is_host_allowed(target: Token | None, hosts: Iterable[str]) -> bool:
+    allowed_hosts = {host.lower() for host in hosts}
+    if "*" in allowed_hosts:
         return True
-    # A prefixed name, a relative IRI or an escape hides the host, and is refused with it; a variable could become
-    # any host.
+    # A prefixed name, a relative IRI or an escape hides the host, and a variable could become any host.
     if target is None or target.kind != "iri" or "\\" in target.text:
         return False
     if not has_scheme(target.text):
         return False
     parts = urlsplit(target.text[1:-1])
     host = (parts.hostname or "").lower()
-    return parts.scheme in {"http", "https"} and (host in allowed or parts.netloc.lower() in allowed)
+    return parts.scheme in {"http", "https"} and (
+        host in allowed_hosts or parts.netloc.lower() in allowed_hosts
+    )

@@ -9,7 +9,7 @@ solution's terms filled in, and is never reordered. So patterns are chained by L
 
 This is exact, because the solutions of a triple pattern that agree with a row are those found with the row's terms filled
 in. Two kinds of path are exceptions, and keep their place: a path of length zero whose ends may not be nodes of the graph,
-and a path whose number of matches depends on whether its ends are bound (`tree.is_counted`).
+and a path whose number of matches depends on whether its ends are bound (`tree.has_binding_dependent_count`).
 
 `OPTIONAL { P } FILTER(!BOUND(?x))`, the negation of SPARQL 1.0, becomes `FILTER NOT EXISTS { P }` where that means the same.
 Oxigraph would otherwise compute all solutions of P for each row, only to drop the row.
@@ -55,7 +55,7 @@ from .tree import (
 _MAX_CHAINED_PATTERNS = 24  # Oxigraph's time to plan a chain of LATERAL grows with the square of its length
 
 
-class Restrictable(NamedTuple):
+class RestrictableQuery(NamedTuple):
     """A query that joins its patterns starting from some given variables.
 
     `accepts_values` says that their values can be given by a VALUES block at the start of the WHERE clause. Otherwise the
@@ -68,25 +68,27 @@ class Restrictable(NamedTuple):
 
 def order_exists_patterns(parsed: Parsed[Select], rewriter: Rewriter) -> None:
     """Chain the patterns inside each EXISTS, starting from what the row has bound."""
-    _order(parsed, rewriter, None)
+    _reorder_joins(parsed, rewriter, None)
 
 
-def restrictable(parsed: Parsed[Select], given: Collection[str]) -> Restrictable | None:
+def restrictable(parsed: Parsed[Select], given: Collection[str]) -> RestrictableQuery | None:
     """Rewrite a query for evaluation with values for the `given` variables. Return None if it must stay as it is."""
     select, rewriter = parsed.root, Rewriter(parsed)
-    assigned = _order(parsed, rewriter, frozenset(given)) if select.where_end else None
+    assigned = _reorder_joins(parsed, rewriter, frozenset(given)) if select.where_end else None
     if assigned is None or select.is_construct_where:
         return None
     rewriter.insert_after(select.where_open - 1, "LATERAL {")
     rewriter.insert_before(select.where_end - 1, "}")
-    return Restrictable(rewriter.text(), assigned.isdisjoint(given))
+    return RestrictableQuery(rewriter.text(), assigned.isdisjoint(given))
 
 
-def _order(parsed: Parsed[Select], rewriter: Rewriter, given: frozenset[str] | None) -> set[str] | None:
+def _reorder_joins(
+    parsed: Parsed[Select], rewriter: Rewriter, given: frozenset[str] | None
+) -> set[str] | None:
     """Apply the rewrites, and return the variables that VALUES assign. Return None if nothing may be reordered."""
     if parsed.features & {Feature.LATERAL, Feature.REIFIER}:
         return None
-    planner = _Planner(parsed)
+    planner = _JoinPlanner(parsed)
     try:
         planner.select(parsed.root, given)
     except (_ReusedBlankNodeError, RecursionError):
@@ -128,7 +130,7 @@ def _position(node: Node, bound: set[str]) -> Position:
     return Position.BOUND if node in bound else Position.FREE
 
 
-class _Planner:
+class _JoinPlanner:
     """One walk over a query's groups, which collects changes to its text.
 
     In its methods, `given` are the variables that are bound from outside the group. None leaves the order to Oxigraph.
@@ -141,39 +143,39 @@ class _Planner:
         self._unused_names = unused_names("blank", parsed.variable_names())
         self._variable_of_blank: dict[str, str] = {}
         self._run_of_blank: dict[str, list[Triples]] = {}
-        self._in_each_graph = False  # inside `GRAPH ?g`
+        self._in_variable_graph = False  # inside `GRAPH ?g`
         self._in_select_star = False  # where each new variable would become a column
 
     def select(self, select: Select, given: frozenset[str] | None) -> set[str]:
         """Plan a query or a subquery, and return the variables that it binds."""
         outer, self._in_select_star = self._in_select_star, select.star is not None
-        bound = self._group(select.where, given)
+        bound = self._plan_group(select.where, given)
         self._in_select_star = outer
         for expression in select.expressions:
-            self._expression(expression, bound)
+            self._plan_expression(expression, bound)
         return {item.variable for item in select.items} or bound
 
-    def _group(self, group: Group, given: frozenset[str] | None, *, exists: bool = False) -> set[str]:
+    def _plan_group(self, group: Group, given: frozenset[str] | None, *, exists: bool = False) -> set[str]:
         bound = set(given or ())
         elements = group.elements
-        if not (self._in_select_star or self._in_each_graph):
+        if not (self._in_select_star or self._in_variable_graph):
             elements = self._with_negations_as_filters(elements)
         run: list[Triples] = []
         for element in elements:
             if isinstance(element, Triples):
                 run.append(element)
             elif not isinstance(element, Filter):
-                bound |= self._run(run, given, bound, exists=exists)
+                bound |= self._plan_triple_run(run, given, bound, exists=exists)
                 run = []
                 bound |= self._element(element, given, bound, exists=exists)
-        bound |= self._run(run, given, bound, exists=exists)
+        bound |= self._plan_triple_run(run, given, bound, exists=exists)
         for element in elements:
             if isinstance(element, Filter):
-                self._expression(element.expression, bound)
+                self._plan_expression(element.expression, bound)
         return bound
 
     def _with_negations_as_filters(self, elements: list[Element]) -> list[Element]:
-        for optional, condition in list(_negations(elements, self._parsed)):
+        for optional, condition in list(_find_negations(elements, self._parsed)):
             self.changes += [
                 (optional.start, optional.start + 1, "FILTER NOT EXISTS"),
                 (condition.start, condition.end, "." if condition.after_triples else ""),
@@ -185,9 +187,9 @@ class _Planner:
             ]
         return elements
 
-    def _expression(self, expression: Expression, bound: set[str]) -> None:
+    def _plan_expression(self, expression: Expression, bound: set[str]) -> None:
         for group in expression.groups:
-            self._group(group, frozenset(bound), exists=True)
+            self._plan_group(group, frozenset(bound), exists=True)
 
     def _element(
         self, element: Element, given: frozenset[str] | None, bound: set[str], *, exists: bool
@@ -195,36 +197,38 @@ class _Planner:
         match element:
             case Optional(group):
                 # Outside EXISTS, Oxigraph evaluates it for each solution before it, where that is exact.
-                self._group(group, given if exists or given is None else frozenset(bound), exists=exists)
+                self._plan_group(group, given if exists or given is None else frozenset(bound), exists=exists)
             case Minus(group):
-                self._group(group, given, exists=exists)
+                self._plan_group(group, given, exists=exists)
             case Union(groups):
-                return set.intersection(*[self._group(group, given, exists=exists) for group in groups])
+                return set.intersection(*[self._plan_group(group, given, exists=exists) for group in groups])
             case InGraph(name, group):
                 # With a variable, Oxigraph would go through all graphs for each LATERAL inside.
-                outer, self._in_each_graph = self._in_each_graph, isinstance(name, str)
-                bound_inside = self._group(group, None if self._in_each_graph else given, exists=exists)
-                self._in_each_graph = outer
+                outer, self._in_variable_graph = self._in_variable_graph, isinstance(name, str)
+                bound_inside = self._plan_group(
+                    group, None if self._in_variable_graph else given, exists=exists
+                )
+                self._in_variable_graph = outer
                 return bound_inside
             case SubSelect(select):
-                plain = {item.variable for item in select.items if item.expression is None}
-                return self.select(select, given if given is None or select.star else given & plain)
+                plain_columns = {item.variable for item in select.items if item.expression is None}
+                return self.select(select, given if given is None or select.star else given & plain_columns)
             case Bind(expression, variable):
-                self._expression(expression, bound)
+                self._plan_expression(expression, bound)
                 return {variable}
             case Values(names, certain):
                 self.assigned |= names
                 return set(certain)
         return set()
 
-    def _run(
+    def _plan_triple_run(
         self, run: list[Triples], given: frozenset[str] | None, bound: set[str], *, exists: bool
     ) -> set[str]:
         """Plan triples that have nothing but filters between them, and return their variables."""
         patterns = [
             _Pattern(
                 *triple,
-                f"{self._text_of(triple[0])} {verb} {self._text_of(triple[2])}",
+                f"{self._format_node(triple[0])} {verb} {self._format_node(triple[2])}",
                 frozenset(variables_of(triple)),
             )
             for block in run
@@ -241,14 +245,14 @@ class _Planner:
             or not _may_be_reordered(patterns, bound - given, exists=exists)
         ):
             return names
-        components = _components(patterns, given) if exists else [patterns]
+        components = _connected_components(patterns, given) if exists else [patterns]
         if len(components) < len(patterns):
-            chains = [_chain(component, set(bound)) for component in components]
+            chains = [_format_lateral_chain(component, set(bound)) for component in components]
             text = chains[0] if len(chains) == 1 else " ".join(f"{{ {chain} }}" for chain in chains)
             self.changes += [(block.start, block.end, text if block is run[0] else "") for block in run]
         return names
 
-    def _text_of(self, node: Node) -> str:
+    def _format_node(self, node: Node) -> str:
         if isinstance(node, Constant):
             return node.text
         if isinstance(node, TripleTerm):
@@ -272,7 +276,7 @@ def _may_be_reordered(patterns: Sequence[_Pattern], bound_elsewhere: set[str], *
     )
 
 
-def _components(patterns: Sequence[_Pattern], given: frozenset[str]) -> list[list[_Pattern]]:
+def _connected_components(patterns: Sequence[_Pattern], given: frozenset[str]) -> list[list[_Pattern]]:
     """Group the patterns that are connected by unbound variables. EXISTS can test each group separately."""
     components: list[list[_Pattern]] = []
     for pattern in patterns:
@@ -283,7 +287,7 @@ def _components(patterns: Sequence[_Pattern], given: frozenset[str]) -> list[lis
     return components
 
 
-def _chain(patterns: list[_Pattern], bound: set[str]) -> str:
+def _format_lateral_chain(patterns: list[_Pattern], bound: set[str]) -> str:
     """Write patterns as a chain of LATERAL, taking the most selective one at each step."""
     parts = []
     while patterns:
@@ -294,7 +298,7 @@ def _chain(patterns: list[_Pattern], bound: set[str]) -> str:
     return " ".join(parts)
 
 
-def _negations(elements: Sequence[Element], parsed: Parsed[Select]) -> Iterator[tuple[Optional, Filter]]:
+def _find_negations(elements: Sequence[Element], parsed: Parsed[Select]) -> Iterator[tuple[Optional, Filter]]:
     """Find the pairs `OPTIONAL { P } FILTER(!BOUND(?x))` of a group that mean `FILTER NOT EXISTS { P }`."""
     for condition in elements:
         match condition:
@@ -313,9 +317,9 @@ def _negations(elements: Sequence[Element], parsed: Parsed[Select]) -> Iterator[
 def _is_negation(
     optional: Optional, condition: Filter, name: str, bound_before: set[str], parsed: Parsed[Select]
 ) -> bool:
-    """Check that P sees the same bindings as a filter at the end of the group as it does in its place.
+    """Check that `OPTIONAL { P } FILTER(!BOUND(?name))` is equivalent to `FILTER NOT EXISTS { P }` at the end of the group.
 
-    So each variable of P, those of its filters included, must be bound by triples before it, or occur nowhere else.
+    Each variable of P, those of its filters included, must be bound by triples before P, or occur nowhere else.
     """
     bound_inside: set[str] = set()
     mentioned: set[str] = set()

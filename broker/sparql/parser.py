@@ -52,9 +52,9 @@ class Parsed(Generic[_Root_co]):
         return list(dict.fromkeys(token.text[1:] for token in self.variables if start <= token.start < end))
 
 
-def unused_names(stem: str, taken: Iterable[str]) -> Iterator[str]:
-    """Yield variable names that begin with `stem` and are not `taken`."""
-    excluded = set(taken)
+def unused_names(stem: str, used_names: Iterable[str]) -> Iterator[str]:
+    """Yield variable names that begin with `stem` and are not in `used_names`."""
+    excluded = set(used_names)
     return (name for number in count() if (name := f"{stem}{number}") not in excluded)
 
 
@@ -105,7 +105,7 @@ def _parse(
     slots: Mapping[int, int] | None,
     rule: Callable[[UpdateParser], _Root],
 ) -> Parsed[_Root]:
-    def attempt(undeclared: UndeclaredPrefix) -> Parsed[_Root]:
+    def try_parse(undeclared: UndeclaredPrefix) -> Parsed[_Root]:
         parser = UpdateParser(text, defaults or Prologue(), slots or {}, undeclared)
         try:
             root = rule(parser)
@@ -125,13 +125,13 @@ def _parse(
 
     refuse_file_name(text)
     try:
-        return attempt(UndeclaredPrefix.KEEP if defaults is None else UndeclaredPrefix.REFUSE)
+        return try_parse(UndeclaredPrefix.KEEP if defaults is None else UndeclaredPrefix.REFUSE)
     except SparqlSyntaxError as error:
         if len(text) > _MAX_RETRIED_CHARS:
             raise
         # Oxigraph reads `a:Room` as `a :Room`, and applications rely on it.
         try:
-            return attempt(UndeclaredPrefix.SPLIT)
+            return try_parse(UndeclaredPrefix.SPLIT)
         except SparqlSyntaxError:
             raise error from None
 
@@ -149,11 +149,11 @@ class Rewriter:
 
     def spelling(self, start: int, end: int) -> str:
         """Return the current text of the tokens between two offsets."""
-        return " ".join(filter(None, self._pieces[self._index(start) : self._index(end)]))
+        return " ".join(filter(None, self._pieces[self._token_index(start) : self._token_index(end)]))
 
     def replace(self, start: int, end: int, text: str) -> None:
         """Replace the tokens that begin between two offsets. There must be at least one."""
-        first, last = self._index(start), self._index(end)
+        first, last = self._token_index(start), self._token_index(end)
         self._pieces[first:last] = [text, *[""] * (last - first - 1)]
 
     def insert_before(self, offset: int, text: str) -> None:
@@ -168,5 +168,5 @@ class Rewriter:
         """Return the whole edited text. It needs no prefixes."""
         return " ".join(filter(None, [self._base_declaration, *self._pieces]))
 
-    def _index(self, offset: int) -> int:
+    def _token_index(self, offset: int) -> int:
         return bisect_left(self._starts, offset)

@@ -19,7 +19,7 @@ NUMBER_DATATYPE = f"{NAMESPACE}number"
 # Pieces of text, and between them the numbers of the constants that belong there.
 TextParts: TypeAlias = tuple[str | int, ...]
 
-_CONSTANTS = re.compile(f'<{CONSTANT}([0-9]+)>|"{CONSTANT}([0-9]+)"(?:\\^\\^<{NUMBER_DATATYPE}>)?')
+_CONSTANT_PLACEHOLDER = re.compile(f'<{CONSTANT}([0-9]+)>|"{CONSTANT}([0-9]+)"(?:\\^\\^<{NUMBER_DATATYPE}>)?')
 
 
 def for_variable(name: str) -> str:
@@ -39,7 +39,7 @@ def split_at_constants(text: str) -> TextParts:
     """Split a text at the placeholders of its constants."""
     parts: list[str | int] = []
     position = 0
-    for match in _CONSTANTS.finditer(text):
+    for match in _CONSTANT_PLACEHOLDER.finditer(text):
         parts += (text[position : match.start()], int(match[1] or match[2]))
         position = match.end()
     return (*parts, text[position:])

@@ -23,16 +23,16 @@ WELL_KNOWN_PREFIXES = {
     "sosa": "http://www.w3.org/ns/sosa/",
 }
 
-_GAP = r"(?:[ \t\r\n]++|\#[^\r\n]*+)*+"
+_SPACE_OR_COMMENTS = r"(?:[ \t\r\n]++|\#[^\r\n]*+)*+"
 # The prefix is checked by `_is_prefix`: the standard's character classes take long to compile.
 _DECLARATION_SYNTAX = (
-    rf"(?ai:PREFIX){_GAP}({{}}[^:<>{{{{}}}}()\"'#\\ \t\r\n]*+):{_GAP}({{}}{{iri}})"
-    rf"|(?ai:BASE){_GAP}({{}}{{iri}})"
-    rf"""|(?ai:VERSION){_GAP}(?:"[^"\\\r\n]*+"|'[^'\\\r\n]*+')"""
+    rf"(?ai:PREFIX){_SPACE_OR_COMMENTS}({{}}[^:<>{{{{}}}}()\"'#\\ \t\r\n]*+):{_SPACE_OR_COMMENTS}({{}}{{iri}})"
+    rf"|(?ai:BASE){_SPACE_OR_COMMENTS}({{}}{{iri}})"
+    rf"""|(?ai:VERSION){_SPACE_OR_COMMENTS}(?:"[^"\\\r\n]*+"|'[^'\\\r\n]*+')"""
 )
-_DECLARATION = re.compile(f"{_GAP}({_DECLARATION_SYNTAX.format('', '', '', iri=IRI)})")
+_DECLARATION = re.compile(f"{_SPACE_OR_COMMENTS}({_DECLARATION_SYNTAX.format('', '', '', iri=IRI)})")
 # A regular expression without groups for all declarations at the start of a text, and the space around them.
-DECLARATIONS = f"(?:{_GAP}(?:{_DECLARATION_SYNTAX.format('?:', '?:', '?:', iri=IRI)}))*+{_GAP}"
+DECLARATIONS = f"(?:{_SPACE_OR_COMMENTS}(?:{_DECLARATION_SYNTAX.format('?:', '?:', '?:', iri=IRI)}))*+{_SPACE_OR_COMMENTS}"
 _PLAIN_PREFIX = re.compile(r"(?:[A-Za-z][A-Za-z0-9_-]*)?")
 _SCHEME = re.compile(r"<[A-Za-z][A-Za-z0-9+.-]*:")
 

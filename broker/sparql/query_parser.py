@@ -36,7 +36,7 @@ _MODIFIER_KEYWORDS = frozenset({"GROUP", "HAVING", "ORDER", "LIMIT", "OFFSET"})
 
 
 class QueryParser(ExpressionParser):
-    """Reads queries and group graph patterns."""
+    """The parser layer that reads queries and group graph patterns."""
 
     def query(self) -> Select:
         """Read a whole query."""
@@ -74,9 +74,9 @@ class QueryParser(ExpressionParser):
     def _element(self, group: Group) -> Element:
         start = self.token.start
         if self.key == "FILTER":
-            return self._filter(group)
+            return self._read_filter(group)
         if self.accept("BIND"):
-            return Bind(*self._assignment())
+            return Bind(*self._read_assignment())
         if self.accept("OPTIONAL"):
             return Optional(self.group(), start)
         if self.accept("MINUS"):
@@ -87,12 +87,12 @@ class QueryParser(ExpressionParser):
         if self.accept("GRAPH"):
             return InGraph(self.graph_name(), self.group(), start)
         if self.accept("SERVICE"):
-            return self._service()
+            return self._read_service()
         if self.accept("VALUES"):
             return self._values()
-        return self._union()
+        return self._read_union()
 
-    def _union(self) -> Union:
+    def _read_union(self) -> Union:
         if self.key == "SELECT":
             self.refuse(self.token.start, "a nested SELECT needs braces of its own: { SELECT … }")
         if self.key in _MODIFIER_KEYWORDS and self.token.text.isupper():
@@ -104,7 +104,7 @@ class QueryParser(ExpressionParser):
             groups.append(self.group())
         return Union(groups)
 
-    def _filter(self, group: Group) -> Filter:
+    def _read_filter(self, group: Group) -> Filter:
         after_triples = (
             bool(group.elements) and isinstance(group.elements[-1], Triples) and self.previous.text != "."
         )
@@ -114,7 +114,7 @@ class QueryParser(ExpressionParser):
             expression, start, self.token.end if self.key == "." else self.previous.end, after_triples
         )
 
-    def _assignment(self) -> tuple[Expression, str]:
+    def _read_assignment(self) -> tuple[Expression, str]:
         """Read `(expression AS ?variable)`."""
         self.expect("(")
         expression = self.expression()
@@ -123,7 +123,7 @@ class QueryParser(ExpressionParser):
         self.expect(")")
         return expression, variable
 
-    def _service(self) -> Service:
+    def _read_service(self) -> Service:
         self.accept("SILENT")
         first_variable = len(self.variables)
         if self.key == "variable":
@@ -134,12 +134,12 @@ class QueryParser(ExpressionParser):
         return Service(frozenset(token.text[1:] for token in self.variables[first_variable:]), group)
 
     def _values(self) -> Values:
-        """Read what follows VALUES."""
+        """Read the variables and rows after the keyword VALUES."""
         has_rows = self.accept("(")
         names = [] if has_rows else [self.variable()]
         while has_rows and not self.accept(")"):
             names.append(self.variable())
-        certain = set(names)
+        always_bound = set(names)
         self.expect("{")
         while not self.accept("}"):
             row_start = self.expect("(", "( or }").start if has_rows else 0
@@ -149,10 +149,10 @@ class QueryParser(ExpressionParser):
                         row_start, f"this row has fewer values than the {len(names)} variables of VALUES"
                     )
                 if not self._value():
-                    certain.discard(name)
+                    always_bound.discard(name)
             if has_rows:
                 self.expect(")", f") after the row's {len(names)} value{'s' * (len(names) != 1)}")
-        return Values(frozenset(names), frozenset(certain))
+        return Values(frozenset(names), frozenset(always_bound))
 
     def _value(self) -> bool:
         """Read one value of VALUES. Return False for UNDEF."""
@@ -174,28 +174,28 @@ class QueryParser(ExpressionParser):
         select = Select(form=self.key, head=(self.token.start, self.token.end))
         self.take()
         if select.form == "SELECT":
-            self._columns(select)
+            self._read_columns(select)
         elif select.form == "DESCRIBE":
-            self._described(select)
+            self._read_describe_targets(select)
         elif select.form == "CONSTRUCT" and self.key == "{":
-            select.template = self._construct_template()
+            select.template = self._read_construct_template()
             select.head = (select.head[0], self.previous.end)
         while not is_nested and self.accept("FROM"):
             graphs = select.named_graphs if self.accept("NAMED") else select.default_graphs
             graphs.append(self.iri())
-        self._where_clause(select)
-        self._group_and_having(select)
-        self._order_and_slice(select)
+        self._read_where_clause(select)
+        self._read_group_by_and_having(select)
+        self._read_order_and_slice(select)
         if self.accept("VALUES"):
             # Joined with the whole, so that the filters of the WHERE clause do not see it.
             select.where = Group([Union([select.where]), self._values()])
             select.values_after = True
         return select
 
-    def _where_clause(self, select: Select) -> None:
+    def _read_where_clause(self, select: Select) -> None:
         if select.form == "CONSTRUCT" and select.template is None:
             self.expect("WHERE", "a template in braces, or WHERE")
-            select.where = select.template = self._construct_template()
+            select.where = select.template = self._read_construct_template()
         elif self.accept("WHERE") or self.key == "{":
             select.where = self.group()
         elif select.form == "DESCRIBE":
@@ -204,7 +204,7 @@ class QueryParser(ExpressionParser):
             self.fail("WHERE and a pattern in braces")
         select.where_open, select.where_end = select.where.start + 1, select.where.end
 
-    def _columns(self, select: Select) -> None:
+    def _read_columns(self, select: Select) -> None:
         select.distinct = self.accept("DISTINCT")
         select.reduced = not select.distinct and self.accept("REDUCED")
         if self.accept("*"):
@@ -212,7 +212,7 @@ class QueryParser(ExpressionParser):
             return
         while self.key in {"variable", "("}:
             start = self.token.start
-            expression, name = self._assignment() if self.key == "(" else (None, self.variable())
+            expression, name = self._read_assignment() if self.key == "(" else (None, self.variable())
             select.items.append(Item(name, expression, start, self.previous.end))
         if self.key == ",":
             self.refuse(self.token.start, "columns are separated by spaces, not commas")
@@ -224,14 +224,14 @@ class QueryParser(ExpressionParser):
         if not select.items:
             self.fail("* or the variables to select")
 
-    def _described(self, select: Select) -> None:
+    def _read_describe_targets(self, select: Select) -> None:
         if self.accept("*"):
             select.star = (self.previous.start, self.previous.end)
             return
         while not select.described or self.key == "variable" or self.key in IRI_STARTS:
             select.described.append(self.variable() if self.key == "variable" else self.iri())
 
-    def _construct_template(self) -> Group:
+    def _read_construct_template(self) -> Group:
         template = Group(start=self.expect("{").start)
         self.in_template = True
         if self.key in NODE_STARTS:
@@ -246,17 +246,17 @@ class QueryParser(ExpressionParser):
 
     # --- solution modifiers -----------------------------------------------------------------------------------------
 
-    def _group_and_having(self, select: Select) -> None:
+    def _read_group_by_and_having(self, select: Select) -> None:
         if self.accept("GROUP"):
             self.expect("BY")
             while not select.group_by or self.key in _CONDITION_STARTS:
-                select.group_by.append(self._group_key())
+                select.group_by.append(self._read_group_key())
             select.group_end = self.previous.end
         if self.accept("HAVING"):
             while not select.having or self.key in CONSTRAINT_STARTS:
                 select.having.append(self.constraint())
 
-    def _group_key(self) -> Item | Expression:
+    def _read_group_key(self) -> Item | Expression:
         start = self.token.start
         if self.key == "variable":
             return Item(self.variable(), None, start, self.previous.end)
@@ -267,20 +267,20 @@ class QueryParser(ExpressionParser):
         end = self.expect(")", "an operator, AS or )").end
         return expression if name is None else Item(name, expression, start, end)
 
-    def _order_and_slice(self, select: Select) -> None:
+    def _read_order_and_slice(self, select: Select) -> None:
         if self.key == "ORDER":
             start = self.take().start
             self.expect("BY")
             while not select.order or self.key in _CONDITION_STARTS or self.key in {"ASC", "DESC"}:
-                select.order.append(self._sort_key())
+                select.order.append(self._read_sort_key())
             select.order_span = (start, self.previous.end)
         for _ in range(2):
             if select.limit is None and self.accept("LIMIT"):
-                select.limit = self._whole_number()
+                select.limit = self._read_unsigned_integer()
             elif select.offset is None and self.accept("OFFSET"):
-                select.offset = self._whole_number()
+                select.offset = self._read_unsigned_integer()
 
-    def _sort_key(self) -> SortKey:
+    def _read_sort_key(self) -> SortKey:
         start, descending = self.token.start, self.key == "DESC"
         if self.accept("ASC") or self.accept("DESC"):
             if self.key != "(":
@@ -289,7 +289,7 @@ class QueryParser(ExpressionParser):
             return SortKey(self.variable_expression(), descending=False, start=start)
         return SortKey(self.constraint(), descending, start)
 
-    def _whole_number(self) -> Constant:
+    def _read_unsigned_integer(self) -> Constant:
         if self.key != "number" or not self.token.text.isdecimal():
             self.fail("a whole number")
         return self.literal()

@@ -1,4 +1,4 @@
-"""Shapes: what texts have in common that differ only in constants.
+"""Shapes: SPARQL texts without their constants, which serve as cache keys.
 
 One regular expression splits a text into its constants (strings, numbers, IRIs and comments) and the rest, at a tenth of the
 lexer's cost. Work that depends only on the rest is then cached by shape.
@@ -41,15 +41,16 @@ _KIND_BY_FIRST_CHARACTER = {
     **dict.fromkeys("0123456789.", "0"),
     **{first: first for first in '"<#-'},
 }
-_EXAMPLES = {'"': '""', "<": "<urn:x>", "0": "0", "-": "-0", "#": " "}
+_EXAMPLE_BY_KIND = {'"': '""', "<": "<urn:x>", "0": "0", "-": "-0", "#": " "}
 _first_character = itemgetter(0)
 
 
 class Shape(NamedTuple):
-    """A text without its constants. The declarations in front stay as they are.
+    """A SPARQL text without its constants. The leading declarations are preserved.
 
-    `between` is the rest of the text, with a NUL for each constant. `kinds` has one item for each: `"`, `<`, `0`, `-` (a
-    negative number) or `#`. A datatype is not a constant: its item is its own text, `^^<iri>`.
+    `skeleton` is the rest of the text, with a NUL for each constant. `constant_kinds` has one item for each:
+    `"`, `<`, `0`,
+    `-` (a negative number) or `#`. A datatype is not a constant: its item is its own text, `^^<iri>`.
     """
 
     declarations: str
@@ -58,27 +59,27 @@ class Shape(NamedTuple):
 
     @classmethod
     def without_constants(cls, text: str) -> Shape:
-        """Make the shape that only this one text has."""
+        """Make a shape that treats the whole text as fixed, so that no other text shares the shape."""
         return cls(text, "", ())
 
     def filled(self, constants: Iterable[str]) -> str:
-        """Build the text that has these constants, one for each of `kinds`."""
-        between = iter(self.between.split("\0"))
-        parts = [self.declarations, next(between)]
-        for constant, part in zip(constants, between, strict=True):
+        """Build the text of this shape with the given constants, one for each of `constant_kinds`."""
+        fragments = iter(self.between.split("\0"))
+        parts = [self.declarations, next(fragments)]
+        for constant, part in zip(constants, fragments, strict=True):
             parts += (constant, part)
         return "".join(parts)
 
     def example(self) -> str:
         """Build a text of this shape, which can be parsed in place of all others."""
-        return self.filled(_EXAMPLES.get(kind, kind) for kind in self.kinds)
+        return self.filled(_EXAMPLE_BY_KIND.get(kind, kind) for kind in self.kinds)
 
     def holes(self) -> Iterator[tuple[int, int, int]]:
         """Yield the start, the end and the number of each constant in the example."""
         start = len(self.declarations)
         for number, (part, kind) in enumerate(zip(self.between.split("\0"), self.kinds, strict=False)):
             start += len(part)
-            end = start + len(_EXAMPLES.get(kind, kind))
+            end = start + len(_EXAMPLE_BY_KIND.get(kind, kind))
             yield start, end, number
             start = end
 
@@ -95,32 +96,32 @@ def shape(text: str, prologue: Prologue | None = None) -> tuple[Shape, tuple[str
     split = split_unchecked(text)
     if split is not None and prologue is not None and ":" in split[0].between:
         draft, constants = split
-        between = _expand_names(draft.between, draft.declarations, prologue)
-        if between is None:
+        skeleton = _expand_names(draft.between, draft.declarations, prologue)
+        if skeleton is None:
             return None
-        split = split_unchecked(Shape(draft.declarations, between, draft.kinds).filled(constants))
+        split = split_unchecked(Shape(draft.declarations, skeleton, draft.kinds).filled(constants))
     return split if split is not None and _agrees_with_lexer(split[0]) else None
 
 
 def split_unchecked(text: str) -> tuple[Shape, tuple[str, ...]] | None:
-    """Split a text like `shape`, without the check against the lexer. The result is fit for cost estimates only."""
-    return _split(text) if len(text) <= MAX_SHAPED_CHARS else None
+    """Split a text like `split_shape`, without the check against the lexer. The result is fit for cost estimates only."""
+    return _split_constants(text) if len(text) <= MAX_SHAPED_CHARS else None
 
 
 @lru_cache(maxsize=256)  # the guard and the planner ask for the same text
-def _split(text: str) -> tuple[Shape, tuple[str, ...]] | None:
-    declared = _DECLARATIONS.match(text)
-    assert declared is not None, "the pattern matches the empty string"
-    parts = _CONSTANT.split(text[declared.end() :])
+def _split_constants(text: str) -> tuple[Shape, tuple[str, ...]] | None:
+    declarations_match = _DECLARATIONS.match(text)
+    assert declarations_match is not None, "the pattern matches the empty string"
+    parts = _CONSTANT.split(text[declarations_match.end() :])
     constants = tuple(parts[1::2])
-    between = "\0".join(parts[::2])
+    skeleton = "\0".join(parts[::2])
     # An escape in a prefixed name can hide a quote or a `#`.
-    if "\\" in between or between.count("\0") != len(constants):
+    if "\\" in skeleton or skeleton.count("\0") != len(constants):
         return None
     if constants and not parts[-1] and constants[-1][0] in "\"'":
         return None  # an unterminated string; no valid text ends with a string
     kinds = tuple(map(_KIND_BY_FIRST_CHARACTER.get, map(_first_character, constants), constants))
-    return Shape(declared.group(), between, kinds), constants
+    return Shape(declarations_match.group(), skeleton, kinds), constants
 
 
 @lru_cache(maxsize=2048)
@@ -147,7 +148,7 @@ def _agrees_with_lexer(candidate: Shape) -> bool:
 
 
 @lru_cache(maxsize=1024)
-def _expand_names(between: str, declarations: str, defaults: Prologue) -> str | None:
+def _expand_names(skeleton: str, declarations: str, defaults: Prologue) -> str | None:
     """Write prefixed names in full. Return None if the text becomes too long to have a shape."""
     prologue = _prologue_after(declarations, defaults)
 
@@ -156,7 +157,7 @@ def _expand_names(between: str, declarations: str, defaults: Prologue) -> str | 
         # rdf:type stays, so that the analysis knows it in every query of the shape.
         return match.group() if iri is None or iri == RDF_TYPE else iri
 
-    expanded = NAMES.sub(expand, between)
+    expanded = NAMES.sub(expand, skeleton)
     return expanded if len(expanded) <= MAX_SHAPED_CHARS else None
 
 

@@ -13,7 +13,7 @@ from .parser import parse_roots
 from .texts import is_update
 from .tree import Select, walk
 
-_KIND = (
+_VALUE_KIND_EXPRESSION = (
     'IF(!isLiteral({0}), "", IF(isNumeric({0}) && {0} = {0}, "0", '
     'CONCAT(STR(DATATYPE({0})), LANG({0}), COALESCE(STR(TZ({0}) = ""), ""))))'
 )
@@ -32,6 +32,10 @@ def by_kind_first(translated: str) -> str:
     for key in sorted(keys, key=lambda key: key.start):
         value = translated[key.expression.start : key.expression.end]
         changes.append(
-            (key.start, key.start, f" {'DESC' if key.descending else 'ASC'}({_KIND.format(value)}) ")
+            (
+                key.start,
+                key.start,
+                f" {'DESC' if key.descending else 'ASC'}({_VALUE_KIND_EXPRESSION.format(value)}) ",
+            )
         )
     return splice(translated, changes)

@@ -26,14 +26,14 @@ class UndeclaredPrefix(Enum):
     """What the parser does with a prefixed name whose prefix is not declared."""
 
     REFUSE = auto()
-    KEEP = auto()  # somebody else knows the prefix, such as a remote endpoint
+    KEEP = auto()  # another component, such as a remote endpoint, knows the prefix
     SPLIT = (
         auto()
     )  # read `a:Room` as `a :Room` and `GRAPHex:g` as `GRAPH ex:g`, if that helps; otherwise refuse
 
 
 class TermParser:
-    """Reads tokens with one token of lookahead, and records the normal spelling of each."""
+    """The lowest parser layer, which reads tokens with one token of lookahead and records the normal spelling of each."""
 
     def __init__(
         self, text: str, defaults: Prologue, slots: Mapping[int, int], undeclared: UndeclaredPrefix
@@ -49,8 +49,8 @@ class TermParser:
         self.previous = self.token = Token("end", "", 0, 0)
         self.key = "end"  # of `token`: a keyword in upper case, a symbol, or else the token's kind
         self._slots = slots
-        self._undeclared = undeclared
-        self._growth_left = _MAX_GROWTH * len(text) + _FREE_GROWTH_CHARS
+        self._undeclared_prefix_policy = undeclared
+        self._remaining_growth_chars = _MAX_GROWTH * len(text) + _FREE_GROWTH_CHARS
         self._stream: Iterator[Token] = iter(())
         self._pushed_back: list[Token] = []  # the next one last
         self.read_prologue()
@@ -59,7 +59,7 @@ class TermParser:
 
     def read_prologue(self) -> None:
         """Read any declarations at the current token."""
-        if self._undeclared is not UndeclaredPrefix.KEEP:
+        if self._undeclared_prefix_policy is not UndeclaredPrefix.KEEP:
             self._check_declared_iris()
         self.seek(self.prologue.read(self.text, self.token.start))
         if self.key in {"PREFIX", "BASE", "VERSION"}:
@@ -87,7 +87,11 @@ class TermParser:
             self.key = token.text
         elif kind == "word":
             self.key = "a" if token.text == "a" else token.text.upper()
-        elif kind == "pname" and self._undeclared is UndeclaredPrefix.SPLIT and self._split_name(token):
+        elif (
+            kind == "pname"
+            and self._undeclared_prefix_policy is UndeclaredPrefix.SPLIT
+            and self._split_name(token)
+        ):
             self._advance()
             return
         else:
@@ -140,13 +144,13 @@ class TermParser:
         return self.take()
 
     def merge_pieces(self, count: int) -> str:
-        """Join the last pieces without spaces, and return the result."""
+        """Join the spellings of the last `count` tokens without spaces, and return the result."""
         merged = "".join(self.pieces[-count:])
         self.pieces[-count:] = [merged, *[""] * (count - 1)]
         return merged
 
     def spelling_since(self, index: int) -> str:
-        """Return the normal spelling of the tokens from `pieces[index]` on."""
+        """Return the normal spelling of the consumed tokens from `index` on."""
         return " ".join(filter(None, self.pieces[index:]))
 
     def fail(self, expected: str) -> NoReturn:
@@ -177,11 +181,11 @@ class TermParser:
             iri = (
                 self.prologue.resolve(token.text) if token.kind == "iri" else self.prologue.expand(token.text)
             )
-            if iri is None and self._undeclared is not UndeclaredPrefix.KEEP:
+            if iri is None and self._undeclared_prefix_policy is not UndeclaredPrefix.KEEP:
                 raise diagnosis.undeclared_prefix(self.text, token)
             self.pieces[-1] = iri or token.text
-            self._growth_left -= len(self.pieces[-1])
-            if self._growth_left < 0:
+            self._remaining_growth_chars -= len(self.pieces[-1])
+            if self._remaining_growth_chars < 0:
                 raise QueryTooComplex("the text is too long when its prefixed names are written in full")
         return Constant(TermKind.IRI, self.pieces[-1], token.start, token.end, slot)
 
@@ -202,7 +206,7 @@ class TermParser:
         start, slot = self.token.start, self._slots.get(self.token.start)
         if self.key == "string":
             self.take()
-            suffix = self._string_suffix()
+            suffix = self._read_string_suffix()
             return Constant(
                 TermKind.STRING,
                 self.merge_pieces(len(suffix) + 1),
@@ -227,7 +231,7 @@ class TermParser:
             text = self.pieces[-1]
         return Constant(TermKind.NUMBER, text, start, self.previous.end, slot)
 
-    def _string_suffix(self) -> list[str]:
+    def _read_string_suffix(self) -> list[str]:
         """Read a language tag or a datatype, and return its pieces."""
         if self.key == "lang":
             return [self.take().text]

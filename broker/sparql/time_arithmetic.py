@@ -25,8 +25,8 @@ from .tree import VOLATILE_FUNCTIONS, XSD, Call, Exists, Expression, Operation, 
 _MAX_COPIES = 8
 
 
-class _Type(Enum):
-    """What is known about a value before evaluation."""
+class _StaticType(Enum):
+    """The type of an expression as far as it is known before evaluation: a time, a duration or neither."""
 
     TIME = auto()
     DURATION = auto()
@@ -35,11 +35,14 @@ class _Type(Enum):
 
 
 _TYPE_BY_NAME = {
-    **{f"<{XSD}{name}>": _Type.TIME for name in ("dateTime", "dateTimeStamp", "date", "time")},
-    **{f"<{XSD}{name}>": _Type.DURATION for name in ("duration", "dayTimeDuration", "yearMonthDuration")},
-    **dict.fromkeys(("NOW", "ADJUST"), _Type.TIME),
-    "TIMEZONE": _Type.DURATION,
-    **dict.fromkeys(("STRDT", "OBJECT"), _Type.UNKNOWN),
+    **{f"<{XSD}{name}>": _StaticType.TIME for name in ("dateTime", "dateTimeStamp", "date", "time")},
+    **{
+        f"<{XSD}{name}>": _StaticType.DURATION
+        for name in ("duration", "dayTimeDuration", "yearMonthDuration")
+    },
+    **dict.fromkeys(("NOW", "ADJUST"), _StaticType.TIME),
+    "TIMEZONE": _StaticType.DURATION,
+    **dict.fromkeys(("STRDT", "OBJECT"), _StaticType.UNKNOWN),
 }
 # Functions whose result has the type of their arguments (for IF, of the last two).
 _TYPE_PRESERVING = frozenset({"IF", "COALESCE", "MIN", "MAX", "SAMPLE", "SUM", "AVG"})
@@ -47,16 +50,16 @@ _TYPE_PRESERVING = frozenset({"IF", "COALESCE", "MIN", "MAX", "SAMPLE", "SUM", "
 
 class _Operand(NamedTuple):
     text: str
-    type: _Type
+    type: _StaticType
     copies: int  # how often `text` repeats the part of the original that it repeats most
 
 
 class SumRewriter:
-    """Rewrites the sums of one text. Call `visit` for each expression, operands first, as `tree.walk` yields them."""
+    """A rewriter of sums that may involve times. Call `visit` for each expression, operands first, as `tree.walk` yields them."""
 
     def __init__(self, rewriter: Rewriter) -> None:
         self._rewriter = rewriter
-        self._types: dict[Expression, _Type] = {}
+        self._types: dict[Expression, _StaticType] = {}
         self._copies: dict[Expression, int] = {}
 
     def visit(self, expression: Expression) -> None:
@@ -67,11 +70,11 @@ class SumRewriter:
         ):
             copies = _MAX_COPIES  # a copy would repeat blank node labels, or have another value
         self._copies[expression] = copies
-        self._types[expression] = self._type_of(expression)
+        self._types[expression] = self._infer_type(expression)
         if (
             isinstance(expression, Operation)
             and "+" in expression.operators
-            and self._types[expression] is not _Type.OTHER
+            and self._types[expression] is not _StaticType.OTHER
         ):
             self._rewrite(expression)
 
@@ -88,7 +91,9 @@ class SumRewriter:
         for operator, operand in zip(sum_.operators, operands[1:], strict=True):
             result = _add(result, operand) if operator == "+" else _subtract(result, operand)
         text, copies = result.text, result.copies
-        if self._copies[sum_] < _MAX_COPIES and all(operand.type is _Type.UNKNOWN for operand in operands):
+        if self._copies[sum_] < _MAX_COPIES and all(
+            operand.type is _StaticType.UNKNOWN for operand in operands
+        ):
             # Numbers keep their own sum: negation differs for the smallest integer and for zero.
             original = self._rewriter.spelling(sum_.start, sum_.end)
             text = f"IF( ISNUMERIC( {operands[0].text} ) , {original} , {text} )"
@@ -96,13 +101,13 @@ class SumRewriter:
         self._rewriter.replace(sum_.start, sum_.end, f"( {text} )")
         self._copies[sum_] = copies
 
-    def _type_of(self, expression: Expression) -> _Type:
+    def _infer_type(self, expression: Expression) -> _StaticType:
         types = [self._types[child] for child in expression.children]
         match expression:
             case Variable():
-                return _Type.UNKNOWN
+                return _StaticType.UNKNOWN
             case Term(constant):
-                return _TYPE_BY_NAME.get(constant.suffix.removeprefix("^^"), _Type.OTHER)
+                return _TYPE_BY_NAME.get(constant.suffix.removeprefix("^^"), _StaticType.OTHER)
             case Unary("+" | "-"):
                 return types[0]
             case Operation(operators) if operators[0] in {"+", "-"}:
@@ -112,20 +117,24 @@ class SumRewriter:
                 return result
             case Call(name) if name in _TYPE_PRESERVING:
                 choices = set(types[1:] if name == "IF" else types)
-                return choices.pop() if len(choices) == 1 else _Type.UNKNOWN
+                return choices.pop() if len(choices) == 1 else _StaticType.UNKNOWN
             case Call(name):
-                return _Type.UNKNOWN if expression.is_extension else _TYPE_BY_NAME.get(name, _Type.OTHER)
-        return _Type.OTHER
+                return (
+                    _StaticType.UNKNOWN
+                    if expression.is_extension
+                    else _TYPE_BY_NAME.get(name, _StaticType.OTHER)
+                )
+        return _StaticType.OTHER
 
 
-def _result_type(left: _Type, operator: str, right: _Type) -> _Type:
-    if _Type.OTHER in {left, right}:
-        return _Type.OTHER
-    if operator == "-" and (right is _Type.TIME or left is _Type.DURATION):
-        return _Type.DURATION
-    if operator == "+" and _Type.TIME in {left, right}:
-        return _Type.TIME
-    return left if right is _Type.DURATION else _Type.UNKNOWN
+def _result_type(left: _StaticType, operator: str, right: _StaticType) -> _StaticType:
+    if _StaticType.OTHER in {left, right}:
+        return _StaticType.OTHER
+    if operator == "-" and (right is _StaticType.TIME or left is _StaticType.DURATION):
+        return _StaticType.DURATION
+    if operator == "+" and _StaticType.TIME in {left, right}:
+        return _StaticType.TIME
+    return left if right is _StaticType.DURATION else _StaticType.UNKNOWN
 
 
 def _subtract(left: _Operand, right: _Operand) -> _Operand:
@@ -139,9 +148,9 @@ def _subtract(left: _Operand, right: _Operand) -> _Operand:
 def _add(left: _Operand, right: _Operand) -> _Operand:
     result_type, copies = _result_type(left.type, "+", right.type), max(left.copies, right.copies)
     time_first, time_second = f"{left.text} - -( {right.text} )", f"{right.text} - -( {left.text} )"
-    if left.type is _Type.TIME or right.type is _Type.DURATION:
+    if left.type is _StaticType.TIME or right.type is _StaticType.DURATION:
         return _Operand(time_first, result_type, copies)
-    if right.type is _Type.TIME or left.type is _Type.DURATION:
+    if right.type is _StaticType.TIME or left.type is _StaticType.DURATION:
         return _Operand(time_second, result_type, copies)
     if 2 * copies > _MAX_COPIES:
         return _Operand(time_first, result_type, copies)

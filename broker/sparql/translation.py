@@ -25,20 +25,20 @@ from .shapes import Shape, shape
 from .time_arithmetic import SumRewriter
 from .tree import Call, Expression, Select, walk
 
-_NOW = f"<{placeholders.NAMESPACE}now>"
-_VALUES = f"<{placeholders.NAMESPACE}values>"
+_NOW_PLACEHOLDER = f"<{placeholders.NAMESPACE}now>"
+_VALUES_PLACEHOLDER = f"<{placeholders.NAMESPACE}values>"
 
 
 @dataclass(frozen=True, slots=True)
 class TranslatedQuery:
-    """A query as Oxigraph takes it, with places for the time and for the values of variables."""
+    """A query translated for Oxigraph, with placeholders for the current time and for a VALUES block."""
 
     template: str
 
     @property
     def reads_clock(self) -> bool:
         """Whether the query calls NOW()."""
-        return _NOW in self.template
+        return _NOW_PLACEHOLDER in self.template
 
     def text(self, now: int = 0, values: str = "") -> str:
         """Build the text to evaluate.
@@ -48,9 +48,9 @@ class TranslatedQuery:
             values: A VALUES block to put at the start of the WHERE clause.
         """
         text = self.template
-        if _NOW in text:
-            text = text.replace(_NOW, written(now) if now else "NOW()")
-        return text.replace(_VALUES, values)
+        if _NOW_PLACEHOLDER in text:
+            text = text.replace(_NOW_PLACEHOLDER, written(now) if now else "NOW()")
+        return text.replace(_VALUES_PLACEHOLDER, values)
 
 
 def translate_query(sparql: str, defaults: Prologue) -> TranslatedQuery:
@@ -89,7 +89,7 @@ def _translate(parsed: Parsed[Select]) -> str:
     spell_out_star(parsed, rewriter)
     for node in walk(parsed.root):
         if isinstance(node, Call) and node.name == "NOW":
-            rewriter.replace(node.start, node.end, f"( {_NOW} )")
+            rewriter.replace(node.start, node.end, f"( {_NOW_PLACEHOLDER} )")
     columns, sums = ColumnInliner(parsed, rewriter), SumRewriter(rewriter)
     for node in walk(
         parsed.root, services=False
@@ -99,7 +99,7 @@ def _translate(parsed: Parsed[Select]) -> str:
             sums.visit(node)
             _fix_empty_list(node, rewriter)
     if parsed.root.where_open:
-        rewriter.insert_after(parsed.root.where_open - 1, _VALUES)
+        rewriter.insert_after(parsed.root.where_open - 1, _VALUES_PLACEHOLDER)
     return rewriter.text()
 
 

@@ -143,7 +143,7 @@ def needs_quad(path: Path) -> bool:
 
 
 def is_counted(path: Path) -> bool:
-    """Check whether Oxigraph yields a pair of ends once if both are bound, but once for each route otherwise."""
+    """Check whether Oxigraph yields a path's pair of ends once if both are bound, but once for each route otherwise."""
     match path:
         case Negated():
             return True
@@ -194,17 +194,17 @@ class Expression:
 
     @property
     def variables(self) -> set[str]:
-        """The names of its variables, outside EXISTS."""
+        """The names of the expression's variables, outside EXISTS."""
         return {part.name for part in self.parts() if isinstance(part, Variable)}
 
     @property
     def functions(self) -> set[str]:
-        """The names of the functions and aggregates that it calls, outside EXISTS."""
+        """The names of the functions and aggregates that the expression calls, outside EXISTS."""
         return {part.name for part in self.parts() if isinstance(part, Call)}
 
     @property
     def groups(self) -> list[Group]:
-        """The patterns of its EXISTS and NOT EXISTS."""
+        """The patterns of the expression's EXISTS and NOT EXISTS."""
         return [part.group for part in self.parts() if isinstance(part, Exists)]
 
     def conjuncts(self) -> Iterator[Expression]:
@@ -315,7 +315,7 @@ class Filter:
 
 @dataclass(slots=True)
 class Bind:
-    """A BIND."""
+    """A `BIND(expression AS ?variable)` element of a group."""
 
     expression: Expression
     variable: str
@@ -331,7 +331,7 @@ class Optional:
 
 @dataclass(slots=True)
 class Minus:
-    """A MINUS."""
+    """A `MINUS { ... }` element of a group."""
 
     group: Group
 
@@ -446,17 +446,17 @@ class Select:
 
     @property
     def grouped(self) -> bool:
-        """Whether it has GROUP BY."""
+        """Whether the query has GROUP BY."""
         return bool(self.group_by)
 
     @property
     def is_construct_where(self) -> bool:
-        """Whether it is the short form of CONSTRUCT, whose pattern is also its template."""
+        """Whether the query is the short form of CONSTRUCT, whose pattern is also its template."""
         return self.template is not None and self.template.end == self.where_end
 
     @property
     def sliced(self) -> bool:
-        """Whether it has LIMIT or OFFSET."""
+        """Whether the query has LIMIT or OFFSET."""
         return self.limit is not None or self.offset is not None
 
     @property
@@ -469,17 +469,17 @@ class Select:
 
     @property
     def functions(self) -> set[str]:
-        """The functions and aggregates that it calls outside the WHERE clause."""
+        """The functions and aggregates that the query calls outside the WHERE clause."""
         return set().union(*(expression.functions for expression in self.expressions))
 
     @property
     def is_aggregate(self) -> bool:
-        """Whether its rows are groups of solutions."""
+        """Whether the query's rows are groups of solutions."""
         return bool(self.grouped or self.having or self.functions & AGGREGATES)
 
     @property
     def named(self) -> list[Item]:
-        """Its columns, and the keys of GROUP BY that have a name."""
+        """The query's columns, and the keys of GROUP BY that have a name."""
         return [*self.items, *(key for key in self.group_by if isinstance(key, Item))]
 
     @property

@@ -32,11 +32,11 @@ def _rdf_term(name: str) -> Constant:
     return Constant(TermKind.IRI, f"<{RDF}{name}>")
 
 
-_FIRST, _REST, _NIL, _REIFIES = map(_rdf_term, ("first", "rest", "nil", "reifies"))
+_RDF_FIRST, _RDF_REST, _RDF_NIL, _RDF_REIFIES = map(_rdf_term, ("first", "rest", "nil", "reifies"))
 
 
 class TripleParser(TermParser):
-    """Reads triples. Collections, bracketed blank nodes and reifiers are expanded into the triples that they stand for."""
+    """The parser layer that reads triples, expanding collections, bracketed blank nodes and reifiers into plain triples."""
 
     in_template = False  # templates and data have no property paths
     _blank_node_count = 0
@@ -66,7 +66,7 @@ class TripleParser(TermParser):
         is_empty = self.previous.text in {"]", ")"} and self.pieces[-2:-1] == [opener]
         may_stand_alone = opener in {"[", "(", "<<"} and not is_empty
         if not may_stand_alone or self._at_verb():
-            self._property_list(subject, into)
+            self._read_property_list(subject, into)
 
     def add_triple(self, into: Triples, subject: Node, path: Path, object_: Node, verb: str) -> None:
         """Record a triple that was read."""
@@ -91,67 +91,67 @@ class TripleParser(TermParser):
         if self.accept("["):
             blank = self.blank_node(None, start)
             if self.key != "]":
-                self._property_list(blank, into)
+                self._read_property_list(blank, into)
             self.expect("]", "; or ]")
             return blank
         if self.accept("("):
-            return self._collection(into)
+            return self._read_collection(into)
         if key == "<<(":
             return self.triple_term()
         if self.accept("<<"):
-            reifier = self._reify(self._inner_triple(into), into)
+            reifier = self._read_reifier(self._read_inner_triple(into), into)
             self.expect(">>")
             return reifier
         return self.literal()
 
-    def _collection(self, into: Triples) -> Node:
-        head: Node = _NIL
+    def _read_collection(self, into: Triples) -> Node:
+        head: Node = _RDF_NIL
         last: str | None = None
         while not self.accept(")"):
             cell = self.blank_node(None, self.token.start)
             if last is None:
                 head = cell
             else:
-                self.add_triple(into, last, Link(_REST), cell, _REST.text)
-            self.add_triple(into, cell, Link(_FIRST), self.node(into), _FIRST.text)
+                self.add_triple(into, last, Link(_RDF_REST), cell, _RDF_REST.text)
+            self.add_triple(into, cell, Link(_RDF_FIRST), self.node(into), _RDF_FIRST.text)
             last = cell
         if last is not None:
-            self.add_triple(into, last, Link(_REST), _NIL, _REST.text)
+            self.add_triple(into, last, Link(_RDF_REST), _RDF_NIL, _RDF_REST.text)
         return head
 
     def triple_term(self) -> TripleTerm | Constant:
         """Read `<<( subject predicate object )>>`."""
         self.features.add(Feature.TRIPLE_TERM)
         first_piece, start = len(self.pieces), self.take().start
-        term = self._inner_triple(Triples())
+        term = self._read_inner_triple(Triples())
         self.expect(")>>")
         if term.variables or any(start <= offset < self.previous.end for offset in self._slots):
             return term
         return Constant(TermKind.TRIPLE, self.spelling_since(first_piece), start, self.previous.end)
 
-    def _inner_triple(self, into: Triples) -> TripleTerm:
+    def _read_inner_triple(self, into: Triples) -> TripleTerm:
         subject = self.node(into)
-        predicate = self._predicate()
+        predicate = self._read_predicate()
         return TripleTerm(frozenset(variables_of((subject, predicate, self.node(into)))))
 
-    def _reify(self, triple: TripleTerm, into: Triples) -> Node:
+    def _read_reifier(self, triple: TripleTerm, into: Triples) -> Node:
         """Read an optional `~ name`, and return the node that reifies `triple`."""
         self.features.add(Feature.REIFIER)
         is_named = self.accept("~") and (self.key in IRI_STARTS or self.key in {"variable", "bnode", "["})
         reifier = self.node(into) if is_named else self.blank_node(None, self.previous.start)
-        self.add_triple(into, reifier, Link(_REIFIES), triple, _REIFIES.text)
+        self.add_triple(into, reifier, Link(_RDF_REIFIES), triple, _RDF_REIFIES.text)
         return reifier
 
     # --- predicates and objects -------------------------------------------------------------------------------------
 
-    def _property_list(self, subject: Node, into: Triples) -> None:
+    def _read_property_list(self, subject: Node, into: Triples) -> None:
         while True:
             first_piece = len(self.pieces)
-            path = self._predicate() if self.in_template or self.key == "variable" else self._path()
+            path = self._read_predicate() if self.in_template or self.key == "variable" else self._path()
             verb = self.spelling_since(first_piece)
-            self._object(subject, path, verb, into)
+            self._read_object(subject, path, verb, into)
             while self.accept(","):
-                self._object(subject, path, verb, into)
+                self._read_object(subject, path, verb, into)
             if self.key != ";":
                 return
             while self.accept(";"):
@@ -159,26 +159,26 @@ class TripleParser(TermParser):
             if not self._at_verb():
                 return
 
-    def _object(self, subject: Node, path: Path, verb: str, into: Triples) -> None:
+    def _read_object(self, subject: Node, path: Path, verb: str, into: Triples) -> None:
         if self.key not in NODE_STARTS:
             self.fail("an object: a variable, an IRI or a literal")
         object_ = self.node(into)
         self.add_triple(into, subject, path, object_, verb)
         while self.key in {"~", "{|"}:
-            reifier = self._reify(TripleTerm(frozenset(variables_of((subject, path, object_)))), into)
+            reifier = self._read_reifier(TripleTerm(frozenset(variables_of((subject, path, object_)))), into)
             if self.accept("{|"):
-                self._property_list(reifier, into)
+                self._read_property_list(reifier, into)
                 self.expect("|}")
 
     def _at_verb(self) -> bool:
         return self.key in (_PREDICATE_STARTS if self.in_template else _PATH_STARTS)
 
-    def _predicate(self) -> Link:
+    def _read_predicate(self) -> Link:
         if self.key == "variable":
             return Link(self.variable())
-        return Link(self._predicate_iri())
+        return Link(self._read_predicate_iri())
 
-    def _predicate_iri(self) -> Constant:
+    def _read_predicate_iri(self) -> Constant:
         if self.key == "a":
             token = self.take()
             return Constant(TermKind.IRI, RDF_TYPE, token.start, token.end)
@@ -189,36 +189,36 @@ class TripleParser(TermParser):
     # --- property paths ---------------------------------------------------------------------------------------------
 
     def _path(self) -> Path:
-        alternatives = [self._path_sequence()]
+        alternatives = [self._read_path_sequence()]
         while self.accept("|"):
-            alternatives.append(self._path_sequence())
+            alternatives.append(self._read_path_sequence())
         return alternatives[0] if len(alternatives) == 1 else Alternative(tuple(alternatives))
 
-    def _path_sequence(self) -> Path:
-        steps = [self._path_step()]
+    def _read_path_sequence(self) -> Path:
+        steps = [self._read_path_step()]
         while self.accept("/"):
-            steps.append(self._path_step())
+            steps.append(self._read_path_step())
         return steps[0] if len(steps) == 1 else Sequence(tuple(steps))
 
-    def _path_step(self) -> Path:
+    def _read_path_step(self) -> Path:
         is_inverse = self.accept("^")
         if self.accept("!"):
-            path: Path = self._negated_set()
+            path: Path = self._read_negated_set()
         elif self.accept("("):
             path = self._path()
             self.expect(")")
         else:
-            path = Link(self._predicate_iri())
+            path = Link(self._read_predicate_iri())
         if self.key in {"*", "?", "+"} and not self.at_signed_number():
             path = Closure(path, zero=self.take().text != "+")
         return Inverse(path) if is_inverse else path
 
-    def _negated_set(self) -> Negated:
+    def _read_negated_set(self) -> Negated:
         inverted: list[bool] = []
         is_bracketed = self.accept("(")
         while not inverted or (is_bracketed and self.accept("|")):
             inverted.append(self.accept("^"))
-            self._predicate_iri()
+            self._read_predicate_iri()
         if is_bracketed:
             self.expect(")", "| or )")
         return Negated(forward=not all(inverted), backward=any(inverted))

@@ -38,7 +38,7 @@ class _OpenBlock:
 
 
 class UpdateParser(QueryParser):
-    """Reads update requests."""
+    """The top parser layer, which reads update requests."""
 
     _block: _OpenBlock | None = None
     _earlier_labels: set[str]  # of blank nodes in the request's INSERT DATA operations so far
@@ -50,13 +50,13 @@ class UpdateParser(QueryParser):
         if self.accept(";") and self.key != "end":  # Oxigraph accepts a request that is only a semicolon
             self.refuse(self.previous.start, "there is no operation before this ;")
         while self.key != "end":
-            operations.append(self._operation())
+            operations.append(self._read_operation())
             if self.key != "end":
                 self.expect(";", "; between operations, or the end of the update")
                 self.read_prologue()
         return operations
 
-    def _operation(self) -> UpdateOperation:
+    def _read_operation(self) -> UpdateOperation:
         keyword, start = self.key, self.token.start
         if keyword in QUERY_KEYWORDS:
             self.refuse(start, "this is a query, where an update is expected")
@@ -68,24 +68,24 @@ class UpdateParser(QueryParser):
             keyword, start = self.key, self.token.start
             if not (self.accept("DELETE") or self.accept("INSERT")):
                 self.fail("DELETE or INSERT")
-            return self._modify(keyword, start, graph)
+            return self._read_modify(keyword, start, graph)
         if keyword not in {"INSERT", "DELETE"}:
-            return self._graph_update(keyword)
+            return self._read_graph_update(keyword)
         if self.accept("DATA"):
-            return DataUpdate(keyword == "INSERT", self._quad_block(f"{keyword} DATA"))
+            return DataUpdate(keyword == "INSERT", self._read_quad_block(f"{keyword} DATA"))
         if self.key not in {"{", "WHERE"}:
             self.fail("DATA or a template in braces")
-        return self._modify(keyword, start, None)
+        return self._read_modify(keyword, start, None)
 
-    def _modify(self, keyword: str, start: int, with_graph: Constant | None) -> ModifyUpdate:
+    def _read_modify(self, keyword: str, start: int, with_graph: Constant | None) -> ModifyUpdate:
         base = self.prologue.base_declaration
         if keyword == "DELETE" and self.accept("WHERE"):
             pattern_start = self.token.start
-            template = self._quad_block("DELETE")
+            template = self._read_quad_block("DELETE")
             self.seek(pattern_start)  # the template is also the pattern
             return ModifyUpdate(template, None, self.group(), base, with_graph)
-        delete = self._quad_block("DELETE") if keyword == "DELETE" else None
-        insert = self._quad_block("INSERT") if keyword == "INSERT" or self.accept("INSERT") else None
+        delete = self._read_quad_block("DELETE") if keyword == "DELETE" else None
+        insert = self._read_quad_block("INSERT") if keyword == "INSERT" or self.accept("INSERT") else None
         using: list[Constant] = []
         using_named: list[Constant] = []
         while self.accept("USING"):
@@ -97,23 +97,32 @@ class UpdateParser(QueryParser):
         self.expect("WHERE")
         return ModifyUpdate(delete, insert, self.group(), base, with_graph, using, using_named)
 
-    def _graph_update(self, keyword: str) -> GraphUpdate:
+    def _read_graph_update(self, keyword: str) -> GraphUpdate:
         silent = self.accept("SILENT")
         if keyword == "LOAD":
             source = self.iri()
             return GraphUpdate(
-                keyword, silent, self._graph("GRAPH") if self.accept("INTO") else "DEFAULT", source
+                keyword,
+                silent,
+                self._read_graph_reference("GRAPH") if self.accept("INTO") else "DEFAULT",
+                source,
             )
         if keyword == "CREATE":
-            return GraphUpdate(keyword, silent, self._graph("GRAPH"))
+            return GraphUpdate(keyword, silent, self._read_graph_reference("GRAPH"))
         if keyword in {"CLEAR", "DROP"}:
-            return GraphUpdate(keyword, silent, self._graph("GRAPH", "DEFAULT", "NAMED", "ALL"))
-        origin = self._graph("GRAPH", "DEFAULT") if self.key in {"GRAPH", "DEFAULT"} else self.iri()
+            return GraphUpdate(
+                keyword, silent, self._read_graph_reference("GRAPH", "DEFAULT", "NAMED", "ALL")
+            )
+        origin = (
+            self._read_graph_reference("GRAPH", "DEFAULT") if self.key in {"GRAPH", "DEFAULT"} else self.iri()
+        )
         self.expect("TO")
-        target = self._graph("GRAPH", "DEFAULT") if self.key in {"GRAPH", "DEFAULT"} else self.iri()
+        target = (
+            self._read_graph_reference("GRAPH", "DEFAULT") if self.key in {"GRAPH", "DEFAULT"} else self.iri()
+        )
         return GraphUpdate(keyword, silent, target, origin)
 
-    def _graph(self, *keywords: str) -> Constant | str:
+    def _read_graph_reference(self, *keywords: str) -> Constant | str:
         """Read one of the keywords, and after GRAPH its IRI."""
         keyword = self.key
         if keyword not in keywords:
@@ -127,21 +136,21 @@ class UpdateParser(QueryParser):
 
     # --- data blocks and templates ----------------------------------------------------------------------------------
 
-    def _quad_block(self, clause: str) -> QuadBlock:
+    def _read_quad_block(self, clause: str) -> QuadBlock:
         first_piece = len(self.pieces)
         self.expect("{")
         self.pieces[-1] = ""
         block = self._block = _OpenBlock(clause, first_piece)
         self.in_template = True
-        self._statements()
+        self._read_statements()
         while self.accept("GRAPH"):
             self.graph_name()
             self.expect("{")
-            self._statements()
+            self._read_statements()
             self._close_block()
             if self.accept("."):
                 self.pieces[-1] = ""  # TriG has no dot after a graph
-            self._statements()
+            self._read_statements()
         self._close_block()
         self.pieces[-1] = ""
         self._write_chunk(block)
@@ -152,7 +161,7 @@ class UpdateParser(QueryParser):
     def _close_block(self) -> None:
         self.expect("}", "an IRI to begin a triple, GRAPH, or } (data and templates have only triples)")
 
-    def _statements(self) -> None:
+    def _read_statements(self) -> None:
         while self.key in NODE_STARTS:
             if self.key in LITERAL_STARTS:
                 self.refuse(self.token.start, "a literal cannot be the subject of a triple")

@@ -68,7 +68,7 @@ def _check_update(sparql: str, defaults: Prologue) -> None:
         if isinstance(operation, ModifyUpdate):
             pattern = translate_pattern(rewriter.spelling(operation.where.start, operation.where.end))
             _check_translated(f"ASK {pattern}", defaults.base_iri)
-    if mistake := next(_invalid_terms(sparql, defaults), None):
+    if mistake := next(_find_invalid_terms(sparql, defaults), None):
         raise syntax_error(sparql, *mistake)
 
 
@@ -87,9 +87,9 @@ def explain_refusal(
         roots = parse_roots(sparql, defaults, update=update)
     except SparqlSyntaxError as error:
         return error
-    mistakes = (mistake for root in roots for node in walk(root) for mistake in _misused_variables(node))
-    reused = (mistake for root in roots for mistake in _reused_blank_nodes(root))
-    if mistake := next(chain(mistakes, _invalid_terms(sparql, defaults or Prologue()), reused), None):
+    mistakes = (mistake for root in roots for node in walk(root) for mistake in _find_misused_variables(node))
+    reused = (mistake for root in roots for mistake in _find_reused_blank_nodes(root))
+    if mistake := next(chain(mistakes, _find_invalid_terms(sparql, defaults or Prologue()), reused), None):
         return syntax_error(sparql, *mistake)
     if message.startswith("error at"):
         reason = (
@@ -102,7 +102,7 @@ def explain_refusal(
     return refusal
 
 
-def _invalid_terms(sparql: str, defaults: Prologue) -> Iterator[tuple[int, str]]:
+def _find_invalid_terms(sparql: str, defaults: Prologue) -> Iterator[tuple[int, str]]:
     prologue, checked = defaults.copy(), set[str]()
     body_start = prologue.read(sparql)
     for token in tokens(sparql):
@@ -117,10 +117,10 @@ def _invalid_terms(sparql: str, defaults: Prologue) -> Iterator[tuple[int, str]]
                 )
             )
         except SyntaxError as error:
-            what = {"string": "string", "lang": "language tag"}.get(token.kind, "IRI")
+            term_kind = {"string": "string", "lang": "language tag"}.get(token.kind, "IRI")
             yield (
                 token.start,
-                f"this {what} is not valid: {_POSITION.sub('', error.msg):.{_MAX_REASON_CHARS}}",
+                f"this {term_kind} is not valid: {_POSITION.sub('', error.msg):.{_MAX_REASON_CHARS}}",
             )
 
 
@@ -138,7 +138,7 @@ def _as_term(token: Token, prologue: Prologue) -> str | None:
     return None
 
 
-def _reused_blank_nodes(root: TreeNode) -> Iterator[tuple[int, str]]:
+def _find_reused_blank_nodes(root: TreeNode) -> Iterator[tuple[int, str]]:
     """Find a label that occurs in two basic graph patterns (SPARQL 1.1 Query, 4.1.4). A FILTER does not end one."""
     uses: list[
         tuple[int, int, str]
@@ -161,10 +161,10 @@ def _reused_blank_nodes(root: TreeNode) -> Iterator[tuple[int, str]]:
             yield start, f"the blank node {label} is used in two groups; use a variable instead"
 
 
-def _misused_variables(node: TreeNode) -> Iterator[tuple[int, str]]:
+def _find_misused_variables(node: TreeNode) -> Iterator[tuple[int, str]]:
     match node:
         case Select():
-            yield from _misused_columns(node)
+            yield from _find_misused_columns(node)
         case Filter() | Bind():
             for part in node.expression.parts():
                 if isinstance(part, Call) and part.name in AGGREGATES:
@@ -183,7 +183,7 @@ def _misused_variables(node: TreeNode) -> Iterator[tuple[int, str]]:
                 bound |= variables_in_scope(element)
 
 
-def _misused_columns(select: Select) -> Iterator[tuple[int, str]]:
+def _find_misused_columns(select: Select) -> Iterator[tuple[int, str]]:
     visible = variables_in_scope(select.where)
     if select.grouped or select.functions & AGGREGATES:
         if select.star is not None:
@@ -194,7 +194,9 @@ def _misused_columns(select: Select) -> Iterator[tuple[int, str]]:
             if isinstance(key, Item | Variable)
         }
         for item in select.items:
-            used = [item.variable] if item.expression is None else _outside_aggregates(item.expression)
+            used = (
+                [item.variable] if item.expression is None else _variables_outside_aggregates(item.expression)
+            )
             for name in used:
                 if name not in visible and all(
                     name != other.variable for other in select.items if other.expression
@@ -212,9 +214,9 @@ def _misused_columns(select: Select) -> Iterator[tuple[int, str]]:
         names.add(item.variable)
 
 
-def _outside_aggregates(expression: Expression) -> list[str]:
+def _variables_outside_aggregates(expression: Expression) -> list[str]:
     if isinstance(expression, Variable):
         return [expression.name]
     if isinstance(expression, Call) and expression.name in AGGREGATES:
         return []
-    return [name for child in expression.children for name in _outside_aggregates(child)]
+    return [name for child in expression.children for name in _variables_outside_aggregates(child)]

@@ -1,1 +1,1 @@
-"""What the broker sends to webhooks, MQTT and Kafka by itself, and the messages that it makes updates of."""
+"""Connectors: outputs send notifications to webhooks, MQTT and Kafka, and inputs turn MQTT and Kafka messages into updates."""

@@ -29,13 +29,13 @@ _NOT_IN_XML = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\ufffe\uffff]")
 _JSON_ESCAPE = re.compile(r"\\.")
 
 
-class _Syntax(string.Template):
+class _PlaceholderSyntax(string.Template):
     idpattern = r"[^\W\d]\w*"  # SPARQL variables are not limited to ASCII
     braceidpattern = r"\w+"
 
 
 class BodyTemplate:
-    """A compiled template. `variables` has the names of its placeholders."""
+    """A compiled template for the body of a webhook request. `variables` has the names of its placeholders."""
 
     def __init__(self, path: str, template: str, content_type: str) -> None:
         """Compile the template of the setting at `path`.
@@ -48,7 +48,7 @@ class BodyTemplate:
         encode = _encode_json_value if is_json else _encoder_for(path, media_type)
         self._parts: list[tuple[str, str, Encoder]] = []  # literal text, then a variable and its encoder
         literal, position, is_in_string = "", 0, False
-        for match in _Syntax.pattern.finditer(template):
+        for match in _PlaceholderSyntax.pattern.finditer(template):
             literal += template[position : match.start()]
             position = match.end()
             if match["invalid"] is not None:

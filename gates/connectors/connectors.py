@@ -1,4 +1,4 @@
-"""Makes and runs all outputs and inputs of a broker, as the settings have them."""
+"""Creation and supervision of the outputs and inputs that a broker's settings configure."""
 
 from __future__ import annotations
 
@@ -27,11 +27,11 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("triplewire.gates.connectors")
 
-_AGAIN_S = 1.0
+_RESTART_DELAY_S = 1.0
 
 
 class Connectors:
-    """Subscribes at `scheduler`, and gives updates to `writes`."""
+    """All outputs and inputs of a broker. Outputs subscribe through `scheduler`, and inputs submit updates to `writes`."""
 
     def __init__(self, config: Config, scheduler: Scheduler, writes: Writes) -> None:
         self._config = config
@@ -42,90 +42,97 @@ class Connectors:
 
     @contextlib.asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
-        """Send and fetch until the block ends.
+        """Run all outputs and inputs until the `async with` block ends.
 
         Raises:
-            ConfigError: something in the settings can't be used.
-            StoreError: what an output or an input keeps can't be read.
+            ConfigError: A connector's settings are invalid.
+            StoreError: A connector's state file cannot be read.
         """
         tasks: list[asyncio.Task[None]] = []
         try:
             for name, output in self._config.outputs.items():
                 if output.url:
-                    self._outputs[name] = self._output(name, output)
+                    self._outputs[name] = self._create_output(name, output)
             for name, input_ in self._config.inputs.items():
                 if input_.url:
-                    self._inputs[name] = self._input(name, input_)
-            tasks += [asyncio.create_task(_kept_up(each)) for each in self._all()]
+                    self._inputs[name] = self._create_input(name, input_)
+            tasks += [
+                asyncio.create_task(_run_with_restarts(connector)) for connector in self._all_connectors()
+            ]
             yield
         finally:
             for task in tasks:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
-            await asyncio.gather(*(each.close() for each in self._all()))
+            await asyncio.gather(*(connector.close() for connector in self._all_connectors()))
 
     def health(self) -> dict[str, Any]:
         """Return the totals, and the state of each output and input by name."""
-        outputs = {name: each.health() for name, each in self._outputs.items()}
-        inputs = {name: each.health() for name, each in self._inputs.items()}
+        outputs = {name: connector.health() for name, connector in self._outputs.items()}
+        inputs = {name: connector.health() for name, connector in self._inputs.items()}
         return {
             "outputs": _with_totals(outputs, "sent", "waiting", "set_aside"),
             "inputs": _with_totals(inputs, "taken", "refused", "unchanged", "skipped", "lost"),
         }
 
     def problems(self) -> dict[str, str]:
-        """The first output and the first input that does not work, and why."""
+        """Describe the first failing output and the first failing input. A description is empty if none fails."""
         return {
-            part: next(
-                (f"{name}: {told['trouble']}" for name, told in found["of"].items() if told["trouble"]), ""
+            section: next(
+                (
+                    f"{name}: {state['trouble']}"
+                    for name, state in section_health["of"].items()
+                    if state["trouble"]
+                ),
+                "",
             )
-            for part, found in self.health().items()
+            for section, section_health in self.health().items()
         }
 
-    def _all(self) -> list[Output | Input]:
+    def _all_connectors(self) -> list[Output | Input]:
         return [*self._outputs.values(), *self._inputs.values()]
 
-    def _output(self, name: str, config: OutputConfig) -> Output:
+    def _create_output(self, name: str, config: OutputConfig) -> Output:
         from .event_queue import EventQueue  # noqa: PLC0415 - few brokers have outputs
         from .output import Output  # noqa: PLC0415 - few brokers have outputs
 
         path, source = f"outputs.{name}", f"/outputs/{name}"
         query = query_of(path, config)
-        file = self._file("outputs", name, config)
+        state_path = self._state_path("outputs", name, config)
         sink: Sink
         if config.url.startswith("http"):
-            from .webhook import Webhook  # noqa: PLC0415 - it brings an HTTP client along
+            from .webhook import Webhook  # noqa: PLC0415 - httpx is slow to import
 
             sink = webhook = Webhook(path, source, config)
             _check_template_variables(path, webhook.variables, query.sparql)
-            queue = EventQueue(file, config, webhook.variables)
+            queue = EventQueue(state_path, config, webhook.variables)
         else:
-            queue = EventQueue(file, config)
-            sink = _topic_sink(path, source, config, f"triplewire-{queue.spuid.rpartition('/')[2]}")
+            queue = EventQueue(state_path, config)
+            sink = _create_topic_sink(path, source, config, f"triplewire-{queue.spuid.rpartition('/')[2]}")
         return Output(name, query, (queue, sink), self._scheduler, self._config.limits)
 
-    def _input(self, name: str, config: InputConfig) -> Input:
+    def _create_input(self, name: str, config: InputConfig) -> Input:
         from .input import Input  # noqa: PLC0415 - few brokers have inputs
         from .taken_messages import TakenMessages  # noqa: PLC0415 - few brokers have inputs
         from .template import Template  # noqa: PLC0415 - few brokers have inputs
 
         path = f"inputs.{name}"
         template = Template(path, config)
-        taken = TakenMessages(self._file("inputs", name, config), config.in_flight)
-        return Input(name, (_source(path, config, taken), taken), template, self._writes, config.batch)
+        state = TakenMessages(self._state_path("inputs", name, config), config.in_flight)
+        return Input(name, (_source(path, config, state), state), template, self._writes, config.batch)
 
-    def _file(self, section: str, name: str, config: OutputConfig | InputConfig) -> Path | None:
-        """Where is kept how far it is; None where nothing outlives the process."""
+    def _state_path(self, section: str, name: str, config: OutputConfig | InputConfig) -> Path | None:
+        """Return the path of a connector's state file, creating its folder. Return None if the broker is not persistent."""
         folder = config.directory or self._config.store.data
         if not folder:
             return None
-        place = Path(folder) / section
-        place.mkdir(parents=True, exist_ok=True)
-        return place / f"{name}.db"
+        section_folder = Path(folder) / section
+        section_folder.mkdir(parents=True, exist_ok=True)
+        return section_folder / f"{name}.db"
 
 
 def _with_totals(connectors: dict[str, dict[str, Any]], *counters: str) -> dict[str, Any]:
-    totals = {counter: sum(each[counter] for each in connectors.values()) for counter in counters}
+    totals = {counter: sum(state[counter] for state in connectors.values()) for counter in counters}
     return {**totals, "of": connectors}
 
 
@@ -140,9 +147,9 @@ def _check_template_variables(path: str, variables: set[str], sparql: str) -> No
         ) from error
 
 
-def _topic_sink(path: str, source: str, config: OutputConfig, transactional_id: str) -> Sink:
+def _create_topic_sink(path: str, source: str, config: OutputConfig, transactional_id: str) -> Sink:
     address = TopicAddress.of(config.url)
-    with _extra(path, address):
+    with _explain_missing_extra(path, address):
         if address.is_mqtt:
             from .mqtt import MqttSink  # noqa: PLC0415 - an optional extra
 
@@ -152,21 +159,21 @@ def _topic_sink(path: str, source: str, config: OutputConfig, transactional_id: 
         return KafkaSink(path, source, config, address, transactional_id)
 
 
-def _source(path: str, config: InputConfig, taken: TakenMessages) -> Source:
+def _source(path: str, config: InputConfig, state: TakenMessages) -> Source:
     address = TopicAddress.of(config.url)
-    with _extra(path, address):
+    with _explain_missing_extra(path, address):
         if address.is_mqtt:
             from .mqtt import MqttSource  # noqa: PLC0415 - an optional extra
 
-            return MqttSource(path, config, address, taken)
+            return MqttSource(path, config, address, state)
         from .kafka import KafkaSource  # noqa: PLC0415 - an optional extra
 
-        return KafkaSource(path, config, address, taken.name)
+        return KafkaSource(path, config, address, state.name)
 
 
 @contextlib.contextmanager
-def _extra(path: str, address: TopicAddress) -> Iterator[None]:
-    """The client's library is installed by those who want it."""
+def _explain_missing_extra(path: str, address: TopicAddress) -> Iterator[None]:
+    """Turn an ImportError of the MQTT or Kafka library into a ConfigError that names the extra to install."""
     try:
         yield
     except ImportError as error:
@@ -174,11 +181,11 @@ def _extra(path: str, address: TopicAddress) -> Iterator[None]:
         raise ConfigError(f"{path}.url needs a library: pip install 'triplewire[{extra}]'") from error
 
 
-async def _kept_up(work: Output | Input) -> None:
-    """Whatever happens to it, it is begun again."""
+async def _run_with_restarts(connector: Output | Input) -> None:
+    """Run a connector until cancelled, restarting it after a delay whenever it fails or returns."""
     while True:
         try:
-            await work.run()
+            await connector.run()
         except Exception:
-            log.exception("! %s", work.name)
-        await asyncio.sleep(_AGAIN_S)
+            log.exception("%s failed; restarting it", connector.name)
+        await asyncio.sleep(_RESTART_DELAY_S)

@@ -22,21 +22,24 @@ _SCHEMA = """
     CREATE TABLE IF NOT EXISTS events (sequence INTEGER PRIMARY KEY, id TEXT, type TEXT, time TEXT, key TEXT, body BLOB);
     CREATE TABLE IF NOT EXISTS splits (shift INTEGER);
 """
-_AT_ONCE_BYTES = 4 * 1024 * 1024
+_MAX_BATCH_BYTES = 4 * 1024 * 1024
 
 
 class EventQueue(StateFile):
-    """What an output has to send, and the answer as its receiver knows it when all of that has come, in one file.
+    """An SQLite file with an output's undelivered events, and the query results that the receiver has once all are delivered.
 
-    Each change goes into both in one transaction.  So whatever was missed meanwhile, because the broker was killed, because
-    too much waited, or because a subscription ended, is the difference between that answer and the one of now: it is sent as
-    one change, and nothing is lost or said twice.  The file is synced before anything of it is sent: after a loss of power it is
-    not behind what the receiver knows.
+    Each change updates both in one transaction. If changes were missed, because the broker was killed, the
+    queue was full or
+    the subscription ended, the difference between the stored and the current results is sent as one change.
+    So nothing is
+    lost or repeated. The file is synced before its events are sent, so it is never behind the receiver after
+    a power loss.
 
-    Ids have a name of this run in them, not of the file: were an older copy of the file put in its place, numbers would come
-    twice.
+    Event IDs contain a random ID of this run and not of the file, because restoring an older copy of the file would
+    otherwise repeat IDs.
 
-    Sequence numbers rise by one, even after an event was split.  To avoid rewriting the queue, the parts are stored at and
+    Sequence numbers rise by one, even after an event was split. To avoid rewriting the queue, the parts are
+    stored at and
     before the position of the split event, and `shift` is added to every stored number when an event is read.
     """
 
@@ -48,38 +51,41 @@ class EventQueue(StateFile):
         """
         super().__init__(path, _SCHEMA)
         self.config = config
-        self._required = {**dict.fromkeys(variables, "body"), **({config.key: "key"} if config.key else {})}
+        self._required_variables = {
+            **dict.fromkeys(variables, "body"),
+            **({config.key: "key"} if config.key else {}),
+        }
         self._set_aside_path = path.with_suffix(".set-aside.jsonl") if path is not None else None
-        self._run = uuid.uuid4().hex[:12]
+        self._run_id = uuid.uuid4().hex[:12]
         with self._errors():
             if self._file.execute("SELECT COUNT(*) FROM output").fetchone() == (0,):
-                begun = f"sepa://subscription/{uuid.uuid4()}"
-                self._file.execute("INSERT INTO output VALUES (?, -1, '[]')", (begun,))
+                new_spuid = f"sepa://subscription/{uuid.uuid4()}"
+                self._file.execute("INSERT INTO output VALUES (?, -1, '[]')", (new_spuid,))
             spuid, sequence, columns = self._file.execute("SELECT * FROM output").fetchone()
-            waiting = "SELECT COUNT(*), TOTAL(LENGTH(body)) FROM events"
-            count, size = self._file.execute(waiting).fetchone()
-            self._shift = int(self._file.execute("SELECT TOTAL(shift) FROM splits").fetchone()[0])
+            totals_query = "SELECT COUNT(*), TOTAL(LENGTH(body)) FROM events"
+            count, size = self._file.execute(totals_query).fetchone()
+            self._sequence_shift = int(self._file.execute("SELECT TOTAL(shift) FROM splits").fetchone()[0])
         self.spuid: str = spuid
-        self._sequence = int(sequence)  # the last that was given
+        self._last_sequence = int(sequence)  # of the newest event
         self._vars: tuple[str, ...] = tuple(json.loads(columns))
-        self.count, self.bytes = int(count), int(size)  # that wait
+        self.count, self.bytes = int(count), int(size)  # of the undelivered events
 
     @property
     def is_full(self) -> bool:
-        """Whether so much waits that nothing should come."""
+        """Whether the undelivered events have reached the limit `waiting_bytes`."""
         return self.bytes >= self.config.waiting_bytes
 
     @property
     def has_room(self) -> bool:
-        """Whether half of that is gone."""
+        """Whether the undelivered events take at most half of the limit `waiting_bytes`."""
         return self.bytes <= self.config.waiting_bytes // 2
 
     def take(self, changes: Sequence[Change]) -> None:
-        """Take in changes, in their order; of a whole answer, what is not known yet.
+        """Queue events for changes in the results, in order. Initial results are compared with the stored results first.
 
         Raises:
-            RequestError: the results lack a variable of the key or of a body template.
-            StoreError: the file can't be written; then nothing was taken.
+            RequestError: The results lack a variable of the key or of a body template.
+            StoreError: The file cannot be written. No change is queued in that case.
         """
         events: list[Event] = []
         now = datetime.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
@@ -87,47 +93,51 @@ class EventQueue(StateFile):
         with self._transaction("FULL"):
             for change in changes:
                 self._check_variables(change)
-                for exact in self._exact(change, variables, is_first=self._sequence + len(events) < 0):
-                    self._fold(exact)
-                    for part in self._parts(exact):
-                        sequence = self._sequence + len(events) + 1
-                        body = part.body(exact.vars, self.spuid, sequence)
-                        name = f"{self._run}-{sequence}"
-                        events.append(Event(sequence, name, part.type, now, part.key, body))
+                for delta in self._to_deltas(
+                    change, variables, is_first=self._last_sequence + len(events) < 0
+                ):
+                    self._apply_to_stored_results(delta)
+                    for part in self._split_into_parts(delta):
+                        sequence = self._last_sequence + len(events) + 1
+                        body = part.body(delta.vars, self.spuid, sequence)
+                        event_id = f"{self._run_id}-{sequence}"
+                        events.append(Event(sequence, event_id, part.type, now, part.key, body))
                 variables = change.vars
             self._file.executemany("INSERT INTO events VALUES (?, ?, ?, ?, ?, ?)", events)
-            last = self._sequence + len(events)
-            self._file.execute("UPDATE output SET sequence = ?, vars = ?", (last, json.dumps(variables)))
-        self._vars, self._sequence = variables, last
+            last_sequence = self._last_sequence + len(events)
+            self._file.execute(
+                "UPDATE output SET sequence = ?, vars = ?", (last_sequence, json.dumps(variables))
+            )
+        self._vars, self._last_sequence = variables, last_sequence
         self.count += len(events)
         self.bytes += size_of(events)
 
-    def first(self, most: int) -> list[Event]:
-        """The next to be sent: so many at most, and not too much at once.
+    def first(self, max_events: int) -> list[Event]:
+        """Return the oldest events without removing them: at most `max_events`, and within the size limit of a batch.
 
         Raises:
-            StoreError: the file can't be read.
+            StoreError: The file cannot be read.
         """
-        found: list[Event] = []
+        events: list[Event] = []
         size = 0
         with self._errors():
-            for row in self._file.execute("SELECT * FROM events ORDER BY sequence LIMIT ?", (most,)):
+            for row in self._file.execute("SELECT * FROM events ORDER BY sequence LIMIT ?", (max_events,)):
                 event = Event(*row)
-                if self._shift:
-                    event = event.renumbered(event.sequence + self._shift)
+                if self._sequence_shift:
+                    event = event.renumbered(event.sequence + self._sequence_shift)
                 size += len(event.body)
-                if found and size > _AT_ONCE_BYTES:
+                if events and size > _MAX_BATCH_BYTES:
                     break
-                found.append(event)
-        return found
+                events.append(event)
+        return events
 
     def drop(self, sent: Sequence[Event]) -> None:
-        """The first ones have arrived.
+        """Remove delivered events from the front of the queue.
 
         Raises:
-            StoreError: the file can't be written, so they would be sent again.
+            StoreError: The file cannot be written, so the events will be sent again.
         """
-        with self._transaction("NORMAL"):  # sent again after a loss of power, they have the same ids
+        with self._transaction("NORMAL"):  # after a power loss, the events are resent with the same IDs
             stored_bytes = self._delete_through(sent[-1])
         self.count -= len(sent)
         self.bytes -= stored_bytes
@@ -146,23 +156,24 @@ class EventQueue(StateFile):
         )
         if must_shrink:
             max_bytes = min(max_bytes, sum(len(row.encode()) for row in (*removed, *added)) // 2)
-        pieces = list(cut(Part(event.key, removed, added), max_bytes))
-        extra = len(pieces) - 1
-        if not extra:
+        new_parts = list(cut(Part(event.key, removed, added), max_bytes))
+        extra_count = len(new_parts) - 1
+        if not extra_count:
             return False
         events = []
-        for number, piece in enumerate(pieces):
-            position = event.sequence - self._shift - extra + number
-            body = piece.body(variables, self.spuid, position)
-            events.append(Event(position, f"{event.id}-{number}", piece.type, event.time, event.key, body))
+        for number, part in enumerate(new_parts):
+            position = event.sequence - self._sequence_shift - extra_count + number
+            body = part.body(variables, self.spuid, position)
+            events.append(Event(position, f"{event.id}-{number}", part.type, event.time, event.key, body))
         with self._transaction("FULL"):
             stored_bytes = self._delete_through(event)
             self._file.executemany("INSERT INTO events VALUES (?, ?, ?, ?, ?, ?)", events)
             self._file.execute(
-                "INSERT OR REPLACE INTO splits (rowid, shift) VALUES (1, ?)", (self._shift + extra,)
+                "INSERT OR REPLACE INTO splits (rowid, shift) VALUES (1, ?)",
+                (self._sequence_shift + extra_count,),
             )
-        self._shift += extra
-        self.count += extra
+        self._sequence_shift += extra_count
+        self.count += extra_count
         self.bytes += size_of(events) - stored_bytes
         return True
 
@@ -186,19 +197,19 @@ class EventQueue(StateFile):
 
     def _delete_through(self, last: Event) -> int:
         """Delete the events up to `last`, and return their stored size."""
-        position = (last.sequence - self._shift,)
+        position = (last.sequence - self._sequence_shift,)
         sizes = self._file.execute("SELECT TOTAL(LENGTH(body)) FROM events WHERE sequence <= ?", position)
         size = int(sizes.fetchone()[0])
         self._file.execute("DELETE FROM events WHERE sequence <= ?", position)
         return size
 
     def _check_variables(self, change: Change) -> None:
-        for name, setting in self._required.items():
+        for name, setting in self._required_variables.items():
             if name not in change.vars:
                 available = ", ".join(f"?{variable}" for variable in change.vars)
                 raise RequestError(f"{setting}: there is no ?{name} in the results, but {available}")
 
-    def _parts(self, change: Change) -> Iterator[Part]:
+    def _split_into_parts(self, change: Change) -> Iterator[Part]:
         config = self.config
         if not config.body and not config.body_removed:
             return parts(change, config.key, config.message_bytes)
@@ -209,24 +220,26 @@ class EventQueue(StateFile):
             if (part.added and config.body) or (part.removed and config.body_removed)
         )
 
-    def _exact(self, change: Change, before: tuple[str, ...], *, is_first: bool) -> Iterator[Change]:
-        """What there is to say of a change."""
+    def _to_deltas(
+        self, change: Change, previous_variables: tuple[str, ...], *, is_first: bool
+    ) -> Iterator[Change]:
+        """Yield the deltas to send for a change. Initial results are reduced to their difference from the stored results."""
         if not change.is_whole:
             if change:
                 yield change
             return
-        known = Counter(dict(self._file.execute("SELECT row, count FROM answer")))
-        if known and before != change.vars:  # another query by now
-            yield Change(before, Counter(), known)
-            known = Counter()
-        exact = Change(change.vars, change.added - known, known - change.added)
-        if exact or is_first:
-            yield exact
+        stored_rows = Counter(dict(self._file.execute("SELECT row, count FROM answer")))
+        if stored_rows and previous_variables != change.vars:  # the query has changed
+            yield Change(previous_variables, Counter(), stored_rows)
+            stored_rows = Counter()
+        delta = Change(change.vars, change.added - stored_rows, stored_rows - change.added)
+        if delta or is_first:
+            yield delta
 
-    def _fold(self, change: Change) -> None:
+    def _apply_to_stored_results(self, change: Change) -> None:
         self._file.executemany(
             "INSERT INTO answer VALUES (?, ?) ON CONFLICT (row) DO UPDATE SET count = count + excluded.count",
             [*change.added.items(), *((row, -count) for row, count in change.removed.items())],
         )
-        gone = ((row,) for row in change.removed)
-        self._file.executemany("DELETE FROM answer WHERE row = ? AND count <= 0", gone)
+        removed_rows = ((row,) for row in change.removed)
+        self._file.executemany("DELETE FROM answer WHERE row = ? AND count <= 0", removed_rows)

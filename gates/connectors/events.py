@@ -1,4 +1,4 @@
-"""The events that an output sends: CloudEvents 1.0, whose data is a notification as a WebSocket carries it."""
+"""The events that an output sends: CloudEvents 1.0 whose data is a notification in the WebSocket protocol's format."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ from triplewire.broker.model import Notification, Row
 from triplewire.broker.wire.results import encode_term
 
 MEDIA_TYPE: Final = "application/json"
-_SEQUENCE = re.compile(rb'"sequence":-?[0-9]+')
+_SEQUENCE_MEMBER = re.compile(rb'"sequence":-?[0-9]+')
 
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """Rows that came and went; or, where it `is_whole`, all that there are now.
+    """The rows added to and removed from a query's results. If `is_initial` is set, `added` holds the complete results.
 
-    A row is the text of its object in SPARQL Results JSON all the way from here on: so it can be compared, kept and sent
-    without being read again.
+    Each row is the text of its object in SPARQL Results JSON, so that it can be compared, stored and sent
+    without parsing.
     """
 
     vars: tuple[str, ...]
@@ -30,29 +30,29 @@ class Change:
     is_whole: bool = False
 
     @classmethod
-    def of(cls, told: Notification) -> Change:
-        """What a notification says; the first one of a subscription has the whole answer."""
-        delta = told.delta
-        added, removed = _texts(delta.vars, delta.added), _texts(delta.vars, delta.removed)
-        return cls(delta.vars, added, removed, is_whole=not told.sequence)
+    def of(cls, notification: Notification) -> Change:
+        """Convert a notification to a change. The first notification of a subscription holds the initial results."""
+        delta = notification.delta
+        added, removed = _serialize_rows(delta.vars, delta.added), _serialize_rows(delta.vars, delta.removed)
+        return cls(delta.vars, added, removed, is_whole=not notification.sequence)
 
     def __bool__(self) -> bool:
         return bool(self.added or self.removed)
 
 
-def _texts(variables: tuple[str, ...], rows: Mapping[Row, int]) -> Counter[str]:
+def _serialize_rows(variables: tuple[str, ...], rows: Mapping[Row, int]) -> Counter[str]:
     names = [f"{json.dumps(name, ensure_ascii=False)}:" for name in variables]
     texts: Counter[str] = Counter()
     for row, count in rows.items():
         terms = zip(names, row, strict=True)
-        bound = ",".join([name + encode_term(term) for name, term in terms if term is not None])
-        texts["{" + bound + "}"] = count
+        members = ",".join([name + encode_term(term) for name, term in terms if term is not None])
+        texts["{" + members + "}"] = count
     return texts
 
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """As much of a change as one message has; `key` is the value that its rows share."""
+    """The rows of a change that go into one message. `key` is the value of the key variable that these rows share."""
 
     key: str | None
     removed: list[str] = field(default_factory=list)
@@ -60,13 +60,13 @@ class Part:
 
     @property
     def type(self) -> str:
-        """The attribute of that name, by which receivers choose."""
+        """The CloudEvents `type` attribute, which says whether rows were added, removed or both."""
         if self.removed:
             return "triplewire.changed" if self.added else "triplewire.removed"
         return "triplewire.added"
 
     def body(self, variables: tuple[str, ...], spuid: str, sequence: int) -> bytes:
-        """The notification."""
+        """Serialize the rows as a JSON notification."""
         head = json.dumps(variables, ensure_ascii=False)
         added, removed = (
             f'{{"head":{{"vars":{head}}},"results":{{"bindings":[{",".join(rows)}]}}}}'
@@ -78,36 +78,36 @@ class Part:
         ).encode()
 
 
-def parts(change: Change, key: str, most_bytes: int) -> Iterator[Part]:
-    """The change in messages: one for each value of the variable `key`, and none much larger than `most_bytes`.
+def parts(change: Change, key: str, max_bytes: int) -> Iterator[Part]:
+    """Split a change into parts: one for each value of the variable `key`, and none much larger than `max_bytes`.
 
-    What a large one takes away comes first.  There is one message at least.
+    Removed rows come before added rows. An empty change yields one empty part.
     """
     groups: dict[str | None, Part] = {}
     for row in change.removed.elements():
-        value = _value(row, key) if key else None
+        value = _read_key_value(row, key) if key else None
         groups.setdefault(value, Part(value)).removed.append(row)
     for row in change.added.elements():
-        value = _value(row, key) if key else None
+        value = _read_key_value(row, key) if key else None
         groups.setdefault(value, Part(value)).added.append(row)
     for group in groups.values() or (Part(None),):
-        yield from cut(group, most_bytes)
+        yield from cut(group, max_bytes)
 
 
-def cut(whole: Part, max_bytes: int) -> Iterator[Part]:
-    """Cut a part into parts whose rows take at most `max_bytes`. A larger row gets a part of its own."""
-    part, size = Part(whole.key), 0
-    for position, row in enumerate((*whole.removed, *whole.added)):
+def cut(original: Part, max_bytes: int) -> Iterator[Part]:
+    """Split a part into parts whose rows take at most `max_bytes`. A larger row gets a part of its own."""
+    part, size = Part(original.key), 0
+    for position, row in enumerate((*original.removed, *original.added)):
         length = len(row.encode())
         if size and size + length > max_bytes:
             yield part
-            part, size = Part(whole.key), 0
-        (part.removed if position < len(whole.removed) else part.added).append(row)
+            part, size = Part(original.key), 0
+        (part.removed if position < len(original.removed) else part.added).append(row)
         size += length
     yield part
 
 
-def _value(row: str, variable: str) -> str | None:
+def _read_key_value(row: str, variable: str) -> str | None:
     term = json.loads(row).get(variable)
     return None if term is None else text_of(term)
 
@@ -119,7 +119,7 @@ def text_of(term: Mapping[str, Any]) -> str:
 
 
 class Event(NamedTuple):
-    """A message that waits for its receiver; its `id` stays the same however often it is sent."""
+    """A queued message of an output. Its `id` stays the same when delivery is retried."""
 
     sequence: int
     id: str
@@ -146,10 +146,12 @@ class Event(NamedTuple):
         return tuple(added["head"]["vars"]), removed["results"]["bindings"], added["results"]["bindings"]
 
     def renumbered(self, sequence: int) -> Event:
-        """Return the event with another sequence number, which also stands in its body."""
-        return self._replace(sequence=sequence, body=_SEQUENCE.sub(b'"sequence":%d' % sequence, self.body, 1))
+        """Return a copy of the event with another sequence number, both in the field and in the body."""
+        return self._replace(
+            sequence=sequence, body=_SEQUENCE_MEMBER.sub(b'"sequence":%d' % sequence, self.body, 1)
+        )
 
 
 def size_of(events: Iterable[Event]) -> int:
-    """The bytes of their data."""
+    """Return the total size of the events' bodies in bytes."""
     return sum(len(event.body) for event in events)

@@ -43,7 +43,7 @@ _MAX_ATTEMPTS_AFTER_INTERNAL_ERROR = 3
 
 
 @dataclass(slots=True)
-class _Statistics:
+class _InputStatistics:
     taken: int = 0  # messages that were processed, including the refused ones
     refused: int = 0
     last_refusal: str = ""
@@ -53,8 +53,8 @@ class _Statistics:
 
 
 @dataclass(frozen=True, slots=True)
-class _Pending:
-    index: int  # among the messages that were taken together
+class _PendingMessage:
+    index: int  # within the messages that were received together
     message: Message
     key: Key
     updates: Sequence[Update]
@@ -72,7 +72,7 @@ class Input:
         batch_size: int = 1,
     ) -> None:
         self.name = f"the input {name}"
-        self._statistics = _Statistics()
+        self._statistics = _InputStatistics()
         self._trouble = ""
         self._source, self._taken = origin
         self._template = template
@@ -83,8 +83,8 @@ class Input:
 
     def health(self) -> dict[str, Any]:
         """Return the counters and the current problem, for `/health`."""
-        trouble = self._trouble or self._source.trouble
-        return {**asdict(self._statistics), "lost": self._source.lost, "trouble": trouble}
+        last_error = self._trouble or self._source.trouble
+        return {**asdict(self._statistics), "lost": self._source.lost, "trouble": last_error}
 
     async def run(self) -> None:
         """Process messages until cancelled."""
@@ -93,7 +93,7 @@ class Input:
                 if messages := await self._source.take():
                     await self._process(messages)
             except (Away, StoreError) as error:
-                await self._wait_after(error)
+                await self._back_off_after(error)
             else:
                 self._trouble = ""
                 self._backoff.reset()
@@ -105,16 +105,16 @@ class Input:
         self._thread.shutdown(wait=False)
 
     async def _process(self, messages: Sequence[Message]) -> None:
-        acknowledged = 0
-        for batch in _batches(await self._prepare(messages), self._batch_size):
-            await self._apply(batch)
+        acknowledged_count = 0
+        for batch in _group_into_batches(await self._prepare_updates(messages), self._batch_size):
+            await self._apply_batch(batch)
             if self._source.is_done_cheap:
                 end = batch[-1].index + 1
-                await self._source.done(messages[acknowledged:end])
-                acknowledged = end
-        await self._source.done(messages[acknowledged:])
+                await self._source.done(messages[acknowledged_count:end])
+                acknowledged_count = end
+        await self._source.done(messages[acknowledged_count:])
 
-    async def _prepare(self, messages: Sequence[Message]) -> list[_Pending]:
+    async def _prepare_updates(self, messages: Sequence[Message]) -> list[_PendingMessage]:
         """Convert messages to updates with idempotency keys, and account for the messages that yield none."""
         loop = asyncio.get_running_loop()
         while True:
@@ -122,16 +122,16 @@ class Input:
                 converted = await loop.run_in_executor(self._thread, self._convert_all, messages)
                 break
             except StoreError as error:  # the source has moved on, so these messages must not be given up
-                await self._wait_after(error)
+                await self._back_off_after(error)
         pending = []
         for index, (conversion, key) in enumerate(converted):
             message = messages[index]
             if isinstance(conversion, Exception):
-                self._refuse(message, conversion)
+                self._record_refusal(message, conversion)
                 continue
             self._statistics.skipped += conversion.skipped
             if conversion.updates:
-                pending.append(_Pending(index, message, key, conversion.updates))
+                pending.append(_PendingMessage(index, message, key, conversion.updates))
                 continue
             self._statistics.taken += 1
             if not conversion.skipped:
@@ -144,55 +144,55 @@ class Input:
         for message, key in zip(messages, self._taken.keys(messages), strict=True):
             try:
                 converted.append((self._template.convert(message), key))
-            except Exception as error:  # noqa: BLE001 - no message may take its neighbors with it
+            except Exception as error:  # noqa: BLE001 - one bad message must not affect the others
                 converted.append((error, key))
         return converted
 
-    async def _apply(self, batch: Sequence[_Pending]) -> None:
+    async def _apply_batch(self, batch: Sequence[_PendingMessage]) -> None:
         try:
-            updated = await self._submit(batch)
+            result = await self._submit_with_retries(batch)
         except Exception as error:  # noqa: BLE001 - no message may stop the input
             if len(batch) == 1:
-                self._refuse(batch[0].message, error)
+                self._record_refusal(batch[0].message, error)
             else:  # nothing was applied, and the culprit is unknown
-                for item in batch:
-                    await self._apply([item])
+                for pending in batch:
+                    await self._apply_batch([pending])
             return
         self._statistics.taken += len(batch)
         # A remote store does not report the change.
-        if updated is not None and updated.delta is not None and not updated.delta:
-            for item in batch:
-                if not item.key.is_reused:
-                    self._count_unchanged(item.message)
+        if result is not None and result.delta is not None and not result.delta:
+            for pending in batch:
+                if not pending.key.is_reused:
+                    self._count_unchanged(pending.message)
 
-    async def _submit(self, batch: Sequence[_Pending]) -> Updated | None:
+    async def _submit_with_retries(self, batch: Sequence[_PendingMessage]) -> Updated | None:
         """Submit messages as one update, and retry until it is applied or fails for good."""
-        key = next((item.key.text for item in reversed(batch) if item.key.text), "")
-        update = replace(combine([update for item in batch for update in item.updates]), key=key)
+        key = next((pending.key.text for pending in reversed(batch) if pending.key.text), "")
+        update = replace(combine([update for pending in batch for update in pending.updates]), key=key)
         await asyncio.sleep(0)  # an update in memory completes without yielding to other clients
         internal_errors = 0
         while True:
             try:
-                updated = await self._writes.submit(update)
+                result = await self._writes.submit(update)
             except _TEMPORARY_ERRORS as error:
-                await self._wait_after(error)
+                await self._back_off_after(error)
             except Exception as error:
                 internal_errors += 1
                 if isinstance(error, RequestError) or internal_errors == _MAX_ATTEMPTS_AFTER_INTERNAL_ERROR:
                     raise
-                await self._wait_after(error)
+                await self._back_off_after(error)
             else:
                 self._trouble = ""
-                return updated
+                return result
 
-    def _refuse(self, message: Message, error: Exception) -> None:
+    def _record_refusal(self, message: Message, error: Exception) -> None:
         statistics = self._statistics
         statistics.taken += 1
         statistics.refused += 1
         reason = error.description if isinstance(error, RequestError) else repr(error)
         refusal = f"{message.topic:.200}: {reason:.300}"
         if refusal != statistics.last_refusal:  # a device repeats its mistake with every message
-            log.warning("! %s refused the message %r of %s", self.name, message.body[:100], refusal)
+            log.warning("%s refused the message %r of %s", self.name, message.body[:100], refusal)
         statistics.last_refusal = refusal
 
     def _count_unchanged(self, message: Message) -> None:
@@ -202,27 +202,27 @@ class Input:
         # A repeated reading is normal, so only the 1st, 10th, 100th, ... is logged.
         if str(statistics.unchanged).rstrip("0") == "1":
             log.warning(
-                "! %s: the message %r of %.200s changed nothing (%d so far)",
+                "%s: the message %r of %.200s changed nothing (%d so far)",
                 self.name,
                 message.body[:100],
                 message.topic,
                 statistics.unchanged,
             )
 
-    async def _wait_after(self, error: Exception) -> None:
+    async def _back_off_after(self, error: Exception) -> None:
         """Report a failure, and wait before the next attempt."""
         if str(error) != self._trouble:
-            log.warning("! %s: %.300s", self.name, error)
+            log.warning("%s: %.300s", self.name, error)
         self._trouble = str(error)
         await asyncio.sleep(self._backoff.next_s())
 
 
-def _batches(pending: Iterable[_Pending], size: int) -> Iterator[list[_Pending]]:
+def _group_into_batches(pending: Iterable[_PendingMessage], size: int) -> Iterator[list[_PendingMessage]]:
     """Group messages into batches of up to `size` updates.
 
     A redelivered message stays alone, since it may have been applied while its neighbors were not.
     """
-    batch: list[_Pending] = []
+    batch: list[_PendingMessage] = []
     count = 0
     for item in pending:
         if batch and (count + len(item.updates) > size or item.key.is_reused or batch[0].key.is_reused):

@@ -1,4 +1,4 @@
-"""Sends events to a topic of Kafka, and takes messages from one."""
+"""The sink that sends events to a Kafka topic, and the source that receives messages from one."""
 
 from __future__ import annotations
 
@@ -23,48 +23,50 @@ from .sink import TooLarge, Undelivered
 from .tls import create_tls_context
 
 _SIZE_ERRORS = (MessageSizeTooLargeError, RecordListTooLargeError)
-_LEAST_REQUEST = 1024 * 1024
-_MOST = 500  # messages at once
-_LOOK_MS = 1000
+_MIN_REQUEST_LIMIT_BYTES = 1024 * 1024
+_MAX_RECORDS_PER_POLL = 500
+_POLL_TIMEOUT_MS = 1000
 
 
 class KafkaSink:
-    """Events to a topic of Kafka, each once: whoever reads committed messages sees none twice, also after a kill.
+    """A sink that writes events to a Kafka topic exactly once for readers of committed messages, even after a crash.
 
-    Events go in transactions, and with each the id of its last event, as if it were an offset that a consumer group of ours had
-    come to.  After a lost connection or a restart that id is read, and what it covers is not sent again.  To begin a
-    transaction with the same `name` ends the one that was open, and whoever had opened it can't go on with it.
+    Each transaction also commits the ID of its last event, as the offset metadata of a consumer group. After
+    a reconnect or
+    a restart, the sink reads that ID and skips the events up to it. A new producer with the same
+    transactional ID aborts
+    the open transaction and fences the previous producer.
     """
 
     at_once = 500
 
     def __init__(
-        self, path: str, source: str, config: OutputConfig, address: TopicAddress, name: str
+        self, path: str, source: str, config: OutputConfig, address: TopicAddress, transactional_id: str
     ) -> None:
-        """`path` is that of the settings.
+        """Prepare the sink of the settings at `path`.
 
         Raises:
-            ConfigError: a file that they name can't be used.
+            ConfigError: A file that the settings name cannot be used.
         """
-        self._source = source
+        self._event_source = source
         self._address = address
-        self._name = name
+        self._transactional_id = transactional_id
         self._timeout_s = config.timeout_s
-        self._most = max(_LEAST_REQUEST, 2 * config.message_bytes)
+        self._max_request_bytes = max(_MIN_REQUEST_LIMIT_BYTES, 2 * config.message_bytes)
         self._connection = _connection_options(path, config, address)
         self._place = TopicPartition(address.topic, 0)
         self._producer: AIOKafkaProducer | None = None
-        self._last = ""  # that was there when we connected
+        self._last = ""  # read from Kafka on connecting
 
     async def send(self, events: Sequence[Event]) -> None:
-        """See `Sink`."""
+        """Write events to the topic in a transaction, skipping those that were committed before a reconnect."""
         try:
             async with asyncio.timeout(self._timeout_s):
                 if self._producer is None:
                     await self._connect()
                 events = self._new(events)
                 if events:
-                    await self._transact(self._producer, events)
+                    await self._send_transaction(self._producer, events)
         except _SIZE_ERRORS as error:
             await self.close()
             if len(events) == 1:
@@ -77,68 +79,77 @@ class KafkaSink:
             raise Undelivered(f"{self._address.shown}: {str(error) or 'no answer in time'}") from error
 
     async def close(self) -> None:
-        """See `Sink`."""
+        """Stop the Kafka producer."""
         producer, self._producer = self._producer, None
         if producer is not None:
             await producer_ended(producer)
 
     def _new(self, events: Sequence[Event]) -> Sequence[Event]:
-        last, self._last = self._last, ""
-        known = next((place for place, event in enumerate(events, 1) if event.id == last), 0)
-        return events[known:]
+        last_id, self._last = self._last, ""
+        committed_count = next((count for count, event in enumerate(events, 1) if event.id == last_id), 0)
+        return events[committed_count:]
 
     async def _connect(self) -> None:
         self._producer = AIOKafkaProducer(
-            **self._connection, transactional_id=self._name, max_request_size=self._most
+            **self._connection,
+            transactional_id=self._transactional_id,
+            max_request_size=self._max_request_bytes,
         )
         await self._producer.start()
         admin = AIOKafkaAdminClient(**self._connection)
         try:
             await admin.start()
-            found = await admin.list_consumer_group_offsets(self._name, partitions=[self._place])
-            self._last = found[self._place].metadata if self._place in found else ""
+            offsets = await admin.list_consumer_group_offsets(
+                self._transactional_id, partitions=[self._place]
+            )
+            self._last = offsets[self._place].metadata if self._place in offsets else ""
         finally:
             await admin.close()
 
-    async def _transact(self, producer: AIOKafkaProducer, events: Sequence[Event]) -> None:
-        """One that fails is not aborted, which could take as long again: the next producer's beginning does that."""
+    async def _send_transaction(self, producer: AIOKafkaProducer, events: Sequence[Event]) -> None:
+        """Send events in one transaction. A failed transaction is left for the next producer to abort, as aborting can hang too."""
         await producer.begin_transaction()
         deliveries = []
         for event in events:
-            delivery = await self._put(producer, event)
+            delivery = await self._enqueue_record(producer, event)
             # Only the first error is raised, and asyncio would log the others as never retrieved.
             delivery.add_done_callback(lambda future: future.cancelled() or future.exception())
             deliveries.append(delivery)
         for delivery in deliveries:
             await delivery
-        last = OffsetAndMetadata(events[-1].sequence, events[-1].id)
-        await producer.send_offsets_to_transaction({self._place: last}, self._name)
+        checkpoint = OffsetAndMetadata(events[-1].sequence, events[-1].id)
+        await producer.send_offsets_to_transaction({self._place: checkpoint}, self._transactional_id)
         await producer.commit_transaction()
 
-    async def _put(self, producer: AIOKafkaProducer, event: Event) -> asyncio.Future[Any]:
-        said = {f"ce_{name}": value for name, value in event.attributes(self._source).items()}
-        headers = [(name, value.encode()) for name, value in {"content-type": MEDIA_TYPE, **said}.items()]
+    async def _enqueue_record(self, producer: AIOKafkaProducer, event: Event) -> asyncio.Future[Any]:
+        cloud_event_headers = {
+            f"ce_{name}": value for name, value in event.attributes(self._event_source).items()
+        }
+        headers = [
+            (name, value.encode())
+            for name, value in {"content-type": MEDIA_TYPE, **cloud_event_headers}.items()
+        ]
         # Kafka keeps the order only within a partition, and spreads records without a key over all partitions.
-        key = (self._source if event.key is None else event.key).encode()
+        key = (self._event_source if event.key is None else event.key).encode()
         return await producer.send(self._address.topic, event.body, key=key, headers=headers)  # type: ignore[no-any-return]  # aiokafka has no types
 
 
 class KafkaSource:
-    """Messages of a topic of Kafka, from the oldest that is kept on; how far we are is our consumer group's offset.
+    """A source that reads a Kafka topic from its oldest record, and stores its position as the offset of a consumer group.
 
-    Others can read the same messages; `group` is our name there.
+    The input has a group of its own, so other consumers can read the same records.
     """
 
     is_done_cheap = False
 
     def __init__(self, path: str, config: InputConfig, address: TopicAddress, group: str) -> None:
-        """`path` is that of the settings.
+        """Prepare the source of the settings at `path`.
 
         Raises:
-            ConfigError: a file that they name can't be used.
+            ConfigError: A file that the settings name cannot be used.
         """
         self._address = address
-        self._group = group
+        self._group_id = group
         self._timeout_s = config.timeout_s
         self._connection = _connection_options(path, config, address)
         self._consumer: AIOKafkaConsumer | None = None
@@ -146,31 +157,33 @@ class KafkaSource:
         self.lost = 0
 
     async def take(self) -> list[Message]:
-        """See `Source`."""
+        """Poll Kafka for the next records, connecting first if necessary."""
         try:
             if self._consumer is None:
                 await self._connect()
             assert self._consumer is not None
-            found = await self._consumer.getmany(timeout_ms=_LOOK_MS, max_records=_MOST)
+            records_by_partition = await self._consumer.getmany(
+                timeout_ms=_POLL_TIMEOUT_MS, max_records=_MAX_RECORDS_PER_POLL
+            )
         except Exception as error:
             # Whatever failed, the consumer may have moved past records. A new one starts at the committed offset.
-            raise await self._away(error) from error
+            raise await self._close_after_error(error) from error
         self.trouble = ""
-        return [_message(record) for records in found.values() for record in records]
+        return [_convert_record(record) for records in records_by_partition.values() for record in records]
 
     async def done(self, messages: Sequence[Message]) -> None:
-        """See `Source`."""
-        next_ = {
+        """Commit the offsets after the processed messages."""
+        next_offsets = {
             TopicPartition(message.topic, message.origin[0]): message.origin[1] + 1 for message in messages
         }
         try:
             assert self._consumer is not None
-            await self._consumer.commit(next_)
+            await self._consumer.commit(next_offsets)
         except (KafkaError, TimeoutError, OSError) as error:
-            raise await self._away(error) from error
+            raise await self._close_after_error(error) from error
 
     async def close(self) -> None:
-        """See `Source`."""
+        """Stop the Kafka consumer."""
         consumer, self._consumer = self._consumer, None
         if consumer is not None:
             await consumer_ended(consumer)
@@ -179,7 +192,7 @@ class KafkaSource:
         self._consumer = AIOKafkaConsumer(
             self._address.topic,
             **self._connection,
-            group_id=self._group,
+            group_id=self._group_id,
             enable_auto_commit=False,
             auto_offset_reset="earliest",
             isolation_level="read_committed",
@@ -187,7 +200,7 @@ class KafkaSource:
         async with asyncio.timeout(self._timeout_s):
             await self._consumer.start()
 
-    async def _away(self, error: Exception) -> Away:
+    async def _close_after_error(self, error: Exception) -> Away:
         await self.close()
         self.trouble = f"{self._address.shown}: {str(error) or 'no answer in time'}"
         return Away(self.trouble)
@@ -198,8 +211,8 @@ def _connection_options(path: str, config: ConnectorConfig, address: TopicAddres
     return options | {"ssl_context": create_tls_context(path, config)} if address.is_tls else options
 
 
-def _message(record: Any) -> Message:
-    """Convert a record. Its mark includes the timestamp, because the offsets of a recreated topic start at 0 again."""
+def _convert_record(record: Any) -> Message:
+    """Convert a Kafka record to a message. Its delivery ID includes the timestamp, because a recreated topic reuses offsets."""
     time = None
     if record.timestamp is not None and record.timestamp >= 0:
         with contextlib.suppress(ValueError, OverflowError, OSError):

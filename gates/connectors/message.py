@@ -10,13 +10,13 @@ from typing import Any, Protocol
 
 @dataclass(frozen=True, slots=True)
 class Message:
-    """A message of MQTT or a record of Kafka.
+    """An MQTT message or a Kafka record that an input has received.
 
     Attributes:
         time: The time of arrival, or Kafka's timestamp. None if the timestamp is invalid.
-        mark: An identifier by which a redelivery is recognized. Empty if the message is never redelivered.
-        is_new: Whether the message is certainly not a redelivery.
-        origin: What the source needs in order to acknowledge the message.
+        delivery_id: An identifier by which a redelivery is recognized. Empty if the message is never redelivered.
+        is_first_delivery: Whether the message is certainly not a redelivery.
+        ack_handle: The data that the source needs in order to acknowledge the message.
     """
 
     topic: str
@@ -37,7 +37,9 @@ class Source(Protocol):
     """The origin of an input's messages. A source connects on first use, and again after each failure.
 
     Attributes:
-        is_done_cheap: Whether `done` returns without waiting for the server, so that it can follow each update.
+        has_cheap_acknowledge: Whether `acknowledge` returns without waiting for the server, so that it can
+            follow each
+            update.
     """
 
     is_done_cheap: bool
@@ -46,14 +48,14 @@ class Source(Protocol):
         """Return the available messages in order, or an empty list after a short wait.
 
         Raises:
-            Away: If no messages can be received.
+            SourceUnavailable: If no messages can be received.
         """
 
     async def done(self, messages: Sequence[Message]) -> None:
         """Acknowledge processed messages.
 
         Raises:
-            Away: If the acknowledgement fails. The messages are then delivered again.
+            SourceUnavailable: If the acknowledgment fails. The messages are then delivered again.
         """
 
     @property

@@ -30,20 +30,20 @@ from .taken_messages import TakenMessages
 from .tls import create_tls_context
 
 # A server may disconnect a client that sends control characters or non-characters (MQTT 5, 1.5.4).
-_FORBIDDEN = "\x00-\x1f\x7f-\x9f\ufdd0-\ufdef\ufeff" + "".join(
+_FORBIDDEN_CHARACTERS = "\x00-\x1f\x7f-\x9f\ufdd0-\ufdef\ufeff" + "".join(
     chr(plane << 16 | code) for plane in range(17) for code in (0xFFFE, 0xFFFF)
 )
-_UNSAFE_IN_STRING = re.compile(f"[{_FORBIDDEN}]")
-_UNSAFE_IN_LEVEL = re.compile(f"[{_FORBIDDEN}/+#%]")  # 4.7.1
+_UNSAFE_IN_STRING = re.compile(f"[{_FORBIDDEN_CHARACTERS}]")
+_UNSAFE_IN_TOPIC_LEVEL = re.compile(f"[{_FORBIDDEN_CHARACTERS}/+#%]")  # 4.7.1
 _MAX_STRING_BYTES = 65_535
 _PUBLISH_HEADER_BYTES = 9  # the fixed header, the length of the topic and the packet identifier
 # Reason codes (2.4) that object to one message: topic name invalid, packet too large, payload format invalid.
-_REJECTIONS = {0x90, 0x95, 0x99}
+_REJECTION_CODES = {0x90, 0x95, 0x99}
 # Unspecified error, which is also paho's code for a closed socket; malformed packet; protocol error; implementation specific.
-_VAGUE_ERRORS = {0x80, 0x81, 0x82, 0x83}
+_UNSPECIFIC_ERROR_CODES = {0x80, 0x81, 0x82, 0x83}
 _SMALL_PAYLOAD_BYTES = 4096  # a smaller message is not rejected for its size
-_MAX_MESSAGES_PER_TAKE = 256
-_POLL_S = 1.0
+_MAX_MESSAGES_PER_RECEIVE = 256
+_POLL_TIMEOUT_S = 1.0
 _PERSISTENT_SESSION_S, _TRANSIENT_SESSION_S = 7 * 24 * 3600, 60
 
 
@@ -62,16 +62,16 @@ class MqttSink:
         Raises:
             ConfigError: If a file that the settings name cannot be used.
         """
-        self._source = source
+        self._event_source = source
         self._address = address
         self._config = config
         settings = replace(_connection_settings(path, config, address), client="", session_s=0)
         self._dialer = Dialer(settings, config.timeout_s)
         self._client: MqttClient | None = None
-        self._last_suspect = -1  # events up to this sequence number are sent one at a time
+        self._last_suspect_sequence = -1  # events up to this sequence number are sent one at a time
 
     async def send(self, events: Sequence[Event]) -> None:
-        """See `Sink`."""
+        """Publish events in order and wait for their acknowledgments, connecting first if necessary."""
         if self._client is not None and self._client.closed.done():
             await self.close()
         if self._client is None:
@@ -79,13 +79,13 @@ class MqttSink:
                 self._client = await self._dialer.connect()
             except (aiomqtt.MqttError, OSError) as error:
                 raise Undelivered(f"{self._address.shown}: {error}") from error
-        suspects = [event for event in events if event.sequence <= self._last_suspect]
+        suspects = [event for event in events if event.sequence <= self._last_suspect_sequence]
         for event in suspects:
             await self._publish(self._client, [event])
         await self._publish(self._client, events[len(suspects) :])
 
     async def close(self) -> None:
-        """See `Sink`."""
+        """Disconnect from the MQTT server."""
         client, self._client = self._client, None
         if client is not None:
             await client.close()
@@ -101,16 +101,18 @@ class MqttSink:
             acknowledgements.append(client.send(topic, event.body, properties, retain=self._config.retain))
         for event, acknowledgement in zip(events, acknowledgements, strict=False):
             if not acknowledgement.done():
-                either: set[asyncio.Future[ReasonCode] | asyncio.Future[None]] = {
+                ack_or_close: set[asyncio.Future[ReasonCode] | asyncio.Future[None]] = {
                     acknowledgement,
                     client.closed,
                 }
                 await asyncio.wait(
-                    either, timeout=self._config.timeout_s, return_when=asyncio.FIRST_COMPLETED
+                    ack_or_close, timeout=self._config.timeout_s, return_when=asyncio.FIRST_COMPLETED
                 )
             if not acknowledgement.done() or acknowledgement.result().is_failure:
-                failure = self._diagnose(client, event, acknowledgement, is_alone=len(acknowledgements) == 1)
-                self._last_suspect = max(self._last_suspect, events[-1].sequence)
+                failure = self._build_delivery_error(
+                    client, event, acknowledgement, was_sent_alone=len(acknowledgements) == 1
+                )
+                self._last_suspect_sequence = max(self._last_suspect_sequence, events[-1].sequence)
                 await self.close()
                 raise failure
         if rejection is not None:
@@ -122,13 +124,14 @@ class MqttSink:
         Raises:
             Rejected: If MQTT or the server's maximum packet size does not allow the message.
         """
-        topic = self._address.topic.replace("{key}", _escape(event.key or "", _UNSAFE_IN_LEVEL))
+        topic = self._address.topic.replace("{key}", _percent_encode(event.key or "", _UNSAFE_IN_TOPIC_LEVEL))
         if topic.startswith("$") and not self._address.topic.startswith(
             "$"
         ):  # reserved for the server (4.7.2)
             topic = f"%24{topic[1:]}"
         attributes = {
-            name: _escape(value, _UNSAFE_IN_STRING) for name, value in event.attributes(self._source).items()
+            name: _percent_encode(value, _UNSAFE_IN_STRING)
+            for name, value in event.attributes(self._event_source).items()
         }
         if not topic or any(len(text.encode()) > _MAX_STRING_BYTES for text in (topic, *attributes.values())):
             raise Rejected(f"{self._address.shown}: the key is empty or too long for MQTT", event=event)
@@ -143,17 +146,24 @@ class MqttSink:
             raise TooLarge(f"{self._address.shown} takes at most {client.max_packet_bytes} bytes", event)
         return topic, properties
 
-    def _diagnose(
-        self, client: MqttClient, event: Event, acknowledgement: asyncio.Future[ReasonCode], *, is_alone: bool
+    def _build_delivery_error(
+        self,
+        client: MqttClient,
+        event: Event,
+        acknowledgement: asyncio.Future[ReasonCode],
+        *,
+        was_sent_alone: bool,
     ) -> Undelivered:
         """Build the error for an event that the server refused or did not acknowledge."""
         if acknowledgement.done():
             code = acknowledgement.result()
-            reason, is_rejected = str(code), code.value in _REJECTIONS | _VAGUE_ERRORS
+            reason, is_rejected = str(code), code.value in _REJECTION_CODES | _UNSPECIFIC_ERROR_CODES
         elif client.closed.done():
             cause = client.disconnect_reason
             reason = "the connection was closed after a message" + (f": {cause}" if cause else "")
-            is_rejected = is_alone and (cause is None or cause.value in _REJECTIONS | _VAGUE_ERRORS)
+            is_rejected = was_sent_alone and (
+                cause is None or cause.value in _REJECTION_CODES | _UNSPECIFIC_ERROR_CODES
+            )
         else:
             reason, is_rejected = "no acknowledgement in time", False
         reason = f"{self._address.shown}: {reason}"
@@ -196,7 +206,7 @@ class MqttSource:
         self._link_task: asyncio.Task[None] | None = None
 
     async def take(self) -> list[Message]:
-        """See `Source`."""
+        """Return the queued MQTT messages, waiting briefly if there are none. The first call starts the connection."""
         if self._link_task is None:
             self._link_task = asyncio.create_task(self._link.run())
         if self._link.is_subscribed and not self._is_confirmed:
@@ -204,43 +214,45 @@ class MqttSource:
                 asyncio.to_thread(self._state.confirm_subscription, self._address.topic)
             )
             self._is_confirmed = True
-        inbox = self._link.inbox
+        queue = self._link.inbox
         received = []
-        if inbox.empty():
-            first = asyncio.create_task(inbox.get())
+        if queue.empty():
+            first_message = asyncio.create_task(queue.get())
             try:
                 await asyncio.wait(
-                    {first, self._link_task}, timeout=_POLL_S, return_when=asyncio.FIRST_COMPLETED
+                    {first_message, self._link_task},
+                    timeout=_POLL_TIMEOUT_S,
+                    return_when=asyncio.FIRST_COMPLETED,
                 )
-                if first.done():
-                    received.append(first.result())
+                if first_message.done():
+                    received.append(first_message.result())
             finally:
-                first.cancel()
+                first_message.cancel()
         if not received and self._link_task.done():  # the link ends only with an error
             error, self._link_task = self._link_task.exception(), None
             raise Away(f"{self._address.shown}: {error}")
-        while len(received) < _MAX_MESSAGES_PER_TAKE and not inbox.empty():
-            received.append(inbox.get_nowait())
-        return [_convert(message) for message in received]
+        while len(received) < _MAX_MESSAGES_PER_RECEIVE and not queue.empty():
+            received.append(queue.get_nowait())
+        return [_convert_mqtt_message(message) for message in received]
 
     async def done(self, messages: Sequence[Message]) -> None:
-        """See `Source`."""
+        """Acknowledge processed messages to the MQTT server."""
         for message in messages:
             self._link.done(message.origin)
 
     @property
     def trouble(self) -> str:
-        """See `Source`."""
+        """The reason why the MQTT connection is down, or an empty string."""
         reason = self._link.trouble
         return f"{self._address.shown}: {reason}" if reason else ""
 
     @property
     def lost(self) -> int:
-        """See `Source`."""
+        """The number of messages that were dropped because the receive queue was full."""
         return self._link.lost
 
     async def close(self) -> None:
-        """See `Source`."""
+        """Stop the task that maintains the MQTT connection."""
         if self._link_task is not None:
             self._link_task.cancel()
             await asyncio.gather(self._link_task, return_exceptions=True)
@@ -268,21 +280,21 @@ def _connection_settings(path: str, config: ConnectorConfig, address: TopicAddre
     )
 
 
-def _escape(text: str, unsafe: re.Pattern[str]) -> str:
+def _percent_encode(text: str, unsafe: re.Pattern[str]) -> str:
     return unsafe.sub(lambda match: quote(match[0], safe=""), text)
 
 
-def _convert(received: MqttMessage) -> Message:
+def _convert_mqtt_message(received: MqttMessage) -> Message:
     """Convert a message. A redelivery has the same packet identifier, and the DUP flag (MQTT 5, 3.3.1.1)."""
-    mark = ""
+    delivery_id = ""
     if received.qos:
         digest = hashlib.blake2b(received.topic.encode() + b"\0" + received.payload, digest_size=16)
-        mark = f"{received.packet} {digest.hexdigest()}"
+        delivery_id = f"{received.packet} {digest.hexdigest()}"
     return Message(
         received.topic,
         received.payload,
         received.arrived,
-        mark=mark,
+        mark=delivery_id,
         is_new=not received.is_repeated,
         origin=received,
         is_retained=received.is_retained,

@@ -1,9 +1,11 @@
-"""An output: the changes in the results of a query go into a file, and from there to their receiver, in order.
+"""An output: changes in a query's results are queued in a file, and delivered from there to a receiver in order.
 
-The two sides do not wait for each other.  A receiver that is away costs nothing but room in the file, and when too much
-waits there, not even that: the subscription ends, and what has changed until there is room again becomes one change.
+Queuing and delivery do not wait for each other. An unavailable receiver costs only disk space. When the queue
+is full, the
+subscription ends, and all changes until the queue has capacity again are coalesced into one.
 
-An event that the receiver will never accept must not block the later ones.  It is split if it is too large and has several
+An event that the receiver will never accept must not block the later ones. It is split if it is too large and
+has several
 rows, and set aside otherwise.
 """
 
@@ -30,31 +32,31 @@ from .sink import ReceiverGone, Rejected, Sink, TooLarge, Undelivered
 log = logging.getLogger("triplewire.gates.connectors")
 
 _T = TypeVar("_T")
-_GRACE_S = 2.0  # for the receiver's answer, when we are stopped
-_LONGEST_WAIT_S = 3600.0  # that a receiver can ask for
+_SHUTDOWN_GRACE_S = 2.0  # time to wait for the receiver's response at shutdown
+_MAX_RETRY_AFTER_S = 3600.0  # upper limit for the delay that a receiver requests
 
 
 class Output(HeldQuery):
-    """Sends what changes in the answer to `query` to its receiver."""
+    """A running output, which subscribes to a query and delivers the changes in its results to a sink."""
 
     def __init__(
         self,
         name: str,
         query: Query,
-        between: tuple[EventQueue, Sink],
+        queue_and_sink: tuple[EventQueue, Sink],
         scheduler: Scheduler,
         limits: LimitsConfig,
     ) -> None:
-        """`between`: the queue that the changes go into, and the sink that it goes to."""
+        """Create an output that stores events in a queue and delivers them to a sink."""
         super().__init__(f"the output {name}", query, scheduler, limits)
         self.sent = 0  # events
         self.set_aside = 0
         self._last_set_aside = ""
-        self._rejections = 0  # of the first waiting event, in a row
-        self._is_gone = False
-        self._undelivered = ""
-        self._queue, self._sink = between
-        self._come, self._room = asyncio.Event(), asyncio.Event()
+        self._consecutive_rejections = 0  # of the oldest queued event
+        self._is_receiver_gone = False
+        self._delivery_error = ""
+        self._queue, self._sink = queue_and_sink
+        self._events_queued, self._room = asyncio.Event(), asyncio.Event()
         self._room.set()
         self._backoff = Backoff()
         self._thread = ThreadPoolExecutor(1, f"output {name}")
@@ -67,111 +69,117 @@ class Output(HeldQuery):
             "waiting_bytes": self._queue.bytes,
             "set_aside": self.set_aside,
             "last_set_aside": self._last_set_aside,
-            "trouble": self._undelivered or self.trouble,
+            "trouble": self._delivery_error or self.trouble,
         }
 
     async def run(self) -> None:
-        """Until cancelled."""
-        async with asyncio.TaskGroup() as both:
-            both.create_task(super().run())
-            both.create_task(self._deliver())
+        """Run the subscription and the delivery loop until cancelled."""
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(super().run())
+            tasks.create_task(self._run_delivery_loop())
 
     async def close(self) -> None:
-        """Let go of the receiver and of the file; what waits there is sent by the next run."""
+        """Close the sink and the queue file. Undelivered events are sent by the next run."""
         await self._sink.close()
-        await self._beside(self._queue.close)
+        await self._run_on_file_thread(self._queue.close)
         self._thread.shutdown(wait=False)
 
     async def ready(self) -> None:
-        """See `HeldQuery`."""
+        """Wait until the queue has capacity for more events."""
         await self._room.wait()
 
     async def take(self, notifications: list[tuple[Notification, bytes]]) -> None:
-        """Put them into the file."""
-        await self._beside(lambda: self._queue.take([Change.of(told) for told, _ in notifications]))
-        self._come.set()
+        """Store notifications in the queue, and raise Overloaded if the queue is full afterwards."""
+        await self._run_on_file_thread(
+            lambda: self._queue.take([Change.of(notification) for notification, _ in notifications])
+        )
+        self._events_queued.set()
         if self._queue.is_full:
             self._room.clear()
             raise Overloaded(
                 f"{self._queue.bytes:,} bytes wait to be sent: until half of them are, changes are put together"
             )
 
-    async def _deliver(self) -> None:
-        while not self._is_gone:
-            self._come.clear()
+    async def _run_delivery_loop(self) -> None:
+        while not self._is_receiver_gone:
+            self._events_queued.clear()
             wait_s = 0.0
             try:
-                while events := await self._beside(lambda: self._queue.first(self._sink.at_once)):
+                while events := await self._run_on_file_thread(lambda: self._queue.first(self._sink.at_once)):
                     # A shutdown between sending and dropping the events would send them twice.
-                    await finish_before_cancel(self._send_events(events), _GRACE_S)
+                    await finish_before_cancel(self._send_events(events), _SHUTDOWN_GRACE_S)
             except ReceiverGone as error:
-                self._fails(f"{error}; nothing more is sent until the broker restarts", 0.0)
-                self._is_gone = True
+                self._record_failure(f"{error}; nothing more is sent until the broker restarts", 0.0)
+                self._is_receiver_gone = True
             except Undelivered as error:
-                wait_s = self._fails(str(error), error.retry_after_s)
+                wait_s = self._record_failure(str(error), error.retry_after_s)
             except StoreError as error:
-                wait_s = self._fails(error.description, 0.0)
+                wait_s = self._record_failure(error.description, 0.0)
             if wait_s:
                 await asyncio.sleep(wait_s)
             else:
-                await self._come.wait()
+                await self._events_queued.wait()
 
     async def _send_events(self, events: list[Event]) -> None:
         try:
             await self._sink.send(events)
         except Undelivered as error:
             if error.event is not None and (count := events.index(error.event)):
-                await self._confirm(events[:count])
-            self._rejections = self._rejections + 1 if isinstance(error, Rejected) else 0
-            if error.event is None or not await self._unblock(error.event, error):
+                await self._record_delivery(events[:count])
+            self._consecutive_rejections = (
+                self._consecutive_rejections + 1 if isinstance(error, Rejected) else 0
+            )
+            if error.event is None or not await self._split_or_set_aside(error.event, error):
                 raise
-            self._rejections = 0
+            self._consecutive_rejections = 0
         else:
-            await self._confirm(events)
+            await self._record_delivery(events)
 
-    async def _unblock(self, event: Event, error: Undelivered) -> bool:
+    async def _split_or_set_aside(self, event: Event, error: Undelivered) -> bool:
         """Split the first event or set it aside, if the error calls for that. Return whether the queue changed."""
         config = self._queue.config
-        is_final = isinstance(error, TooLarge) or 0 < config.rejections <= self._rejections
+        is_final = isinstance(error, TooLarge) or 0 < config.rejections <= self._consecutive_rejections
         if error.may_be_too_large:
             # The event may have been queued before `message_bytes` was lowered.
             max_bytes = config.message_bytes
             if isinstance(error, TooLarge) and error.max_bytes is not None:
                 max_bytes = min(max_bytes, error.max_bytes)
-            if await self._beside(lambda: self._queue.split(event, max_bytes, must_shrink=is_final)):
+            if await self._run_on_file_thread(
+                lambda: self._queue.split(event, max_bytes, must_shrink=is_final)
+            ):
                 return True
         if not is_final or not config.rejections:
             return False
-        await self._beside(lambda: self._queue.set_aside(event, str(error)))
+        await self._run_on_file_thread(lambda: self._queue.set_aside(event, str(error)))
         self.set_aside += 1
         self._last_set_aside = f"{event.id}: {error!s:.300}"
         # This stays a problem in `/health` until the receiver accepts another event.
-        self._undelivered = f"set aside the message {self._last_set_aside}"
-        log.warning("! %s: %s", self.name, self._undelivered)
-        self._resume_if_room()
+        self._delivery_error = f"set aside the message {self._last_set_aside}"
+        log.warning("%s: %s", self.name, self._delivery_error)
+        self._resume_if_capacity()
         return True
 
-    async def _confirm(self, events: list[Event]) -> None:
-        await self._beside(lambda: self._queue.drop(events))
+    async def _record_delivery(self, events: list[Event]) -> None:
+        await self._run_on_file_thread(lambda: self._queue.drop(events))
         self.sent += len(events)
-        self._rejections = 0
-        if self._undelivered:
-            log.warning("= %s: well again", self.name)
-            self._undelivered = ""
+        self._consecutive_rejections = 0
+        if self._delivery_error:
+            log.warning("%s: delivery has recovered", self.name)
+            self._delivery_error = ""
         self._backoff.reset()
-        self._resume_if_room()
+        self._resume_if_capacity()
 
-    def _resume_if_room(self) -> None:
+    def _resume_if_capacity(self) -> None:
         if self._queue.has_room:
             self._room.set()
 
-    def _fails(self, reason: str, retry_after_s: float) -> float:
-        """How long to wait before it is tried again."""
-        if reason != self._undelivered:  # once, and not each time
-            log.warning("! %s: %.300s", self.name, reason)
-        self._undelivered = reason
-        return max(self._backoff.next_s(), min(retry_after_s, _LONGEST_WAIT_S))
+    def _record_failure(self, reason: str, retry_after_s: float) -> float:
+        """Record a failed delivery, and return the delay in seconds before the next attempt."""
+        if reason != self._delivery_error:  # log a repeated error only once
+            log.warning("%s: %.300s", self.name, reason)
+        self._delivery_error = reason
+        return max(self._backoff.next_s(), min(retry_after_s, _MAX_RETRY_AFTER_S))
 
-    async def _beside(self, work: Callable[[], _T]) -> _T:
-        """The file's work is done on its thread: a disk may take its time."""
-        return await asyncio.get_running_loop().run_in_executor(self._thread, work)
+    async def _run_on_file_thread(self, function: Callable[[], _T]) -> _T:
+        """Run a function on the queue file's thread, so that a slow disk does not block the event loop."""
+        return await asyncio.get_running_loop().run_in_executor(self._thread, function)

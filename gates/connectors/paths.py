@@ -19,7 +19,7 @@ from .message import Message
 
 _JSONPATH = JSONPathEnvironment(strict=True)  # RFC 9535
 _TOPIC_LEVEL = re.compile(r"\$topic\.([1-9][0-9]{0,2})")
-_INDEX = re.compile(r"0|[1-9][0-9]{0,8}")
+_ARRAY_INDEX = re.compile(r"0|[1-9][0-9]{0,8}")
 # Wildcards, subscripts, quotes and escapes of other path languages. A unit, as in `temp[C]`, is part of a name.
 _FOREIGN_SYNTAX = re.compile(r"""(^|\.)(\*?(\.|$)|["'])|\[(-?[0-9]*\]|[*?"'])|\\\.""")
 
@@ -42,7 +42,7 @@ class ValuePath:
     needs_json: bool = False
 
 
-_METADATA: dict[str, Callable[[Context], Any]] = {
+_METADATA_GETTERS: dict[str, Callable[[Context], Any]] = {
     "$body": lambda context: context.message.body.decode(),
     "$key": lambda context: context.message.key,
     "$name": lambda context: context.name,
@@ -61,17 +61,19 @@ def compile_binding(path: str, address: TopicAddress | None, *, has_elements: bo
         raise ValueError("MQTT messages have no key")
     if path == "$name" and not has_elements:
         raise ValueError("$name needs the setting each")
-    if path in _METADATA:
-        return ValuePath(_METADATA[path])
+    if path in _METADATA_GETTERS:
+        return ValuePath(_METADATA_GETTERS[path])
     if level := _TOPIC_LEVEL.fullmatch(path):
         return _compile_topic_level(int(level[1]), address)
     if path.startswith(("$message.", "$message/", "$message[")):
-        rest = path.removeprefix("$message")
-        is_jsonpath = rest.startswith("[") or (rest.startswith(".") and _FOREIGN_SYNTAX.search(rest[1:]))
-        in_document = _compile_json(f"${rest}" if is_jsonpath else rest.removeprefix("."))
-        return ValuePath(lambda context: in_document(context.document), needs_json=True)
-    in_element = _compile_json(path)
-    return ValuePath(lambda context: in_element(context.element), needs_json=True)
+        subpath = path.removeprefix("$message")
+        is_jsonpath = subpath.startswith("[") or (
+            subpath.startswith(".") and _FOREIGN_SYNTAX.search(subpath[1:])
+        )
+        find_in_document = _compile_json(f"${subpath}" if is_jsonpath else subpath.removeprefix("."))
+        return ValuePath(lambda context: find_in_document(context.document), needs_json=True)
+    find_in_element = _compile_json(path)
+    return ValuePath(lambda context: find_in_element(context.element), needs_json=True)
 
 
 def compile_each(path: str) -> Callable[[Any], list[tuple[str | int, Any]]]:
@@ -83,7 +85,7 @@ def compile_each(path: str) -> Callable[[Any], list[tuple[str | int, Any]]]:
         ValueError: If the path is malformed.
     """
     if _is_jsonpath(path) and not (query := _parse_jsonpath(path)).singular_query():
-        return lambda document: [(match.parts[-1], match.obj) for match in _matches(query, document)]
+        return lambda document: [(match.parts[-1], match.obj) for match in _find_matches(query, document)]
     find = _compile_json("$" if path == "$body" else path)
 
     def elements(document: Any) -> list[tuple[str | int, Any]]:
@@ -115,10 +117,10 @@ def _compile_json(path: str) -> Callable[[Any], Any]:
         return lambda value: value
     if _is_jsonpath(path):
         query = _parse_jsonpath(path)
-        return lambda value: _single_match(query, value, path)
+        return lambda value: _find_single_match(query, value, path)
     if path.startswith("$"):
         raise ValueError(
-            f"expected one of {', '.join(_METADATA)}, $topic.1, $message.NAME, or a JSONPath such as $.NAME"
+            f"expected one of {', '.join(_METADATA_GETTERS)}, $topic.1, $message.NAME, or a JSONPath such as $.NAME"
         )
     names = path.split(".")
     if path.startswith("/"):
@@ -142,7 +144,7 @@ def _compile_pointer(path: str, dotted_names: list[str]) -> Callable[[Any], Any]
     def find(root: Any) -> Any:
         value = root
         for name in names:
-            value = _child(value, name)
+            value = _get_child(value, name)
         return _follow_dotted(root, dotted_names) if value is None else value
 
     return find
@@ -153,16 +155,16 @@ def _follow_dotted(value: Any, names: Sequence[str]) -> Any:
     if not names:
         return value
     for count in range(1, len(names) + 1):
-        child = _child(value, ".".join(names[:count]))
+        child = _get_child(value, ".".join(names[:count]))
         if child is not None and (result := _follow_dotted(child, names[count:])) is not None:
             return result
     return None
 
 
-def _child(value: Any, name: str) -> Any:
+def _get_child(value: Any, name: str) -> Any:
     if isinstance(value, dict):
         return value.get(name)
-    if isinstance(value, list) and _INDEX.fullmatch(name) and int(name) < len(value):
+    if isinstance(value, list) and _ARRAY_INDEX.fullmatch(name) and int(name) < len(value):
         return value[int(name)]
     return None
 
@@ -178,13 +180,13 @@ def _parse_jsonpath(path: str) -> Any:
         raise ValueError(f"invalid JSONPath: {str(error).splitlines()[0]}") from error
 
 
-def _matches(query: Any, value: Any) -> list[Any]:
+def _find_matches(query: Any, value: Any) -> list[Any]:
     # The library would parse a string as JSON.
     return list(query.finditer(value)) if isinstance(value, dict | list) else []
 
 
-def _single_match(query: Any, value: Any, path: str) -> Any:
-    matches = _matches(query, value)
+def _find_single_match(query: Any, value: Any, path: str) -> Any:
+    matches = _find_matches(query, value)
     if len(matches) > 1:
         raise ValueError(f"{path} matches {len(matches)} values; the setting each handles several")
     return matches[0].obj if matches else None

@@ -9,12 +9,12 @@ from typing import Any
 
 from .times import format_epoch
 
-_VERSION = 10
+_SUPPORTED_VERSION = 10
 _MIN_ABSOLUTE_TIME = 2**28  # smaller times are relative to now (4.5.3)
 _MAX_TIME = 2**37
 _NUMBER = (int, Decimal)
-_BASE_FIELDS = {"bn": (str,), "bu": (str,), "bt": _NUMBER, "bv": _NUMBER, "bs": _NUMBER, "bver": (int,)}
-_FIELDS = {**_BASE_FIELDS, "n": (str,), "u": (str,), "t": _NUMBER, "v": _NUMBER, "s": _NUMBER}
+_BASE_FIELD_TYPES = {"bn": (str,), "bu": (str,), "bt": _NUMBER, "bv": _NUMBER, "bs": _NUMBER, "bver": (int,)}
+_FIELD_TYPES = {**_BASE_FIELD_TYPES, "n": (str,), "u": (str,), "t": _NUMBER, "v": _NUMBER, "s": _NUMBER}
 
 
 def resolve(pack: Iterable[Any], received_at: datetime | None) -> list[dict[str, Any]]:
@@ -27,8 +27,8 @@ def resolve(pack: Iterable[Any], received_at: datetime | None) -> list[dict[str,
     base: dict[str, Any] = {}
     records = []
     for record in pack:
-        _check(record)
-        base |= {name: record[name] for name in _BASE_FIELDS if name in record}
+        _validate_record(record)
+        base |= {name: record[name] for name in _BASE_FIELD_TYPES if name in record}
         time = base.get("bt", 0) + record.get("t", 0)
         if abs(time) >= _MAX_TIME:
             raise ValueError(f"the SenML time {time} is not in seconds")
@@ -45,13 +45,13 @@ def resolve(pack: Iterable[Any], received_at: datetime | None) -> list[dict[str,
     return records
 
 
-def _check(record: Any) -> None:
+def _validate_record(record: Any) -> None:
     if not isinstance(record, dict):
         raise ValueError("a SenML pack is an array of objects")  # noqa: TRY004 - the type is data
     for name, value in record.items():
         if name.endswith("_"):  # 4.4
             raise ValueError(f"the mandatory SenML field {name!r} is not supported")
-        if name in _FIELDS and type(value) not in _FIELDS[name]:
+        if name in _FIELD_TYPES and type(value) not in _FIELD_TYPES[name]:
             raise ValueError(f"the SenML field {name} cannot be {value!r:.50}")
-    if record.get("bver", _VERSION) > _VERSION:
+    if record.get("bver", _SUPPORTED_VERSION) > _SUPPORTED_VERSION:
         raise ValueError(f"SenML version {record['bver']} is not supported")

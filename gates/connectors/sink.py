@@ -48,7 +48,7 @@ class ReceiverGone(Undelivered):
 
 
 class Sink(Protocol):
-    """A destination for up to `at_once` events at a time. A sink connects on first use, and again after each failure."""
+    """A destination for batches of up to `max_batch_size` events. A sink connects on first use, and after each failure."""
 
     at_once: int
 

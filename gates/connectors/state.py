@@ -12,21 +12,21 @@ from triplewire.broker.runtime.sqlite import exclusive
 
 
 class StateFile:
-    """For one thread at a time, and a file for one process; without a path it ends with the process."""
+    """A connector's SQLite file, locked for one process and used by one thread at a time. Without a path, it is in memory."""
 
-    def __init__(self, path: Path | None, tables: str) -> None:
+    def __init__(self, path: Path | None, schema: str) -> None:
         self._path = str(path) if path is not None else ":memory:"
         with self._errors():
             self._file = exclusive(self._path, self)
-            self._file.executescript(tables)
+            self._file.executescript(schema)
 
     def close(self) -> None:
-        """Let go of the file."""
+        """Close the database and release its lock."""
         self._file.close()
 
     @contextmanager
     def _errors(self) -> Iterator[None]:
-        """Raises StoreError for what SQLite raises."""
+        """Convert SQLite errors to StoreError."""
         try:
             yield
         except sqlite3.Error as error:

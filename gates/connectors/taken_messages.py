@@ -41,12 +41,12 @@ class TakenMessages(StateFile):
         self.is_kept = path is not None
         super().__init__(path, _SCHEMA)
         self._remembered = max(_MIN_REMEMBERED_MESSAGES, in_flight + 1000)
-        self._run = uuid.uuid4().hex
+        self._run_id = uuid.uuid4().hex
         with self._errors():
             if self._file.execute("SELECT COUNT(*) FROM input").fetchone() == (0,):
                 self._file.execute("INSERT INTO input VALUES (?)", (f"triplewire-{uuid.uuid4().hex[:16]}",))
             (name,) = self._file.execute("SELECT name FROM input").fetchone()
-        self.name: str = name  # of this input, for those where its messages come from
+        self.name: str = name  # the input's MQTT client ID or Kafka consumer group
 
     def keys(self, messages: Sequence[Message]) -> list[Key]:
         """Return an idempotency key for each message. A redelivered message gets the key that it had before.
@@ -54,7 +54,7 @@ class TakenMessages(StateFile):
         Raises:
             StoreError: If the file cannot be written.
         """
-        with self._transaction("NORMAL"):  # a loss of power may take the last updates, too
+        with self._transaction("NORMAL"):  # a power loss may lose the last updates too
             keys = [self._key(message) for message in messages]
             self._file.execute(
                 "DELETE FROM taken WHERE place <= (SELECT MAX(place) FROM taken) - ?", (self._remembered,)
@@ -90,10 +90,10 @@ class TakenMessages(StateFile):
         if not message.mark:
             return Key("")
         if not message.is_new:
-            found = self._file.execute("SELECT key FROM taken WHERE mark = ?", (message.mark,)).fetchone()
-            if found is not None:
-                return Key(found[0], is_reused=True)
-        done = self._file.execute("INSERT OR REPLACE INTO taken (mark) VALUES (?)", (message.mark,))
-        key = f"{self._run}:{done.lastrowid}"
-        self._file.execute("UPDATE taken SET key = ? WHERE place = ?", (key, done.lastrowid))
+            row = self._file.execute("SELECT key FROM taken WHERE mark = ?", (message.mark,)).fetchone()
+            if row is not None:
+                return Key(row[0], is_reused=True)
+        cursor = self._file.execute("INSERT OR REPLACE INTO taken (mark) VALUES (?)", (message.mark,))
+        key = f"{self._run_id}:{cursor.lastrowid}"
+        self._file.execute("UPDATE taken SET key = ? WHERE place = ?", (key, cursor.lastrowid))
         return Key(key)

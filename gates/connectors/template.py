@@ -35,7 +35,7 @@ class Conversion(NamedTuple):
 
 
 class Template:
-    """The update that an input's settings name, and the path to the value of each of its variables.
+    """A converter from messages to updates, which fills the forced bindings of a JSAP update with values from the message.
 
     A variable without an entry in `bindings` takes the JSON member of the same name. With `each`, the update is
     instantiated once per element.
@@ -60,9 +60,9 @@ class Template:
             self._find_elements = compile_each(each) if each else None
         except ValueError as error:
             raise ConfigError(f"{path}.each = {each!r}: {error}") from error
-        self._paths = {name: self._compile(path, name) for name in self._variables}
-        self._needs_json = bool(each) or any(compiled.needs_json for compiled in self._paths.values())
-        self._times = TimeReader(path, config)
+        self._value_paths = {name: self._compile_binding_path(path, name) for name in self._variables}
+        self._needs_json = bool(each) or any(compiled.needs_json for compiled in self._value_paths.values())
+        self._time_reader = TimeReader(path, config)
         if (config.times or config.zone) and _TIME_TYPES.isdisjoint(self._datatypes.values()):
             raise ConfigError(
                 f"{path}: times and zone apply to forced bindings of the datatype xsd:dateTime, and {config.id} has none"
@@ -85,7 +85,7 @@ class Template:
         except (ProfileError, ValueError) as error:
             raise MalformedRequest(f"{error}{json_error}") from error
 
-    def _compile(self, path: str, name: str) -> ValuePath:
+    def _compile_binding_path(self, path: str, name: str) -> ValuePath:
         source = self._config.bindings.get(name, name)
         address = TopicAddress.of(self._config.url) if self._config.url else None
         try:
@@ -120,16 +120,18 @@ class Template:
     def _read_values(self, context: Context) -> dict[str, object]:
         """Find the value of each variable. None selects the variable's default."""
         values = {}
-        for name, path in self._paths.items():
+        for name, path in self._value_paths.items():
             try:
-                values[name] = self._adapt(path.find(context), self._datatypes.get(name), context.message)
+                values[name] = self._coerce_to_datatype(
+                    path.find(context), self._datatypes.get(name), context.message
+                )
             except ValueError as error:
                 raise ValueError(f"?{name}: {error}") from error
         return values
 
-    def _adapt(self, value: object, datatype: str | None, message: Message) -> object:
+    def _coerce_to_datatype(self, value: object, datatype: str | None, message: Message) -> object:
         if datatype in _TIME_TYPES:
-            return self._times.read(value, message.time)
+            return self._time_reader.read(value, message.time)
         if datatype == XSD + "decimal" and isinstance(value, str) and _NUMBER.fullmatch(value):
             return Decimal(value)  # like a JSON number, it may have an exponent or too many digits
         return value

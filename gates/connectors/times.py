@@ -18,11 +18,11 @@ _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MAX_EPOCH_S = 7_258_118_400  # the year 2200
 _UNITS_PER_SECOND = {"epoch_s": 1, "epoch_ms": 10**3, "epoch_us": 10**6, "epoch_ns": 10**9}
 _NUMBER = re.compile(r"-?[0-9]{1,30}(\.[0-9]{1,30})?")
-_ISO = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9]{2}:[0-9]{2}.*")
+_ISO_DATETIME = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9]{2}:[0-9]{2}.*")
 _XSD_WITH_ZONE = re.compile(r".{10}T..:..:[0-9.]+(Z|[+-]..:..)")
 _PATTERN_TOKEN = re.compile(r"'([^']*)'|([A-Za-z])\2*|.", re.DOTALL)
 # The letters of date patterns, as in the mappings of `triplewire history`, and their directives for strptime.
-_DIRECTIVES = {
+_STRPTIME_DIRECTIVES = {
     "yyyy": "%Y",
     "yy": "%y",
     "MMM": "%b",
@@ -58,8 +58,10 @@ class TimeReader:
             ConfigError: If a format or the zone is unknown.
         """
         self._path = path
-        self._units = [name for name in config.times if name in _UNITS_PER_SECOND]
-        self._patterns = [_compile_pattern(path, name) for name in config.times if name not in self._units]
+        self._epoch_units = [name for name in config.times if name in _UNITS_PER_SECOND]
+        self._patterns = [
+            _compile_pattern(path, name) for name in config.times if name not in self._epoch_units
+        ]
         self._has_warned = False
         try:
             self._zone = ZoneInfo(config.zone) if config.zone else None
@@ -88,18 +90,20 @@ class TimeReader:
             with contextlib.suppress(ValueError):
                 return datetime.strptime(text, pattern)  # noqa: DTZ007 - `read` adds the zone
         # A complete xsd:dateTime stays as it is, which preserves nanoseconds.
-        if _ISO.fullmatch(text) and not _XSD_WITH_ZONE.fullmatch(text):
+        if _ISO_DATETIME.fullmatch(text) and not _XSD_WITH_ZONE.fullmatch(text):
             with contextlib.suppress(ValueError):
                 return datetime.fromisoformat(text)
         return None
 
     def _read_epoch(self, number: Decimal) -> str:
         plausible = [unit for unit, scale in _UNITS_PER_SECOND.items() if 0 <= number < _MAX_EPOCH_S * scale]
-        for unit in self._units:
+        for unit in self._epoch_units:
             if unit in plausible:
                 return format_epoch(number / _UNITS_PER_SECOND[unit])
         problem = (
-            f"a time from 1970 to 2200 in {' or '.join(self._units)}" if self._units else "an xsd:dateTime"
+            f"a time from 1970 to 2200 in {' or '.join(self._epoch_units)}"
+            if self._epoch_units
+            else "an xsd:dateTime"
         )
         hint = f'; try times = "{plausible[0]}"' if plausible else ""
         raise ValueError(f"{number} is not {problem}{hint}")
@@ -108,7 +112,7 @@ class TimeReader:
         if self._zone is None:
             if not self._has_warned:
                 self._has_warned = True
-                log.warning("! times without a zone do not compare well with NOW(): set %s.zone", self._path)
+                log.warning("times without a zone do not compare well with NOW(): set %s.zone", self._path)
             return local
         first, second = (local.replace(tzinfo=self._zone, fold=fold).astimezone(UTC) for fold in (0, 1))
         if first > second:
@@ -121,9 +125,9 @@ class TimeReader:
 
 def format_epoch(seconds: Decimal) -> str:
     """Format seconds since 1970 as an xsd:dateTime in UTC, with up to nine decimals."""
-    whole, nanoseconds = divmod(int(seconds * 10**9), 10**9)
+    whole_seconds, nanoseconds = divmod(int(seconds * 10**9), 10**9)
     fraction = f".{nanoseconds:09}".rstrip("0").rstrip(".")
-    return f"{_EPOCH + timedelta(seconds=whole):%Y-%m-%dT%H:%M:%S}{fraction}Z"
+    return f"{_EPOCH + timedelta(seconds=whole_seconds):%Y-%m-%dT%H:%M:%S}{fraction}Z"
 
 
 def _compile_pattern(path: str, pattern: str) -> str:
@@ -136,8 +140,8 @@ def _compile_pattern(path: str, pattern: str) -> str:
     for token in _PATTERN_TOKEN.finditer(pattern):
         if token[2] is None:
             parts.append((token[0] if token[1] is None else token[1]).replace("%", "%%"))
-        elif token[0] in _DIRECTIVES and _DIRECTIVES[token[0]] not in directives:
-            directives.append(_DIRECTIVES[token[0]])
+        elif token[0] in _STRPTIME_DIRECTIVES and _STRPTIME_DIRECTIVES[token[0]] not in directives:
+            directives.append(_STRPTIME_DIRECTIVES[token[0]])
             parts.append(directives[-1])
         else:
             raise error

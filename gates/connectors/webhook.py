@@ -1,4 +1,4 @@
-"""Webhooks: each event is the body of a POST, which any 2xx answers; signed as Standard Webhooks 1.0 has it."""
+"""The webhook sink: each event is sent as a POST request, signed according to Standard Webhooks 1.0. Any 2xx confirms it."""
 
 from __future__ import annotations
 
@@ -24,17 +24,17 @@ from .sink import ReceiverGone, Rejected, TooLarge, Undelivered
 from .tls import create_tls_context
 
 # Statuses that object to one request. Others, such as 401 and 404, apply to all requests until someone fixes the cause.
-_REJECTIONS = {400, 422, 431}
-_PREFIX = "whsec_"
-_LEAST_KEY = 24  # bytes, as the specification has it
-_TOLD_BYTES = 200  # of an answer that is an error
-_READ_BYTES = 64 * 1024  # of any other; a connection with more unread is closed
-# What CloudEvents' HTTP binding leaves as it is, of the printable characters of ASCII (3.1.3.2).
-_PLAIN = "!#$&'()*+,-./:;<=>?@[\\]^_`{|}~"
+_REJECTION_STATUSES = {400, 422, 431}
+_SECRET_PREFIX = "whsec_"
+_MIN_KEY_BYTES = 24  # required by Standard Webhooks
+_MAX_EXCERPT_BYTES = 200  # of a response body that is quoted in an error message
+_MAX_RESPONSE_BYTES = 64 * 1024  # the connection is closed instead of reading a longer body
+# Printable ASCII characters that the HTTP binding of CloudEvents does not percent-encode (3.1.3.2).
+_UNESCAPED_HEADER_CHARACTERS = "!#$&'()*+,-./:;<=>?@[\\]^_`{|}~"
 
 
 class Webhook:
-    """A sink that posts events to one URL, one at a time. `variables` has those that its templates use."""
+    """A sink that posts events to one URL, one at a time. `variables` has the names that its body templates use."""
 
     at_once = 1
 
@@ -44,7 +44,7 @@ class Webhook:
         Raises:
             ConfigError: If a template or a file that the settings name cannot be used.
         """
-        self._source = source
+        self._event_source = source
         self._url = httpx.URL(config.url)
         self._key = signing_key(f"{path}.secret", config.secret) if config.secret else b""
         self._timeout_s = config.timeout_s
@@ -61,14 +61,14 @@ class Webhook:
         )
 
     async def send(self, events: Sequence[Event]) -> None:
-        """See `Sink`."""
+        """Post each event in order, with a body template if one is configured."""
         for event in events:
             body = self._render(event) if self._templates else event.body
             if body is not None:
                 await self._post(event, body)
 
     async def close(self) -> None:
-        """See `Sink`."""
+        """Close the HTTP client."""
         await self._http.aclose()
 
     def _render(self, event: Event) -> bytes | None:
@@ -82,7 +82,10 @@ class Webhook:
 
     async def _post(self, event: Event, body: bytes) -> None:
         headers = {
-            **{f"ce-{name}": quote(value, _PLAIN) for name, value in event.attributes(self._source).items()},
+            **{
+                f"ce-{name}": quote(value, _UNESCAPED_HEADER_CHARACTERS)
+                for name, value in event.attributes(self._event_source).items()
+            },
             **signed(self._key, event._replace(body=body), int(time.time())),
         }
         try:
@@ -90,7 +93,7 @@ class Webhook:
                 asyncio.timeout(self._timeout_s),
                 self._http.stream("POST", self._url, content=body, headers=headers) as response,
             ):
-                excerpt = await _beginning(response)
+                excerpt = await _read_excerpt(response)
         except (httpx.HTTPError, TimeoutError) as error:
             # Some servers close the connection in the middle of a body that is too large.
             was_cut_off = isinstance(error, httpx.ReadError | httpx.WriteError | httpx.RemoteProtocolError)
@@ -98,41 +101,41 @@ class Webhook:
             raise Undelivered(reason, event=event, may_be_too_large=was_cut_off) from error
         if not response.is_success:
             reason = f"{self._url.host} answered {response.status_code} {excerpt}".rstrip()
-            raise _error_for(response, reason, event)
+            raise _build_response_error(response, reason, event)
 
 
-def _error_for(response: httpx.Response, reason: str, event: Event) -> Undelivered:
-    retry_after_s = _retry_after_s(response.headers.get("retry-after", ""))
+def _build_response_error(response: httpx.Response, reason: str, event: Event) -> Undelivered:
+    retry_after_s = _parse_retry_after(response.headers.get("retry-after", ""))
     if response.status_code == HTTPStatus.GONE:
         return ReceiverGone(reason)
     # With Retry-After, 413 is temporary (RFC 9110, 15.5.14).
     if response.status_code == HTTPStatus.REQUEST_ENTITY_TOO_LARGE and not retry_after_s:
         return TooLarge(reason, event)
-    kind = Rejected if response.status_code in _REJECTIONS else Undelivered
-    return kind(reason, retry_after_s, event=event, may_be_too_large=True)
+    error_class = Rejected if response.status_code in _REJECTION_STATUSES else Undelivered
+    return error_class(reason, retry_after_s, event=event, may_be_too_large=True)
 
 
 def signing_key(path: str, file: str) -> bytes:
-    """The key in a file with `whsec_` and base64.
+    """Read a signing key from a file that contains `whsec_` followed by base64.
 
     Raises:
-        ConfigError: it can't be read, or is none.
+        ConfigError: The file is unreadable, or the key is malformed or too short.
     """
     try:
-        written = Path(file).read_text(encoding="utf-8").strip().removeprefix(_PREFIX)
-        key = base64.b64decode(written, validate=True)
+        encoded_key = Path(file).read_text(encoding="utf-8").strip().removeprefix(_SECRET_PREFIX)
+        key = base64.b64decode(encoded_key, validate=True)
     except (OSError, UnicodeDecodeError, binascii.Error) as error:
         raise ConfigError(f"{path} = {file!r}: {error}") from error
-    if len(key) < _LEAST_KEY:
+    if len(key) < _MIN_KEY_BYTES:
         raise ConfigError(
-            f"{path} = {file!r}: expected {_PREFIX} and {_LEAST_KEY} bytes or more in base64, as "
+            f"{path} = {file!r}: expected {_SECRET_PREFIX} and {_MIN_KEY_BYTES} bytes or more in base64, as "
             "`openssl rand -base64 32` makes them"
         )
     return key
 
 
 def signed(key: bytes, event: Event, now: int) -> dict[str, str]:
-    """The three headers of Standard Webhooks; without a key there is no signature."""
+    """Build the ID, timestamp and signature headers of Standard Webhooks. Without a key, the signature is omitted."""
     headers = {"webhook-id": event.id, "webhook-timestamp": str(now)}
     if key:
         signature = hmac.digest(key, f"{event.id}.{now}.".encode() + event.body, "sha256")
@@ -140,21 +143,21 @@ def signed(key: bytes, event: Event, now: int) -> dict[str, str]:
     return headers
 
 
-async def _beginning(response: httpx.Response) -> str:
-    said, size = b"", 0
+async def _read_excerpt(response: httpx.Response) -> str:
+    excerpt, size = b"", 0
     async for chunk in response.aiter_raw():
-        said = (said + chunk)[:_TOLD_BYTES]
+        excerpt = (excerpt + chunk)[:_MAX_EXCERPT_BYTES]
         size += len(chunk)
-        if size > _READ_BYTES:
+        if size > _MAX_RESPONSE_BYTES:
             break
-    return said.decode("utf-8", "replace").strip()
+    return excerpt.decode("utf-8", "replace").strip()
 
 
-def _retry_after_s(written: str) -> float:
-    """Seconds or a date (RFC 9110, 10.2.3); 0 where it is neither."""
-    if written.isdecimal() and written.isascii():
-        return float(written[:9])
+def _parse_retry_after(header: str) -> float:
+    """Convert a Retry-After header (RFC 9110, 10.2.3) to seconds. Return 0 if it is neither a number nor a date."""
+    if header.isdecimal() and header.isascii():
+        return float(header[:9])
     try:
-        return max(0.0, parsedate_to_datetime(written).timestamp() - time.time())
+        return max(0.0, parsedate_to_datetime(header).timestamp() - time.time())
     except (ValueError, OverflowError):
         return 0.0
