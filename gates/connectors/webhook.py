@@ -25,7 +25,7 @@ from .tls import create_tls_context
 
 # Statuses that object to one request. Others, such as 401 and 404, apply to all requests until someone fixes the cause.
 _REJECTION_STATUSES = {400, 422, 431}
-_SECRET_PREFIX = "whsec_"
+_KEY_PREFIX = "whsec_"
 _MIN_KEY_BYTES = 24  # required by Standard Webhooks
 _MAX_EXCERPT_BYTES = 200  # of a response body that is quoted in an error message
 _MAX_RESPONSE_BYTES = 64 * 1024  # the connection is closed instead of reading a longer body
@@ -122,13 +122,13 @@ def signing_key(path: str, file: str) -> bytes:
         ConfigError: The file is unreadable, or the key is malformed or too short.
     """
     try:
-        encoded_key = Path(file).read_text(encoding="utf-8").strip().removeprefix(_SECRET_PREFIX)
+        encoded_key = Path(file).read_text(encoding="utf-8").strip().removeprefix(_KEY_PREFIX)
         key = base64.b64decode(encoded_key, validate=True)
     except (OSError, UnicodeDecodeError, binascii.Error) as error:
         raise ConfigError(f"{path} = {file!r}: {error}") from error
     if len(key) < _MIN_KEY_BYTES:
         raise ConfigError(
-            f"{path} = {file!r}: expected {_SECRET_PREFIX} and {_MIN_KEY_BYTES} bytes or more in base64, as "
+            f"{path} = {file!r}: expected {_KEY_PREFIX} and {_MIN_KEY_BYTES} bytes or more in base64, as "
             "`openssl rand -base64 32` makes them"
         )
     return key

@@ -1,4 +1,4 @@
-"""SEPA's chat, whose profile names its graph as the default one and by GRAPH: the same with our clients as on SEPA."""
+"""SEPA's chat profile, which uses its graph both as the default graph and with GRAPH, works as it does on SEPA."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ pytestmark = pytest.mark.needs_data("jsap")
 
 @pytest.fixture
 def chat(broker):
-    """The profile as it is, at the running broker."""
+    """Load the chat profile with the address of the running broker."""
     http, ws = urlsplit(broker.http).port, urlsplit(broker.ws).port
-    places = {"sparql11protocol.port": http, "sparql11seprotocol.availableProtocols.ws.port": ws}
-    return Profile.load(JSAP_DATA / "chat.jsap", overrides={"host": "127.0.0.1", **places})
+    ports = {"sparql11protocol.port": http, "sparql11seprotocol.availableProtocols.ws.port": ws}
+    return Profile.load(JSAP_DATA / "chat.jsap", overrides={"host": "127.0.0.1", **ports})
 
 
-async def test_a_user_registers_once_and_everybody_hears_of_it(chat, broker):
-    """The update looks for the user by GRAPH first; a subscription of SEPA's clients names a default graph only."""
+async def test_duplicate_registration_notifies_subscribers_once(chat, broker):
+    """The update finds the user with GRAPH, while SEPA's clients subscribe with a default graph only."""
     heard = SimpleQueue()
     query = chat.query("USERS")
     async with websockets.connect(broker.ws) as socket:

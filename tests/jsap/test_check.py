@@ -1,4 +1,4 @@
-"""The problems of profiles."""
+"""Validation of whole profile files with `check`."""
 
 from __future__ import annotations
 
@@ -11,24 +11,23 @@ from triplewire.jsap import Problem, check
 
 @pytest.fixture
 def problems(tmp_path):
-    """Writes a document and says what is wrong with it."""
+    """Return a function that writes a document to a file and lists its problems."""
 
-    def of(document):
+    def check_document(document):
         path = tmp_path / "p.jsap"
         path.write_text(document if isinstance(document, str) else json.dumps(document))
         return [str(problem) for problem in check(path)]
 
-    return of
+    return check_document
 
 
-def test_a_profile_as_it_should_be_has_no_problems(problems):
-    """Then the list is empty."""
+def test_valid_profile_has_no_problems(problems):
     assert problems({"host": "h", "queries": {"Q": {"sparql": "SELECT * {?s ?p ?o}"}}}) == []
 
 
 @pytest.mark.parametrize("graphs", ["using-graph-uri", "using-named-graph-uri"])
-def test_an_update_has_its_dataset_in_one_place(problems, graphs):
-    """A broker refuses one that has it in its text and in the request."""
+def test_with_clause_and_using_graphs_together_are_an_error(problems, graphs):
+    """A broker rejects an update that has a dataset both in its text and in the request."""
     updates = {
         "A": {"sparql": "WITH <urn:g> INSERT {<urn:a> <urn:b> 1} WHERE {}"},
         "B": {"sparql": "INSERT {<urn:a> <urn:b> 'with'} WHERE {}"},
@@ -38,8 +37,7 @@ def test_an_update_has_its_dataset_in_one_place(problems, graphs):
     assert problem.startswith("error: updates.A.sparql, line 1, column 1: WITH is refused beside")
 
 
-def test_syntax_errors_have_their_line(problems, tmp_path):
-    """In JSON and in YAML, by the name of the file."""
+def test_json_and_yaml_syntax_errors_report_their_line(problems, tmp_path):
     assert problems('{"host": "h",\n "queries" {}}') == [
         f"error: line 2, column 12: {tmp_path}/p.jsap is not JSON: Expecting ':' delimiter"
     ]
@@ -47,15 +45,13 @@ def test_syntax_errors_have_their_line(problems, tmp_path):
     assert [(found.severity, found.line) for found in check(tmp_path / "p.ysap")] == [("error", 3)]
 
 
-def test_files_that_are_not_there(problems, tmp_path):
-    """The profile itself, or one that it includes."""
+def test_missing_profile_or_include_is_an_error(problems, tmp_path):
     assert [problem.severity for problem in check(tmp_path / "none.jsap")] == ["error"]
     (found,) = problems({"include": ["none.jsap"]})
     assert found.startswith("error: include[0]: there is no file")
 
 
-def test_everything_is_reported_at_once(problems):
-    """One part of the wrong shape does not hide the others."""
+def test_one_malformed_member_does_not_hide_other_problems(problems):
     document = {
         "oauth": [],
         "sparql11protocol": {"port": "x"},
@@ -79,8 +75,7 @@ def test_everything_is_reported_at_once(problems):
     ]
 
 
-def test_members_that_nobody_reads(problems):
-    """With the name that was probably meant."""
+def test_unknown_member_gets_a_warning_with_a_suggestion(problems):
     document = {
         "host": "h",
         "updates_with": {},
@@ -93,20 +88,19 @@ def test_members_that_nobody_reads(problems):
         },
     }
     assert problems(document) == [
-        "warning: updates_with: not a member that is read; did you mean updates?",
-        "warning: queries.Q.forcedBinding: not a member that is read; did you mean forcedBindings?",
-        "warning: queries.Q.forcedBindings.x.typ: not a member that is read; did you mean type?",
+        "warning: updates_with: unknown member; did you mean updates?",
+        "warning: queries.Q.forcedBinding: unknown member; did you mean forcedBindings?",
+        "warning: queries.Q.forcedBindings.x.typ: unknown member; did you mean type?",
         "warning: queries.Q.forcedBindings.x.type: missing; taken for a literal",
     ]
 
 
-def test_a_profile_without_entries(problems):
-    """It may be one to include."""
+def test_profile_without_entries_gets_only_a_warning(problems):
+    """The profile may be meant for inclusion."""
     assert problems({"host": "h"}) == ["warning: there are no updates and no queries"]
 
 
-def test_problems_are_data():
-    """The command line prints them; others may count them."""
+def test_problem_has_no_line_by_default():
     assert Problem("a", "error", "b").line is None
 
 
@@ -120,8 +114,8 @@ def test_problems_are_data():
         ({"named-graph-uri": ["urn:other", "urn:g"]}, False),
     ],
 )
-def test_a_graph_that_is_not_in_the_dataset_is_told(tmp_path, graphs, warned):
-    """The query would have no results, without a word."""
+def test_graph_pattern_outside_the_dataset_gets_a_warning(tmp_path, graphs, warned):
+    """The query would silently have no results."""
     entry = {"sparql": "SELECT * { GRAPH <urn:g> { ?s ?p ?o } }"}
     (tmp_path / "a.jsap").write_text(
         json.dumps({"host": "localhost", "graphs": graphs, "queries": {"Q": entry}})

@@ -1,4 +1,4 @@
-"""Problems of queries and updates."""
+"""Validation of the forced bindings, prefixes and syntax of queries and updates."""
 
 from __future__ import annotations
 
@@ -15,8 +15,10 @@ NAMESPACES = {**KNOWN_NAMESPACES, "ex": "http://example.org/#"}
 
 
 def _problems(sparql, bindings=None, *, is_update=False):
-    found = entry("E", {"sparql": sparql, "forcedBindings": bindings or {}}, "E")
-    return [key_phrase(str(problem)) for problem in entry_problems(found, NAMESPACES, is_update=is_update)]
+    parsed_entry = entry("E", {"sparql": sparql, "forcedBindings": bindings or {}}, "E")
+    return [
+        key_phrase(str(problem)) for problem in entry_problems(parsed_entry, NAMESPACES, is_update=is_update)
+    ]
 
 
 @pytest.mark.parametrize(
@@ -81,21 +83,18 @@ def _problems(sparql, bindings=None, *, is_update=False):
         ),
     ],
 )
-def test_forced_bindings(binding, expected):
-    """Types, datatypes, languages and defaults."""
+def test_binding_type_datatype_language_and_default_are_validated(binding, expected):
     assert _problems("INSERT {<urn:s> <urn:p> ?v} WHERE {}", {"v": binding}, is_update=True) == expected
 
 
 @pytest.mark.parametrize(
     "value", ["urn:a", "mailto:a@b", "http://a", "ex:a", "relative", "MQTT://b", "<foo:bar>", "own://x"]
 )
-def test_values_that_are_full_iris(value):
-    """Their schemes are no forgotten prefixes."""
+def test_uri_scheme_is_not_reported_as_an_undeclared_prefix(value):
     assert _problems("ASK {?v ?p ?o}", {"v": {"type": "uri", "value": value}}) == []
 
 
-def test_several_defaults():
-    """Each is looked at."""
+def test_each_value_of_a_list_default_is_validated():
     values = ["ok", 5, {"type": "uri", "value": "urn:a"}]
     assert _problems("ASK {?s ?p ?v}", {"v": {"type": "literal", "value": values}}) == []
     assert _problems(
@@ -106,16 +105,14 @@ def test_several_defaults():
     ]
 
 
-def test_variables_that_do_not_occur():
-    """With the one that was probably meant; and what is no name at all."""
+def test_unused_or_invalid_binding_name_is_reported():
     assert _problems("ASK {?sender ?p ?o}", {"sendr": {"type": "uri"}, "a-b": {"type": "uri"}}) == [
         "warning: E.forcedBindings.sendr: ?sendr does not occur in the text; did you mean sender?",
         "error: E.forcedBindings.a-b: 'a-b' is not the name of a variable",
     ]
 
 
-def test_undeclared_prefixes():
-    """Each once, at its first use; the rest of the text is checked as if they were declared."""
+def test_undeclared_prefix_is_reported_once_at_its_first_use():
     assert _problems("SELECT *\n{?s exx:p foo:q, exx:r . ?s }") == [
         "error: E.sparql, line 2, column 5: the prefix exx: is not declared; did you mean ex?",
         "error: E.sparql, line 2, column 11: the prefix foo: is not declared",
@@ -136,13 +133,11 @@ def test_undeclared_prefixes():
             "error: E.sparql, line 1, column 22: cannot have variables: ?c"]),
     ],
 )  # fmt: skip
-def test_texts_of_the_wrong_kind(sparql, is_update, expected):
-    """They are told apart from texts that are no SPARQL."""
+def test_misplaced_or_empty_query_or_update_is_an_error(sparql, is_update, expected):
     assert _problems(sparql, is_update=is_update) == expected
 
 
-def test_places_are_those_of_the_source():
-    """Not of the text with its prefixes and values; a value that can't stand there is named."""
+def test_error_position_refers_to_the_text_before_binding():
     bindings = {"v": {"type": "uri", "value": "http://example.org/a/long/one"}, "n": {"type": "bnode"}}
     assert _problems("SELECT ?v {?v ex:p ?o\n. ?v ex:q}", bindings) == [
         "warning: E.forcedBindings.n: ?n does not occur in the text",
@@ -154,8 +149,7 @@ def test_places_are_those_of_the_source():
     ]
 
 
-def test_a_variable_that_can_not_be_forced():
-    """As `bind` says it."""
+def test_binding_for_an_assigned_variable_is_an_error():
     (problem,) = _problems("SELECT * {BIND(1 AS ?v)}", {"v": {"type": "literal", "value": "x"}})
     assert problem == "error: E.forcedBindings.v: ?v can't be forced: the text assigns it by AS or VALUES"
 
@@ -164,8 +158,7 @@ def test_a_variable_that_can_not_be_forced():
     st.text(alphabet="abc", max_size=8),
     st.lists(st.tuples(st.integers(0, 2), st.integers(0, 2), st.text(max_size=3)), max_size=3),
 )
-def test_offsets_lead_back(text, steps):
-    """Whatever was not replaced is found where it came from."""
+def test_offsets_in_edited_text_map_back_to_the_source(text, steps):
     done, position = [], 0
     for skip, length, replacement in steps:
         start, end = position + skip, position + skip + length

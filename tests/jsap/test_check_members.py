@@ -1,4 +1,4 @@
-"""Problems of members that are no texts."""
+"""Validation of a profile's hosts, protocols, graphs, namespaces and OAuth settings."""
 
 from __future__ import annotations
 
@@ -29,13 +29,12 @@ def _strings(problems):
         ({}, 1),
     ],
 )
-def test_hosts(document, count):
-    """One for all, or one for each protocol."""
+def test_host_warning_unless_both_protocols_have_a_host(document, count):
     assert len(list(host_problems(document))) == count
 
 
-def test_paths_with_blanks_or_without_a_slash():
-    """They are put right, but other clients may not do so."""
+def test_path_with_whitespace_or_without_slash_gets_a_warning():
+    """Triplewire corrects such paths, but other clients may not."""
     document = {
         "sparql11protocol": {"query": {"path": "secure/query"}, "update": {"path": "/update "}},
         "sparql11seprotocol": {"availableProtocols": {"ws": {"path": " s"}}},
@@ -49,8 +48,7 @@ def test_paths_with_blanks_or_without_a_slash():
     ]
 
 
-def test_words_that_are_none_of_the_protocol_s():
-    """Protocols, methods, formats and schemes, in an entry as in the profile."""
+def test_unknown_protocol_method_format_or_scheme_is_an_error():
     document = {
         "sparql11protocol": {
             "protocol": "ftp",
@@ -73,14 +71,13 @@ def test_words_that_are_none_of_the_protocol_s():
     ]
 
 
-def test_graphs_and_namespaces_are_iris():
-    """And graphs have four names only."""
+def test_invalid_graph_or_namespace_iri_is_an_error():
     document = {
         "graphs": {"default-graph-uri": ["urn:a", "a b"], "graphsX": []},
         "namespaces": {"a": "urn:a", "b": "b>"},
     }
     assert _strings(graph_problems(document, "")) == [
-        "warning: graphs.graphsX: not a member that is read",
+        "warning: graphs.graphsX: unknown member",
         "error: graphs.default-graph-uri: 'a b' is not an IRI: it has ' '; write it percent-encoded",
     ]
     assert _strings(namespace_problems(document)) == [
@@ -88,15 +85,14 @@ def test_graphs_and_namespaces_are_iris():
     ]
 
 
-def test_a_namespace_that_is_no_iri_stays_declared():
-    """It is a problem once, and not at each use."""
+def test_invalid_namespace_is_replaced_by_a_placeholder():
+    """The namespace is then reported once, and not at each use."""
     usable = usable_namespaces({"namespaces": {"a": "urn:a:", "b": "b>", "c": 5}})
     assert usable == {**KNOWN_NAMESPACES, "a": "urn:a:", "b": "urn:undeclared:b:", "c": "urn:undeclared:c:"}
     assert usable_namespaces({"namespaces": 5}) == KNOWN_NAMESPACES
 
 
-def test_oauth_without_a_way_to_tokens():
-    """Enabled is not enough."""
+def test_oauth_without_token_url_gets_a_warning():
     assert _strings(oauth_problems({"oauth": {"enable": True}})) == [
         "warning: oauth: enabled, but there is no URL to get tokens from"
     ]

@@ -1,4 +1,4 @@
-"""Files as documents: JSON, and YAML that means the same."""
+"""Parsing of JSON and YAML profile files."""
 
 from __future__ import annotations
 
@@ -19,8 +19,7 @@ json_values = st.recursive(
 )
 
 
-def test_a_file_is_json_unless_its_name_says_yaml(tmp_path):
-    """The suffixes .yaml, .yml and .ysap are YAML in any case, all others JSON."""
+def test_file_suffix_selects_json_or_yaml(tmp_path):
     for name in ("a.yaml", "a.yml", "a.ysap", "a.YSAP"):
         (tmp_path / name).write_text("host: here\n")
         assert read(tmp_path / name) == {"host": "here"}
@@ -29,8 +28,8 @@ def test_a_file_is_json_unless_its_name_says_yaml(tmp_path):
         assert read(tmp_path / name) == {"host": "here"}
 
 
-def test_a_byte_order_mark_is_no_part_of_the_document(tmp_path):
-    """Windows editors write one, PowerShell in UTF-16."""
+def test_byte_order_mark_is_ignored(tmp_path):
+    """Windows editors write a byte order mark, and PowerShell writes UTF-16."""
     for encoding in ("utf-8-sig", "utf-16"):
         (tmp_path / "a.jsap").write_bytes('{"host": "here"}'.encode(encoding))
         assert read(tmp_path / "a.jsap") == {"host": "here"}
@@ -54,26 +53,22 @@ def test_a_byte_order_mark_is_no_part_of_the_document(tmp_path):
         ("'5'", "5"),
     ],
 )
-def test_yaml_does_not_guess_types(written, value):
-    """Only what JSON would read as something else is no string."""
+def test_yaml_scalars_get_only_json_types(written, value):
     assert parse(f"a: {written}\n", is_yaml=True) == {"a": value}
 
 
 @pytest.mark.parametrize("name", ["1", "true", "1.50", "no", "~"])
-def test_names_of_members_are_strings_as_they_are_written(name):
-    """In YAML too."""
+def test_yaml_keys_are_read_as_strings(name):
     assert parse(f"{name}: x\n", is_yaml=True) == {name: "x"}
 
 
-def test_yaml_s_anchors_and_merges():
-    """They are read, as they save repetition."""
+def test_yaml_anchors_and_merge_keys_are_resolved():
     content = "a: &a\n  x: 1\nb:\n  <<: *a\n  y: 2\n"
     assert parse(content, is_yaml=True) == {"a": {"x": 1}, "b": {"x": 1, "y": 2}}
 
 
 @given(st.dictionaries(st.text(), json_values, max_size=4))
-def test_the_same_document_in_json_and_in_yaml(document):
-    """Whatever a document is, both syntaxes say it."""
+def test_json_and_yaml_parse_to_the_same_document(document):
     assert parse(json.dumps(document)) == document
     assert parse(yaml.safe_dump(document), is_yaml=True) == plain(document)
 
@@ -87,41 +82,35 @@ def test_the_same_document_in_json_and_in_yaml(document):
         ("a: 'x\n", True, 2, 1),
     ],
 )
-def test_a_syntax_error_names_its_line(content, is_yaml, line, column):
-    """Line and column are fields, and in the sentence."""
+def test_syntax_error_has_line_and_column(content, is_yaml, line, column):
     with pytest.raises(MalformedProfile, match=rf"\(line {line}, column {column}\)") as raised:
         parse(content, is_yaml=is_yaml)
     assert (raised.value.line, raised.value.column) == (line, column)
 
 
 @pytest.mark.parametrize("content", ["[1]", '"x"', "null", "5"])
-def test_a_document_is_an_object(content):
-    """Other JSON is none."""
+def test_top_level_value_other_than_object_is_rejected(content):
     with pytest.raises(ProfileError, match="expected an object"):
         parse(content)
 
 
 @pytest.mark.parametrize("depth", [200, 100_000])
-def test_endless_nesting_is_an_error_and_not_a_crash(depth):
-    """A hundred levels are far more than any profile has."""
+def test_deep_nesting_raises_profile_error(depth):
     with pytest.raises(ProfileError, match="nested"):
         parse('{"a": ' + "[" * depth + "]" * depth + "}")
 
 
-def test_yaml_can_make_no_python_objects():
-    """The loader is the safe one."""
+def test_yaml_python_tags_are_rejected():
     with pytest.raises(MalformedProfile, match="could not determine a constructor"):
         parse("a: !!python/object/apply:os.getcwd []", is_yaml=True)
 
 
-def test_a_yaml_alias_of_itself_is_an_error():
-    """It would be an endless document."""
+def test_recursive_yaml_alias_is_rejected():
     with pytest.raises(ProfileError, match="nested"):
         parse("a: &a [*a]", is_yaml=True)
 
 
-def test_a_file_that_can_not_be_read_says_why(tmp_path):
-    """Missing, a folder, not UTF-8."""
+def test_unreadable_file_error_gives_the_reason(tmp_path):
     (tmp_path / "latin").write_bytes(b'{"host": "\xe9"}')
     for path, reason in (("none", "No such file"), (".", "Is a directory"), ("latin", "not in UTF-8")):
         with pytest.raises(ProfileError, match=reason):

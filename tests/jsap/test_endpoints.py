@@ -1,4 +1,4 @@
-"""Where operations are sent."""
+"""Construction of endpoint URLs from a profile's protocol settings."""
 
 from __future__ import annotations
 
@@ -25,8 +25,7 @@ from triplewire.jsap.endpoints import Endpoint, http_endpoint, port_number, subs
         ({"query": {"path": "/query "}}, Endpoint("http://h:8000/query", "URL_ENCODED_POST", "JSON")),
     ],
 )
-def test_an_http_endpoint(protocol, expected):
-    """Defaults are SEPA's; a path needs no slash before it and no blanks around it."""
+def test_http_endpoint_uses_sepa_defaults_and_normalizes_the_path(protocol, expected):
     assert http_endpoint("query", protocol, "h") == expected
 
 
@@ -48,22 +47,19 @@ def test_an_http_endpoint(protocol, expected):
         ({"protocol": "ws", "availableProtocols": {"wss": {"port": 5}}}, "ws://h:9000/subscribe"),
     ],
 )
-def test_a_subscribe_endpoint(protocol, expected):
-    """The chosen one of the available protocols; its scheme is its name where it has none."""
+def test_subscribe_endpoint_uses_the_selected_protocol(protocol, expected):
     assert subscribe_endpoint(protocol, "h").url == expected
 
 
 @pytest.mark.parametrize(
     ("host", "expected"), [("::1", "[::1]"), ("[::1]", "[::1]"), ("10.0.0.1", "10.0.0.1"), (" h ", "h")]
 )
-def test_hosts(host, expected):
-    """IPv6 addresses get their brackets."""
+def test_host_is_stripped_and_ipv6_address_is_bracketed(host, expected):
     assert http_endpoint("query", {}, host).url == f"http://{expected}:8000/sparql"
 
 
 @pytest.mark.parametrize("host", [None, "", " "])
-def test_without_a_host_there_is_no_url(host):
-    """The error names the member."""
+def test_missing_host_raises_profile_error(host):
     with pytest.raises(ProfileError, match="host: no host is given"):
         http_endpoint("update", {}, host)
     with pytest.raises(ProfileError, match="host: no host is given"):
@@ -71,21 +67,18 @@ def test_without_a_host_there_is_no_url(host):
 
 
 @pytest.mark.parametrize("host", ["http://h", "h/x", "u@h", "a b"])
-def test_a_host_is_a_host(host):
-    """It is no URL and no part of one."""
+def test_host_with_url_characters_is_rejected(host):
     with pytest.raises(ProfileError, match="not the name of a host"):
         http_endpoint("update", {}, host)
 
 
 @pytest.mark.parametrize("port", ["x", 0, -1, 65536, True, [], {}])
-def test_a_port_is_a_number(port):
-    """From 1 to 65535."""
+def test_invalid_port_is_rejected(port):
     with pytest.raises(ProfileError, match=r"x\.port: .* is not a port"):
         port_number(port, "x")
 
 
-def test_a_protocol_that_is_not_available():
-    """Only ws and wss need no entry of their own."""
+def test_unavailable_protocol_or_wrong_scheme_is_rejected():
     with pytest.raises(ProfileError, match="'mine' is none of the availableProtocols"):
         subscribe_endpoint({"protocol": "mine", "availableProtocols": {"ws": {}}}, "h")
     with pytest.raises(ProfileError, match="expected ws or wss, not 'http'"):

@@ -1,4 +1,4 @@
-"""The parts of a profile as nouns."""
+"""Reading of a profile's entries, namespaces and OAuth settings."""
 
 from __future__ import annotations
 
@@ -9,8 +9,7 @@ from triplewire.jsap.entries import Graphs, entries, entry, namespaces, oauth
 from triplewire.jsap.terms import ForcedBinding
 
 
-def test_an_entry_has_all_its_members():
-    """Text, forced bindings, graphs, protocols and authentication."""
+def test_entry_is_read_with_all_its_members():
     found = entry(
         "Q",
         {
@@ -58,23 +57,20 @@ def test_an_entry_has_all_its_members():
         ),
     ],
 )
-def test_what_is_no_entry(value, path, reason):
-    """The path leads to the member."""
+def test_malformed_entry_error_has_the_member_path(value, path, reason):
     with pytest.raises(ProfileError, match=reason) as raised:
         entries({"queries": {"Q": value}}, "queries")
     assert raised.value.path == path
 
 
-def test_well_known_namespaces():
-    """rdf, rdfs, owl and xsd are always known, and the profile's own win."""
+def test_profile_namespaces_extend_and_override_builtin_ones():
     known = namespaces({"namespaces": {"rdf": "urn:mine:", "ex": "urn:ex:"}})
     assert known["rdf"] == "urn:mine:"
     assert known["ex"] == "urn:ex:"
     assert set(known) == {"rdf", "rdfs", "owl", "xsd", "ex"}
 
 
-def test_oauth_of_the_older_files():
-    """`register` and `tokenRequest` are URLs."""
+def test_oauth_urls_are_read_from_the_legacy_layout():
     found = oauth({"oauth": {"enable": True, "register": "https://h/r", "tokenRequest": "https://h/t"}})
     assert (found.enable, found.register, found.token, found.provider) == (
         True,
@@ -84,8 +80,7 @@ def test_oauth_of_the_older_files():
     )
 
 
-def test_oauth_of_the_newer_files():
-    """Registration and authentication have members of their own, and there is a provider."""
+def test_oauth_settings_are_read_from_the_current_layout():
     found = oauth(
         {
             "oauth": {
@@ -105,7 +100,6 @@ def test_oauth_of_the_newer_files():
     assert "hidden" not in repr(found)
 
 
-def test_without_oauth_it_is_off():
-    """No member is no security."""
+def test_oauth_is_disabled_by_default():
     assert oauth({}).enable is False
     assert oauth({}).token is None

@@ -1,4 +1,4 @@
-"""Values that remember their literal."""
+"""Python values that remember the literal from which they were read."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def literal(text, datatype):
     return ox.Literal(text, datatype=ox.NamedNode(XSD + datatype))
 
 
-def written(value, datatype=None):
+def format_value(value, datatype=None):
     return term(value, ForcedBinding(datatype=datatype and XSD + datatype), {})
 
 
@@ -45,14 +45,13 @@ def written(value, datatype=None):
         (THIRD, "decimal", Decimal(THIRD)),
     ],
 )
-def test_value_is_a_python_value_and_is_bound_as_its_literal(text, datatype, expected):
-    """Copies and pickles remember the literal too."""
+def test_exact_value_equals_python_value_and_binds_as_original_literal(text, datatype, expected):
     original = literal(text, datatype)
     value = value_of(original)
     for each in (value, copy.copy(value), copy.deepcopy(value), pickle.loads(pickle.dumps(value))):
         assert isinstance(each, type(expected))
         assert (each, hash(each)) == (expected, hash(expected))
-        assert written(each) == written(each, datatype) == str(original)
+        assert format_value(each) == format_value(each, datatype) == str(original)
         assert (each.value, each.datatype) == (original.value, original.datatype)
 
 
@@ -65,14 +64,14 @@ def test_computed_value_does_not_keep_the_literal():
         (day.replace(day=1), "2026-12-01", "date"),
         (value_of(literal("PT1H", "duration")) * 2, "P0DT7200S", "dayTimeDuration"),
     ]:
-        assert written(value) == written(copy.copy(value)) == str(literal(text, datatype))
+        assert format_value(value) == format_value(copy.copy(value)) == str(literal(text, datatype))
 
 
 def test_declared_datatype_is_respected():
     """The nanoseconds are kept where the declared datatype has room for them."""
     instant = value_of(literal(INSTANT, "dateTime"))
-    assert written(instant, "dateTimeStamp") == str(literal(INSTANT, "dateTimeStamp"))
-    assert written(instant, "date") == str(literal("2026-12-24", "date"))
+    assert format_value(instant, "dateTimeStamp") == str(literal(INSTANT, "dateTimeStamp"))
+    assert format_value(instant, "date") == str(literal("2026-12-24", "date"))
 
 
 @pytest.mark.parametrize(
@@ -86,7 +85,7 @@ def test_declared_datatype_is_respected():
 )
 def test_nanoseconds_of_numpy_and_pandas_are_written(value, text, datatype):
     """A cell of a DataFrame can be bound to a variable."""
-    assert written(value) == str(literal(text, datatype))
+    assert format_value(value) == str(literal(text, datatype))
 
 
 def test_pandas_accepts_exact_values():

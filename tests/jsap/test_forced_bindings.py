@@ -1,4 +1,4 @@
-"""Terms in the place of variables."""
+"""Substitution of single values for the forced variables of a SPARQL text."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ PREFIXES = {"p": "urn:p"}
 DATA = "INSERT DATA {<urn:a> <urn:p> 1, 2 . <urn:b> <urn:p> 3 . <urn:a> <urn:q> <urn:b> . <urn:b> <urn:q> <urn:a>}"
 
 
-def _bound(text, value="urn:a", declared=URI):
+def _bind_v(text, value="urn:a", declared=URI):
     return bind(text, declared, {"v": value}, {})
 
 
-def _rows(text):
-    """The answer on a little store, as strings."""
+def _query_rows(text):
+    """Evaluate a query on a small store, and return its sorted rows as strings."""
     store = ox.Store()
     store.update(DATA)
     return sorted([str(node) for node in row] for row in store.query(text))
@@ -47,9 +47,8 @@ def _rows(text):
         ),
     ],
 )
-def test_only_that_variable_is_replaced(text, expected):
-    """Never a longer name, and nothing in strings, comments and IRIs."""
-    assert _bound(text) == expected
+def test_binding_leaves_longer_names_strings_comments_and_iris_unchanged(text, expected):
+    assert _bind_v(text) == expected
 
 
 @pytest.mark.parametrize(
@@ -78,10 +77,9 @@ def test_only_that_variable_is_replaced(text, expected):
         ("SELECT ?x {?x <urn:q> ?y FILTER NOT EXISTS {?v <urn:q> ?x}}", [["<urn:a>"]]),
     ],
 )
-def test_the_answer_is_that_for_the_value(text, expected):
-    """The column of a forced variable stays, and holds the value in each row."""
+def test_bound_query_returns_the_rows_for_the_value(text, expected):
     if expected is None:
-        ox.Store().query(_bound("SELECT (COUNT(*) AS ?n) {?v <urn:p> ?o} HAVING BOUND(?v)"))
+        ox.Store().query(_bind_v("SELECT (COUNT(*) AS ?n) {?v <urn:p> ?o} HAVING BOUND(?v)"))
     else:
         short = [
             [
@@ -90,18 +88,17 @@ def test_the_answer_is_that_for_the_value(text, expected):
                 else node
                 for node in row
             ]
-            for row in _rows(_bound(text))
+            for row in _query_rows(_bind_v(text))
         ]
         assert short == expected
 
 
-def test_constructs_and_descriptions():
-    """Their templates and lists take terms as they take variables."""
+def test_construct_and_describe_accept_bound_terms():
     store = ox.Store()
     store.update(DATA)
-    triples = list(store.query(_bound("CONSTRUCT {?v <urn:r> ?o} WHERE {?v <urn:p> ?o}")))
+    triples = list(store.query(_bind_v("CONSTRUCT {?v <urn:r> ?o} WHERE {?v <urn:p> ?o}")))
     assert {str(triple.subject) for triple in triples} == {"<urn:a>"}
-    assert list(store.query(_bound("DESCRIBE ?v")))
+    assert list(store.query(_bind_v("DESCRIBE ?v")))
 
 
 @pytest.mark.parametrize(
@@ -116,20 +113,18 @@ def test_constructs_and_descriptions():
     ],
 )
 @pytest.mark.parametrize("value", ["urn:a", ["urn:a", "urn:b"]])
-def test_a_variable_that_the_text_assigns_can_not_be_forced(text, value):
-    """AS and VALUES give it values of their own."""
+def test_variable_assigned_by_as_or_values_cannot_be_bound(text, value):
     with pytest.raises(ProfileError, match=r"v: \?v can't be forced: the text assigns it"):
-        _bound(text, value)
+        _bind_v(text, value)
 
 
-def test_a_blank_node_can_not_be_selected():
-    """In a query it is a variable by another name; in an update's data it is a node."""
+def test_blank_node_is_rejected_in_select_but_allowed_in_insert_data():
     declared = {"v": ForcedBinding("bnode")}
     for text in ("SELECT ?v {?v ?p ?o}", "SELECT ?o {?v ?p ?o} GROUP BY ?v"):
         with pytest.raises(ProfileError, match=r"v: .*blank node"):
-            _bound(text, "_:x", declared)
+            _bind_v(text, "_:x", declared)
     store = ox.Store()
-    store.update(_bound("INSERT DATA {?v <urn:p> 1 ; <urn:q> ?v}", "_:x", declared))
+    store.update(_bind_v("INSERT DATA {?v <urn:p> 1 ; <urn:q> ?v}", "_:x", declared))
     assert len({quad.subject for quad in store}) == 1
 
 
@@ -144,10 +139,10 @@ def test_a_blank_node_can_not_be_selected():
     ],
 )
 @pytest.mark.parametrize("node", [ox.BlankNode("b0"), {"type": "bnode", "value": "b0"}])
-def test_a_blank_node_of_an_answer_finds_nothing(text, node):
-    """In a pattern it would be a variable, which matches everything: it is refused by the variable's name."""
+def test_blank_node_is_rejected_in_a_pattern(text, node):
+    """In a pattern, a blank node would match every term."""
     with pytest.raises(ProfileError, match="v: SPARQL can't name a blank node"):
-        _bound(text, node, LITERAL)
+        _bind_v(text, node, LITERAL)
 
 
 @pytest.mark.parametrize(
@@ -158,39 +153,34 @@ def test_a_blank_node_of_an_answer_finds_nothing(text, node):
         "DELETE {?s <urn:p> ?o} INSERT {?s <urn:p> ?v} WHERE {?s <urn:p> ?o}",
     ],
 )
-def test_a_blank_node_is_made_by_a_template(text):
-    """There its label means a new one."""
-    assert "_:b0" in _bound(text, "_:b0", {"v": ForcedBinding("bnode")})
+def test_blank_node_is_allowed_in_a_template(text):
+    assert "_:b0" in _bind_v(text, "_:b0", {"v": ForcedBinding("bnode")})
 
 
-def test_a_relative_reference_needs_a_base():
-    """`room1` for an IRI is a slip, unless the text says what completes it."""
+def test_relative_iri_value_requires_a_base():
     for value in ("room1", "<room1>", "#room1", ""):
         with pytest.raises(ProfileError, match="v: "):
-            _bound("ASK {?v ?p ?o}", value)
-    assert _bound("BASE <urn:b:> ASK {?v ?p ?o}", "room1") == "BASE <urn:b:> ASK {<room1> ?p ?o}"
+            _bind_v("ASK {?v ?p ?o}", value)
+    assert _bind_v("BASE <urn:b:> ASK {?v ?p ?o}", "room1") == "BASE <urn:b:> ASK {<room1> ?p ?o}"
     assert bind("ASK {?v ?p ?o}", {"v": ForcedBinding("uri", "room1")}, {}, {}) == "ASK {<room1> ?p ?o}"
 
 
-def test_undef():
-    """In the data of VALUES it is UNDEF; elsewhere the variable stays one."""
+def test_undef_is_written_in_values_data_and_leaves_other_uses_unbound():
     text = "SELECT ?v {VALUES ?s {?v} ?s <urn:q> ?v FILTER BOUND(?v)} ORDER BY ?v"
     for value in (UNDEF, "UNDEF"):
-        bound = _bound(text, value)
+        bound = _bind_v(text, value)
         assert bound == text.replace("{?v}", "{UNDEF}")
-        assert _rows(bound) == [["<urn:a>"], ["<urn:b>"]]
-    assert _bound("ASK {?s ?p ?v}", "UNDEF", LITERAL) == 'ASK {?s ?p "UNDEF"}'
+        assert _query_rows(bound) == [["<urn:a>"], ["<urn:b>"]]
+    assert _bind_v("ASK {?s ?p ?v}", "UNDEF", LITERAL) == 'ASK {?s ?p "UNDEF"}'
 
 
-def test_a_missing_value_is_named():
-    """The variable, and by the path its entry."""
+def test_missing_value_error_names_the_variable_and_entry():
     with pytest.raises(ProfileError, match=r"\?v needs a value; it has no default") as raised:
         bind("ASK {?v ?p ?o}", URI, {}, {}, path="queries.Q.forcedBindings")
     assert raised.value.path == "queries.Q.forcedBindings.v"
 
 
-def test_defaults_stand_where_no_value_is_given():
-    """None is no value; the empty string is a literal."""
+def test_default_is_used_if_value_is_missing_or_none():
     declared = {"v": ForcedBinding("literal", "x"), "w": ForcedBinding("literal", "")}
     assert bind("ASK {?s ?v ?w}", declared, {}, {}) == 'ASK {?s "x" ""}'
     assert bind("ASK {?s ?v ?w}", declared, {"v": None}, {}) == 'ASK {?s "x" ""}'
@@ -198,8 +188,7 @@ def test_defaults_stand_where_no_value_is_given():
         bind("ASK {?v ?p ?o}", {"v": ForcedBinding("uri", "")}, {}, {})
 
 
-def test_a_value_for_an_unknown_variable_is_an_error():
-    """Names close to it are told."""
+def test_value_for_unknown_variable_is_rejected_with_a_suggestion():
     declared = {"sender": ForcedBinding("uri"), "receiver": ForcedBinding("uri")}
     with pytest.raises(
         ProfileError, match=r"reciever: no forced binding is called 'reciever'; did you mean receiver\?"
@@ -207,24 +196,21 @@ def test_a_value_for_an_unknown_variable_is_an_error():
         bind("ASK {}", declared, {"reciever": "urn:a"}, {})
 
 
-def test_nothing_is_bound_where_nothing_is_forced():
-    """The text stays as it is."""
+def test_text_without_forced_bindings_is_unchanged():
     assert bind("ASK {?v ?p ?o}", {}, {}, {}) == "ASK {?v ?p ?o}"
     with pytest.raises(ProfileError, match="there are none"):
         bind("ASK {?v ?p ?o}", {}, {"v": 1}, {})
 
 
 @given(st.permutations(["?a", "?ab", "$a", "?b", "?ba"]), st.sampled_from([" ", ".", "\n", "}", "<", "^"]))
-def test_names_that_begin_alike(variables, between):
-    """However they stand side by side, only whole names are replaced."""
+def test_variables_with_a_common_prefix_are_not_confused(variables, between):
     text = between.join(variables)
     bound = bind(text, {"a": ForcedBinding("uri", "urn:x")}, {}, {})
     assert bound.count("<urn:x>") == 2
     assert bound.count("?ab") == bound.count("?ba") == 1
 
 
-def test_hints():
-    """Close names, or all of them if they are few."""
+def test_suggestion_lists_similar_names_or_else_all_names():
     assert near("sende", ["sender", "x"]) == "; did you mean sender?"
     assert near("q", ["b", "a"]) == "; there are a, b"
     assert near("qqqq", [f"n{index:02}" for index in range(12)]).endswith("n09 and 2 more")

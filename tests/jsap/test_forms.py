@@ -1,4 +1,4 @@
-"""Texts and the datatypes that they are values of."""
+"""Validation of lexical forms against their XSD datatypes."""
 
 from __future__ import annotations
 
@@ -48,8 +48,7 @@ DATATYPES = (
         ("DateTime", "in no case known"),
     ],
 )
-def test_a_value_of_its_datatype(datatype, text):
-    """Datatypes that are not known have every text."""
+def test_valid_lexical_form_is_accepted(datatype, text):
     assert form(text, XSD + datatype) == text
 
 
@@ -78,19 +77,18 @@ def test_a_value_of_its_datatype(datatype, text):
         ("dayTimeDuration", "P1Y"),
     ],
 )
-def test_no_value_of_its_datatype(datatype, text):
-    """The text and the datatype are told."""
+def test_invalid_lexical_form_error_names_the_datatype(datatype, text):
     with pytest.raises(ValueError, match=f"is not an xsd:{datatype}"):
         form(text, XSD + datatype)
 
 
-def test_space_around_a_value_is_ignored():
-    """As XSD has it, since the store would not."""
+def test_whitespace_around_a_lexical_form_is_stripped():
+    """XSD ignores the whitespace, but the store would not."""
     assert form(" 21.5\n", XSD + "decimal") == "21.5"
 
 
 @given(st.sampled_from(DATATYPES), st.text("0123456789-+:.TZPYMDHSeINFtrue", max_size=25))
-def test_what_the_store_reads_as_a_value_is_one(datatype, text):
-    """Oxigraph has limits of its own, and writes infinity in more ways, but takes nothing else."""
+def test_lexical_form_that_oxigraph_accepts_is_valid(datatype, text):
+    """The exception is infinity, for which Oxigraph accepts more spellings than XSD."""
     if is_valid(text, XSD + datatype) and "inf" not in text.lower():
         assert form(text, XSD + datatype) == text

@@ -1,4 +1,4 @@
-"""Profiles made of several files."""
+"""Profiles that include other files."""
 
 from __future__ import annotations
 
@@ -12,19 +12,18 @@ from triplewire.jsap.documents import deeply, load, merged, resolved
 
 @pytest.fixture
 def write(tmp_path):
-    """Writes profiles into one folder and gives the path of the first."""
+    """Return a function that writes profiles into one folder and returns the path of the first."""
 
-    def files(**documents):
+    def write_files(**documents):
         for name, document in documents.items():
             path = tmp_path / f"{name}.jsap"
             path.write_text(json.dumps(document))
         return tmp_path / f"{next(iter(documents))}.jsap"
 
-    return files
+    return write_files
 
 
-def test_a_child_wins_over_its_parent(write):
-    """Children are loaded after the parent: their scalars, entries and namespaces replace its own."""
+def test_included_file_overrides_scalars_entries_and_namespaces(write):
     path = write(
         parent={
             "include": ["child.jsap"],
@@ -48,8 +47,7 @@ def test_a_child_wins_over_its_parent(write):
     }
 
 
-def test_graphs_are_united(write):
-    """As sets, whatever their spelling."""
+def test_graph_lists_of_included_files_are_united(write):
     path = write(
         parent={
             "#include": "child.jsap",
@@ -64,8 +62,7 @@ def test_graphs_are_united(write):
     }
 
 
-def test_extended_is_merged_to_its_depths(write):
-    """Arrays are appended, primitives overwritten, objects merged."""
+def test_extended_member_is_merged_recursively(write):
     path = write(
         parent={"include": "child.jsap", "extended": {"a": [1], "b": {"c": 1, "d": [1]}, "e": 1}},
         child={"extended": {"a": [2], "b": {"c": 2, "d": [2]}, "f": None}},
@@ -74,8 +71,7 @@ def test_extended_is_merged_to_its_depths(write):
     assert merged({"extended": [1]}, {"extended": [2]}) == {"extended": [1, 2]}
 
 
-def test_the_last_child_wins_and_grandchildren_over_children(write):
-    """In the order of the array, each with its own children."""
+def test_later_and_nested_includes_take_precedence(write):
     path = write(
         parent={"include": ["one.jsap", "two.jsap"], "host": "parent", "x": 0},
         one={"include": "three.jsap", "host": "one", "x": 1},
@@ -85,8 +81,7 @@ def test_the_last_child_wins_and_grandchildren_over_children(write):
     assert load(path) == {"host": "two", "x": 3}
 
 
-def test_two_children_may_include_the_same_file(write):
-    """That is no circle."""
+def test_file_included_twice_is_not_a_cycle(write):
     path = write(
         parent={"include": ["one.jsap", "two.jsap"]},
         one={"include": "base.jsap"},
@@ -96,8 +91,7 @@ def test_two_children_may_include_the_same_file(write):
     assert load(path) == {"host": "base"}
 
 
-def test_names_of_files(tmp_path, write):
-    """Relative to the file that includes, absolute, as file: URIs, percent-encoded, JSON or YAML."""
+def test_include_accepts_relative_path_absolute_path_and_file_uri(tmp_path, write):
     folder = tmp_path / "sub dir"
     folder.mkdir()
     (folder / "child.ysap").write_text("include: ../base.jsap\nx: 1\n")
@@ -111,8 +105,8 @@ def test_names_of_files(tmp_path, write):
         assert load(path) == {"host": "base", "x": 1}, name
 
 
-def test_a_file_uri_at_the_root_means_beside_this_file(write):
-    """SEPA's own files say file:///queries.jsap of the file beside them."""
+def test_root_file_uri_falls_back_to_the_including_folder(write):
+    """SEPA's own profiles use file:///queries.jsap for a file in the same folder."""
     assert load(write(parent={"include": ["file:///child.jsap"]}, child={"host": "c"})) == {"host": "c"}
 
 
@@ -126,52 +120,46 @@ def test_a_file_uri_at_the_root_means_beside_this_file(write):
         ("a\0b", "there is no file"),
     ],
 )
-def test_a_file_that_is_not_there(write, name, reason):
-    """The path leads to the name in the array."""
+def test_missing_include_error_has_its_array_index(write, name, reason):
     path = write(parent={"include": ["child.jsap", name]}, child={})
     with pytest.raises(ProfileError, match=reason) as raised:
         load(path)
     assert raised.value.path == "include[1]"
 
 
-def test_a_circle_is_an_error(write):
-    """The way around is in the sentence."""
+def test_include_cycle_error_lists_the_cycle(write):
     path = write(a={"include": "b.jsap"}, b={"include": "c.jsap"}, c={"include": "b.jsap"})
     with pytest.raises(ProfileError, match=r"itself: b\.jsap -> c\.jsap -> b\.jsap"):
         load(path)
 
 
-def test_the_depth_of_includes_is_bounded(write):
-    """Sixteen files deep is deeper than anybody means."""
+def test_too_deep_include_chain_is_rejected(write):
     files = {f"f{index}": {"include": f"f{index + 1}.jsap"} for index in range(30)}
     with pytest.raises(ProfileError, match="files deep"):
         load(write(**files, f30={}))
 
 
-def test_a_child_that_is_malformed_is_named(tmp_path, write):
-    """The error says which of the files it is."""
+def test_malformed_include_error_names_the_file(tmp_path, write):
     path = write(parent={"include": "child.jsap"})
     (tmp_path / "child.jsap").write_text("{")
     with pytest.raises(ProfileError, match=r"child\.jsap is not JSON"):
         load(path)
 
 
-def test_a_document_without_a_folder_includes_nothing():
-    """It may come from anywhere: it reads no files."""
+def test_document_without_base_folder_cannot_include_files():
+    """The document may be untrusted, so it must not read files."""
     with pytest.raises(ProfileError, match="no folder to look for 'x'") as raised:
         resolved({"include": "x"}, None)
     assert raised.value.path == "include[0]"
 
 
-def test_objects_and_others_do_not_mix(write):
-    """An object in one file and a string in the other have no sum."""
+def test_merging_an_object_with_an_array_is_an_error(write):
     path = write(parent={"include": "child.jsap", "queries": {}}, child={"queries": []})
     with pytest.raises(ProfileError, match="queries: an object in one file, an array in another"):
         load(path)
 
 
-def test_merging_changes_neither_side():
-    """Both stay the caller's."""
+def test_deep_merge_does_not_modify_its_arguments():
     parent, child = {"a": {"b": [1]}}, {"a": {"c": 1, "b": [2]}}
     assert deeply(parent, child, append=True) == {"a": {"b": [1, 2], "c": 1}}
     assert (parent, child) == ({"a": {"b": [1]}}, {"a": {"c": 1, "b": [2]}})

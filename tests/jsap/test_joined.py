@@ -1,4 +1,4 @@
-"""Several updates as one."""
+"""Concatenation of several updates into one request."""
 
 from __future__ import annotations
 
@@ -9,8 +9,7 @@ from triplewire.broker.errors import ProfileError
 from triplewire.jsap.joined import joined
 
 
-def test_each_keeps_its_prefixes_and_its_blank_nodes():
-    """What two of them call alike stays two things; comments and semicolons at an end swallow nothing."""
+def test_joined_updates_keep_their_own_prefixes_and_blank_nodes():
     store = Store()
     store.update(
         joined(
@@ -30,7 +29,6 @@ def test_each_keeps_its_prefixes_and_its_blank_nodes():
     assert len({quad.subject for quad in store}) == 3
 
 
-def test_a_base_would_hold_for_others():
-    """So it is refused."""
+def test_update_with_base_cannot_be_joined():
     with pytest.raises(ProfileError, match="BASE"):
         joined(["BASE <urn:a> INSERT DATA { <x> <y> 1 }"])

@@ -1,4 +1,4 @@
-"""Python's values as XSD writes them."""
+"""Serialization of Python values as XSD lexical forms."""
 
 from __future__ import annotations
 
@@ -43,8 +43,7 @@ class _Size(IntEnum):
         (timedelta(seconds=-1), "-P0DT1S", "dayTimeDuration"),
     ],
 )
-def test_natural_datatypes(value, form, datatype):
-    """Each kind has one, and booleans are no integers."""
+def test_python_type_determines_the_default_datatype(value, form, datatype):
     assert lexical(value, None) == (form, XSD + datatype)
     assert is_valid(form, XSD + datatype)
 
@@ -65,8 +64,7 @@ def test_natural_datatypes(value, form, datatype):
         (5, "string", "5"),
     ],
 )
-def test_a_datatype_that_is_asked_for(value, datatype, form):
-    """Numbers are written for it exactly, other values in their natural form."""
+def test_value_is_written_for_the_declared_datatype(value, datatype, form):
     assert lexical(value, XSD + datatype) == (form, XSD + datatype)
 
 
@@ -87,8 +85,7 @@ def test_a_datatype_that_is_asked_for(value, datatype, form):
         ({1}, None),
     ],
 )
-def test_what_can_not_be_written(value, datatype):
-    """A value that the datatype cannot represent is refused."""
+def test_value_that_the_datatype_cannot_represent_is_rejected(value, datatype):
     with pytest.raises(ValueError, match=r"\w"):
         lexical(value, datatype and XSD + datatype)
 
@@ -101,8 +98,7 @@ def test_what_can_not_be_written(value, datatype):
     | st.dates()
     | st.datetimes(timezones=st.just(UTC))
 )
-def test_every_form_is_valid_for_its_datatype(value):
-    """Oxigraph reads each of them."""
+def test_oxigraph_accepts_every_generated_lexical_form(value):
     form, datatype = lexical(value, None)
     # Oxigraph computes with integers of 64 bits. Larger ones are often identifiers, so they stay exact.
     if not (datatype == XSD + "integer" and abs(value) >= 2**63):

@@ -1,4 +1,4 @@
-"""Where variables stand."""
+"""Classification of variables by their syntactic role and scope."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from triplewire.jsap.places import Place, read
 
 
-def _places(text, name="v"):
+def _roles_of(text, name="v"):
     return [use.place for use in read(text).uses if use.name == name]
 
 
@@ -40,13 +40,11 @@ def _places(text, name="v"):
         ("DROP GRAPH ?v ; WITH ?v DELETE { } USING ?v WHERE { }", [Place.TERM] * 3),
     ],
 )  # fmt: skip
-def test_places(text, places):
-    """Each use of ?v in order."""
-    assert _places(text) == places
+def test_each_variable_use_gets_its_syntactic_role(text, places):
+    assert _roles_of(text) == places
 
 
-def test_scopes_of_a_query():
-    """The query is the first, and each subselect its own."""
+def test_each_subselect_has_its_own_scope():
     text = "SELECT ?a { { SELECT ?b (COUNT(*) AS ?n) { ?b ?p ?o } GROUP BY ?b } { SELECT * { ?c ?p ?o } } }"
     outer, grouped, all_ = read(text).scopes
     assert (outer.form, outer.depth, outer.projected, outer.projects_expressions) == (
@@ -80,8 +78,7 @@ def test_scopes_of_a_query():
         ("SELECT * { } VALUES ?x { 1 }", ""),
     ],
 )
-def test_the_where_group_of_a_query(text, group):
-    """Not the template, not the data; an update has none."""
+def test_scope_records_the_braces_of_its_where_group(text, group):
     reading = read(text)
     scope = reading.scopes[0]
     if group is None:
@@ -91,8 +88,7 @@ def test_the_where_group_of_a_query(text, group):
         assert text[opening.end : closing.start].strip() == group
 
 
-def test_the_template_of_construct():
-    """It is known, and absent in the short form."""
+def test_construct_template_is_recorded_except_in_the_short_form():
     assert read("CONSTRUCT { ?s ?p ?o } { ?s ?p ?o }").scopes[0].template == 1
     assert read("CONSTRUCT WHERE { ?s ?p ?o }").scopes[0].template is None
 
@@ -105,8 +101,7 @@ def test_the_template_of_construct():
         )
     ).map(" ".join)
 )
-def test_any_text_can_be_read(text):
-    """What makes no sense counts as a term; nothing is ever raised."""
+def test_scan_finds_all_variables_in_arbitrary_text(text):
     reading = read(text)
     assert [reading.tokens[use.at].text[1:] for use in reading.uses] == [
         token.text[1:] for token in reading.tokens if token.kind == "variable"

@@ -1,12 +1,11 @@
-"""Problems as people read them."""
+"""Formatting of the problems that `check` reports."""
 
 from __future__ import annotations
 
 from triplewire.jsap.check_entries import error, warning
 
 
-def test_a_problem_says_where_it_is():
-    """Severity, path, line and column, then the sentence."""
+def test_problem_string_has_severity_path_position_and_message():
     assert (
         str(error("queries.Q.sparql", "not SPARQL", 1, 7))
         == "error: queries.Q.sparql, line 1, column 7: not SPARQL"

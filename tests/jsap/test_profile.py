@@ -1,4 +1,4 @@
-"""Profiles: queries and updates by name."""
+"""The `Profile` class: loading, binding entries by ID, and endpoint URLs."""
 
 from __future__ import annotations
 
@@ -63,12 +63,11 @@ CHAT = {
 
 @pytest.fixture
 def chat():
-    """The profile that the tests share."""
+    """Return a small chat profile."""
     return Profile.of(CHAT)
 
 
-def test_an_update_is_bound_and_has_its_prefixes(chat):
-    """Only those it uses, on one line before the text."""
+def test_update_is_bound_and_declares_only_the_prefixes_it_uses(chat):
     update = chat.update("SEND", sender="chat:Ann")
     assert update == Update(
         "PREFIX rdf: <http://www.w3.org/1999/02/22-rdf-syntax-ns#> PREFIX chat: <http://wot.arces.unibo.it/chat#> "
@@ -79,15 +78,13 @@ def test_an_update_is_bound_and_has_its_prefixes(chat):
     ox.Store().update(update.sparql)
 
 
-def test_values_come_by_name_or_as_a_mapping(chat):
-    """Both may be given; names that Python can't write need the mapping."""
+def test_values_are_accepted_as_keywords_or_as_a_mapping(chat):
     by_name = chat.update("SEND", text="x", sender="urn:a")
     assert chat.update("SEND", {"text": "x", "sender": "urn:a"}) == by_name
     assert chat.update("SEND", {"text": "x"}, sender="urn:a") == by_name
 
 
-def test_names_of_parameters_are_free_for_variables():
-    """A variable may be called self, or as the method calls its own."""
+def test_variable_may_have_the_name_of_a_method_parameter():
     names = ["self", "update_id", "query_id", "values"]
     entry = {
         "sparql": "ASK {?self ?update_id ?query_id, ?values}",
@@ -99,8 +96,7 @@ def test_names_of_parameters_are_free_for_variables():
     assert query.sparql == "ASK {<a:1> <a:2> <a:3>, <a:4>}"
 
 
-def test_the_dataset_is_the_entry_s_or_else_the_profile_s(chat):
-    """An entry that lists no graphs means none."""
+def test_entry_graphs_override_profile_graphs(chat):
     sent = chat.query("SENT", sender="urn:a")
     assert sent.default_graphs == ("urn:chat",)
     assert sent.named_graphs == ("urn:chat",), "no named ones are said, so that GRAPH finds these"
@@ -108,8 +104,7 @@ def test_the_dataset_is_the_entry_s_or_else_the_profile_s(chat):
     assert chat.update("OWN") == Update("DROP ALL", (), ("urn:n",))
 
 
-def test_urls(chat):
-    """The entry's protocol over the profile's; the entry's host, the protocol's, the profile's."""
+def test_entry_protocol_settings_override_the_profile_in_urls(chat):
     assert chat.query_url("SENT") == "http://localhost:8000/query"
     assert chat.update_url("SEND") == "http://localhost:8000/update"
     assert chat.subscribe_url("SENT") == "ws://localhost:9000/subscribe"
@@ -120,8 +115,7 @@ def test_urls(chat):
     assert chat.update_endpoint("OWN").method == "POST"
 
 
-def test_hosts_of_the_protocols_come_before_the_profile_s():
-    """In both protocols, and behind the entry's own."""
+def test_host_precedence_is_entry_then_protocol_then_profile():
     document = {
         "host": "top",
         "sparql11protocol": {"host": "http"},
@@ -150,14 +144,12 @@ def test_hosts_of_the_protocols_come_before_the_profile_s():
         (lambda chat: chat.subscribe_url("SEND"), r"did you mean SENT\?"),
     ],
 )
-def test_an_unknown_id_is_named_with_those_near_it(chat, call, message):
-    """Queries and updates have names of their own."""
+def test_unknown_entry_id_error_suggests_similar_ids(chat, call, message):
     with pytest.raises(ProfileError, match=message):
         call(chat)
 
 
-def test_errors_of_values_name_the_entry(chat):
-    """By the path into the document."""
+def test_invalid_value_error_has_the_path_of_the_binding(chat):
     with pytest.raises(ProfileError, match=r"updates\.SEND\.forcedBindings\.sender: \?sender needs a value"):
         chat.update("SEND")
     with pytest.raises(ProfileError, match=r"updates\.SEND\.forcedBindings\.sender: 'a b' is not an IRI"):
@@ -166,8 +158,7 @@ def test_errors_of_values_name_the_entry(chat):
         chat.query("SENT", sendr="urn:a")
 
 
-def test_a_profile_never_changes(chat):
-    """Values do not stick, and nothing that comes out of it leads back in."""
+def test_profile_is_immutable(chat):
     before = repr(chat), chat.extended
     chat.update("SEND", text="sticky", sender="urn:a")
     assert '"Ciao!"' in chat.update("SEND", sender="urn:a").sparql
@@ -184,8 +175,7 @@ def test_a_profile_never_changes(chat):
     assert (repr(chat), chat.extended) == before
 
 
-def test_a_profile_does_not_see_changes_of_its_source():
-    """The document stays the caller's, and unchanged."""
+def test_profile_is_independent_of_its_source_document():
     document = json.loads(json.dumps(CHAT))
     profile = Profile.of(document)
     assert document == CHAT
@@ -195,20 +185,17 @@ def test_a_profile_does_not_see_changes_of_its_source():
     assert profile.extended["clients"] == 5
 
 
-def test_extended_is_plain_json(chat):
-    """It can be written again."""
+def test_extended_member_is_json_serializable(chat):
     assert json.loads(json.dumps(chat.extended)) == CHAT["extended"]
     assert Profile.of({}).extended == {}
 
 
-def test_reconnect_is_on_unless_it_is_off(chat):
-    """As SEPA's clients have it."""
+def test_reconnect_defaults_to_true(chat):
     assert chat.reconnect is False
     assert Profile.of({}).reconnect is True
 
 
-def test_files_in_json_and_yaml(tmp_path):
-    """By path, by string, by file: URL."""
+def test_profile_loads_from_json_or_yaml_by_path_or_file_url(tmp_path):
     (tmp_path / "chat.jsap").write_text(json.dumps(CHAT))
     (tmp_path / "chat.ysap").write_text(
         'host: "yes"\nqueries:\n  Q:\n    sparql: |\n      SELECT *\n      {?s ?p ?o}\n'
@@ -221,8 +208,7 @@ def test_files_in_json_and_yaml(tmp_path):
         Profile.load("http://localhost/chat.jsap")
 
 
-def test_included_files(tmp_path):
-    """Loading follows them; a document only from a folder that it is given."""
+def test_includes_are_resolved_only_with_a_file_or_base_dir(tmp_path):
     (tmp_path / "base.jsap").write_text(json.dumps(CHAT))
     (tmp_path / "mine.jsap").write_text(json.dumps({"include": ["base.jsap"]}))
     assert Profile.load(tmp_path / "mine.jsap").host == "localhost"
@@ -231,8 +217,7 @@ def test_included_files(tmp_path):
         Profile.of({"include": "base.jsap"})
 
 
-def test_overrides_set_members_by_their_path(tmp_path):
-    """Over what all files say, and only for this profile."""
+def test_overrides_replace_members_by_dotted_path(tmp_path):
     overrides = {
         "host": "other",
         "sparql11protocol.port": 8001,
@@ -246,14 +231,12 @@ def test_overrides_set_members_by_their_path(tmp_path):
     assert Profile.load(tmp_path / "chat.jsap", overrides={"host": "o"}).host == "o"
 
 
-def test_lines_stay_the_author_s():
-    """What is added before the text has no line of its own."""
+def test_added_prefixes_do_not_shift_line_numbers():
     profile = Profile.of({"queries": {"Q": {"sparql": "SELECT *\n{?s rdf:type ?o\n}"}}})
     assert profile.query("Q").sparql.count("\n") == 2
 
 
-def test_several_values_in_a_query(chat):
-    """A list is all of them."""
+def test_list_value_becomes_a_values_block(chat):
     query = chat.query("SENT", sender=["chat:Ann", "chat:Bob"])
     assert (
         "VALUES ?sender { <http://wot.arces.unibo.it/chat#Ann> <http://wot.arces.unibo.it/chat#Bob> }"
@@ -261,13 +244,11 @@ def test_several_values_in_a_query(chat):
     )
 
 
-def test_unknown_members_are_nobody_s_business():
-    """Newer and older files may have them."""
+def test_unknown_members_are_ignored_when_loading():
     Profile.of({"x": 1, "updates_with": {}, "graphsX": [], "queries": {"Q": {"sparql": "ASK {}", "y": 2}}})
 
 
-def test_a_member_of_the_wrong_shape_is_an_error():
-    """With its path."""
+def test_malformed_or_too_deep_document_is_rejected():
     with pytest.raises(ProfileError, match=r"queries\.Q\.sparql: missing"):
         Profile.of({"queries": {"Q": {}}})
     deep: dict = {}

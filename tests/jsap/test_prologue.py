@@ -1,4 +1,4 @@
-"""Prefixes that texts declare, use and leave open."""
+"""The PREFIX declarations that a profile adds to a query or update."""
 
 from __future__ import annotations
 
@@ -25,8 +25,7 @@ NAMESPACES = {"a": "urn:a:", "b": "urn:b:", "": "urn:empty:"}
         ("", ""),
     ],
 )
-def test_only_what_the_text_uses_and_does_not_declare_is_added(text, expected):
-    """Strings, comments, IRIs and blank nodes are no prefixed names."""
+def test_only_used_and_undeclared_prefixes_are_added(text, expected):
     assert prologue.missing(text, NAMESPACES) == expected
 
 
@@ -39,23 +38,20 @@ def test_only_what_the_text_uses_and_does_not_declare_is_added(text, expected):
         "PREFIX b: <urn:bb:> # so\nBASE <http://x/> SELECT * {?s a:p b:q}",
     ],
 )
-def test_what_is_added_fits_before_every_text(text):
-    """BASE and PREFIX may come in any order; no line is moved."""
+def test_added_declarations_are_valid_before_any_prologue(text):
     added = prologue.missing(text, NAMESPACES)
     assert "\n" not in added
     Store().query(added + text)
 
 
-def test_the_namespace_that_the_text_declares_wins():
-    """The profile's is not added, so the text's holds."""
+def test_prefix_declared_in_the_text_overrides_the_profile():
     text = "PREFIX a: <urn:mine:> SELECT (a:x AS ?x) {}"
     assert [row[0].value for row in Store().query(prologue.missing(text, NAMESPACES) + text)] == [
         "urn:mine:x"
     ]
 
 
-def test_a_prefix_declared_between_operations_is_declared_too_late_for_the_first():
-    """The first operation still gets the profile's."""
+def test_prefix_declared_after_the_first_operation_is_still_added():
     text = "INSERT DATA {a:x a:y a:z} ; PREFIX a: <urn:late:> INSERT DATA {a:x a:y a:z}"
     assert prologue.missing(text, NAMESPACES) == "PREFIX a: <urn:a:> "
     assert prologue.declared(text) == frozenset()
@@ -73,21 +69,18 @@ def test_a_prefix_declared_between_operations_is_declared_too_late_for_the_first
         ("", 0, ""),
     ],
 )
-def test_where_the_prologue_ends(text, end, word):
-    """After the last declaration; then comes the first word."""
+def test_prologue_ends_after_the_last_declaration(text, end, word):
     assert end_of_declarations(text) == end
     assert first_word(text) == word
 
 
-def test_a_namespace_that_is_no_iri_is_an_error_where_it_is_used():
-    """It can't leave its brackets."""
+def test_invalid_namespace_is_an_error_only_if_used():
     bad = {"a": "urn:a> SELECT"}
     assert prologue.missing("ASK {}", bad) == ""
     with pytest.raises(ProfileError, match=r"namespaces\.a: .* is not an IRI"):
         prologue.missing("ASK {a:b ?p ?o}", bad)
 
 
-def test_prefixes_are_known_by_the_token_that_first_uses_them():
-    """So that a problem can name its place."""
+def test_used_prefix_maps_to_its_first_token():
     token = prologue.used("SELECT * {?s a:p b:q, a:r}")["b"]
     assert (token.text, token.start) == ("b:q", 17)

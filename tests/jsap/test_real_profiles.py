@@ -1,4 +1,4 @@
-"""The profiles of SEPA's applications: all of them load, and what can't work in them is told with its true reason."""
+"""The profiles of SEPA's applications all load, and `check` reports their real mistakes."""
 
 from __future__ import annotations
 
@@ -24,19 +24,19 @@ INCLUDED_WRONG = {
 NO_HOST = "warning: host: missing; operations can't be sent anywhere"
 
 
-def _sepa(*places):
+def _undeclared_sepa_prefix_errors(*places):
     return {
         f"error: {place}, line 1, column {column}: the prefix sepa: is not declared"
         for place, column in places
     }
 
 
-def _wrong_case(*places):
-    meant = "XSD has no datatype DateTime; did you mean xsd:dateTime?"
-    return {f"warning: {place}.datatype: {meant}" for place in places}
+def _datatype_case_warnings(*places):
+    message = "XSD has no datatype DateTime; did you mean xsd:dateTime?"
+    return {f"warning: {place}.datatype: {message}" for place in places}
 
 
-def _no_value(*places):
+def _variable_in_data_errors(*places):
     return {
         f"error: updates.{name}.sparql, line 1, column {column}: cannot have variables: {variable}"
         for name, column, variable in places
@@ -57,22 +57,24 @@ EXPECTED = {
     "include/queries.jsap": {
         NO_HOST,
         *(wrong for wrong in INCLUDED_WRONG if "queries" in wrong),
-        *_sepa(("queries.RANDOM.sparql", 43), ("queries.RANDOM1.sparql", 43)),
+        *_undeclared_sepa_prefix_errors(("queries.RANDOM.sparql", 43), ("queries.RANDOM1.sparql", 43)),
     },
     "include/sepatest.jsap": INCLUDED_WRONG,
     "include/updates.jsap": {
         NO_HOST,
         *(wrong for wrong in INCLUDED_WRONG if "updates" in wrong),
-        *_sepa(("updates.VAIMEE.sparql", 33), ("updates.RANDOM.sparql", 33), ("updates.RANDOM1.sparql", 33)),
+        *_undeclared_sepa_prefix_errors(
+            ("updates.VAIMEE.sparql", 33), ("updates.RANDOM.sparql", 33), ("updates.RANDOM1.sparql", 33)
+        ),
     },
     "irrigation.jsap": {
-        *_no_value(
+        *_variable_in_data_errors(
             ("ADD_METEO_LOCATION", 410, "?sensorId"),
             ("SET_BULK_RECORD_COUNT", 78, "?count"),
             ("uploadCriteriaSensorData", 100, "?sensorId"),
             ("https://tools.vaimee.com/updates#bridge", 20, "?g"),
         ),
-        *_wrong_case(
+        *_datatype_case_warnings(
             "updates.UPDATE_UNIT_SENSOR_TIME.forcedBindings.time",
             "updates.UPDATE_UNIT_SENSOR_TYPE.forcedBindings.sensorType",
             "updates.uploadBulkHistory.forcedBindings.time",
@@ -94,26 +96,23 @@ EXPECTED = {
     "localhost.jsap": {"warning: there are no updates and no queries"},
     "notifications.jsap": set(),
     "qudt.org.jsap": set(),
-    "sepatest-old.jsap": {"warning: updates_with: not a member that is read; did you mean updates?", *WRONG},
+    "sepatest-old.jsap": {"warning: updates_with: unknown member; did you mean updates?", *WRONG},
     "sepatest.jsap": WRONG,
     "wikidata.federation.jsap": set(),
 }
 
 
-def test_all_files_are_known():
-    """Each has its expectation."""
+def test_every_sample_profile_has_expected_problems_listed():
     assert set(FILES) == set(EXPECTED)
 
 
 @pytest.mark.parametrize("name", FILES)
-def test_what_is_wrong_is_told(name):
-    """Exactly that, and nothing else."""
+def test_check_reports_exactly_the_expected_problems(name):
     assert {key_phrase(str(problem)) for problem in check(JSAP_DATA / name)} == EXPECTED[name]
 
 
 @pytest.mark.parametrize("name", FILES)
-def test_all_others_are_sparql(name):
-    """Bound with defaults, or samples where there is none, Oxigraph takes each text that `check` has nothing against."""
+def test_bound_entry_is_valid_sparql_unless_check_reports_it(name):
     profile = Profile.load(JSAP_DATA / name)
     reported = {problem.path for problem in check(JSAP_DATA / name) if problem.severity == "error"}
     for kind, bind, fault in (
@@ -128,8 +127,7 @@ def test_all_others_are_sparql(name):
 
 
 @pytest.mark.parametrize("name", FILES)
-def test_urls_of_all_entries(name):
-    """Where a host is known, every entry can be sent somewhere."""
+def test_every_entry_has_a_url_if_the_profile_has_a_host(name):
     profile = Profile.load(JSAP_DATA / name)
     if profile.host is not None:
         for query in profile.queries:
@@ -139,8 +137,7 @@ def test_urls_of_all_entries(name):
             assert profile.update_url(update).startswith(("http://", "https://"))
 
 
-def test_the_chat_from_send_to_sent():
-    """Values of the caller's, defaults, graphs and URLs of a real application."""
+def test_chat_profile_yields_bound_update_graphs_and_url():
     chat = Profile.load(JSAP_DATA / "chat.jsap")
     update = chat.update("SEND", text='"Ciao?" \\ ?text', sender="chat:Ann", receiver="chat:Bob")
     assert (
@@ -152,8 +149,7 @@ def test_the_chat_from_send_to_sent():
     assert chat.subscribe_url("SENT") == "ws://localhost:9000/subscribe"
 
 
-def test_included_files_of_file_uris():
-    """file:///queries.jsap is the file beside the one that includes it."""
+def test_file_uri_includes_of_sepa_are_resolved():
     profile = Profile.load(JSAP_DATA / "include" / "sepatest.jsap")
     assert set(profile.queries) == {"WRONG", "VAIMEE", "ALL", "RANDOM", "RANDOM1", "COUNT"}
     assert len(profile.updates) == 5

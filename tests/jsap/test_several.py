@@ -1,4 +1,4 @@
-"""Several values for one variable."""
+"""Binding a list of values to one forced variable."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ DECLARED = {"v": ForcedBinding("uri"), "w": ForcedBinding("literal", 1)}
 DATA = "INSERT DATA {<urn:a> <urn:p> 1, 2 . <urn:b> <urn:p> 3 . <urn:c> <urn:p> 4 . <urn:a> <urn:q> <urn:b>}"
 
 
-def _bound(text, *values, w=None):
+def _bind_list(text, *values, w=None):
     return bind(text, DECLARED, {"v": list(values), "w": w}, {})
 
 
-def _values(text):
-    """The answer on a little store: each row's values."""
+def _query_rows(text):
+    """Evaluate a query on a small store, and return the values of its sorted rows."""
     store = ox.Store()
     store.update(DATA)
     return sorted(tuple(node.value if node else None for node in row) for row in store.query(text))
@@ -43,14 +43,12 @@ def _values(text):
         ("SELECT ?o {?x <urn:p> ?o} VALUES ?o {4}", [("4",)]),
     ],
 )
-def test_the_answers_of_all_values(text, expected):
-    """Those of each value together, each once."""
-    assert _values(_bound(text, "urn:a", "urn:b")) == expected
+def test_list_binding_returns_the_rows_of_all_values(text, expected):
+    assert _query_rows(_bind_list(text, "urn:a", "urn:b")) == expected
 
 
-def test_the_block_begins_the_where_group():
-    """The variable stays where it is."""
-    bound = _bound("SELECT ?v WHERE {?v ?p ?o} LIMIT 1", "urn:a", "<b>")
+def test_values_block_is_inserted_at_the_start_of_where():
+    bound = _bind_list("SELECT ?v WHERE {?v ?p ?o} LIMIT 1", "urn:a", "<b>")
     assert bound == "SELECT ?v WHERE { VALUES ?v { <urn:a> <b> } ?v ?p ?o} LIMIT 1"
 
 
@@ -63,56 +61,48 @@ def test_the_block_begins_the_where_group():
         "DESCRIBE ?v {?v <urn:p> ?o}",
     ],
 )
-def test_graphs_of_all_values(text):
-    """CONSTRUCT in its short form too, and DESCRIBE without a pattern."""
+def test_construct_and_describe_cover_all_values(text):
     store = ox.Store()
     store.update(DATA)
-    triples = list(store.query(_bound(text, "urn:a", "urn:b")))
+    triples = list(store.query(_bind_list(text, "urn:a", "urn:b")))
     assert {triple.subject.value for triple in triples} == {"urn:a", "urn:b"}
 
 
-def test_ask_of_all_values():
-    """True if it is so for one of them."""
+def test_ask_is_true_if_any_value_matches():
     store = ox.Store()
     store.update(DATA)
-    assert store.query(_bound("ASK {?v <urn:p> 3}", "urn:a", "urn:b"))
-    assert not store.query(_bound("ASK {?v <urn:p> 4}", "urn:a", "urn:b"))
+    assert store.query(_bind_list("ASK {?v <urn:p> 3}", "urn:a", "urn:b"))
+    assert not store.query(_bind_list("ASK {?v <urn:p> 4}", "urn:a", "urn:b"))
 
 
-def test_no_value_is_no_answer():
-    """An empty list means none of all, not all of them."""
-    assert _values(_bound("SELECT ?v {?v <urn:p> ?o}")) == []
+def test_empty_list_gives_no_rows():
+    assert _query_rows(_bind_list("SELECT ?v {?v <urn:p> ?o}")) == []
 
 
-def test_one_value_in_a_list_is_that_value():
-    """As if it stood alone, with the column kept."""
-    assert _values(_bound("SELECT ?v ?o {?v <urn:p> ?o}", "urn:c")) == [("urn:c", "4")]
+def test_one_element_list_gives_the_rows_of_that_value():
+    assert _query_rows(_bind_list("SELECT ?v ?o {?v <urn:p> ?o}", "urn:c")) == [("urn:c", "4")]
 
 
-def test_undef_among_the_values_is_any_value():
-    """As VALUES has it."""
-    assert len(_values(_bound("SELECT ?v {?v <urn:p> ?o}", UNDEF))) == 4
+def test_undef_in_a_list_matches_any_value():
+    assert len(_query_rows(_bind_list("SELECT ?v {?v <urn:p> ?o}", UNDEF))) == 4
 
 
-def test_two_lists_are_all_pairs():
-    """And one value beside a list stands in its own way."""
-    bound = _bound("SELECT ?v ?w {?v <urn:p> ?w}", "urn:a", "urn:b", w=[1, 3])
-    assert _values(bound) == [("urn:a", "1"), ("urn:b", "3")]
-    assert _values(_bound("SELECT ?v ?w {?v <urn:p> ?w}", "urn:a", "urn:b", w=3)) == [("urn:b", "3")]
+def test_two_list_bindings_match_all_combinations():
+    bound = _bind_list("SELECT ?v ?w {?v <urn:p> ?w}", "urn:a", "urn:b", w=[1, 3])
+    assert _query_rows(bound) == [("urn:a", "1"), ("urn:b", "3")]
+    assert _query_rows(_bind_list("SELECT ?v ?w {?v <urn:p> ?w}", "urn:a", "urn:b", w=3)) == [("urn:b", "3")]
 
 
-def test_a_variable_that_does_not_occur_changes_nothing():
-    """No block is added for it."""
-    assert _bound("SELECT * {?s ?p ?o}", "urn:a", "urn:b") == "SELECT * {?s ?p ?o}"
+def test_list_for_an_unused_variable_adds_no_values_block():
+    assert _bind_list("SELECT * {?s ?p ?o}", "urn:a", "urn:b") == "SELECT * {?s ?p ?o}"
 
 
-def test_an_update_takes_one_value_at_a_time():
-    """A list has its place in the data of VALUES only."""
+def test_list_in_an_update_pattern_is_rejected_but_allowed_in_values_data():
     with pytest.raises(ProfileError, match="v: an update takes one value at a time"):
-        _bound("DELETE WHERE {?v ?p ?o}", "urn:a", "urn:b")
+        _bind_list("DELETE WHERE {?v ?p ?o}", "urn:a", "urn:b")
     store = ox.Store()
     store.update(DATA)
-    store.update(_bound("DELETE {?s ?p ?o} WHERE {VALUES ?s {?v} ?s ?p ?o}", "urn:a", "urn:b"))
+    store.update(_bind_list("DELETE {?s ?p ?o} WHERE {VALUES ?s {?v} ?s ?p ?o}", "urn:a", "urn:b"))
     assert {quad.subject.value for quad in store} == {"urn:c"}
 
 
@@ -123,14 +113,13 @@ def test_an_update_takes_one_value_at_a_time():
         "SELECT * {{SELECT ?o {?v <urn:p> ?o}} {SELECT ?x {?v <urn:q> ?x}}}",
     ],
 )
-def test_two_variables_of_one_name_are_refused(text):
-    """Inside the subselect it is another variable; no block could hold both to the same value."""
+def test_list_is_rejected_if_a_subselect_hides_the_variable(text):
+    """The subselect has a separate variable, so no VALUES block could keep both equal."""
     with pytest.raises(ProfileError, match="stands in a subselect that does not return it"):
-        _bound(text, "urn:a", "urn:b")
+        _bind_list(text, "urn:a", "urn:b")
 
 
-def test_a_blank_node_is_no_value_among_several():
-    """VALUES can't hold it."""
+def test_blank_node_in_a_list_is_rejected():
     with pytest.raises(ProfileError, match="a blank node can't be one of several values"):
         bind("ASK {?v ?p ?o}", {"v": ForcedBinding("bnode")}, {"v": ["_:a", "_:b"]}, {})
 
@@ -148,8 +137,7 @@ def test_a_blank_node_is_no_value_among_several():
     ],
 )
 @pytest.mark.parametrize("value", ["urn:a", "urn:b", "urn:none"])
-def test_one_way_is_as_the_other(text, value):
-    """A value in the variable's place and a list of that value have the same answers."""
+def test_single_value_and_one_element_list_give_the_same_rows(text, value):
     in_its_place = bind(text, DECLARED, {"v": value}, {})
-    assert in_its_place != _bound(text, value)
-    assert _values(in_its_place) == _values(_bound(text, value))
+    assert in_its_place != _bind_list(text, value)
+    assert _query_rows(in_its_place) == _query_rows(_bind_list(text, value))

@@ -1,4 +1,4 @@
-"""Members taken out of a document with their shape checked."""
+"""Type-checked access to the members of a JSON document."""
 
 from __future__ import annotations
 
@@ -8,8 +8,7 @@ from triplewire.broker.errors import ProfileError
 from triplewire.jsap.shape import at, flag, frozen, members, strings, text, thawed
 
 
-def test_a_member_that_is_not_there_is_empty():
-    """Objects are empty, strings and lists of strings None, flags their default."""
+def test_absent_member_gives_empty_object_none_or_default():
     assert members({}, "a") == {}
     assert text({}, "a") is None
     assert strings({"a": None}, "a") is None
@@ -28,15 +27,13 @@ def test_a_member_that_is_not_there_is_empty():
         (lambda holder, name, path: flag(holder, name, path, default=True), 1, "expected true or false"),
     ],
 )
-def test_a_wrong_shape_is_reported_with_its_path(read, value, expected):
-    """The path and what was expected are in the error."""
+def test_wrong_member_type_error_has_the_path(read, value, expected):
     with pytest.raises(ProfileError, match=expected) as raised:
         read({"b": value}, "b", "a")
     assert raised.value.path == "a.b"
 
 
-def test_one_string_needs_no_array():
-    """A string alone is a list of one."""
+def test_single_string_is_read_as_a_one_element_list():
     assert strings({"a": "x"}, "a") == ("x",)
     assert strings({"a": ["x", "y"]}, "a") == ("x", "y")
     assert strings({"a": []}, "a") == ()
@@ -45,13 +42,12 @@ def test_one_string_needs_no_array():
 @pytest.mark.parametrize(
     ("value", "expected"), [(True, True), (False, False), ("true", True), ("False", False)]
 )
-def test_a_flag_may_be_a_word(value, expected):
-    """YAML writers quote, and Java reads both."""
+def test_boolean_member_may_be_a_string(value, expected):
+    """YAML authors often quote booleans, and SEPA's Java client accepts both."""
     assert flag({"a": value}, "a", default=not expected) is expected
 
 
-def test_what_is_frozen_can_not_be_changed():
-    """Neither the object, nor what is in it, nor the source through it."""
+def test_frozen_json_is_an_immutable_copy():
     source = {"a": [{"b": 1}]}
     copy = frozen(source)
     source["a"][0]["b"] = 2
@@ -62,8 +58,7 @@ def test_what_is_frozen_can_not_be_changed():
         copy["a"][0]["b"] = 1
 
 
-def test_what_is_thawed_belongs_to_the_caller():
-    """It is plain dicts and lists again, and no part of it is shared."""
+def test_thawed_json_is_an_independent_mutable_copy():
     copy = frozen({"a": [{"b": 1}]})
     mine = thawed(copy)
     mine["a"].append(2)
@@ -71,7 +66,6 @@ def test_what_is_thawed_belongs_to_the_caller():
     assert thawed(copy) == {"a": [{"b": 1}]}
 
 
-def test_paths_are_joined_by_dots():
-    """The document itself has the empty path."""
+def test_member_paths_are_joined_with_dots():
     assert at("", "host") == "host"
     assert at("queries.SENT", "sparql") == "queries.SENT.sparql"

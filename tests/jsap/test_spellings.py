@@ -1,4 +1,4 @@
-"""Older spellings become the present one."""
+"""Conversion of legacy profile layouts to the current one."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from triplewire.broker.errors import ProfileError
 from triplewire.jsap.documents import present
 from triplewire.jsap.profile import Profile
 
-FIRST_YEARS = {
+LEGACY_PROFILE = {
     "parameters": {
         "host": "mml.arces.unibo.it",
         "ports": {"http": 8000, "https": 8443, "ws": 9000, "wss": 9443},
@@ -39,9 +39,8 @@ FIRST_YEARS = {
 }
 
 
-def test_parameters_of_the_first_years():
-    """Hosts, ports, paths, methods and formats are found where they stand today."""
-    profile = Profile.of(FIRST_YEARS)
+def test_legacy_parameters_give_the_endpoints():
+    profile = Profile.of(LEGACY_PROFILE)
     assert profile.query_endpoint("Q").method == "POST"
     assert profile.query_url("Q") == "http://mml.arces.unibo.it:8000/query"
     assert profile.update_endpoint("U").format == "HTML"
@@ -50,9 +49,8 @@ def test_parameters_of_the_first_years():
     assert profile.extended == {"test": 1}
 
 
-def test_the_secure_path_of_the_first_years():
-    """It goes before the path of wss, and OAuth is on the HTTPS port."""
-    profile = Profile.of(FIRST_YEARS, overrides={"sparql11seprotocol.protocol": "wss"})
+def test_legacy_parameters_give_secure_path_and_oauth_urls():
+    profile = Profile.of(LEGACY_PROFILE, overrides={"sparql11seprotocol.protocol": "wss"})
     assert profile.subscribe_url("Q") == "wss://mml.arces.unibo.it:9443/secure/subscribe"
     assert profile.oauth.register == "https://mml.arces.unibo.it:8443/oauth/register"
     assert profile.oauth.token == "https://mml.arces.unibo.it:8443/oauth/token"
@@ -60,10 +58,9 @@ def test_the_secure_path_of_the_first_years():
     assert profile.oauth.enable is False
 
 
-def test_everything_may_stand_under_parameters():
-    """Entries and namespaces too; what stands beside them wins."""
+def test_entries_inside_parameters_are_read_and_top_level_members_win():
     inner = {
-        **FIRST_YEARS["parameters"],
+        **LEGACY_PROFILE["parameters"],
         "namespaces": {"a": "urn:a:"},
         "queries": {"Q": {"sparql": "ASK {}"}},
     }
@@ -73,8 +70,7 @@ def test_everything_may_stand_under_parameters():
     assert profile.host == "there"
 
 
-def test_parameters_in_the_present_spelling_inside():
-    """For some months the protocols stood under parameters as they are today."""
+def test_current_protocol_layout_is_accepted_inside_parameters():
     inner = {
         "host": "h",
         "sparql11protocol": {"protocol": "https", "port": 444, "query": {"path": "/q"}},
@@ -86,8 +82,7 @@ def test_parameters_in_the_present_spelling_inside():
 
 
 @pytest.mark.parametrize("register", ["register", "registration"])
-def test_security_inside_of_the_se_protocol(register):
-    """OAuth's paths of 2018 become URLs; the secure path goes before that of wss, once."""
+def test_legacy_security_member_becomes_oauth_settings(register):
     document = {
         "host": "h",
         "sparql11seprotocol": {
@@ -108,8 +103,7 @@ def test_security_inside_of_the_se_protocol(register):
     assert present(present(document)) == present(document)
 
 
-def test_a_member_of_today_wins_over_the_old_one():
-    """`oauth` says more than `security`."""
+def test_oauth_member_overrides_legacy_security_member():
     document = {
         "host": "h",
         "oauth": {"tokenRequest": "https://h/token"},
@@ -130,28 +124,24 @@ def test_a_member_of_today_wins_over_the_old_one():
         {"default-graph-uri ": "http://g"},
     ],
 )
-def test_graphs_with_hyphens_or_underscores(graphs):
-    """One graph or many, in any spelling, in the profile or in an entry."""
+def test_graph_keys_accept_hyphens_or_underscores(graphs):
     entry = {"sparql": "ASK {}"}
     assert Profile.of({"graphs": graphs, "queries": {"Q": entry}}).query("Q").default_graphs == ("http://g",)
     profile = Profile.of({"queries": {"Q": {**entry, "graphs": graphs}}})
     assert profile.query("Q").default_graphs == ("http://g",)
 
 
-def test_includes_in_both_spellings():
-    """`include` and `#include`, one name or many, become one list."""
+def test_include_and_hash_include_are_merged_into_one_list():
     assert present({"include": "a", "#include": ["b", "c"]}) == {"include": ["a", "b", "c"]}
     with pytest.raises(ProfileError, match="include: expected a string or an array"):
         present({"include": 1})
 
 
-def test_the_document_that_is_respelled_stays_as_it_was():
-    """The caller's document is not touched."""
-    before = copy.deepcopy(FIRST_YEARS)
-    present(FIRST_YEARS)
-    assert before == FIRST_YEARS
+def test_upgrade_does_not_modify_the_original_document():
+    before = copy.deepcopy(LEGACY_PROFILE)
+    present(LEGACY_PROFILE)
+    assert before == LEGACY_PROFILE
 
 
-def test_unknown_members_stay():
-    """They are nobody's business here."""
+def test_upgrade_preserves_unknown_members():
     assert present({"x": [1], "updates_with": {}}) == {"x": [1], "updates_with": {}}

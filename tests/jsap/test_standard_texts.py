@@ -1,4 +1,4 @@
-"""W3C's queries and updates with each of their variables forced: they stay SPARQL."""
+"""The queries and updates of the W3C test suites stay valid when any one of their variables is bound."""
 
 from __future__ import annotations
 
@@ -15,41 +15,39 @@ QUERIES, UPDATES = sorted(W3C_DATA.rglob("*.rq")), sorted(W3C_DATA.rglob("*.ru")
 pytestmark = pytest.mark.needs_data("w3c")
 
 
-def _texts(paths, fault):
-    """Those that Oxigraph takes as they are; the suites have wrong ones too."""
-    found = {path.read_text(encoding="utf-8", errors="replace") for path in paths}
-    return sorted(text for text in found if fault(text) is None)
+def _read_valid_texts(paths, find_fault):
+    """Read the files whose syntax is valid. The suites also contain invalid ones."""
+    texts = {path.read_text(encoding="utf-8", errors="replace") for path in paths}
+    return sorted(text for text in texts if find_fault(text) is None)
 
 
 def _is_assigned(text, name):
     return any(use.name == name and use.place is Place.ASSIGNED for use in read(text).uses)
 
 
-def _bound(text, name, value):
-    """The text with the variable forced; None where it is rightly refused."""
+def _try_bind(text, name, value):
+    """Bind one variable of a text. Return None if the binding is rejected for an expected reason."""
     try:
         return bind(text, {name: ForcedBinding("uri")}, {name: value}, {})
-    except ProfileError as refused:
-        if _is_assigned(text, name) or "subselect" in refused.description:
+    except ProfileError as error:
+        if _is_assigned(text, name) or "subselect" in error.description:
             return None
         raise
 
 
 @pytest.mark.parametrize("value", ["urn:a", ["urn:a", "urn:b"]], ids=["one value", "several values"])
-def test_every_query_stays_one(value):
-    """With an IRI for any of its variables, or several; those it assigns itself are refused."""
-    texts = _texts(QUERIES, query_fault)
+def test_w3c_query_stays_valid_after_binding_any_variable(value):
+    texts = _read_valid_texts(QUERIES, query_fault)
     assert len(texts) > 400
     for text in texts:
         for name in read(text).names():
-            bound = _bound(text, name, value)
+            bound = _try_bind(text, name, value)
             if bound is not None:
                 assert query_fault(bound) is None, bound
 
 
-def test_every_update_stays_one():
-    """With an IRI for any of its variables."""
-    texts = _texts(UPDATES, update_fault)
+def test_w3c_update_stays_valid_after_binding_any_variable():
+    texts = _read_valid_texts(UPDATES, update_fault)
     assert len(texts) > 100
     for text in texts:
         for name in read(text).names():

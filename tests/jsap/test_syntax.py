@@ -1,4 +1,4 @@
-"""Oxigraph asked for syntax, and nothing else."""
+"""The syntax check of a profile's queries and updates, which must not evaluate them."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ from triplewire.jsap.lexical import XSD
 
 @pytest.fixture
 def listener():
-    """A port, and how many connections it has had."""
-    seen = []
+    """Listen on a loopback port, and yield the port and the list of accepted connections."""
+    connections = []
 
     def accept():
         while True:
@@ -24,19 +24,18 @@ def listener():
                 connection, address = server.accept()
             except OSError:
                 return
-            seen.append(address)
+            connections.append(address)
             connection.close()
 
     with socket.create_server(("127.0.0.1", 0)) as server:
         thread = threading.Thread(target=accept)
         thread.start()
-        yield server.getsockname()[1], seen
+        yield server.getsockname()[1], connections
         server.shutdown(socket.SHUT_RDWR)
     thread.join()
 
 
-def test_right_texts_have_no_fault():
-    """Relative IRIs are right too; an update may be empty."""
+def test_valid_queries_and_updates_have_no_fault():
     assert query_fault("SELECT * {<a> ?p ?o}") is None
     assert query_fault("BASE <http://x/> PREFIX a: <b> ASK {a:b ?p ?o}") is None
     assert update_fault("INSERT DATA {<a> <b> <c>} ; DROP ALL ;") is None
@@ -44,14 +43,12 @@ def test_right_texts_have_no_fault():
     assert update_fault("") is None
 
 
-def test_nothing_of_an_update_is_run():
-    """Not even what would fail: a graph that is created twice, one that is not there."""
+def test_syntax_check_does_not_execute_the_update():
     assert update_fault("CREATE GRAPH <g> ; CREATE GRAPH <g>") is None
     assert update_fault("DROP GRAPH <none>") is None
 
 
-def test_the_network_is_never_reached(listener):
-    """LOAD and SERVICE are parsed and not carried out, whatever form of query they are in."""
+def test_syntax_check_of_load_and_service_opens_no_connection(listener):
     port, seen = listener
     url = f"<http://127.0.0.1:{port}/>"
     assert update_fault(f"LOAD {url}") is None
@@ -82,8 +79,7 @@ def test_the_network_is_never_reached(listener):
         ("SELECT * {", "not closed", 1, 10),
     ],
 )
-def test_where_a_query_is_wrong(text, reason, line, column):
-    """The fault names the mistake and its position."""
+def test_query_fault_has_reason_line_and_column(text, reason, line, column):
     fault = query_fault(text)
     assert reason in fault.reason
     assert place(text, fault.offset) == (line, column)
@@ -100,8 +96,7 @@ def test_where_a_query_is_wrong(text, reason, line, column):
         ("SELECT * {}", 0),
     ],
 )
-def test_where_an_update_is_wrong(text, offset):
-    """Counted in the text itself, not in what it was parsed with."""
+def test_update_fault_offset_refers_to_the_original_text(text, offset):
     assert update_fault(text).offset == offset
 
 
@@ -113,8 +108,7 @@ def test_where_an_update_is_wrong(text, offset):
         ("INSERT DATA {_:b <p> 1} ; INSERT DATA {_:b <p> 2}", "blank node _:b", 39),
     ],
 )
-def test_term_that_data_cannot_have(text, reason, offset):
-    """The fault points at the term."""
+def test_forbidden_term_in_data_block_is_reported_at_its_offset(text, reason, offset):
     fault = update_fault(text)
     assert reason in fault.reason
     assert fault.offset == offset
@@ -133,22 +127,19 @@ def test_term_that_data_cannot_have(text, reason, offset):
         ("whatever", "dateTimeStamp", True),
     ],
 )
-def test_lexical_forms(form, datatype, expected):
-    """Datatypes that Oxigraph does not cast to are not judged."""
+def test_lexical_form_is_checked_only_for_datatypes_that_oxigraph_casts(form, datatype, expected):
     assert is_valid(form, XSD + datatype) is expected
 
 
 @given(st.text())
-def test_any_text_has_a_fault_or_none(text):
-    """Nothing is raised; a fault's place is in the text."""
+def test_syntax_check_never_raises_for_arbitrary_text(text):
     for fault in (query_fault(text), update_fault(text)):
         if fault is not None and fault.offset is not None:
             assert 0 <= fault.offset <= len(text)
             assert fault.reason
 
 
-def test_a_text_that_would_end_the_process_is_refused():
-    """As a broker refuses it, by the name of the limit."""
+def test_too_deeply_nested_text_is_reported_with_the_limit_name():
     deep = "{" * 3000 + "?s ?p ?o" + "}" * 3000
 
     assert "(limits." in query_fault(f"SELECT * {deep}").reason

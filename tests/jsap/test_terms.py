@@ -1,4 +1,4 @@
-"""Values as SPARQL terms."""
+"""Serialization of Python values as SPARQL terms."""
 
 from __future__ import annotations
 
@@ -52,8 +52,7 @@ class _Word(StrEnum):
         (UNDEF, "UNDEF"),
     ],
 )
-def test_values_for_a_literal(value, expected):
-    """Strings are escaped, other values are typed, and terms stay what they are."""
+def test_literal_binding_escapes_strings_and_types_other_values(value, expected):
     assert term(value, LITERAL, NAMESPACES) == expected
 
 
@@ -85,8 +84,7 @@ def test_values_for_a_literal(value, expected):
         (BNODE, "x.y", "_:x.y"),
     ],
 )
-def test_what_is_declared_holds_for_strings(declared, value, expected):
-    """Type, datatype and language are those of the profile."""
+def test_value_gets_the_declared_type_datatype_and_language(declared, value, expected):
     assert term(value, declared, NAMESPACES) == expected
 
 
@@ -105,8 +103,7 @@ def test_what_is_declared_holds_for_strings(declared, value, expected):
         (ForcedBinding(language="en"), {"value": "5", "datatype": "xsd:int"}, f'"5"^^<{XSD}int>'),
     ],
 )
-def test_a_binding_of_the_results_format_brings_its_own_type(declared, value, expected):
-    """What it leaves out is what the profile says, as long as it is of that type."""
+def test_json_results_term_overrides_the_declared_type(declared, value, expected):
     assert term(value, declared, NAMESPACES) == expected
 
 
@@ -128,8 +125,7 @@ def test_a_binding_of_the_results_format_brings_its_own_type(declared, value, ex
     ],
 )
 @pytest.mark.parametrize("declared", [LITERAL, URI])
-def test_values_of_other_libraries(value, expected, declared):
-    """They are the terms that they mean, also those that are strings to Python; what brings no type needs a literal."""
+def test_rdflib_terms_and_numpy_scalars_keep_their_type(value, expected, declared):
     if declared is URI and isinstance(value, np.generic):
         with pytest.raises(ProfileError, match="expected a string"):
             term(value, declared, NAMESPACES)
@@ -183,15 +179,13 @@ def test_values_of_other_libraries(value, expected, declared):
         (LITERAL, rdflib.Variable("x"), "no value"),
     ],
 )
-def test_what_is_no_term(declared, value, reason):
-    """The path and the reason are in the error."""
+def test_invalid_value_error_has_path_and_reason(declared, value, reason):
     with pytest.raises(ProfileError, match=reason) as raised:
         term(value, declared, NAMESPACES, "queries.Q.forcedBindings.x")
     assert raised.value.path == "queries.Q.forcedBindings.x"
 
 
-def test_without_a_default_a_value_is_required():
-    """An empty string is a default for literals only."""
+def test_binding_without_default_is_required():
     assert ForcedBinding("literal").is_required
     assert ForcedBinding("uri", "").is_required
     assert ForcedBinding("bnode", "").is_required
@@ -199,8 +193,7 @@ def test_without_a_default_a_value_is_required():
     assert not ForcedBinding("literal", value=False).is_required
 
 
-def test_iris():
-    """Prefixed names are expanded, brackets taken off, the rest checked and left alone."""
+def test_iri_is_expanded_unbracketed_and_validated():
     assert iri("ex:a", NAMESPACES) == "http://example.org/#a"
     assert iri("<ex:a>", NAMESPACES) == "ex:a"
     assert iri("<>", NAMESPACES) == ""

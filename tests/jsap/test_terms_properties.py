@@ -1,4 +1,4 @@
-"""No value becomes anything else than the one term it is: what an injection would need."""
+"""Property tests against injection: every value becomes exactly one term, or is rejected."""
 
 from __future__ import annotations
 
@@ -17,45 +17,43 @@ LITERAL = {"v": ForcedBinding("literal")}
 URI = {"v": ForcedBinding("uri")}
 BNODE = {"v": ForcedBinding("bnode")}
 
-# Texts made of what breaks texts, beside any text at all.
-nasty = st.lists(
+# Texts built from fragments that could break out of a term.
+injection_attempts = st.lists(
     st.sampled_from(
         ['"', "'", '"""', "\\", "\n", "\r", "\0", "}", "{", ">", "<", "?v", "$x", "#", ";", ".", ")", "\\u0022", "@en",
          "^^", " ", "ex:", "urn:a", "_:b", "😀", "%", "DROP ALL", "\u2028", "\ufffe", "\ud7ff", "http://"]
     )
 ).map("".join)  # fmt: skip
-anything = st.text() | nasty
-scalar = anything.filter(lambda value: not any("\ud800" <= character <= "\udfff" for character in value))
+any_text = st.text() | injection_attempts
+text_without_surrogates = any_text.filter(
+    lambda value: not any("\ud800" <= character <= "\udfff" for character in value)
+)
 
 
-@given(scalar)
+@given(text_without_surrogates)
 @example('" . ?s ?p ?o } ; DROP ALL #')
 @example("'''")
 @example("\\")
-def test_a_string_selected_is_that_string(value):
-    """One row, one column, one literal, equal to the value."""
+def test_any_string_is_selected_as_the_same_literal(value):
     text = bind("SELECT (?v AS ?r) {}", LITERAL, {"v": value}, NAMESPACES)
     assert [list(row) for row in ox.Store().query(text)] == [[ox.Literal(value)]]
 
 
-@given(scalar)
-def test_a_string_stored_is_that_string(value):
-    """It goes in by an update and comes back as it was."""
+@given(text_without_surrogates)
+def test_any_string_is_stored_as_the_same_literal(value):
     store = ox.Store()
     store.update(bind("INSERT DATA {<urn:s> <urn:p> ?v}", LITERAL, {"v": value}, NAMESPACES))
     assert [quad.object for quad in store] == [ox.Literal(value)]
 
 
-@given(scalar, st.sampled_from(["en", "de-AT", "x-own"]))
-def test_a_string_with_a_language_is_that_string(value, language):
-    """The tag is one, and the value stays."""
+@given(text_without_surrogates, st.sampled_from(["en", "de-AT", "x-own"]))
+def test_any_string_keeps_its_value_with_a_language_tag(value, language):
     text = bind("SELECT (?v AS ?r) {}", {"v": ForcedBinding(language=language)}, {"v": value}, NAMESPACES)
     assert [row[0] for row in ox.Store().query(text)] == [ox.Literal(value, language=language)]
 
 
 @given(st.text(alphabet=st.characters(categories=["Cs", "Lu"])))
-def test_a_lone_surrogate_is_refused(value):
-    """It is no character, so there is no such literal; all other texts pass."""
+def test_only_strings_with_a_lone_surrogate_are_rejected(value):
     try:
         term(value, ForcedBinding(), NAMESPACES)
     except ProfileError:
@@ -64,12 +62,11 @@ def test_a_lone_surrogate_is_refused(value):
         value.encode()
 
 
-@given(anything)
+@given(any_text)
 @example("urn:a> . <urn:b")
 @example("a\\u003Eb")
 @example("//[")
-def test_a_uri_is_one_iri_or_refused(value):
-    """In either case nothing else in the query has changed."""
+def test_uri_value_becomes_one_iri_or_is_rejected(value):
     assume(value != "UNDEF")
     template = "SELECT (?v AS ?r) WHERE { FILTER(?v = ?v) }"
     try:
@@ -85,9 +82,8 @@ def test_a_uri_is_one_iri_or_refused(value):
     assert [[type(node) for node in row] for row in rows] == [[ox.NamedNode]]
 
 
-@given(anything)
-def test_a_blank_node_is_one_or_refused(value):
-    """A label is a label."""
+@given(any_text)
+def test_bnode_value_becomes_one_blank_node_or_is_rejected(value):
     try:
         text = bind("INSERT DATA {?v <urn:p> <urn:o>}", BNODE, {"v": value}, NAMESPACES)
     except ProfileError:
@@ -97,9 +93,8 @@ def test_a_blank_node_is_one_or_refused(value):
     assert [type(quad.subject) for quad in store] == [ox.BlankNode]
 
 
-@given(anything)
-def test_a_datatype_is_one_iri_or_refused(value):
-    """Also where the caller gives it."""
+@given(any_text)
+def test_caller_datatype_becomes_one_iri_or_is_rejected(value):
     try:
         text = bind("SELECT (?v AS ?r) {}", LITERAL, {"v": {"value": "x", "datatype": value}}, NAMESPACES)
     except ProfileError:
@@ -108,9 +103,8 @@ def test_a_datatype_is_one_iri_or_refused(value):
     assert [node.value for node in rows] == ["x"]
 
 
-@given(anything)
-def test_a_language_is_one_tag_or_refused(value):
-    """Also where the caller gives it."""
+@given(any_text)
+def test_caller_language_becomes_one_tag_or_is_rejected(value):
     try:
         text = bind("SELECT (?v AS ?r) {}", LITERAL, {"v": {"value": "x", "language": value}}, NAMESPACES)
     except ProfileError:

@@ -1,4 +1,4 @@
-"""Terms as Python values."""
+"""Conversion of RDF terms to Python values."""
 
 from __future__ import annotations
 
@@ -39,8 +39,7 @@ def literal(text, datatype):
         (ox.NamedNode("urn:a"), Iri("urn:a")),
     ],
 )
-def test_values(term, value):
-    """Each of the kind that a programmer expects."""
+def test_term_converts_to_the_matching_python_type(term, value):
     found = value_of(term)
     assert (type(found), found) == (type(value), value)
 
@@ -56,8 +55,7 @@ def test_values(term, value):
         ox.BlankNode("b"),
     ],
 )
-def test_what_python_has_nothing_for_stays_the_term(term):
-    """Nothing is rounded, and nothing becomes a text without a word."""
+def test_term_without_python_equivalent_is_returned_unchanged(term):
     assert value_of(term) == term
 
 
@@ -72,15 +70,13 @@ def test_what_python_has_nothing_for_stays_the_term(term):
     | st.timedeltas()
 )
 @example(datetime(2400, 1, 1, tzinfo=UTC))
-def test_a_value_comes_back_as_it_went(value):
-    """To the microsecond, and with its type."""
+def test_python_value_survives_a_round_trip_through_a_literal(value):
     text, datatype = lexical(value, None)
     found = value_of(ox.Literal(text, datatype=ox.NamedNode(datatype)))
     assert (type(found), found) == (type(value), value)
 
 
-def test_strings_that_know_what_they_are():
-    """They are strings in every way, and copies know it as well."""
+def test_iri_and_text_equal_strings_and_survive_copying():
     for value in (Iri("urn:a"), Text("ciao", "it")):
         assert value == str(value)
         for other in (copy.deepcopy(value), pickle.loads(pickle.dumps(value))):
@@ -88,8 +84,7 @@ def test_strings_that_know_what_they_are():
     assert copy.copy(Text("ciao", "it")).language == "it"
 
 
-def test_moments_of_numpy():
-    """Exactly, or not at all."""
+def test_numpy_times_convert_exactly_or_are_rejected():
     assert own(np.datetime64("2026-12-24")) == date(2026, 12, 24)
     assert own(np.timedelta64(5, "m")) == timedelta(minutes=5)
     for value in (np.datetime64("NaT"), np.timedelta64(1, "ps")):

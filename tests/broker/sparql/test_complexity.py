@@ -1,4 +1,4 @@
-"""What is counted: brackets, operators, joins, and the planner's work; never less than what Oxigraph builds."""
+"""The complexity estimate: brackets, operators, joins and planning work. It must never be below Oxigraph's real cost."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ def passes(text, **limits):
     return True
 
 
-def least(text, limit):
-    """The smallest value of the limit by which the text passes."""
+def smallest_passing_limit(text, limit):
+    """Return the smallest value of a limit with which the text passes."""
     others = {"nesting": 10**6, "operators": 10**6, "joins": 10**4}
     return next(value for value in range(1, 500) if passes(text, **(others | {limit: value})))
 
@@ -59,9 +59,9 @@ def cost(text):
         ("?s ?p 'a.b;c' . # . . .\n ?s ?p <http://a.b/c;d,e>", 2),
     ],
 )
-def test_what_one_scope_joins(body, joins):
-    """OPTIONAL, MINUS, EXISTS, UNION and sub-SELECT begin scopes of their own; an expression joins nothing."""
-    assert least(as_query(body), "joins") == joins
+def test_joins_are_counted_per_scope(body, joins):
+    """OPTIONAL, MINUS, EXISTS, UNION and sub-SELECT start new scopes, and expressions have no joins."""
+    assert smallest_passing_limit(as_query(body), "joins") == joins
 
 
 @pytest.mark.parametrize(
@@ -75,18 +75,16 @@ def test_what_one_scope_joins(body, joins):
         "SELECT * { ?s ?p ?o } VALUES (?s ?o) { (1 2) (3 4) }",
     ],
 )
-def test_data_and_templates_join_nothing(text):
-    """However many triples they have."""
-    assert least(text, "joins") <= 2
+def test_data_blocks_and_templates_count_no_joins(text):
+    assert smallest_passing_limit(text, "joins") <= 2
 
 
 @pytest.mark.parametrize(
     ("text", "joins"),
     [("DELETE WHERE { ?s ?p ?o . ?s ?p ?o . ?s ?p ?o }", 3), ("CONSTRUCT WHERE { ?s ?p ?o . ?s ?p ?o }", 2)],
 )
-def test_a_template_that_is_its_pattern_is_a_pattern(text, joins):
-    """In their short forms."""
-    assert least(text, "joins") == joins
+def test_delete_where_and_construct_where_count_joins(text, joins):
+    assert smallest_passing_limit(text, "joins") == joins
 
 
 @pytest.mark.parametrize(
@@ -106,9 +104,8 @@ def test_a_template_that_is_its_pattern_is_a_pattern(text, joins):
         ("INSERT DATA { <a> <b> -1 , +2 }", 1),
     ],
 )
-def test_what_is_an_operator(text, operators):
-    """All that makes the algebra's tree deeper, whether or not there is a space around it."""
-    assert least(text, "operators") == operators
+def test_operators_are_counted_with_or_without_spaces(text, operators):
+    assert smallest_passing_limit(text, "operators") == operators
 
 
 @pytest.mark.parametrize(
@@ -123,19 +120,16 @@ def test_what_is_an_operator(text, operators):
         ("INSERT DATA { GRAPH <g> { <a> <b> [ <c> [ <d> 1 ] ] } }", 5),
     ],
 )
-def test_what_is_a_bracket(text, nesting):
-    """Of any kind; not in strings, comments and IRIs, unless Oxigraph reads a comparison where an IRI could stand."""
-    assert least(text, "nesting") == nesting
+def test_nesting_counts_brackets_outside_strings_comments_and_iris(text, nesting):
+    assert smallest_passing_limit(text, "nesting") == nesting
 
 
-def test_brackets_are_closed_by_what_oxigraph_closes_them_with():
-    """A bracket that hides in a comparison does not close one that stands in the open."""
+def test_bracket_inside_a_comparison_does_not_close_an_outer_bracket():
     level = "(1<(2&&3>4)&&"
     assert not passes(f"SELECT * {{ FILTER{level * 60}1{')' * 60} }}", nesting=50)
 
 
-def test_each_operation_of_an_update_has_its_own_operators():
-    """But the planner's work adds up."""
+def test_operator_limit_applies_per_operation_but_planning_cost_adds_up():
     one = "DELETE { ?s ?p ?o } WHERE { ?s ?p ?o FILTER(?o > 1 + 2 + 3) }"
     assert passes(";".join([one] * 50), operators=5)
     assert cost(";".join([one] * 50)) == 50 * cost(one)
@@ -144,13 +138,11 @@ def test_each_operation_of_an_update_has_its_own_operators():
 
 
 @pytest.mark.parametrize(("path", "allowed"), [("<a>*", True), ("((<a>*)+/<b>)*", True), ("(((<a>*)*)*)*", False), ("((((<a>+/<b>)+|<c>)*)?)+", False), ("(<a>*)*/(<b>*)*/(<c>+)+", True)])  # fmt: skip
-def test_closures_nest_three_deep(path, allowed):
-    """Each level takes its number of nodes times longer; `?` does not."""
+def test_path_closures_may_nest_at_most_three_deep(path, allowed):
     assert passes(f"SELECT * {{ ?s {path} ?o }}") is allowed
 
 
-def test_steps_that_the_planner_can_not_take_apart_double_its_work():
-    """Among alternatives and in closures; a plain sequence is as many joins."""
+def test_each_step_of_a_branching_path_doubles_the_planning_cost():
     plain, alternative, closed = (
         [cost(f"SELECT * {{ ?s {before}{'/'.join(['<p>'] * steps)}{after} ?o }}") for steps in (10, 11)]
         for before, after in (("", ""), ("", "|<q>"), ("(", ")+"))
@@ -160,8 +152,7 @@ def test_steps_that_the_planner_can_not_take_apart_double_its_work():
     assert closed[1] > closed[0] * 2
 
 
-def test_each_select_around_a_scope_doubles_its_work():
-    """An aggregate is looked at twice, with all that is in it."""
+def test_each_enclosing_select_doubles_the_planning_cost():
     costs = [
         cost(f"SELECT * {'{ SELECT ?s {' * depth} ?s ?p ?o {'} GROUP BY ?s }' * depth} ")
         for depth in (10, 11)
@@ -169,8 +160,7 @@ def test_each_select_around_a_scope_doubles_its_work():
     assert costs[1] > costs[0] * 2
 
 
-def test_a_filter_is_copied_into_every_branch():
-    """So its size times their number is bounded; each alone may be large."""
+def test_filter_size_times_union_branches_is_limited():
     values = f"FILTER(?s IN ({','.join(['1'] * 50_000)}))"
     branches = " UNION ".join(["{ ?s ?p ?o }"] * 100)
     assert passes(f"SELECT * {{ ?s ?p ?o {values} }}")
@@ -180,7 +170,6 @@ def test_a_filter_is_copied_into_every_branch():
 
 
 @pytest.mark.parametrize("name", TOGETHER)
-def test_work_grows_with_what_stands_together(name):
-    """Each of the families of scopes that are small alone."""
+def test_planning_cost_grows_with_the_number_of_scopes(name):
     costs = [cost(as_query(TOGETHER[name](number))) for number in (2, 8, 20)]
     assert costs == sorted(costs)

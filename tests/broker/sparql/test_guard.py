@@ -1,4 +1,4 @@
-"""The guard: what would end or hang the process is refused at once, and what people write passes."""
+"""The guard rejects texts that would crash or hang Oxigraph, and accepts realistic ones."""
 
 from __future__ import annotations
 
@@ -31,30 +31,29 @@ def refused_by(check, text):
 @pytest.mark.parametrize(
     "family", [*EXPRESSIONS.values(), *GROUPS.values(), *TERMS.values()], ids=[*EXPRESSIONS, *GROUPS, *TERMS]
 )
-def test_what_nests_5000_deep_is_refused(check, around, family):
+def test_nesting_5000_deep_is_rejected(check, around, family):
     """Oxigraph would overflow its stack and end the process."""
     refused_by(check, around(family(5000)))
 
 
 @pytest.mark.parametrize(("check", "around"), [(check_query, as_query), (check_update, as_update)])
 @pytest.mark.parametrize("family", OPERATORS.values(), ids=OPERATORS)
-def test_chains_of_20000_are_refused(check, around, family):
-    """They are as deep a tree, though nothing nests in the text."""
+def test_chain_of_20000_operators_is_rejected(check, around, family):
+    """A chain makes a deep tree although the text has no nesting."""
     refused_by(check, around(family(20_000)))
 
 
 @pytest.mark.parametrize(("check", "around"), [(check_query, as_query), (check_update, as_update)])
 @pytest.mark.parametrize("family", JOINS.values(), ids=JOINS)
 @pytest.mark.parametrize("patterns", [160, 320])
-def test_many_joins_are_refused(check, around, family, patterns):
-    """They would be planned for seconds or minutes, and nobody could stop it."""
+def test_too_many_joins_are_rejected(check, around, family, patterns):
+    """Planning would take seconds or minutes, and cannot be interrupted."""
     refused_by(check, around(family(patterns)))
 
 
 @pytest.mark.parametrize(("check", "around"), [(check_query, as_query), (check_update, as_update)])
 @pytest.mark.parametrize("family", TOGETHER.values(), ids=TOGETHER)
-def test_many_scopes_together_are_refused(check, around, family):
-    """Each of them within its limits, and all together as slow as one that is not."""
+def test_many_small_scopes_together_are_rejected(check, around, family):
     with pytest.raises(QueryTooComplex):
         check(around(family(600)), LIMITS)
 
@@ -75,8 +74,7 @@ def test_many_scopes_together_are_refused(check, around, family):
     ],
     ids=lambda text: text[:40],
 )
-def test_updates_have_traps_of_their_own(text):
-    """In data, in templates and in later operations."""
+def test_too_complex_update_data_templates_and_later_operations_are_rejected(text):
     refused_by(check_update, text)
 
 
@@ -93,13 +91,11 @@ def test_updates_have_traps_of_their_own(text):
     ],
     ids=lambda text: text[:40],
 )
-def test_queries_of_other_forms_are_refused_too(text):
-    """Whatever is made of the solutions."""
+def test_limits_apply_to_every_query_form(text):
     refused_by(check_query, text)
 
 
-def test_a_query_is_bounded_in_length():
-    """An update's length is that of its body."""
+def test_length_limit_applies_to_queries_but_not_updates():
     text = f"ASK {{ }} # {'x' * LIMITS.query_chars}"
     with pytest.raises(RequestTooLarge, match=r"limits\.query_chars") as caught:
         check_query(text, LIMITS)
@@ -107,8 +103,7 @@ def test_a_query_is_bounded_in_length():
     check_update(text, LIMITS)
 
 
-def test_an_error_names_its_setting():
-    """So that one who may can allow more."""
+def test_limit_error_names_its_setting():
     told = {
         "nesting": refused_by(check_query, as_query(EXPRESSIONS["parentheses"](5000))),
         "operators": refused_by(check_query, as_query(OPERATORS["&&"](20_000))),
@@ -143,8 +138,7 @@ def star(patterns):
     ],
     ids=lambda body: body[:30],
 )  # fmt: skip
-def test_what_people_write_passes(body):
-    """Large as programs make it."""
+def test_realistic_large_queries_pass_the_guard(body):
     check_query(as_query(body), LIMITS)
     check_update(as_update(body), LIMITS)
 
@@ -165,20 +159,21 @@ def test_large_updates_pass(text):
     check_update(text(50_000), LIMITS)
 
 
-def sparql_of(document):
-    """All texts under the member `sparql`."""
+def sparql_texts_in(document):
+    """Return the values of all `sparql` members in a JSON document."""
     if isinstance(document, dict):
         for name, value in document.items():
             if name == "sparql" and isinstance(value, str):
                 yield value
             else:
-                yield from sparql_of(value)
+                yield from sparql_texts_in(value)
 
 
 @pytest.mark.needs_data("jsap")
-def test_the_applications_of_sepa_pass():
-    """Every query and update of their profiles."""
-    texts = [text for path in JSAP_DATA.rglob("*.jsap") for text in sparql_of(json.loads(path.read_text()))]
+def test_sepa_application_profiles_pass_the_guard():
+    texts = [
+        text for path in JSAP_DATA.rglob("*.jsap") for text in sparql_texts_in(json.loads(path.read_text()))
+    ]
     assert len(texts) > 150
     for text in texts:
         check_query(text, LIMITS)
@@ -186,8 +181,8 @@ def test_the_applications_of_sepa_pass():
 
 
 @pytest.mark.needs_data("w3c")
-def test_the_tests_of_the_w3c_pass():
-    """Those of syntax that must be refused, too: that is Oxigraph's to say."""
+def test_w3c_test_suite_passes_the_guard():
+    """This includes the syntax errors, which are the parser's concern."""
     found = 0
     for path in W3C_DATA.rglob("*.r[qu]"):
         (check_query if path.suffix == ".rq" else check_update)(
@@ -199,8 +194,7 @@ def test_the_tests_of_the_w3c_pass():
 
 @settings(max_examples=examples(100))
 @given(queries, updates)
-def test_random_texts_pass(query, update):
-    """By the short way and by the long one."""
+def test_random_texts_pass_the_fast_and_the_full_check(query, update):
     check_query(query, LIMITS)
     check_update(update, LIMITS)
     Counter(LIMITS).count(query)
@@ -210,8 +204,8 @@ def test_random_texts_pass(query, update):
 @pytest.mark.parametrize(
     "family", [*GROUPS.values(), *TERMS.values(), *JOINS.values()], ids=[*GROUPS, *TERMS, *JOINS]
 )
-def test_the_short_way_lets_nothing_pass_that_the_long_way_would_not(family):
-    """But a few joins more, where counting characters is enough."""
+def test_fast_check_accepts_only_what_the_full_check_accepts(family):
+    """The fast check tolerates a few more joins, because it only counts characters."""
     around = LimitsConfig(joins=LIMITS.joins + 16)
     for number in range(1, 20):
         text = as_query(family(number))
@@ -223,8 +217,7 @@ def test_the_short_way_lets_nothing_pass_that_the_long_way_would_not(family):
 
 
 @pytest.mark.parametrize("check", [check_query, check_update])
-def test_declarations_are_no_operators(check):
-    """However many there are; the IRIs of DESCRIBE are joined, with declarations before them or without."""
+def test_prefix_declarations_do_not_count_as_operators(check):
     declarations = " ".join(f"PREFIX p{number}: <http://x/{number}>" for number in range(3000))
     check(f"{declarations} DELETE WHERE {{ ?s p1:p ?o }}", LIMITS)
     for before in ("", declarations, "PREFIX p1: <http://x/>"):
@@ -246,8 +239,7 @@ def verdict(check, text, limits):
 
 @settings(max_examples=examples(200), deadline=None)
 @given(queries | updates, st.integers(1, 12))
-def test_a_remembered_verdict_is_that_of_the_text(text, most):
-    """Whatever stands in its strings, numbers and IRIs."""
+def test_cached_result_for_a_shape_equals_the_result_for_the_text(text, most):
     limits = LimitsConfig(nesting=most, operators=most, joins=most)
     counted = verdict(lambda text, limits: Counter(limits).count(text), text, limits)
     for other in (
@@ -259,16 +251,15 @@ def test_a_remembered_verdict_is_that_of_the_text(text, most):
         assert verdict(_check, other, limits) == counted, other
 
 
-def test_brackets_where_an_iri_could_be_are_counted_each_time():
-    """Oxigraph reads `1<((2))&&3>0` as two comparisons: what is in it is not the same for all texts of a shape."""
+def test_brackets_in_an_iri_lookalike_are_counted_for_each_text():
+    """Oxigraph reads `1<((2))&&3>0` as two comparisons, whose content differs between texts of one shape."""
     around = "SELECT * {{ ?s ?p ?o FILTER(1<{0}2{1}&&3>0) }}".format
     for _ in range(2):
         check_query(around("((", "))"), LIMITS)
         refused_by(check_query, around("(" * 300, ")" * 300))
 
 
-def test_a_shape_is_counted_once(monkeypatch):
-    """Applications send the same text with other values."""
+def test_complexity_of_a_shape_is_measured_once(monkeypatch):
     text = "SELECT * {{ ?s ?p ?o FILTER(?o > {} && ?p != <http://x/{}>) }}".format
     check_query(text(1, "once"), LIMITS)
     monkeypatch.setattr("triplewire.broker.sparql.guard.Counter", None)

@@ -84,7 +84,7 @@ workers.join(500)
 
 
 def passes(check, text):
-    """Whether the guard lets it through to Oxigraph."""
+    """Return whether the guard accepts the text."""
     try:
         check(text, LIMITS)
     except BrokerError:
@@ -93,8 +93,8 @@ def passes(check, text):
 
 
 @cache
-def queries():
-    """Of each family the last number that passes."""
+def largest_passing_queries():
+    """Build the largest query of each pattern family that the guard accepts."""
     numbers = {
         name: largest(family, lambda body: passes(check_query, as_query(body)))
         for name, family in FAMILIES.items()
@@ -103,10 +103,10 @@ def queries():
     return numbers
 
 
-def updates():
-    """The same of those that are no matter of the planner alone: an update has a word more, or one less."""
+def largest_passing_updates():
+    """Build the largest accepted update of each family that is not limited by planning cost alone."""
     for name in FAMILIES.keys() - TOGETHER.keys():
-        for number in range(queries()[name] + 2, 0, -1):
+        for number in range(largest_passing_queries()[name] + 2, 0, -1):
             text = as_update(FAMILIES[name](number))
             if passes(check_update, text):
                 yield name, "update", text
@@ -132,15 +132,16 @@ def run(filled, texts):
 
 
 @pytest.mark.parametrize("filled", ["empty", "filled"])
-def test_what_just_passes_is_answered(filled):
-    """Every family of patterns, as a query."""
-    texts = [(name, "query", as_query(FAMILIES[name](number))) for name, number in queries().items()]
+def test_oxigraph_evaluates_the_largest_accepted_queries(filled):
+    texts = [
+        (name, "query", as_query(FAMILIES[name](number)))
+        for name, number in largest_passing_queries().items()
+    ]
     found = run(filled, texts)
     errors = {name: error for name, error in found.items() if error}
     assert not errors, "each is SPARQL that can be evaluated, or it would prove nothing"
 
 
-def test_an_update_that_just_passes_is_applied():
-    """The same patterns where their solutions are written."""
-    found = run("empty", list(updates()))
+def test_oxigraph_applies_the_largest_accepted_updates():
+    found = run("empty", list(largest_passing_updates()))
     assert len(found) > 90

@@ -1,4 +1,4 @@
-"""Jena's own SPARQL is refused, with what to do instead."""
+"""Jena's SPARQL extensions are rejected with advice, instead of silently matching nothing."""
 
 from __future__ import annotations
 
@@ -18,19 +18,16 @@ APF = "PREFIX apf: <http://jena.apache.org/ARQ/property#>"
         ("SELECT * FROM <urn:x-arq:DefaultGraph> { ?s ?p ?o }", "outside of GRAPH"),
     ],
 )
-def test_what_only_jena_understands(memory, text, told):
-    """Instead of no results."""
+def test_jena_extension_in_a_query_is_rejected(memory, text, told):
     with pytest.raises(UnsupportedOperation, match=told):
         memory.evaluate(Query(text))
 
 
-def test_in_an_update(memory):
-    """Its WHERE would find nothing."""
+def test_jena_extension_in_an_update_is_rejected(memory):
     with pytest.raises(UnsupportedOperation, match="means something to Jena only"):
         memory.apply(Update("INSERT { ?s ?p ?o } WHERE { GRAPH <urn:x-arq:UnionGraph> { ?s ?p ?o } }"))
 
 
-def test_the_same_words_in_a_value(memory):
-    """Are data."""
+def test_jena_iri_inside_a_string_is_accepted(memory):
     memory.apply(Update("INSERT DATA { <urn:a> <urn:b> 'urn:x-arq:UnionGraph', 'ARQ' }"))
     assert len(memory.evaluate(Query("SELECT * { ?s ?p ?o }")).rows) == 2

@@ -1,4 +1,4 @@
-"""Terminals: where strings, comments, IRIs and names begin and end, as Oxigraph has it."""
+"""The lexer finds the same token boundaries as Oxigraph."""
 
 from __future__ import annotations
 
@@ -46,8 +46,7 @@ def words(text):
         ("other", ["%", "\\", "`", "\u017f"]),
     ],
 )  # fmt: skip
-def test_each_is_one_terminal(kind, found):
-    """Alone, and between others."""
+def test_each_terminal_is_scanned_as_one_token(kind, found):
     for text in found:
         assert kinds(text) == [(kind, text)]
         assert kinds(f"{{ {text}\n}} # end") == [("symbol", "{"), (kind, text), ("symbol", "}")]
@@ -74,8 +73,7 @@ def test_each_is_one_terminal(kind, found):
         ("a-b.c", ["a", "-", "b", ".", "c"]),
     ],
 )
-def test_terminals_need_no_space_between_them(text, found):
-    """The longest match wins, as in the standard."""
+def test_adjacent_terminals_are_split_by_longest_match(text, found):
     assert words(text) == found
 
 
@@ -91,8 +89,7 @@ def test_terminals_need_no_space_between_them(text, found):
         ("CONSTRUCTWHERE{?s ?p ?o}", "CONSTRUCT WHERE { ?s ?p ?o }"),
     ],
 )  # fmt: skip
-def test_keywords_need_no_space_between_them(together, apart):
-    """So Oxigraph has it, and the two texts mean the same to it and to us."""
+def test_query_keywords_need_no_space_between_them(together, apart):
     store = pyoxigraph.Store()
     assert words(together) == words(apart)
     answers = [store.query(text) for text in (together, apart)]
@@ -102,22 +99,19 @@ def test_keywords_need_no_space_between_them(together, apart):
 @pytest.mark.parametrize(
     "text", ["INSERTDATA{}", "DELETEWHERE{?s ?p ?o}", "CLEARSILENTALL", "COPYSILENTDEFAULTTO<a:b>"]
 )
-def test_an_updates_keywords_need_no_space_either(text):
-    """Each word is one that SPARQL knows."""
+def test_update_keywords_need_no_space_between_them(text):
     pyoxigraph.Store().update(text)
     assert {"INSERTDATA", "DELETEWHERE", "CLEARSILENTALL", "COPYSILENTDEFAULTTO"}.isdisjoint(words(text))
 
 
-def test_a_keyword_is_ascii():
-    """What only becomes one in upper case is none: Oxigraph does not read it so either."""
+def test_non_ascii_word_is_not_a_keyword_even_if_its_upper_case_is():
     assert "\u017fELECT".upper() == "SELECT"
     assert not any(token.is_word("SELECT") for token in tokens("\u017fELECT * {}"))
     assert next(tokens("sElEcT")).is_word("ASK", "SELECT")
 
 
 @given(texts)
-def test_nothing_is_lost(text):
-    """Terminals, and what is skipped between them, are the text again."""
+def test_tokens_and_skipped_text_reconstruct_the_input(text):
     done = 0
     for token in tokens(text):
         assert SKIPPED.fullmatch(text, done, token.start)
@@ -127,8 +121,7 @@ def test_nothing_is_lost(text):
 
 
 @given(texts, st.integers(0, 5))
-def test_a_walk_can_begin_at_any_terminal(text, number):
-    """And goes on as the walk from the beginning does."""
+def test_scan_from_any_token_gives_the_same_remaining_tokens(text, number):
     found = list(tokens(text))
     if number < len(found) and found[number].kind != "word":  # a word may have been cut from one with another
         assert list(tokens(text, found[number].start)) == found[number:]
@@ -136,8 +129,7 @@ def test_a_walk_can_begin_at_any_terminal(text, number):
 
 @settings(max_examples=examples(200))
 @given(st.text(st.characters(exclude_categories=["Cs"])), st.sampled_from(["'", '"', "'''", '"""']))
-def test_oxigraph_ends_a_string_where_we_do(value, quote):
-    """Whatever is in it, as far as it is one to Oxigraph."""
+def test_lexer_and_oxigraph_agree_on_where_a_string_ends(value, quote):
     escaped = value.replace("\\", "\\\\").replace("'", "\\'").replace('"', '\\"')
     literal = (
         quote + (escaped if len(quote) == 3 else escaped.replace("\n", "\\n").replace("\r", "\\r")) + quote
@@ -149,8 +141,7 @@ def test_oxigraph_ends_a_string_where_we_do(value, quote):
 
 @settings(max_examples=examples(200))
 @given(st.text(st.sampled_from("'\"\\ab\n#"), max_size=12))
-def test_oxigraph_reads_strings_as_we_do(text):
-    """A row of VALUES may hold strings without a space between them: there are as many, and they hold the same."""
+def test_lexer_and_oxigraph_agree_on_adjacent_strings(text):
     try:
         rows = list(pyoxigraph.Store().query(f"SELECT * {{ VALUES ?x {{ {text}\n}} }}"))
     except SyntaxError:
@@ -160,8 +151,8 @@ def test_oxigraph_reads_strings_as_we_do(text):
     assert [row["x"] for row in rows] == [row["x"] for row in alone]
 
 
-def spread(text):
-    """The text with a line break and a comment wherever one may stand."""
+def insert_comments(text):
+    """Insert a comment and a line break between all tokens of a text."""
     found = list(tokens(text))
     parts = [found[0].text]
     for before, token in pairwise(found):
@@ -172,8 +163,7 @@ def spread(text):
 
 @settings(max_examples=examples(150), deadline=None)
 @given(st.lists(data_blocks(), max_size=3), queries)
-def test_comments_between_terminals_change_no_query(data, text):
-    """So the terminals are Oxigraph's."""
+def test_comments_between_tokens_do_not_change_query_results(data, text):
     store = pyoxigraph.Store()
     for block in data:
         store.update(f"{PROLOGUE} INSERT DATA {{ {block} }}")
@@ -182,20 +172,19 @@ def test_comments_between_terminals_change_no_query(data, text):
     except SyntaxError:
         return
     if isinstance(expected, pyoxigraph.QueryTriples):
-        assert len(list(store.query(spread(text)))) == len(list(expected))
+        assert len(list(store.query(insert_comments(text)))) == len(list(expected))
     elif isinstance(expected, pyoxigraph.QueryBoolean):
-        assert store.query(spread(text)) == expected
+        assert store.query(insert_comments(text)) == expected
     else:
-        assert sorted(map(str, store.query(spread(text)))) == sorted(map(str, expected))
+        assert sorted(map(str, store.query(insert_comments(text)))) == sorted(map(str, expected))
 
 
 @settings(max_examples=examples(100), deadline=None)
 @given(updates)
-def test_comments_between_terminals_change_no_update(text):
-    """Nor whether there is an error."""
+def test_comments_between_tokens_do_not_change_update_effects(text):
     stores = pyoxigraph.Store(), pyoxigraph.Store()
     errors = []
-    for store, variant in zip(stores, (text, spread(text)), strict=True):
+    for store, variant in zip(stores, (text, insert_comments(text)), strict=True):
         try:
             store.update(variant)
             errors.append(None)
@@ -215,14 +204,13 @@ def test_comments_between_terminals_change_no_update(text):
     ids=lambda text: repr(text[:8]),
 )  # fmt: skip
 @pytest.mark.slow
-def test_a_text_costs_no_more_than_its_length(text):
-    """Each text starts a token and never ends it. Quadratic work would hit the test timeout."""
+def test_unterminated_tokens_are_scanned_in_linear_time(text):
+    """Quadratic work would hit the test timeout."""
     assert sum(1 for _ in tokens(text)) <= len(text)
 
 
 @pytest.mark.parametrize(("name", "is_one"), [("x", True), ("1", True), ("é_·", True), ("", False), ("a-b", False), ("a b", False), ("·a", False)])  # fmt: skip
-def test_the_names_of_variables(name, is_one):
-    """VARNAME, without the question mark."""
+def test_variable_names_follow_the_varname_rule(name, is_one):
     assert is_variable_name(name) is is_one
 
 
@@ -230,8 +218,7 @@ def test_the_names_of_variables(name, is_one):
     st.lists(st.tuples(st.text(max_size=3), st.text(max_size=3), st.text(max_size=3)), max_size=4),
     st.text(max_size=3),
 )
-def test_splicing_replaces_what_is_named_and_nothing_else(parts, rest):
-    """In order; a replacement may be empty, and so may what is replaced."""
+def test_splice_replaces_only_the_given_spans(parts, rest):
     text, expected, changes = "", "", []
     for kept, old, new in parts:
         changes.append((len(text) + len(kept), len(text) + len(kept) + len(old), new))
@@ -246,8 +233,7 @@ def test_splicing_replaces_what_is_named_and_nothing_else(parts, rest):
     )
 )
 @settings(max_examples=examples(2000))
-def test_a_string_that_is_read_in_steps_is_what_one_expression_finds(parts):
-    """And one that never ends is all the rest."""
+def test_chunked_string_scan_matches_the_single_regex(parts):
     text = "".join(parts)
     for token in tokens(text):
         if token.text[0] in "\"'":
@@ -255,8 +241,7 @@ def test_a_string_that_is_read_in_steps_is_what_one_expression_finds(parts):
             assert (token.kind, token.end) == (("string", found.end()) if found else ("other", len(text)))
 
 
-def test_other_threads_go_on_while_a_long_string_is_read():
-    """Python changes threads between calls only."""
+def test_scanning_a_long_string_lets_other_threads_run():
     calls = []
     sys.setprofile(lambda _, event, called: event == "c_call" and calls.append(called.__name__))
     try:

@@ -1,4 +1,4 @@
-"""Piece by piece, the same is found as in the whole text."""
+"""Chunked searching and copying give the same results as operations on the whole text."""
 
 from __future__ import annotations
 
@@ -14,8 +14,7 @@ texts = st.lists(st.sampled_from(["wh", "ERE", "where", "<<a", "{", "é😀", " 
 
 
 @given(texts, texts, st.integers(1, 9))
-def test_wherever_it_is_cut(text, other, size):
-    """Words, brackets and characters of several bytes."""
+def test_chunked_search_finds_matches_across_chunk_boundaries(text, other, size):
     with patch.object(long_texts, "PIECE", size):
         assert long_texts.mentions(text, "LOAD", "WHERE") == ("WHERE" in text.upper())
         assert long_texts.occurrences(text, "{", "<<") == text.count("{") + text.count("<<")
@@ -24,7 +23,7 @@ def test_wherever_it_is_cut(text, other, size):
 
 
 @given(st.lists(texts), st.integers(0, 40), st.integers(0, 40), st.integers(1, 9))
-def test_copies_are_those_made_at_once(parts, start, end, size):
+def test_chunked_copies_equal_plain_copies(parts, start, end, size):
     whole = "".join(parts)
     with patch.object(long_texts, "PIECE", size):
         assert long_texts.joined(parts) == whole

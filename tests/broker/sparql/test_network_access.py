@@ -1,4 +1,4 @@
-"""SERVICE and LOAD: what is not allowed by host is refused, however it is written, and nothing is asked."""
+"""SERVICE and LOAD are rejected unless their host is allowed, in any spelling, and no request is sent."""
 
 from __future__ import annotations
 
@@ -58,8 +58,7 @@ UPDATES = [
     "url",
     ["http://evil.org/", "https://10.0.0.1/", "http://good.org.evil.org/", "http://evil.org/?a=//good.org/"],
 )
-def test_a_host_that_is_not_in_the_settings_is_refused(text, url):
-    """By the name of its setting."""
+def test_unlisted_host_is_rejected_with_the_setting_name(text, url):
     with pytest.raises(UnsupportedOperation, match=r"sparql\.(service|load)_hosts") as caught:
         allow_remote(text.replace("URL", url), HOSTS)
     assert (caught.value.status, caught.value.code) == (400, "unsupported")
@@ -72,8 +71,8 @@ def test_a_host_that_is_not_in_the_settings_is_refused(text, url):
         "<http://other.org:8080/>",
     ],
 )  # fmt: skip
-def test_a_host_in_the_settings_is_allowed(target):
-    """On any port where the setting names none, on its port where it does; with either scheme."""
+def test_listed_host_is_allowed(target):
+    """A setting without a port allows any port, and both schemes are allowed."""
     text = f"SELECT * {{ SERVICE {target} {{ ?s ?p ?o }} }}"
     assert allow_remote(text, HOSTS) == text
     assert allow_remote(text.replace("SERVICE ", "SERVICE SILENT "), HOSTS)
@@ -91,15 +90,13 @@ def test_a_host_in_the_settings_is_allowed(target):
         "<http://good.org\\u002Eevil.org/>", "<>", "<http://[::1]/>", "ex:a", "?g", "$g",
     ],
 )  # fmt: skip
-def test_what_only_looks_like_an_allowed_host_is_refused(target):
-    """Another port, scheme or form; an escape, a prefix, a base or a variable that hides the host."""
+def test_lookalike_of_an_allowed_host_is_rejected(target):
     with pytest.raises(UnsupportedOperation):
         allow_remote(f"{PREFIXES} SELECT * {{ SERVICE {target} {{ ?s ?p ?o }} }}", HOSTS)
 
 
 @pytest.mark.parametrize("text", QUERIES + UPDATES)
-def test_the_star_allows_all(text):
-    """It is the only setting that lets a variable, a prefixed name or a relative IRI through."""
+def test_wildcard_setting_allows_any_target(text):
     text = text.replace("URL", "http://evil.org/")
     assert allow_remote(text, ANY) == text
 
@@ -118,8 +115,7 @@ def test_the_star_allows_all(text):
         "",
     ],
 )
-def test_other_texts_stay_as_they_are(text):
-    """Also where the words stand in strings, comments, IRIs and names."""
+def test_text_without_service_or_load_keyword_is_unchanged(text):
     assert allow_remote(text, SparqlConfig()) == text
 
 
@@ -133,14 +129,13 @@ def test_other_texts_stay_as_they_are(text):
         ("LOAD SILENT <http://evil.org/> # comment", "INSERT DATA {}  # comment"),
     ],
 )
-def test_a_silent_load_of_another_host_fails_silently(text, left):
-    """The operations around it are carried out."""
+def test_load_silent_from_forbidden_host_is_skipped(text, left):
     assert allow_remote(text, HOSTS) == left
 
 
 @pytest.fixture
 def knocks():
-    """An address that counts who asks for it."""
+    """Run a loopback server that counts the requests it receives."""
     asked = []
     listener = socket.create_server(("127.0.0.1", 0))
 
@@ -162,8 +157,7 @@ def knocks():
 
 
 @pytest.mark.parametrize("hosts", [(), ("good.org",)])
-def test_what_is_refused_asks_nobody(knocks, hosts):
-    """None of the ways that Oxigraph itself would follow."""
+def test_rejected_service_or_load_sends_no_request(knocks, hosts):
     url, asked = knocks
     store = embedded(service_hosts=hosts, load_hosts=hosts)
     for text in QUERIES:
@@ -178,8 +172,7 @@ def test_what_is_refused_asks_nobody(knocks, hosts):
     assert not asked
 
 
-def test_what_is_allowed_is_asked():
-    """The same by a host that the settings name."""
+def test_allowed_service_or_load_sends_a_request():
     stub = Stub()
     try:
         store = embedded(service_hosts=("127.0.0.1",))

@@ -1,4 +1,4 @@
-"""Patterns that are joined from what is known give the same answer; and what stands where."""
+"""Reordering joins with LATERAL preserves the results, and starts from the bound variables."""
 
 from __future__ import annotations
 
@@ -69,8 +69,8 @@ def ordered(text):
     return rewriter.text() if rewriter.text() != Rewriter(parsed).text() else text
 
 
-def says_the_same_twice(text):
-    """Not so where a template makes new blank nodes for each answer."""
+def is_deterministic(text):
+    """Return whether a query gives the same results twice, unlike a template that creates blank nodes."""
     return StableConstruct.of(Query(text)) is None
 
 
@@ -84,8 +84,8 @@ texts = st.one_of(
 seeds = st.integers(0, 2**32)
 
 
-def everything():
-    """Quads that all of these queries can meet."""
+def all_candidate_quads():
+    """Return quads that the generated queries can match."""
     store = Store()
     store.update(f"{query_strategies.PROLOGUE} INSERT DATA {{ {query_strategies.FULL} }}")
     nodes = [NamedNode(EX + name) for name in ("a", "b", "c", "kitchen")] + [BlankNode("m")]
@@ -98,11 +98,11 @@ def everything():
     ]
 
 
-EVERYTHING = everything()
+EVERYTHING = all_candidate_quads()
 
 
-def answered(store, text):
-    """The rows as they are, whatever the order of the columns; None where it is refused."""
+def evaluate(store, text):
+    """Return the rows of a query regardless of column order, or None if Oxigraph rejects the query."""
     try:
         found = store.query(text)
         if hasattr(found, "variables"):
@@ -113,8 +113,8 @@ def answered(store, text):
         return None
 
 
-def filled(draw):
-    """A store with some of it."""
+def random_store(draw):
+    """Draw a store with a subset of the candidate quads."""
     store = Store()
     store.extend(draw.sample(EVERYTHING, draw.choice([5, 20, 60, 150])))
     return store
@@ -122,27 +122,25 @@ def filled(draw):
 
 @RELAXED
 @given(texts, seeds)
-def test_the_answer_is_the_same(text, seed):
-    """Whatever is inside EXISTS, and whatever is around it."""
+def test_reordering_exists_patterns_preserves_the_results(text, seed):
     found = ordered(text)
-    if found != text and says_the_same_twice(text):
-        store = filled(random.Random(seed))
-        assert answered(store, found) == answered(store, text)
+    if found != text and is_deterministic(text):
+        store = random_store(random.Random(seed))
+        assert evaluate(store, found) == evaluate(store, text)
         assert ordered(found) == found
 
 
 @RELAXED
 @given(texts, seeds)
-def test_it_is_the_same_without_what_could_be_given(text, seed):
-    """All of it is ordered then."""
+def test_restrictable_query_without_given_values_has_the_same_results(text, seed):
     draw = random.Random(seed)
-    store = filled(draw)
-    plain = answered(store, text)
+    store = random_store(draw)
+    plain = evaluate(store, text)
     if plain is None or "LIMIT" in text or "CONSTRUCT" in text:
         return
     names = [name for name in ("s", "v", "n", "o", "r") if draw.random() < 0.5]
     found = restrictable(parse_query(text), names)
-    assert found is None or answered(store, found.sparql) == plain
+    assert found is None or evaluate(store, found.sparql) == plain
 
 
 @pytest.mark.parametrize(
@@ -163,8 +161,7 @@ def test_it_is_the_same_without_what_could_be_given(text, seed):
         ("SELECT ?s { ?s :p ?t LATERAL { ?s :q ?u } FILTER EXISTS { ?s :q ?u ; :p ?t } }", None),
     ],
 )
-def test_what_is_written(text, found):
-    """From what is known on; None where it stays as it is."""
+def test_patterns_are_chained_starting_from_bound_variables(text, found):
     assert ordered(PROLOGUE + text) == (
         PROLOGUE + text if found is None else normal_spelling(PROLOGUE + found)
     )

@@ -1,4 +1,4 @@
-"""Declarations between operations: the update means what SPARQL says it means."""
+"""BASE and PREFIX declarations, including those between the operations of an update."""
 
 from __future__ import annotations
 
@@ -58,8 +58,7 @@ def quads_after(*updates):
         ),
     ],
 )
-def test_one_request_is_the_same_as_its_operations_in_turn(together, apart):
-    """Each operation sees the declarations that stand before it."""
+def test_each_operation_sees_the_declarations_before_it(together, apart):
     assert planned_quads(together) == quads_after(*apart)
 
 
@@ -76,8 +75,7 @@ def test_request_with_one_prologue_means_what_oxigraph_reads(text):
     assert planned_quads(text) == quads_after(text)
 
 
-def test_lines_remain():
-    """Errors name the client's lines."""
+def test_error_line_refers_to_the_original_text():
     text = "INSERT DATA { <a> <b> 1 } ;\nPREFIX ex: <http://x/>\nINSERT DATA { ex:a\nex:b }"
     with pytest.raises(SparqlSyntaxError) as caught:
         planned_quads(text)
@@ -95,13 +93,12 @@ def test_lines_remain():
     ],
     ids=["comments", "semicolons", "prefixes"],
 )
-def test_a_text_costs_no_more_than_its_length(text):
+def test_declarations_are_read_in_linear_time(text):
     """Quadratic work on these texts would hit the test timeout."""
     assert parse_update(text(300_000), Prologue(BASE)).root
 
 
-def test_a_prefix_may_be_declared_again_and_again():
-    """Whatever names the others have."""
+def test_prefix_may_be_redeclared_many_times():
     declared = ["a:", "n1a:", "n2a:", "a:", "a:", "n1a:"]
     updates = [
         f"PREFIX {name} <http://x/{number}/> INSERT DATA {{ {name}s {name}p {number} }}"
@@ -111,14 +108,13 @@ def test_a_prefix_may_be_declared_again_and_again():
 
 
 def prologue(*declarations):
-    """One with these PREFIX and BASE declarations, over a prefix of the settings."""
+    """Build a prologue from these declarations, on top of one default prefix."""
     made = Prologue("http://base/x", {"set": "http://set/"})
     made.read(" ".join(f"PREFIX {name} {iri}" if name else f"BASE {iri}" for name, iri in declarations))
     return made
 
 
-def test_all_of_a_prologue():
-    """The last declaration of a name counts; relative IRIs are those of the base before them."""
+def test_last_declaration_wins_and_relative_iris_use_the_preceding_base():
     made = prologue(
         ("a:", "<a#>"), ("", "<http://b/c>"), ("b:", "<d/>"), ("", "<e/>"), ("c:", "<>"), ("a:", "<a>")
     )
@@ -141,19 +137,17 @@ def test_all_of_a_prologue():
         ("?s <a:x> 1 # a:x", "?s <a:x> 1"),
     ],
 )
-def test_names_are_expanded_wherever_they_are_terms(pattern, spelling):
-    """Strings, IRIs and comments contain no names."""
+def test_prefixed_names_are_expanded_outside_strings_iris_and_comments(pattern, spelling):
     made = prologue(*((f"{name}:", f"<http://{name}/>") for name in ("a", "b", "ab")))
     assert Rewriter(parse_query(f"ASK {{ {pattern}\n}}", made)).text() == f"ASK {{ {spelling} }}"
 
 
-def test_an_iri_that_is_none_stays():
-    """Oxigraph will say what is wrong with it."""
+def test_invalid_iri_is_left_unresolved():
     made = prologue(("a:", "<http://[>"), ("b:", "<//[>"))
     assert (made.expand("a:"), made.expand("b:")) == ("<http://[>", "<//[>")
 
 
-def test_a_long_name_costs_no_more_than_its_length():
+def test_long_prefixed_name_is_read_in_linear_time():
     """Looking up every suffix of the name would hit the test timeout."""
     with pytest.raises(SparqlSyntaxError):
         parse_query(f"ASK {{ ?s ?p {'a' * 900_000}:b }}", prologue())

@@ -71,8 +71,7 @@ SHAPED = st.lists(
 
 @settings(max_examples=examples(1000))
 @given(SHAPED | texts)
-def test_constants_are_terminals(text):
-    """Where a shape is found, each constant is what the terminals say; with its own it is the text again."""
+def test_shape_constants_are_whole_tokens_and_rebuild_the_text(text):
     found = shape(text)
     if found is None:
         return
@@ -94,8 +93,7 @@ def test_constants_are_terminals(text):
 
 @settings(max_examples=examples(300))
 @given(SHAPED | texts, SHAPED | texts)
-def test_one_shape_is_one_sequence_of_terminals(first, second):
-    """Two texts of one shape differ in their constants, and in nothing else."""
+def test_texts_of_one_shape_differ_only_in_constant_tokens(first, second):
     found = shape(first)
     if found is None:
         return
@@ -125,8 +123,7 @@ def test_one_shape_is_one_sequence_of_terminals(first, second):
         ("a\0'b'", None, None),
     ],
 )
-def test_the_constants_of_a_text(text, between, constants):
-    """Taken out where they can't be anything else; None where that can't be told."""
+def test_unambiguous_constants_are_extracted_from_the_text(text, between, constants):
     found = shape(text)
     assert (
         (between, constants) == (None, None)
@@ -135,8 +132,7 @@ def test_the_constants_of_a_text(text, between, constants):
     )
 
 
-def test_declarations_are_no_constants():
-    """Two texts that differ in a prefix are two shapes."""
+def test_different_prefix_declarations_give_different_shapes():
     text = "# a\nPREFIX a: <{}> BASE<b> prefix c: <c> INSERT DATA {{ <s> a:b 1 }}"
     one, other = (shape(text.format(name)) for name in ("x", "y"))
     assert one[0].declarations == "# a\nPREFIX a: <x> BASE<b> prefix c: <c> "
@@ -144,15 +140,14 @@ def test_declarations_are_no_constants():
     assert one[0] != other[0]
 
 
-def test_the_kind_of_a_constant_is_part_of_the_shape():
-    """A string is no number and no IRI, a sign counts, and so does a datatype."""
+def test_different_constant_kinds_give_different_shapes():
     found = ["'a'", "1", "-1", "+1", "<a>", "'a'^^<b>", "'a'^^<c>"]
     assert len({shape(f"s p {one} .")[0] for one in found}) == len(found)
     assert len({shape(f"s p {one} .")[0] for one in ("'a'", '"b"', "'''c'''", '"""d"""')}) == 1
 
 
 def test_long_texts_have_no_shape():
-    """What is remembered of texts must have an end."""
+    """This bounds the size of the caches."""
     assert shape(" " * 4096) is not None
     assert shape(" " * 4097) is None
 
@@ -186,8 +181,7 @@ def test_a_shape_is_found_without_runaway_backtracking(piece):
         ("ASK { ?m :a\\-b ?x }", "ASK { ?m :a\\-b ?x }"),
     ],
 )
-def test_names_are_written_in_full(text, written):
-    """And nothing else; what is not declared, or has an escape, stays."""
+def test_declared_prefixed_names_are_expanded_in_the_shape(text, written):
     assert in_full(P + text, DECLARED) == P + written
 
 
@@ -201,8 +195,7 @@ def test_names_are_written_in_full(text, written):
         ("PREFIX : <http://e/\\u0041> ", "<http://e/\\u0041p>"),
     ],
 )
-def test_names_follow_unusual_declarations(prologue, name):
-    """Declarations may have a base, comments and escapes."""
+def test_name_expansion_handles_base_comments_and_escapes_in_declarations(prologue, name):
     assert in_full(f"{prologue}ASK {{ ?s :p ?o }}", {}) == f"{prologue}ASK {{ ?s {name} ?o }}"
 
 
@@ -212,15 +205,13 @@ def test_declared_prefix_is_not_split_into_a_keyword_and_a_name():
     assert in_full(f"{prologue}ASK {{ ?s aex:p ?o }}", {}) == f"{prologue}ASK {{ ?s <http://a/p> ?o }}"
 
 
-def test_the_last_declaration_counts():
-    """Also over those that are known beforehand."""
+def test_last_prefix_declaration_overrides_earlier_ones_and_defaults():
     text = "PREFIX xsd: <http://one/> PREFIX xsd: <http://two/> ASK { ?s xsd:p ?o }"
     assert "<http://two/p>" in in_full(text, DECLARED)
     assert Store().query(text, prefixes=DECLARED) is not None
 
 
-def test_queries_that_differ_in_names_have_one_shape():
-    """As those that differ in IRIs."""
+def test_queries_that_differ_in_prefixed_names_share_a_shape():
     one, two = (analyse(Query(f"{P}SELECT ?m {{ ?m s:to :{name} }}")) for name in "ab")
     assert one.lifted.query == two.lifted.query
     assert one.lifted.constants != two.lifted.constants
@@ -230,8 +221,7 @@ def test_queries_that_differ_in_names_have_one_shape():
 
 @settings(max_examples=examples(400), deadline=None)
 @given(queries, st.lists(data_blocks(), max_size=2))
-def test_it_is_the_same_query(text, data):
-    """Whatever it is, and whether or not Oxigraph accepts it."""
+def test_expanding_prefixed_names_preserves_query_results(text, data):
 
     def told(text):
         store = Store()

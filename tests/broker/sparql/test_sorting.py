@@ -1,4 +1,4 @@
-"""Values that can't be compared are sorted all the same, and the broker lives."""
+"""ORDER BY over incomparable values returns results and does not abort the broker."""
 
 from __future__ import annotations
 
@@ -34,8 +34,7 @@ MIXED = {
     ],
 )
 @pytest.mark.parametrize("around", ["{}", "SELECT * {{ {} }}"])
-def test_values_of_one_kind_keep_their_order(order, around):
-    """Whatever a condition looks like."""
+def test_sorting_by_kind_keeps_the_order_within_each_kind(order, around):
     text = around.format(
         f"SELECT ?v {{ VALUES ?v {{ {' '.join(map(str, NUMBERS))} 1.5 2.5e0 <urn:a> }} }} {order}"
     )
@@ -47,8 +46,7 @@ def test_values_of_one_kind_keep_their_order(order, around):
 
 
 @pytest.mark.parametrize("kind", MIXED)
-def test_a_broker_sorts_what_can_not_be_compared(kind):
-    """For subscriptions, updates and queries; each of the first two used to end its process."""
+def test_broker_sorts_incomparable_values_in_subscriptions_updates_and_queries(kind):
     broker = RunningBroker.start("--set=scheduler.evaluation_s=10")
     with Sparql(broker.http) as sparql, Subscriber(broker.ws) as client:
         client.subscribe("SELECT ?v { ?s <urn:p> ?v } ORDER BY ?v OFFSET 1")

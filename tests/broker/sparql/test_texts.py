@@ -36,8 +36,7 @@ DEFAULTS = Prologue.shared("http://localhost/", {"ex": "urn:ex:"})
         ("CLEAR ALL", "CLEAR"),
     ],
 )
-def test_the_first_word(text, word):
-    """After the prologue and comments; empty where there is none."""
+def test_first_word_skips_declarations_and_comments(text, word):
     assert first_word(text) == word
 
 
@@ -48,23 +47,20 @@ def test_the_first_word(text, word):
         *["COPY <a> TO <b>", "MOVE <a> TO <b>", "ADD <a> TO <b>", "WITH <g> INSERT {} WHERE {}"],
     ],
 )
-def test_all_operations_are_updates(text):
-    """SPARQL 1.1 Update's ten first words, none of which is a query's."""
+def test_every_update_keyword_is_recognized_as_an_update(text):
     assert is_update(f"PREFIX : <http://x/> {text}")
     assert query_form(text) is None
 
 
 @pytest.mark.parametrize("form", list(QueryForm))
-def test_the_four_forms(form):
-    """In any case, none of them an update."""
+def test_query_form_is_recognized_in_any_letter_case(form):
     for word in (form.name, form.name.lower()):
         assert query_form(f"PREFIX : <x>\n{word} {{}}") is form
         assert not is_update(word)
 
 
 @given(queries, updates)
-def test_random_texts_are_what_they_were_made_as(query, update):
-    """A query is no update, and the other way round."""
+def test_random_queries_and_updates_are_classified_correctly(query, update):
     assert query_form(query) is not None
     assert not is_update(query)
     assert is_update(update)
@@ -92,8 +88,7 @@ def test_random_texts_are_what_they_were_made_as(query, update):
         ),
     ],
 )
-def test_the_graphs_of_a_query_s_own_dataset(text, expected):
-    """Absolute; what is no IRI is none of them."""
+def test_from_clauses_give_absolute_graph_iris(text, expected):
     assert own_dataset(text, DEFAULTS) == expected
 
 

@@ -27,12 +27,12 @@ RELAXED = settings(
 
 
 def translated(text):
-    """The query that is evaluated in place of `text`."""
+    """Return the query text that Oxigraph evaluates in place of `text`."""
     return translate_query(text, DEFAULTS).text()
 
 
 def columns(text):
-    """The variables of the answer, by Oxigraph."""
+    """Return the result variables that Oxigraph reports for a query."""
     answer = pyoxigraph.Store().query(translated(text), base_iri=BASE, prefixes={"ex": "http://x/"})
     return " ".join(variable.value for variable in answer.variables)
 
@@ -44,15 +44,13 @@ def normal_spelling(text):
 # --- NOW() ------------------------------------------------------------------------------------------------------
 
 
-def test_a_moment_as_a_literal():
-    """To the nanosecond, as the store writes it."""
+def test_timestamp_is_formatted_as_a_literal_with_nanoseconds():
     assert written(MOMENT) == LITERAL
     assert written(0).startswith('"1970-01-01T00:00:00.000000000Z"')
 
 
 @pytest.mark.parametrize("now", ["NOW()", "now()", "Now ( )", "NOW #(\n()"])
-def test_it_takes_the_place_of_now(now):
-    """However that is written."""
+def test_now_call_is_replaced_in_any_spelling(now):
     text = f"SELECT ({now} AS ?now) {{}}"
     assert translate_query(text, DEFAULTS).reads_clock
     ((found,),) = pyoxigraph.Store().query(translate_query(text, DEFAULTS).text(MOMENT))
@@ -68,8 +66,7 @@ def test_it_takes_the_place_of_now(now):
         "SELECT ?s { ?s ?p ?o }",
     ],
 )
-def test_what_only_looks_like_it(text):
-    """Strings, names, variables and comments stay."""
+def test_now_in_strings_names_and_comments_is_not_replaced(text):
     assert not translate_query(text, DEFAULTS).reads_clock
     assert translate_query(text, DEFAULTS).text(MOMENT).split() == normal_spelling(text).split()
 
@@ -107,13 +104,11 @@ def test_what_only_looks_like_it(text):
         ("SELECT (?b * 2 AS ?n) ?a { ?a ?p ?b }", "n a"),
     ],
 )
-def test_the_columns_stand_as_their_variables_first_appear(text, names):
-    """Only what is in scope; not what stands in texts, IRIs and comments."""
+def test_select_star_columns_are_in_order_of_first_appearance(text, names):
     assert columns(text) == names
 
 
-def test_comments_may_stand_anywhere():
-    """Between any two words."""
+def test_select_star_is_expanded_despite_comments_between_tokens():
     assert columns("SELECT # a\n # b\n DISTINCT # c\n * { ?z ?y ?x }") == "z y x"
 
 
@@ -127,8 +122,7 @@ def test_comments_may_stand_anywhere():
         "SELECT ?s { ?s ?p ?o }",
     ],
 )
-def test_other_texts_stay_as_they_are(text):
-    """Only the outermost `SELECT *` has columns that anybody sees."""
+def test_only_the_outermost_select_star_is_expanded(text):
     assert translated(text).split() == normal_spelling(text).split()
 
 
@@ -146,7 +140,6 @@ def test_other_texts_stay_as_they_are(text):
     ],
 )
 def test_syntax_error_has_its_position_in_the_original_text(text, line, column):
-    """Neither the shape nor the normal spelling moves it."""
     with pytest.raises(SparqlSyntaxError) as caught:
         translated(text)
     assert (caught.value.line, caught.value.column) == (line, column)
@@ -154,8 +147,7 @@ def test_syntax_error_has_its_position_in_the_original_text(text, line, column):
 
 @RELAXED
 @given(st.lists(data_blocks(), max_size=4), queries)
-def test_the_answer_is_the_same_but_for_the_order_of_its_columns(data, text):
-    """On random data, for random queries."""
+def test_translation_preserves_results_except_for_column_order(data, text):
     store = pyoxigraph.Store()
     for block in data:
         store.update(f"{PROLOGUE} INSERT DATA {{ {block} }}")
@@ -176,7 +168,7 @@ def test_the_answer_is_the_same_but_for_the_order_of_its_columns(data, text):
     assert first == second
 
 
-def test_white_space_costs_no_more_than_its_length():
+def test_whitespace_is_translated_in_linear_time():
     """Quadratic work on this text would hit the test timeout."""
     text = "SELECT" + " " * 1_000_000 + "?x {}"
     assert translated(text).split() == ["SELECT", "?x", "{", "}"]
@@ -192,8 +184,8 @@ def test_white_space_costs_no_more_than_its_length():
         ("SELECT * { { SELECT * { SERVICE <URL> { ?z ?b ?a } } } }", "z b a"),
     ],
 )
-def test_nobody_is_called_to_order_columns(text, names, stub):
-    """A SERVICE is called by the query itself, once; it may have side effects, and takes its time."""
+def test_ordering_columns_does_not_call_a_service(text, names, stub):
+    """A SERVICE call may be slow and have side effects, so only the query itself may make it."""
     text = text.replace("URL", stub.url)
     order = translated(text)
     assert stub.asked == []
@@ -206,8 +198,8 @@ def test_nobody_is_called_to_order_columns(text, names, stub):
     }
 
 
-def test_nothing_is_evaluated_to_find_the_columns():
-    """This would count for days, in the broker's own process."""
+def test_finding_the_columns_does_not_evaluate_the_query():
+    """This query would run for days in the broker's own process."""
     rows = " ".join(f"VALUES ?v{n} {{ {' '.join(map(str, range(100)))} }}" for n in range(6))
     text = f"SELECT * {{ SELECT (COUNT(*) AS ?n) {{ {rows} }} }} ORDER BY ?n"
     assert translated(text).split()[:2] == ["SELECT", "?n"]

@@ -1,4 +1,4 @@
-"""All outputs and inputs, as the settings have them."""
+"""Creation of outputs and inputs from the broker's settings."""
 
 from __future__ import annotations
 
@@ -31,8 +31,7 @@ def connectors(broker, section, **settings):
     return Connectors(load(environment={}, overrides=overrides), broker.scheduler, broker.scheduler)
 
 
-async def test_without_any_there_is_nothing_to_tell(broker):
-    """The defaults are no output and no input."""
+async def test_health_is_empty_without_configured_connectors(broker):
     made = connectors(broker, "outputs")
     async with made.running():
         assert made.health() == {
@@ -42,15 +41,14 @@ async def test_without_any_there_is_nothing_to_tell(broker):
         assert not any(made.problems().values())
 
 
-async def test_a_directory_of_its_own_remembers_what_was_sent(broker, tmp_path):
-    """For brokers that have no data of their own; nothing is said twice."""
+async def test_connector_directory_prevents_resending_after_a_restart(broker, tmp_path):
     server = WebhookServer().start()
     try:
         for _ in range(2):
             made = connectors(broker, "outputs", url=server.url, directory=tmp_path, **OUTPUT)
             async with made.running():
                 await broker.scheduler.submit(PUT)
-                await _sent(made, server)
+                await _is_delivered(made, server)
     finally:
         server.stop()
     assert (tmp_path / "outputs" / "a.db").exists()
@@ -60,8 +58,7 @@ async def test_a_directory_of_its_own_remembers_what_was_sent(broker, tmp_path):
 @pytest.mark.parametrize(
     ("url", "library"), [("kafka://127.0.0.1:1/t", "aiokafka"), ("mqtt://127.0.0.1:1/t", "aiomqtt")]
 )
-async def test_a_missing_library_is_named(broker, monkeypatch, tmp_path, url, library):
-    """By the extra that has it."""
+async def test_missing_library_error_names_the_extra(broker, monkeypatch, tmp_path, url, library):
     for name in [*sys.modules]:
         if name.startswith(
             (
@@ -86,8 +83,7 @@ async def test_a_missing_library_is_named(broker, monkeypatch, tmp_path, url, li
                 pass
 
 
-async def test_a_damaged_file_stops_the_start(broker, tmp_path):
-    """What was sent is not guessed."""
+async def test_damaged_state_file_prevents_startup(broker, tmp_path):
     (tmp_path / "outputs").mkdir()
     (tmp_path / "outputs" / "a.db").write_bytes(b"no database" * 1000)
     made = connectors(broker, "outputs", url="http://127.0.0.1:1/", directory=tmp_path, **OUTPUT)
@@ -96,8 +92,12 @@ async def test_a_damaged_file_stops_the_start(broker, tmp_path):
             pass
 
 
-async def _sent(made, server):
-    """The receiver has the value, and nothing waits for it."""
+async def _is_delivered(running_connectors, server):
+    """Check that the receiver has the value and that the queue is empty."""
     await until(
-        lambda: server.came and "1" in str(server.came[-1].body) and not made.health()["outputs"]["waiting"]
+        lambda: (
+            server.came
+            and "1" in str(server.came[-1].body)
+            and not running_connectors.health()["outputs"]["waiting"]
+        )
     )

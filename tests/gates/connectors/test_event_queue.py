@@ -1,4 +1,4 @@
-"""What waits for a receiver, and what is known of the answer."""
+"""The persistent queue of an output's events, and its stored query results."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def bag(rows):
     return Counter(f'{{"v":{{"type":"literal","value":"{row}"}}}}' for row in rows)
 
 
-def whole(rows, *variables):
+def initial_results(rows, *variables):
     return Change(variables or ("v",), bag(rows), Counter(), is_whole=True)
 
 
@@ -32,17 +32,17 @@ def change(added, removed):
     return Change(("v",), bag(added), bag(removed))
 
 
-def told(events):
+def parse_events(events):
     return [decode_broker(event.body) for event in events]
 
 
-def values(events):
-    """The answer as a receiver has it after these."""
-    return sorted(row[0].value for row in folded(told(events)).elements())
+def receiver_values(events):
+    """Return the values that a receiver has after applying these events."""
+    return sorted(row[0].value for row in folded(parse_events(events)).elements())
 
 
-def taken(queue):
-    """All that waits, which is dropped."""
+def drain(queue):
+    """Remove and return all queued events."""
     found = []
     while events := queue.first(2):
         found += events
@@ -50,61 +50,56 @@ def taken(queue):
     return found
 
 
-def test_what_was_missed_is_one_change(tmp_path):
-    """A whole answer is compared with the one that was told, in the next run as well."""
+def test_missed_changes_become_one_event_after_a_restart(tmp_path):
     queue = EventQueue(tmp_path / "a.db", PLAIN)
-    queue.take([whole("ab"), change("cc", "a")])
+    queue.take([initial_results("ab"), change("cc", "a")])
     queue.close()
     again = EventQueue(tmp_path / "a.db", PLAIN)
     assert (again.spuid, again.count) == (queue.spuid, 2)
-    again.take([whole("bcd"), whole("bcd")])
-    events = taken(again)
+    again.take([initial_results("bcd"), initial_results("bcd")])
+    events = drain(again)
     again.close()
-    assert [each.sequence for each in told(events)] == [0, 1, 2]
-    assert told(events)[2].delta == decode_broker(events[2].body).delta
-    assert values(events) == ["b", "c", "d"]
+    assert [each.sequence for each in parse_events(events)] == [0, 1, 2]
+    assert parse_events(events)[2].delta == decode_broker(events[2].body).delta
+    assert receiver_values(events) == ["b", "c", "d"]
     assert len(events) == 3
 
 
-def test_ids_are_those_of_the_run_that_made_them(tmp_path):
-    """An older copy of the file gives numbers again, and never ids."""
+def test_event_ids_are_unique_after_restoring_an_older_file(tmp_path):
     ids = []
     for _ in range(2):
         queue = EventQueue(tmp_path / "a.db", PLAIN)
-        queue.take([whole(str(len(ids)))])
+        queue.take([initial_results(str(len(ids)))])
         ids.append([event.id for event in queue.first(10)])
         queue.close()
     assert ids[1][0] == ids[0][0]
     assert ids[0][0].partition("-")[0] != ids[1][1].partition("-")[0]
 
 
-def test_another_query_takes_back_the_rows_of_the_first():
-    """With the columns that those had."""
+def test_changed_query_removes_the_rows_of_the_previous_query():
     queue = EventQueue(None, PLAIN)
     queue.take(
         [
-            whole("a"),
+            initial_results("a"),
             Change(("w",), Counter(['{"w":{"type":"literal","value":"x"}}']), Counter(), is_whole=True),
         ]
     )
-    _, gone, come = told(queue.first(10))
+    _, gone, come = parse_events(queue.first(10))
     assert (gone.delta.vars, len(gone.delta.removed), len(gone.delta.added)) == (("v",), 1, 0)
     assert (come.delta.vars, len(come.delta.removed), len(come.delta.added)) == (("w",), 0, 1)
 
 
-def test_a_change_that_can_not_be_kept_changes_nothing(tmp_path):
-    """Not half of it, and the next one is right."""
+def test_failed_append_leaves_the_queue_unchanged(tmp_path):
     queue = EventQueue(tmp_path / "a.db", OutputConfig(key="v"))
     with pytest.raises(RequestError, match=r"there is no \?v in the results, but \?w"):
-        queue.take([whole("ab"), whole("c", "w")])
+        queue.take([initial_results("ab"), initial_results("c", "w")])
     assert (queue.count, queue.bytes, queue.first(1)) == (0, 0, [])
-    queue.take([whole("a")])
-    assert values(queue.first(10)) == ["a"]
+    queue.take([initial_results("a")])
+    assert receiver_values(queue.first(10)) == ["a"]
     queue.close()
 
 
-def test_a_file_is_for_one_process(tmp_path):
-    """The second says so."""
+def test_second_process_cannot_open_the_queue_file(tmp_path):
     queue = EventQueue(tmp_path / "a.db", PLAIN)
     program = (
         "import sys; from pathlib import Path; from triplewire.broker.config.connectors import OutputConfig; "
@@ -120,8 +115,7 @@ def test_a_file_is_for_one_process(tmp_path):
     queue.close()
 
 
-def test_a_file_that_is_none_is_named(tmp_path):
-    """And stays as it is."""
+def test_invalid_queue_file_is_reported_and_left_unchanged(tmp_path):
     path = tmp_path / "a.db"
     path.write_bytes(b"no database" * 400)
     before = path.read_bytes()
@@ -130,15 +124,14 @@ def test_a_file_that_is_none_is_named(tmp_path):
     assert path.read_bytes() == before
 
 
-def test_how_much_waits_is_known():
-    """It is full from one size on, and has room from half of it on."""
+def test_queue_is_full_at_its_limit_and_has_capacity_at_half():
     queue = EventQueue(None, OutputConfig(waiting_bytes=1000))
-    queue.take([whole("a")])
+    queue.take([initial_results("a")])
     assert not queue.is_full
     queue.take([change(str(number), "") for number in range(8)])
     assert queue.is_full
     assert not queue.has_room
-    taken(queue)
+    drain(queue)
     assert (queue.count, queue.bytes, queue.has_room) == (0, 0, True)
 
 
@@ -150,15 +143,20 @@ ROWS = st.lists(st.sampled_from("abcd"), max_size=5)
     st.sampled_from(["", "v"]),
     st.sampled_from([1, 10**6]),
 )
-def test_messages_add_up_to_the_answer(answers, key, size):
-    """Whether a subscription said what changed, or began anew; however messages are cut."""
+def test_applying_all_events_gives_the_current_results(answers, key, size):
     queue = EventQueue(None, OutputConfig(key=key, message_bytes=size))
     before = []
-    queue.take([whole(before)])
+    queue.take([initial_results(before)])
     for answer, is_anew in answers:
         one, other = Counter(answer), Counter(before)
-        queue.take([whole(answer) if is_anew else change((one - other).elements(), (other - one).elements())])
+        queue.take(
+            [
+                initial_results(answer)
+                if is_anew
+                else change((one - other).elements(), (other - one).elements())
+            ]
+        )
         before = answer
-    events = taken(queue)
-    assert values(events) == sorted(before)
-    assert [each.sequence for each in told(events)] == [*range(len(events))]
+    events = drain(queue)
+    assert receiver_values(events) == sorted(before)
+    assert [each.sequence for each in parse_events(events)] == [*range(len(events))]

@@ -1,4 +1,4 @@
-"""Changes as messages."""
+"""Splitting of result changes into output events."""
 
 from __future__ import annotations
 
@@ -22,8 +22,7 @@ def read(part, sequence=7):
     return decode_broker(part.body(("room", "t"), "sepa://subscription/1", sequence))
 
 
-def test_a_message_is_a_notification_like_any_other():
-    """Rows that are there twice, unbound variables and other scripts are as on a WebSocket."""
+def test_event_body_equals_the_websocket_notification():
     row, open_ = (ROOM, Literal('თბილი "21"\n')), (HALL, None)
     (part,) = parts(change({row: 2}, {open_: 1}), "", 1000)
     told = read(part)
@@ -32,8 +31,7 @@ def test_a_message_is_a_notification_like_any_other():
     assert part.type == "triplewire.changed"
 
 
-def test_each_value_of_the_key_has_a_message_of_its_own():
-    """What a room had and has is in one; a row without a value has no key."""
+def test_change_is_split_into_one_message_per_key_value():
     old, new, other, none = (
         (ROOM, Literal("1")),
         (ROOM, Literal("2")),
@@ -49,8 +47,7 @@ def test_each_value_of_the_key_has_a_message_of_its_own():
     assert read(found["urn:room"]).delta == BindingsDelta(("room", "t"), Counter([new]), Counter([old]))
 
 
-def test_a_large_change_is_several_messages():
-    """None larger than it may be, though a row is never cut; together they say the same."""
+def test_large_change_is_split_into_messages_within_the_size_limit():
     rows = [(ROOM, Literal("ü" * length)) for length in (1, 500, 20, 20, 20)]
     gone = [(HALL, Literal(str(number))) for number in range(30)]
     found = [*parts(change(rows, gone), "", 400)]
@@ -61,14 +58,12 @@ def test_a_large_change_is_several_messages():
     assert found[0].type == "triplewire.removed"
 
 
-def test_no_rows_are_a_message_too():
-    """An empty first answer tells that there is an output."""
+def test_empty_initial_results_produce_one_message():
     (part,) = parts(change([], sequence=0), "room", 1000)
     assert not read(part).delta
 
 
-def test_attributes_are_those_of_cloudevents():
-    """The key is the extension that partitions go by, where there is one."""
+def test_event_has_cloudevents_attributes_with_optional_partition_key():
     event = Event(3, "run-3", "triplewire.added", "2026-05-04T12:00:00.000Z", None, b"{}")
     said = event.attributes("/outputs/a")
     assert said == {

@@ -1,4 +1,4 @@
-"""Events to a real Kafka and messages from it, each once."""
+"""Exactly-once delivery to and from a real Kafka."""
 
 from __future__ import annotations
 
@@ -42,8 +42,8 @@ def source_of(kafka, topic, timeout_s=30.0):
     )
 
 
-async def arrive(sink, sent):
-    """Send them until they are there, as an output does: a Kafka that has just begun has no coordinators yet."""
+async def send_with_retries(sink, sent):
+    """Send events until they are delivered, as an output does. A newly started Kafka has no coordinators yet."""
     for _ in range(60):
         try:
             return await sink.send(sent)
@@ -72,10 +72,9 @@ async def committed(kafka, topic, is_complete):
         await consumer.stop()
 
 
-async def test_events_are_there_once_whatever_becomes_of_the_sender(kafka):
-    """It died after the commit, and before it knew; another one with its name is given the same events."""
+async def test_restarted_sink_does_not_resend_committed_events(kafka):
     sink = sink_to(kafka, "once")
-    await arrive(sink, events(0, 1, 2))
+    await send_with_retries(sink, events(0, 1, 2))
     await sink.send(events(3, 4))
     await sink.close()
     again = sink_to(kafka, "once")
@@ -98,8 +97,7 @@ async def test_events_are_there_once_whatever_becomes_of_the_sender(kafka):
     )
 
 
-async def test_messages_come_until_they_are_done(kafka):
-    """From the oldest on, and again to the next of that name where nobody said that they are."""
+async def test_source_redelivers_messages_until_they_are_acknowledged(kafka):
     producer = AIOKafkaProducer(bootstrap_servers=kafka.address)
     await producer.start()
     for number in range(5):
@@ -166,7 +164,7 @@ async def test_bad_records_do_not_affect_their_neighbors(kafka, connector, profi
 async def test_events_without_a_key_stay_in_order(kafka):
     await create_topic(kafka, "ordered", partitions=3)
     sink = sink_to(kafka, "ordered")
-    await arrive(sink, [event._replace(key=None) for event in events(*range(41))])
+    await send_with_retries(sink, [event._replace(key=None) for event in events(*range(41))])
     await sink.close()
     records = await committed(kafka, "ordered", lambda records: len(records) == 41)
     assert len({record.partition for record in records}) == 1
@@ -188,10 +186,9 @@ async def test_large_events_are_split_or_set_aside(kafka, connector, engine):
     assert sorted(row[0].value for row in received.elements()) == sorted([*map(str, range(1000)), "last"])
 
 
-async def test_a_kafka_that_is_away(kafka):
-    """Both say so, and work when it is back."""
+async def test_sink_and_source_report_a_kafka_outage_and_recover(kafka):
     sink, source = sink_to(kafka, "away", 6.0), source_of(kafka, "away", 6.0)
-    await arrive(sink, events(0))
+    await send_with_retries(sink, events(0))
     kafka.stop()
     with pytest.raises(Undelivered, match="kafka://127"):
         await sink.send(events(1))
@@ -199,7 +196,7 @@ async def test_a_kafka_that_is_away(kafka):
         await source.take()
     assert source.trouble
     kafka.go_on()
-    await arrive(sink, events(1))
+    await send_with_retries(sink, events(1))
     await sink.close()
     records = await committed(kafka, "away", lambda records: len(records) == 2)
     assert [int(record.value) for record in records] == [0, 1]
@@ -207,8 +204,7 @@ async def test_a_kafka_that_is_away(kafka):
 
 
 @pytest.mark.parametrize("kills", [2, pytest.param(8, marks=pytest.mark.soak)])
-async def test_a_killed_broker_neither_loses_nor_doubles(kafka, tmp_path, kills):
-    """What it makes of messages, and what it tells of that in others."""
+async def test_killed_broker_neither_loses_nor_duplicates_kafka_messages(kafka, tmp_path, kills):
     place = f"kafka://{kafka.address}"
     settings = (
         *(

@@ -1,4 +1,4 @@
-"""Events to a real MQTT broker."""
+"""Delivery of events to a real MQTT server."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ def sink_to(mosquitto, topic="changes/all", **settings):
     return MqttSink("outputs.a", "/outputs/a", config, TopicAddress.of(url))
 
 
-async def takes(mosquitto, count, sent):
-    """What a subscriber to everything gets while `sent` is awaited."""
+async def collect_messages(mosquitto, count, sent):
+    """Return the messages that a subscriber to all topics receives while `sent` is awaited."""
     protocol = aiomqtt.ProtocolVersion.V5
     async with aiomqtt.Client("127.0.0.1", mosquitto.port, protocol=protocol, timeout=30) as client:
         await client.subscribe("#", qos=1)
@@ -31,10 +31,9 @@ async def takes(mosquitto, count, sent):
         return [await anext(client.messages) for _ in range(count)]
 
 
-async def test_in_order_with_their_attributes(mosquitto):
-    """As user properties, without a prefix."""
+async def test_events_are_published_in_order_with_user_properties(mosquitto):
     sink = sink_to(mosquitto)
-    found = await takes(mosquitto, 100, sink.send(events(100, "k")))
+    found = await collect_messages(mosquitto, 100, sink.send(events(100, "k")))
     await sink.close()
     assert [int(each.payload) for each in found] == [*range(100)]
     assert str(found[3].topic) == "changes/all"
@@ -49,16 +48,14 @@ async def test_in_order_with_their_attributes(mosquitto):
     }
 
 
-async def test_a_topic_can_have_the_key_in_it(mosquitto):
-    """As one level, whatever the key is."""
+async def test_key_fills_exactly_one_topic_level(mosquitto):
     sink = sink_to(mosquitto, "rooms/{key}/co2", key="room")
-    (found,) = await takes(mosquitto, 1, sink.send(events(1, "urn:a/b+#")))
+    (found,) = await collect_messages(mosquitto, 1, sink.send(events(1, "urn:a/b+#")))
     await sink.close()
     assert str(found.topic) == "rooms/urn:a%2Fb%2B%23/co2"
 
 
-async def test_a_refused_message_is_not_lost(mosquitto_with, tmp_path):
-    """A broker acknowledges what it does not pass on, and says so there."""
+async def test_negative_acknowledgment_raises_undelivered(mosquitto_with, tmp_path):
     (tmp_path / "acl").write_text("topic read #\ntopic write open\n")
     mosquitto = mosquitto_with("max_queued_messages 1000", f"acl_file {tmp_path / 'acl'}")
     sink = sink_to(mosquitto)
@@ -70,8 +67,7 @@ async def test_a_refused_message_is_not_lost(mosquitto_with, tmp_path):
     await open_.close()
 
 
-async def test_a_broker_that_was_away(mosquitto):
-    """It is connected to again."""
+async def test_sink_reconnects_after_a_server_outage(mosquitto):
     sink = sink_to(mosquitto)
     await sink.send(events(1))
     mosquitto.stop()
@@ -79,5 +75,5 @@ async def test_a_broker_that_was_away(mosquitto):
         with pytest.raises(Undelivered, match=rf"mqtt://127\.0\.0\.1:{mosquitto.port}/changes/all"):
             await sink.send(events(1))
     mosquitto.start()
-    assert len(await takes(mosquitto, 1, sink.send(events(1)))) == 1
+    assert len(await collect_messages(mosquitto, 1, sink.send(events(1)))) == 1
     await sink.close()

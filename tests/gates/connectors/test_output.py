@@ -1,4 +1,4 @@
-"""From a subscription to a receiver, past all that can come between."""
+"""Outputs, from the subscription to the receiver, across restarts and delivery failures."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def server():
 
 @pytest.fixture
 def output(broker, server, tmp_path):
-    """Makes an output that works while the test uses it."""
+    """Return a factory for an output that runs while the test uses it."""
 
     @asynccontextmanager
     async def make(**settings):
@@ -57,12 +57,11 @@ def output(broker, server, tmp_path):
     return make
 
 
-def has(server):
+def receiver_values(server):
     return sorted(int(row[0].value) for row in folded(once(server.came)).elements())
 
 
-async def test_each_change_is_a_message(broker, server, output):
-    """The first answer, then what came and what went, in order."""
+async def test_initial_results_and_each_change_are_delivered_in_order(broker, server, output):
     await broker.scheduler.submit(put(1))
     async with output():
         for number, change in enumerate((put(1, 2), put(2), put(3)), 1):
@@ -72,35 +71,32 @@ async def test_each_change_is_a_message(broker, server, output):
     types = [each.headers["ce-type"].removeprefix("triplewire.") for each in server.came]
     assert types == ["added", "added", "removed", "changed"]
     assert [each.told.sequence for each in server.came] == [0, 1, 2, 3]
-    assert has(server) == [3]
+    assert receiver_values(server) == [3]
 
 
-async def test_what_changed_meanwhile_is_one_message(broker, server, output):
-    """Between two runs, the receiver misses nothing."""
+async def test_changes_between_runs_are_delivered_as_one_message(broker, server, output):
     async with output() as made:
         await until(lambda: made.sent == 1)
     for value in range(5):
         await broker.scheduler.submit(put(value, 9))
     async with output():
         await until(lambda: len(server.came) == 2)
-    assert has(server) == [4, 9]
+    assert receiver_values(server) == [4, 9]
 
 
-async def test_a_receiver_that_refuses_gets_all_in_order(broker, server, output):
-    """Each message until it is taken; /health says what is wrong meanwhile."""
+async def test_refused_messages_are_retried_in_order_and_shown_in_health(broker, server, output):
     server.answer = lambda _: 500
     async with output() as made:
         await until(lambda: made.health()["trouble"] == "127.0.0.1 answered 500 not now")
         server.answer = lambda number: 200 if number % 2 else 500
         for value in range(5):
             await broker.scheduler.submit(put(value))
-        await until(lambda: has(server) == [4] and made.sent == len(server.came))
+        await until(lambda: receiver_values(server) == [4] and made.sent == len(server.came))
         assert (made.health()["waiting"], made.health()["trouble"]) == (0, "")
     assert [each.told.sequence for each in server.came] == [*range(len(server.came))]
 
 
-async def test_a_dead_receiver_holds_up_nobody(broker, server, output):
-    """What waits has a bound; beyond, the subscription ends, and later all is one change."""
+async def test_unreachable_receiver_bounds_the_queue_and_coalesces_changes(broker, server, output):
     server.answer = lambda _: 500
     async with output(waiting_bytes=3000) as made:
         for value in range(200):
@@ -111,12 +107,11 @@ async def test_a_dead_receiver_holds_up_nobody(broker, server, output):
         for value in range(200, 300):
             await broker.scheduler.submit(put(value))
         server.answer = lambda _: 200
-        await until(lambda: has(server) == [299])
+        await until(lambda: receiver_values(server) == [299])
         await until(lambda: made.health()["waiting"] == 0)
     assert len(server.came) < 250
 
 
-async def test_a_key_that_is_no_variable_is_told(output):
-    """By /health, as the results are what shows it."""
+async def test_key_that_is_not_a_result_variable_is_reported_in_health(output):
     async with output(key="room") as made:
         await until(lambda: "there is no ?room in the results, but ?v" in made.health()["trouble"])

@@ -25,7 +25,7 @@ def test_redelivered_message_gets_its_key_after_a_restart(tmp_path):
         assert again.keys([message("2")]) == [Key(new[0].text, True)]
 
 
-def test_keys_have_one_name_and_rising_numbers():
+def test_idempotency_keys_share_a_prefix_and_have_rising_numbers():
     with closing(TakenMessages(None)) as taken:
         keys = taken.keys([message(str(number % 7), is_new=True) for number in range(50)])
     names, numbers = zip(*(key.text.split(":") for key in keys), strict=True)

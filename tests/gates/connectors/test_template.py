@@ -1,4 +1,4 @@
-"""Messages as updates of a profile."""
+"""Conversion of messages to the updates of a profile."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ NOON = datetime(2026, 5, 4, 12, tzinfo=UTC)
 
 @pytest.fixture
 def template(tmp_path):
-    """Makes one with these bindings."""
+    """Return a factory for update mappers with the given bindings."""
     path = tmp_path / "a.jsap"
     forced = {
         "room": {"type": "uri"},
@@ -37,8 +37,7 @@ def message(body, **more):
     return Message("home/kitchen/t", body.encode(), NOON, **more)
 
 
-def test_members_are_values(template):
-    """By the variables' names, or where the settings say; numbers stay as they were written."""
+def test_json_members_fill_the_forced_bindings(template):
     text = (
         template().convert(message('{"room": "urn:a", "t": 21.50, "by": null, "more": []}')).updates[0].sparql
     )
@@ -52,8 +51,7 @@ def test_members_are_values(template):
     assert '"me"' in text.updates[0].sparql
 
 
-def test_a_message_need_not_be_json(template):
-    """Its text, its topic and its time are values as well."""
+def test_body_topic_and_time_of_a_non_json_message_can_be_bound(template):
     made = template(room="$topic", t="$body", by="$topic.2")
     with pytest.raises(MalformedRequest, match="home/kitchen/t"):  # no absolute IRI
         made.convert(message("21.5"))
@@ -83,14 +81,12 @@ def test_a_message_need_not_be_json(template):
         ('{"room": "urn:a> <urn:b> <urn:c", "t": 1}', "is not an IRI"),
     ],
 )
-def test_what_makes_no_update_says_why(template, body, expected):
-    """No value can be more than a term."""
+def test_invalid_message_is_rejected_with_a_reason(template, body, expected):
     with pytest.raises(MalformedRequest, match=expected):
         template().convert(message(body))
 
 
-def test_settings_that_fit_nothing_stop_the_start(template):
-    """With the nearest name."""
+def test_unknown_update_or_binding_name_prevents_startup(template):
     with pytest.raises(ConfigError, match=r"inputs\.a\.id: there is no 'PUTT'.*did you mean PUT"):
         template("PUTT")
     with pytest.raises(

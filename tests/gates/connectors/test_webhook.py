@@ -1,4 +1,4 @@
-"""Events to a real HTTP server."""
+"""Delivery of events to a real HTTP server."""
 
 from __future__ import annotations
 
@@ -35,8 +35,7 @@ async def hook(server):
     await made.close()
 
 
-def test_the_signature_is_that_of_the_standard():
-    """The reference implementation gives the same for these."""
+def test_signature_matches_the_standard_webhooks_reference():
     event = EVENT._replace(id="msg_p5jXN8AQM9LWM0D4loKWxJek", body=b'{"test": 2432232314}')
     key = base64.b64decode("MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw")
     assert signed(key, event, 1614265330) == {
@@ -46,8 +45,7 @@ def test_the_signature_is_that_of_the_standard():
     }
 
 
-async def test_attributes_are_headers(server, hook):
-    """What headers can't have is percent-encoded, as CloudEvents has it."""
+async def test_event_attributes_are_sent_as_percent_encoded_headers(server, hook):
     await hook.send([EVENT])
     (came,) = server.came
     assert came.body == EVENT.body
@@ -84,7 +82,7 @@ async def test_error_response_is_raised_with_its_retry_after(
 
 
 async def test_redirects_are_not_followed(server, hook):
-    """A signed message goes where the settings say, and nowhere else."""
+    """A signed message must go only to the configured URL."""
     server.answer = lambda _: (307, {"location": server.url})
     with pytest.raises(Undelivered, match="answered 307"):
         await hook.send([EVENT])
@@ -114,8 +112,7 @@ async def test_send_fails_if_the_receiver_is_down(server, hook):
     ("written", "expected"),
     [("whsec_AAAA", "24 bytes or more"), ("whsec_###", "Only base64 data"), (None, "No such file")],
 )
-def test_a_secret_that_is_none_stops_the_start(tmp_path, written, expected):
-    """The error names the setting, and not the secret."""
+def test_invalid_secret_error_names_the_setting_but_not_the_secret(tmp_path, written, expected):
     path = tmp_path / "secret"
     if written is not None:
         path.write_text(written)

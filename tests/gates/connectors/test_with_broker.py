@@ -1,4 +1,4 @@
-"""Outputs and inputs of a real broker, which is killed again and again."""
+"""Outputs and inputs of a real broker that is killed repeatedly."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def server():
 
 @pytest.fixture
 def start(tmp_path):
-    """Starts a broker on the test's data; none outlives the test."""
+    """Return a function that starts a broker on the test's data. All brokers stop when the test ends."""
     made = []
 
     def begun(*settings):
@@ -50,8 +50,7 @@ def rows(broker, query):
         return sorted(tuple(value.value for value in row.values()) for row in client.select(query))
 
 
-def test_a_webhook_hears_everything_across_kills(start, server):
-    """Its receiver fails as well; each message has an id, and what it adds up is the answer."""
+def test_webhook_receives_every_change_across_broker_kills(start, server):
     rng = random.Random(7)
     server.answer = lambda _: 500 if rng.random() < 0.2 else 200
     settings = (f"--set=outputs.n.url={server.url}", f"--set=outputs.n.query={COUNT}")
@@ -77,8 +76,7 @@ def test_a_webhook_hears_everything_across_kills(start, server):
 
 @pytest.mark.parametrize("batch", [1, 20])
 @pytest.mark.parametrize("kills", [3, pytest.param(10, marks=pytest.mark.soak)])
-async def test_messages_of_mqtt_count_once_across_kills(start, tmp_path, mosquitto, kills, batch):
-    """Each is an update that would show if it was made twice; one that makes none is told of."""
+async def test_mqtt_messages_are_applied_once_across_broker_kills(start, tmp_path, mosquitto, kills, batch):
     settings = (
         f"--set=inputs.seen.url=mqtt://127.0.0.1:{mosquitto.port}/rooms/+",
         f"--set=inputs.seen.jsap={seen_profile(tmp_path)}",
@@ -106,8 +104,7 @@ async def test_messages_of_mqtt_count_once_across_kills(start, tmp_path, mosquit
     assert broker.stop() == 0
 
 
-def test_a_receiver_that_is_away_is_a_problem_of_the_broker_s(start, server):
-    """Which works all the same."""
+def test_unreachable_receiver_is_reported_in_health_while_the_broker_works(start, server):
     server.stop()
     broker = start(f"--set=outputs.n.url={server.url}", f"--set=outputs.n.query={COUNT}")
     server.wait_for(lambda: health(broker)["status"] != "ok")
