@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Literal, NamedTuple, TypeAlias
+from typing import Literal, NamedTuple, TypeAlias
 
 from pyoxigraph import Store
 
@@ -22,13 +22,10 @@ from triplewire.broker.sparql.validation import check_syntax
 
 from . import places, prologue
 from .entries import Entry
-from .forced_bindings import changes, did_you_mean
+from .forced_bindings import TextEdit, changes, did_you_mean
 from .lexical import INTEGERS, XSD, XSD_NAMES, lexical
 from .shape import at
 from .terms import TYPES, ForcedBinding, iri, term
-
-if TYPE_CHECKING:
-    from .forced_bindings import Change
 
 Severity: TypeAlias = Literal["error", "warning"]
 
@@ -232,7 +229,7 @@ def _describe_bound_variable(entry: Entry, offset: int) -> str:
     return f", a value of ?{name}" if name in entry.forced_bindings else ""
 
 
-def source_offset(edits: list[Change], offset: int) -> int:
+def source_offset(edits: list[TextEdit], offset: int) -> int:
     """Map an offset in the edited text back to the offset in the original text."""
     growth = 0
     for start, end, replacement in edits:

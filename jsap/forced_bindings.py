@@ -21,7 +21,7 @@ import difflib
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TypeAlias
 
 from triplewire.broker.errors import ProfileError
 from triplewire.broker.sparql.lexer import splice
@@ -31,8 +31,7 @@ from .places import Place, Reading, Scope, Use, read
 from .shape import at
 from .terms import ForcedBinding, term
 
-if TYPE_CHECKING:
-    Change = tuple[int, int, str]
+TextEdit: TypeAlias = tuple[int, int, str]  # start offset, end offset, replacement
 
 _MAX_LISTED_NAMES = 10
 _ABSOLUTE_IRI = re.compile(r"<[A-Za-z][A-Za-z0-9+.-]*:")  # RFC 3986, 3.1
@@ -84,7 +83,7 @@ def changes(
     namespaces: Mapping[str, str],
     *,
     path: str = "",
-) -> list[Change]:
+) -> list[TextEdit]:
     """Compute the text edits that `bind` applies, sorted by offset as `splice` requires."""
     resolved_values = _values(forced_bindings, values, path)
     if not resolved_values:
@@ -169,14 +168,14 @@ class _SingleValueBinder:
     terms: Mapping[str, str]
     path: str
 
-    def changes(self) -> Iterable[Change]:
+    def changes(self) -> Iterable[TextEdit]:
         """Yield an edit for each use of a bound variable, in text order."""
         for use in self.reading.uses:
             term_text = self.terms.get(use.name)
             if term_text is not None and (term_text != "UNDEF" or use.place is Place.DATA):
                 yield self._change(use, term_text)
 
-    def _change(self, use: Use, term_text: str) -> Change:
+    def _change(self, use: Use, term_text: str) -> TextEdit:
         if use.place is Place.ASSIGNED:
             raise ProfileError(
                 at(self.path, use.name), f"?{use.name} can't be forced: the text assigns it by AS or VALUES"
@@ -236,7 +235,7 @@ class _SingleValueBinder:
             name += "_"
         return name
 
-    def _over(self, first: int, last: int, replacement: str) -> Change:
+    def _over(self, first: int, last: int, replacement: str) -> TextEdit:
         """Build the edit that replaces the tokens from `first` to `last`, adding spaces to separate adjacent tokens."""
         tokens = self.reading.tokens
         start, end = tokens[first].start, tokens[last].end
@@ -262,7 +261,7 @@ class _MultiValueBinder:
     terms: Mapping[str, list[str]]
     path: str
 
-    def changes(self) -> Iterator[Change]:
+    def changes(self) -> Iterator[TextEdit]:
         """Yield the edits for all multi-valued variables, in no particular order.
 
         Raises:
@@ -279,7 +278,7 @@ class _MultiValueBinder:
         for scope, block in blocks.items():
             yield from self._insert_values_block(self.reading.scopes[scope], block)
 
-    def _inline_values(self, name: str, terms: str) -> Iterator[Change]:
+    def _inline_values(self, name: str, terms: str) -> Iterator[TextEdit]:
         """Replace a variable by all its values where SPARQL allows a sequence of terms: in VALUES data and after DESCRIBE."""
         for use in self.reading.uses:
             if use.name == name and (use.place is Place.DATA or self._is_describe_without_where(use.scope)):
@@ -299,7 +298,7 @@ class _MultiValueBinder:
             for other in self.reading.uses
         )
 
-    def _expand_lists(self, name: str, terms: list[str]) -> Iterator[Change]:
+    def _expand_lists(self, name: str, terms: list[str]) -> Iterator[TextEdit]:
         """Put the values into the lists of IN and NOT IN."""
         tokens = self.reading.tokens
         for use in self.reading.uses:
@@ -339,7 +338,7 @@ class _MultiValueBinder:
         scope = self.reading.scopes[index]
         return scope.form == "DESCRIBE" and scope.opening is None
 
-    def _insert_values_block(self, scope: Scope, block: str) -> Iterator[Change]:
+    def _insert_values_block(self, scope: Scope, block: str) -> Iterator[TextEdit]:
         tokens = self.reading.tokens
         opening, closing = scope.opening, scope.closing
         if opening is None or closing is None:

@@ -94,7 +94,6 @@ class Connectors:
 
     def _create_output(self, name: str, config: OutputConfig) -> Output:
         from .event_queue import EventQueue  # noqa: PLC0415 - few brokers have outputs
-        from .output import Output  # noqa: PLC0415 - few brokers have outputs
 
         path, source = f"outputs.{name}", f"/outputs/{name}"
         query = query_of(path, config)
@@ -113,7 +112,6 @@ class Connectors:
 
     def _create_input(self, name: str, config: InputConfig) -> Input:
         from .input import Input  # noqa: PLC0415 - few brokers have inputs
-        from .taken_messages import TakenMessages  # noqa: PLC0415 - few brokers have inputs
         from .template import Template  # noqa: PLC0415 - few brokers have inputs
 
         path = f"inputs.{name}"

@@ -28,9 +28,10 @@ from triplewire.broker.errors import (
 )
 from triplewire.broker.model import Update, Updated
 from triplewire.broker.runtime.backoff import Backoff
+from triplewire.broker.sparql.lexer import splice, tokens
+from triplewire.broker.sparql.prologue import end_of_declarations
 from triplewire.gates.sparql.update import Writes
 
-from .combine import combine
 from .message import Away, Message, Source
 from .taken_messages import Key, TakenMessages
 from .template import Conversion, Template
@@ -168,7 +169,9 @@ class Input:
     async def _submit_with_retries(self, batch: Sequence[_PendingMessage]) -> Updated | None:
         """Submit messages as one update, and retry until it is applied or fails for good."""
         key = next((pending.key.text for pending in reversed(batch) if pending.key.text), "")
-        update = replace(combine([update for pending in batch for update in pending.updates]), key=key)
+        update = replace(
+            combine_updates([update for pending in batch for update in pending.updates]), key=key
+        )
         await asyncio.sleep(0)  # an update in memory completes without yielding to other clients
         internal_errors = 0
         while True:
@@ -232,3 +235,28 @@ def _group_into_batches(pending: Iterable[_PendingMessage], size: int) -> Iterat
         count += len(item.updates)
     if batch:
         yield batch
+
+
+def combine_updates(updates: Sequence[Update]) -> Update:
+    """Join updates that differ only in their forced bindings into one atomic update that applies them in order."""
+    if len(updates) == 1:
+        return updates[0]
+    first = updates[0].sparql
+    first_tokens = list(tokens(first, end_of_declarations(first)))
+    # Values never stand in the prologue or after the last operation, so these are the same in each instance.
+    start = first_tokens[0].start
+    tail = len(first) - first_tokens[-2 if first_tokens[-1].text == ";" else -1].end
+    operations = [
+        _rename_blank_nodes(update.sparql[start : len(update.sparql) - tail], number)
+        for number, update in enumerate(updates)
+    ]
+    return replace(updates[0], sparql=first[:start] + " ;\n".join(operations))
+
+
+def _rename_blank_nodes(text: str, number: int) -> str:
+    """Make blank node labels unique, because operations of one request cannot share them (SPARQL 1.1, 19.6)."""
+    if "_:" not in text:
+        return text
+    return splice(
+        text, [(token.end, token.end, f"_{number}") for token in tokens(text) if token.kind == "bnode"]
+    )

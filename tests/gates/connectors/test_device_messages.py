@@ -10,7 +10,7 @@ from support.applications import until
 
 from triplewire.broker.config.connectors import InputConfig
 from triplewire.broker.errors import ConfigError, MalformedRequest
-from triplewire.gates.connectors.combine import combine
+from triplewire.gates.connectors.input import combine_updates
 from triplewire.gates.connectors.message import Message
 from triplewire.gates.connectors.template import Template
 
@@ -115,7 +115,7 @@ def stored(engine):
 
     async def apply(template, body):
         conversion = template.convert(Message("a/b", body.encode(), ARRIVAL))
-        await engine.scheduler.submit(combine(conversion.updates))
+        await engine.scheduler.submit(combine_updates(conversion.updates))
         return sorted(row[0].value for row in await engine.whole("SELECT ?v { ?s <urn:v> ?v }"))
 
     return apply
