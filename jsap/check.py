@@ -38,7 +38,7 @@ def oauth_problems(document: Members) -> Iterator[Problem]:
     """Warn if OAuth is enabled without a token URL."""
     oauth = parts.oauth(document)
     if oauth.enable and not oauth.token:
-        yield warning("oauth", "enabled, but there is no URL to get tokens from")
+        yield warning("oauth", "enabled, but no token URL is set")
 
 
 def host_problems(document: Members) -> Iterator[Problem]:
@@ -105,7 +105,7 @@ def subscription_problems(parent: Members, path: str) -> Iterator[Problem]:
 def _check_choice(parent: Members, name: str, choices: Collection[str], path: str) -> Iterator[Problem]:
     value = text(parent, name, path)
     if value is not None and value not in choices:
-        yield error(at(path, name), f"{value!r} is none of {', '.join(choices)}")
+        yield error(at(path, name), f"{value!r} is not one of {', '.join(choices)}")
 
 
 def _path(parent: Members, path: str) -> Iterator[Problem]:
@@ -113,7 +113,7 @@ def _path(parent: Members, path: str) -> Iterator[Problem]:
     if value is None:
         return
     if value != value.strip():
-        yield warning(at(path, "path"), f"{value!r} has blanks around it; they are dropped")
+        yield warning(at(path, "path"), f"{value!r} has surrounding whitespace, which is ignored")
     if not value.strip().startswith("/"):
         yield warning(at(path, "path"), f"{value!r} does not begin with /; one is added")
 
@@ -186,7 +186,7 @@ def _check_entry(
         binding_path = f"{entry.path}.forcedBindings.{variable}"
         yield from check_member_names(binding, _BINDING_MEMBERS, binding_path)
         if "type" not in binding:
-            yield warning(at(binding_path, "type"), "missing; taken for a literal")
+            yield warning(at(binding_path, "type"), "missing; assumed to be literal")
     is_update = kind == "updates"
     yield from entry_problems(entry, namespaces, is_update=is_update)
     yield from _check_unreachable_graphs(entry, profile_graphs, namespaces, is_update=is_update)
@@ -198,7 +198,9 @@ def _check_dataset_conflict(entry: parts.Entry, profile_graphs: parts.Graphs) ->
     # SPARQL 1.1 Protocol 2.2.3
     keyword = next((token for token in tokens(entry.sparql) if token.is_word("WITH", "USING")), None)
     if keyword is not None and any(entry.graphs.of_update(profile_graphs)):
-        reason = f"{keyword.text} is refused beside using-graph-uri or using-named-graph-uri in `graphs`"
+        reason = (
+            f"{keyword.text} cannot be combined with using-graph-uri or using-named-graph-uri in `graphs`"
+        )
         yield error(at(entry.path, "sparql"), reason, *place(entry.sparql, keyword.start))
 
 
@@ -220,7 +222,7 @@ def _check_unreachable_graphs(
         with suppress(ValueError):
             graph = iri(name.text, namespaces)
             if graph not in named:
-                reason = f"GRAPH {name.text} finds nothing: `graphs` does not list it"
+                reason = f"GRAPH {name.text} matches nothing: `graphs` does not list it"
                 yield warning(at(entry.path, "sparql"), reason, *place(entry.sparql, name.start))
 
 

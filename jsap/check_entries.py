@@ -115,7 +115,7 @@ def _check_binding(
     elif name not in variable_names:
         yield warning(path, f"?{name} does not occur in the text{did_you_mean(name, variable_names)}")
     if binding.type not in TYPES:
-        yield error(at(path, "type"), f"{binding.type!r} is not a type; there are {', '.join(TYPES)}")
+        yield error(at(path, "type"), f"{binding.type!r} is not a type; expected one of {', '.join(TYPES)}")
         return
     if binding.datatype is not None:
         yield from _check_datatype(binding.datatype, namespaces, at(path, "datatype"))
@@ -172,7 +172,7 @@ def _check_iri_prefix(iri_text: str, namespaces: Mapping[str, str], path: str) -
         and not _URI_SCHEMES.fullmatch(prefix)
         and not local_name.startswith("//")
     ):
-        yield warning(path, f"{prefix} is not a declared prefix; {iri_text!r} is taken for a full IRI")
+        yield warning(path, f"{prefix} is not a declared prefix; {iri_text!r} is treated as a full IRI")
 
 
 def _find_undeclared_prefixes(sparql: str, namespaces: Mapping[str, str], path: str) -> dict[str, Problem]:
@@ -260,7 +260,7 @@ def _make_sample_value(name: str, binding: ForcedBinding, namespaces: Mapping[st
     try:
         datatype = iri(binding.datatype or "xsd:string", namespaces)
     except ValueError:
-        datatype = ""  # `format_term` reports the invalid datatype
+        datatype = ""  # `term` reports the invalid datatype
     return _SAMPLE_BY_DATATYPE.get(datatype, "sample")
 
 

@@ -62,7 +62,7 @@ def subscribe_endpoint(protocol: Members, host: str | None) -> Endpoint:
     name = text(protocol, "protocol", SE) or "ws"
     available = members(protocol, "availableProtocols", SE)
     if name not in available and name not in SCHEMES[SE]:
-        raise ProfileError(at(SE, "protocol"), f"{name!r} is none of the availableProtocols")
+        raise ProfileError(at(SE, "protocol"), f"{name!r} is not one of the availableProtocols")
     path = at(SE, f"availableProtocols.{name}")
     settings = members(available, name, at(SE, "availableProtocols"))
     scheme = text(settings, "scheme", path) or (name if name in SCHEMES[SE] else "ws")

@@ -37,7 +37,7 @@ _MAX_LISTED_NAMES = 10
 _ABSOLUTE_IRI = re.compile(r"<[A-Za-z][A-Za-z0-9+.-]*:")  # RFC 3986, 3.1
 # Oxigraph evaluates `?s NOT IN ()` to an error if ?s is an IRI, so an empty list gets a member that matches nothing.
 _EMPTY_LIST_MEMBER = "<urn:triplewire:empty-list>"
-_INTEGER_LITERAL = re.compile(r'"\+?([0-9]+)"(?:\^\^<(.*)>)?')  # a literal as `format_term` writes it
+_INTEGER_LITERAL = re.compile(r'"\+?([0-9]+)"(?:\^\^<(.*)>)?')  # a literal as `term` writes it
 
 
 def bind(
@@ -207,13 +207,13 @@ class _SingleValueBinder:
         binding_path = at(self.path, use.name)
         if use.place in {Place.PROJECTED, Place.CONDITION}:
             raise ProfileError(
-                binding_path, f"a blank node can't stand {use.place.value} ({term_text} for ?{use.name})"
+                binding_path, f"a blank node is not allowed {use.place.value} ({term_text} for ?{use.name})"
             )
         if not self.reading.makes_triples(use.at):
             raise ProfileError(
                 binding_path,
                 f"SPARQL can't name a blank node: {term_text} would match any term; give the node an IRI, or find it by "
-                "what it has",
+                "its properties",
             )
 
     def _format_column(self, use: Use, term_text: str) -> str:
@@ -304,7 +304,7 @@ class _MultiValueBinder:
         for use in self.reading.uses:
             if use.name == name and self._is_expanded(use):
                 if "UNDEF" in terms:
-                    raise ProfileError(at(self.path, name), f"UNDEF can't stand {use.place.value}")
+                    raise ProfileError(at(self.path, name), f"UNDEF is not allowed {use.place.value}")
                 yield tokens[use.at].start, tokens[use.at].end, ", ".join(terms) or _EMPTY_LIST_MEMBER
 
     def _scopes_needing_values(self, name: str) -> list[int]:
@@ -330,7 +330,7 @@ class _MultiValueBinder:
         if non_projecting_scopes and len(scopes) > 1:
             raise ProfileError(
                 at(self.path, name),
-                f"?{name} stands in a subselect that does not return it: one value at a time",
+                f"?{name} is used in a subselect that does not return it: one value at a time",
             )
         return scope_indexes
 

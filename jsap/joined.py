@@ -39,7 +39,7 @@ def _make_self_contained(text: str, number: int) -> str:
         ):
             if token.is_word("BASE"):
                 raise ProfileError(
-                    "", "an update with a BASE can't be one of several: write its IRIs in full"
+                    "", "an update with a BASE can't be combined with others: write its IRIs in full"
                 )
             if declaration.prefix is not None and declaration.iri is not None:
                 prefixes[declaration.prefix] = declaration.iri[1:-1]

@@ -103,7 +103,7 @@ def lexical(value: object, datatype: str | None) -> tuple[str, str]:
             if datatype == XSD + "date" and isinstance(value, datetime):
                 return value.date().isoformat(), datatype
             return format_value(value), datatype or XSD + name
-    raise ValueError(f"a {type(value).__name__} is no value for a variable")
+    raise ValueError(f"a {type(value).__name__} cannot be bound to a variable")
 
 
 def is_computable(value: Decimal) -> bool:

@@ -111,7 +111,7 @@ def _term(value: object, binding: ForcedBinding, namespaces: Mapping[str, str]) 
         case str():
             return _format_string(value, binding, namespaces)
         case None | Triple() | list() | tuple():
-            raise ValueError(f"a {type(value).__name__} is no value for a variable")
+            raise ValueError(f"a {type(value).__name__} cannot be bound to a variable")
     return _format_python_value(value, binding, namespaces)
 
 
@@ -129,7 +129,7 @@ def _format_string(value: str, binding: ForcedBinding, namespaces: Mapping[str, 
             raise ValueError("expected an IRI, not an empty string")
         case "bnode":
             return _blank(value)
-    raise ValueError(f"{binding.type!r} is not a type; there are {', '.join(TYPES)}")
+    raise ValueError(f"{binding.type!r} is not a type; expected one of {', '.join(TYPES)}")
 
 
 def _is_oversized_decimal(text: str, binding: ForcedBinding, namespaces: Mapping[str, str]) -> bool:
@@ -213,7 +213,7 @@ def _blank(label: str) -> str:
     if [(token.kind, token.text) for token in tokens(node)] != [("bnode", node)]:
         raise ValueError(f"{label!r} is not the label of a blank node")
     if max(node) > "\uffff":  # valid in SPARQL, but Oxigraph's parser rejects such characters
-        raise ValueError(f"{label!r} has a character that Oxigraph takes in no label")
+        raise ValueError(f"{label!r} has a character that Oxigraph does not accept in a label")
     return node
 
 

@@ -115,13 +115,13 @@ def _convert_rdflib_term(value: Any, rdflib: Any) -> NamedNode | BlankNode | Lit
         if value.language:
             return Literal(str(value), language=value.language)
         return Literal(str(value), datatype=NamedNode(str(value.datatype)) if value.datatype else None)
-    raise ValueError(f"a {type(value).__name__} of rdflib is no value for a variable")
+    raise ValueError(f"a {type(value).__name__} of rdflib cannot be bound to a variable")
 
 
 def _convert_numpy_scalar(value: Any, numpy: Any) -> object:
     if isinstance(value, numpy.datetime64 | numpy.timedelta64):
         if numpy.isnat(value):
-            raise ValueError("NaT is no value for a variable")
+            raise ValueError("NaT cannot be bound to a variable")
         in_microseconds = value.astype(
             "datetime64[us]" if isinstance(value, numpy.datetime64) else "timedelta64[us]"
         )

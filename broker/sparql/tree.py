@@ -98,7 +98,7 @@ class Alternative:
 
 @dataclass(frozen=True, slots=True)
 class Closure:
-    """One of the paths `path*`, `path+` and `path?`. `zero` says that it matches with length zero."""
+    """One of the paths `path*`, `path+` and `path?`."""
 
     path: Path
     zero: bool

@@ -60,7 +60,7 @@ class BodyTemplate:
                 continue
             if is_json:
                 if "\\" in _JSON_ESCAPE.sub("", literal):
-                    raise ConfigError(f"{path}: a backslash cannot stand before {match[0]}")
+                    raise ConfigError(f"{path}: a backslash cannot precede {match[0]}")
                 is_in_string ^= _JSON_ESCAPE.sub("", literal).count('"') % 2 == 1
             name = match["named"] or match["braced"]
             self._parts.append((literal, name, _encode_in_json_string if is_in_string else encode))

@@ -97,7 +97,7 @@ class Output(HeldQuery):
         if self._queue.is_full:
             self._room.clear()
             raise Overloaded(
-                f"{self._queue.bytes:,} bytes wait to be sent: until half of them are, changes are put together"
+                f"{self._queue.bytes:,} bytes are queued; changes are coalesced until half of them are sent"
             )
 
     async def _run_delivery_loop(self) -> None:

@@ -34,7 +34,7 @@ def test_with_clause_and_using_graphs_together_are_an_error(problems, graphs):
     }
     assert problems({"host": "h", "updates": updates}) == []
     (problem,) = problems({"host": "h", "graphs": {graphs: ["urn:g"]}, "updates": updates})
-    assert problem.startswith("error: updates.A.sparql, line 1, column 1: WITH is refused beside")
+    assert problem.startswith("error: updates.A.sparql, line 1, column 1: WITH cannot be combined with")
 
 
 def test_json_and_yaml_syntax_errors_report_their_line(problems, tmp_path):
@@ -91,7 +91,7 @@ def test_unknown_member_gets_a_warning_with_a_suggestion(problems):
         "warning: updates_with: unknown member; did you mean updates?",
         "warning: queries.Q.forcedBinding: unknown member; did you mean forcedBindings?",
         "warning: queries.Q.forcedBindings.x.typ: unknown member; did you mean type?",
-        "warning: queries.Q.forcedBindings.x.type: missing; taken for a literal",
+        "warning: queries.Q.forcedBindings.x.type: missing; assumed to be literal",
     ]
 
 
@@ -123,4 +123,4 @@ def test_graph_pattern_outside_the_dataset_gets_a_warning(tmp_path, graphs, warn
     reasons = [
         problem.message for problem in check(tmp_path / "a.jsap") if problem.path == "queries.Q.sparql"
     ]
-    assert reasons == (["GRAPH <urn:g> finds nothing: `graphs` does not list it"] if warned else [])
+    assert reasons == (["GRAPH <urn:g> matches nothing: `graphs` does not list it"] if warned else [])

@@ -34,7 +34,7 @@ def _problems(sparql, bindings=None, *, is_update=False):
         (
             {"type": "URI"},
             [
-                "error: E.forcedBindings.v.type: 'URI' is not a type; there are literal, typed-literal, uri, bnode"
+                "error: E.forcedBindings.v.type: 'URI' is not a type; expected one of literal, typed-literal, uri, bnode"
             ],
         ),
         (
@@ -52,7 +52,7 @@ def _problems(sparql, bindings=None, *, is_update=False):
         (
             {"type": "literal", "datatype": "xds:integer"},
             [
-                "warning: E.forcedBindings.v.datatype: xds is not a declared prefix; 'xds:integer' is taken for a full IRI"
+                "warning: E.forcedBindings.v.datatype: xds is not a declared prefix; 'xds:integer' is treated as a full IRI"
             ],
         ),
         (
@@ -66,7 +66,7 @@ def _problems(sparql, bindings=None, *, is_update=False):
         (
             {"type": "uri", "value": "exx:a"},
             [
-                "warning: E.forcedBindings.v.value: exx is not a declared prefix; 'exx:a' is taken for a full IRI"
+                "warning: E.forcedBindings.v.value: exx is not a declared prefix; 'exx:a' is treated as a full IRI"
             ],
         ),
         (
@@ -145,7 +145,7 @@ def test_error_position_refers_to_the_text_before_binding():
     ]
     assert _problems("SELECT * {?s ex:p ?o FILTER(sameTerm(?n, ?o))}", {"n": {"type": "bnode"}}) == [
         "error: E.forcedBindings.n: SPARQL can't name a blank node: _:sample would match any term; give the node an "
-        "IRI, or find it by what it has"
+        "IRI, or find it by its properties"
     ]
 
 

@@ -42,8 +42,8 @@ def test_path_with_whitespace_or_without_slash_gets_a_warning():
     found = [*protocol_problems(document, ""), *subscription_problems(document, "")]
     assert _strings(found) == [
         "warning: sparql11protocol.query.path: 'secure/query' does not begin with /; one is added",
-        "warning: sparql11protocol.update.path: '/update ' has blanks around it; they are dropped",
-        "warning: sparql11seprotocol.availableProtocols.ws.path: ' s' has blanks around it; they are dropped",
+        "warning: sparql11protocol.update.path: '/update ' has surrounding whitespace, which is ignored",
+        "warning: sparql11seprotocol.availableProtocols.ws.path: ' s' has surrounding whitespace, which is ignored",
         "warning: sparql11seprotocol.availableProtocols.ws.path: ' s' does not begin with /; one is added",
     ]
 
@@ -62,12 +62,12 @@ def test_unknown_protocol_method_format_or_scheme_is_an_error():
         *subscription_problems(document, "queries.Q"),
     ]
     assert _strings(found) == [
-        "error: queries.Q.sparql11protocol.protocol: 'ftp' is none of http, https, jena_api, jena-api",
-        "error: queries.Q.sparql11protocol.query.method: 'PUT' is none of GET, POST, URL_ENCODED_POST",
-        "error: queries.Q.sparql11protocol.query.format: 'YAML' is none of JSON, XML, CSV",
-        "error: queries.Q.sparql11protocol.update.method: 'GET' is none of POST, URL_ENCODED_POST",
-        "error: queries.Q.sparql11seprotocol.availableProtocols.ws.scheme: 'http' is none of ws, wss",
-        "error: queries.Q.sparql11seprotocol.protocol: 'wss' is none of ws",
+        "error: queries.Q.sparql11protocol.protocol: 'ftp' is not one of http, https, jena_api, jena-api",
+        "error: queries.Q.sparql11protocol.query.method: 'PUT' is not one of GET, POST, URL_ENCODED_POST",
+        "error: queries.Q.sparql11protocol.query.format: 'YAML' is not one of JSON, XML, CSV",
+        "error: queries.Q.sparql11protocol.update.method: 'GET' is not one of POST, URL_ENCODED_POST",
+        "error: queries.Q.sparql11seprotocol.availableProtocols.ws.scheme: 'http' is not one of ws, wss",
+        "error: queries.Q.sparql11seprotocol.protocol: 'wss' is not one of ws",
     ]
 
 
@@ -94,6 +94,6 @@ def test_invalid_namespace_is_replaced_by_a_placeholder():
 
 def test_oauth_without_token_url_gets_a_warning():
     assert _strings(oauth_problems({"oauth": {"enable": True}})) == [
-        "warning: oauth: enabled, but there is no URL to get tokens from"
+        "warning: oauth: enabled, but no token URL is set"
     ]
     assert _strings(oauth_problems({"oauth": {"enable": True, "tokenRequest": "https://h/t"}})) == []

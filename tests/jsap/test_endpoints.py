@@ -79,7 +79,7 @@ def test_invalid_port_is_rejected(port):
 
 
 def test_unavailable_protocol_or_wrong_scheme_is_rejected():
-    with pytest.raises(ProfileError, match="'mine' is none of the availableProtocols"):
+    with pytest.raises(ProfileError, match="'mine' is not one of the availableProtocols"):
         subscribe_endpoint({"protocol": "mine", "availableProtocols": {"ws": {}}}, "h")
     with pytest.raises(ProfileError, match="expected ws or wss, not 'http'"):
         subscribe_endpoint({"availableProtocols": {"ws": {"scheme": "http"}}}, "h")

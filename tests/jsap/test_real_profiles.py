@@ -49,7 +49,7 @@ EXPECTED = {
         NO_HOST,
         *(
             f"error: updates.___DASHBOARD_UPDATE_LITERAL_BNODE{which}.forcedBindings.subject: SPARQL can't name a blank "
-            "node: _:sample would match any term; give the node an IRI, or find it by what it has"
+            "node: _:sample would match any term; give the node an IRI, or find it by its properties"
             for which in ("", "_DEFAULT")
         ),
     },
