@@ -1,4 +1,4 @@
-"""axe-core finds no barrier in any tab, in either theme; what the tabs look like is kept in build/screenshots."""
+"""Accessibility of every tab in both themes, checked with axe-core. Screenshots go to build/screenshots."""
 
 from __future__ import annotations
 
@@ -6,9 +6,18 @@ from pathlib import Path
 
 import httpx
 import pytest
+from browser.actions import (
+    PANEL,
+    post_update,
+    query_status,
+    run_query,
+    select_tab,
+    set_editor_text,
+    subscribe,
+)
 from playwright.sync_api import expect
 from support.npm import installed
-from support.pages import SHEET, ask, follow, opened, said, show, wait_for_animations, write
+from support.pages import opened, wait_for_animations
 from support.secured import SecuredBroker
 
 pytestmark = pytest.mark.slow
@@ -42,13 +51,12 @@ def barriers(page, axe):
     ]
 
 
-def change(broker, text):
-    """Send an update past the page."""
-    httpx.post(f"{broker.http}/update", data={"update": f"{PREFIXES} {text}"}, timeout=30).raise_for_status()
+def post_with_prefixes(broker, sparql):
+    post_update(broker, f"{PREFIXES} {sparql}")
 
 
-def observations():
-    """Some hours of some rooms."""
+def build_observations_update():
+    """Return an update that inserts four temperature readings for each room."""
     return (
         "INSERT DATA { "
         + " ".join(
@@ -60,75 +68,75 @@ def observations():
     )
 
 
-def use_data(page, broker):
-    """The sample, and how a table would be read."""
-    page.get_by_role("button", name="Load a sample").click()
-    expect(page.get_by_role("button", name="Watch sosa:Observation")).to_be_visible()
+def load_sample(page, broker):
+    """Load the sample data."""
+    page.get_by_role("button", name="Load sample data").click()
+    expect(page.get_by_role("button", name="Subscribe to sosa:Observation")).to_be_visible()
 
 
-def use_table(page, broker):
-    """A draft of what a CSV file becomes."""
+def preview_csv(page, broker):
+    """Open the import form for a CSV file with an invalid row."""
     file = {
         "name": "rooms.csv",
         "mimeType": "",
         "buffer": b"time,room,temp\n" + b"2026-05-01,hall,20\n" * 5 + b"x,y,z",
     }
-    page.get_by_label("Bring data").set_input_files(file)
-    expect(page.get_by_role("button", name="Load 5 rows")).to_be_visible()
+    page.get_by_label("Import: drop").set_input_files(file)
+    expect(page.get_by_role("button", name="Import 5 rows")).to_be_visible()
 
 
-def use_thing(page, broker):
-    """A station, with what is around it."""
+def open_resource(page, broker):
+    """Open the page of a weather station."""
     page.get_by_role("link", name="sosa:Sensor").first.click()
-    page.get_by_role("region", name="Who points to it").get_by_role("link", name="ex:Lima").click()
+    page.get_by_role("region", name="Incoming triples").get_by_role("link", name="ex:Lima").click()
     expect(page.get_by_role("heading", name="ex:Lima")).to_be_visible()
     expect(page.locator(".graph .center")).to_be_visible()
-    expect(page.get_by_role("region", name="Who points to it")).to_contain_text("sosa:madeBySensor")
+    expect(page.get_by_role("region", name="Incoming triples")).to_contain_text("sosa:madeBySensor")
 
 
-def use_map(page, broker):
-    """Places, and an editor that offers names."""
-    ask(page, "SELECT ?station ?lat ?long { ?station wgs:lat ?lat ; wgs:long ?long }")
-    expect(page.locator(f"{SHEET} .map a")).to_have_count(6)
-    write(page, SHEET, "SELECT * { ?s a ")
+def show_map_and_completions(page, broker):
+    """Run a query that draws a map, and open the editor's completion list."""
+    run_query(page, "SELECT ?station ?lat ?long { ?station wgs:lat ?lat ; wgs:long ?long }")
+    expect(page.locator(f"{PANEL} .map a")).to_have_count(6)
+    set_editor_text(page, PANEL, "SELECT * { ?s a ")
     page.keyboard.type("sens", delay=30)
-    expect(page.locator(f"{SHEET} .cm-tooltip-autocomplete li").first).to_be_visible()
+    expect(page.locator(f"{PANEL} .cm-tooltip-autocomplete li").first).to_be_visible()
 
 
-def use_query(page, broker):
-    """A table and a drawing."""
-    change(broker, observations())
-    ask(
+def run_chart_query(page, broker):
+    """Run a query that draws a table and a chart."""
+    post_with_prefixes(broker, build_observations_update())
+    run_query(
         page,
         f"{PREFIXES}\nSELECT ?room ?at ?value\nWHERE {{ ?o ex:room ?room ; ex:at ?at ; ex:value ?value }}\nORDER BY ?at",
     )
-    expect(said(page)).to_contain_text("12 rows")
+    expect(query_status(page)).to_contain_text("12 rows")
 
 
-def use_update(page, broker):
-    """Something sent."""
+def send_default_update(page, broker):
+    """Send the update that the editor starts with."""
     page.get_by_role("button", name="Send", exact=True).click()
-    expect(page.locator("#updated")).to_contain_text("notified")
+    expect(page.locator("#update-status")).to_contain_text("notified")
 
 
-def use_follow(page, broker):
-    """Rows that glow."""
-    follow(page, "PREFIX ex: <http://example.org/>\nSELECT ?room ?now\nWHERE { ?room ex:now ?now }")
+def show_live_rows(page, broker):
+    """Subscribe to a query and change its results."""
+    subscribe(page, "PREFIX ex: <http://example.org/>\nSELECT ?room ?now\nWHERE { ?room ex:now ?now }")
     for number in range(4):
         for room, values in ROOMS.items():
-            change(
+            post_with_prefixes(
                 broker,
                 f"DELETE WHERE {{ ex:{room} ex:now ?o }} ; INSERT DATA {{ ex:{room} ex:now {values[number]} }}",
             )
-    expect(page.locator(f"{SHEET} .size")).to_have_text("3 rows")
-    expect(page.locator(f"{SHEET} .chart circle")).to_have_count(12)
+    expect(page.locator(f"{PANEL} .size")).to_have_text("3 rows")
+    expect(page.locator(f"{PANEL} .chart circle")).to_have_count(12)
 
 
-def use_jsap(page, broker):
-    """Forms of the profile that comes with the broker."""
+def use_jsap_forms(page, broker):
+    """Subscribe and send updates with the forms of the bundled chat profile."""
     page.get_by_label("Profile (.jsap)").set_input_files(HERE.parents[1] / "conf" / "chat" / "chat.jsap")
-    page.get_by_role("form", name="Query USERS").get_by_role("button", name="Follow").click()
-    expect(page.get_by_role("region", name="Query USERS", exact=True)).to_contain_text("following")
+    page.get_by_role("form", name="Query USERS").get_by_role("button", name="Subscribe").click()
+    expect(page.get_by_role("region", name="Query USERS", exact=True)).to_contain_text("subscribed")
     form = page.get_by_role("form", name="Update REGISTER_USER")
     for name in ("Ann", "Bob"):
         form.get_by_label("userName").fill(name)
@@ -136,20 +144,20 @@ def use_jsap(page, broker):
         expect(page.locator("#panel-jsap .grid", has_text=name)).to_be_visible()
 
 
-def drawn(page, tab, count):
-    """So many points at least are in the tab's drawing."""
+def wait_for_chart_points(page, tab, count):
+    """Wait until a tab's chart has at least `count` points."""
     if count:
         expect(page.locator(f"#panel-{tab} figure circle").nth(count - 1)).to_be_visible()
 
 
-def use_streams(page, broker):
-    """One followed."""
-    page.get_by_role("button", name="Follow events").click()
-    expect(page.locator("#stream-state")).to_have_text("following events")
+def show_stream_events(page, broker):
+    """Subscribe to a stream and publish events over three seconds."""
+    page.get_by_role("button", name="Subscribe to events").click()
+    expect(page.locator("#stream-state")).to_have_text("subscribed to events")
     sent = 0
     for seconds, count in enumerate((2, 3, 1)):
-        drawn(page, "streams", seconds)
-        items = [
+        wait_for_chart_points(page, "streams", seconds)
+        events = [
             {
                 "Event-Id": f"{page.url}-{n}-{id(page)}",
                 "Source-Id": "sensor-1",
@@ -158,35 +166,35 @@ def use_streams(page, broker):
             }
             for n in range(sent, sent + count)
         ]
-        httpx.post(f"{broker.streams}/events/publish", json=items, timeout=30).raise_for_status()
+        httpx.post(f"{broker.streams}/events/publish", json=events, timeout=30).raise_for_status()
         sent += count
     expect(page.locator("#panel-streams .grid tbody tr:not(.gap)")).to_have_count(sent)
-    drawn(page, "streams", 4)
-    page.get_by_role("button", name="Look again").click()
+    wait_for_chart_points(page, "streams", 4)
+    page.get_by_role("button", name="Refresh").click()
     expect(page.get_by_role("table", name="Streams").locator("td").nth(3)).to_have_text(str(sent))
 
 
-def use_operations(page, broker):
-    """All figures there, and some updates while they are looked at."""
-    for readings in range(3):
-        drawn(page, "operations", readings)
-        for number in range(10 + 20 * readings):
-            change(broker, f"INSERT DATA {{ ex:operations ex:value {number} }}")
-    drawn(page, "operations", 3)
+def show_operations_under_load(page, broker):
+    """Send updates while the Operations tab polls the metrics."""
+    for point_count in range(3):
+        wait_for_chart_points(page, "operations", point_count)
+        for number in range(10 + 20 * point_count):
+            post_with_prefixes(broker, f"INSERT DATA {{ ex:operations ex:value {number} }}")
+    wait_for_chart_points(page, "operations", 3)
     expect(page.locator("#quantiles")).to_contain_text("p99 ")
 
 
-USES = {
-    "Data": use_data,
-    "Table": use_table,
-    "Thing": use_thing,
-    "Map": use_map,
-    "Query": use_query,
-    "Follow": use_follow,
-    "Update": use_update,
-    "JSAP": use_jsap,
-    "Streams": use_streams,
-    "Operations": use_operations,
+SCENARIOS = {
+    "Data": load_sample,
+    "Table": preview_csv,
+    "Thing": open_resource,
+    "Map": show_map_and_completions,
+    "Query": run_chart_query,
+    "Follow": show_live_rows,
+    "Update": send_default_update,
+    "JSAP": use_jsap_forms,
+    "Streams": show_stream_events,
+    "Operations": show_operations_under_load,
 }
 
 
@@ -198,8 +206,10 @@ def test_no_tab_has_a_serious_barrier(browser, fresh_broker, axe, theme):
         browser, fresh_broker.http, color_scheme=theme, viewport={"width": 1200, "height": 500}
     ) as page:
         found = {}
-        for tab, use in USES.items():
-            show(page, {"Follow": "Query", "Map": "Query", "Table": "Data", "Thing": "Data"}.get(tab, tab))
+        for tab, use in SCENARIOS.items():
+            select_tab(
+                page, {"Follow": "Query", "Map": "Query", "Table": "Data", "Thing": "Data"}.get(tab, tab)
+            )
             use(page, fresh_broker)
             page.mouse.move(0, 0)
             clip = {"x": 0, "y": 0, "width": 1200, "height": 900} if tab == "Operations" else None

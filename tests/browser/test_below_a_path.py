@@ -1,26 +1,26 @@
-"""The page behind nginx, below a path: its files, requests, live queries and streams go there, too."""
+"""The web interface behind nginx, under a path prefix."""
 
 from __future__ import annotations
 
 import pytest
+from browser.actions import result_cells, select_tab, subscribe
 from foreign.test_proxies import Site
 from playwright.sync_api import expect
-from support.pages import cells, follow, opened, show
+from support.pages import opened
 
 pytestmark = pytest.mark.slow
 
 
-def test_all_is_found(browser, tmp_path):
-    """An update, a query that is followed, and a stream."""
+def test_subscriptions_and_streams_work_under_a_path_prefix(browser, tmp_path):
     site = Site("nginx", tmp_path, "/triplewire")
     try:
         with opened(browser, site.url, "query") as page:
-            follow(page, "SELECT ?o { <urn:a> <urn:p> ?o }")
+            subscribe(page, "SELECT ?o { <urn:a> <urn:p> ?o }")
             site.publish(1)
-            expect(cells(page).first).to_have_text('"e1"')
-            show(page, "Streams")
-            page.get_by_role("button", name="Follow events").click()
-            expect(page.locator("#stream-state")).to_have_text("following events")
+            expect(result_cells(page).first).to_have_text('"e1"')
+            select_tab(page, "Streams")
+            page.get_by_role("button", name="Subscribe to events").click()
+            expect(page.locator("#stream-state")).to_have_text("subscribed to events")
             site.publish(2)
             expect(page.locator("#panel-streams .grid tbody tr:not(.gap)").first).to_contain_text(
                 "text/plain"

@@ -1,4 +1,4 @@
-"""The module for others' pages and for Node: the same rows as the Python client, over cuts and restarts."""
+"""The JavaScript client in Node and in a browser, compared with the Python client across broker restarts."""
 
 from __future__ import annotations
 
@@ -19,75 +19,78 @@ from triplewire.clients import ClientSettings, Iri, connect
 
 pytestmark = pytest.mark.slow
 MODULE = Path(__file__).parents[2] / "gates" / "web" / "client" / "triplewire.js"
-QUICK = ClientSettings(backoff_first_s=0.02, backoff_longest_s=0.2)
+FAST_RETRIES = ClientSettings(backoff_first_s=0.02, backoff_longest_s=0.2)
 QUERY = "SELECT ?n ?v { ?n <urn:v> ?v }"
-SET = "DELETE { ?n <urn:v> ?old } INSERT { ?n <urn:v> ?v } WHERE { OPTIONAL { ?n <urn:v> ?old } }"
-# What the store shows, and what the changes add up to
-FOLLOW = """
-  const shown = { store: [], sum: {}, firsts: 0 };
+SET_VALUE = "DELETE { ?n <urn:v> ?old } INSERT { ?n <urn:v> ?v } WHERE { OPTIONAL { ?n <urn:v> ?old } }"
+# Records the rows of a store, and the rows that a listener's changes add up to.
+SUBSCRIBE_SCRIPT = """
+  const state = { store: [], sum: {}, initialCount: 0 };
   const broker = new Triplewire(URL);
-  broker.store(QUERY).subscribe(rows => { shown.store = rows.map(({ n, v }) => [n, v]).sort(); });
+  broker.store(QUERY).subscribe(rows => { state.store = rows.map(({ n, v }) => [n, v]).sort(); });
   broker.subscribe(QUERY, ({ added, removed, first }) => {
-    shown.firsts += first;
-    for (const { n, v } of removed) delete shown.sum[n + "=" + v];
-    for (const { n, v } of added) shown.sum[n + "=" + v] = true;
+    state.initialCount += first;
+    for (const { n, v } of removed) delete state.sum[n + "=" + v];
+    for (const { n, v } of added) state.sum[n + "=" + v] = true;
   });
 """
 
 
-def node(text):
-    """A program of Node's that has the module."""
-    whole = f"import {{ Iri, Triplewire, sparql }} from {json.dumps(MODULE.as_uri())};\n{text}"
+def start_node(source):
+    """Start a Node program that has imported the client."""
+    module_source = f"import {{ Iri, Triplewire, sparql }} from {json.dumps(MODULE.as_uri())};\n{source}"
     return subprocess.Popen(
-        [program("node"), "--experimental-websocket", "--input-type=module", "-e", whole],
+        [program("node"), "--experimental-websocket", "--input-type=module", "-e", module_source],
         stdout=subprocess.PIPE,
         text=True,
     )
 
 
-def through_restarts(shown, broker, port, start):
-    """Change values while the broker is cut and killed; `shown()` must come to what the Python client has."""
-    with connect(f"http://127.0.0.1:{port}", settings=QUICK) as app:
+def assert_rows_match_across_restarts(read_js_state, broker, port, broker_arguments):
+    """Change values while the broker is stopped and killed, then compare the rows of both clients."""
+    with connect(f"http://127.0.0.1:{port}", settings=FAST_RETRIES) as app:
         changes = app.follow(QUERY)
-        ours = {tuple(row.values()) for row in next(changes).rows}
-        for turn in range(3):
+        python_rows = {tuple(row.values()) for row in next(changes).rows}
+        for restart in range(3):
             for number in range(5):
-                app.update(SET, n=Iri(f"urn:{number}"), v=turn * 10 + number)
-            broker.kill() if turn % 2 else broker.stop()
-            broker = RunningBroker.start("--http-port", port, *start, memory=False)
-        app.update(SET, n=Iri("urn:last"), v=21.5)
-        while ("urn:last", 21.5) not in ours:
-            ours = {tuple(row.values()) for row in next(changes).rows}
+                app.update(SET_VALUE, n=Iri(f"urn:{number}"), v=restart * 10 + number)
+            broker.kill() if restart % 2 else broker.stop()
+            broker = RunningBroker.start("--http-port", port, *broker_arguments, memory=False)
+        app.update(SET_VALUE, n=Iri("urn:last"), v=21.5)
+        while ("urn:last", 21.5) not in python_rows:
+            python_rows = {tuple(row.values()) for row in next(changes).rows}
         deadline = time.monotonic() + 30
-        while sorted(map(tuple, (said := shown())["store"])) != sorted(ours) or len(said["sum"]) != len(ours):
-            assert time.monotonic() < deadline, (said, ours)
+        while sorted(map(tuple, (js_state := read_js_state())["store"])) != sorted(python_rows) or len(
+            js_state["sum"]
+        ) != len(python_rows):
+            assert time.monotonic() < deadline, (js_state, python_rows)
             time.sleep(0.05)
-        assert set(said["sum"]) == {f"{n}={v}" for n, v in ours}
-        assert said["firsts"] == 1
+        assert set(js_state["sum"]) == {f"{n}={v}" for n, v in python_rows}
+        assert js_state["initialCount"] == 1
     broker.stop()
 
 
 @pytest.fixture
-def kept(tmp_path):
-    """A broker whose dataset outlives it, its port, and how it is started again."""
-    start = ("--data", str(tmp_path / "data"))
+def persistent_broker(tmp_path):
+    """Return a broker with a data directory, its port, and the arguments to restart it with."""
+    broker_arguments = ("--data", str(tmp_path / "data"))
     port = str(free_port())
-    return RunningBroker.start("--http-port", port, *start, memory=False), port, start
+    return RunningBroker.start("--http-port", port, *broker_arguments, memory=False), port, broker_arguments
 
 
-def test_node_has_the_rows_of_the_python_client(kept):
-    """Over restarts and kills."""
-    broker, port, start = kept
-    process = node(
-        f"const URL = {json.dumps(broker.http)}, QUERY = {json.dumps(QUERY)};\n{FOLLOW}"
-        "setInterval(() => console.log(JSON.stringify(shown)), 50);"
+def test_node_client_matches_python_client_across_restarts(persistent_broker):
+    broker, port, broker_arguments = persistent_broker
+    process = start_node(
+        f"const URL = {json.dumps(broker.http)}, QUERY = {json.dumps(QUERY)};\n{SUBSCRIBE_SCRIPT}"
+        "setInterval(() => console.log(JSON.stringify(state)), 50);"
     )
-    said = deque(maxlen=1)
-    reader = threading.Thread(target=lambda: said.extend(process.stdout))
+    latest_output = deque(maxlen=1)
+    reader = threading.Thread(target=lambda: latest_output.extend(process.stdout))
     reader.start()
     try:
-        until(lambda: said)
-        through_restarts(lambda: json.loads(said[0]), broker, port, start)
+        until(lambda: latest_output)
+        assert_rows_match_across_restarts(
+            lambda: json.loads(latest_output[0]), broker, port, broker_arguments
+        )
     finally:
         process.kill()
         process.wait()
@@ -95,42 +98,44 @@ def test_node_has_the_rows_of_the_python_client(kept):
         process.stdout.close()
 
 
-def test_a_browser_has_the_rows_of_the_python_client(browser, kept):
-    """With the module as the broker serves it, on a page from elsewhere."""
-    broker, port, start = kept
+def test_browser_client_matches_python_client_across_restarts(browser, persistent_broker):
+    """The page has another origin, and imports the module from the broker."""
+    broker, port, broker_arguments = persistent_broker
     page = browser.new_page()
     page.evaluate(
         f"""async ([URL, QUERY]) => {{
           const {{ Triplewire }} = await import(URL + "/triplewire.js");
-          {FOLLOW}
-          globalThis.shown = shown;
+          {SUBSCRIBE_SCRIPT}
+          globalThis.state = state;
         }}""",
         [broker.http, QUERY],
     )
-    through_restarts(lambda: page.evaluate("globalThis.shown"), broker, port, start)
+    assert_rows_match_across_restarts(
+        lambda: page.evaluate("globalThis.state"), broker, port, broker_arguments
+    )
 
 
-def test_a_busy_broker_is_asked_again_for_all(browser, broker):
-    """By its code, as SEPA's status says nothing; each of several subscriptions comes, also after all had left."""
+def test_subscribe_is_retried_when_the_broker_is_busy(browser, broker):
+    """The client must look at the error code, because SEPA's status is 500."""
     page = browser.new_page()
-    refused = []
+    rejected_aliases = []
 
-    def between(route):
+    def intercept(route):
         server = route.connect_to_server()
 
-        def said(message):
-            asked = json.loads(message).get("subscribe")
-            if asked and len(refused) < 4:
-                refused.append(asked["alias"])
-                told = {"error": "too_many_requests", "status_code": 500, "error_description": "full"}
-                route.send(json.dumps({**told, "alias": asked["alias"]}))
+        def on_message(message):
+            request = json.loads(message).get("subscribe")
+            if request and len(rejected_aliases) < 4:
+                rejected_aliases.append(request["alias"])
+                error = {"error": "too_many_requests", "status_code": 500, "error_description": "full"}
+                route.send(json.dumps({**error, "alias": request["alias"]}))
             else:
                 server.send(message)
 
-        route.on_message(said)
+        route.on_message(on_message)
 
-    page.route_web_socket("**/subscribe", between)
-    found = page.evaluate(
+    page.route_web_socket("**/subscribe", intercept)
+    numbers = page.evaluate(
         """async URL => {
           const { Triplewire } = await import(URL + "/triplewire.js");
           const broker = new Triplewire(URL);
@@ -142,32 +147,31 @@ def test_a_busy_broker_is_asked_again_for_all(browser, broker):
         }""",
         broker.http,
     )
-    assert found == [1, 2, 3]
-    assert len(set(refused)) == 2
+    assert numbers == [1, 2, 3]
+    assert len(set(rejected_aliases)) == 2
 
 
-def test_values_are_terms_whatever_is_in_them(broker):
-    """And come back as they went, by queries and updates; an error is the broker's own."""
-    process = node(
+def test_interpolated_values_round_trip_and_cannot_change_the_syntax(broker):
+    process = start_node(
         f"const broker = new Triplewire({json.dumps(broker.http)});"
         """
         const values = ['" } ; DROP ALL #', "a\\\\\\n\\r\\t\\u0001'", 5, 21.5, 1e300, true, 2n ** 70n, new Date(0)];
         const texts = values.map(value => sparql`SELECT (${value} AS ?v) {}`);
-        const back = [];
-        for (const text of texts) back.push((await broker.query(text))[0].v);
-        const same = back.every((value, at) => String(value) === String(values[at]) && typeof value === typeof values[at]);
+        const returned = [];
+        for (const text of texts) returned.push((await broker.query(text))[0].v);
+        const isUnchanged = returned.every((value, at) => String(value) === String(values[at]) && typeof value === typeof values[at]);
         await broker.update(sparql`INSERT DATA { ${new Iri("urn:js")} <urn:p> ${values[0]} }`);
         const [{ boolean }] = await broker.query(sparql`ASK { <urn:js> <urn:p> ${values[0]} }`);
-        const wrong = await broker.update("nonsense").catch(error => error.status);
-        let refused;
-        try { new Iri("a> b") } catch (error) { refused = error.name }
-        console.log(JSON.stringify({ same, boolean, wrong, refused, texts }));
+        const errorStatus = await broker.update("nonsense").catch(error => error.status);
+        let iriError;
+        try { new Iri("a> b") } catch (error) { iriError = error.name }
+        console.log(JSON.stringify({ isUnchanged, boolean, errorStatus, iriError, texts }));
         """
     )
     output, _ = process.communicate(timeout=60)
-    said = json.loads(output)
-    assert {name: said[name] for name in ("same", "boolean", "wrong", "refused")} == {
-        "same": True, "boolean": True, "wrong": 400, "refused": "TypeError"
+    report = json.loads(output)
+    assert {name: report[name] for name in ("isUnchanged", "boolean", "errorStatus", "iriError")} == {
+        "isUnchanged": True, "boolean": True, "errorStatus": 400, "iriError": "TypeError"
     }  # fmt: skip
-    for text in said["texts"]:
+    for text in report["texts"]:
         assert len(list(ox.Store().query(text))) == 1

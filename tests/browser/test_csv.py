@@ -1,32 +1,33 @@
-"""Tables as people save them: what their columns are, and what a row becomes."""
+"""Detection of CSV column roles and formats, and the triples that rows become."""
 
 from __future__ import annotations
 
 import pytest
 
 pytestmark = pytest.mark.slow
-READ = """(async () => {
+MAP_CSV = """(async () => {
     const base = new URL(".", arguments[1]).href;
-    const { tableOf } = await import(base + "csv.js");
-    const { mapped } = await import(base + "csv_mapping.js");
-    const table = it.joined(tableOf(arguments[0]));
-    const roles = it.rolesOf(table);
-    const { triples, problems } = mapped(table, roles, "file");
-    return [roles, table.rows.map((row, at) => problems(row)[0] ?? triples(row, at).at(-1))];
+    const { parseCsv } = await import(base + "csv.js");
+    const { createMapping } = await import(base + "csv_mapping.js");
+    const table = it.mergeDateAndTime(parseCsv(arguments[0]));
+    const roles = it.guessRoles(table);
+    const { toTriples, findProblems } = createMapping(table, roles, "file");
+    return [roles, table.rows.map((row, at) => findProblems(row)[0] ?? toTriples(row, at).at(-1))];
 })()"""
 
 
 @pytest.fixture
-def read(call):
-    """The roles of the columns, and the last triple of each row or what is wrong with it."""
+def map_csv(call):
+    """Return a function that gives a CSV text's column roles, and each row's last triple or first problem."""
     base = call(
-        "names", "performance.getEntriesByType('resource').find(one => one.name.endsWith('csv.js')).name"
+        "prefixes",
+        "performance.getEntriesByType('resource').find(entry => entry.name.endsWith('csv.js')).name",
     )
-    return lambda text: call("csv_columns", READ, text, base)
+    return lambda text: call("csv_columns", MAP_CSV, text, base)
 
 
 @pytest.mark.parametrize(
-    ("text", "moments"),
+    ("text", "expected"),
     [
         ("2026-05-01 06:00", ["2026-05-01T06:00:00Z"] * 2),
         ("2026-05-01T06:00:00.5+0200", ["2026-05-01T06:00:00.5+02:00"] * 2),
@@ -39,16 +40,19 @@ def read(call):
         ("21.5", [None, None]),
     ],
 )
-def test_a_moment_is_read_as_it_is_written(call, text, moments):
-    """With the day first, and with the month."""
+def test_dates_are_parsed_day_first_and_month_first(call, text, expected):
     assert (
-        call("csv_columns", "[false, true].map(first => it.momentOf(arguments[0], first))", text) == moments
+        call(
+            "csv_columns",
+            "[false, true].map(isMonthFirst => it.parseDateTime(arguments[0], isMonthFirst))",
+            text,
+        )
+        == expected
     )
 
 
-def test_the_number_of_a_sensor_is_its_name(read):
-    """What was not measured is left out, and the rest of its row is not."""
-    roles, rows = read(
+def test_sensor_id_becomes_the_name_and_missing_values_are_skipped(map_csv):
+    roles, rows = map_csv(
         "time,sensor_id,temp,hum\n2026-05-01,1,21,40\n2026-05-01,2,n/a,41\n2026-05-02,1,22,\n2026-05-02,2,oops,43\n"
         "2026-05-03,1,23,41\n2026-05-03,2,24,42\n2026-05-04,1,20,40"
     )
@@ -58,7 +62,7 @@ def test_the_number_of_a_sensor_is_its_name(read):
         "ex:2--hum--2026-05-01T000000Z",
         "ex:1--temp--2026-05-02T000000Z",
     ]
-    assert rows[3] == "temp: oops is no number"
+    assert rows[3] == "temp: oops is not a number"
 
 
 @pytest.mark.parametrize(
@@ -70,20 +74,18 @@ def test_the_number_of_a_sensor_is_its_name(read):
         ("time;load\n2026-05-01;1.234,5\n2026-05-02;987", "1234.5"),
     ],
 )
-def test_a_comma_is_what_its_column_makes_of_it(read, text, value):
-    """Between thousands, or before decimals."""
-    assert read(text)[1][0].endswith(f"sosa:hasSimpleResult {value} .")
+def test_comma_is_a_thousands_or_decimal_separator_depending_on_the_column(map_csv, text, value):
+    assert map_csv(text)[1][0].endswith(f"sosa:hasSimpleResult {value} .")
 
 
-def test_day_and_time_in_two_columns_are_one_moment(read):
-    """Days go on one by one, which tells them from months."""
-    roles, rows = read("date,time,v\n5/1/2026,10:00,1\n5/2/2026,11:30,2")
+def test_date_and_time_columns_are_merged(map_csv):
+    """The dates are consecutive days only if the month comes first."""
+    roles, rows = map_csv("date,time,v\n5/1/2026,10:00,1\n5/2/2026,11:30,2")
     assert roles == ["time, month first", "number"]
     assert "2026-05-02T11:30:00Z" in rows[1]
 
 
-def test_what_was_measured_can_be_a_column(read):
-    """One row for each value."""
-    roles, rows = read("time,sensor,parameter,value\n2026-05-01,a,temp,21\n2026-05-01,a,hum,40")
+def test_observed_property_can_come_from_a_column(map_csv):
+    roles, rows = map_csv("time,sensor,parameter,value\n2026-05-01,a,temp,21\n2026-05-01,a,hum,40")
     assert roles == ["time", "name", "property", "number"]
     assert [row.split("sosa:observedProperty ")[1].split()[0] for row in rows] == ["ex:temp", "ex:hum"]

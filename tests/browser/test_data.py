@@ -1,4 +1,4 @@
-"""Data: from an empty broker to a live answer without a word of SPARQL."""
+"""The Data tab: importing files, the overview of the dataset, and the page of a resource."""
 
 from __future__ import annotations
 
@@ -6,14 +6,15 @@ import re
 
 import httpx
 import pytest
+from browser.actions import PANEL, post_update, query_status, result_cells, select_tab
 from playwright.sync_api import expect
-from support.pages import SHEET, cells, opened, said, show
+from support.pages import opened
 
 pytestmark = pytest.mark.slow
 TURTLE = """@prefix ex: <http://example.org/> .
 ex:kitchen a ex:Room ; ex:temperature 21.5 .
 ex:cellar a ex:Room ; ex:temperature 12 ."""
-DROP = """([target, name, text]) => {
+DROP_FILE = """([target, name, text]) => {
     const dataTransfer = new DataTransfer();
     dataTransfer.items.add(new File([text], name));
     const settings = { dataTransfer, bubbles: true, cancelable: true, composed: true };
@@ -21,49 +22,46 @@ DROP = """([target, name, text]) => {
 }"""
 
 
-def counts(page, title):
-    """What a table of the overview lists, with how often."""
+def overview_counts(page, title):
+    """Return the (name, count) pairs of a table in the overview."""
     rows = page.get_by_role("table", name=title).locator("tbody tr")
     return [tuple(row.split("\t")[:2]) for row in rows.evaluate_all("all => all.map(row => row.innerText)")]
 
 
-def test_the_sample_is_watched_and_moves(browser, fresh_broker):
-    """Load it, click a class, see readings come; then it goes without a trace."""
+def test_sample_data_can_be_loaded_updated_live_and_removed(browser, fresh_broker):
     with opened(browser, fresh_broker.http) as page:
-        page.get_by_role("button", name="Load a sample").click()
-        expect(page.get_by_role("button", name="Watch sosa:Observation")).to_be_visible()
-        assert counts(page, "Classes") == [("sosa:Observation", "144"), ("sosa:Sensor", "6")]
+        page.get_by_role("button", name="Load sample data").click()
+        expect(page.get_by_role("button", name="Subscribe to sosa:Observation")).to_be_visible()
+        assert overview_counts(page, "Classes") == [("sosa:Observation", "144"), ("sosa:Sensor", "6")]
         page.get_by_role("button", name="New readings every two seconds").click()
-        page.get_by_role("button", name="Watch sosa:Observation").click()
-        expect(said(page)).to_have_text("following")
-        expect(page.locator(f"{SHEET} .legend li")).to_have_count(6)
+        page.get_by_role("button", name="Subscribe to sosa:Observation").click()
+        expect(query_status(page)).to_have_text("subscribed")
+        expect(page.locator(f"{PANEL} .legend li")).to_have_count(6)
         expect(page.locator("tr.added").first).to_be_visible()
-        expect(page.locator(f"{SHEET} .log li").first).to_contain_text("+6")
-        show(page, "Data")
-        page.get_by_role("button", name="Remove the sample").click()
-        expect(page.get_by_role("button", name="Load a sample")).to_be_visible()
+        expect(page.locator(f"{PANEL} .log li").first).to_contain_text("+6")
+        select_tab(page, "Data")
+        page.get_by_role("button", name="Remove sample data").click()
+        expect(page.get_by_role("button", name="Load sample data")).to_be_visible()
         assert httpx.get(f"{fresh_broker.http}/health", timeout=30).json()["dataset"]["quads"] == 0
 
 
 @pytest.mark.parametrize("target", ["main", "#update .cm-content, #update"])
-def test_a_dropped_file_is_loaded_wherever_it_falls(browser, fresh_broker, target):
-    """Also on an editor, whose text stays; what is wrong with a file is told with its place."""
+def test_dropped_file_is_imported_and_leaves_the_editor_unchanged(browser, fresh_broker, target):
     with opened(browser, fresh_broker.http, "update", expected=("Failed to load resource",)) as page:
         text = page.locator("#update .cm-content").text_content()
-        page.evaluate(DROP, [target.split(",")[-1].strip(), "rooms.ttl", TURTLE])
-        expect(page.locator("#loaded")).to_have_text("rooms.ttl is loaded.")
-        expect(page.get_by_role("button", name="Watch ex:Room")).to_be_visible()
-        assert ("ex:Room", "2") in counts(page, "Classes")
-        page.get_by_label("Bring data").set_input_files(
+        page.evaluate(DROP_FILE, [target.split(",")[-1].strip(), "rooms.ttl", TURTLE])
+        expect(page.locator("#import-status")).to_have_text("Imported rooms.ttl.")
+        expect(page.get_by_role("button", name="Subscribe to ex:Room")).to_be_visible()
+        assert ("ex:Room", "2") in overview_counts(page, "Classes")
+        page.get_by_label("Import: drop").set_input_files(
             {"name": "bad.ttl", "mimeType": "", "buffer": b"<urn:a> <urn:b>\n<urn:c> <urn:d> ."}
         )
-        expect(page.locator("#loaded.bad")).to_have_text(re.compile("^bad.ttl: .* line 2"))
-        show(page, "Update")
+        expect(page.locator("#import-status.error")).to_have_text(re.compile("^bad.ttl: .* line 2"))
+        select_tab(page, "Update")
         assert page.locator("#update .cm-content").text_content() == text
 
 
-def test_a_file_can_have_named_graphs(browser, fresh_broker):
-    """TriG and N-Quads: each graph is where the file has it, and the rest in the default one."""
+def test_trig_and_nquads_files_keep_their_named_graphs(browser, fresh_broker):
     files = {
         "rooms.trig": """@prefix ex: <http://example.org/> .
             ex:a ex:p "." . ex:g { ex:a ex:p 1 } GRAPH ex:h { ex:b ex:p [ ex:q 2 ] . } { ex:c ex:p 3 }""",
@@ -71,16 +69,19 @@ def test_a_file_can_have_named_graphs(browser, fresh_broker):
     }
     with opened(browser, fresh_broker.http) as page:
         for name, text in files.items():
-            page.evaluate(DROP, ["main", name, text])
-            expect(page.locator("#loaded")).to_have_text(f"{name} is loaded.")
+            page.evaluate(DROP_FILE, ["main", name, text])
+            expect(page.locator("#import-status")).to_have_text(f"Imported {name}.")
         expect(page.get_by_label("Graph", exact=True).locator("option")).to_have_text(
             ["default", "http://example.org/g", "http://example.org/h", "urn:n"]
         )
-    counted = "SELECT ?g (COUNT(*) AS ?n) { { ?s ?p ?o } UNION { GRAPH ?g { ?s ?p ?o } } } GROUP BY ?g"
-    found = httpx.get(
-        f"{fresh_broker.http}/query", params={"query": counted}, headers={"Accept": "text/csv"}, timeout=30
+    count_query = "SELECT ?g (COUNT(*) AS ?n) { { ?s ?p ?o } UNION { GRAPH ?g { ?s ?p ?o } } } GROUP BY ?g"
+    response = httpx.get(
+        f"{fresh_broker.http}/query",
+        params={"query": count_query},
+        headers={"Accept": "text/csv"},
+        timeout=30,
     )
-    assert sorted(found.text.split()[1:]) == [
+    assert sorted(response.text.split()[1:]) == [
         ",3",
         "http://example.org/g,1",
         "http://example.org/h,2",
@@ -88,18 +89,16 @@ def test_a_file_can_have_named_graphs(browser, fresh_broker):
     ]
 
 
-def test_a_table_is_read_as_windows_writes_it(browser, fresh_broker):
-    """Without UTF-8; no letter is lost."""
+def test_csv_in_windows_1252_or_utf_16_is_decoded(browser, fresh_broker):
     with opened(browser, fresh_broker.http) as page:
         for encoding in ("windows-1252", "utf-16"):
             file = {"name": "x.csv", "mimeType": "", "buffer": "name;t\nKüche;21,5\n".encode(encoding)}
-            page.get_by_label("Bring data").set_input_files(file)
+            page.get_by_label("Import: drop").set_input_files(file)
             expect(page.get_by_label("The first row as triples")).to_contain_text('"Küche" ; ex:t 21.5')
             page.get_by_role("button", name="Close", exact=True).click()
 
 
-def test_a_table_becomes_observations(browser, fresh_broker):
-    """Columns are guessed and can be set right; what can't be read is told and left out; twice adds nothing."""
+def test_csv_import_creates_observations_and_skips_invalid_rows(browser, fresh_broker):
     rows = "".join(
         f'2026-05-0{day} 0{hour}:00;{room};"{day}{hour},5";ok\r\n'
         for day in (1, 2)
@@ -109,64 +108,60 @@ def test_a_table_becomes_observations(browser, fresh_broker):
     table = f"when;room;temp;note\r\n{rows}soon;attic;30;\r\n".encode()
     with opened(browser, fresh_broker.http) as page:
         file = {"name": "rooms.csv", "mimeType": "text/csv", "buffer": table}
-        page.get_by_label("Bring data").set_input_files(file)
-        draft = page.get_by_role("region", name="rooms.csv")
+        page.get_by_label("Import: drop").set_input_files(file)
+        form = page.get_by_role("region", name="rooms.csv")
         for column, role in {"when": "time", "room": "name", "temp": "number", "note": "text"}.items():
-            expect(draft.get_by_label(f"What {column} is")).to_have_value(role)
-        draft.get_by_label("What note is").select_option("nothing")
-        expect(draft).to_contain_text(
-            "1 row can't be read and will be left out. row 10: when: soon is no time"
-        )
-        load = draft.get_by_role("button", name="Load 8 rows")
-        load.click()
-        expect(draft.locator("output")).to_have_text("8 rows loaded: 44 new triples.")
-        load.click()
-        expect(draft.locator("output")).to_have_text("8 rows loaded: all of it was there already.")
-        draft.get_by_role("button", name="Watch it live").click()
-        expect(said(page)).to_have_text("following")
-        expect(page.locator(f"{SHEET} .size")).to_have_text("8 rows")
-        expect(page.locator(f"{SHEET} .legend li")).to_have_count(2)
-        expect(cells(page).filter(has_text="27.5")).to_have_count(2)
+            expect(form.get_by_label(f"Role of {column}")).to_have_value(role)
+        form.get_by_label("Role of note").select_option("ignore")
+        expect(form).to_contain_text("1 invalid row will be skipped. row 10: when: soon is not a time")
+        import_button = form.get_by_role("button", name="Import 8 rows")
+        import_button.click()
+        expect(form.locator("output")).to_have_text("8 rows imported: 44 new triples.")
+        import_button.click()
+        expect(form.locator("output")).to_have_text("8 rows imported: no new triples.")
+        form.get_by_role("button", name="Subscribe", exact=True).click()
+        expect(query_status(page)).to_have_text("subscribed")
+        expect(page.locator(f"{PANEL} .size")).to_have_text("8 rows")
+        expect(page.locator(f"{PANEL} .legend li")).to_have_count(2)
+        expect(result_cells(page).filter(has_text="27.5")).to_have_count(2)
 
 
-def test_named_graphs_are_looked_at_too(browser, fresh_broker):
-    """One at a time; what is watched is of that graph."""
+def test_overview_subscribes_within_the_selected_named_graph(browser, fresh_broker):
     text = "INSERT DATA { GRAPH <urn:g> { <urn:a> a <urn:Inner> ; <urn:p> 1 } }"
-    httpx.post(f"{fresh_broker.http}/update", data={"update": text}, timeout=30).raise_for_status()
+    post_update(fresh_broker, text)
     with opened(browser, fresh_broker.http) as page:
         page.get_by_label("Graph", exact=True).select_option("urn:g")
-        page.get_by_role("button", name="Watch <urn:Inner>").click()
-        expect(cells(page)).to_have_text(["<urn:a>", "1"])
+        page.get_by_role("button", name="Subscribe to <urn:Inner>").click()
+        expect(result_cells(page)).to_have_text(["<urn:a>", "1"])
 
 
-def test_a_thing_stays_current_while_it_is_open(browser, fresh_broker):
-    """All that is said of it and who points to it, with labels; one goes on by links, and back."""
+def test_resource_page_updates_live_and_links_to_neighbors(browser, fresh_broker):
 
-    def change(text):
+    def post_with_prefixes(text):
         update = (
             f"PREFIX ex: <http://example.org/> PREFIX rdfs: <http://www.w3.org/2000/01/rdf-schema#> {text}"
         )
-        httpx.post(f"{fresh_broker.http}/update", data={"update": update}, timeout=30).raise_for_status()
+        post_update(fresh_broker, update)
 
-    change(
+    post_with_prefixes(
         """INSERT DATA { ex:r1 a ex:Room ; rdfs:label "Kitchen" ; ex:in ex:house .
         ex:s7 ex:at ex:r1 . GRAPH <urn:g> { ex:door ex:to ex:r1 } }"""
     )
     with opened(browser, fresh_broker.http, "query") as page:
-        page.get_by_role("button", name="Ask", exact=True).click()
+        page.get_by_role("button", name="Run", exact=True).click()
         page.get_by_role("link", name="ex:r1 Kitchen").first.click()
         expect(page.get_by_role("heading", name="Kitchen (ex:r1)")).to_be_focused()
-        told = page.get_by_role("region", name="What is said of it")
-        pointing = page.get_by_role("region", name="Who points to it")
-        expect(told.get_by_role("link", name="ex:house")).to_be_visible()
-        expect(pointing.locator("tbody tr:not(.gap)")).to_have_count(2)
-        change("INSERT DATA { ex:r1 ex:temperature 21.5 . ex:s8 ex:at ex:r1 }")
-        expect(told).to_contain_text("21.5")
-        expect(pointing).to_contain_text("ex:s8")
-        around = page.get_by_role("group", name=re.compile("3 point to it, it points to 2"))
-        around.get_by_role("link", name="ex:s8").click()
+        outgoing = page.get_by_role("region", name="Outgoing triples")
+        incoming = page.get_by_role("region", name="Incoming triples")
+        expect(outgoing.get_by_role("link", name="ex:house")).to_be_visible()
+        expect(incoming.locator("tbody tr:not(.gap)")).to_have_count(2)
+        post_with_prefixes("INSERT DATA { ex:r1 ex:temperature 21.5 . ex:s8 ex:at ex:r1 }")
+        expect(outgoing).to_contain_text("21.5")
+        expect(incoming).to_contain_text("ex:s8")
+        diagram = page.get_by_role("group", name=re.compile("3 incoming and 2 outgoing"))
+        diagram.get_by_role("link", name="ex:s8").click()
         expect(page.get_by_role("heading", name="ex:s8")).to_be_visible()
         page.go_back()
         expect(page.get_by_role("heading", name="Kitchen (ex:r1)")).to_be_visible()
         page.reload()
-        expect(told).to_contain_text("21.5")
+        expect(outgoing).to_contain_text("21.5")

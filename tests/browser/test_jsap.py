@@ -1,4 +1,4 @@
-"""JSAP: a profile's updates and queries as forms."""
+"""The JSAP tab, which shows a profile's updates and queries as forms."""
 
 from __future__ import annotations
 
@@ -39,22 +39,21 @@ def page(browser, broker):
         yield page
 
 
-def give(page, text, name="home.jsap"):
-    """Choose a file."""
+def open_profile(page, text, name="home.jsap"):
+    """Select a profile in the file input."""
     page.get_by_label("Profile (.jsap)").set_input_files(
         {"name": name, "mimeType": "application/json", "buffer": text.encode()}
     )
 
 
-def test_forms_send_and_follow(page):
-    """Defaults are filled in; what is typed is a term, whatever it is; the profile's host is passed over."""
-    give(page, json.dumps(PROFILE))
-    expect(page.locator("#profile")).to_have_text("home.jsap: 1 update, 1 query")
+def test_forms_send_updates_and_subscribe_with_escaped_values(page):
+    open_profile(page, json.dumps(PROFILE))
+    expect(page.locator("#profile-status")).to_have_text("home.jsap: 1 update, 1 query")
     query = page.get_by_role("form", name="Query OF")
     query.get_by_label("room", exact=True).fill("ex:kitchen")
-    query.get_by_role("button", name="Follow").click()
-    answer = page.get_by_role("region", name="Query OF", exact=True)
-    expect(answer.locator("output").first).to_have_text("following")
+    query.get_by_role("button", name="Subscribe").click()
+    results = page.get_by_role("region", name="Query OF", exact=True)
+    expect(results.locator("output").first).to_have_text("subscribed")
     form = page.get_by_role("form", name="Update SET")
     expect(form.get_by_label("room")).to_have_value("ex:kitchen")
     form.get_by_label("note").fill('"warm" } ; DROP ALL #')
@@ -63,63 +62,60 @@ def test_forms_send_and_follow(page):
         expect(form.locator("output")).to_have_text("Done: 2 added, 0 removed, 1 notified")
         added = page.locator("#panel-jsap tr.added td")
         expect(added).to_have_text(["ex:kitchen", "21.5", '"\\"warm\\" } ; DROP ALL #"@en'])
-    query.get_by_role("button", name="Ask").click()
-    expect(answer.locator("output").first).to_contain_text("1 row,")
+    query.get_by_role("button", name="Run").click()
+    expect(results.locator("output").first).to_contain_text("1 row,")
 
 
-def test_what_is_wrong_is_told_with_its_place(page):
-    """Of the file, and of a value."""
-    give(page, "{")
-    expect(page.locator("#profile.bad")).to_contain_text("this is not JSON")
-    give(page, json.dumps({"queries": {"Q": {"sparql": 7}}}))
-    expect(page.locator("#profile.bad")).to_have_text("queries.Q.sparql must be a text")
-    give(page, json.dumps(PROFILE))
+def test_invalid_profile_or_value_shows_an_error(page):
+    open_profile(page, "{")
+    expect(page.locator("#profile-status.error")).to_contain_text("this is not JSON")
+    open_profile(page, json.dumps({"queries": {"Q": {"sparql": 7}}}))
+    expect(page.locator("#profile-status.error")).to_have_text("queries.Q.sparql must be a string")
+    open_profile(page, json.dumps(PROFILE))
     query = page.get_by_role("form", name="Query OF")
     query.get_by_label("room", exact=True).fill("no IRI> ?x")
-    query.get_by_role("button", name="Ask").click()
-    expect(query.locator("output.bad")).to_have_text("no IRI> ?x is no IRI")
-    dated = json.loads(json.dumps(PROFILE).replace("xsd:decimal", "xsd:dateTime"))
-    give(page, json.dumps(dated))
+    query.get_by_role("button", name="Run").click()
+    expect(query.locator("output.error")).to_have_text("no IRI> ?x is not an IRI")
+    date_profile = json.loads(json.dumps(PROFILE).replace("xsd:decimal", "xsd:dateTime"))
+    open_profile(page, json.dumps(date_profile))
     update = page.get_by_role("form", name="Update SET")
     update.get_by_label("value").fill("yesterday")
     update.get_by_role("button", name="Send").click()
-    expect(update.locator("output.bad")).to_have_text("yesterday is not an xsd:dateTime")
+    expect(update.locator("output.error")).to_have_text("yesterday is not an xsd:dateTime")
 
 
-def test_a_query_takes_several_values_of_a_variable(page):
-    """As many as there are fields; an update takes one."""
+def test_query_form_accepts_several_values_for_a_variable(page):
     profile = json.loads(json.dumps(PROFILE))
     profile["queries"]["OF"]["forcedBindings"]["room"]["value"] = ["ex:one", "ex:two"]
-    give(page, json.dumps(profile))
+    open_profile(page, json.dumps(profile))
     update = page.get_by_role("form", name="Update SET")
-    expect(update.get_by_role("button", name="another value")).to_have_count(0)
+    expect(update.get_by_role("button", name="add a value")).to_have_count(0)
     for room in ("one", "two", "three"):
         update.get_by_label("room").fill(f"ex:{room}")
         update.get_by_role("button", name="Send").click()
         expect(update.locator("output")).to_contain_text("Done")
         update.locator("output").evaluate("node => { node.textContent = '' }")
     query = page.get_by_role("form", name="Query OF")
-    answer = page.get_by_role("region", name="Query OF", exact=True).locator("output").first
+    status = page.get_by_role("region", name="Query OF", exact=True).locator("output").first
     expect(query.get_by_role("textbox")).to_have_count(2)
-    query.get_by_role("button", name="Ask").click()
-    expect(answer).to_contain_text("2 rows,")
-    query.get_by_role("button", name="room: another value").click()
+    query.get_by_role("button", name="Run").click()
+    expect(status).to_contain_text("2 rows,")
+    query.get_by_role("button", name="room: add a value").click()
     page.keyboard.type("ex:three")
-    query.get_by_role("button", name="Ask").click()
-    expect(answer).to_contain_text("3 rows,")
-    query.get_by_role("button", name="room: without this value").first.click()
-    query.get_by_role("button", name="Ask").click()
-    expect(answer).to_contain_text("2 rows,")
+    query.get_by_role("button", name="Run").click()
+    expect(status).to_contain_text("3 rows,")
+    query.get_by_role("button", name="room: remove this value").first.click()
+    query.get_by_role("button", name="Run").click()
+    expect(status).to_contain_text("2 rows,")
 
 
-def test_each_query_has_its_answer_and_a_reload_keeps_what_was_typed(page):
-    """Two are followed at the same time; profile and values are there again."""
+def test_queries_have_separate_results_and_values_survive_a_reload(page):
     profile = json.loads(json.dumps(PROFILE))
     profile["queries"]["ALL"] = {"sparql": "SELECT ?room ?value { ?room ex:temp ?value }"}
-    give(page, json.dumps(profile))
+    open_profile(page, json.dumps(profile))
     page.get_by_role("form", name="Query OF").get_by_label("room", exact=True).fill("ex:hall")
     for name in ("OF", "ALL"):
-        page.get_by_role("form", name=f"Query {name}").get_by_role("button", name="Follow").click()
+        page.get_by_role("form", name=f"Query {name}").get_by_role("button", name="Subscribe").click()
     update = page.get_by_role("form", name="Update SET")
     update.get_by_label("room").fill("ex:hall")
     update.get_by_label("value").fill("17.5")
@@ -129,5 +125,5 @@ def test_each_query_has_its_answer_and_a_reload_keeps_what_was_typed(page):
     page.reload()
     expect(update.get_by_label("value")).to_have_value("17.5")
     profile["updates"]["SET"]["forcedBindings"]["value"]["value"] = "3"
-    give(page, json.dumps(profile))
+    open_profile(page, json.dumps(profile))
     expect(update.get_by_label("value")).to_have_value("3")

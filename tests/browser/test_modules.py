@@ -1,4 +1,4 @@
-"""Single modules of the page, called as they are: what they share with the Python side is compared with it."""
+"""Unit tests of the page's modules. Logic that also exists in Python is compared with the Python version."""
 
 from __future__ import annotations
 
@@ -25,49 +25,48 @@ TEXTS = [
 
 
 @pytest.mark.parametrize("text", TEXTS)
-def test_forced_bindings_are_those_of_the_command_line(call, text):
-    """Token by token."""
+def test_forced_bindings_match_the_python_implementation(call, text):
     term = "<urn:term>"
-    ours = call("forced_bindings", "it.bind(arguments[0], new Map([['v', arguments[1]]]))", text, term)
-    theirs = bind(text, {"v": URI}, {"v": "urn:term"}, {})
-    assert [token.text for token in tokens(ours)] == [token.text for token in tokens(theirs)]
+    js_result = call(
+        "forced_bindings", "it.bindVariables(arguments[0], new Map([['v', arguments[1]]]))", text, term
+    )
+    python_result = bind(text, {"v": URI}, {"v": "urn:term"}, {})
+    assert [token.text for token in tokens(js_result)] == [token.text for token in tokens(python_result)]
 
 
 @pytest.mark.parametrize(
     "text", ["SELECT (1 AS ?v) {}", "SELECT * { VALUES ?v { 1 } }", "SELECT * { VALUES (?v ?w) { (1 2) } }"]
 )
-def test_what_the_text_assigns_is_refused(call, text):
-    """As by the command line."""
-    said = call(
+def test_binding_an_assigned_variable_is_rejected(call, text):
+    message = call(
         "forced_bindings",
-        "(() => { try { it.bind(arguments[0], new Map([['v', '1']])) } catch (e) { return e.message } })()",
+        "(() => { try { it.bindVariables(arguments[0], new Map([['v', '1']])) } catch (e) { return e.message } })()",
         text,
     )
-    assert said == "?v can't be forced: the text assigns it"
+    assert message == "cannot bind ?v: the text assigns it"
 
 
-def test_a_text_is_of_its_datatype_or_refused_as_by_the_command_line(call):
-    """Nothing is stored that its datatype does not have."""
+def test_datatype_validation_matches_the_python_implementation(call):
     kinds = ["decimal", "integer", "double", "boolean", "dateTime", "dateTimeStamp", "date", "time", "string"]
     texts = ["21,5", "21.5", " 7 ", "-.5", "1e3", "INF", "true", "warm", "2026-05-01", "2026-05-01T06:00:00"]
     texts += ["2026-05-01T06:00:00Z", "06:00:00", "2026-13-01", "1.", "24:00:00", "2026-05-01T06:00"]
 
-    def ours(text, kind):
+    def validate_in_python(text, kind):
         try:
             return form(text, XSD + kind)
         except ValueError:
             return None
 
     pairs = [(text, kind) for kind in kinds for text in texts]
-    theirs = call(
+    js_results = call(
         "datatypes",
         """arguments[0].map(([text, kind]) => {
-            try { return it.checked(text, arguments[1] + kind); } catch { return null; }
+            try { return it.validateLexicalForm(text, arguments[1] + kind); } catch { return null; }
         })""",
         pairs,
         XSD,
     )
-    assert theirs == [ours(*pair) for pair in pairs]
+    assert js_results == [validate_in_python(*pair) for pair in pairs]
 
 
 @pytest.mark.parametrize(
@@ -83,16 +82,17 @@ def test_a_text_is_of_its_datatype_or_refused_as_by_the_command_line(call):
         "ASK FROM <urn:g> { ?x <urn:p> 1 }",
     ],
 )
-def test_several_values_are_those_of_the_command_line(call, text):
-    """VALUES in the same place; nothing of what has no such variable."""
+def test_value_lists_match_the_python_implementation(call, text):
     terms = ["<urn:a>", "<urn:b>"]
-    ours = call("several", "it.choose(arguments[0], new Map([['v', arguments[1]]]))", text, terms)
-    theirs = bind(text, {"v": URI}, {"v": ["urn:a", "urn:b"]}, {})
-    assert [token.text for token in tokens(ours)] == [token.text for token in tokens(theirs)]
+    js_result = call(
+        "value_lists", "it.bindValueLists(arguments[0], new Map([['v', arguments[1]]]))", text, terms
+    )
+    python_result = bind(text, {"v": URI}, {"v": ["urn:a", "urn:b"]}, {})
+    assert [token.text for token in tokens(js_result)] == [token.text for token in tokens(python_result)]
 
 
 @pytest.mark.parametrize(
-    ("text", "term", "why"),
+    ("text", "term", "reason"),
     [
         ("SELECT ?o { { SELECT ?o { ?v <urn:p> ?o } } }", "1", "a subselect"),
         ("SELECT ?v { SELECT ?o { ?o <urn:p> 1 } }", "1", "a subselect"),
@@ -102,99 +102,97 @@ def test_several_values_are_those_of_the_command_line(call, text):
         ("INSERT { ?v <urn:p> 1 } WHERE {}", "1", "an update"),
     ],
 )
-def test_where_several_values_can_t_stand_is_told(call, text, term, why):
-    """In words."""
-    said = call(
-        "several",
-        "(() => { try { it.choose(arguments[0], new Map([['v', [arguments[1], '2']]])) } catch (e) { return e.message } })()",
+def test_unsupported_value_list_is_rejected_with_a_reason(call, text, term, reason):
+    message = call(
+        "value_lists",
+        "(() => { try { it.bindValueLists(arguments[0], new Map([['v', [arguments[1], '2']]])) } catch (e) { return e.message } })()",
         text,
         term,
     )
-    assert why in said
+    assert reason in message
 
 
-def test_the_profiles_that_come_with_the_broker_are_read(call):
-    """The same entries with the same variables as the Python side finds."""
+def test_bundled_profiles_parse_as_in_python(call):
     for path in (
         files("triplewire.conf.chat") / "chat.jsap",
         files("triplewire.conf.monitoring") / "monitoring.jsap",
     ):
         text = path.read_text(encoding="utf-8")
-        told = call("jsap", "it.profileOf(arguments[0])", text)
+        js_profile = call("jsap", "it.parseProfile(arguments[0])", text)
         profile = Profile.load(str(path))
         for kind, entries in (("updates", profile.updates), ("queries", profile.queries)):
-            found = {each["name"]: {one["variable"] for one in each["forced"]} for each in told[kind]}
-            assert found == {name: set(entry.forced_bindings) for name, entry in entries.items()}
+            variables = {
+                js_entry["name"]: {binding["variable"] for binding in js_entry["forcedBindings"]}
+                for js_entry in js_profile[kind]
+            }
+            assert variables == {name: set(entry.forced_bindings) for name, entry in entries.items()}
 
 
-def test_a_bag_counts(call):
-    """Rows that are there twice go one by one; what was never there is an error."""
+def test_row_bag_removes_duplicates_one_by_one_and_rejects_unknown_rows(call):
     notification = """(sequence, added, removed) => ({ sequence,
         addedResults: { head: { vars: ["x"] }, results: { bindings: added.map(row) } },
         removedResults: { head: { vars: [] }, results: { bindings: removed.map(row) } } })"""
-    told = call(
-        "bag",
+    outcome = call(
+        "row_bag",
         f"""(() => {{
             const row = value => ({{ x: {{ type: "literal", value }} }});
-            const told = {notification};
-            const bag = new it.Bag();
-            const sizes = [[0, ["a", "a", "b"], []], [1, ["c"], ["a"]], [2, [], ["a", "b"]]].map(one => {{
-                bag.apply(told(...one), 0);
+            const notification = {notification};
+            const bag = new it.RowBag();
+            const sizes = [[0, ["a", "a", "b"], []], [1, ["c"], ["a"]], [2, [], ["a", "b"]]].map(step => {{
+                bag.applyNotification(notification(...step), 0);
                 return bag.size;
             }});
-            bag.settle(it.GLOW_MS);
-            let said = "";
-            try {{ bag.apply(told(3, [], ["a"]), 0) }} catch (error) {{ said = error.message }}
-            return {{ sizes, left: bag.rows.map(entry => entry.row.x.value + entry.state), said }};
+            bag.expireHighlights(it.HIGHLIGHT_MS);
+            let message = "";
+            try {{ bag.applyNotification(notification(3, [], ["a"]), 0) }} catch (error) {{ message = error.message }}
+            return {{ sizes, remaining: bag.entries.map(entry => entry.row.x.value + entry.state), message }};
         }})()""",
     )
-    assert told == {
+    assert outcome == {
         "sizes": [3, 3, 1],
-        "left": ["c"],
-        "said": "a row was removed that is not there: follow it anew",
+        "remaining": ["c"],
+        "message": "the broker removed a row that is not in the results: subscribe again",
     }
 
 
-def test_quantiles_are_those_of_prometheus(call):
-    """Linear within a bucket; nothing of nothing."""
+def test_quantiles_are_interpolated_as_in_prometheus(call):
     text = 'h_bucket{le="0.1"} 10\nh_bucket{le="0.2"} 30\nh_bucket{le="+Inf"} 40\nx{a="b,\\"}"} 2e3\n'
     assert call(
-        "prometheus", "it.quantile(it.bucketsOf(it.samplesOf(arguments[0]), 'h'), 0.5)", text
+        "prometheus", "it.quantile(it.histogramBuckets(it.parseSamples(arguments[0]), 'h'), 0.5)", text
     ) == pytest.approx(0.15)
     assert call(
-        "prometheus", "it.quantile(it.bucketsOf(it.samplesOf(arguments[0]), 'h'), 0.99)", text
+        "prometheus", "it.quantile(it.histogramBuckets(it.parseSamples(arguments[0]), 'h'), 0.99)", text
     ) == pytest.approx(0.2)
     assert call("prometheus", "it.quantile([], 0.5)") is None
-    assert call("prometheus", "it.sumOf(it.samplesOf(arguments[0]), 'x')", text) == 2000
+    assert call("prometheus", "it.sumSamples(it.parseSamples(arguments[0]), 'x')", text) == 2000
 
 
-def test_csv_is_quoted_where_it_must_be(call):
-    """RFC 4180."""
+def test_csv_export_quotes_special_characters(call):
     row = {"a": {"type": "literal", "value": 'x,"y"\n'}, "b": {"type": "bnode", "value": "n"}}
     assert (
-        call("download", "it.csvOf(['a', 'b', 'c'], [arguments[0]])", row) == 'a,b,c\r\n"x,""y""\n",_:n,\r\n'
+        call("download", "it.resultsToCsv(['a', 'b', 'c'], [arguments[0]])", row)
+        == 'a,b,c\r\n"x,""y""\n",_:n,\r\n'
     )
 
 
-def test_moments_on_an_axis_are_round_and_no_two_look_the_same(call):
-    """From three milliseconds to a century, wherever they begin; within the range, and neither few nor many."""
-    wrong = call(
-        "moments",
+def test_time_ticks_are_distinct_and_in_range_for_any_span(call):
+    failures = call(
+        "time_ticks",
         """(() => {
-            const wrong = [];
-            const begins = [0, Date.UTC(2026, 4, 1, 18, 6, 28, 137), -1e12, Date.UTC(2024, 1, 28, 23, 59, 59, 999)];
-            for (const begin of begins) {
+            const failures = [];
+            const starts = [0, Date.UTC(2026, 4, 1, 18, 6, 28, 137), -1e12, Date.UTC(2024, 1, 28, 23, 59, 59, 999)];
+            for (const start of starts) {
                 for (let span = 3; span < 4e12; span = Math.ceil(span * 1.07)) {
-                    const found = it.dates(begin, begin + span);
-                    const texts = new Set(found.map(([, text]) => text));
-                    const outside = found.some(([moment]) => moment < begin || moment > begin + span);
-                    if (outside || texts.size < found.length || found.length < 2 || found.length > 7) wrong.push([begin, span, found]);
+                    const ticks = it.timeTicks(start, start + span);
+                    const texts = new Set(ticks.map(([, text]) => text));
+                    const outside = ticks.some(([time]) => time < start || time > start + span);
+                    if (outside || texts.size < ticks.length || ticks.length < 2 || ticks.length > 7) failures.push([start, span, ticks]);
                 }
             }
-            return wrong;
+            return failures;
         })()""",
     )
-    assert wrong == []
+    assert failures == []
 
 
 @pytest.mark.parametrize(
@@ -208,38 +206,37 @@ def test_moments_on_an_axis_are_round_and_no_two_look_the_same(call):
         (200 * 86_400_000, ["2026-07", "2026-09", "2026-11"]),
     ],
 )
-def test_a_moment_is_written_as_short_as_its_neighbors_allow(call, span, texts):
-    """From six past six on the first of May."""
-    found = call("moments", "it.dates(arguments[0], arguments[0] + arguments[1])", 1_777_658_788_137, span)
-    assert [text for _, text in found] == texts
+def test_time_tick_labels_are_as_short_as_the_step_allows(call, span, texts):
+    ticks = call(
+        "time_ticks", "it.timeTicks(arguments[0], arguments[0] + arguments[1])", 1_777_658_788_137, span
+    )
+    assert [text for _, text in ticks] == texts
 
 
-def test_bytes_are_told_in_si_units(call):
-    """A thousand million of them are no BB."""
-    told = call("scale", "[0, 999, 97.5e6, 1.5e9, 3e12].map(it.bytes)")
-    assert told == ["0 B", "999 B", "97.5 MB", "1.5 GB", "3 TB"]
+def test_bytes_are_formatted_with_si_prefixes(call):
+    texts = call("scale", "[0, 999, 97.5e6, 1.5e9, 3e12].map(it.formatBytes)")
+    assert texts == ["0 B", "999 B", "97.5 MB", "1.5 GB", "3 TB"]
 
 
-def test_ticks_are_round(call):
-    """And within the range."""
-    assert call("scale", "it.ticks(0, 1)") == [0, 0.2, 0.4, 0.6, 0.8, 1]
-    assert call("scale", "it.ticks(-3, 97)") == [0, 20, 40, 60, 80]
-    assert json.dumps(call("scale", "it.ticks(5, 5)")) == "[5]"
-    assert call("scale", "[[0.3, 4.1], [5, 5], [-7, 93]].map(range => it.rounded(range))") == [
+def test_number_ticks_are_round_and_in_range(call):
+    assert call("scale", "it.numberTicks(0, 1)") == [0, 0.2, 0.4, 0.6, 0.8, 1]
+    assert call("scale", "it.numberTicks(-3, 97)") == [0, 20, 40, 60, 80]
+    assert json.dumps(call("scale", "it.numberTicks(5, 5)")) == "[5]"
+    assert call("scale", "[[0.3, 4.1], [5, 5], [-7, 93]].map(range => it.roundRange(range))") == [
         [0, 5],
         [4, 6],
         [-20, 100],
     ]
 
 
-def series(call, variables, rows, live=False):
-    """The names of the series and their points, and whether nothing joins them."""
+def build_series(call, variables, rows, live=False):
+    """Return the name and point count of each series that the rows give, and whether they form a scatter plot."""
     return call(
         "series",
         """(() => {
-            const series = new it.Series(arguments[2]);
-            series.add(arguments[0], arguments[1], 1);
-            return [[...series.sorted()].map(([name, points]) => [name, points.length]), series.scattered];
+            const series = new it.SeriesBuilder(arguments[2]);
+            series.addRows(arguments[0], arguments[1], 1);
+            return [[...series.sortedSeries()].map(([name, points]) => [name, points.length]), series.isScatter];
         })()""",
         variables,
         rows,
@@ -247,8 +244,8 @@ def series(call, variables, rows, live=False):
     )
 
 
-def reading(day, sensor, value, **more):
-    """A row of a measurement."""
+def reading_row(day, sensor, value, **more):
+    """Return a result row for one sensor reading."""
     typed = {"t": (f"2026-05-{day:02}T00:00:00", "dateTime"), "v": (str(value), "decimal")}
     row = {
         name: {"type": "literal", "value": text, "datatype": f"http://www.w3.org/2001/XMLSchema#{kind}"}
@@ -257,33 +254,35 @@ def reading(day, sensor, value, **more):
     return row | {name: {"type": "uri", "value": f"urn:{iri}"} for name, iri in {"s": sensor, **more}.items()}
 
 
-def test_no_sensor_is_left_out(call):
-    """Twelve with 24 values each; with and without the IRI of each observation."""
-    rows = [reading(day, f"s{n:02}", n + day, o=f"{n}-{day}") for day in range(1, 25) for n in range(12)]
-    wanted = [[f"<urn:s{n:02}>", 24] for n in range(12)]
+def test_rows_are_grouped_into_a_series_for_each_sensor(call):
+    rows = [reading_row(day, f"s{n:02}", n + day, o=f"{n}-{day}") for day in range(1, 25) for n in range(12)]
+    expected = [[f"<urn:s{n:02}>", 24] for n in range(12)]
     for variables in (["s", "t", "v"], ["o", "s", "t", "v"], ["t", "v", "o", "s"]):
-        assert series(call, variables, rows) == [wanted, False]
-    assert series(call, ["s", "t", "v"], rows[::-1]) == [wanted, False]
-    assert series(call, ["o", "t", "v"], rows) == [[["v", 288]], True], "nothing says what belongs together"
+        assert build_series(call, variables, rows) == [expected, False]
+    assert build_series(call, ["s", "t", "v"], rows[::-1]) == [expected, False]
+    assert build_series(call, ["o", "t", "v"], rows) == [[["v", 288]], True], "no variable groups the rows"
 
 
-def test_what_is_no_measurement_is_not_drawn(call):
-    """Values of all kinds in one column, or no number."""
-    rows = [{"p": reading(1, "a", 1)["s"], "o": reading(day, "a", day)["tv"[day % 2]]} for day in range(1, 9)]
-    assert series(call, ["p", "o"], rows) == [[], False]
-    assert series(call, ["s", "t"], [reading(1, "a", 1)]) == [[], False]
+def test_rows_without_a_numeric_column_give_no_series(call):
+    rows = [
+        {"p": reading_row(1, "a", 1)["s"], "o": reading_row(day, "a", day)["tv"[day % 2]]}
+        for day in range(1, 9)
+    ]
+    assert build_series(call, ["p", "o"], rows) == [[], False]
+    assert build_series(call, ["s", "t"], [reading_row(1, "a", 1)]) == [[], False]
 
 
-def test_a_time_without_a_zone_is_in_utc(call):
-    """As all that the page shows, wherever its reader is."""
-    moments = ["2026-05-01T06:00:00", "2026-05-01T08:00:00+02:00", "2026-05-01", "2026", "-0044-03-15"]
+def test_time_without_a_zone_is_read_as_utc(call):
+    lexical_forms = ["2026-05-01T06:00:00", "2026-05-01T08:00:00+02:00", "2026-05-01", "2026", "-0044-03-15"]
     kinds = ["dateTime", "dateTime", "date", "gYear", "date"]
     terms = [
         {"type": "literal", "value": value, "datatype": f"http://www.w3.org/2001/XMLSchema#{kind}"}
-        for value, kind in zip(moments, kinds, strict=True)
+        for value, kind in zip(lexical_forms, kinds, strict=True)
     ]
-    found = call("terms", "arguments[0].map(term => new Date(it.momentOf(term)).toISOString())", terms)
-    assert found == [
+    timestamps = call(
+        "terms", "arguments[0].map(term => new Date(it.termToTimestamp(term)).toISOString())", terms
+    )
+    assert timestamps == [
         "2026-05-01T06:00:00.000Z",
         "2026-05-01T06:00:00.000Z",
         "2026-05-01T00:00:00.000Z",
@@ -292,14 +291,13 @@ def test_a_time_without_a_zone_is_in_utc(call):
     ]
 
 
-def test_a_peak_is_never_thinned_away(call):
-    """One value among a hundred thousand."""
+def test_downsampling_keeps_a_single_peak(call):
     highest = call(
-        "drawing",
+        "chart_svg",
         """(() => {
             const points = Array.from({ length: 100000 }, (_, at) => [at, at === 70001 ? 1000 : Math.sin(at)]);
-            const { node } = it.drawing([["x", points, "s0"]], { label: "", width: 800, height: 260, range: [0, 99999] });
-            const path = node.querySelector("path").getAttribute("d");
+            const { element } = it.drawChart([["x", points, "s0"]], { label: "", width: 800, height: 260, timeRange: [0, 99999] });
+            const path = element.querySelector("path").getAttribute("d");
             return [Math.min(...path.match(/ [0-9.]+/g).map(Number)), path.length];
         })()""",
     )

@@ -1,17 +1,17 @@
-"""The frame of the page: tabs, keys, addresses, themes, and what the browser lets it do."""
+"""The page's frame: tabs, routes, themes, and the Content-Security-Policy."""
 
 from __future__ import annotations
 
 import pytest
+from browser.actions import select_tab
 from playwright.sync_api import expect
-from support.pages import opened, show
+from support.pages import opened
 
 pytestmark = pytest.mark.slow
 TABS = ["Data", "Query", "Update", "JSAP", "Streams", "Operations"]
 
 
-def test_tabs_are_chosen_by_keys_and_stand_in_the_address(browser, broker):
-    """Arrows, Home and End; one tab stop for all of them."""
+def test_keyboard_selects_tabs_and_updates_the_url(browser, broker):
     with opened(browser, broker.http) as page:
         tabs = page.locator("#tabs").get_by_role("tab")
         assert tabs.all_text_contents() == TABS
@@ -29,16 +29,15 @@ def test_tabs_are_chosen_by_keys_and_stand_in_the_address(browser, broker):
         assert page.evaluate("document.activeElement.closest('#tabs')") is None
 
 
-def test_an_address_opens_its_tab(browser, broker):
-    """And goes back to it; what is no tab opens the first."""
+def test_url_fragment_selects_the_tab_and_back_returns(browser, broker):
     with opened(browser, broker.http, "streams") as page:
         expect(page.locator("#panel-streams")).to_be_visible()
         page.evaluate("location.hash = 'jsap'")
         expect(page.locator("#panel-jsap")).to_be_visible()
         page.go_back()
         expect(page.locator("#panel-streams")).to_be_visible()
-        show(page, "Operations")
-        show(page, "Update")
+        select_tab(page, "Operations")
+        select_tab(page, "Update")
         page.go_back()
         expect(page.locator("#panel-operations")).to_be_visible()
         page.go_back()
@@ -47,8 +46,7 @@ def test_an_address_opens_its_tab(browser, broker):
         expect(page.locator("#panel-data")).to_be_visible()
 
 
-def test_the_theme_is_the_systems_or_chosen_and_kept(browser, broker):
-    """Beside queries it is all that is kept."""
+def test_theme_follows_the_system_until_one_is_chosen_and_saved(browser, broker):
     with opened(browser, broker.http, color_scheme="dark") as page:
         color = "getComputedStyle(document.body).backgroundColor"
         assert page.evaluate(color) == "rgb(20, 23, 27)"
@@ -58,15 +56,16 @@ def test_the_theme_is_the_systems_or_chosen_and_kept(browser, broker):
         assert page.evaluate(color) == "rgb(255, 255, 255)"
         page.reload()
         expect(switch).to_have_text("Theme: light")
-        kept = page.evaluate("Object.keys(localStorage).filter(name => !/-(query-.*|current)$/.test(name))")
-        assert kept == ["triplewire-theme"]
+        stored_keys = page.evaluate(
+            "Object.keys(localStorage).filter(name => !/-(query-.*|current)$/.test(name))"
+        )
+        assert stored_keys == ["triplewire-theme"]
         assert page.evaluate("sessionStorage.length + document.cookie.length") == 0
 
 
-def test_no_script_but_the_pages_own_runs(browser, broker):
-    """Neither one in the page, nor one from elsewhere, nor text that becomes markup."""
-    refused = ("Executing inline script", "Loading the script", "This document requires", "Refused to")
-    with opened(browser, broker.http, expected=refused) as page:
+def test_policy_blocks_inline_scripts_and_markup_from_strings(browser, broker):
+    console_errors = ("Executing inline script", "Loading the script", "This document requires", "Refused to")
+    with opened(browser, broker.http, expected=console_errors) as page:
         page.evaluate("""() => {
             const script = document.createElement("script");
             try { script.textContent = "window.inline = true" } catch (error) { window.stopped = String(error) }
@@ -79,17 +78,15 @@ def test_no_script_but_the_pages_own_runs(browser, broker):
         assert thrown == "TypeError"
 
 
-def test_the_state_of_the_broker_is_told(browser, broker):
-    """At the top, on each tab."""
+def test_header_shows_the_broker_health_on_every_tab(browser, broker):
     with opened(browser, broker.http) as page:
         expect(page.locator("#health")).to_contain_text("ok: ")
-        show(page, "JSAP")
+        select_tab(page, "JSAP")
         expect(page.locator("#health")).to_be_visible()
 
 
-def test_on_a_telephone_nothing_is_cut(browser, broker):
-    """360 pixels are enough."""
+def test_every_tab_fits_a_phone_screen(browser, broker):
     with opened(browser, broker.http, viewport={"width": 360, "height": 640}) as page:
         for tab in TABS:
-            show(page, tab)
+            select_tab(page, tab)
             assert page.evaluate("document.documentElement.scrollWidth") <= 360, tab

@@ -1,4 +1,4 @@
-"""Query: the editor, and the answer as a table of any length, as a file, as text."""
+"""The Query tab: the editor, the results table, and downloads."""
 
 from __future__ import annotations
 
@@ -8,9 +8,18 @@ from pathlib import Path
 
 import httpx
 import pytest
+from browser.actions import (
+    PANEL,
+    query_status,
+    result_cells,
+    run_query,
+    select_tab,
+    send_update,
+    set_editor_text,
+)
 from playwright.sync_api import expect
 from support.faults import until
-from support.pages import SHEET, ask, cells, opened, said, show, update, write
+from support.pages import opened
 
 
 @pytest.fixture(scope="module")
@@ -22,51 +31,48 @@ def page(browser, broker):
 
 @pytest.fixture(autouse=True)
 def _on_query(page):
-    show(page, "Query")
+    select_tab(page, "Query")
 
 
-def numbers(count):
-    """A query of `count` numbers, in their order."""
+def build_numbers_query(count):
+    """Return a query for the first `count` integers in ascending order."""
     return f"SELECT ?n {{ VALUES ?n {{ {' '.join(map(str, range(count)))} }} }} ORDER BY ?n"
 
 
-def test_rows_are_shown_and_saved(page):
-    """CSV as SPARQL has it, JSON as it came."""
-    ask(page, "SELECT ?a ?b { VALUES (?a ?b) { ('a \"b\", c' 1) (<urn:x> UNDEF) } }")
-    expect(said(page)).to_contain_text("2 rows")
-    expect(cells(page).first).to_have_text('"a \\"b\\", c"')
+def test_results_download_as_csv_and_json(page):
+    run_query(page, "SELECT ?a ?b { VALUES (?a ?b) { ('a \"b\", c' 1) (<urn:x> UNDEF) } }")
+    expect(query_status(page)).to_contain_text("2 rows")
+    expect(result_cells(page).first).to_have_text('"a \\"b\\", c"')
     with page.expect_download() as saved:
-        page.locator(SHEET).get_by_role("button", name="CSV", exact=True).click()
+        page.locator(PANEL).get_by_role("button", name="CSV", exact=True).click()
     text = Path(saved.value.path()).read_bytes().decode()
     rows = list(csv.reader(text.splitlines()))
     assert rows == [["a", "b"], ['a "b", c', "1"], ["urn:x", ""]]
     with page.expect_download() as saved:
-        page.locator(SHEET).get_by_role("button", name="JSON").click()
+        page.locator(PANEL).get_by_role("button", name="JSON").click()
     assert len(json.loads(Path(saved.value.path()).read_text())["results"]["bindings"]) == 2
 
 
-def test_an_answer_is_drawn_as_long_as_it_is(page):
-    """The first, the second, a longer and a shorter one: as many rows as there is room for, without a scroll."""
-    for count, seen in ((20, 15), (20, 15), (100, 15), (3, 3), (20, 15)):
-        ask(page, numbers(count))
-        expect(said(page)).to_contain_text(f"{count} row")
-        visible = page.locator(f"{SHEET} .grid").evaluate(
+def test_table_fills_its_visible_area_for_each_new_result(page):
+    for count, visible_count in ((20, 15), (20, 15), (100, 15), (3, 3), (20, 15)):
+        run_query(page, build_numbers_query(count))
+        expect(query_status(page)).to_contain_text(f"{count} row")
+        visible = page.locator(f"{PANEL} .grid").evaluate(
             """grid => [...grid.querySelectorAll("tbody tr:not(.gap)")].filter(row => {
-                const [own, whole] = [row, grid].map(node => node.getBoundingClientRect());
-                return own.top >= whole.top + 20 && own.bottom <= whole.bottom;
+                const [rowBox, gridBox] = [row, grid].map(node => node.getBoundingClientRect());
+                return rowBox.top >= gridBox.top + 20 && rowBox.bottom <= gridBox.bottom;
             }).map(row => row.textContent)"""
         )
         assert visible == [str(number) for number in range(len(visible))]
-        assert len(visible) == seen
+        assert len(visible) == visible_count
 
 
-def test_ten_thousand_rows_are_a_few_dozen_elements(page):
-    """Scrolling brings the others; screen readers know how many there are."""
+def test_large_result_renders_only_the_visible_rows(page):
     digits = " ".join(map(str, range(10)))
     values = " ".join(f"VALUES ?{name} {{ {digits} }}" for name in "abcd")
-    ask(page, f"SELECT ?n {{ {values} BIND(?a * 1000 + ?b * 100 + ?c * 10 + ?d AS ?n) }} ORDER BY ?n")
-    expect(said(page)).to_contain_text("10000 rows")
-    grid = page.locator(f"{SHEET} .grid")
+    run_query(page, f"SELECT ?n {{ {values} BIND(?a * 1000 + ?b * 100 + ?c * 10 + ?d AS ?n) }} ORDER BY ?n")
+    expect(query_status(page)).to_contain_text("10000 rows")
+    grid = page.locator(f"{PANEL} .grid")
     assert grid.locator("tr").count() < 60
     expect(grid.locator("table")).to_have_attribute("aria-rowcount", "10001")
     grid.evaluate("node => { node.scrollTop = node.scrollHeight }")
@@ -77,21 +83,19 @@ def test_ten_thousand_rows_are_a_few_dozen_elements(page):
     expect(grid.get_by_text("0", exact=True)).to_be_visible()
 
 
-def test_rows_are_sorted_by_the_name_of_a_column(page):
-    """Numbers as numbers; up, down, and as they came."""
-    ask(page, "SELECT ?n { VALUES ?n { 9 'b' 10 <urn:a> 2.5 } }")
-    name = page.locator(SHEET).get_by_role("button", name="n", exact=True)
-    came = ["9", '"b"', "10", "<urn:a>", "2.5"]
-    up = ["<urn:a>", "2.5", "9", "10", '"b"']
-    for order in (came, up, up[::-1], came):
-        expect(cells(page)).to_have_text(order)
-        name.click()
+def test_column_heading_cycles_through_sort_orders(page):
+    run_query(page, "SELECT ?n { VALUES ?n { 9 'b' 10 <urn:a> 2.5 } }")
+    heading = page.locator(PANEL).get_by_role("button", name="n", exact=True)
+    original = ["9", '"b"', "10", "<urn:a>", "2.5"]
+    ascending = ["<urn:a>", "2.5", "9", "10", '"b"']
+    for order in (original, ascending, ascending[::-1], original):
+        expect(result_cells(page)).to_have_text(order)
+        heading.click()
 
 
-def test_a_table_is_one_stop_for_the_keyboard(page):
-    """Enter goes to its links, arrows between them, Escape out again."""
-    ask(page, "SELECT * { VALUES (?a ?b) { (<urn:a1> <urn:b1>) (<urn:a2> <urn:b2>) } }")
-    grid = page.locator(f"{SHEET} .grid")
+def test_table_is_one_tab_stop_with_arrow_key_navigation(page):
+    run_query(page, "SELECT * { VALUES (?a ?b) { (<urn:a1> <urn:b1>) (<urn:a2> <urn:b2>) } }")
+    grid = page.locator(f"{PANEL} .grid")
     grid.focus()
     for key, text in (
         ("Enter", "<urn:a1>"),
@@ -107,26 +111,24 @@ def test_a_table_is_one_stop_for_the_keyboard(page):
     assert page.evaluate("document.activeElement.closest('tbody')") is None
 
 
-def test_a_long_text_can_be_read(page):
-    """Where its cell is too narrow for it."""
-    ask(page, "SELECT * { BIND('" + "long " * 100 + "end' AS ?text) }")
-    cells(page).get_by_role("button").click()
+def test_long_literal_opens_in_a_dialog(page):
+    run_query(page, "SELECT * { BIND('" + "long " * 100 + "end' AS ?text) }")
+    result_cells(page).get_by_role("button").click()
     expect(page.get_by_role("dialog")).to_contain_text("long end")
     page.keyboard.press("Escape")
     expect(page.get_by_role("dialog")).to_have_count(0)
 
 
-def test_ask_and_construct_are_answered_too(page):
-    """As one row, and as Turtle."""
-    ask(page, "ASK {}")
-    expect(cells(page)).to_have_text(["true"])
-    ask(page, "CONSTRUCT { <urn:a> <urn:b> 'c' } {}")
-    expect(page.locator(f"{SHEET} pre")).to_contain_text("<urn:a> <urn:b>")
-    expect(page.locator(f"{SHEET} .grid")).to_be_hidden()
+def test_ask_shows_one_row_and_construct_shows_turtle(page):
+    run_query(page, "ASK {}")
+    expect(result_cells(page)).to_have_text(["true"])
+    run_query(page, "CONSTRUCT { <urn:a> <urn:b> 'c' } {}")
+    expect(page.locator(f"{PANEL} pre")).to_contain_text("<urn:a> <urn:b>")
+    expect(page.locator(f"{PANEL} .grid")).to_be_hidden()
 
 
 @pytest.mark.parametrize(
-    ("text", "words", "marked"),
+    ("text", "message", "marked"),
     [
         ("SELECT * { ?s a ex2:A }", "the prefix ex2: is not declared", ["ex2:A"]),
         ("SELECT * { ?s a <urn:A> ?s <urn:p> ?o }", "a dot is missing between <urn:A> and ?s", ["?s"]),
@@ -138,72 +140,66 @@ def test_ask_and_construct_are_answered_too(page):
     ],
 )
 @pytest.mark.slow
-def test_what_is_wrong_is_marked_and_named(page, text, words, marked):
-    """At its place, until the text is another; the last answer stays."""
-    ask(page, "SELECT (7 AS ?seven) {}")
-    expect(said(page)).to_contain_text("1 row,")
-    ask(page, text)
-    expect(said(page)).to_contain_text(words)
-    expect(said(page)).to_contain_text("Below is still the answer before.")
-    expect(cells(page)).to_have_text(["7"])
-    marks = page.locator(f"{SHEET} .cm-wrong")
+def test_syntax_error_is_marked_and_previous_results_stay(page, text, message, marked):
+    run_query(page, "SELECT (7 AS ?seven) {}")
+    expect(query_status(page)).to_contain_text("1 row,")
+    run_query(page, text)
+    expect(query_status(page)).to_contain_text(message)
+    expect(query_status(page)).to_contain_text("previous results are still shown")
+    expect(result_cells(page)).to_have_text(["7"])
+    marks = page.locator(f"{PANEL} .cm-error")
     assert "".join(marks.all_text_contents()) == "".join(marked)
     page.keyboard.press("Control+End")
-    write(page, SHEET, text + " ")
+    set_editor_text(page, PANEL, text + " ")
     expect(marks).to_have_count(0)
 
 
-def test_what_is_shown_is_text_never_markup(page):
-    """A literal with markup in it stays a literal."""
-    update(page, "INSERT DATA { <urn:x> <urn:html> '<img src=x onerror=alert(1)>' }")
-    expect(page.locator("#updated")).to_contain_text("1 added")
-    show(page, "Query")
-    ask(page, "SELECT ?o { <urn:x> <urn:html> ?o }")
-    expect(cells(page)).to_have_text(['"<img src=x onerror=alert(1)>"'])
-    assert page.locator(f"{SHEET} img").count() == 0
+def test_markup_in_a_literal_is_shown_as_text(page):
+    send_update(page, "INSERT DATA { <urn:x> <urn:html> '<img src=x onerror=alert(1)>' }")
+    expect(page.locator("#update-status")).to_contain_text("1 added")
+    select_tab(page, "Query")
+    run_query(page, "SELECT ?o { <urn:x> <urn:html> ?o }")
+    expect(result_cells(page)).to_have_text(['"<img src=x onerror=alert(1)>"'])
+    assert page.locator(f"{PANEL} img").count() == 0
 
 
-def test_the_keyboard_is_enough(page):
-    """Ctrl-Enter asks; completions are offered; Tab leaves the editor."""
-    write(page, SHEET, "SELECT ?room { ?room a <urn:Room> }")
+def test_editor_can_be_used_by_keyboard_alone(page):
+    set_editor_text(page, PANEL, "SELECT ?room { ?room a <urn:Room> }")
     page.keyboard.press("Control+End")
-    choices = page.locator(f"{SHEET} .cm-tooltip-autocomplete li")
-    for typed, wanted in ((" LIM", "LIMIT"), (" ?ro", "?room"), (" PREFIX so", "sosa:")):
+    choices = page.locator(f"{PANEL} .cm-tooltip-autocomplete li")
+    for typed, label in ((" LIM", "LIMIT"), (" ?ro", "?room"), (" PREFIX so", "sosa:")):
         page.keyboard.type(typed, delay=20)
-        expect(choices.filter(has_text=wanted).first).to_be_visible()
+        expect(choices.filter(has_text=label).first).to_be_visible()
         page.keyboard.press("Escape")
-    write(page, SHEET, "ASK { VALUES ?x { 1 } }")
+    set_editor_text(page, PANEL, "ASK { VALUES ?x { 1 } }")
     page.keyboard.press("Control+Enter")
-    expect(said(page)).to_contain_text("1 row,")
+    expect(query_status(page)).to_contain_text("1 row,")
     page.keyboard.press("Tab")
-    expect(page.get_by_role("button", name="Ask", exact=True)).to_be_focused()
+    expect(page.get_by_role("button", name="Run", exact=True)).to_be_focused()
 
 
-def test_typing_over_a_selection_breaks_no_rule_of_the_page(page):
-    """Colored text, replaced by keys: brackets are still closed, and the browser complains of nothing."""
-    write(page, SHEET, "SELECT ?s { ?s ?p 'o' }")
+def test_typing_over_a_selection_does_not_violate_the_security_policy(page):
+    set_editor_text(page, PANEL, "SELECT ?s { ?s ?p 'o' }")
     page.keyboard.press("Control+A")
     page.keyboard.type("ASK {")
-    expect(page.locator(f"{SHEET} .cm-content")).to_have_text("ASK {}")
+    expect(page.locator(f"{PANEL} .cm-content")).to_have_text("ASK {}")
 
 
-def test_the_editor_has_colors(page):
-    """Keywords, variables and IRIs differ."""
-    ask(page, "SELECT ?s { ?s <urn:p> 'o' }")
-    colors = page.locator(f"{SHEET} .cm-line span").evaluate_all(
+def test_editor_highlights_syntax(page):
+    run_query(page, "SELECT ?s { ?s <urn:p> 'o' }")
+    colors = page.locator(f"{PANEL} .cm-line span").evaluate_all(
         "all => Object.fromEntries(all.map(node => [node.textContent, getComputedStyle(node).color]))"
     )
     assert len({colors["SELECT"], colors["?s"], colors["<urn:p>"], colors["'o'"]}) == 4
 
 
-def test_a_query_that_takes_long_is_stopped(page, broker):
-    """The broker ends it as well, as its client has hung up."""
+def test_stop_cancels_a_slow_query_in_the_broker(page, broker):
     digits = " ".join(map(str, range(60)))
     crossed = " ".join(f"VALUES ?{name} {{ {digits} }}" for name in "abcdef")
-    ask(page, f"SELECT (COUNT(*) AS ?n) {{ {crossed} FILTER(?a + ?b + ?c + ?d + ?e + ?f < 0) }}")
-    expect(said(page)).to_have_text("asking \u2026")
-    stop = page.locator(SHEET).get_by_role("button", name="Stop", exact=True)
+    run_query(page, f"SELECT (COUNT(*) AS ?n) {{ {crossed} FILTER(?a + ?b + ?c + ?d + ?e + ?f < 0) }}")
+    expect(query_status(page)).to_have_text("running \u2026")
+    stop = page.locator(PANEL).get_by_role("button", name="Stop", exact=True)
     stop.click()
-    expect(said(page)).to_have_text("stopped")
+    expect(query_status(page)).to_have_text("stopped")
     expect(stop).to_be_hidden()
     until(lambda: not httpx.get(f"{broker.http}/health", timeout=30).json()["reading"])

@@ -1,4 +1,4 @@
-"""The vendored editor is what the pinned versions of its sources build, byte for byte."""
+"""Reproducibility of the vendored CodeMirror bundle."""
 
 from __future__ import annotations
 
@@ -13,8 +13,7 @@ pytestmark = pytest.mark.slow
 VENDOR = Path(__file__).parents[2] / "gates" / "web" / "page" / "vendor"
 
 
-def test_the_file_is_what_its_sources_build(tmp_path):
-    """CodeMirror and the licences of all that is in it."""
+def test_bundle_and_licenses_match_a_fresh_build(tmp_path):
     folder = installed("vendor", VENDOR, "entry.mjs", "build.mjs")
     subprocess.run(["node", "build.mjs", str(tmp_path)], cwd=folder, check=True, timeout=60)
     for name in ("codemirror.js", "LICENSES.txt"):
@@ -23,11 +22,10 @@ def test_the_file_is_what_its_sources_build(tmp_path):
         )
 
 
-def test_the_versions_are_pinned_with_their_hashes():
-    """No version is a range, and each package of the lock file has an integrity."""
+def test_dependencies_are_pinned_with_integrity_hashes():
     import json
 
-    wanted = json.loads((VENDOR / "package.json").read_text(encoding="utf-8"))["devDependencies"]
-    assert all(version[0].isdigit() for version in wanted.values())
+    dependencies = json.loads((VENDOR / "package.json").read_text(encoding="utf-8"))["devDependencies"]
+    assert all(version[0].isdigit() for version in dependencies.values())
     packages = json.loads((VENDOR / "package-lock.json").read_text(encoding="utf-8"))["packages"]
     assert all(package["integrity"] for path, package in packages.items() if path)

@@ -1,40 +1,40 @@
-/** A number, boolean, date or string; an IRI is a string, and so is what JavaScript has nothing for. */
+/** A value in a row. IRIs, and literals without a JavaScript counterpart, are strings. */
 export type Value = string | number | bigint | boolean | Date;
 
-/** A row of results; a variable that is unbound is not there. */
+/** A row of results. Unbound variables are omitted. */
 export type Row = Record<string, Value>;
 
 export interface Change<R = Row> {
   added: R[];
   removed: R[];
-  /** All results after this change, while no other has come. */
+  /** All results after this change. Only valid until the next change arrives. */
   readonly rows: R[];
   /** Whether these are the initial results. */
   first: boolean;
 }
 
-/** For React's `useSyncExternalStore`, and a store of Svelte's. */
+/** Live results that work with React's `useSyncExternalStore` and as a Svelte store. */
 export interface Store<R = Row> {
   subscribe(reader: (rows: R[]) => void): () => void;
   getSnapshot(): R[];
 }
 
 export interface Options {
-  /** A bearer token, or what gives one each time. */
+  /** A bearer token, or a function that returns one for each request. */
   token?: string | (() => string | Promise<string>);
-  /** Where there is none: `ws`, for Node before 22. */
+  /** The WebSocket class to use if there is no global one, such as `ws` for Node before 22. */
   WebSocket?: new (url: string) => unknown;
   /** Milliseconds of silence after which the client pings the broker; 15,000 by default, and 0 for never. */
   heartbeatMs?: number;
 }
 
-/** The broker's own error. */
+/** An error response from the broker. */
 export class BrokerError extends Error {
   readonly code: string;
   readonly status: number;
 }
 
-/** The token function failed for a subscription, which is still active and is retried.  Its `status` is 0. */
+/** The token function failed for a subscription, which is still active and is retried. Its `status` is 0. */
 export class TokenError extends BrokerError {
   readonly cause: unknown;
 }
@@ -44,7 +44,7 @@ export class Iri {
   readonly value: string;
 }
 
-/** A literal with an exact lexical form.  The datatype is an IRI, or a name such as `xsd:decimal`. */
+/** A literal with an exact lexical form. The datatype is an IRI, or a name such as `xsd:decimal`. */
 export class Literal {
   constructor(value: string | number | bigint, options?: { datatype?: string | Iri; language?: string });
   readonly value: string;
@@ -52,7 +52,7 @@ export class Literal {
   readonly language?: string;
 }
 
-/** A blank node or a triple term, as in SPARQL's JSON results.  `sparql` throws a TypeError for it. */
+/** A blank node or a triple term, as in SPARQL's JSON results. `sparql` throws a TypeError for it. */
 export interface OtherTerm {
   readonly type: "bnode" | "triple";
   readonly value: unknown;
@@ -60,22 +60,22 @@ export interface OtherTerm {
 
 export type Term = Iri | Literal | OtherTerm;
 
-/** Return the exact terms of a row, to use them in `sparql`.  Throws a TypeError for a copy of a row. */
+/** Return the exact terms of a row, to use them in `sparql`. Throws a TypeError for a copy of a row. */
 export function termsOf<R extends object>(row: R): { [Name in keyof R]: Term };
 
-/** Build a query or update in which no value can change the syntax.  Arrays and sets are for IN and VALUES. */
+/** Build a query or update in which no value can change the syntax. Arrays and sets are for IN and VALUES. */
 export function sparql(
   texts: TemplateStringsArray,
   ...values: (Value | Term | readonly (Value | Term)[] | ReadonlySet<Value | Term>)[]
 ): string;
 
 export class Triplewire {
-  /** A broker by its HTTP port; in a page, the page's own. */
+  /** Create a client for the broker at an HTTP URL. In a browser, the default is the page's origin. */
   constructor(url?: string | URL, options?: Options);
-  /** The rows of CONSTRUCT and DESCRIBE have `subject`, `predicate` and `object`. */
+  /** Return the rows of a query. The rows of CONSTRUCT and DESCRIBE have `subject`, `predicate` and `object`. */
   query<R = Row>(text: string): Promise<R[]>;
   update(text: string): Promise<void>;
-  /** Returns what ends the subscription.  A lost connection is resumed. */
+  /** Subscribe to a query, and return a function that unsubscribes. The subscription resumes after a lost connection. */
   subscribe<R = Row>(query: string, listener: (change: Change<R>) => void, failed?: (error: BrokerError) => void): () => void;
   store<R = Row>(query: string, failed?: (error: BrokerError) => void): Store<R>;
   close(): void;

@@ -1,13 +1,13 @@
-// A client of a Triplewire broker for browsers and Node: one module without dependencies.
+// A Triplewire client for browsers and Node, in one module without dependencies.
 //
 //   const broker = new Triplewire("http://localhost:8000");
 //   const rooms = broker.store("SELECT ?room ?t { ?room <http://example.org/temperature> ?t }");
 //   useSyncExternalStore(rooms.subscribe, rooms.getSnapshot)      // React; in Svelte it is $rooms
 
 const XSD = "http://www.w3.org/2001/XMLSchema#";
-const INTEGERS = /#(integer|long|int|short|byte|unsigned\w+|(non)?(positive|negative)Integer)$/i;
-const FIRST_MS = 100;
-const LONGEST_MS = 30_000;
+const INTEGER_DATATYPE = /#(integer|long|int|short|byte|unsigned\w+|(non)?(positive|negative)Integer)$/i;
+const INITIAL_RETRY_MS = 100;
+const MAX_RETRY_MS = 30_000;
 const HEARTBEAT_MS = 15_000;
 const MAX_PONG_INTERVALS = 16;
 // A script cannot send ping frames, but every broker answers a request to unsubscribe.
@@ -16,9 +16,10 @@ const PING = JSON.stringify({ unsubscribe: { spuid: "urn:triplewire:ping" } });
 const EMPTY_LIST = "<urn:triplewire:empty-list>";
 const CLOSE_RESUMABLE = 4000; // after the close code 1000, the broker would forget the subscriptions
 const RESULT_FORMATS = "application/sparql-results+json, application/n-triples;q=0.9";
-const NOT_IN_IRIS = /[<>"{}|^`\\\x00-\x20]/;
+const INVALID_IRI_CHARACTER = /[<>"{}|^`\\\x00-\x20]/;
 const BINDING = Symbol("binding"); // the hidden property of a row that holds its terms
-const BUSY = new Set([429, 503, 504, "too_many_requests", "overloaded", "shutting_down", "timeout"]); // its status may be SEPA's 500
+// Statuses and error codes. The codes are needed because the broker may send them with SEPA's status 500.
+const RETRYABLE_ERRORS = new Set([429, 503, 504, "too_many_requests", "overloaded", "shutting_down", "timeout"]);
 
 export class BrokerError extends Error {
   constructor({ error, status_code: status, error_description: description }) {
@@ -39,7 +40,7 @@ export class TokenError extends BrokerError {
 
 export class Iri {
   constructor(value) {
-    if (NOT_IN_IRIS.test(value)) throw new TypeError(`${JSON.stringify(value)} is not an IRI`);
+    if (INVALID_IRI_CHARACTER.test(value)) throw new TypeError(`${JSON.stringify(value)} is not an IRI`);
     this.value = String(value);
   }
 
@@ -69,13 +70,13 @@ export class Literal {
 // from a double.
 export function termsOf(row) {
   if (!row?.[BINDING]) throw new TypeError("termsOf takes a row of results, not a copy of one");
-  return mapValues(row[BINDING], termOf);
+  return mapValues(row[BINDING], bindingToTerm);
 }
 
 // Build a query or update in which no value can change the syntax:  sparql`INSERT DATA { ${new Iri(room)} ex:t ${21.5} }`
 export function sparql(texts, ...values) {
-  const places = placesOf(texts);
-  return texts.reduce((whole, text, at) => `${whole}${write(values[at - 1], places[at - 1])}${text}`);
+  const positions = classifyPositions(texts);
+  return texts.reduce((result, text, index) => `${result}${serializeValue(values[index - 1], positions[index - 1])}${text}`);
 }
 
 // The tokens of a template, in which \0 marks a value. No token reaches across a value.
@@ -95,91 +96,91 @@ const STARTS_TERM = /^(?:[\0?$"'[(^+\d-]|<.|(?:a|true|false|!)$)|:/;
 const BEFORE_IRI = /^(?:GRAPH|FROM|NAMED|WITH|USING|DESCRIBE)$/i;
 
 // Classify the position of each value in a template: "count", "list" (of IN), "data" (of VALUES), "iri" or "term".
-function placesOf(texts) {
+function classifyPositions(texts) {
   const template = texts.map(text => text.replaceAll("\0", " ")).join("\0");
   const tokens = (template.match(TOKEN) ?? []).filter(token => token[0] !== "#");
-  const places = [];
+  const positions = [];
   const brackets = []; // the open brackets; "data" is the brace of VALUES
-  let afterValues = false;
-  tokens.forEach((token, at) => {
-    if (token === "\0") places.push(placeOf(tokens, at, brackets.at(-1)));
-    else if (/^VALUES$/i.test(token)) afterValues = true;
+  let isAfterValues = false;
+  tokens.forEach((token, index) => {
+    if (token === "\0") positions.push(classifyPosition(tokens, index, brackets.at(-1)));
+    else if (/^VALUES$/i.test(token)) isAfterValues = true;
     else if (token === "(" || token === "[") brackets.push(token);
     else if (token === ")" || token === "]" || token === "}") brackets.pop();
     else if (token === "{") {
-      brackets.push(afterValues ? "data" : token);
-      afterValues = false;
+      brackets.push(isAfterValues ? "data" : token);
+      isAfterValues = false;
     }
   });
-  return places;
+  return positions;
 }
 
-function placeOf(tokens, at, bracket) {
-  const [before = "", after = ""] = [tokens[at - 1], tokens[at + 1]];
+function classifyPosition(tokens, index, bracket) {
+  const [before = "", after = ""] = [tokens[index - 1], tokens[index + 1]];
   if (/^(?:LIMIT|OFFSET)$/i.test(before)) return "count";
-  if (/^IN$/i.test(tokens[at - 2]) && before === "(" && after === ")") return "list";
+  if (/^IN$/i.test(tokens[index - 2]) && before === "(" && after === ")") return "list";
   if (bracket === "data") return "data";
   // In a triple, only the subject and the predicate are directly followed by another term.
   const startsTriple = (bracket === "{" || bracket === "[") && STARTS_TERM.test(after);
   return startsTriple || BEFORE_IRI.test(before) ? "iri" : "term";
 }
 
-function write(value, place) {
-  if (place === "count") {
+function serializeValue(value, position) {
+  if (position === "count") {
     if (/^\d+$/.test(value)) return ` ${value} `;
     throw new TypeError(`LIMIT and OFFSET take a non-negative integer, not ${value}`);
   }
   if (Array.isArray(value) || value instanceof Set) {
-    if (place === "list") return [...value].map(term).join(", ") || EMPTY_LIST;
-    if (place === "data") return [...value].map(term).join(" ");
-    throw new TypeError("a list of values can only stand alone in IN (...), or in VALUES { ... }");
+    if (position === "list") return [...value].map(serializeTerm).join(", ") || EMPTY_LIST;
+    if (position === "data") return [...value].map(serializeTerm).join(" ");
+    throw new TypeError("a list of values is only allowed as the whole content of IN (...), or in VALUES { ... }");
   }
   // A literal has no meaning in this position, so a string that is an absolute IRI can only be meant as one.
-  const isIri = place === "iri" && typeof value === "string" && /^[a-z][a-z\d+.-]*:/i.test(value) && !NOT_IN_IRIS.test(value);
-  return term(isIri ? new Iri(value) : value);
+  const isIri = position === "iri" && typeof value === "string" && /^[a-z][a-z\d+.-]*:/i.test(value) && !INVALID_IRI_CHARACTER.test(value);
+  return serializeTerm(isIri ? new Iri(value) : value);
 }
 
 // For each Date in a row, the binding that it was read from, which may have nanoseconds and a time zone.
 const dateBindings = new WeakMap();
 
-function term(value) {
+function serializeTerm(value) {
   if (value instanceof Iri) return `<${value}>`;
   if (value instanceof Literal) {
-    if (value.language) return `${quoted(value.value)}@${value.language}`;
-    return value.datatype ? `${quoted(value.value)}^^<${value.datatype}>` : quoted(value.value);
+    if (value.language) return `${quoteString(value.value)}@${value.language}`;
+    return value.datatype ? `${quoteString(value.value)}^^<${value.datatype}>` : quoteString(value.value);
   }
   if (value instanceof Date) {
     const binding = dateBindings.get(value);
     const isUnchanged = binding && Object.is(Date.parse(binding.value), value.getTime());
-    return isUnchanged ? term(termOf(binding)) : typed(value.toISOString(), "dateTime");
+    return isUnchanged ? serializeTerm(bindingToTerm(binding)) : typedLiteral(value.toISOString(), "dateTime");
   }
   switch (typeof value) {
     case "string":
-      return quoted(value);
+      return quoteString(value);
     case "boolean":
-      return typed(value, "boolean");
+      return typedLiteral(value, "boolean");
     case "bigint":
-      return typed(value, "integer");
+      return typedLiteral(value, "integer");
     case "number":
-      if (Number.isSafeInteger(value)) return typed(value, "integer");
-      return typed(String(value).replace("Infinity", "INF"), "double");
+      if (Number.isSafeInteger(value)) return typedLiteral(value, "integer");
+      return typedLiteral(String(value).replace("Infinity", "INF"), "double");
   }
   if (value?.type === "bnode") throw new TypeError("SPARQL cannot refer to a blank node; find it by its properties");
-  throw new TypeError(`${value} is no value for a query`);
+  throw new TypeError(`${value} cannot be used as a value in SPARQL`);
 }
 
-const typed = (value, name) => `"${value}"^^<${XSD}${name}>`;
+const typedLiteral = (value, name) => `"${value}"^^<${XSD}${name}>`;
 // Not \u0022 for a quote: SPARQL reads such escapes before it looks for the end of a string (19.2).
 const ESCAPES = { '"': '\\"', "\\": "\\\\", "\n": "\\n", "\r": "\\r", "\t": "\\t" };
-const quoted = text =>
-  `"${text.replace(/["\\\x00-\x1f\x7f]/g, c => ESCAPES[c] ?? `\\u${c.charCodeAt(0).toString(16).padStart(4, "0")}`)}"`;
+const quoteString = text =>
+  `"${text.replace(/["\\\x00-\x1f\x7f]/g, char => ESCAPES[char] ?? `\\u${char.charCodeAt(0).toString(16).padStart(4, "0")}`)}"`;
 
 // Convert a binding to a JavaScript value. One without a counterpart, such as a time without a zone, becomes a string.
-function valueOf(binding) {
+function bindingToValue(binding) {
   const { type, value, datatype = "" } = binding;
   if (type !== "literal" && type !== "typed-literal") return type === "bnode" ? `_:${value}` : value;
   if (!datatype.startsWith(XSD)) return value;
-  if (INTEGERS.test(datatype) && /^[+-]?\d+$/.test(value)) {
+  if (INTEGER_DATATYPE.test(datatype) && /^[+-]?\d+$/.test(value)) {
     const number = Number(value);
     return Number.isSafeInteger(number) ? number : BigInt(value);
   }
@@ -197,7 +198,7 @@ function valueOf(binding) {
 }
 
 // Convert a binding to an Iri or a Literal. Blank nodes and triple terms stay as they are in SPARQL's JSON results.
-function termOf(binding) {
+function bindingToTerm(binding) {
   const { type, value, datatype, "xml:lang": language, "its:dir": direction } = binding;
   if (type === "uri") return new Iri(value);
   if (type !== "literal" && type !== "typed-literal") return { type, value };
@@ -207,102 +208,103 @@ function termOf(binding) {
 const mapValues = (object, convert) => Object.fromEntries(Object.entries(object).map(([name, value]) => [name, convert(value)]));
 
 // The property is configurable because otherwise a proxy, as Vue and Svelte use them, may not wrap its value.
-const rowOf = binding => Object.defineProperty(mapValues(binding, valueOf), BINDING, { value: binding, configurable: true });
+const bindingToRow = binding => Object.defineProperty(mapValues(binding, bindingToValue), BINDING, { value: binding, configurable: true });
 
 const N_TRIPLES_TOKEN =
   /#.*|(<<\()|<([^>]*)>|_:([^\s<>")]*[^\s<>").])|"([^"\\]*(?:\\[^][^"\\]*)*)"(?:\^\^<([^>]*)>|@([a-z]+(?:-[a-z\d]+)*)(?:--(ltr|rtl))?)?/gi;
 const UNESCAPES = { b: "\b", f: "\f", n: "\n", r: "\r", t: "\t" };
-const unescaped = text =>
+const unescapeString = text =>
   text.replace(/\\(u[\dA-Fa-f]{4}|U[\dA-Fa-f]{8}|.)/g, (_, code) =>
     code.length > 1 ? String.fromCodePoint(parseInt(code.slice(1), 16)) : UNESCAPES[code] ?? code);
 
 // Parse N-Triples into bindings of subject, predicate and object, in the form of SPARQL's JSON results.
 function parseTriples(text) {
   const triples = [];
-  const open = [[]]; // the terms of the current triple, then those of the triple terms nested in it
+  const openTriples = [[]]; // the terms of the current triple, then those of the triple terms nested in it
   for (const [, nested, iri, label, value, datatype, language, direction] of text.matchAll(N_TRIPLES_TOKEN)) {
-    const terms = open.at(-1);
-    if (nested) open.push([]);
-    else if (iri !== undefined) terms.push({ type: "uri", value: unescaped(iri) });
+    const terms = openTriples.at(-1);
+    if (nested) openTriples.push([]);
+    else if (iri !== undefined) terms.push({ type: "uri", value: unescapeString(iri) });
     else if (label !== undefined) terms.push({ type: "bnode", value: label });
     else if (value !== undefined) {
       const tag = language && { "xml:lang": language, ...(direction && { "its:dir": direction }) };
-      terms.push({ type: "literal", value: unescaped(value), ...(datatype && { datatype: unescaped(datatype) }), ...tag });
+      terms.push({ type: "literal", value: unescapeString(value), ...(datatype && { datatype: unescapeString(datatype) }), ...tag });
     }
-    while (open.at(-1).length === 3) {
-      const [subject, predicate, object] = open.at(-1).splice(0);
-      if (open.length === 1) triples.push({ subject, predicate, object });
+    while (openTriples.at(-1).length === 3) {
+      const [subject, predicate, object] = openTriples.at(-1).splice(0);
+      if (openTriples.length === 1) triples.push({ subject, predicate, object });
       else {
-        open.pop();
-        open.at(-1).push({ type: "triple", value: { subject, predicate, object } });
+        openTriples.pop();
+        openTriples.at(-1).push({ type: "triple", value: { subject, predicate, object } });
       }
     }
   }
   return triples;
 }
 
-// The results of one subscription: a bag, as rows can be there twice.
-class Followed {
-  constructor(query, listener, failed) {
-    Object.assign(this, { query, listener, failed, spuid: undefined, sequence: 0, held: new Map(), heard: false });
+// The state of one subscription. Its results are a bag, in which a row can occur more than once.
+class SubscriptionState {
+  constructor(query, listener, onError) {
+    Object.assign(this, { query, listener, onError, spuid: undefined, sequence: 0, rowsByKey: new Map(), hasResults: false });
   }
 
-  take({ spuid, sequence, addedResults, removedResults }) {
+  // Apply a notification to the results, and call the listener with the net change.
+  applyNotification({ spuid, sequence, addedResults, removedResults }) {
     const added = addedResults.results?.bindings ?? [];
     let removed = removedResults.results?.bindings ?? [];
-    // All results again: the broker could not resume, and what is different is the change
+    // Initial results replace all rows. After a failed resume, the listener therefore gets only the difference.
     if (sequence === 0) removed = [...this.bindings()];
-    const net = new Map();
+    const netCounts = new Map();
     for (const [bindings, sign] of [[removed, -1], [added, 1]]) {
       for (const binding of bindings) {
         const key = JSON.stringify(Object.keys(binding).sort().map(name => [name, binding[name]]));
-        const entry = net.get(key) ?? { binding, times: 0 };
-        entry.times += sign;
-        net.set(key, entry);
+        const entry = netCounts.get(key) ?? { binding, count: 0 };
+        entry.count += sign;
+        netCounts.set(key, entry);
       }
     }
-    const change = { added: [], removed: [], first: !this.heard };
-    for (const [key, { binding, times }] of net) {
-      if (times === 0) continue;
-      const there = (this.held.get(key)?.times ?? 0) + times;
-      if (there > 0) this.held.set(key, { binding, times: there });
-      else this.held.delete(key);
-      const row = rowOf(binding);
-      for (let n = Math.abs(times); n > 0; n--) (times > 0 ? change.added : change.removed).push(row);
+    const change = { added: [], removed: [], first: !this.hasResults };
+    for (const [key, { binding, count }] of netCounts) {
+      if (count === 0) continue;
+      const newCount = (this.rowsByKey.get(key)?.count ?? 0) + count;
+      if (newCount > 0) this.rowsByKey.set(key, { binding, count: newCount });
+      else this.rowsByKey.delete(key);
+      const row = bindingToRow(binding);
+      for (let n = Math.abs(count); n > 0; n--) (count > 0 ? change.added : change.removed).push(row);
     }
     Object.assign(this, { spuid, sequence });
-    if (this.heard && !change.added.length && !change.removed.length) return;
-    this.heard = true;
-    Object.defineProperty(change, "rows", { get: () => [...this.bindings()].map(rowOf), enumerable: true });
+    if (this.hasResults && !change.added.length && !change.removed.length) return;
+    this.hasResults = true;
+    Object.defineProperty(change, "rows", { get: () => [...this.bindings()].map(bindingToRow), enumerable: true });
     this.listener(change);
   }
 
   *bindings() {
-    for (const { binding, times } of this.held.values()) for (let n = times; n > 0; n--) yield binding;
+    for (const { binding, count } of this.rowsByKey.values()) for (let n = count; n > 0; n--) yield binding;
   }
 }
 
 export class Triplewire {
-  #base;
+  #baseUrl;
   #token;
   #WebSocket;
   #socket;
-  #followed = new Map(); // by alias
-  #number = 0;
-  #waitMs = FIRST_MS;
-  #timer;
-  #postponed = new Set(); // aliases to subscribe on the next retry: the broker was busy, or the token function failed
-  #abandoned = new Set(); // spuids to unsubscribe on the next retry
-  #refused = false; // the token, and no notification came since
+  #subscriptions = new Map(); // by alias
+  #aliasCounter = 0;
+  #retryMs = INITIAL_RETRY_MS;
+  #retryTimer;
+  #pendingSubscribes = new Set(); // aliases to subscribe on the next retry: the broker was busy, or the token function failed
+  #pendingUnsubscribes = new Set(); // spuids to unsubscribe on the next retry
+  #wasTokenRejected = false; // since the last notification
   #isTokenFailing = false;
   #heartbeatMs;
-  #heartbeat;
+  #heartbeatTimer;
   #silentIntervals = 0;
   #pongIntervals = 1; // how many heartbeat intervals the client waits for a response to its ping
 
   constructor(url = globalThis.location?.origin ?? "http://localhost:8000", { token, WebSocket, heartbeatMs = HEARTBEAT_MS } = {}) {
     if (!(heartbeatMs >= 0 && heartbeatMs < 2 ** 31)) throw new RangeError("heartbeatMs must be from 0 to 2 ** 31 - 1");
-    this.#base = String(url).replace(/\/$/, "");
+    this.#baseUrl = String(url).replace(/\/$/, "");
     this.#token = token;
     this.#WebSocket = WebSocket ?? globalThis.WebSocket;
     this.#heartbeatMs = heartbeatMs;
@@ -311,10 +313,10 @@ export class Triplewire {
   // Return the rows of a query. The rows of CONSTRUCT and DESCRIBE have subject, predicate and object.
   async query(text) {
     const response = await this.#post("query", text, RESULT_FORMATS);
-    if (/n-triples/i.test(response.headers.get("Content-Type"))) return parseTriples(await response.text()).map(rowOf);
+    if (/n-triples/i.test(response.headers.get("Content-Type"))) return parseTriples(await response.text()).map(bindingToRow);
     const results = await response.json();
-    if (!("boolean" in results)) return results.results.bindings.map(rowOf);
-    return [rowOf({ boolean: { type: "literal", value: String(results.boolean), datatype: `${XSD}boolean` } })];
+    if (!("boolean" in results)) return results.results.bindings.map(bindingToRow);
+    return [bindingToRow({ boolean: { type: "literal", value: String(results.boolean), datatype: `${XSD}boolean` } })];
   }
 
   async update(text) {
@@ -322,46 +324,46 @@ export class Triplewire {
     await response.json(); // rejects if a proxy answered with a page of its own
   }
 
-  // Calls the listener with the first results and with each change; returns what ends that.
+  // Call the listener with the initial results and with each change. Return a function that unsubscribes.
   subscribe(query, listener, failed = error => console.error(error)) {
-    const alias = `js${++this.#number}`;
-    this.#followed.set(alias, new Followed(query, listener, failed));
-    if (this.#socket?.readyState === 1) this.#ask(alias);
+    const alias = `js${++this.#aliasCounter}`;
+    this.#subscriptions.set(alias, new SubscriptionState(query, listener, failed));
+    if (this.#socket?.readyState === 1) this.#sendSubscribe(alias);
     else this.#connect();
-    return () => this.#leave(alias);
+    return () => this.#unsubscribe(alias);
   }
 
-  // All rows of now, for whatever draws them.
+  // Return a store with the current rows of a query. It is subscribed while it has readers.
   store(query, failed) {
     let rows = [];
-    let end;
+    let unsubscribe;
     const readers = new Set();
     const subscribe = reader => {
-      const own = () => reader(rows); // each subscription by itself, even of one function
-      readers.add(own);
-      own();
-      end ??= this.subscribe(query, change => {
+      const notify = () => reader(rows); // a new function, so that the same reader can subscribe twice
+      readers.add(notify);
+      notify();
+      unsubscribe ??= this.subscribe(query, change => {
         rows = change.rows;
-        for (const each of [...readers]) each();
+        for (const notifyReader of [...readers]) notifyReader();
       }, failed);
       return () => {
-        readers.delete(own);
-        if (readers.size === 0) end = end?.();
+        readers.delete(notify);
+        if (readers.size === 0) unsubscribe = unsubscribe?.();
       };
     };
     return { subscribe, getSnapshot: () => rows };
   }
 
   close() {
-    this.#followed.clear();
-    clearTimeout(this.#timer);
-    this.#timer = undefined;
+    this.#subscriptions.clear();
+    clearTimeout(this.#retryTimer);
+    this.#retryTimer = undefined;
     this.#disconnect(1000);
   }
 
   async #post(operation, text, accept) {
-    const token = await this.#bearer();
-    const response = await fetch(`${this.#base}/${operation}`, {
+    const token = await this.#getAuthorization();
+    const response = await fetch(`${this.#baseUrl}/${operation}`, {
       method: "POST",
       headers: { "Content-Type": `application/sparql-${operation}`, Accept: accept, ...(token && { Authorization: token }) },
       body: text,
@@ -375,34 +377,34 @@ export class Triplewire {
     throw new BrokerError(error);
   }
 
-  async #bearer() {
+  async #getAuthorization() {
     const token = typeof this.#token === "function" ? await this.#token() : this.#token;
     return token && `Bearer ${token}`;
   }
 
   #connect() {
-    if (this.#socket || this.#timer) return;
-    const socket = (this.#socket = new this.#WebSocket(`${this.#base.replace(/^http/, "ws")}/subscribe`));
+    if (this.#socket || this.#retryTimer) return;
+    const socket = (this.#socket = new this.#WebSocket(`${this.#baseUrl.replace(/^http/, "ws")}/subscribe`));
     socket.onopen = () => {
       if (socket !== this.#socket) return;
       this.#silentIntervals = 0;
-      this.#postponed.clear();
-      for (const alias of this.#followed.keys()) this.#ask(alias);
+      this.#pendingSubscribes.clear();
+      for (const alias of this.#subscriptions.keys()) this.#sendSubscribe(alias);
     };
     socket.onmessage = ({ data }) => {
       if (socket !== this.#socket) return;
       this.#silentIntervals = 0;
-      this.#heard(JSON.parse(data));
+      this.#handleMessage(JSON.parse(data));
     };
     // Node reports a refused connection by `error` alone, others by `close` as well.
     socket.onclose = socket.onerror = () => {
       if (socket === this.#socket) this.#reconnect();
     };
     this.#silentIntervals = 0;
-    if (this.#heartbeatMs > 0) this.#heartbeat = setInterval(() => this.#checkConnection(), this.#heartbeatMs);
+    if (this.#heartbeatMs > 0) this.#heartbeatTimer = setInterval(() => this.#checkConnection(), this.#heartbeatMs);
   }
 
-  // Ping after a whole interval of silence, and reconnect if the silence lasts. Any message is a sign of life, including
+  // Ping after a whole interval of silence, and reconnect if the silence lasts. Any message ends the silence, including
   // the error with which SEPA and older brokers answer a ping.
   #checkConnection() {
     const intervals = this.#silentIntervals++;
@@ -417,119 +419,119 @@ export class Triplewire {
   #disconnect(code) {
     const socket = this.#socket;
     this.#socket = undefined;
-    clearInterval(this.#heartbeat);
-    this.#postponed.clear();
-    this.#abandoned.clear();
+    clearInterval(this.#heartbeatTimer);
+    this.#pendingSubscribes.clear();
+    this.#pendingUnsubscribes.clear();
     socket?.close(code);
   }
 
   #reconnect() {
     this.#disconnect(CLOSE_RESUMABLE);
-    if (this.#followed.size > 0) this.#later();
+    if (this.#subscriptions.size > 0) this.#scheduleRetry();
   }
 
   // Retry after a delay that grows each time, and is random so that clients do not retry in step.
-  #later() {
-    if (this.#timer) return;
-    this.#timer = setTimeout(() => {
-      this.#timer = undefined;
+  #scheduleRetry() {
+    if (this.#retryTimer) return;
+    this.#retryTimer = setTimeout(() => {
+      this.#retryTimer = undefined;
       this.#connect();
-      const [aliases, spuids] = [[...this.#postponed], [...this.#abandoned]];
-      this.#postponed.clear();
-      this.#abandoned.clear();
-      for (const alias of aliases) this.#ask(alias);
-      for (const spuid of spuids) this.#goodbye(spuid);
-    }, FIRST_MS + Math.random() * this.#waitMs);
-    this.#waitMs = Math.min(2 * this.#waitMs, LONGEST_MS);
+      const [aliases, spuids] = [[...this.#pendingSubscribes], [...this.#pendingUnsubscribes]];
+      this.#pendingSubscribes.clear();
+      this.#pendingUnsubscribes.clear();
+      for (const alias of aliases) this.#sendSubscribe(alias);
+      for (const spuid of spuids) this.#sendUnsubscribe(spuid);
+    }, INITIAL_RETRY_MS + Math.random() * this.#retryMs);
+    this.#retryMs = Math.min(2 * this.#retryMs, MAX_RETRY_MS);
   }
 
   // Send the subscribe request of a subscription, with the position to resume from if it has one.
-  async #ask(alias) {
+  async #sendSubscribe(alias) {
     const socket = this.#socket;
-    if (!this.#followed.has(alias)) return;
-    if (this.#isTokenFailing && this.#timer) return void this.#postponed.add(alias);
+    if (!this.#subscriptions.has(alias)) return;
+    if (this.#isTokenFailing && this.#retryTimer) return void this.#pendingSubscribes.add(alias);
     let authorization;
     try {
-      authorization = await this.#bearer();
+      authorization = await this.#getAuthorization();
     } catch (error) {
-      if (socket === this.#socket) this.#tokenFailed(alias, error);
+      if (socket === this.#socket) this.#handleTokenFailure(alias, error);
       return;
     }
     this.#isTokenFailing = false;
-    const followed = this.#followed.get(alias);
-    if (!followed || socket !== this.#socket || socket.readyState !== 1) return;
-    followed.isWaitingForToken = false;
-    const resume = followed.spuid ? { spuid: followed.spuid, sequence: followed.sequence } : {};
-    socket.send(JSON.stringify({ subscribe: { sparql: followed.query, alias, resume, ...(authorization && { authorization }) } }));
+    const subscription = this.#subscriptions.get(alias);
+    if (!subscription || socket !== this.#socket || socket.readyState !== 1) return;
+    subscription.isWaitingForToken = false;
+    const resume = subscription.spuid ? { spuid: subscription.spuid, sequence: subscription.sequence } : {};
+    socket.send(JSON.stringify({ subscribe: { sparql: subscription.query, alias, resume, ...(authorization && { authorization }) } }));
   }
 
   // Schedule a retry, and report the first failure of a series to the subscription.
-  #tokenFailed(alias, error) {
-    const followed = this.#followed.get(alias);
-    if (!followed) return;
+  #handleTokenFailure(alias, error) {
+    const subscription = this.#subscriptions.get(alias);
+    if (!subscription) return;
     this.#isTokenFailing = true;
-    this.#postponed.add(alias);
-    this.#later();
-    if (followed.isWaitingForToken) return;
-    followed.isWaitingForToken = true;
-    followed.failed(new TokenError(error));
+    this.#pendingSubscribes.add(alias);
+    this.#scheduleRetry();
+    if (subscription.isWaitingForToken) return;
+    subscription.isWaitingForToken = true;
+    subscription.onError(new TokenError(error));
   }
 
-  #leave(alias) {
-    const followed = this.#followed.get(alias);
-    this.#followed.delete(alias);
-    if (this.#followed.size === 0) this.close();
-    else if (followed?.spuid) this.#goodbye(followed.spuid);
+  #unsubscribe(alias) {
+    const subscription = this.#subscriptions.get(alias);
+    this.#subscriptions.delete(alias);
+    if (this.#subscriptions.size === 0) this.close();
+    else if (subscription?.spuid) this.#sendUnsubscribe(subscription.spuid);
   }
 
-  async #goodbye(spuid) {
+  async #sendUnsubscribe(spuid) {
     const socket = this.#socket;
     let authorization;
     try {
-      authorization = await this.#bearer();
+      authorization = await this.#getAuthorization();
     } catch {
       if (socket !== this.#socket || socket?.readyState !== 1) return;
-      this.#abandoned.add(spuid);
-      return this.#later();
+      this.#pendingUnsubscribes.add(spuid);
+      return this.#scheduleRetry();
     }
     if (this.#socket?.readyState !== 1) return;
     this.#socket.send(JSON.stringify({ unsubscribe: { spuid, ...(authorization && { authorization }) } }));
   }
 
-  #aliasOf({ alias, spuid }) {
-    if (this.#followed.has(alias)) return alias;
-    for (const [name, followed] of this.#followed) if (spuid && followed.spuid === spuid) return name;
+  #findAlias({ alias, spuid }) {
+    if (this.#subscriptions.has(alias)) return alias;
+    for (const [name, subscription] of this.#subscriptions) if (spuid && subscription.spuid === spuid) return name;
   }
 
-  #heard(message) {
+  #handleMessage(message) {
     const { notification } = message;
-    const alias = this.#aliasOf(notification ?? message);
+    const alias = this.#findAlias(notification ?? message);
     if (notification) {
-      if (!this.#timer) this.#waitMs = FIRST_MS; // not while another request is being retried
-      this.#refused = false;
-      // An answer to a subscribe whose caller has left meanwhile
-      if (alias) this.#followed.get(alias).take(notification);
-      else if (notification.sequence === 0) this.#goodbye(notification.spuid);
+      if (!this.#retryTimer) this.#retryMs = INITIAL_RETRY_MS; // not while another request is being retried
+      this.#wasTokenRejected = false;
+      // Initial results without an alias belong to a subscription that the caller has ended in the meantime.
+      if (alias) this.#subscriptions.get(alias).applyNotification(notification);
+      else if (notification.sequence === 0) this.#sendUnsubscribe(notification.spuid);
     } else if (message.error && alias) {
-      this.#failed(alias, message);
+      this.#handleError(alias, message);
     } else if (message.unsubscribed || message.error) {
       this.#pongIntervals = 1;
     }
   }
 
-  #failed(alias, message) {
+  #handleError(alias, message) {
     const { status_code: status } = message;
-    if (status === 401 && typeof this.#token === "function" && !this.#refused) {
-      this.#refused = true; // it has run out: the next connection has another, and resumes
+    if (status === 401 && typeof this.#token === "function" && !this.#wasTokenRejected) {
+      this.#wasTokenRejected = true; // probably expired, so get a new token and resume on a new connection
       this.#reconnect();
-    } else if (BUSY.has(status) || BUSY.has(message.error)) {
-      this.#postponed.add(alias);
-      this.#later();
+    } else if (RETRYABLE_ERRORS.has(status) || RETRYABLE_ERRORS.has(message.error)) {
+      this.#pendingSubscribes.add(alias);
+      this.#scheduleRetry();
     } else {
-      const { failed } = this.#followed.get(alias);
-      this.#followed.delete(alias);
-      if (this.#followed.size === 0) this.close();
-      failed(new BrokerError(message));
+      const { onError } = this.#subscriptions.get(alias);
+      this.#subscriptions.delete(alias);
+      if (this.#subscriptions.size === 0) this.close();
+      onError(new BrokerError(message));
     }
   }
 }

@@ -1,16 +1,17 @@
-// What screen readers are told of changes that nobody asked for; at most one a second, the latest.
+// Announcements to screen readers of changes that the user did not cause.
 
-const PAUSE_MS = 1000;
-let waiting = null;
-let last = 0;
+const MIN_INTERVAL_MS = 1000;
+let pendingText = null;
+let lastAnnouncedAt = 0;
 
+/** Announce a text to screen readers. Of several texts within a second, only the latest is announced. */
 export function announce(text) {
-  const due = waiting !== null;
-  waiting = text;
-  if (due) return;
+  const isScheduled = pendingText !== null;
+  pendingText = text;
+  if (isScheduled) return;
   setTimeout(() => {
-    document.getElementById("live").textContent = waiting;
-    waiting = null;
-    last = performance.now();
-  }, Math.max(0, last + PAUSE_MS - performance.now()));
+    document.getElementById("live").textContent = pendingText;
+    pendingText = null;
+    lastAnnouncedAt = performance.now();
+  }, Math.max(0, lastAnnouncedAt + MIN_INTERVAL_MS - performance.now()));
 }

@@ -1,49 +1,49 @@
-// The page: its tabs, its theme, its pulse.
+// Entry point of the web interface: creates the tabs, the theme switch and the health indicator.
 
-import { visit } from "./address.js";
-import { toTheLogin } from "./login_way.js";
-import { beat } from "./pulse.js";
+import { pollHealth } from "./health.js";
+import { installLoginRedirect } from "./login_redirect.js";
+import { navigate } from "./router.js";
 import { Tabs } from "./tabs.js";
-import { themeSwitch } from "./theme.js";
-import { dataView } from "./view_data.js";
-import { jsapView } from "./view_jsap.js";
-import { loginView } from "./view_login.js";
-import { operationsView } from "./view_operations.js";
-import { queryView, showQuery } from "./view_query.js";
-import { streamsView } from "./view_streams.js";
-import { updateView } from "./view_update.js";
+import { createThemeSwitch } from "./theme.js";
+import { createDataView } from "./view_data.js";
+import { createJsapView } from "./view_jsap.js";
+import { createLoginView } from "./view_login.js";
+import { createOperationsView } from "./view_operations.js";
+import { createQueryView } from "./view_query.js";
+import { createStreamsView } from "./view_streams.js";
+import { createUpdateView } from "./view_update.js";
 
-document.querySelector("header").append(themeSwitch());
-const [query, update, jsap] = [queryView(), updateView(), jsapView()];
-const data = dataView({
-  query: async file => showQuery(await file.text(), false),
+document.querySelector("header").append(createThemeSwitch());
+const [queryView, updateView, jsapView] = [createQueryView(), createUpdateView(), createJsapView()];
+const dataView = createDataView({
+  query: async file => navigate("query", { sparql: await file.text() }),
   update: async file => {
-    update.write(await file.text());
-    visit("update");
+    updateView.setText(await file.text());
+    navigate("update");
   },
   profile: async file => {
-    visit("jsap");
-    await jsap.open(file);
+    navigate("jsap");
+    await jsapView.openProfile(file);
   },
 });
 const tabs = new Tabs(document.getElementById("tabs"), document.querySelector("main"), [
-  data, query, update, jsap, streamsView(), operationsView(), loginView(),
+  dataView, queryView, updateView, jsapView, createStreamsView(), createOperationsView(), createLoginView(),
 ]);
-tabs.offer("login", false);
-beat(document.getElementById("health"), state => tabs.offer("login", state === "closed"));
-toTheLogin(tabs);
+tabs.setAvailable("login", false);
+pollHealth(document.getElementById("health"), requiresLogin => tabs.setAvailable("login", requiresLogin));
+installLoginRedirect(tabs);
 
-// A file that is dropped anywhere is brought in.  Else the browser would leave the page for it, or an editor take its text.
-for (const name of ["dragover", "drop"]) {
-  document.addEventListener(name, event => {
+// Import a file wherever it is dropped. Otherwise the browser would navigate to it, or an editor would insert its text.
+for (const eventType of ["dragover", "drop"]) {
+  document.addEventListener(eventType, event => {
     if (!event.dataTransfer.types.includes("Files")) return;
     event.preventDefault();
     event.stopPropagation();
-    if (name === "drop") receive([...event.dataTransfer.files]);
+    if (eventType === "drop") importFiles([...event.dataTransfer.files]);
   }, true);
 }
 
-async function receive(files) {
-  visit("data");
-  for (const file of files) await data.receive(file);
+async function importFiles(files) {
+  navigate("data");
+  for (const file of files) await dataView.importFile(file);
 }

@@ -1,85 +1,97 @@
-// Requests to the broker; what it says is wrong comes as an Error with its words.
+// HTTP requests to the broker. An error response is thrown as an Error with the broker's description and `status`.
 
-import { authorization, session } from "./session.js";
+import { authorizationHeader, session } from "./session.js";
 import { paths } from "./settings.js";
 
-const MOST_BYTES = 64 * 1024 * 1024; // of an answer: a browser tab is no place for more
-const RESULTS = "application/sparql-results+json, text/turtle;q=0.5";
+const MAX_RESPONSE_BYTES = 64 * 1024 * 1024; // a browser tab cannot handle much more
+const RESULT_FORMATS = "application/sparql-results+json, text/turtle;q=0.5";
 
-// The answer to a query: { results } for SELECT and ASK, { text } for triples.
-// The broker ends a query whose client hangs up, as by `signal`.
-export async function ask(sparql, parameters = {}, signal = undefined) {
-  const { text, type } = await post(paths.query, "application/sparql-query", sparql, RESULTS, parameters, signal);
+/**
+ * Send a query. Return { results, text } for SELECT and ASK, and { text } for CONSTRUCT and DESCRIBE.
+ *
+ * Aborting `signal` closes the connection, which makes the broker cancel the query.
+ */
+export async function sendQuery(sparql, parameters = {}, signal = undefined) {
+  const { text, type } = await post(paths.query, "application/sparql-query", sparql, RESULT_FORMATS, parameters, signal);
   return type.includes("json") ? { results: JSON.parse(text), text } : { text };
 }
 
-// What an update did, in words; that it changed nothing is news, as it was meant to.
-export async function change(sparql, parameters = {}) {
-  const { text } = await post(paths.update, "application/sparql-update", sparql, "application/json", { ...parameters, quads: ["count"] });
+/** Send an update. Return { message, hasChanged, added }, where `message` describes its effect for the user. */
+export async function sendUpdate(sparql, parameters = {}) {
+  const { text } = await post(paths.update, "application/sparql-update", sparql, "application/json",
+    { ...parameters, quads: ["count"] });
   const { response, quads } = JSON.parse(text);
-  if (quads === undefined) return { words: response.body, changed: true };
+  if (quads === undefined) return { message: response.body, hasChanged: true };
   const notified = /(\d+) notifications/.exec(response.body)?.[1];
-  const changed = quads.added + quads.removed > 0;
-  const words = changed ? `Done: ${quads.added} added, ${quads.removed} removed` : "Nothing changed: what it adds is there already, and what it removes is not";
-  return { words: words + (changed && notified ? `, ${notified} notified` : ""), changed, added: quads.added };
+  const hasChanged = quads.added + quads.removed > 0;
+  const summary = hasChanged
+    ? `Done: ${quads.added} added, ${quads.removed} removed`
+    : "Nothing changed: the triples to insert already exist, and those to delete do not";
+  return { message: summary + (hasChanged && notified ? `, ${notified} notified` : ""), hasChanged, added: quads.added };
 }
 
-// A document's triples into the default graph (SPARQL 1.1 Graph Store HTTP Protocol, 5.5); a dataset's belong to no one graph.
-export async function put(document, type, graph = { default: [""] }) {
-  await post(paths.graphs, type, document, "application/json", graph);
+/**
+ * Add an RDF document to the default graph (SPARQL 1.1 Graph Store HTTP Protocol, 5.5).
+ *
+ * Pass `{}` as `graph` for a dataset, which names its own graphs.
+ */
+export async function uploadRdf(body, mediaType, graph = { default: [""] }) {
+  await post(paths.graphs, mediaType, body, "application/json", graph);
 }
 
-// How the broker would follow a query, in words.
-export async function explain(sparql) {
+/** Fetch the broker's explanation of how it would evaluate a subscription to a query. */
+export async function explainQuery(sparql) {
   return JSON.parse((await post(paths.explain, "application/sparql-query", sparql, "application/json", {})).text);
 }
 
 export async function getJson(path, accept = "application/json") {
-  return JSON.parse((await get(path, accept)).text);
+  return JSON.parse(await getText(path, accept));
 }
 
-export async function remove(path) {
-  await read(await fetch(path, { method: "DELETE", headers: authorization() }));
+export async function getText(path, accept) {
+  return (await readResponse(await fetch(path, { headers: { ...authorizationHeader(), Accept: accept } }))).text;
 }
 
-export async function get(path, accept) {
-  return read(await fetch(path, { headers: { ...authorization(), Accept: accept } }));
+export async function sendDelete(path) {
+  await readResponse(await fetch(path, { method: "DELETE", headers: authorizationHeader() }));
 }
 
-async function post(path, type, body, accept, parameters, signal = undefined) {
+async function post(path, contentType, body, accept, parameters, signal = undefined) {
   const pairs = Object.entries(parameters).flatMap(([name, values]) => values.map(value => [name, value]));
   const url = pairs.length ? `${path}?${new URLSearchParams(pairs)}` : path;
-  const headers = { ...authorization(), "Content-Type": type, Accept: accept };
-  return read(await fetch(url, { method: "POST", headers, body, signal }));
+  const headers = { ...authorizationHeader(), "Content-Type": contentType, Accept: accept };
+  return readResponse(await fetch(url, { method: "POST", headers, body, signal }));
 }
 
-async function read(answer) {
-  const text = await bounded(answer);
-  if (answer.status === 401) session.dispatchEvent(new Event("needed"));
-  if (!answer.ok) throw Object.assign(new Error(reason(text, answer.status)), { status: answer.status });
-  return { text, type: answer.headers.get("Content-Type") ?? "" };
+/** Return the body and media type of a response, or throw if its status is an error. */
+async function readResponse(response) {
+  const text = await readLimitedBody(response);
+  if (response.status === 401) session.dispatchEvent(new Event("unauthorized"));
+  if (!response.ok) throw Object.assign(new Error(errorMessage(text, response.status)), { status: response.status });
+  return { text, type: response.headers.get("Content-Type") ?? "" };
 }
 
-async function bounded(answer) {
-  const parts = [];
+async function readLimitedBody(response) {
+  const chunks = [];
   let size = 0;
-  const reader = answer.body?.pipeThrough(new TextDecoderStream()).getReader();
+  const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
   for (;;) {
     const { value, done } = reader ? await reader.read() : { done: true };
-    if (done) return parts.join("");
+    if (done) return chunks.join("");
     size += value.length;
-    if (size > MOST_BYTES) {
+    if (size > MAX_RESPONSE_BYTES) {
       await reader.cancel();
-      throw new Error(`the answer is larger than ${MOST_BYTES / 1024 / 1024} MB: ask with LIMIT, or by the command line`);
+      throw new Error(`the response is larger than ${MAX_RESPONSE_BYTES / 1024 / 1024} MB: add a LIMIT, or use the command line`);
     }
-    parts.push(value);
+    chunks.push(value);
   }
 }
 
-export function reason(text, status) {
+/** Extract the description from the body of an error response. */
+export function errorMessage(body, status) {
   try {
-    return JSON.parse(text).error_description ?? text;
+    return JSON.parse(body).error_description ?? body;
   } catch {
-    return text || `the broker answers ${status}`;
+    return body || `the broker responded with status ${status}`;
   }
 }

@@ -1,147 +1,162 @@
-// A chart that people work with: parts of its time, its series one by one, a picture and a table of what is shown.
+// An interactive time series chart, with zoom, a legend that toggles series, and export as SVG or CSV.
 
-import { button, el } from "./dom.js";
-import { csvLine, save } from "./download.js";
-import { bounds, drawing } from "./drawing.js";
-import { pictureOf } from "./picture.js";
+import { drawChart, valueRange } from "./chart_svg.js";
+import { button, el, setText } from "./dom.js";
+import { csvLine, downloadFile } from "./download.js";
+import { exportSvg } from "./svg_export.js";
 
-const AT_ONCE = 24; // series; more can't be told apart
-const COLORS = 8;
+const MAX_SERIES = 24; // more cannot be told apart
+const COLOR_COUNT = 8;
 const HEIGHT = 260;
 
+/** Time series chart with its legend and toolbar. */
 export class Chart {
-  constructor(label, { zero = false } = {}) {
+  constructor(label, { startAtZero = false } = {}) {
     this.label = label;
-    this.zero = zero;
-    this.off = new Set(); // names that are not drawn
-    this.range = null; // of time; null is all
-    this.place = el("div", { class: "plot", on: { pointerdown: event => this.drag(event) } });
+    this.startAtZero = startAtZero;
+    this.hiddenSeries = new Set();
+    this.zoomRange = null; // [from, to] in milliseconds, or null for all data
+    this.plot = el("div", { class: "plot", on: { pointerdown: event => this.startRangeSelection(event) } });
     this.legend = el("ul", { class: "legend" });
-    this.note = el("span");
-    this.search = el("input", { type: "search", "aria-label": "Only series with", placeholder: "a part of their names", on: { input: () => this.draw() } });
-    this.more = el("p", { class: "tools muted", hidden: true }, this.note, this.search);
-    this.whole = button("Whole time", () => this.zoom(null), { class: "quiet", hidden: true });
-    this.tools = el("div", { class: "tools" }, button("Closer", () => this.closer(0.5), { class: "quiet" }),
-      button("Further", () => this.closer(2), { class: "quiet" }), button("\u2190", () => this.move(-0.5), { class: "quiet", "aria-label": "Earlier" }),
-      button("\u2192", () => this.move(0.5), { class: "quiet", "aria-label": "Later" }), this.whole,
-      button("Picture", () => save("chart.svg", "image/svg+xml", pictureOf(this.place.querySelector("svg"))), { class: "quiet" }),
-      button("CSV of the chart", () => save("chart.csv", "text/csv", this.csv()), { class: "quiet" }));
-    this.element = el("figure", { hidden: true }, this.place, this.legend, this.more, this.tools);
-    new ResizeObserver(() => { if (this.width !== this.place.clientWidth) this.draw(); }).observe(this.place);
+    this.noteElement = el("span");
+    this.filterInput = el("input", {
+      type: "search", "aria-label": "Filter series", placeholder: "part of a name", on: { input: () => this.draw() },
+    });
+    this.noteLine = el("p", { class: "tools muted", hidden: true }, this.noteElement, this.filterInput);
+    const tool = (text, onClick, attributes = {}) => button(text, onClick, { class: "secondary", ...attributes });
+    this.resetButton = tool("Reset zoom", () => this.setZoomRange(null), { hidden: true });
+    const toolbar = el("div", { class: "tools" },
+      tool("Zoom in", () => this.scaleRange(0.5)),
+      tool("Zoom out", () => this.scaleRange(2)),
+      tool("\u2190", () => this.pan(-0.5), { "aria-label": "Earlier" }),
+      tool("\u2192", () => this.pan(0.5), { "aria-label": "Later" }),
+      this.resetButton,
+      tool("Export SVG", () => downloadFile("chart.svg", "image/svg+xml", exportSvg(this.plot.querySelector("svg")))),
+      tool("Export CSV", () => downloadFile("chart.csv", "text/csv", this.toCsv())));
+    this.element = el("figure", { hidden: true }, this.plot, this.legend, this.noteLine, toolbar);
+    new ResizeObserver(() => { if (this.width !== this.plot.clientWidth) this.draw(); }).observe(this.plot);
   }
 
-  // `series` is name -> [[moment, number, what], ...]; `left` says in words what is not among them.
-  show(series, { scattered = false, left = "" } = {}) {
-    this.series = [...series].map(([name, points]) => [name, sorted(points)]);
-    this.scattered = scattered;
-    this.left = left;
+  /** Show `series`, a map from name to [[timestamp, value, label], ...], with an optional `note` below the chart. */
+  show(series, { isScatter = false, note = "" } = {}) {
+    this.series = [...series].map(([name, points]) => [name, sortByTime(points)]);
+    this.isScatter = isScatter;
+    this.note = note;
     this.element.hidden = this.series.length === 0;
     if (this.series.length) this.draw();
   }
 
-  // [name, points, class] of those that are drawn.
-  chosen() {
-    const part = this.search.value.toLowerCase();
-    const found = this.series.map(([name, points], at) => [name, points, `s${at % COLORS} d${Math.floor(at / COLORS) % 3}`])
-      .filter(([name]) => name.toLowerCase().includes(part));
-    this.told(found.length);
-    return found.slice(0, AT_ONCE);
+  /** Return [name, points, CSS class] for the first series that match the filter, and update the note about them. */
+  selectSeries() {
+    const filterText = this.filterInput.value.toLowerCase();
+    const matches = this.series
+      .map(([name, points], index) => [name, points, `s${index % COLOR_COUNT} d${Math.floor(index / COLOR_COUNT) % 3}`])
+      .filter(([name]) => name.toLowerCase().includes(filterText));
+    this.updateNote(matches.length);
+    return matches.slice(0, MAX_SERIES);
   }
 
-  told(count) {
-    const many = this.series.length > AT_ONCE;
-    const drawn = many ? `${Math.min(count, AT_ONCE)} of ${this.series.length} series are drawn: choose others by ` : "";
-    const text = this.left + drawn;
-    this.search.hidden = !many;
-    this.more.hidden = text === "";
-    if (this.note.textContent !== text) this.note.textContent = text;
+  updateNote(matchCount) {
+    const hasTooMany = this.series.length > MAX_SERIES;
+    const hint = hasTooMany ? `${Math.min(matchCount, MAX_SERIES)} of ${this.series.length} series are shown. Filter by ` : "";
+    const text = this.note + hint;
+    this.filterInput.hidden = !hasTooMany;
+    this.noteLine.hidden = text === "";
+    setText(this.noteElement, text);
   }
 
   draw() {
-    this.width = this.place.clientWidth;
+    this.width = this.plot.clientWidth;
     if (!this.series?.length || !this.width) return;
-    const chosen = this.chosen();
-    this.list(chosen);
-    const lines = chosen.filter(([name]) => !this.off.has(name));
-    this.all = bounds(lines.flatMap(([, points]) => [points[0], points.at(-1)]), 0);
-    const { node, timeAt } = drawing(lines, {
-      label: this.label, width: this.width, height: HEIGHT, range: this.range ?? this.all, zero: this.zero, scattered: this.scattered,
+    const selected = this.selectSeries();
+    this.updateLegend(selected);
+    const visible = selected.filter(([name]) => !this.hiddenSeries.has(name));
+    this.dataRange = valueRange(visible.flatMap(([, points]) => [points[0], points.at(-1)]), 0);
+    const { element, timeAtX } = drawChart(visible, {
+      label: this.label, width: this.width, height: HEIGHT, timeRange: this.zoomRange ?? this.dataRange,
+      startAtZero: this.startAtZero, isScatter: this.isScatter,
     });
-    this.timeAt = timeAt;
-    this.place.replaceChildren(node);
+    this.timeAtX = timeAtX;
+    this.plot.replaceChildren(element);
   }
 
-  // Its buttons stay the same ones while the names do, so that they keep the focus.
-  list(chosen) {
-    const key = chosen.map(([name, , look]) => name + look).join("\n");
-    if (key === this.listed) return;
-    this.listed = key;
-    const several = chosen.length > 1 || this.series.length > 1;
-    this.legend.replaceChildren(...(several ? chosen.map(([name, , look]) => this.entry(name, look)) : []));
+  /** Rebuild the legend if its series have changed. Otherwise keep its buttons, so that they keep the focus. */
+  updateLegend(selected) {
+    const key = selected.map(([name, , cssClass]) => name + cssClass).join("\n");
+    if (key === this.legendKey) return;
+    this.legendKey = key;
+    const hasSeveral = selected.length > 1 || this.series.length > 1;
+    const items = hasSeveral ? selected.map(([name, , cssClass]) => this.createLegendItem(name, cssClass)) : [];
+    this.legend.replaceChildren(...items);
   }
 
-  entry(name, look) {
+  createLegendItem(name, cssClass) {
     const toggle = button("", () => {
-      if (!this.off.delete(name)) this.off.add(name);
-      toggle.setAttribute("aria-pressed", String(!this.off.has(name)));
+      if (!this.hiddenSeries.delete(name)) this.hiddenSeries.add(name);
+      toggle.setAttribute("aria-pressed", String(!this.hiddenSeries.has(name)));
       this.draw();
-    }, { class: "entry", "aria-pressed": String(!this.off.has(name)) });
-    toggle.append(el("span", { class: `swatch ${look}`, "aria-hidden": "true" }), name);
+    }, { class: "entry", "aria-pressed": String(!this.hiddenSeries.has(name)) });
+    toggle.append(el("span", { class: `swatch ${cssClass}`, "aria-hidden": "true" }), name);
     return el("li", {}, toggle);
   }
 
-  zoom(range) {
-    this.range = range;
-    this.whole.hidden = range === null;
+  setZoomRange(range) {
+    this.zoomRange = range;
+    this.resetButton.hidden = range === null;
     this.draw();
   }
 
-  closer(factor) {
-    const [from, to] = this.range ?? this.all;
+  /** Multiply the length of the visible time range by `factor`, around its middle. */
+  scaleRange(factor) {
+    const [from, to] = this.zoomRange ?? this.dataRange;
     const [middle, half] = [(from + to) / 2, Math.max(1, ((to - from) / 2) * factor)];
-    const whole = middle - half <= this.all[0] && middle + half >= this.all[1];
-    this.zoom(whole ? null : [middle - half, middle + half]);
+    const coversAllData = middle - half <= this.dataRange[0] && middle + half >= this.dataRange[1];
+    this.setZoomRange(coversAllData ? null : [middle - half, middle + half]);
   }
 
-  move(part) {
-    const [from, to] = this.range ?? this.all;
-    this.zoom([from + (to - from) * part, to + (to - from) * part]);
+  /** Shift the visible time range by a fraction of its length. */
+  pan(fraction) {
+    const [from, to] = this.zoomRange ?? this.dataRange;
+    this.setZoomRange([from + (to - from) * fraction, to + (to - from) * fraction]);
   }
 
-  // From one side to the other with the mouse: that part of the time.  A finger scrolls the page.
-  drag(event) {
+  /** Zoom to the time range that the user drags over with the mouse. Touch is left to scroll the page. */
+  startRangeSelection(event) {
     if (event.pointerType === "touch" || event.button !== 0) return;
     event.preventDefault();
-    const place = pointed => pointed.clientX - this.place.getBoundingClientRect().left;
-    const begin = place(event);
-    const mark = el("div", { class: "range" });
-    const move = moved => {
-      const [left, right] = [begin, place(moved)].sort((one, other) => one - other);
-      mark.style.left = `${left}px`;
-      mark.style.width = `${right - left}px`;
-      this.place.append(mark);
+    const pointerX = pointerEvent => pointerEvent.clientX - this.plot.getBoundingClientRect().left;
+    const startX = pointerX(event);
+    const selection = el("div", { class: "range" });
+    const onMove = moveEvent => {
+      const [left, right] = [startX, pointerX(moveEvent)].sort((a, b) => a - b);
+      selection.style.left = `${left}px`;
+      selection.style.width = `${right - left}px`;
+      this.plot.append(selection);
     };
-    const end = last => {
-      removeEventListener("pointermove", move);
-      mark.remove();
-      const range = [begin, place(last)].sort((one, other) => one - other).map(this.timeAt);
-      if (Math.abs(place(last) - begin) > 5) this.zoom(range);
+    const onRelease = upEvent => {
+      removeEventListener("pointermove", onMove);
+      selection.remove();
+      const range = [startX, pointerX(upEvent)].sort((a, b) => a - b).map(this.timeAtX);
+      if (Math.abs(pointerX(upEvent) - startX) > 5) this.setZoomRange(range);
     };
-    addEventListener("pointermove", move);
-    addEventListener("pointerup", end, { once: true });
+    addEventListener("pointermove", onMove);
+    addEventListener("pointerup", onRelease, { once: true });
   }
 
-  csv() {
-    const [from, to] = this.range ?? this.all;
-    const lines = this.chosen().filter(([name]) => !this.off.has(name)).flatMap(([name, points]) => points
-      .filter(([time]) => time >= from && time <= to).map(([time, value, what]) => csvLine([what || name, new Date(time).toISOString(), value])));
+  /** Return the visible points as CSV. */
+  toCsv() {
+    const [from, to] = this.zoomRange ?? this.dataRange;
+    const lines = this.selectSeries().filter(([name]) => !this.hiddenSeries.has(name)).flatMap(([name, points]) => points
+      .filter(([time]) => time >= from && time <= to)
+      .map(([time, value, label]) => csvLine([label || name, new Date(time).toISOString(), value])));
     return csvLine(["series", "time", "value"]) + lines.join("");
   }
 }
 
-function sorted(points) {
-  for (let at = 1; at < points.length; at += 1) {
-    if (points[at][0] < points[at - 1][0]) return points.toSorted((one, other) => one[0] - other[0]);
+/** Return points in order of time, without a copy if they are sorted already. */
+function sortByTime(points) {
+  for (let index = 1; index < points.length; index += 1) {
+    if (points[index][0] < points[index - 1][0]) return points.toSorted((a, b) => a[0] - b[0]);
   }
   return points;
 }

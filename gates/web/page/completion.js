@@ -1,69 +1,76 @@
-// What can stand where the cursor is: variables of the text, classes and properties, prefixes, keywords.  What is taken brings
-// the declaration of its prefix along.
+// Autocompletion for the SPARQL editor: variables, classes, properties, prefixes and keywords.
+// Accepting a class or property also inserts the declaration of its prefix.
 
-import { parted, prefixFor } from "./names.js";
-import { prefixesOf, tokens, variablesOf } from "./tokens.js";
-import { PREFIXES } from "./vocabularies.js";
-import { vocabulary } from "./vocabulary.js";
-import { FUNCTIONS, KEYWORDS } from "./words.js";
+import { COMMON_PREFIXES } from "./common_vocabularies.js";
+import { getVocabulary } from "./dataset_vocabulary.js";
+import { FUNCTIONS, KEYWORDS } from "./keywords.js";
+import { choosePrefix, splitIri } from "./prefixes.js";
+import { declaredPrefixes, findVariables, tokenize } from "./tokenizer.js";
 
-const MOST = 300; // choices
+const MAX_TERM_OPTIONS = 300;
 
-// A source of completions for CodeMirror.
-export async function completions(context) {
+/** Return the completions at the cursor. This is a completion source for CodeMirror. */
+export async function completeSparql(context) {
   const word = context.matchBefore(/[?$]?[\p{L}\p{N}_.-]*:?[\p{L}\p{N}_.-]*|<[^<>\s]*/u);
   if (word === null || (word.from === word.to && !context.explicit)) return null;
   const text = context.state.doc.toString();
-  const sign = word.text.match(/^[?$]/)?.[0];
-  if (sign) {
-    const names = variablesOf(text).filter(name => sign + name !== word.text);
-    return { from: word.from, options: names.map(name => ({ label: sign + name, type: "variable" })) };
+  const sigil = word.text.match(/^[?$]/)?.[0];
+  if (sigil) {
+    const names = findVariables(text).filter(name => sigil + name !== word.text);
+    return { from: word.from, options: names.map(name => ({ label: sigil + name, type: "variable" })) };
   }
-  const before = tokens(text.slice(0, word.from));
-  if (/^PREFIX$/i.test(before.at(-1)?.text)) {
-    return { from: word.from, options: [...PREFIXES].map(([name, iri]) => ({ label: `${name}:`, detail: iri, apply: `${name}: <${iri}>` })) };
+  const precedingTokens = tokenize(text.slice(0, word.from));
+  if (/^PREFIX$/i.test(precedingTokens.at(-1)?.text)) {
+    const options = [...COMMON_PREFIXES].map(([name, iri]) => ({ label: `${name}:`, detail: iri, apply: `${name}: <${iri}>` }));
+    return { from: word.from, options };
   }
   if (context.state.sliceDoc(word.from - 1, word.from) === "@") return null;
-  const named = termOptions(await vocabulary(), word.text, before, prefixesOf(text));
-  if (/[:<]/.test(word.text)) return { from: word.from, options: named, filter: false };
-  const all = [...[...prefixesOf(text)].map(([name, iri]) => ({ label: `${name}:`, detail: iri })),
-    ...KEYWORDS.map(label => ({ label, type: "keyword" })), ...FUNCTIONS.map(label => ({ label, type: "function", apply: `${label}(` }))];
-  const own = word.text.toLowerCase();
-  const begun = all.filter(({ label }) => label.toLowerCase().startsWith(own));
-  return { from: word.from, options: own ? [...begun, ...named] : all, filter: false };
+  const termOptions = findTermOptions(await getVocabulary(), word.text, precedingTokens, declaredPrefixes(text));
+  if (/[:<]/.test(word.text)) return { from: word.from, options: termOptions, filter: false };
+  const syntaxOptions = [
+    ...[...declaredPrefixes(text)].map(([name, iri]) => ({ label: `${name}:`, detail: iri })),
+    ...KEYWORDS.map(label => ({ label, type: "keyword" })),
+    ...FUNCTIONS.map(label => ({ label, type: "function", apply: `${label}(` })),
+  ];
+  const typed = word.text.toLowerCase();
+  const matches = syntaxOptions.filter(({ label }) => label.toLowerCase().startsWith(typed));
+  return { from: word.from, options: typed ? [...matches, ...termOptions] : syntaxOptions, filter: false };
 }
 
-// Classes behind `a`, properties behind a subject; those that are there most often first.
-function termOptions(terms, typed, before, declared) {
-  const last = before.at(-1)?.text ?? "";
-  const isClass = last === "a" || last === "rdf:type";
-  const isVerb = !isClass && (last === ";" || (/^[.{;]$/.test(before.at(-2)?.text) && /^[?$<]|:/.test(last)));
-  const [prefix, local] = typed.startsWith("<") ? [null, typed.slice(1).toLowerCase()]
-    : typed.includes(":") ? [typed.slice(0, typed.indexOf(":")), typed.slice(typed.indexOf(":") + 1).toLowerCase()] : [undefined, typed.toLowerCase()];
-  const namespace = prefix === null || prefix === undefined ? null : declared.get(prefix) ?? PREFIXES.get(prefix);
-  const found = [];
+/** Rank the terms that match the typed text: classes first after `a`, properties after a subject, then by frequency. */
+function findTermOptions(terms, typed, precedingTokens, declared) {
+  const previous = precedingTokens.at(-1)?.text ?? "";
+  const expectsClass = previous === "a" || previous === "rdf:type";
+  const expectsProperty = !expectsClass
+    && (previous === ";" || (/^[.{;]$/.test(precedingTokens.at(-2)?.text) && /^[?$<]|:/.test(previous)));
+  const isFullIri = typed.startsWith("<");
+  const prefix = !isFullIri && typed.includes(":") ? typed.slice(0, typed.indexOf(":")) : null;
+  const searchText = typed.slice(isFullIri ? 1 : typed.indexOf(":") + 1).toLowerCase();
+  const namespace = prefix === null ? null : declared.get(prefix) ?? COMMON_PREFIXES.get(prefix);
+  const scored = [];
   for (const term of terms.values()) {
-    const [space, name] = parted(term.iri);
-    const own = name.toLowerCase();
-    if (prefix === null ? !term.iri.toLowerCase().startsWith(local) : namespace && space !== namespace) continue;
-    if (prefix !== null && !namespace && prefix !== undefined && prefixFor(space, declared) !== prefix) continue;
-    const begins = own.startsWith(local);
-    if (prefix !== null && !begins && !own.includes(local) && !term.label.toLowerCase().includes(local)) continue;
-    const fits = isClass ? term.kind === "class" : isVerb ? term.kind === "property" : true;
-    found.push([(fits ? 4 : 0) + (begins ? 2 : 0) + (term.count ? 1 : 0), term]);
+    const [termNamespace, localName] = splitIri(term.iri);
+    const name = localName.toLowerCase();
+    if (isFullIri ? !term.iri.toLowerCase().startsWith(searchText) : namespace && termNamespace !== namespace) continue;
+    if (prefix !== null && !namespace && choosePrefix(termNamespace, declared) !== prefix) continue;
+    if (!isFullIri && !name.includes(searchText) && !term.label.toLowerCase().includes(searchText)) continue;
+    const fitsPosition = expectsClass ? term.kind === "class" : expectsProperty ? term.kind === "property" : true;
+    scored.push({ score: (fitsPosition ? 4 : 0) + (name.startsWith(searchText) ? 2 : 0) + (term.count ? 1 : 0), term });
   }
-  found.sort(([one, { count }], [other, { count: others }]) => other - one || others - count);
-  return found.slice(0, MOST).map(([, term]) => option(term, declared));
+  scored.sort((a, b) => b.score - a.score || b.term.count - a.term.count);
+  return scored.slice(0, MAX_TERM_OPTIONS).map(({ term }) => createTermOption(term, declared));
 }
 
-function option({ iri, kind, count, label }, declared) {
-  const [namespace, local] = parted(iri);
-  const prefix = /^[\p{L}\p{N}_][\p{L}\p{N}_-]*$/u.test(local) ? prefixFor(namespace, declared) : null;
-  const text = prefix === null ? `<${iri}>` : `${prefix}:${local}`;
-  const detail = [label && label !== local && label, count && count.toLocaleString("en")].filter(Boolean).join(", ");
-  return { label: text, type: kind, detail, apply: (view, _, from, to) => {
-    const line = prefix === null || declared.has(prefix) ? "" : `PREFIX ${prefix}: <${namespace}>\n`;
-    const changes = [{ from, to, insert: text }, ...(line ? [{ from: 0, insert: line }] : [])];
-    view.dispatch({ changes, selection: { anchor: from + line.length + text.length }, userEvent: "input.complete" });
-  } };
+/** Build the completion that inserts a term and, if needed, the declaration of its prefix. */
+function createTermOption({ iri, kind, count, label }, declared) {
+  const [namespace, localName] = splitIri(iri);
+  const prefix = /^[\p{L}\p{N}_][\p{L}\p{N}_-]*$/u.test(localName) ? choosePrefix(namespace, declared) : null;
+  const text = prefix === null ? `<${iri}>` : `${prefix}:${localName}`;
+  const detail = [label && label !== localName && label, count && count.toLocaleString("en")].filter(Boolean).join(", ");
+  const apply = (view, _, from, to) => {
+    const declaration = prefix === null || declared.has(prefix) ? "" : `PREFIX ${prefix}: <${namespace}>\n`;
+    const changes = [{ from, to, insert: text }, ...(declaration ? [{ from: 0, insert: declaration }] : [])];
+    view.dispatch({ changes, selection: { anchor: from + declaration.length + text.length }, userEvent: "input.complete" });
+  };
+  return { label: text, type: kind, detail, apply };
 }

@@ -1,48 +1,53 @@
-// CSV as spreadsheets write it (RFC 4180), with commas, semicolons or tabs.
+// A parser for CSV (RFC 4180) with commas, semicolons or tabs as the delimiter.
 
 const DELIMITERS = [",", ";", "\t"];
 
-// { names, rows, delimiter }: each row has as many values as there are names.  Throws what is wrong, and in which line.
-export function tableOf(text) {
-  const clean = text.replace(/^\uFEFF/, "");
-  const first = clean.slice(0, clean.search(/\r?\n|$/));
-  const delimiter = DELIMITERS.toSorted((one, other) => first.split(other).length - first.split(one).length)[0];
-  const [names, ...rows] = recordsOf(clean, delimiter);
-  if (!names || rows.length === 0) throw new Error("it needs a line of names, and lines of values");
-  rows.forEach((row, at) => {
-    if (row.length > names.length) throw new Error(`row ${at + 2} has ${row.length} values, but there are ${names.length} names`);
+/** Parse CSV into { names, rows, delimiter }, padding short rows. Throw an Error that names the invalid row. */
+export function parseCsv(text) {
+  const content = text.replace(/^\uFEFF/, "");
+  const headerLine = content.slice(0, content.search(/\r?\n|$/));
+  const delimiter = DELIMITERS.toSorted((a, b) => headerLine.split(b).length - headerLine.split(a).length)[0];
+  const [names, ...rows] = parseRecords(content, delimiter);
+  if (!names || rows.length === 0) throw new Error("the file needs a header row and at least one row of values");
+  rows.forEach((row, index) => {
+    if (row.length > names.length) {
+      throw new Error(`row ${index + 2} has ${row.length} values, but the header has ${names.length}`);
+    }
     while (row.length < names.length) row.push("");
   });
-  return { names: names.map((name, at) => name.trim() || `column ${at + 1}`), rows, delimiter };
+  return { names: names.map((name, index) => name.trim() || `column ${index + 1}`), rows, delimiter };
 }
 
-function recordsOf(text, delimiter) {
+/** Split CSV into records of field values, skipping empty records. */
+function parseRecords(text, delimiter) {
   const records = [];
   let record = [];
-  for (let at = 0; at < text.length;) {
-    let value = "";
-    if (text[at] === '"') {
-      const begin = at;
-      for (at += 1; ; at += 1) {
-        const end = text.indexOf('"', at);
-        if (end < 0) throw new Error(`row ${records.length + 1}: the value that begins with ${text.slice(begin, begin + 20)} is not closed`);
-        value += text.slice(at, end);
-        at = end + 1;
-        if (text[at] !== '"') break;
-        value += '"';
+  for (let offset = 0; offset < text.length;) {
+    let quotedValue = "";
+    if (text[offset] === '"') {
+      const quoteOffset = offset;
+      for (offset += 1; ; offset += 1) {
+        const end = text.indexOf('"', offset);
+        if (end < 0) {
+          throw new Error(`row ${records.length + 1}: missing closing quote after ${text.slice(quoteOffset, quoteOffset + 20)}`);
+        }
+        quotedValue += text.slice(offset, end);
+        offset = end + 1;
+        if (text[offset] !== '"') break;
+        quotedValue += '"';
       }
     }
-    const begin = at;
-    while (at < text.length && text[at] !== delimiter && text[at] !== "\n" && text[at] !== "\r") at += 1;
-    record.push(value + text.slice(begin, at));
-    if (text[at] === delimiter) {
-      at += 1;
-      if (at < text.length && text[at] !== "\n" && text[at] !== "\r") continue;
+    const start = offset;
+    while (offset < text.length && text[offset] !== delimiter && text[offset] !== "\n" && text[offset] !== "\r") offset += 1;
+    record.push(quotedValue + text.slice(start, offset));
+    if (text[offset] === delimiter) {
+      offset += 1;
+      if (offset < text.length && text[offset] !== "\n" && text[offset] !== "\r") continue;
       record.push("");
     }
-    if (text[at] === "\r") at += 1;
-    if (text[at] === "\n") at += 1;
-    if (record.some(one => one !== "")) records.push(record);
+    if (text[offset] === "\r") offset += 1;
+    if (text[offset] === "\n") offset += 1;
+    if (record.some(value => value !== "")) records.push(record);
     record = [];
   }
   return records;

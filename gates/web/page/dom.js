@@ -1,57 +1,63 @@
-// Elements, made in one expression; what is put into them is text, never markup.
+// Helpers that build DOM elements. Strings are always inserted as text, never parsed as markup.
 
-const NAMESPACES = { svg: "http://www.w3.org/2000/svg" };
+const SVG_NAMESPACE = "http://www.w3.org/2000/svg";
 
-// `attributes` are set as such; `on` is a table of listeners.  Children are nodes or texts.
+/** Create an HTML element. `attributes.on` maps event types to listeners. Children are nodes or strings. */
 export function el(tag, attributes = {}, ...children) {
-  return filled(document.createElement(tag), attributes, children);
+  return populate(document.createElement(tag), attributes, children);
 }
 
+/** Create an SVG element, with the same arguments as `el`. */
 export function svg(tag, attributes = {}, ...children) {
-  return filled(document.createElementNS(NAMESPACES.svg, tag), attributes, children);
+  return populate(document.createElementNS(SVG_NAMESPACE, tag), attributes, children);
 }
 
-function filled(node, { on = {}, ...attributes }, children) {
+function populate(element, { on = {}, ...attributes }, children) {
   for (const [name, value] of Object.entries(attributes)) {
-    if (value === true) node.setAttribute(name, "");
-    else if (value !== false && value != null) node.setAttribute(name, String(value));
+    if (value === true) element.setAttribute(name, "");
+    else if (value !== false && value != null) element.setAttribute(name, String(value));
   }
-  for (const [name, listener] of Object.entries(on)) node.addEventListener(name, listener);
-  node.append(...children.filter(child => child != null && child !== false));
-  return node;
+  for (const [eventType, listener] of Object.entries(on)) element.addEventListener(eventType, listener);
+  element.append(...children.filter(child => child != null && child !== false));
+  return element;
 }
 
-export function button(text, listener, attributes = {}) {
-  return el("button", { type: "button", ...attributes, on: { click: listener } }, text);
+export function button(text, onClick, attributes = {}) {
+  return el("button", { type: "button", ...attributes, on: { click: onClick } }, text);
 }
 
-// Work that is not begun again while it runs, however often it is asked for; `node` shows that.
-export function once(node, work) {
-  let running = false;
-  return async (...given) => {
-    if (running) return;
-    running = true;
-    node.setAttribute("aria-disabled", "true");
+/** Set an element's text only if it differs, which preserves the user's selection and avoids repeated announcements. */
+export function setText(element, text) {
+  if (element.textContent !== text) element.textContent = text;
+}
+
+/** Wrap an async action so that calls are ignored while it runs. `control` is shown as disabled during that time. */
+export function preventOverlap(control, action) {
+  let isRunning = false;
+  return async (...args) => {
+    if (isRunning) return;
+    isRunning = true;
+    control.setAttribute("aria-disabled", "true");
     try {
-      await work(...given);
+      await action(...args);
     } finally {
-      running = false;
-      node.removeAttribute("aria-disabled");
+      isRunning = false;
+      control.removeAttribute("aria-disabled");
     }
   };
 }
 
-// A line under a form that says how it went; screen readers hear it.
-export function outcome(id = null) {
-  const node = el("output", { id, "aria-live": "polite" });
+/** Create a status line that screen readers announce. Return { element, show(text, isError) }. */
+export function statusLine(id = null) {
+  const element = el("output", { id, "aria-live": "polite" });
   return {
-    node,
-    say(text, bad = false) {
-      node.textContent = text;
-      node.classList.toggle("bad", bad);
+    element,
+    show(text, isError = false) {
+      element.textContent = text;
+      element.classList.toggle("error", isError);
     },
   };
 }
 
-// "1 row", "2 rows".
-export const counted = (count, noun) => `${count} ${noun}${count === 1 ? "" : "s"}`;
+/** Format a count with its noun, as in "1 row" and "2 rows". */
+export const pluralize = (count, noun) => `${count} ${noun}${count === 1 ? "" : "s"}`;

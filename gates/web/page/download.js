@@ -1,21 +1,23 @@
-// Answers as files.
+// Saving query results as files.
 
-import { plain } from "./terms.js";
+import { plainValue } from "./terms.js";
 
-// SPARQL 1.1 Query Results CSV, 3.
-export const csvOf = (variables, rows) => csvLine(variables) + rows.map(row => csvLine(variables.map(name => plain(row[name])))).join("");
+/** Serialize rows as CSV (SPARQL 1.1 Query Results CSV, 3). */
+export const resultsToCsv = (variables, rows) => (
+  csvLine(variables) + rows.map(row => csvLine(variables.map(name => plainValue(row[name])))).join(""));
 
-export const csvLine = values => `${values.map(value => field(String(value))).join(",")}\r\n`;
+export const csvLine = values => `${values.map(value => quoteField(String(value))).join(",")}\r\n`;
 
-export function save(name, type, text) {
+/** Make the browser save a text as a file. */
+export function downloadFile(fileName, type, text) {
   const url = URL.createObjectURL(new Blob([text], { type }));
   const link = document.createElement("a");
   link.href = url;
-  link.download = name;
+  link.download = fileName;
   link.click();
   setTimeout(() => URL.revokeObjectURL(url), 10_000);
 }
 
-function field(text) {
+function quoteField(text) {
   return /[",\r\n]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text;
 }

@@ -1,85 +1,94 @@
-// A SPARQL editor: CodeMirror in a shadow root, as its styles are made while it runs, and the page's policy lets none in.
-// Ctrl-Enter runs; Tab leaves, as a page that holds the keyboard is a trap.
+// The SPARQL editor. Ctrl-Enter runs the text, and Tab leaves the editor so that it is not a keyboard trap.
+//
+// CodeMirror generates its styles at run time, and the page's Content-Security-Policy forbids inline styles. It
+// therefore lives in a shadow root, where it can use constructed style sheets.
 
+import { completeSparql } from "./completion.js";
 import { el } from "./dom.js";
-import { completions } from "./completion.js";
-import { declarations, undeclared } from "./queries.js";
+import { findUndeclaredPrefixes, prefixDeclarations } from "./query_builder.js";
 import {
-  Decoration, EditorState, EditorView, HighlightStyle, StateEffect, StateField, StreamLanguage, autocompletion, bracketMatching,
-  closeBrackets, closeBracketsKeymap, completionKeymap, defaultKeymap, history, historyKeymap, keymap, sparql, syntaxHighlighting, tags,
+  Decoration, EditorState, EditorView, HighlightStyle, StateEffect, StateField, StreamLanguage, autocompletion,
+  bracketMatching, closeBrackets, closeBracketsKeymap, completionKeymap, defaultKeymap, history, historyKeymap, keymap,
+  sparql, syntaxHighlighting, tags,
 } from "./vendor/codemirror.js";
 
-const COLORS = HighlightStyle.define([
+const HIGHLIGHT_STYLE = HighlightStyle.define([
   { tag: tags.keyword, color: "var(--keyword)", fontWeight: "600" },
   { tag: [tags.variableName, tags.special(tags.variableName)], color: "var(--variable)" },
   { tag: [tags.atom, tags.standard(tags.variableName)], color: "var(--atom)" },
   { tag: [tags.string, tags.number], color: "var(--string)" },
   { tag: tags.comment, color: "var(--muted)", fontStyle: "italic" },
 ]);
-const LOOK = EditorView.theme({
+const THEME = EditorView.theme({
   "&": { background: "var(--soft)", color: "inherit", border: "1px solid var(--edge)", borderRadius: "4px" },
   "&.cm-focused": { outline: "2px solid var(--accent)", outlineOffset: "1px" },
   ".cm-content": { font: "13px/1.5 ui-monospace, monospace", minHeight: "7rem", padding: "8px 0", caretColor: "var(--text)" },
   ".cm-scroller": { maxHeight: "20rem", overflow: "auto" },
   ".cm-tooltip": { background: "var(--page)", color: "var(--text)", border: "1px solid var(--edge)" },
-  // All that is in the list is seen: a part that scrolls would have to be reached by the keyboard
+  // The completion list must not scroll, because a scrollable region has to be reachable by keyboard.
   ".cm-tooltip.cm-tooltip-autocomplete > ul": { maxHeight: "none", overflow: "hidden" },
   ".cm-tooltip-autocomplete ul li[aria-selected]": { background: "var(--accent)", color: "var(--page)" },
-  ".cm-wrong": { textDecoration: "underline wavy var(--bad)", textUnderlineOffset: "3px", background: "var(--removed)" },
+  ".cm-error": { textDecoration: "underline wavy var(--error)", textUnderlineOffset: "3px", background: "var(--removed)" },
 });
-const MOST_CHOICES = 12;
+const MAX_RENDERED_COMPLETIONS = 12;
 
-// The places that are wrong, until the text there is another.
-const mark = StateEffect.define();
-const marks = StateField.define({
+// Error marks last until the text changes.
+const setErrorMarks = StateEffect.define();
+const errorMarks = StateField.define({
   create: () => Decoration.none,
-  update: (held, transaction) => transaction.effects.reduce(
-    (now, effect) => (effect.is(mark) ? effect.value : now), transaction.docChanged ? Decoration.none : held),
+  update: (marks, transaction) => transaction.effects.reduce(
+    (current, effect) => (effect.is(setErrorMarks) ? effect.value : current),
+    transaction.docChanged ? Decoration.none : marks),
   provide: field => EditorView.decorations.from(field),
 });
 
-// Chromium's own editing writes a style when text of a color is typed over, which the page's policy stops: do it for it.
-const typedOver = EditorView.domEventHandlers({
+// When the user types over colored text, Chromium writes an inline style, which violates the page's
+// Content-Security-Policy. So replace the selection here instead.
+const replaceSelectionOnInput = EditorView.domEventHandlers({
   beforeinput(event, view) {
     const { main, ranges } = view.state.selection;
     const text = event.inputType === "insertText" ? event.data : null;
     if (text === null || main.empty || ranges.length > 1 || view.composing) return false;
     event.preventDefault();
-    const usual = () => view.state.update(view.state.replaceSelection(text), { userEvent: "input.type", scrollIntoView: true });
-    const taken = view.state.facet(EditorView.inputHandler).some(handler => handler(view, main.from, main.to, text, usual));
-    if (!taken) view.dispatch(usual());
+    const defaultInsert = () => view.state.update(view.state.replaceSelection(text),
+      { userEvent: "input.type", scrollIntoView: true });
+    const isHandled = view.state.facet(EditorView.inputHandler)
+      .some(handler => handler(view, main.from, main.to, text, defaultInsert));
+    if (!isHandled) view.dispatch(defaultInsert());
     return true;
   },
 });
 
-// sosa: is declared as soon as it is typed.
-const declaring = EditorView.updateListener.of(update => {
+// Declare a common prefix, such as sosa:, as soon as its colon is typed.
+const declareTypedPrefix = EditorView.updateListener.of(update => {
   if (!update.transactions.some(transaction => transaction.isUserEvent("input.type"))) return;
   const { head } = update.state.selection.main;
-  if (update.state.sliceDoc(head - 1, head) === ":") declare(update.view, undeclared(update.state.sliceDoc(0, head)).slice(-1));
+  if (update.state.sliceDoc(head - 1, head) !== ":") return;
+  insertDeclarations(update.view, findUndeclaredPrefixes(update.state.sliceDoc(0, head)).slice(-1));
 });
 
-function declare(view, names) {
-  const insert = declarations(names);
+function insertDeclarations(view, prefixes) {
+  const insert = prefixDeclarations(prefixes);
   if (insert) view.dispatch({ changes: { from: 0, insert } });
 }
 
-// `run` is called with nothing when Ctrl-Enter is pressed, `edited` after each change of the text.
-export function editor({ id, label, text, run, edited = () => {} }) {
+/** Create an editor. `onRun()` is called for Ctrl-Enter, and `onEdit()` after each change of the text. */
+export function createEditor({ id, label, text, onRun, onEdit = () => {} }) {
   const host = el("div", { id, class: "editor" });
   const root = host.attachShadow({ mode: "open" });
-  const submit = { key: "Mod-Enter", run: () => (run(), true) };
+  const runKey = { key: "Mod-Enter", run: () => (onRun(), true) };
   const view = new EditorView({
     root,
     parent: root,
     state: EditorState.create({
       doc: text,
       extensions: [
-        keymap.of([submit]), history(), bracketMatching(), closeBrackets(), EditorView.lineWrapping, typedOver, declaring, marks,
-        StreamLanguage.define(sparql), syntaxHighlighting(COLORS), LOOK,
-        autocompletion({ override: [completions], icons: false, maxRenderedOptions: MOST_CHOICES }),
+        keymap.of([runKey]), history(), bracketMatching(), closeBrackets(), EditorView.lineWrapping,
+        replaceSelectionOnInput, declareTypedPrefix, errorMarks,
+        StreamLanguage.define(sparql), syntaxHighlighting(HIGHLIGHT_STYLE), THEME,
+        autocompletion({ override: [completeSparql], icons: false, maxRenderedOptions: MAX_RENDERED_COMPLETIONS }),
         EditorView.contentAttributes.of({ "aria-label": label, spellcheck: "false" }),
-        EditorView.updateListener.of(update => { if (update.docChanged) edited(); }),
+        EditorView.updateListener.of(update => { if (update.docChanged) onEdit(); }),
         keymap.of([...closeBracketsKeymap, ...completionKeymap, ...defaultKeymap, ...historyKeymap]),
       ],
     }),
@@ -87,20 +96,21 @@ export function editor({ id, label, text, run, edited = () => {} }) {
   return {
     element: host,
     focus: () => view.focus(),
-    // The text with all declarations that it lacks and everybody knows.
-    whole() {
-      declare(view, undeclared(view.state.doc.toString()));
+    /** Declare the common prefixes that the text uses without a declaration, and return the new text. */
+    declareMissingPrefixes() {
+      insertDeclarations(view, findUndeclaredPrefixes(view.state.doc.toString()));
       return view.state.doc.toString();
     },
     get text() { return view.state.doc.toString(); },
     set text(value) { view.dispatch({ changes: { from: 0, to: view.state.doc.length, insert: value } }); },
-    // What is wrong from `from` to `to`; nothing takes the marks away.
-    mark(places) {
-      const size = view.state.doc.length;
-      const ranges = places.map(([from, to]) => [Math.min(from, Math.max(0, size - 1)), Math.min(to, size)]).filter(([from, to]) => from < to);
-      const set = Decoration.set(ranges.map(([from, to]) => Decoration.mark({ class: "cm-wrong" }).range(from, to)), true);
-      const effects = [mark.of(set)];
-      if (ranges.length) effects.push(EditorView.scrollIntoView(ranges[0][0]));
+    /** Underline the ranges [[from, to], ...] as errors. An empty list clears the marks. */
+    markErrors(ranges) {
+      const { length } = view.state.doc;
+      const clamped = ranges.map(([from, to]) => [Math.min(from, Math.max(0, length - 1)), Math.min(to, length)])
+        .filter(([from, to]) => from < to);
+      const marks = clamped.map(([from, to]) => Decoration.mark({ class: "cm-error" }).range(from, to));
+      const effects = [setErrorMarks.of(Decoration.set(marks, true))];
+      if (clamped.length) effects.push(EditorView.scrollIntoView(clamped[0][0]));
       view.dispatch({ effects });
     },
   };

@@ -1,73 +1,78 @@
-// Server-sent events read by fetch: an EventSource can't send a token.  Comes back by itself, with the last id it saw.
+// A client for server-sent events. It uses fetch, because an EventSource cannot send an Authorization header.
 
-import { reason } from "./broker.js";
-import { authorization } from "./session.js";
+import { errorMessage } from "./broker.js";
+import { authorizationHeader } from "./session.js";
 
-const FIRST_WAIT_MS = 500;
-const MOST_WAIT_MS = 15_000;
-const MOST_CHARACTERS = 16 * 1024 * 1024; // of one event
+const INITIAL_RETRY_MS = 500;
+const MAX_RETRY_MS = 15_000;
+const MAX_EVENT_CHARACTERS = 16 * 1024 * 1024;
 
+/** Stream of server-sent events that reconnects automatically and resumes after the last event ID. */
 export class EventStream {
-  // `told` has event(data), state(text, bad) and ended(text).
-  constructor(url, told) {
+  /** @param callbacks `onEvent(data)`, `onConnect()`, `onDisconnect()`, and `onEnd(reason)` for a permanent error. */
+  constructor(url, callbacks) {
     this.url = url;
-    this.told = told;
-    this.leaving = new AbortController();
-    this.last = null;
-    this.run();
+    this.callbacks = callbacks;
+    this.abortController = new AbortController();
+    this.lastEventId = null;
+    this.readWithRetries();
   }
 
   close() {
-    this.leaving.abort();
+    this.abortController.abort();
   }
 
-  async run() {
-    let wait = FIRST_WAIT_MS;
-    while (!this.leaving.signal.aborted) {
+  async readWithRetries() {
+    const { signal } = this.abortController;
+    let retryMs = INITIAL_RETRY_MS;
+    while (!signal.aborted) {
       try {
-        await this.once(() => { wait = FIRST_WAIT_MS; });
+        await this.readConnection(() => { retryMs = INITIAL_RETRY_MS; });
       } catch (error) {
-        if (this.leaving.signal.aborted) return;
-        if (error.final) {
-          this.told.ended(error.message);
+        if (signal.aborted) return;
+        if (error.isPermanent) {
+          this.callbacks.onEnd(error.message);
           return;
         }
       }
-      if (this.leaving.signal.aborted) return;
-      this.told.state("connection lost, trying again", true);
-      await new Promise(resolve => { setTimeout(resolve, wait); });
-      wait = Math.min(wait * 2, MOST_WAIT_MS);
+      if (signal.aborted) return;
+      this.callbacks.onDisconnect();
+      await new Promise(resolve => { setTimeout(resolve, retryMs); });
+      retryMs = Math.min(retryMs * 2, MAX_RETRY_MS);
     }
   }
 
-  async once(began) {
-    const headers = { ...authorization(), Accept: "text/event-stream" };
-    if (this.last !== null) headers["Last-Event-ID"] = this.last;
-    const answer = await fetch(this.url, { headers, signal: this.leaving.signal });
-    if (!answer.ok) {
-      const error = new Error(reason(await answer.text(), answer.status));
-      throw Object.assign(error, { final: answer.status < 500 });
+  /** Connect and dispatch events until the connection ends. */
+  async readConnection(onAccepted) {
+    const headers = { ...authorizationHeader(), Accept: "text/event-stream" };
+    if (this.lastEventId !== null) headers["Last-Event-ID"] = this.lastEventId;
+    const response = await fetch(this.url, { headers, signal: this.abortController.signal });
+    if (!response.ok) {
+      const error = new Error(errorMessage(await response.text(), response.status));
+      throw Object.assign(error, { isPermanent: response.status < 500 });
     }
-    began();
-    this.told.state("following");
-    let waiting = "";
-    for (const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();;) {
+    onAccepted();
+    this.callbacks.onConnect();
+    let buffer = "";
+    for (const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();;) {
       const { value, done } = await reader.read();
       if (done) return;
-      const events = (waiting + value).split(/\r?\n\r?\n/);
-      waiting = events.pop();
-      if (waiting.length > MOST_CHARACTERS) throw Object.assign(new Error("an event is too large for a page"), { final: true });
-      for (const event of events) this.take(event);
+      const events = (buffer + value).split(/\r?\n\r?\n/);
+      buffer = events.pop();
+      if (buffer.length > MAX_EVENT_CHARACTERS) throw permanentError("an event is too large to display");
+      for (const eventText of events) this.dispatch(eventText);
     }
   }
 
-  // WHATWG HTML, 9.2.6
-  take(event) {
-    const fields = event.split(/\r?\n/).map(line => /^([^:]*):? ?(.*)$/s.exec(line));
-    const of = name => fields.filter(field => field[1] === name).map(field => field[2]);
-    this.last = of("id").at(-1) ?? this.last;
-    const data = of("data").join("\n");
-    if (of("event").at(-1) === "error") throw Object.assign(new Error(reason(data, 0)), { final: true });
-    if (data) this.told.event(data);
+  /** Parse the fields of one event, and pass its data on (WHATWG HTML, 9.2.6). */
+  dispatch(eventText) {
+    const fields = eventText.split(/\r?\n/).map(line => /^([^:]*):? ?(.*)$/s.exec(line));
+    const fieldValues = name => fields.filter(field => field[1] === name).map(field => field[2]);
+    this.lastEventId = fieldValues("id").at(-1) ?? this.lastEventId;
+    const data = fieldValues("data").join("\n");
+    if (fieldValues("event").at(-1) === "error") throw permanentError(errorMessage(data, 0));
+    if (data) this.callbacks.onEvent(data);
   }
 }
+
+const permanentError = message => Object.assign(new Error(message), { isPermanent: true });

@@ -1,101 +1,105 @@
-// Forced bindings of a JSAP: one term in the place of a variable, as triplewire.jsap does it; several.js has the rest.
+// Forced bindings of a JSAP: replaces a variable with one term, in the same way as triplewire.jsap.
+// value_lists.js handles variables with several values.
 //
 //     SELECT ?v                  SELECT (term AS ?v)
 //     GROUP BY ?v, ORDER BY ?v   GROUP BY (term)
 //     BOUND(?v)                  (true)
-//     AS ?v, VALUES ?v           refused: the text gives ?v its values
-//     SELECT ?v in a subselect   refused here; the command line can do it
+//     AS ?v, VALUES ?v           an error, because the text assigns ?v
+//     SELECT ?v in a subselect   an error here, but supported on the command line
 
-import { checked } from "./datatypes.js";
-import { prefixesUsed, prefixesOf, tokens, word } from "./tokens.js";
+import { validateLexicalForm } from "./datatypes.js";
+import { declaredPrefixes, tokenize, upperText, usedPrefixes } from "./tokenizer.js";
 
-const ENDS = { SELECT: ["WHERE", "FROM", "{"], GROUP: ["HAVING", "ORDER", "LIMIT", "OFFSET", "VALUES", "}", "GROUP"] };
-ENDS.ORDER = ENDS.GROUP;
-
-// `values` is name -> SPARQL term.
-export function bind(sparql, values) {
-  const all = tokens(sparql);
-  let text = "";
-  let copied = 0;
-  for (const { at, clause, depth, round } of places(all)) {
-    const { text: written, start, end } = all[at];
-    const term = values.get(written.slice(1));
-    if (term === undefined) continue;
-    const [first, last, replacement] = replaced(all, at, { clause, depth, round }, term);
-    text += `${sparql.slice(copied, first ?? start)} ${replacement} `;
-    copied = last ?? end;
-  }
-  return text + sparql.slice(copied);
-}
-
-// The declarations of the prefixes that a text uses and leaves to the profile.
-export function prologue(sparql, namespaces) {
-  const declared = prefixesOf(sparql);
-  return [...prefixesUsed(sparql)]
-    .filter(name => !declared.has(name) && Object.hasOwn(namespaces, name))
-    .map(name => `PREFIX ${name}: ${iri(namespaces[name])} `).join("");
-}
-
-// Each variable with the clause that it stands in, and how deep.
-function* places(all) {
-  let clause = "";
-  let depth = 0;
-  let round = 0;
-  for (let at = 0; at < all.length; at += 1) {
-    const { kind, text } = all[at];
-    const said = kind === "word" ? text.toUpperCase() : text;
-    if (clause && round === 0 && ENDS[clause].includes(said)) clause = "";
-    if (kind === "word" && Object.hasOwn(ENDS, said)) clause = said;
-    if (text === "{") depth += 1;
-    if (text === "}") depth -= 1;
-    if (text === "(") round += 1;
-    if (text === ")") round -= 1;
-    if (kind === "variable") yield { at, clause, depth, round };
-  }
-}
-
-function replaced(all, at, { clause, depth, round }, term) {
-  const name = all[at].text;
-  const before = word(all[at - 1]);
-  if (before === "AS" || before === "VALUES") throw new Error(`${name} can't be forced: the text assigns it`);
-  if (before === "(" && word(all[at - 2]) === "VALUES") throw new Error(`${name} can't be forced: the text assigns it`);
-  if (before === "(" && word(all[at - 2]) === "BOUND") return [all[at - 2].start, all[at + 1].end, "(true)"];
-  if (clause && round === 0) {
-    if (clause !== "SELECT") return [null, null, `(${term})`];
-    if (depth > 0) throw new Error(`${name} is a column of a subselect, where this page can't force it`);
-    return [null, null, `(${term} AS ${name})`];
-  }
-  return [null, null, term];
-}
-
-// What was typed as one SPARQL term, whatever it is; throws where it is none of its type.
-export function term(value, { type = "literal", datatype, language, values = [] }, namespaces) {
-  if (type === "uri") return iri(expanded(value, namespaces));
-  if (type === "bnode") {
-    if (!/^(_:)?[A-Za-z0-9_]+$/.test(value)) throw new Error(`${value} is no name of a blank node`);
-    return `_:${value.replace(/^_:/, "")}`;
-  }
-  const full = datatype && iri(expanded(datatype, namespaces));
-  // What the profile has as a default stands as its author wrote it
-  const written = full && !(value && values.includes(value)) ? checked(value, full.slice(1, -1)) : value;
-  const quoted = `"${written.replace(/[\\"\n\r\t\b\f]/g, character => ESCAPES[character])}"`;
-  if (language) {
-    if (!/^[A-Za-z]+(-[A-Za-z0-9]+)*$/.test(language)) throw new Error(`${language} is no language`);
-    return `${quoted}@${language}`;
-  }
-  return full ? `${quoted}^^${full}` : quoted;
-}
-
+const MODIFIER_ENDS = ["HAVING", "ORDER", "LIMIT", "OFFSET", "VALUES", "}", "GROUP"];
+const CLAUSE_ENDS = { SELECT: ["WHERE", "FROM", "{"], GROUP: MODIFIER_ENDS, ORDER: MODIFIER_ENDS };
 const ESCAPES = { "\\": "\\\\", '"': '\\"', "\n": "\\n", "\r": "\\r", "\t": "\\t", "\b": "\\b", "\f": "\\f" };
 
-function expanded(name, namespaces) {
-  const [prefix, ...rest] = name.split(":");
-  if (rest.length && Object.hasOwn(namespaces, prefix)) return namespaces[prefix] + rest.join(":");
-  if (prefix === "xsd" && rest.length) return `http://www.w3.org/2001/XMLSchema#${rest.join(":")}`;
+/** Replace variables in a query or update. `terms` maps variable names to terms in SPARQL syntax. */
+export function bindVariables(sparql, terms) {
+  const tokens = tokenize(sparql);
+  let result = "";
+  let copiedUpTo = 0;
+  for (const occurrence of findOccurrences(tokens)) {
+    const token = tokens[occurrence.index];
+    const term = terms.get(token.text.slice(1));
+    if (term === undefined) continue;
+    const { start = token.start, end = token.end, text } = buildReplacement(tokens, occurrence, term);
+    result += `${sparql.slice(copiedUpTo, start)} ${text} `;
+    copiedUpTo = end;
+  }
+  return result + sparql.slice(copiedUpTo);
+}
+
+/** Return declarations for the profile's prefixes that a text uses but does not declare. */
+export function buildPrologue(sparql, namespaces) {
+  const declared = declaredPrefixes(sparql);
+  return [...usedPrefixes(sparql)]
+    .filter(name => !declared.has(name) && Object.hasOwn(namespaces, name))
+    .map(name => `PREFIX ${name}: ${serializeIri(namespaces[name])} `).join("");
+}
+
+/** Yield each occurrence of a variable, with its enclosing clause and nesting depths. */
+function* findOccurrences(tokens) {
+  let clause = "";
+  let braceDepth = 0;
+  let parenDepth = 0;
+  for (let index = 0; index < tokens.length; index += 1) {
+    const { kind, text } = tokens[index];
+    const normalized = kind === "word" ? text.toUpperCase() : text;
+    if (clause && parenDepth === 0 && CLAUSE_ENDS[clause].includes(normalized)) clause = "";
+    if (kind === "word" && Object.hasOwn(CLAUSE_ENDS, normalized)) clause = normalized;
+    if (text === "{") braceDepth += 1;
+    if (text === "}") braceDepth -= 1;
+    if (text === "(") parenDepth += 1;
+    if (text === ")") parenDepth -= 1;
+    if (kind === "variable") yield { index, clause, braceDepth, parenDepth };
+  }
+}
+
+/** Return the `text` that replaces an occurrence, with `start` and `end` if it replaces more than the variable. */
+function buildReplacement(tokens, { index, clause, braceDepth, parenDepth }, term) {
+  const variable = tokens[index].text;
+  const previous = upperText(tokens[index - 1]);
+  const enclosingKeyword = previous === "(" ? upperText(tokens[index - 2]) : null;
+  if (previous === "AS" || previous === "VALUES" || enclosingKeyword === "VALUES") {
+    throw new Error(`cannot bind ${variable}: the text assigns it`);
+  }
+  if (enclosingKeyword === "BOUND") return { start: tokens[index - 2].start, end: tokens[index + 1].end, text: "(true)" };
+  if (!clause || parenDepth !== 0) return { text: term };
+  if (clause !== "SELECT") return { text: `(${term})` };
+  if (braceDepth > 0) throw new Error(`this page cannot bind ${variable}, because a subselect projects it`);
+  return { text: `(${term} AS ${variable})` };
+}
+
+/** Convert user input to one SPARQL term of the binding's type. Throw if the input is invalid for that type. */
+export function serializeTerm(value, { type = "literal", datatype, language, defaults = [] }, namespaces) {
+  if (type === "uri") return serializeIri(expandPrefixedName(value, namespaces));
+  if (type === "bnode") {
+    if (!/^(_:)?[A-Za-z0-9_]+$/.test(value)) throw new Error(`${value} is not a blank node label`);
+    return `_:${value.replace(/^_:/, "")}`;
+  }
+  const datatypeIri = datatype && serializeIri(expandPrefixedName(datatype, namespaces));
+  // The profile's own defaults are used as written, without validation.
+  const isDefault = value && defaults.includes(value);
+  const lexicalForm = datatypeIri && !isDefault ? validateLexicalForm(value, datatypeIri.slice(1, -1)) : value;
+  const quoted = `"${lexicalForm.replace(/[\\"\n\r\t\b\f]/g, character => ESCAPES[character])}"`;
+  if (language) {
+    if (!/^[A-Za-z]+(-[A-Za-z0-9]+)*$/.test(language)) throw new Error(`${language} is not a language tag`);
+    return `${quoted}@${language}`;
+  }
+  return datatypeIri ? `${quoted}^^${datatypeIri}` : quoted;
+}
+
+function expandPrefixedName(name, namespaces) {
+  const [prefix, ...localParts] = name.split(":");
+  if (localParts.length && Object.hasOwn(namespaces, prefix)) return namespaces[prefix] + localParts.join(":");
+  if (prefix === "xsd" && localParts.length) return `http://www.w3.org/2001/XMLSchema#${localParts.join(":")}`;
   return name;
 }
 
-function iri(text) {
-  if (!/^[A-Za-z][A-Za-z0-9+.\-]*:[^<>"{}|^`\\\x00-\x20]*$/.test(text)) throw new Error(`${text || "nothing"} is no IRI`);
+function serializeIri(text) {
+  if (!/^[A-Za-z][A-Za-z0-9+.\-]*:[^<>"{}|^`\\\x00-\x20]*$/.test(text)) {
+    throw new Error(`${text || "an empty value"} is not an IRI`);
+  }
   return `<${text}>`;
 }

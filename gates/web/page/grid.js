@@ -1,145 +1,155 @@
-// A table of any length: only the rows that can be seen are in the document.
+// A virtualized table: only the visible rows are in the document, between two spacer rows.
 //
-// Rows have one height, so where a row is follows from its number.  Each row keeps its element while it can be seen, so
-// that what it does (glow, fade, have the focus) is not begun anew when others come.
+// All rows have the same height, so a row's position follows from its index. A row keeps its element while it is
+// visible, so that its animation and focus survive when other rows are added.
 //
-// The table is one tab stop, however many links are in it: Enter goes in, arrows go from cell to cell, Escape goes out.
+// The table is a single tab stop. Enter moves the focus to its links, the arrow keys move between cells, and Escape
+// moves back out.
 
 import { el } from "./dom.js";
 
-const ROW = 28; // pixels, as in tables.css
-const EXTRA = 6;
-const LINKS = "a, button";
+const ROW_HEIGHT = 28; // pixels; must match tables.css
+const OVERSCAN_ROWS = 6;
+const FOCUSABLE = "a, button";
 
+/** Scrollable table for any number of rows. */
 export class Grid {
-  // `cells(row)` gives the texts or nodes of a row, `state(row)` its class; with `sort` names of columns are buttons.
-  constructor(label, { cells, state = () => "", sort = null }) {
-    this.cells = cells;
-    this.state = state;
-    this.sort = sort;
-    this.made = new Map();
-    this.count = this.above = this.below = 0; // rows, and those that are not in the document
-    this.head = el("tr", { "aria-rowindex": 1 });
-    this.before = el("tr", { class: "gap", "aria-hidden": "true" }, el("td"));
-    this.after = el("tr", { class: "gap", "aria-hidden": "true" }, el("td"));
-    this.body = el("tbody", {}, this.before, this.after);
-    this.table = el("table", { "aria-label": label, "aria-rowcount": 0 }, el("thead", {}, this.head), this.body);
+  /**
+   * @param label Accessible name of the table.
+   * @param options `renderCells(row)` returns a row's strings or nodes, and `rowClass(row)` its CSS class. With
+   *   `onSort(name)`, the column headings are buttons.
+   */
+  constructor(label, { renderCells, rowClass = _row => "", onSort = null }) {
+    this.renderCells = renderCells;
+    this.rowClass = rowClass;
+    this.onSort = onSort;
+    this.rowElements = new Map();
+    this.rowCount = this.rowsAbove = this.rowsBelow = 0;
+    this.headerRow = el("tr", { "aria-rowindex": 1 });
+    this.topSpacer = el("tr", { class: "gap", "aria-hidden": "true" }, el("td"));
+    this.bottomSpacer = el("tr", { class: "gap", "aria-hidden": "true" }, el("td"));
+    this.body = el("tbody", {}, this.topSpacer, this.bottomSpacer);
+    this.table = el("table", { "aria-label": label, "aria-rowcount": 0 }, el("thead", {}, this.headerRow), this.body);
     this.element = el("div", {
       class: "grid", tabindex: 0, role: "region", "aria-label": label,
-      on: { scroll: () => this.soon(), keydown: event => this.key(event) },
+      on: { scroll: () => this.scheduleRefresh(), keydown: event => this.handleKey(event) },
     }, this.table);
-    this.soon = () => {
-      this.frame ??= requestAnimationFrame(() => {
-        this.frame = undefined;
-        this.refresh();
-      });
-    };
-    new ResizeObserver(this.soon).observe(this.element);
+    new ResizeObserver(() => this.scheduleRefresh()).observe(this.element);
   }
 
-  // `order` is [[name, whether the last come first], ...], as it is shown at the names.
-  columns(names, order = []) {
-    this.head.replaceChildren(...names.map(name => this.heading(name, order.find(([own]) => own === name))));
-    for (const gap of [this.before, this.after]) gap.firstChild.colSpan = Math.max(1, names.length);
-    this.clear();
+  /** Set the column headings and discard the rendered rows. `order` is [[name, isDescending], ...]. */
+  setColumns(names, order = []) {
+    this.headerRow.replaceChildren(...names.map(name => this.createHeading(name, order.find(([key]) => key === name))));
+    for (const spacer of [this.topSpacer, this.bottomSpacer]) spacer.firstChild.colSpan = Math.max(1, names.length);
+    this.rowElements.clear();
+    this.body.replaceChildren(this.topSpacer, this.bottomSpacer);
   }
 
-  heading(name, ordered) {
-    const state = ordered && (ordered[1] ? "descending" : "ascending");
-    const text = this.sort ? el("button", { type: "button", class: "sort", on: { click: () => this.sort(name) } }, name) : name;
-    return el("th", { scope: "col", "aria-sort": state }, text);
+  createHeading(name, sortCondition) {
+    const direction = sortCondition && (sortCondition[1] ? "descending" : "ascending");
+    const content = this.onSort
+      ? el("button", { type: "button", class: "sort", on: { click: () => this.onSort(name) } }, name) : name;
+    return el("th", { scope: "col", "aria-sort": direction }, content);
   }
 
-  // What the rows show is made anew.
-  clear() {
-    this.made.clear();
-    this.body.replaceChildren(this.before, this.after);
-  }
-
-  // `count` rows, of which `at(number)` is one: an object, the same for the same row.
-  show(count, at) {
-    this.count = count;
-    this.at = at;
-    this.table.setAttribute("aria-rowcount", String(count + 1));
+  /** Show `rowCount` rows. `getRow(index)` must return the same object for the same row. */
+  setRows(rowCount, getRow) {
+    this.rowCount = rowCount;
+    this.getRow = getRow;
+    this.table.setAttribute("aria-rowcount", String(rowCount + 1));
     this.refresh();
   }
 
+  scheduleRefresh() {
+    this.refreshFrame ??= requestAnimationFrame(() => {
+      this.refreshFrame = undefined;
+      this.refresh();
+    });
+  }
+
+  /** Render the rows that are visible at the current scroll position. */
   refresh() {
-    if (!this.at) return;
-    this.stretch();
+    if (!this.getRow) return;
+    this.reserveHeight();
     const { scrollTop, clientHeight } = this.element;
-    const first = Math.max(0, Math.min(Math.floor(scrollTop / ROW), this.count) - EXTRA);
-    const last = Math.min(this.count, Math.ceil((scrollTop + (clientHeight || 600)) / ROW) + EXTRA);
-    const wanted = new Map();
-    for (let number = first; number < last; number += 1) {
-      const row = this.at(number);
-      wanted.set(row, this.row(row, number));
+    const start = Math.max(0, Math.min(Math.floor(scrollTop / ROW_HEIGHT), this.rowCount) - OVERSCAN_ROWS);
+    const end = Math.min(this.rowCount, Math.ceil((scrollTop + (clientHeight || 600)) / ROW_HEIGHT) + OVERSCAN_ROWS);
+    const visible = new Map();
+    for (let index = start; index < end; index += 1) {
+      const row = this.getRow(index);
+      visible.set(row, this.renderRow(row, index));
     }
-    for (const [row, line] of this.made) if (!wanted.has(row)) line.remove();
-    this.made = wanted;
-    this.place([...wanted.values()]);
-    this.gaps(first, this.count - last);
+    for (const [row, rowElement] of this.rowElements) if (!visible.has(row)) rowElement.remove();
+    this.rowElements = visible;
+    this.arrangeRows([...visible.values()]);
+    this.setSpacers(start, this.rowCount - end);
   }
 
-  // The table is as high as all its rows before anybody measures what can be seen of it.
-  stretch() {
-    const missing = this.count - this.made.size - this.above;
-    if (missing !== this.below) this.gaps(Math.min(this.above, this.count), Math.max(0, missing));
+  /** Give the table the height of all its rows. This must happen before the visible area is measured. */
+  reserveHeight() {
+    const rowsBelow = this.rowCount - this.rowElements.size - this.rowsAbove;
+    if (rowsBelow !== this.rowsBelow) this.setSpacers(Math.min(this.rowsAbove, this.rowCount), Math.max(0, rowsBelow));
   }
 
-  gaps(above, below) {
-    [this.above, this.below] = [above, below];
-    this.before.firstChild.style.height = `${above * ROW}px`;
-    this.after.firstChild.style.height = `${below * ROW}px`;
+  setSpacers(rowsAbove, rowsBelow) {
+    [this.rowsAbove, this.rowsBelow] = [rowsAbove, rowsBelow];
+    this.topSpacer.firstChild.style.height = `${rowsAbove * ROW_HEIGHT}px`;
+    this.bottomSpacer.firstChild.style.height = `${rowsBelow * ROW_HEIGHT}px`;
   }
 
-  row(row, number) {
-    const line = this.made.get(row) ?? el("tr", {}, ...this.cells(row).map(content => cell(content)));
-    const state = this.state(row);
-    if (line.className !== state) line.className = state;
-    line.setAttribute("aria-rowindex", String(number + 2));
-    return line;
+  renderRow(row, index) {
+    const rowElement = this.rowElements.get(row) ?? el("tr", {}, ...this.renderCells(row).map(createCell));
+    const className = this.rowClass(row);
+    if (rowElement.className !== className) rowElement.className = className;
+    rowElement.setAttribute("aria-rowindex", String(index + 2));
+    return rowElement;
   }
 
-  // Moves as few as it can: an element that is moved begins its animation anew.
-  place(lines) {
-    let next = this.before.nextSibling;
-    for (const line of lines) {
-      if (next === line) next = next.nextSibling;
-      else this.body.insertBefore(line, next);
+  /** Put row elements in order with few moves, because moving an element restarts its animation. */
+  arrangeRows(rowElements) {
+    let next = this.topSpacer.nextSibling;
+    for (const rowElement of rowElements) {
+      if (next === rowElement) next = next.nextSibling;
+      else this.body.insertBefore(rowElement, next);
     }
   }
 
-  key(event) {
-    const inside = event.target.closest("tbody td");
-    let to = null;
+  handleKey(event) {
+    const cell = event.target.closest("tbody td");
+    let focusTarget = null;
     if (event.target === this.element) {
-      const top = this.element.getBoundingClientRect().top + ROW;
-      if (event.key === "Enter") to = [...this.body.querySelectorAll(LINKS)].find(one => one.getBoundingClientRect().top >= top);
-    } else if (inside && event.key === "Escape") to = this.element;
-    else if (inside) to = neighbor(inside, event.key);
-    if (!to) return;
+      const top = this.element.getBoundingClientRect().top + ROW_HEIGHT;
+      if (event.key === "Enter") {
+        focusTarget = [...this.body.querySelectorAll(FOCUSABLE)].find(link => link.getBoundingClientRect().top >= top);
+      }
+    } else if (cell) {
+      focusTarget = event.key === "Escape" ? this.element : findAdjacentLink(cell, event.key);
+    }
+    if (!focusTarget) return;
     event.preventDefault();
-    to.focus();
+    focusTarget.focus();
   }
 }
 
-// What can have the focus in the next cell of that direction.
-function neighbor(td, key) {
-  const step = { ArrowDown: "nextElementSibling", ArrowRight: "nextElementSibling", ArrowUp: "previousElementSibling", ArrowLeft: "previousElementSibling" }[key];
-  if (step === undefined) return null;
-  const across = key === "ArrowLeft" || key === "ArrowRight";
-  const column = [...td.parentNode.children].indexOf(td);
-  for (let node = (across ? td : td.parentNode)[step]; node; node = node[step]) {
-    const found = (across ? node : node.children[column])?.querySelector(LINKS);
-    if (found) return found;
+/** Return the nearest link or button in the direction of an arrow key, or null. */
+function findAdjacentLink(cell, key) {
+  const sibling = {
+    ArrowDown: "nextElementSibling", ArrowRight: "nextElementSibling",
+    ArrowUp: "previousElementSibling", ArrowLeft: "previousElementSibling",
+  }[key];
+  if (sibling === undefined) return null;
+  const isHorizontal = key === "ArrowLeft" || key === "ArrowRight";
+  const column = [...cell.parentNode.children].indexOf(cell);
+  for (let node = (isHorizontal ? cell : cell.parentNode)[sibling]; node; node = node[sibling]) {
+    const link = (isHorizontal ? node : node.children[column])?.querySelector(FOCUSABLE);
+    if (link) return link;
   }
   return null;
 }
 
-function cell(content) {
-  const node = el("td", {}, content);
-  for (const link of node.querySelectorAll(LINKS)) link.tabIndex = -1;
-  if (node.textContent.length > 40 && !node.title) node.title = node.textContent;
-  return node;
+function createCell(content) {
+  const cell = el("td", {}, content);
+  for (const link of cell.querySelectorAll(FOCUSABLE)) link.tabIndex = -1;
+  if (cell.textContent.length > 40 && !cell.title) cell.title = cell.textContent;
+  return cell;
 }

@@ -1,29 +1,33 @@
-// How often which latency was: a bar for each bucket.
+// Rendering of a latency histogram as SVG.
 
 import { svg } from "./dom.js";
 
-const [WIDTH, HEIGHT, FOOT] = [1100, 160, 22];
+const [WIDTH, HEIGHT, AXIS_HEIGHT] = [1100, 160, 22];
 
-export function histogram(buckets, label) {
-  const last = buckets.findLastIndex(([, count]) => count > 0);
-  const shown = buckets.slice(0, Math.max(last + 1, 4));
-  const most = Math.max(1, ...shown.map(([, count]) => count));
-  const step = WIDTH / shown.length;
-  const words = shown.filter(([, count]) => count > 0).map(([bound, count]) => `${count} within ${seconds(bound)}`);
+/** Draw one bar for each bucket, given as [upper bound in seconds, count]. */
+export function drawHistogram(buckets, label) {
+  const lastUsedIndex = buckets.findLastIndex(([, count]) => count > 0);
+  const visible = buckets.slice(0, Math.max(lastUsedIndex + 1, 4));
+  const maxCount = Math.max(1, ...visible.map(([, count]) => count));
+  const barWidth = WIDTH / visible.length;
+  const summary = visible.filter(([, count]) => count > 0).map(([bound, count]) => `${count} within ${formatSeconds(bound)}`);
   return svg("svg", {
-    class: "chart", viewBox: `0 0 ${WIDTH} ${HEIGHT}`, role: "img", "aria-label": `${label}: ${words.join(", ") || "none yet"}`,
-  }, ...shown.flatMap(([bound, count], at) => {
-    const height = (count / most) * (HEIGHT - FOOT - 16);
-    const middle = (at + 0.5) * step;
+    class: "chart", viewBox: `0 0 ${WIDTH} ${HEIGHT}`, role: "img", "aria-label": `${label}: ${summary.join(", ") || "none yet"}`,
+  }, ...visible.flatMap(([bound, count], index) => {
+    const height = (count / maxCount) * (HEIGHT - AXIS_HEIGHT - 16);
+    const top = HEIGHT - AXIS_HEIGHT - height;
+    const middle = (index + 0.5) * barWidth;
     return [
-      svg("rect", { class: "bar", x: at * step + 2, width: step - 4, y: HEIGHT - FOOT - height, height }),
-      svg("text", { x: middle, y: HEIGHT - 6, "text-anchor": "middle" }, bound === Infinity ? "more" : `\u2264 ${seconds(bound)}`),
-      count > 0 && svg("text", { x: middle, y: HEIGHT - FOOT - height - 4, "text-anchor": "middle" }, String(count)),
+      svg("rect", { class: "bar", x: index * barWidth + 2, width: barWidth - 4, y: top, height }),
+      svg("text", { x: middle, y: HEIGHT - 6, "text-anchor": "middle" },
+        bound === Infinity ? "more" : `\u2264 ${formatSeconds(bound)}`),
+      count > 0 && svg("text", { x: middle, y: top - 4, "text-anchor": "middle" }, String(count)),
     ];
   }));
 }
 
-export function seconds(value) {
+/** Format a duration in seconds or milliseconds, or as a dash if it is null. */
+export function formatSeconds(value) {
   if (value === null) return "\u2013";
   if (value === Infinity) return "more";
   if (value >= 1) return `${Number(value.toPrecision(3))} s`;

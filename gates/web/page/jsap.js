@@ -1,57 +1,64 @@
-// A JSON SPARQL Application Profile, read: its updates and queries, each with what has to be given.
+// A parser for JSON SPARQL Application Profiles (JSAP).
 
-const GRAPHS = {
-  update: { "using-graph-uri": "using-graph-uri", "using-named-graph-uri": "using-named-graph-uri" },
-  query: { "default-graph-uri": "default-graph-uri", "named-graph-uri": "named-graph-uri" },
+const GRAPH_PARAMETERS = {
+  update: ["using-graph-uri", "using-named-graph-uri"],
+  query: ["default-graph-uri", "named-graph-uri"],
 };
-export const MOST_BYTES = 4 * 1024 * 1024;
+const SECTION_NAMES = { update: "updates", query: "queries" };
+export const MAX_PROFILE_BYTES = 4 * 1024 * 1024;
 
-// { namespaces, updates, queries }; an entry is { kind, name, sparql, forced, graphs }.  Throws what is wrong, and where.
-export function profileOf(text) {
-  let document;
+/**
+ * Parse a profile into { namespaces, updates, queries }. Throw an Error that names the invalid member.
+ *
+ * Each update or query is { kind, name, sparql, forcedBindings, graphs }.
+ */
+export function parseProfile(text) {
+  let json;
   try {
-    document = JSON.parse(text);
+    json = JSON.parse(text);
   } catch (error) {
     throw new Error(`this is not JSON: ${error.message}`);
   }
-  if (!isObject(document)) throw new Error("a profile is a JSON object");
-  const namespaces = part(document, "namespaces", "");
-  const entries = kind => Object.entries(part(document, `${kind === "update" ? "updates" : "queries"}`, ""))
-    .map(([name, entry]) => entryOf(kind, name, entry, document));
-  const profile = { namespaces, updates: entries("update"), queries: entries("query") };
+  if (!isObject(json)) throw new Error("a profile must be a JSON object");
+  const namespaces = getObject(json, "namespaces", "");
+  const parseSection = kind => Object.entries(getObject(json, SECTION_NAMES[kind], ""))
+    .map(([name, entry]) => parseEntry(kind, name, entry, json));
+  const profile = { namespaces, updates: parseSection("update"), queries: parseSection("query") };
   if (!profile.updates.length && !profile.queries.length) throw new Error("this profile has no updates and no queries");
   return profile;
 }
 
-function entryOf(kind, name, entry, document) {
-  const path = `${kind === "update" ? "updates" : "queries"}.${name}`;
-  if (!isObject(entry) || typeof entry.sparql !== "string") throw new Error(`${path}.sparql must be a text`);
-  const forced = Object.entries(part(entry, "forcedBindings", path)).map(([variable, declared]) => {
-    if (!isObject(declared)) throw new Error(`${path}.forcedBindings.${variable} must be an object`);
+function parseEntry(kind, name, entry, profileJson) {
+  const path = `${SECTION_NAMES[kind]}.${name}`;
+  if (!isObject(entry) || typeof entry.sparql !== "string") throw new Error(`${path}.sparql must be a string`);
+  const forcedBindings = Object.entries(getObject(entry, "forcedBindings", path)).map(([variable, binding]) => {
+    if (!isObject(binding)) throw new Error(`${path}.forcedBindings.${variable} must be an object`);
+    const { value } = binding;
     return {
-      variable, type: declared.type ?? "literal", datatype: declared.datatype, language: declared.language,
-      values: Array.isArray(declared.value) && declared.value.length ? declared.value.map(textOf) : [textOf(declared.value)],
-      required: declared.value == null || (declared.value === "" && declared.type !== "literal"),
+      variable, type: binding.type ?? "literal", datatype: binding.datatype, language: binding.language,
+      defaults: Array.isArray(value) && value.length ? value.map(valueToString) : [valueToString(value)],
+      isRequired: value == null || (value === "" && binding.type !== "literal"),
     };
   });
-  return { kind, name, sparql: entry.sparql, forced, graphs: graphsOf(kind, entry, document) };
+  return { kind, name, sparql: entry.sparql, forcedBindings, graphs: parseGraphs(kind, entry, profileJson) };
 }
 
-// An entry's own graphs, or those of the profile (SPARQL 1.1 Protocol, 2.1.4 and 2.2.3).
-function graphsOf(kind, entry, document) {
-  const found = {};
-  for (const [member, parameter] of Object.entries(GRAPHS[kind])) {
-    const given = part(entry, "graphs", entry.name)[member] ?? part(document, "graphs", "")[member];
-    if (given !== undefined && given !== null) found[parameter] = [given].flat().map(String);
+/** Return an entry's graph parameters, with the profile's as defaults (SPARQL 1.1 Protocol, 2.1.4 and 2.2.3). */
+function parseGraphs(kind, entry, profileJson) {
+  const parameters = {};
+  for (const name of GRAPH_PARAMETERS[kind]) {
+    const iris = getObject(entry, "graphs", entry.name)[name] ?? getObject(profileJson, "graphs", "")[name];
+    if (iris !== undefined && iris !== null) parameters[name] = [iris].flat().map(String);
   }
-  return found;
+  return parameters;
 }
 
-function part(holder, name, path) {
-  const found = holder[name] ?? {};
-  if (!isObject(found)) throw new Error(`${path ? `${path}.` : ""}${name} must be an object`);
-  return found;
+/** Return an optional member that must be an object. `path` locates `parent` in the error message. */
+function getObject(parent, name, path) {
+  const member = parent[name] ?? {};
+  if (!isObject(member)) throw new Error(`${path ? `${path}.` : ""}${name} must be an object`);
+  return member;
 }
 
-const textOf = value => String((isObject(value) ? value.value : value) ?? "");
+const valueToString = value => String((isObject(value) ? value.value : value) ?? "");
 const isObject = value => typeof value === "object" && value !== null && !Array.isArray(value);

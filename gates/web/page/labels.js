@@ -1,75 +1,75 @@
-// What things are called: their labels in the dataset, asked for some at a time, and remembered while the page is open.
+// Labels of resources. They are fetched from the dataset in batches, and cached while the page is open.
 
-import { ask } from "./broker.js";
+import { sendQuery } from "./broker.js";
 
-const PAUSE_MS = 150;
-const AT_ONCE = 200;
-const MOST_WAITING = 2000; // more are not on the screen
-const MOST = 20_000; // remembered
-const LANGUAGES = [...navigator.languages.map(tag => tag.split("-")[0].toLowerCase()), "en", ""];
-const PROPERTIES = [
+const BATCH_DELAY_MS = 150;
+const BATCH_SIZE = 200;
+const MAX_PENDING_IRIS = 2000; // older requests are for rows that are no longer on screen
+const MAX_LABELS = 20_000; // in the cache, and in the result of a search
+const PREFERRED_LANGUAGES = [...navigator.languages.map(tag => tag.split("-")[0].toLowerCase()), "en", ""];
+const LABEL_PROPERTIES = [
   "http://www.w3.org/2004/02/skos/core#prefLabel", "http://www.w3.org/2000/01/rdf-schema#label", "http://schema.org/name",
   "http://xmlns.com/foaf/0.1/name", "http://purl.org/dc/terms/title",
 ].map(iri => `<${iri}>`).join(" ");
+const LABEL_PATTERN = `VALUES ?property { ${LABEL_PROPERTIES} }
+  { ?resource ?property ?label } UNION { GRAPH ?graph { ?resource ?property ?label } }`;
 
-const known = new Map(); // IRI -> label, or null
-const waiting = new Map(); // IRI -> who wants to know
-let timer = null;
+const labelCache = new Map(); // IRI -> label, or null if it has none
+const pendingCallbacks = new Map(); // IRI -> callbacks
+let batchTimer = null;
 
-// `tell` is called with the label, if there is one.
-export function labelled(iri, tell) {
-  if (known.has(iri)) {
-    if (known.get(iri) !== null) tell(known.get(iri));
+/** Call `onLabel` with the label of an IRI, now or later. It is not called if the IRI has no label. */
+export function requestLabel(iri, onLabel) {
+  if (labelCache.has(iri)) {
+    if (labelCache.get(iri) !== null) onLabel(labelCache.get(iri));
     return;
   }
-  if (waiting.has(iri)) waiting.get(iri).push(tell);
-  else waiting.set(iri, [tell]);
-  timer ??= setTimeout(look, PAUSE_MS);
+  if (pendingCallbacks.has(iri)) pendingCallbacks.get(iri).push(onLabel);
+  else pendingCallbacks.set(iri, [onLabel]);
+  batchTimer ??= setTimeout(fetchNextBatch, BATCH_DELAY_MS);
 }
 
-// After a change of the data, or of who looks.
-export function forgetLabels() {
-  known.clear();
+export function clearLabelCache() {
+  labelCache.clear();
 }
 
-// The latest first: they are what is looked at now.
-async function look() {
-  timer = null;
-  const all = [...waiting].slice(-MOST_WAITING);
-  const wanted = new Map(all.splice(-AT_ONCE));
-  waiting.clear();
-  for (const [iri, who] of all) waiting.set(iri, who);
-  if (waiting.size) timer = setTimeout(look, PAUSE_MS);
-  const values = [...wanted.keys()].filter(iri => /^[^<>"{}|^`\\\x00-\x20]+$/.test(iri)).map(iri => `<${iri}>`).join(" ");
+/** Fetch the most recently requested labels, because those are the ones on screen. */
+async function fetchNextBatch() {
+  batchTimer = null;
+  const requests = [...pendingCallbacks].slice(-MAX_PENDING_IRIS);
+  const batch = new Map(requests.splice(-BATCH_SIZE));
+  pendingCallbacks.clear();
+  for (const [iri, callbacks] of requests) pendingCallbacks.set(iri, callbacks);
+  if (pendingCallbacks.size) batchTimer = setTimeout(fetchNextBatch, BATCH_DELAY_MS);
+  const iris = [...batch.keys()].filter(iri => /^[^<>"{}|^`\\\x00-\x20]+$/.test(iri)).map(iri => `<${iri}>`).join(" ");
   try {
-    const { results } = await ask(`SELECT ?thing ?label { VALUES ?thing { ${values} } VALUES ?property { ${PROPERTIES} }
-      { ?thing ?property ?label } UNION { GRAPH ?graph { ?thing ?property ?label } } }`);
-    const found = new Map([...wanted.keys()].map(iri => [iri, null]));
-    for (const { thing, label } of results.results.bindings) {
-      if (!found.get(thing.value) || rank(label) < rank(found.get(thing.value))) found.set(thing.value, label);
+    const { results } = await sendQuery(`SELECT ?resource ?label { VALUES ?resource { ${iris} } ${LABEL_PATTERN} }`);
+    const bestLabels = new Map([...batch.keys()].map(iri => [iri, null]));
+    for (const { resource, label } of results.results.bindings) {
+      const best = bestLabels.get(resource.value);
+      if (!best || languageRank(label) < languageRank(best)) bestLabels.set(resource.value, label);
     }
-    if (known.size > MOST) known.clear();
-    for (const [iri, label] of found) {
-      known.set(iri, label?.value ?? null);
-      if (label) for (const tell of wanted.get(iri)) tell(label.value);
+    if (labelCache.size > MAX_LABELS) labelCache.clear();
+    for (const [iri, label] of bestLabels) {
+      labelCache.set(iri, label?.value ?? null);
+      if (label) for (const onLabel of batch.get(iri)) onLabel(label.value);
     }
-  } catch { /* names are shown without them */ }
+  } catch { /* the IRIs are shown without labels */ }
 }
 
-// The things that have a text in one of their labels, in small letters; some, where there are many.
-export async function thingsCalled(text) {
+/** Return the IRIs of up to MAX_LABELS resources with a label that contains a lowercase text. */
+export async function findByLabel(text) {
   try {
-    const { results } = await ask(`SELECT DISTINCT ?thing { VALUES ?property { ${PROPERTIES} }
-      { ?thing ?property ?label } UNION { GRAPH ?graph { ?thing ?property ?label } }
-      FILTER(CONTAINS(LCASE(STR(?label)), ${JSON.stringify(text)})) } LIMIT ${MOST}`);
-    return new Set(results.results.bindings.map(({ thing }) => thing.value));
+    const { results } = await sendQuery(`SELECT DISTINCT ?resource { ${LABEL_PATTERN}
+      FILTER(CONTAINS(LCASE(STR(?label)), ${JSON.stringify(text)})) } LIMIT ${MAX_LABELS}`);
+    return new Set(results.results.bindings.map(({ resource }) => resource.value));
   } catch {
-    return new Set(); // they are found by their values alone
+    return new Set(); // rows are then matched by their values only
   }
 }
 
-// The reader's languages first.
-function rank(label) {
-  const at = LANGUAGES.indexOf((label["xml:lang"] ?? "").split("-")[0].toLowerCase());
-  return at < 0 ? LANGUAGES.length : at;
+/** Rank a label by the user's language preferences. Lower is better. */
+function languageRank(label) {
+  const index = PREFERRED_LANGUAGES.indexOf((label["xml:lang"] ?? "").split("-")[0].toLowerCase());
+  return index < 0 ? PREFERRED_LANGUAGES.length : index;
 }

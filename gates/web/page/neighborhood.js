@@ -1,70 +1,80 @@
-// A thing and those around it, as a drawing: what it points to on the right, what points to it on the left.
+// A diagram of a resource and its neighbors, with incoming links on the left and outgoing links on the right.
 
-import { hrefOf } from "./address.js";
 import { el, svg } from "./dom.js";
-import { labelled } from "./labels.js";
-import { parted, prefixed } from "./names.js";
+import { requestLabel } from "./labels.js";
+import { abbreviateIri, splitIri } from "./prefixes.js";
+import { routeHref } from "./router.js";
 
-const MOST = 12; // on each side
-const [WIDTH, ROW, NODE] = [860, 34, 220];
-const LONGEST = 30; // characters in a box
+const MAX_NEIGHBORS_PER_SIDE = 12;
+const [WIDTH, ROW_HEIGHT, NODE_WIDTH] = [860, 34, 220];
+const MAX_LABEL_CHARACTERS = 30;
 
+/** Diagram of the resources that are directly linked to one resource. */
 export class Neighborhood {
   constructor() {
-    this.place = el("div", { class: "neighborhood" });
-    this.more = el("p", { class: "muted" });
-    this.element = el("figure", { "aria-label": "Neighbourhood" }, this.place, this.more);
+    this.canvas = el("div", { class: "neighborhood" });
+    this.overflowNote = el("p", { class: "muted" });
+    this.element = el("figure", { "aria-label": "Neighborhood" }, this.canvas, this.overflowNote);
   }
 
-  // Rows of { property, value } and of { thing, property }.
-  show(iri, said, pointing) {
+  /** Draw a resource, given its rows of { property, value } and the rows of { subject, property } that refer to it. */
+  show(iri, outgoingRows, incomingRows) {
     if (iri === null) return;
-    const right = neighbors(iri, said, "value");
-    const left = neighbors(iri, pointing, "thing");
-    const key = JSON.stringify([iri, left, right]);
-    if (key === this.drawn) return;
-    this.drawn = key;
-    this.element.hidden = left.length + right.length === 0;
-    const [some, others] = [left.slice(0, MOST), right.slice(0, MOST)];
-    const height = Math.max(some.length, others.length, 1) * ROW + 16;
-    const words = `${left.length} point to it, it points to ${right.length}`;
-    const node = svg("svg", { class: "graph", viewBox: `0 0 ${WIDTH} ${height}`, role: "group", "aria-label": words },
-      ...some.flatMap((one, at) => edge(one, 0, rowOf(at, some.length, height), height, true)),
-      ...others.flatMap((one, at) => edge(one, WIDTH - NODE, rowOf(at, others.length, height), height, false)),
-      box(iri, (WIDTH - NODE) / 2, height / 2, true));
-    this.place.replaceChildren(node);
-    const hidden = left.length + right.length - some.length - others.length;
-    this.more.textContent = hidden ? `${hidden} more are in the tables below.` : "";
+    const outgoing = collectNeighbors(iri, outgoingRows, "value");
+    const incoming = collectNeighbors(iri, incomingRows, "subject");
+    const key = JSON.stringify([iri, incoming, outgoing]);
+    if (key === this.drawnKey) return;
+    this.drawnKey = key;
+    this.element.hidden = incoming.length + outgoing.length === 0;
+    const [left, right] = [incoming.slice(0, MAX_NEIGHBORS_PER_SIDE), outgoing.slice(0, MAX_NEIGHBORS_PER_SIDE)];
+    const height = Math.max(left.length, right.length, 1) * ROW_HEIGHT + 16;
+    const summary = `${incoming.length} incoming and ${outgoing.length} outgoing links`;
+    this.canvas.replaceChildren(svg("svg", { class: "graph", viewBox: `0 0 ${WIDTH} ${height}`, role: "group", "aria-label": summary },
+      ...left.flatMap((neighbor, index) => drawNeighbor(neighbor, 0, rowY(index, left.length, height), height, true)),
+      ...right.flatMap((neighbor, index) => (
+        drawNeighbor(neighbor, WIDTH - NODE_WIDTH, rowY(index, right.length, height), height, false))),
+      drawNode(iri, (WIDTH - NODE_WIDTH) / 2, height / 2, true)));
+    const omittedCount = incoming.length + outgoing.length - left.length - right.length;
+    this.overflowNote.textContent = omittedCount ? `${omittedCount} more are in the tables below.` : "";
   }
 }
 
-// Each thing once, with the properties that lead to it.
-function neighbors(iri, rows, side) {
-  const found = new Map();
+/** Return [IRI, names of the linking properties] for each distinct resource in one column of the rows. */
+function collectNeighbors(iri, rows, variable) {
+  const propertiesByNeighbor = new Map();
   for (const row of rows) {
-    const term = row[side];
+    const term = row[variable];
     if (term?.type !== "uri" || term.value === iri) continue;
-    const names = found.get(term.value) ?? new Set();
-    found.set(term.value, names.add(prefixed(row.property.value) ?? parted(row.property.value)[1]));
+    const names = propertiesByNeighbor.get(term.value) ?? new Set();
+    propertiesByNeighbor.set(term.value, names.add(abbreviateIri(row.property.value) ?? splitIri(row.property.value)[1]));
   }
-  return [...found].map(([own, names]) => [own, [...names].join(", ")]).sort(([one], [other]) => (one < other ? -1 : 1));
+  return [...propertiesByNeighbor].map(([neighbor, names]) => [neighbor, [...names].join(", ")])
+    .sort(([a], [b]) => (a < b ? -1 : 1));
 }
 
-const rowOf = (at, count, height) => height / 2 + (at - (count - 1) / 2) * ROW;
+const rowY = (index, count, height) => height / 2 + (index - (count - 1) / 2) * ROW_HEIGHT;
 
-function edge([iri, name], x, y, height, isLeft) {
-  const [from, to] = isLeft ? [NODE, (WIDTH - NODE) / 2] : [(WIDTH + NODE) / 2, WIDTH - NODE];
-  const path = isLeft ? `M${from} ${y} L${to} ${height / 2}` : `M${from} ${height / 2} L${to} ${y}`;
-  return [svg("path", { class: "edge", d: path }),
-    svg("text", { class: "property", x: isLeft ? from + 4 : to - 4, y: y - 4, "text-anchor": isLeft ? "start" : "end" }, shortened(name, 16)), box(iri, x, y, false)];
+/** Draw a neighbor and its labeled edge to the center. */
+function drawNeighbor([iri, propertyNames], x, y, height, isLeft) {
+  const [fromX, toX] = isLeft ? [NODE_WIDTH, (WIDTH - NODE_WIDTH) / 2] : [(WIDTH + NODE_WIDTH) / 2, WIDTH - NODE_WIDTH];
+  const pathData = isLeft ? `M${fromX} ${y} L${toX} ${height / 2}` : `M${fromX} ${height / 2} L${toX} ${y}`;
+  return [
+    svg("path", { class: "edge", d: pathData }),
+    svg("text", { class: "property", x: isLeft ? fromX + 4 : toX - 4, y: y - 4, "text-anchor": isLeft ? "start" : "end" },
+      truncate(propertyNames, 16)),
+    drawNode(iri, x, y, false),
+  ];
 }
 
-function box(iri, x, y, isCenter) {
-  const short = prefixed(iri) ?? parted(iri)[1] ?? iri;
-  const text = svg("text", { x: x + NODE / 2, y: y + 4, "text-anchor": "middle" }, shortened(short, LONGEST));
-  labelled(iri, label => { text.textContent = shortened(label, LONGEST); });
-  const node = [svg("title", {}, iri), svg("rect", { x, y: y - ROW / 2 + 4, width: NODE, height: ROW - 8, rx: 4 }), text];
-  return isCenter ? svg("g", { class: "center" }, ...node) : svg("a", { href: hrefOf("data", { thing: iri }), "aria-label": short }, ...node);
+function drawNode(iri, x, y, isCenter) {
+  const name = abbreviateIri(iri) ?? splitIri(iri)[1] ?? iri;
+  const text = svg("text", { x: x + NODE_WIDTH / 2, y: y + 4, "text-anchor": "middle" }, truncate(name, MAX_LABEL_CHARACTERS));
+  requestLabel(iri, label => { text.textContent = truncate(label, MAX_LABEL_CHARACTERS); });
+  const box = svg("rect", { x, y: y - ROW_HEIGHT / 2 + 4, width: NODE_WIDTH, height: ROW_HEIGHT - 8, rx: 4 });
+  const children = [svg("title", {}, iri), box, text];
+  return isCenter
+    ? svg("g", { class: "center" }, ...children)
+    : svg("a", { href: routeHref("data", { thing: iri }), "aria-label": name }, ...children);
 }
 
-const shortened = (text, most) => (text.length > most ? `${text.slice(0, most - 1)}\u2026` : text);
+const truncate = (text, maxLength) => (text.length > maxLength ? `${text.slice(0, maxLength - 1)}\u2026` : text);

@@ -1,56 +1,58 @@
-// The order of rows: which one a query asks for, and how terms compare (SPARQL 1.1, 15.1).  A subscription tells what has
-// come and gone, not where, so the page puts it in its place.
+// Sorting of result rows (SPARQL 1.1, 15.1). A notification has no positions for its rows, so the page sorts them itself.
 
-import { momentOf, numberOf } from "./terms.js";
-import { tokens, word } from "./tokens.js";
+import { termToNumber, termToTimestamp } from "./terms.js";
+import { tokenize, upperText } from "./tokenizer.js";
 
-const ENDS = new Set(["LIMIT", "OFFSET", "VALUES"]);
+const ORDER_BY_ENDS = new Set(["LIMIT", "OFFSET", "VALUES"]);
 
-// [[variable, whether the last come first], ...]; empty without ORDER BY, null where it has more than variables.
-export function orderOf(sparql) {
-  const all = tokens(sparql);
-  const begin = orderBy(all);
-  const found = [];
-  for (let at = begin; at < all.length && !ENDS.has(word(all[at])); at += 1) {
-    const [own, open, variable, close] = [word(all[at]), all[at + 1]?.text, all[at + 2], all[at + 3]?.text];
-    if (all[at].kind === "variable") found.push([all[at].text.slice(1), false]);
-    else if ((own === "ASC" || own === "DESC") && open === "(" && variable?.kind === "variable" && close === ")") {
-      found.push([variable.text.slice(1), own === "DESC"]);
-      at += 3;
-    } else return null;
+/** Return a query's ORDER BY as [[variable, isDescending], ...]. Return null if it sorts by an expression. */
+export function parseOrderBy(sparql) {
+  const tokens = tokenize(sparql);
+  const order = [];
+  for (let index = findOrderBy(tokens); index < tokens.length && !ORDER_BY_ENDS.has(upperText(tokens[index])); index += 1) {
+    const [token, open, argument, close] = tokens.slice(index, index + 4);
+    const keyword = upperText(token);
+    if (token.kind === "variable") {
+      order.push([token.text.slice(1), false]);
+    } else if (["ASC", "DESC"].includes(keyword) && open?.text === "(" && argument?.kind === "variable" && close?.text === ")") {
+      order.push([argument.text.slice(1), keyword === "DESC"]);
+      index += 3;
+    } else {
+      return null;
+    }
   }
-  return found;
+  return order;
 }
 
-// Where the conditions begin, outside of all braces; behind the text where there are none.
-function orderBy(all) {
+/** Return the index of the token after the top-level ORDER BY, or the number of tokens if there is none. */
+function findOrderBy(tokens) {
   let depth = 0;
-  for (const [at, { text }] of all.entries()) {
-    if (text === "{") depth += 1;
-    else if (text === "}") depth -= 1;
-    else if (depth === 0 && word(all[at]) === "ORDER" && word(all[at + 1]) === "BY") return at + 2;
+  for (const [index, token] of tokens.entries()) {
+    if (token.text === "{") depth += 1;
+    else if (token.text === "}") depth -= 1;
+    else if (depth === 0 && upperText(token) === "ORDER" && upperText(tokens[index + 1]) === "BY") return index + 2;
   }
-  return all.length;
+  return tokens.length;
 }
 
-// What of a row is compared, as [rank, value] for each variable.
-export const sortKeys = (row, order) => order.map(([name]) => keyOf(row[name]));
+/** Return a row's sort key, [rank of the term's type, value], for each variable in `order`. */
+export const sortKeys = (row, order) => order.map(([name]) => termSortKey(row[name]));
 
-function keyOf(term) {
+function termSortKey(term) {
   if (!term) return [0, 0];
   if (term.type === "bnode") return [1, term.value];
   if (term.type === "uri") return [2, term.value];
-  const number = numberOf(term);
+  const number = termToNumber(term);
   if (number !== null) return [3, number];
-  const moment = momentOf(term);
-  return moment === null ? [5, String(term.value)] : [4, moment];
+  const timestamp = termToTimestamp(term);
+  return timestamp === null ? [5, String(term.value)] : [4, timestamp];
 }
 
-export function compareKeys(one, other, order) {
-  for (const [at, [, last]] of order.entries()) {
-    const [[rank, value], [otherRank, otherValue]] = [one[at], other[at]];
-    const difference = rank - otherRank || (value < otherValue ? -1 : Number(value > otherValue));
-    if (difference) return last ? -difference : difference;
+export function compareSortKeys(keysA, keysB, order) {
+  for (const [index, [, isDescending]] of order.entries()) {
+    const [[rankA, valueA], [rankB, valueB]] = [keysA[index], keysB[index]];
+    const difference = rankA - rankB || (valueA < valueB ? -1 : Number(valueA > valueB));
+    if (difference) return isDescending ? -difference : difference;
   }
   return 0;
 }

@@ -1,63 +1,64 @@
-// Prometheus' text format, read: what /metrics tells (exposition format 0.0.4).
+// A parser for the Prometheus text format (version 0.0.4), and calculations on its samples.
 
-const SAMPLE = /^([a-zA-Z_:][\w:]*)(?:\{(.*)\})? (\S+)/;
-const LABEL = /(\w+)="((?:[^"\\]|\\.)*)"/g;
+const SAMPLE_LINE = /^([a-zA-Z_:][\w:]*)(?:\{(.*)\})? (\S+)/;
+const LABEL_PAIR = /(\w+)="((?:[^"\\]|\\.)*)"/g;
 
-// [{ name, labels, value }]
-export function samplesOf(text) {
-  const found = [];
+/** Parse the response of /metrics into [{ name, labels, value }]. */
+export function parseSamples(text) {
+  const samples = [];
   for (const line of text.split("\n")) {
-    const match = line.startsWith("#") ? null : SAMPLE.exec(line);
+    const match = line.startsWith("#") ? null : SAMPLE_LINE.exec(line);
     if (match === null) continue;
-    const labels = Object.fromEntries([...(match[2] ?? "").matchAll(LABEL)].map(pair => [pair[1], pair[2]]));
-    found.push({ name: match[1], labels, value: numberOf(match[3]) });
+    const labels = Object.fromEntries([...(match[2] ?? "").matchAll(LABEL_PAIR)].map(pair => [pair[1], pair[2]]));
+    samples.push({ name: match[1], labels, value: parseValue(match[3]) });
   }
-  return found;
+  return samples;
 }
 
-// The sum over all that have these labels, or null where there is none of that name.
-export function sumOf(samples, name, labels = {}) {
-  const wanted = Object.entries(labels);
-  const values = samples.filter(sample => sample.name === name && wanted.every(([key, value]) => sample.labels[key] === value))
+/** Sum the samples of a metric that have the given labels. Return null if there are none. */
+export function sumSamples(samples, name, labels = {}) {
+  const requiredLabels = Object.entries(labels);
+  const values = samples
+    .filter(sample => sample.name === name && requiredLabels.every(([key, value]) => sample.labels[key] === value))
     .map(sample => sample.value);
   return values.length ? values.reduce((sum, value) => sum + value, 0) : null;
 }
 
-// [[upper bound, how many in this bucket alone], ...] of a histogram; what `before` had is taken away.
-export function bucketsOf(samples, name, before = []) {
-  const totals = sumsByBound(samples, name);
-  const old = sumsByBound(before, name);
-  let last = 0;
-  return [...totals].sort((one, other) => one[0] - other[0]).map(([bound, total]) => {
-    const count = total - (old.get(bound) ?? 0);
-    const own = count - last;
-    last = count;
-    return [bound, Math.max(0, own)];
+/** Return a histogram's non-cumulative buckets as [[upper bound, count], ...], minus the counts in `earlierSamples`. */
+export function histogramBuckets(samples, name, earlierSamples = []) {
+  const totals = sumByBound(samples, name);
+  const earlierTotals = sumByBound(earlierSamples, name);
+  let previousCumulative = 0;
+  return [...totals].sort((a, b) => a[0] - b[0]).map(([bound, total]) => {
+    const cumulative = total - (earlierTotals.get(bound) ?? 0);
+    const count = cumulative - previousCumulative;
+    previousCumulative = cumulative;
+    return [bound, Math.max(0, count)];
   });
 }
 
-function sumsByBound(samples, name) {
+function sumByBound(samples, name) {
   const sums = new Map();
-  for (const { name: own, labels, value } of samples) {
-    if (own !== `${name}_bucket`) continue;
-    const bound = numberOf(labels.le);
-    sums.set(bound, (sums.get(bound) ?? 0) + value);
+  for (const sample of samples) {
+    if (sample.name !== `${name}_bucket`) continue;
+    const bound = parseValue(sample.labels.le);
+    sums.set(bound, (sums.get(bound) ?? 0) + sample.value);
   }
   return sums;
 }
 
-// As Prometheus' histogram_quantile: linear within the bucket.  null without any observation.
-export function quantile(buckets, part) {
-  const total = buckets.reduce((sum, [, count]) => sum + count, 0);
-  let [seen, low] = [0, 0];
+/** Estimate a quantile by linear interpolation, like Prometheus' histogram_quantile. Return null without observations. */
+export function quantile(buckets, fraction) {
+  const rank = fraction * buckets.reduce((sum, [, count]) => sum + count, 0);
+  let [cumulative, lowerBound] = [0, 0];
   for (const [bound, count] of buckets) {
-    if (count > 0 && seen + count >= part * total) {
-      return bound === Infinity ? low : low + (bound - low) * ((part * total - seen) / count);
+    if (count > 0 && cumulative + count >= rank) {
+      return bound === Infinity ? lowerBound : lowerBound + (bound - lowerBound) * ((rank - cumulative) / count);
     }
-    seen += count;
-    low = bound;
+    cumulative += count;
+    lowerBound = bound;
   }
   return null;
 }
 
-const numberOf = text => ({ "+Inf": Infinity, "-Inf": -Infinity }[text] ?? Number(text));
+const parseValue = text => ({ "+Inf": Infinity, "-Inf": -Infinity }[text] ?? Number(text));

@@ -1,70 +1,75 @@
-// A text that rows must have to be shown: in their values, in their IRIs, or in what those are called.
+// Text search in result rows. It matches values, IRIs, prefixed names and the labels of resources.
 
-import { el } from "./dom.js";
-import { thingsCalled } from "./labels.js";
-import { plain } from "./terms.js";
+import { el, setText } from "./dom.js";
+import { findByLabel } from "./labels.js";
+import { plainValue } from "./terms.js";
 
-const FEW = 10; // rows that are seen at a glance
-const PAUSE_MS = 300;
+const MIN_ROWS_FOR_SEARCH = 10;
+const LABEL_SEARCH_DELAY_MS = 300;
 
+/** Search field that filters the entries of a RowBag. */
 export class RowSearch {
-  // `changed` is called when it may be other rows.
-  constructor(changed) {
-    this.changed = changed;
-    this.field = el("input", { type: "search", "aria-label": "Only rows with", placeholder: "find in these rows", on: { input: () => this.look() } });
-    this.told = el("output");
-    this.element = el("div", { class: "tools", hidden: true }, this.field, this.told);
-    this.turn = 0; // each entry is looked at once a turn
-    this.begin("");
+  /** @param onChange Called when the set of matching rows may have changed. */
+  constructor(onChange) {
+    this.onChange = onChange;
+    this.input = el("input", {
+      type: "search", "aria-label": "Search rows", placeholder: "search these rows", on: { input: () => this.handleInput() },
+    });
+    this.matchCount = el("output");
+    this.element = el("div", { class: "tools", hidden: true }, this.input, this.matchCount);
+    this.searchId = 0; // each entry caches whether it matches the search with this ID
+    this.startSearch("");
   }
 
-  // For another answer; `names` is namespace -> prefix.
-  clear(names) {
-    this.names = names;
-    this.field.value = "";
+  /** Clear the search for the results of another query. `prefixes` maps namespaces to prefixes. */
+  reset(prefixes) {
+    this.prefixes = prefixes;
+    this.input.value = "";
     this.element.hidden = true;
-    this.begin("");
+    this.startSearch("");
   }
 
-  begin(text) {
-    clearTimeout(this.timer);
-    this.turn += 1;
-    this.things = new Set(); // that are called so
-    const named = [...this.names ?? []].find(([, prefix]) => text.startsWith(`${prefix.toLowerCase()}:`));
-    this.texts = text ? [text, ...(named ? [named[0].toLowerCase() + text.slice(named[1].length + 1)] : [])] : [];
+  startSearch(text) {
+    clearTimeout(this.labelTimer);
+    this.searchId += 1;
+    this.irisWithMatchingLabel = new Set();
+    const [namespace, prefix] = [...this.prefixes ?? []].find(([, name]) => text.startsWith(`${name.toLowerCase()}:`)) ?? [];
+    const expanded = namespace === undefined ? [] : [namespace.toLowerCase() + text.slice(prefix.length + 1)];
+    this.searchTexts = text ? [text, ...expanded] : [];
   }
 
-  look() {
-    const text = this.field.value.trim().toLowerCase();
-    this.begin(text);
-    this.changed();
-    if (text) this.timer = setTimeout(() => this.ask(text), PAUSE_MS);
+  handleInput() {
+    const text = this.input.value.trim().toLowerCase();
+    this.startSearch(text);
+    this.onChange();
+    if (text) this.labelTimer = setTimeout(() => this.searchLabels(text), LABEL_SEARCH_DELAY_MS);
   }
 
-  async ask(text) {
-    const { turn } = this;
-    const things = await thingsCalled(text);
-    if (turn !== this.turn || things.size === 0) return;
-    this.turn += 1;
-    this.things = things;
-    this.changed();
+  async searchLabels(text) {
+    const { searchId } = this;
+    const iris = await findByLabel(text);
+    if (searchId !== this.searchId || iris.size === 0) return;
+    this.searchId += 1;
+    this.irisWithMatchingLabel = iris;
+    this.onChange();
   }
 
-  // Of the entries of a bag those that have the text.
-  among(entries, variables) {
-    const isAll = this.texts.length === 0;
-    const found = isAll ? entries : entries.filter(entry => this.has(entry, variables));
-    this.element.hidden = isAll && entries.length < FEW;
-    const text = isAll ? "" : `${found.length} of ${entries.length} rows`;
-    if (this.told.textContent !== text) this.told.textContent = text;
-    return found;
+  /** Return the entries that match the search, and show their number. */
+  filter(entries, variables) {
+    const isEmptySearch = this.searchTexts.length === 0;
+    const matches = isEmptySearch ? entries : entries.filter(entry => this.matches(entry, variables));
+    this.element.hidden = isEmptySearch && entries.length < MIN_ROWS_FOR_SEARCH;
+    setText(this.matchCount, isEmptySearch ? "" : `${matches.length} of ${entries.length} rows`);
+    return matches;
   }
 
-  has(entry, variables) {
-    if (entry.turn === this.turn) return entry.fits;
-    entry.text ??= variables.map(name => plain(entry.row[name])).join("\n").toLowerCase();
-    entry.turn = this.turn;
-    entry.fits = this.texts.some(text => entry.text.includes(text)) || (this.things.size > 0 && variables.some(name => this.things.has(entry.row[name]?.value)));
-    return entry.fits;
+  matches(entry, variables) {
+    if (entry.searchId === this.searchId) return entry.isMatch;
+    entry.searchableText ??= variables.map(name => plainValue(entry.row[name])).join("\n").toLowerCase();
+    entry.searchId = this.searchId;
+    const iris = this.irisWithMatchingLabel;
+    entry.isMatch = this.searchTexts.some(text => entry.searchableText.includes(text))
+      || (iris.size > 0 && variables.some(name => iris.has(entry.row[name]?.value)));
+    return entry.isMatch;
   }
 }

@@ -1,93 +1,107 @@
-// What of rows can be drawn: numbers over moments, a series for each thing that is measured.
+// Extraction of time series from result rows.
 //
-// Variables whose values come again tell the series apart.  Where each row has a value of its own (the IRI of each
-// observation, or of sensors that have one value each), nothing joins the points, and they stay points.
+// One variable gives the time, and each numeric variable gives values. Variables whose values repeat, such as a
+// sensor's IRI, group the rows into series. If no variable repeats, the points are unrelated and form a scatter plot.
+// The roles of the variables are inferred again as more rows arrive.
 
-import { isCoordinate } from "./places.js";
-import { momentOf, numberOf, shown } from "./terms.js";
+import { isCoordinateVariable } from "./coordinates.js";
+import { formatTerm, termToNumber, termToTimestamp } from "./terms.js";
 
-const MOST_POINTS = 200_000;
+const MAX_POINTS = 200_000;
 
-export class Series {
-  // With `live`, what has no moment is of when it came.
-  constructor(live = false, text = shown) {
-    this.live = live;
-    this.text = text;
-    this.rows = []; // [row, when it came]
-    this.judged = 0; // so many rows were there when it was last decided what to draw
-    this.columns = null;
-    this.texts = new Map(); // IRI -> text
-    this.lines = new Map(); // name -> [[moment, number, what it is], ...]
-    this.left = 0; // points that have gone, as there were too many
+/** Accumulator that turns result rows into the series of a chart. */
+export class SeriesBuilder {
+  /** With `isLive`, a row without a time is plotted at the time of its arrival. */
+  constructor(isLive = false, formatLabel = formatTerm) {
+    this.isLive = isLive;
+    this.formatLabel = formatLabel;
+    this.rows = []; // [row, time of arrival]
+    this.rowCountAtInference = 0;
+    this.roles = null;
+    this.labelsByIri = new Map();
+    this.pointsBySeries = new Map(); // name -> [[timestamp, value, label], ...]
+    this.droppedPoints = 0;
   }
 
-  add(variables, rows, now = null) {
-    for (const row of rows) this.rows.push([row, now]);
-    if (this.rows.length > MOST_POINTS) {
-      this.left += this.rows.splice(0, this.rows.length - MOST_POINTS * 0.9).length;
-      this.judged = 0;
+  addRows(variables, rows, receivedAt = null) {
+    for (const row of rows) this.rows.push([row, receivedAt]);
+    if (this.rows.length > MAX_POINTS) {
+      this.droppedPoints += this.rows.splice(0, this.rows.length - MAX_POINTS * 0.9).length;
+      this.rowCountAtInference = 0;
     }
-    const isOther = row => this.columns?.same.some(([name, value]) => row[name]?.value !== value);
-    if (this.rows.length >= 2 * this.judged || this.rows.length < 200 || rows.some(isOther)) this.judge(variables);
-    else for (const row of rows) this.put(row, now);
+    const changesConstant = row => this.roles?.constants.some(([name, value]) => row[name]?.value !== value);
+    if (this.rows.length >= 2 * this.rowCountAtInference || this.rows.length < 200 || rows.some(changesConstant)) {
+      this.rebuild(variables);
+    } else {
+      for (const row of rows) this.addPoints(row, receivedAt);
+    }
   }
 
-  judge(variables) {
-    this.judged = this.rows.length;
-    this.columns = drawable(variables, this.rows.map(([row]) => row), this.live);
-    this.lines.clear();
-    for (const [row, now] of this.rows) this.put(row, now);
+  /** Infer the roles of the variables from all rows, and regroup all points. */
+  rebuild(variables) {
+    this.rowCountAtInference = this.rows.length;
+    this.roles = inferRoles(variables, this.rows.map(([row]) => row), this.isLive);
+    this.pointsBySeries.clear();
+    for (const [row, receivedAt] of this.rows) this.addPoints(row, receivedAt);
   }
 
-  put(row, now) {
-    if (this.columns === null) return;
-    const { moment, numbers, names, rest } = this.columns;
-    const time = momentOf(row[moment]) ?? now;
+  addPoints(row, receivedAt) {
+    if (this.roles === null) return;
+    const { timeVariable, valueVariables, groupVariables, labelVariables } = this.roles;
+    const time = termToTimestamp(row[timeVariable]) ?? receivedAt;
     if (time === null) return;
-    for (const variable of numbers) {
-      const value = numberOf(row[variable]);
+    for (const variable of valueVariables) {
+      const value = termToNumber(row[variable]);
       if (value === null) continue;
-      const label = [...names.map(name => this.named(row[name])), (numbers.length > 1 || !names.length) && variable].filter(Boolean).join(" ");
-      const point = [time, value, names.length ? "" : rest.map(name => this.text(row[name])).join(" ")];
-      const points = this.lines.get(label);
+      const seriesName = [
+        ...groupVariables.map(name => this.cachedLabel(row[name])),
+        (valueVariables.length > 1 || !groupVariables.length) && variable,
+      ].filter(Boolean).join(" ");
+      const point = [time, value, groupVariables.length ? "" : labelVariables.map(name => this.formatLabel(row[name])).join(" ")];
+      const points = this.pointsBySeries.get(seriesName);
       if (points) points.push(point);
-      else this.lines.set(label, [point]);
+      else this.pointsBySeries.set(seriesName, [point]);
     }
   }
 
-  // The names of series come again and again.
-  named(term) {
-    if (term?.type !== "uri") return this.text(term);
-    if (!this.texts.has(term.value)) this.texts.set(term.value, this.text(term));
-    return this.texts.get(term.value);
+  /** Format a term, with a cache for IRIs because every row of a series repeats them. */
+  cachedLabel(term) {
+    if (term?.type !== "uri") return this.formatLabel(term);
+    if (!this.labelsByIri.has(term.value)) this.labelsByIri.set(term.value, this.formatLabel(term));
+    return this.labelsByIri.get(term.value);
   }
 
-  // Whether points are of different things, so that no line may join them.
-  get scattered() {
-    return this.columns !== null && this.columns.names.length === 0 && this.columns.rest.length > 0;
+  /** Whether the points belong to different resources, and must not be joined by a line. */
+  get isScatter() {
+    return this.roles !== null && this.roles.groupVariables.length === 0 && this.roles.labelVariables.length > 0;
   }
 
-  // In an order that stays: a series has its color by its place.
-  sorted() {
-    if (this.columns?.moment === null && this.rows[0][1] === this.rows.at(-1)[1]) return new Map(); // nothing over time yet
-    return this.columns?.names.length ? new Map([...this.lines].sort(([one], [other]) => (one < other ? -1 : 1))) : this.lines;
+  /** Return the series in a stable order, because a series' position determines its color. */
+  sortedSeries() {
+    const hasSingleArrivalTime = this.roles?.timeVariable === null && this.rows[0][1] === this.rows.at(-1)[1];
+    if (hasSingleArrivalTime) return new Map();
+    if (!this.roles?.groupVariables.length) return this.pointsBySeries;
+    return new Map([...this.pointsBySeries].sort(([a], [b]) => (a < b ? -1 : 1)));
   }
 }
 
-// Which variables are the moment, the numbers and the names; null where there is no number, or no moment and it is not `live`.
-function drawable(variables, rows, live = false) {
-  const mostly = (name, read) => {
-    const bound = rows.filter(row => row[name]);
-    return bound.length > 0 && 2 * bound.filter(row => read(row[name]) !== null).length > bound.length;
+/** Decide which variables give the time, the values and the series. Return null if the rows cannot be plotted. */
+function inferRoles(variables, rows, isLive = false) {
+  const mostlyConverts = (name, convert) => {
+    const boundRows = rows.filter(row => row[name]);
+    return boundRows.length > 0 && 2 * boundRows.filter(row => convert(row[name]) !== null).length > boundRows.length;
   };
-  const moment = variables.find(name => mostly(name, momentOf)) ?? null;
-  const numbers = variables.filter(name => name !== moment && !isCoordinate(name) && mostly(name, numberOf));
-  if (numbers.length === 0 || (moment === null && !live)) return null;
-  const rest = variables.filter(name => name !== moment && !numbers.includes(name) && !isCoordinate(name));
-  const values = new Map(rest.map(name => [name, new Set(rows.map(row => row[name]?.value))]));
-  const names = rest.filter(name => 2 * values.get(name).size <= rows.length);
-  // What is the same in all rows tells nothing, unless there is nothing else
-  const telling = names.filter(name => values.get(name).size > 1);
-  const same = telling.length ? names.filter(name => !telling.includes(name)).map(name => [name, rows[0][name]?.value]) : [];
-  return { moment, numbers, rest, names: telling.length ? telling : names.slice(0, 1), same };
+  const timeVariable = variables.find(name => mostlyConverts(name, termToTimestamp)) ?? null;
+  const candidates = variables.filter(name => name !== timeVariable && !isCoordinateVariable(name));
+  const valueVariables = candidates.filter(name => mostlyConverts(name, termToNumber));
+  if (valueVariables.length === 0 || (timeVariable === null && !isLive)) return null;
+  const labelVariables = candidates.filter(name => !valueVariables.includes(name));
+  const distinctCounts = new Map(labelVariables.map(name => [name, new Set(rows.map(row => row[name]?.value)).size]));
+  const repeating = labelVariables.filter(name => 2 * distinctCounts.get(name) <= rows.length);
+  // A variable with the same value in all rows names the series only if no other variable does.
+  const varying = repeating.filter(name => distinctCounts.get(name) > 1);
+  const constants = varying.length
+    ? repeating.filter(name => !varying.includes(name)).map(name => [name, rows[0][name]?.value]) : [];
+  const groupVariables = varying.length ? varying : repeating.slice(0, 1);
+  return { timeVariable, valueVariables, labelVariables, groupVariables, constants };
 }

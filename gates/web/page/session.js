@@ -1,70 +1,79 @@
-// Who the page is to the broker.  A token is in this variable, for as long as the page is open, and nowhere else.
+// The page's access token. It is held only in this module's memory, and never written to storage or cookies.
 
 import { paths } from "./settings.js";
 
 let token = null;
-let ends = null;
-let timer = null;
-let client = ""; // as whom
+let expiresAt = null;
+let expiryTimer = null;
+let tokenOwner = "";
 
-// "change" when there is another token, or none any more; before it "lapse" where it has run out, and "logout" where it was
-// given up: then nothing may go on by it, though the broker would let it.
-// "needed" when the broker has refused something for the lack of a good one.
+/**
+ * Source of these events:
+ *
+ * - "change": the token was set or cleared.
+ * - "expire": the token has expired. "change" follows.
+ * - "logout": the user logged out, so subscriptions must stop although the token is still valid. "change" follows.
+ * - "unauthorized": the broker rejected a request that had no valid token.
+ */
 export const session = new EventTarget();
 
 export const hasToken = () => token !== null;
-export const who = () => client;
-export const authorization = () => (token === null ? {} : { Authorization: `Bearer ${token}` });
-export const bearer = () => (token === null ? {} : { authorization: `Bearer ${token}` });
-export const leftSeconds = () => (ends === null ? null : Math.max(0, Math.round((ends - Date.now()) / 1000)));
+export const clientName = () => tokenOwner;
+export const authorizationHeader = () => (token === null ? {} : { Authorization: `Bearer ${token}` });
+/** Return the token as the member of a WebSocket message. */
+export const authorizationMember = () => (token === null ? {} : { authorization: `Bearer ${token}` });
+export const secondsUntilExpiry = () => (expiresAt === null ? null : Math.max(0, Math.round((expiresAt - Date.now()) / 1000)));
 
-// RFC 6749, 4.4: client credentials.  Nothing of the secret is kept.
-export async function logIn(identity, secret) {
-  const answer = await fetch(paths.token, {
+/** Obtain a token with client credentials (RFC 6749, 4.4). The secret is not retained. */
+export async function logIn(clientId, secret) {
+  const response = await fetch(paths.token, {
     method: "POST",
-    credentials: "omit", // else the browser asks for a password itself when the broker refuses this one
+    credentials: "omit", // otherwise the browser shows its own password dialog after a 401
     headers: {
-      Authorization: `Basic ${base64(`${encodeURIComponent(identity)}:${encodeURIComponent(secret)}`)}`,
+      Authorization: `Basic ${encodeBase64(`${encodeURIComponent(clientId)}:${encodeURIComponent(secret)}`)}`,
       "Content-Type": "application/x-www-form-urlencoded",
     },
     body: "grant_type=client_credentials",
   });
-  const told = await answer.json().catch(() => ({}));
-  if (!answer.ok) throw new Error(told.error_description ?? `the broker answers ${answer.status}`);
-  take(told.access_token, told.expires_in, identity);
+  const body = await response.json().catch(() => ({}));
+  if (!response.ok) throw new Error(body.error_description ?? `the broker responded with status ${response.status}`);
+  setToken(body.access_token, body.expires_in, clientId);
 }
 
-export function take(text, lifetime = null, name = nameIn(text)) {
-  clearTimeout(timer);
-  token = text;
-  client = name;
-  ends = lifetime === null ? null : Date.now() + lifetime * 1000;
-  if (lifetime !== null) timer = setTimeout(lapse, Math.min(lifetime * 1000, 2 ** 31 - 1));
+/** Use a token for all further requests. */
+export function setToken(newToken, lifetimeSeconds = null, owner = readTokenOwner(newToken)) {
+  clearTimeout(expiryTimer);
+  token = newToken;
+  tokenOwner = owner;
+  expiresAt = lifetimeSeconds === null ? null : Date.now() + lifetimeSeconds * 1000;
+  if (lifetimeSeconds !== null) {
+    expiryTimer = setTimeout(() => clearToken("expire"), Math.min(lifetimeSeconds * 1000, 2 ** 31 - 1));
+  }
   session.dispatchEvent(new Event("change"));
 }
 
-export const logOut = () => forget("logout");
-const lapse = () => forget("lapse");
+export const logOut = () => clearToken("logout");
 
-function forget(why) {
-  clearTimeout(timer);
-  token = ends = null;
-  client = "";
-  session.dispatchEvent(new Event(why));
+function clearToken(eventType) {
+  clearTimeout(expiryTimer);
+  token = expiresAt = null;
+  tokenOwner = "";
+  session.dispatchEvent(new Event(eventType));
   session.dispatchEvent(new Event("change"));
 }
 
-// As whom a token speaks, where it can be read (RFC 7519); the broker goes by its own reading.
-function nameIn(text) {
+/** Read the client's name from a JWT (RFC 7519), for display only. Return "" for any other token. */
+function readTokenOwner(jwt) {
   try {
-    const bytes = Uint8Array.from(atob(text.split(".")[1].replaceAll("-", "+").replaceAll("_", "/")), letter => letter.charCodeAt(0));
-    const { client_id: id, azp, username, sub } = JSON.parse(new TextDecoder().decode(bytes));
-    return String(id ?? username ?? azp ?? sub ?? "");
+    const payload = atob(jwt.split(".")[1].replaceAll("-", "+").replaceAll("_", "/"));
+    const bytes = Uint8Array.from(payload, character => character.charCodeAt(0));
+    const { client_id: clientId, azp, username, sub } = JSON.parse(new TextDecoder().decode(bytes));
+    return String(clientId ?? username ?? azp ?? sub ?? "");
   } catch {
     return "";
   }
 }
 
-function base64(text) {
+function encodeBase64(text) {
   return btoa(String.fromCharCode(...new TextEncoder().encode(text)));
 }

@@ -1,11 +1,12 @@
-// What the broker tells the page: where its paths are.
+// The paths of the broker's endpoints, which the broker writes into a <meta> element of the page.
 
-const told = document.querySelector('meta[name="triplewire"]').dataset;
-const below = told.below || new URL(".", location.href).pathname.slice(0, -1); // where a proxy has the page
-const at = path => path && below + path;
+const settings = document.querySelector('meta[name="triplewire"]').dataset;
+const rootPath = settings.below || new URL(".", location.href).pathname.slice(0, -1); // set behind a reverse proxy
+const resolve = path => path && rootPath + path;
 
 export const paths = Object.freeze({
-  query: at(told.query), update: at(told.update), subscribe: at(told.subscribe), token: at(told.token), graphs: at(told.graphs),
-  health: at("/health"), units: at("/units"), explain: at("/explain"), metrics: at("/metrics"), streams: at("/streams"),
-  alerts: at("/alerts"), errors: at("/errors"), connections: at("/connections"),
+  query: resolve(settings.query), update: resolve(settings.update), subscribe: resolve(settings.subscribe),
+  token: resolve(settings.token), graphs: resolve(settings.graphs), health: resolve("/health"), units: resolve("/units"),
+  explain: resolve("/explain"), metrics: resolve("/metrics"), streams: resolve("/streams"), alerts: resolve("/alerts"),
+  errors: resolve("/errors"), connections: resolve("/connections"),
 });

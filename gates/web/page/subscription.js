@@ -1,90 +1,88 @@
-// A subscription over a WebSocket: SPARQL 1.1 Subscribe Language in SEPA's messages, and the broker's `resume` and `renew`.
+// A subscription over a WebSocket, using SEPA's SPARQL 1.1 Subscribe Language and the broker's `resume` and `renew`.
 //
-// After a lost connection it comes back by itself, and is told what it missed.  A token goes with each message, as a
-// browser can set no header of a WebSocket, and a URL is no place for it.
+// After a lost connection it reconnects and receives the changes that it missed. The token is sent inside each
+// message, because a browser cannot set WebSocket headers and a token must not appear in a URL.
 
-import { bearer, session } from "./session.js";
+import { authorizationMember, session } from "./session.js";
 import { paths } from "./settings.js";
 
-const FIRST_WAIT_MS = 500;
-const MOST_WAIT_MS = 15_000;
-const LAPSED = "invalid_grant"; // what a subscription is told whose token has run out
-const BUSY = new Set(["too_many_requests", "overloaded", "shutting_down", "timeout"]);
+const INITIAL_RETRY_MS = 500;
+const MAX_RETRY_MS = 15_000;
+const TOKEN_EXPIRED_ERROR = "invalid_grant";
+const RETRYABLE_ERRORS = new Set(["too_many_requests", "overloaded", "shutting_down", "timeout"]);
 
+/** Subscription to one query, on a WebSocket of its own. */
 export class Subscription {
-  // `told` has notification(n), state(text, bad) and ended(text): after that nothing comes any more.
-  constructor(sparql, told, graphs = {}) {
+  /** @param callbacks `onNotification(notification)`, `onStatus(text, isError)`, and finally `onEnd(reason)`. */
+  constructor(sparql, callbacks, graphs = {}) {
     this.sparql = sparql;
     this.graphs = graphs;
-    this.told = told;
-    this.wait = FIRST_WAIT_MS;
-    this.seen = null;
-    this.renew = () => (this.pending ? this.subscribe() : this.say({ renew: bearer() }));
-    this.pending = true;
-    session.addEventListener("change", this.renew);
-    this.open();
+    this.callbacks = callbacks;
+    this.retryMs = INITIAL_RETRY_MS;
+    this.resumePosition = null;
+    this.isSubscribePending = true;
+    this.onTokenChange = () => (this.isSubscribePending ? this.sendSubscribe() : this.send({ renew: authorizationMember() }));
+    session.addEventListener("change", this.onTokenChange);
+    this.connect();
   }
 
-  open() {
+  connect() {
     const url = new URL(paths.subscribe, location.href);
     url.protocol = url.protocol.replace("http", "ws");
     this.socket = new WebSocket(url);
-    this.socket.onopen = () => this.subscribe();
-    this.socket.onmessage = event => this.hear(JSON.parse(event.data));
-    this.socket.onclose = () => this.lost();
+    this.socket.onopen = () => this.sendSubscribe();
+    this.socket.onmessage = event => this.handleMessage(JSON.parse(event.data));
+    this.socket.onclose = () => this.handleDisconnect();
   }
 
-  subscribe() {
-    this.pending = true;
-    this.say({ subscribe: { sparql: this.sparql, ...this.graphs, ...bearer(), resume: this.seen ?? {} } });
+  sendSubscribe() {
+    this.isSubscribePending = true;
+    this.send({ subscribe: { sparql: this.sparql, ...this.graphs, ...authorizationMember(), resume: this.resumePosition ?? {} } });
   }
 
-  say(message) {
+  send(message) {
     if (message.renew && !message.renew.authorization) return;
     if (this.socket?.readyState === WebSocket.OPEN) this.socket.send(JSON.stringify(message));
   }
 
-  hear({ notification, renewed, error, error_description: description, status_code: status, spuid }) {
-    if (error && status === 401) session.dispatchEvent(new Event("needed"));
+  handleMessage({ notification, renewed, error, error_description: description, status_code: status, spuid }) {
+    if (error && status === 401) session.dispatchEvent(new Event("unauthorized"));
     if (notification) {
-      this.wait = FIRST_WAIT_MS;
-      this.pending = false;
-      this.seen = { spuid: notification.spuid, sequence: notification.sequence };
-      this.told.state("following");
-      this.told.notification(notification);
+      this.retryMs = INITIAL_RETRY_MS;
+      this.isSubscribePending = false;
+      this.resumePosition = { spuid: notification.spuid, sequence: notification.sequence };
+      this.callbacks.onStatus("subscribed");
+      this.callbacks.onNotification(notification);
     } else if (renewed) {
-      this.told.state("following");
-    } else if (error && (error === LAPSED || !(this.pending || spuid))) {
-      this.told.state(description ?? error, true); // and the broker waits for another token
-    } else if (this.pending && this.seen !== null && BUSY.has(error)) {
-      this.told.state("the broker is busy, trying again", true); // as many come back at once
-      this.later(() => this.subscribe());
+      this.callbacks.onStatus("subscribed");
+    } else if (error && (error === TOKEN_EXPIRED_ERROR || !(this.isSubscribePending || spuid))) {
+      this.callbacks.onStatus(description ?? error, true); // the broker waits for a new token
+    } else if (this.isSubscribePending && this.resumePosition !== null && RETRYABLE_ERRORS.has(error)) {
+      this.callbacks.onStatus("the broker is busy, retrying", true); // many clients may be reconnecting at once
+      this.retryLater(() => this.sendSubscribe());
     } else if (error) {
-      this.end(description ?? error); // nothing was subscribed, or the subscription has ended
+      // The request was rejected, or the broker has ended the subscription.
+      this.close();
+      this.callbacks.onEnd(description ?? error);
     }
   }
 
-  lost() {
+  handleDisconnect() {
     if (this.socket === null) return;
-    this.told.state("connection lost, trying again", true);
-    this.later(() => this.open());
+    this.callbacks.onStatus("connection lost, retrying", true);
+    this.retryLater(() => this.connect());
   }
 
-  later(work) {
-    clearTimeout(this.timer);
-    this.timer = setTimeout(work, this.wait);
-    this.wait = Math.min(this.wait * 2, MOST_WAIT_MS);
+  retryLater(action) {
+    clearTimeout(this.retryTimer);
+    this.retryTimer = setTimeout(action, this.retryMs);
+    this.retryMs = Math.min(this.retryMs * 2, MAX_RETRY_MS);
   }
 
-  end(why) {
-    this.close();
-    this.told.ended(why);
-  }
-
-  // Closed with 1000, the broker keeps nothing for a return.
+  /** End the subscription. The close code 1000 tells the broker not to keep it for resuming. */
   close() {
-    clearTimeout(this.timer);
-    session.removeEventListener("change", this.renew);
+    clearTimeout(this.retryTimer);
+    session.removeEventListener("change", this.onTokenChange);
     const { socket } = this;
     this.socket = null;
     socket?.close(1000);

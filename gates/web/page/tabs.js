@@ -1,111 +1,119 @@
-// Tabs as WAI-ARIA's Authoring Practices have them: arrows, Home and End move, and what has the focus is shown.
-// The one that is shown stands in the address, with what it shows.
+// The page's main tabs, following the WAI-ARIA Authoring Practices: the arrow keys, Home and End move the focus and
+// select the focused tab. The selected tab and its state are the route in the URL.
 
-import { go, here } from "./address.js";
 import { el } from "./dom.js";
+import { currentRoute, recordRoute } from "./router.js";
 
-const OLDER = { subscribe: "query" }; // names that addresses may still have
+const LEGACY_TAB_IDS = { subscribe: "query" }; // old links may still use these
 
+/** Tab list that shows one view at a time. */
 export class Tabs {
-  // `views` are { id, title, element, shown?(), hidden?(), place?(), arrived?(parameters, state) }: `place` says what stands in
-  // the address beside the tab, and `arrived` gets it when somebody comes by an address.
-  constructor(list, panels, views) {
-    this.list = list;
-    this.panels = panels;
-    this.tabs = new Map();
-    for (const view of views) this.add(view);
-    list.addEventListener("keydown", event => {
-      const ids = [...this.tabs.keys()].filter(id => this.usable(id));
-      const id = moved(ids, this.current, event);
+  /**
+   * @param tabList The element for the tab buttons.
+   * @param panelContainer The element for the views.
+   * @param views Each is { id, title, element } with optional methods: `onShow()`, `onHide()`, `getRoute()`, which
+   *   returns the view's { parameters, state } for the URL, and `onNavigate(parameters, state)`, which restores them.
+   */
+  constructor(tabList, panelContainer, views) {
+    this.tabList = tabList;
+    this.panelContainer = panelContainer;
+    this.tabsById = new Map();
+    for (const view of views) this.addView(view);
+    tabList.addEventListener("keydown", event => {
+      const ids = [...this.tabsById.keys()].filter(id => this.isAvailable(id));
+      const id = tabForKey(ids, this.currentId, event);
       if (id === undefined) return;
-      this.choose(id);
-      this.tabs.get(id).tab.focus();
+      this.select(id);
+      this.tabsById.get(id).tab.focus();
     });
-    addEventListener("popstate", () => this.route());
-    this.route();
+    addEventListener("popstate", () => this.showCurrentRoute());
+    this.showCurrentRoute();
   }
 
-  add(view) {
+  addView(view) {
     const tab = el("button", {
       type: "button", role: "tab", id: `tab-${view.id}`, "aria-controls": `panel-${view.id}`, tabindex: -1,
-      "aria-selected": "false", on: { click: () => this.choose(view.id) },
+      "aria-selected": "false", on: { click: () => this.select(view.id) },
     }, view.title);
     const panel = el("section", {
       role: "tabpanel", id: `panel-${view.id}`, "aria-labelledby": `tab-${view.id}`, hidden: true,
     }, view.element);
-    this.list.append(tab);
-    this.panels.append(panel);
-    this.tabs.set(view.id, { tab, panel, view });
+    this.tabList.append(tab);
+    this.panelContainer.append(panel);
+    this.tabsById.set(view.id, { tab, panel, view });
   }
 
-  route() {
-    const { id: named, parameters, state } = here();
-    const id = OLDER[named] ?? named;
-    const known = this.usable(id);
-    const wanted = known ? id : this.first();
-    this.show(wanted);
-    if (!known) go(wanted, this.placeOf(wanted), true);
-    if (this.tabs.has(id) && !known) this.missed = id;
-    this.tabs.get(wanted).view.arrived?.(known ? parameters : new URLSearchParams(), known ? state : null);
+  /** Show the tab that the URL names, or the first tab if that one is not available. */
+  showCurrentRoute() {
+    const { id: routeId, parameters, state } = currentRoute();
+    const requestedId = LEGACY_TAB_IDS[routeId] ?? routeId;
+    const isAvailable = this.isAvailable(requestedId);
+    const id = isAvailable ? requestedId : this.firstId();
+    this.show(id);
+    if (!isAvailable) recordRoute(id, this.routeOf(id), true);
+    if (this.tabsById.has(requestedId) && !isAvailable) this.deferredId = requestedId;
+    this.tabsById.get(id).view.onNavigate?.(isAvailable ? parameters : new URLSearchParams(), isAvailable ? state : null);
   }
 
-  first() {
-    return this.tabs.keys().next().value;
+  firstId() {
+    return this.tabsById.keys().next().value;
   }
 
-  placeOf(id) {
-    return this.tabs.get(id).view.place?.();
+  routeOf(id) {
+    return this.tabsById.get(id).view.getRoute?.();
   }
 
-  usable(id) {
-    return this.tabs.has(id) && !this.tabs.get(id).tab.hidden;
+  isAvailable(id) {
+    return this.tabsById.has(id) && !this.tabsById.get(id).tab.hidden;
   }
 
-  // By hand: Back leads to where one was.
-  choose(id) {
-    if (id === this.current) return;
-    go(id, this.placeOf(id));
+  /** Show a tab, and add an entry to the browser's history. */
+  select(id) {
+    if (id === this.currentId) return;
+    recordRoute(id, this.routeOf(id));
     this.show(id);
   }
 
   show(id) {
-    if (id === this.current) return;
-    const before = this.tabs.get(this.current);
-    this.current = id;
-    this.missed = null; // the tab of the address, while it is not offered
-    if (before) {
-      mark(before, false);
-      before.view.hidden?.();
+    if (id === this.currentId) return;
+    const previous = this.tabsById.get(this.currentId);
+    this.currentId = id;
+    this.deferredId = null; // a requested tab that is shown as soon as it becomes available
+    if (previous) {
+      setSelected(previous, false);
+      previous.view.onHide?.();
     }
-    const now = this.tabs.get(id);
-    mark(now, true);
-    now.view.shown?.();
+    const next = this.tabsById.get(id);
+    setSelected(next, true);
+    next.view.onShow?.();
   }
 
-  // A tab that makes no sense at present is not there; whoever is on it goes to the first.
-  offer(id, wanted) {
-    const { tab } = this.tabs.get(id);
-    if (tab.hidden === !wanted) return;
-    tab.hidden = !wanted;
-    if (!wanted && this.current === id) {
-      this.choose(this.first());
-      this.missed = id;
-    } else if (wanted && this.missed === id) this.choose(id);
+  /** Show or hide a tab's button. If the current tab is hidden, switch to the first one. */
+  setAvailable(id, isAvailable) {
+    const { tab } = this.tabsById.get(id);
+    if (tab.hidden === !isAvailable) return;
+    tab.hidden = !isAvailable;
+    if (!isAvailable && this.currentId === id) {
+      this.select(this.firstId());
+      this.deferredId = id;
+    } else if (isAvailable && this.deferredId === id) {
+      this.select(id);
+    }
   }
 }
 
-// Which of `ids` a key of a list of tabs leads to, if any.
-export function moved(ids, current, event) {
-  const at = ids.indexOf(current);
-  const to = {
-    ArrowRight: (at + 1) % ids.length, ArrowLeft: (at - 1 + ids.length) % ids.length, Home: 0, End: ids.length - 1,
+/** Return the ID of the tab that a key event moves to, or undefined if the key does not navigate. */
+export function tabForKey(ids, currentId, event) {
+  const index = ids.indexOf(currentId);
+  const targetIndex = {
+    ArrowRight: (index + 1) % ids.length, ArrowLeft: (index - 1 + ids.length) % ids.length, Home: 0, End: ids.length - 1,
   }[event.key];
-  if (to !== undefined) event.preventDefault();
-  return ids[to];
+  if (targetIndex !== undefined) event.preventDefault();
+  return ids[targetIndex];
 }
 
-function mark({ tab, panel }, selected) {
-  tab.setAttribute("aria-selected", String(selected));
-  tab.tabIndex = selected ? 0 : -1;
-  panel.hidden = !selected;
+function setSelected({ tab, panel }, isSelected) {
+  tab.setAttribute("aria-selected", String(isSelected));
+  tab.tabIndex = isSelected ? 0 : -1;
+  panel.hidden = !isSelected;
 }

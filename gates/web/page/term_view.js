@@ -1,34 +1,36 @@
-// A term as it stands in a table: an IRI is short and leads to its thing, a long text can be opened.
+// Rendering of RDF terms in table cells.
 
-import { hrefOf } from "./address.js";
 import { el } from "./dom.js";
-import { labelled } from "./labels.js";
-import { parted, prefixed } from "./names.js";
-import { shown } from "./terms.js";
+import { requestLabel } from "./labels.js";
+import { abbreviateIri, splitIri } from "./prefixes.js";
+import { routeHref } from "./router.js";
+import { formatTerm } from "./terms.js";
 
-const LONG = 60; // characters: more than a column shows
+const MAX_CELL_CHARACTERS = 60;
 
-// `names` is namespace -> prefix.
-export function termView(term, names) {
-  if (term?.type === "uri") return thingLink(term.value, names);
-  const text = shown(term);
-  return text.length > LONG ? el("button", { type: "button", class: "text", on: { click: () => opened(text) } }, text) : text;
+/** Render an IRI as a link, and a long literal as a button that opens it. `prefixes` maps namespaces to prefixes. */
+export function renderTerm(term, prefixes) {
+  if (term?.type === "uri") return renderResourceLink(term.value, prefixes);
+  const text = formatTerm(term);
+  if (text.length <= MAX_CELL_CHARACTERS) return text;
+  return el("button", { type: "button", class: "text", on: { click: () => showFullText(text) } }, text);
 }
 
-// Where there is no prefix, the namespace is what gives way to a narrow column, not the name.
-export function thingLink(iri, names) {
-  const short = prefixed(iri, names);
-  const [namespace, local] = parted(iri);
-  const parts = short ? [short] : [el("span", { class: "space" }, `<${namespace}`), el("span", { class: "local" }, `${local}>`)];
-  const link = el("a", { class: "thing", href: hrefOf("data", { thing: iri }), title: iri }, ...parts);
-  labelled(iri, label => label !== local && link.append(el("span", { class: "label" }, ` ${label}`)));
+/** Render a link to a resource's page. If the IRI has no prefix, a narrow column truncates its namespace first. */
+export function renderResourceLink(iri, prefixes) {
+  const prefixedName = abbreviateIri(iri, prefixes);
+  const [namespace, localName] = splitIri(iri);
+  const parts = prefixedName
+    ? [prefixedName] : [el("span", { class: "namespace" }, `<${namespace}`), el("span", { class: "local" }, `${localName}>`)];
+  const link = el("a", { class: "resource", href: routeHref("data", { thing: iri }), title: iri }, ...parts);
+  requestLabel(iri, label => label !== localName && link.append(el("span", { class: "label" }, ` ${label}`)));
   return link;
 }
 
-function opened(text) {
-  const close = () => dialog.close();
-  const dialog = el("dialog", { "aria-label": "The whole text", on: { close: () => dialog.remove() } },
-    el("pre", { tabindex: 0 }, text), el("button", { type: "button", class: "main", on: { click: close } }, "Close"));
+function showFullText(text) {
+  const dialog = el("dialog", { "aria-label": "Full text", on: { close: () => dialog.remove() } },
+    el("pre", { tabindex: 0 }, text),
+    el("button", { type: "button", class: "primary", on: { click: () => dialog.close() } }, "Close"));
   document.body.append(dialog);
   dialog.showModal();
 }

@@ -1,61 +1,62 @@
-// RDF terms as SPARQL's JSON results have them: as text, as numbers, as moments.
+// Conversion of RDF terms, as in SPARQL's JSON results, to text, numbers and timestamps.
 
 const XSD = "http://www.w3.org/2001/XMLSchema#";
-const NUMBERS = new Set([
+const NUMERIC_TYPES = new Set([
   "integer", "decimal", "double", "float", "int", "long", "short", "byte", "nonNegativeInteger", "positiveInteger",
   "nonPositiveInteger", "negativeInteger", "unsignedInt", "unsignedLong", "unsignedShort", "unsignedByte",
 ].map(name => XSD + name));
-const MOMENTS = new Set(["dateTime", "date", "dateTimeStamp", "gYear", "gYearMonth"].map(name => XSD + name));
-const PLAIN = new Set([...NUMBERS, ...MOMENTS, `${XSD}boolean`]); // are told from texts by what they are
-const MOMENT = /^(-?)(\d{4,})(-\d\d)?(-\d\d)?(T[\d:.]+)?(Z|[+-]\d\d:\d\d)?$/;
+const DATE_TYPES = new Set(["dateTime", "date", "dateTimeStamp", "gYear", "gYearMonth"].map(name => XSD + name));
+const UNQUOTED_TYPES = new Set([...NUMERIC_TYPES, ...DATE_TYPES, `${XSD}boolean`]);
+const DATE_PATTERN = /^(-?)(\d{4,})(-\d\d)?(-\d\d)?(T[\d:.]+)?(Z|[+-]\d\d:\d\d)?$/;
 
-// As people read it.
-export function shown(term) {
+/** Format a term for display. Numbers, dates and booleans have no quotes or datatype. */
+export function formatTerm(term) {
   if (!term) return "";
   if (term.type === "uri") return `<${term.value}>`;
   if (term.type === "bnode") return `_:${term.value}`;
   if (term.type === "triple") {
     const { subject, predicate, object } = term.value;
-    return `<<( ${shown(subject)} ${shown(predicate)} ${shown(object)} )>>`;
+    return `<<( ${formatTerm(subject)} ${formatTerm(predicate)} ${formatTerm(object)} )>>`;
   }
-  if (PLAIN.has(term.datatype)) return term.value;
-  const end = term["xml:lang"] ? `@${term["xml:lang"]}` : term.datatype ? `^^<${term.datatype}>` : "";
-  return JSON.stringify(term.value) + end;
+  if (UNQUOTED_TYPES.has(term.datatype)) return term.value;
+  const suffix = term["xml:lang"] ? `@${term["xml:lang"]}` : term.datatype ? `^^<${term.datatype}>` : "";
+  return JSON.stringify(term.value) + suffix;
 }
 
-// As SPARQL's CSV has it (SPARQL 1.1 Query Results CSV, 3.2): values without their kind.
-export function plain(term) {
+/** Return a term's value without its type (SPARQL 1.1 Query Results CSV, 3.2). */
+export function plainValue(term) {
   if (!term) return "";
   if (term.type === "bnode") return `_:${term.value}`;
-  return term.type === "triple" ? shown(term) : term.value;
+  return term.type === "triple" ? formatTerm(term) : term.value;
 }
 
-// The number, or null.
-export function numberOf(term) {
-  if (!NUMBERS.has(term?.datatype)) return null;
+/** Return the value of a numeric literal, or null for any other term. */
+export function termToNumber(term) {
+  if (!NUMERIC_TYPES.has(term?.datatype)) return null;
   const number = Number(term.value);
   return Number.isFinite(number) ? number : null;
 }
 
-// Milliseconds since 1970, or null; what has no zone is in UTC, as all that the page shows.
-export function momentOf(term) {
-  if (!term || !MOMENTS.has(term.datatype)) return null;
-  const [found, sign, year, month = "-01", day = "-01", time = "T00:00:00", zone = "Z"] = MOMENT.exec(term.value) ?? [];
-  if (found === undefined) return null;
-  const full = sign || year.length > 4 ? `${sign || "+"}${year.padStart(6, "0")}` : year; // ECMA-262, 21.4.1.32.1
-  const moment = Date.parse(full + month + day + time + zone);
-  return Number.isNaN(moment) ? null : moment;
+/** Return a date or time literal as milliseconds since 1970, or null for any other term. The default zone is UTC. */
+export function termToTimestamp(term) {
+  if (!term || !DATE_TYPES.has(term.datatype)) return null;
+  const [match, sign, year, month = "-01", day = "-01", time = "T00:00:00", zone = "Z"] = DATE_PATTERN.exec(term.value) ?? [];
+  if (match === undefined) return null;
+  const expandedYear = sign || year.length > 4 ? `${sign || "+"}${year.padStart(6, "0")}` : year; // ECMA-262, 21.4.1.32.1
+  const timestamp = Date.parse(expandedYear + month + day + time + zone);
+  return Number.isNaN(timestamp) ? null : timestamp;
 }
 
-// The same text for the same row: the length of each value says where it ends.
-export function keyOf(row, variables) {
+/** Return a string that is equal exactly for equal rows. */
+export function rowKey(row, variables) {
   let key = "";
-  for (const name of variables) key += canonical(row[name]);
+  for (const name of variables) key += termKey(row[name]);
   return key;
 }
 
-function canonical(term) {
+/** Encode a term with the length of its value, so that concatenated keys are unambiguous. */
+function termKey(term) {
   if (!term) return "-";
-  if (term.type === "triple") return `(${canonical(term.value.subject)}${canonical(term.value.predicate)}${canonical(term.value.object)})`;
+  if (term.type === "triple") return `(${termKey(term.value.subject)}${termKey(term.value.predicate)}${termKey(term.value.object)})`;
   return `${term.type} ${term.datatype ?? ""} ${term["xml:lang"] ?? ""} ${term["its:dir"] ?? ""} ${term.value.length} ${term.value}`;
 }

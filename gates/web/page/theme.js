@@ -1,39 +1,38 @@
-// Light, dark, or as the system has it.  The choice is all that the page keeps beyond its life.
+// The button that switches between the system's, the light and the dark theme. The choice is kept in localStorage.
 
 import { button } from "./dom.js";
 
-const KEY = "triplewire-theme";
-const NAMES = ["system", "light", "dark"];
+const STORAGE_KEY = "triplewire-theme";
+const THEMES = ["system", "light", "dark"];
 
-export function themeSwitch() {
-  let theme = read();
-  const node = button("", () => {
-    theme = NAMES[(NAMES.indexOf(theme) + 1) % NAMES.length];
-    keep(theme);
-    show();
-  }, { id: "theme", class: "quiet" });
-  const show = () => {
+export function createThemeSwitch() {
+  let theme = loadTheme();
+  const switchButton = button("", () => {
+    theme = THEMES[(THEMES.indexOf(theme) + 1) % THEMES.length];
+    saveTheme(theme);
+    applyTheme();
+  }, { id: "theme", class: "secondary" });
+  const applyTheme = () => {
     if (theme === "system") delete document.documentElement.dataset.theme;
     else document.documentElement.dataset.theme = theme;
-    node.textContent = `Theme: ${theme}`;
+    switchButton.textContent = `Theme: ${theme}`;
   };
-  show();
-  return node;
+  applyTheme();
+  return switchButton;
 }
 
-// A browser that lets pages keep nothing throws.
-function read() {
+function loadTheme() {
   try {
-    const kept = localStorage.getItem(KEY);
-    return NAMES.includes(kept) ? kept : "system";
+    const theme = localStorage.getItem(STORAGE_KEY);
+    return THEMES.includes(theme) ? theme : "system";
   } catch {
-    return "system";
+    return "system"; // the browser denies storage
   }
 }
 
-function keep(theme) {
+function saveTheme(theme) {
   try {
-    if (theme === "system") localStorage.removeItem(KEY);
-    else localStorage.setItem(KEY, theme);
-  } catch { /* then it lasts as long as the page */ }
+    if (theme === "system") localStorage.removeItem(STORAGE_KEY);
+    else localStorage.setItem(STORAGE_KEY, theme);
+  } catch { /* the choice then lasts until the page is closed */ }
 }

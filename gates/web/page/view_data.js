@@ -1,114 +1,119 @@
-// Data: what there is, and how to bring something; a thing of it, where the address names one.
+// The Data tab: an overview of the dataset and the import of files, or the page of the resource that the URL names.
 
-import { button, el, once, outcome } from "./dom.js";
-import { CsvDraft } from "./csv_draft.js";
-import { change } from "./broker.js";
-import { keep, kept } from "./kept.js";
-import { forgetLabels } from "./labels.js";
-import { kindOf, loadRdf, textOf } from "./loading.js";
-import { Overview } from "./overview_view.js";
-import { nextReadings, sampleData, withoutSample } from "./sample.js";
-import { ThingView } from "./thing_view.js";
+import { sendUpdate } from "./broker.js";
+import { CsvImport } from "./csv_import.js";
+import { DatasetOverview } from "./dataset_overview.js";
+import { button, el, preventOverlap, statusLine } from "./dom.js";
+import { detectFileKind, importRdfFile, readText } from "./file_import.js";
+import { clearLabelCache } from "./labels.js";
+import { ResourceView } from "./resource_view.js";
+import { DELETE_SAMPLE, buildReadingsInsert, buildSampleInsert } from "./sample_data.js";
+import { loadValue, saveValue } from "./storage.js";
 
-const ENDINGS = ".ttl,.nt,.n3,.rdf,.owl,.xml,.jsonld,.trig,.nq,.csv,.tsv,.txt,.jsap,.json,.rq,.ru,.gz";
-const TICK_MS = 2000;
+const ACCEPTED_EXTENSIONS = ".ttl,.nt,.n3,.rdf,.owl,.xml,.jsonld,.trig,.nq,.csv,.tsv,.txt,.jsap,.json,.rq,.ru,.gz";
+const READING_INTERVAL_MS = 2000;
 
-// `others` are kind -> what takes a file that is no data: a profile, a query, an update.
-export function dataView(others) {
-  const said = outcome("loaded");
-  const draft = el("div");
-  const overview = new Overview();
-  const sample = samplePart(said, () => overview.look());
-  overview.empty = isEmpty => sample.offer(isEmpty);
-  const receive = async file => {
-    const kind = kindOf(file.name);
+/** Create the Data tab. `fileHandlers` has a function for each kind of file that another tab opens. */
+export function createDataView(fileHandlers) {
+  const status = statusLine("import-status");
+  const csvImportSlot = el("div");
+  const overview = new DatasetOverview(isEmpty => sampleControls.setDatasetEmpty(isEmpty));
+  const sampleControls = createSampleControls(status, () => overview.refresh());
+  const importFile = async file => {
+    const kind = detectFileKind(file.name);
     try {
-      if (kind === null) throw new Error(`${file.name}: what it is can't be told by its name; RDF, CSV, JSAP and SPARQL are read`);
-      if (others[kind]) return void await others[kind](file);
-      said.say(`loading ${file.name} \u2026`);
+      if (kind === null) throw new Error(`${file.name}: unknown file extension; RDF, CSV, JSAP and SPARQL are supported`);
+      if (fileHandlers[kind]) return void await fileHandlers[kind](file);
+      status.show(`importing ${file.name} \u2026`);
       if (kind === "csv") {
-        draft.replaceChildren(new CsvDraft(file.name, await textOf(file), () => overview.look()).element);
-        said.say("");
+        csvImportSlot.replaceChildren(new CsvImport(file.name, await readText(file), () => overview.refresh()).element);
+        status.show("");
         return;
       }
-      await loadRdf(file);
-      said.say(`${file.name} is loaded.`);
-      forgetLabels();
-      overview.look();
+      await importRdfFile(file);
+      status.show(`Imported ${file.name}.`);
+      clearLabelCache();
+      overview.refresh();
     } catch (error) {
-      said.say(error.message.startsWith(file.name) ? error.message : `${file.name}: ${error.message}`, true);
+      status.show(error.message.startsWith(file.name) ? error.message : `${file.name}: ${error.message}`, true);
     }
   };
-  const input = el("input", { id: "data-file", type: "file", multiple: true, accept: ENDINGS, on: {
+  const fileInput = el("input", { id: "data-file", type: "file", multiple: true, accept: ACCEPTED_EXTENSIONS, on: {
     change: async () => {
-      for (const file of [...input.files]) await receive(file);
-      input.value = "";
+      for (const file of [...fileInput.files]) await importFile(file);
+      fileInput.value = "";
     },
   } });
-  const whole = el("div", {}, el("h2", {}, "Data"),
-    el("div", { class: "drop" }, el("label", { for: "data-file" }, "Bring data: drop RDF or CSV anywhere on this page, or choose a file "), input),
-    said.node, sample.element, draft, overview.element);
-  const thing = new ThingView();
-  const element = el("div", {}, whole, thing.element);
-  const arrived = parameters => {
+  const dropZone = el("div", { class: "drop" },
+    el("label", { for: "data-file" }, "Import: drop RDF or CSV anywhere on this page, or choose a file "), fileInput);
+  const overviewPage = el("div", {},
+    el("h2", {}, "Data"), dropZone, status.element, sampleControls.element, csvImportSlot, overview.element);
+  const resourceView = new ResourceView();
+  const onNavigate = parameters => {
     const iri = parameters.get("thing");
-    whole.hidden = iri !== null;
-    thing.show(iri);
-    if (iri === null) overview.begin();
-    else overview.end();
+    overviewPage.hidden = iri !== null;
+    resourceView.show(iri);
+    if (iri === null) overview.startPolling();
+    else overview.stopPolling();
   };
   return {
-    id: "data", title: "Data", element, receive, arrived,
-    shown: () => thing.iri === null && overview.begin(),
-    hidden: () => overview.end(),
-    place: () => (thing.iri ? { parameters: { thing: thing.iri } } : undefined),
+    id: "data", title: "Data", element: el("div", {}, overviewPage, resourceView.element), importFile, onNavigate,
+    onShow: () => resourceView.iri === null && overview.startPolling(),
+    onHide: () => overview.stopPolling(),
+    getRoute: () => (resourceView.iri ? { parameters: { thing: resourceView.iri } } : undefined),
   };
 }
 
-// The sample: offered where nothing is, and taken away again.
-function samplePart(said, changed) {
-  let timer = null;
-  const sending = (sparql, words) => async () => {
+/** Create the buttons that load the sample into an empty dataset, simulate new readings, and remove the sample. */
+function createSampleControls(status, onDataChange) {
+  let readingTimer = null;
+  let isDatasetEmpty = false;
+  const sendSampleUpdate = async (sparql, successMessage, isSampleLoaded) => {
     try {
-      await change(sparql());
-      said.say(words);
+      await sendUpdate(sparql);
+      status.show(successMessage);
     } catch (error) {
-      said.say(error.message, true);
+      status.show(error.message, true);
     }
-    keep("sample", sparql === gone ? null : true);
-    show();
-    changed();
+    saveValue("sample", isSampleLoaded ? true : null);
+    updateVisibility();
+    onDataChange();
   };
-  const gone = () => withoutSample;
-  const stop = () => {
-    clearInterval(timer);
-    timer = null;
-    running.setAttribute("aria-pressed", "false");
+  const stopSimulation = () => {
+    clearInterval(readingTimer);
+    readingTimer = null;
+    simulateButton.setAttribute("aria-pressed", "false");
   };
-  const tick = () => change(nextReadings(Date.now())).catch(error => {
-    stop();
-    said.say(error.message, true);
+  const insertReadings = () => sendUpdate(buildReadingsInsert(Date.now())).catch(error => {
+    stopSimulation();
+    status.show(error.message, true);
   });
-  const load = button("Load a sample", () => begin(), { class: "main" });
-  const begin = once(load, sending(() => sampleData(Date.now()), "Weather stations and a day of their readings are loaded. Watch a class or a property of them."));
-  const running = button("New readings every two seconds", () => {
-    if (timer) return stop();
-    timer = setInterval(tick, TICK_MS);
-    running.setAttribute("aria-pressed", "true");
-    return tick();
+  const loadButton = button("Load sample data", () => loadSample(), { class: "primary" });
+  const loadSample = preventOverlap(loadButton, () => sendSampleUpdate(buildSampleInsert(Date.now()),
+    "Loaded weather stations and a day of readings. Subscribe to a class or a property to see them live.", true));
+  const simulateButton = button("New readings every two seconds", () => {
+    if (readingTimer) return stopSimulation();
+    readingTimer = setInterval(insertReadings, READING_INTERVAL_MS);
+    simulateButton.setAttribute("aria-pressed", "true");
+    return insertReadings();
   }, { "aria-pressed": "false" });
-  const remove = button("Remove the sample", () => end(), { class: "quiet" });
-  const end = once(remove, async () => {
-    stop();
-    await sending(gone, "The sample is gone.")();
+  const removeButton = button("Remove sample data", () => removeSample(), { class: "secondary" });
+  const removeSample = preventOverlap(removeButton, () => {
+    stopSimulation();
+    return sendSampleUpdate(DELETE_SAMPLE, "Removed the sample data.", false);
   });
-  const offered = el("p", { class: "tools" }, "There is nothing yet. Bring a file, or begin with weather stations: ", load);
-  const there = el("p", { class: "tools" }, running, remove);
-  let isEmpty = false;
-  const show = () => {
-    offered.hidden = !isEmpty;
-    there.hidden = isEmpty || !kept("sample");
+  const emptyHint = el("p", { class: "tools" }, "The dataset is empty. Import a file, or start with weather stations: ", loadButton);
+  const sampleTools = el("p", { class: "tools" }, simulateButton, removeButton);
+  const updateVisibility = () => {
+    emptyHint.hidden = !isDatasetEmpty;
+    sampleTools.hidden = isDatasetEmpty || !loadValue("sample");
   };
-  show();
-  return { element: el("div", {}, offered, there), offer: empty => { isEmpty = empty; show(); } };
+  updateVisibility();
+  return {
+    element: el("div", {}, emptyHint, sampleTools),
+    setDatasetEmpty(isEmpty) {
+      isDatasetEmpty = isEmpty;
+      updateVisibility();
+    },
+  };
 }

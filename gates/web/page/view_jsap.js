@@ -1,141 +1,149 @@
-// JSAP: an application's updates and queries as forms.  They are sent to the broker that the page is from, whatever the
-// profile says of hosts.
+// The JSAP tab: a form for each update and query of an application profile. Requests always go to the broker that
+// served this page, whichever host the profile names.
 
-import { Answer } from "./answer.js";
-import { change } from "./broker.js";
-import { button, counted, el, once, outcome } from "./dom.js";
-import { bind, prologue, term } from "./forced_bindings.js";
-import { MOST_BYTES, profileOf } from "./jsap.js";
-import { keep, kept } from "./kept.js";
-import { choose } from "./several.js";
+import { sendUpdate } from "./broker.js";
+import { button, el, pluralize, preventOverlap, statusLine } from "./dom.js";
+import { bindVariables, buildPrologue, serializeTerm } from "./forced_bindings.js";
+import { MAX_PROFILE_BYTES, parseProfile } from "./jsap.js";
+import { ResultsView } from "./results_view.js";
+import { loadValue, saveValue } from "./storage.js";
+import { bindValueLists } from "./value_lists.js";
 
-const INPUTS = {
-  integer: "number", int: "number", long: "number", decimal: "number", double: "number", float: "number",
-};
+const NUMERIC_DATATYPES = new Set(["integer", "int", "long", "decimal", "double", "float"]);
 
-export function jsapView() {
-  const said = outcome("profile");
+export function createJsapView() {
+  const status = statusLine("profile-status");
   const forms = el("div", { id: "forms" });
-  const answers = el("div");
-  const show = ({ name, text }) => {
-    const profile = profileOf(text);
-    for (const one of forms.children) one.dispatchEvent(new Event("leave"));
-    answers.replaceChildren();
-    forms.replaceChildren(...[...profile.updates, ...profile.queries].map(entry => form(entry, profile.namespaces, answers)));
-    said.say(`${name}: ${counted(profile.updates.length, "update")}, ${profile.queries.length} ${profile.queries.length === 1 ? "query" : "queries"}`);
+  const resultsContainer = el("div");
+  const showProfile = ({ name, text }) => {
+    const { updates, queries, namespaces } = parseProfile(text);
+    for (const form of forms.children) form.dispatchEvent(new Event("dispose"));
+    resultsContainer.replaceChildren();
+    forms.replaceChildren(...[...updates, ...queries].map(entry => createForm(entry, namespaces, resultsContainer)));
+    status.show(`${name}: ${pluralize(updates.length, "update")}, ${queries.length} ${queries.length === 1 ? "query" : "queries"}`);
   };
-  const open = async file => {
+  const openProfile = async file => {
     if (!file) return;
     try {
-      if (file.size > MOST_BYTES) throw new Error(`${file.name} is larger than ${MOST_BYTES} bytes`);
-      const given = { name: file.name, text: await file.text() };
-      profileOf(given.text);
-      if (kept("profile")?.text !== given.text) keep("values", null); // they were typed for another one
-      show(given);
-      keep("profile", given);
+      if (file.size > MAX_PROFILE_BYTES) throw new Error(`${file.name} is larger than ${MAX_PROFILE_BYTES} bytes`);
+      const profileFile = { name: file.name, text: await file.text() };
+      parseProfile(profileFile.text); // an invalid file must not clear the saved values
+      if (loadValue("profile")?.text !== profileFile.text) saveValue("values", null); // they belong to another profile
+      showProfile(profileFile);
+      saveValue("profile", profileFile);
     } catch (error) {
-      said.say(error.message, true);
+      status.show(error.message, true);
     }
   };
-  const input = el("input", { id: "jsap-file", type: "file", accept: ".jsap,.json,application/json", on: {
-    change: () => open(input.files[0]),
+  const fileInput = el("input", { id: "jsap-file", type: "file", accept: ".jsap,.json,application/json", on: {
+    change: () => openProfile(fileInput.files[0]),
   } });
-  const drop = el("div", { class: "drop" }, el("label", { for: "jsap-file" }, "Profile (.jsap): choose a file, or drop it here "), input);
-  if (kept("profile")) {
+  const dropZone = el("div", { class: "drop" },
+    el("label", { for: "jsap-file" }, "Profile (.jsap): choose a file, or drop it here "), fileInput);
+  if (loadValue("profile")) {
     try {
-      show(kept("profile"));
-    } catch { /* another version could read it */ }
+      showProfile(loadValue("profile"));
+    } catch { /* it was saved by another version of the page */ }
   }
-  return { id: "jsap", title: "JSAP", element: el("div", {}, el("h2", {}, "JSAP"), drop, said.node, forms, answers), open };
+  const element = el("div", {}, el("h2", {}, "JSAP"), dropZone, status.element, forms, resultsContainer);
+  return { id: "jsap", title: "JSAP", element, openProfile };
 }
 
-function form(entry, namespaces, answers) {
-  const said = outcome(`said-${entry.kind}-${entry.name}`);
-  const fields = entry.forced.map(declared => field(entry, declared));
-  const written = () => writtenBy(entry, namespaces, fields);
-  const legend = `${entry.kind === "update" ? "Update" : "Query"} ${entry.name}`;
-  const node = el("form", { class: "card", "aria-label": legend, on: { input: () => remember(entry, fields) } },
-    el("h3", {}, legend), ...fields.map(each => each.element),
+/** Create the form for one update or query of a profile. */
+function createForm(entry, namespaces, resultsContainer) {
+  const status = statusLine(`status-${entry.kind}-${entry.name}`);
+  const fields = entry.forcedBindings.map(binding => createField(entry, binding));
+  const title = `${entry.kind === "update" ? "Update" : "Query"} ${entry.name}`;
+  const form = el("form", { class: "card", "aria-label": title, on: { input: () => saveFieldValues(entry, fields) } },
+    el("h3", {}, title), ...fields.map(field => field.element),
     el("details", {}, el("summary", {}, "SPARQL"), el("pre", { tabindex: 0 }, entry.sparql)));
-  const guarded = work => async event => {
+  // Create a listener that passes the bound SPARQL to `action`, and shows the returned message or the error.
+  const withBoundSparql = action => async event => {
     event?.preventDefault();
     try {
-      said.say(await work(written()) ?? "");
+      status.show(await action(buildSparql(entry, namespaces, fields)) ?? "");
     } catch (error) {
-      said.say(error.message, true);
+      status.show(error.message, true);
     }
   };
-  const main = el("button", { class: "main" }, entry.kind === "update" ? "Send" : "Ask");
+  const submitButton = el("button", { class: "primary" }, entry.kind === "update" ? "Send" : "Run");
   if (entry.kind === "update") {
-    const send = once(main, guarded(async sparql => (await change(sparql, entry.graphs)).words));
-    node.addEventListener("submit", event => {
+    const send = preventOverlap(submitButton, withBoundSparql(async sparql => (await sendUpdate(sparql, entry.graphs)).message));
+    form.addEventListener("submit", event => {
       event.preventDefault();
       send();
     });
-    node.append(el("div", { class: "tools" }, main, said.node));
-    return node;
+    form.append(el("div", { class: "tools" }, submitButton, status.element));
+    return form;
   }
-  // Each query has an answer of its own, so that several can be followed
-  const answer = new Answer(`Answer to ${entry.name}`);
-  const place = el("section", { class: "answers", "aria-label": legend }, el("h3", {}, legend),
-    el("div", { class: "tools" }, answer.stopper, answer.said.node), answer.element);
-  const showing = work => guarded(sparql => {
-    if (!place.isConnected) answers.append(place);
-    work(sparql);
-    place.scrollIntoView({ block: "nearest" });
+  // Each query has its own results, so that several subscriptions can run side by side.
+  const results = new ResultsView(`Results of ${entry.name}`);
+  const section = el("section", { class: "jsap-results", "aria-label": title }, el("h3", {}, title),
+    el("div", { class: "tools" }, results.stopButton, results.status.element), results.element);
+  const showResults = start => withBoundSparql(sparql => {
+    if (!section.isConnected) resultsContainer.append(section);
+    start(sparql);
+    section.scrollIntoView({ block: "nearest" });
   });
-  node.addEventListener("leave", () => answer.stop());
-  node.addEventListener("submit", showing(sparql => answer.ask(sparql, entry.graphs)));
-  node.append(el("div", { class: "tools" }, main, button("Follow", showing(sparql => answer.follow(sparql, entry.graphs))), said.node));
-  return node;
+  form.addEventListener("dispose", () => results.stop());
+  form.addEventListener("submit", showResults(sparql => results.runQuery(sparql, entry.graphs)));
+  const subscribeButton = button("Subscribe", showResults(sparql => results.subscribe(sparql, entry.graphs)));
+  form.append(el("div", { class: "tools" }, submitButton, subscribeButton, status.element));
+  return form;
 }
 
-// What was typed is there after a reload.
-function remember(entry, fields) {
-  const values = Object.fromEntries(fields.map(({ declared, inputs }) => [declared.variable, inputs.map(input => input.value)]));
-  keep("values", { ...kept("values"), [`${entry.kind} ${entry.name}`]: values });
+const storageKeyOf = entry => `${entry.kind} ${entry.name}`;
+
+/** Save a form's values, so that they survive a reload. */
+function saveFieldValues(entry, fields) {
+  const values = Object.fromEntries(fields.map(({ binding, inputs }) => [binding.variable, inputs.map(input => input.value)]));
+  saveValue("values", { ...loadValue("values"), [storageKeyOf(entry)]: values });
 }
 
-// One value of a variable, or for a query any number of them.
-function field(entry, declared) {
-  const id = `${entry.kind}-${entry.name}-${declared.variable}`;
+/** Create the field for a forced binding. In a query, the user can add further values. */
+function createField(entry, binding) {
+  const { variable } = binding;
+  const id = `${entry.kind}-${entry.name}-${variable}`;
   const inputs = [];
-  const box = el("div", { class: "values" });
-  const add = value => {
-    const input = inputOf(declared, inputs.length ? { "aria-label": `${declared.variable}, another value` } : { id }, value);
-    const line = inputs.length && el("div", { class: "value" }, input, button("\u2212", () => {
+  const inputList = el("div", { class: "values" });
+  const addInput = value => {
+    const input = createInput(binding, inputs.length ? { "aria-label": `${variable}, additional value` } : { id }, value);
+    const removableRow = inputs.length && el("div", { class: "value" }, input, button("\u2212", () => {
       inputs.splice(inputs.indexOf(input), 1);
-      line.remove();
-    }, { class: "quiet", "aria-label": `${declared.variable}: without this value` }));
+      removableRow.remove();
+    }, { class: "secondary", "aria-label": `${variable}: remove this value` }));
     inputs.push(input);
-    box.append(line || input);
+    inputList.append(removableRow || input);
     return input;
   };
-  for (const value of kept("values")?.[`${entry.kind} ${entry.name}`]?.[declared.variable] ?? declared.values) add(value);
-  const more = entry.kind === "query" && button("+", () => add("").focus(), { class: "quiet", "aria-label": `${declared.variable}: another value` });
-  const hint = [declared.type === "uri" ? "IRI" : declared.datatype ?? declared.type, declared.language].filter(Boolean).join(", ");
-  const element = el("div", { class: "field" }, el("label", { for: id }, declared.variable), box,
-    el("small", {}, hint, more && " ", more));
-  return { declared, inputs, element };
+  for (const value of loadValue("values")?.[storageKeyOf(entry)]?.[variable] ?? binding.defaults) addInput(value);
+  const addButton = entry.kind === "query"
+    && button("+", () => addInput("").focus(), { class: "secondary", "aria-label": `${variable}: add a value` });
+  const hint = [binding.type === "uri" ? "IRI" : binding.datatype ?? binding.type, binding.language].filter(Boolean).join(", ");
+  const element = el("div", { class: "field" },
+    el("label", { for: id }, variable), inputList, el("small", {}, hint, addButton && " ", addButton));
+  return { binding, inputs, element };
 }
 
-function inputOf(declared, attributes, value) {
-  const kind = INPUTS[declared.datatype?.split(/[:#]/).at(-1)] ?? "text";
+function createInput(binding, attributes, value) {
+  const isNumeric = NUMERIC_DATATYPES.has(binding.datatype?.split(/[:#]/).at(-1));
   return el("input", {
-    type: kind, step: kind === "number" ? "any" : null, value, required: declared.required, autocomplete: "off", ...attributes,
+    type: isNumeric ? "number" : "text", step: isNumeric ? "any" : null, value, required: binding.isRequired,
+    autocomplete: "off", ...attributes,
   });
 }
 
-function writtenBy(entry, namespaces, fields) {
-  const single = new Map();
-  const lists = new Map();
-  for (const { declared, inputs } of fields) {
+/** Build an entry's SPARQL with the values of its fields and the declarations of the profile's prefixes. */
+function buildSparql(entry, namespaces, fields) {
+  const singleTerms = new Map();
+  const termLists = new Map();
+  for (const { binding, inputs } of fields) {
     const terms = inputs.map(({ value }) => {
-      if (declared.required && value === "" && declared.type !== "literal") throw new Error(`${declared.variable} needs a value`);
-      return term(value, declared, namespaces);
+      if (binding.isRequired && value === "" && binding.type !== "literal") throw new Error(`${binding.variable} needs a value`);
+      return serializeTerm(value, binding, namespaces);
     });
-    if (terms.length > 1) lists.set(declared.variable, terms);
-    else single.set(declared.variable, terms[0]);
+    if (terms.length > 1) termLists.set(binding.variable, terms);
+    else singleTerms.set(binding.variable, terms[0]);
   }
-  return prologue(entry.sparql, namespaces) + bind(choose(entry.sparql, lists), single);
+  return buildPrologue(entry.sparql, namespaces) + bindVariables(bindValueLists(entry.sparql, termLists), singleTerms);
 }

@@ -1,48 +1,54 @@
-// Login, where the broker is closed.  The secret is sent to it once and forgotten; the token stays in this page.
+// The Login tab, for a broker that requires tokens. The secret is sent once and discarded.
 
 import { announce } from "./announce.js";
-import { el, outcome } from "./dom.js";
-import { hasToken, leftSeconds, logIn, session, take, who } from "./session.js";
+import { el, statusLine } from "./dom.js";
+import { clientName, hasToken, logIn, secondsUntilExpiry, session, setToken } from "./session.js";
 
-export function loginView() {
-  const said = outcome("login-state");
-  const identity = field("identity", "Client identity", "text");
-  const secret = field("secret", "Secret", "password");
-  const token = field("token", "Token", "password");
-  const attempt = work => async event => {
-    event.preventDefault();
-    try {
-      await work();
-    } catch (error) {
-      said.say(error.message, true);
-    } finally {
-      secret.input.value = token.input.value = "";
-    }
+export function createLoginView() {
+  const status = statusLine("login-state");
+  const clientIdField = createField("client-id", "Client ID", "text");
+  const secretField = createField("secret", "Secret", "password");
+  const tokenField = createField("token", "Token", "password");
+  const createForm = (title, fields, buttonText, onSubmit) => {
+    const submit = async event => {
+      event.preventDefault();
+      try {
+        await onSubmit();
+      } catch (error) {
+        status.show(error.message, true);
+      } finally {
+        secretField.input.value = tokenField.input.value = "";
+      }
+    };
+    return el("form", { class: "card", "aria-label": title, on: { submit } },
+      el("h3", {}, title), ...fields.map(field => field.element), el("button", { class: "primary" }, buttonText));
   };
-  const credentials = el("form", { class: "card", "aria-label": "With credentials", on: {
-    submit: attempt(() => logIn(identity.input.value.trim(), secret.input.value)),
-  } }, el("h3", {}, "With credentials"), identity.element, secret.element, el("button", { class: "main" }, "Log in"));
-  const given = el("form", { class: "card", "aria-label": "With a token", on: {
-    submit: attempt(async () => {
-      const text = token.input.value.trim();
-      if (!/^[A-Za-z0-9._~+/-]+=*$/.test(text)) throw new Error("this is no bearer token (RFC 6750, 2.1)");
-      take(text);
-    }),
-  } }, el("h3", {}, "With a token"), token.element, el("button", { class: "main" }, "Use it"));
-  session.addEventListener("change", () => {
-    const left = leftSeconds();
-    if (hasToken()) said.say(`Logged in${who() && ` as ${who()}`}${left === null ? "" : `, for ${Math.ceil(left / 60)} minutes`}.`);
+  const credentialsForm = createForm("With credentials", [clientIdField, secretField], "Log in",
+    () => logIn(clientIdField.input.value.trim(), secretField.input.value));
+  const tokenForm = createForm("With a token", [tokenField], "Use token", () => {
+    const token = tokenField.input.value.trim();
+    if (!/^[A-Za-z0-9._~+/-]+=*$/.test(token)) throw new Error("this is not a bearer token (RFC 6750, 2.1)");
+    setToken(token);
   });
-  const over = words => () => { said.say(words); announce(words); };
-  session.addEventListener("logout", over("Logged out."));
-  session.addEventListener("lapse", over("The token has run out: log in again."));
-  const element = el("div", {}, el("h2", {}, "Login"), el("p", {}, "This broker wants to know who asks."),
-    el("p", { class: "muted" }, "The token is kept in this page, until it is closed or the token has run out; the secret is not kept."),
-    el("div", { class: "cardrow" }, credentials, given), el("div", { class: "tools" }, said.node));
+  session.addEventListener("change", () => {
+    if (!hasToken()) return;
+    const seconds = secondsUntilExpiry();
+    const lifetime = seconds === null ? "" : `, for ${Math.ceil(seconds / 60)} minutes`;
+    status.show(`Logged in${clientName() && ` as ${clientName()}`}${lifetime}.`);
+  });
+  const report = message => {
+    status.show(message);
+    announce(message);
+  };
+  session.addEventListener("logout", () => report("Logged out."));
+  session.addEventListener("expire", () => report("The token has expired: log in again."));
+  const element = el("div", {}, el("h2", {}, "Login"), el("p", {}, "This broker requires authentication."),
+    el("p", { class: "muted" }, "The token is kept in memory until it expires or you close the page. The secret is not stored."),
+    el("div", { class: "cardrow" }, credentialsForm, tokenForm), el("div", { class: "tools" }, status.element));
   return { id: "login", title: "Login", element };
 }
 
-function field(id, label, type) {
+function createField(id, label, type) {
   const input = el("input", { id, type, autocomplete: "off", spellcheck: "false", required: true });
   return { input, element: el("div", { class: "field" }, el("label", { for: id }, label), input) };
 }

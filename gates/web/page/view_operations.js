@@ -1,100 +1,112 @@
-// Operations: is it well?  /metrics and /units, read every two seconds while this is seen.
+// The Operations tab: alerts, connections, errors and metrics. It polls the broker while it is visible.
 
-import { get, getJson } from "./broker.js";
+import { getJson, getText } from "./broker.js";
 import { Chart } from "./chart.js";
-import { el, outcome } from "./dom.js";
-import { CARDS, KINDS, LATENCY, TIMES, UPDATES } from "./figures.js";
-import { histogram, seconds } from "./histogram.js";
-import { bucketsOf, quantile, samplesOf, sumOf } from "./prometheus.js";
-import { bytes, compact } from "./scale.js";
+import { el, statusLine } from "./dom.js";
+import { drawHistogram, formatSeconds } from "./histogram.js";
+import {
+  LATENCY_ROWS, METRIC_CARDS, SUBSCRIPTION_KINDS_METRIC, UPDATE_COUNT_METRIC, UPDATE_LATENCY_METRIC,
+} from "./metric_cards.js";
+import { AlertSummary, ConnectionList, ErrorList } from "./operations_panels.js";
+import { histogramBuckets, parseSamples, quantile, sumSamples } from "./prometheus.js";
+import { formatBytes, formatCompact } from "./scale.js";
 import { paths } from "./settings.js";
-import { ConnectionList, Mistakes, Verdict } from "./wrong.js";
 
-const EVERY_MS = 2000;
-const KEPT = 90; // readings: three minutes
+const POLL_INTERVAL_MS = 2000;
+const MAX_SCRAPES = 90; // three minutes
+const QUANTILES = [0.5, 0.99];
 
-export function operationsView() {
-  const said = outcome("operations-state");
+export function createOperationsView() {
+  const status = statusLine("operations-state");
   const cards = el("dl", { class: "cards" });
-  const rates = new Chart("Updates a second", { zero: true });
-  const latency = el("div");
-  const [verdict, connections, mistakes] = [new Verdict(), new ConnectionList(), new Mistakes()];
-  const times = el("tbody", { id: "times" });
-  const kinds = el("tbody");
-  const units = el("tbody", { id: "units" });
-  let readings = [];
-  let timer = null;
-  let turn = 0; // of being seen
+  const rateChart = new Chart("Updates per second", { startAtZero: true });
+  const latencyHistogram = el("div");
+  const [alertSummary, connectionList, errorList] = [new AlertSummary(), new ConnectionList(), new ErrorList()];
+  const latencyBody = el("tbody", { id: "times" });
+  const kindsBody = el("tbody");
+  const unitsBody = el("tbody", { id: "units" });
+  let scrapes = []; // { time, samples }
+  let pollTimer = null;
+  let activeLoopId = 0; // changes when the tab is shown or hidden, which ends the previous polling loop
 
-  const draw = () => {
-    const [before, last] = [readings.at(-2) ?? readings.at(-1), readings.at(-1)];
-    cards.replaceChildren(...CARDS.map(card => figure(card, before, last)).filter(Boolean));
-    times.replaceChildren(...TIMES.map(([name, metric]) => {
-      const counts = bucketsOf(last.samples, metric, readings.length > 1 ? readings[0].samples : []);
-      return line(name, ...[0.5, 0.99].map(part => seconds(quantile(counts, part))));
+  const drawMetrics = () => {
+    const [oldest, previous, latest] = [scrapes[0], scrapes.at(-2) ?? scrapes.at(-1), scrapes.at(-1)];
+    cards.replaceChildren(...METRIC_CARDS.map(card => createCard(card, previous, latest)).filter(Boolean));
+    latencyBody.replaceChildren(...LATENCY_ROWS.map(([title, metric]) => {
+      const buckets = histogramBuckets(latest.samples, metric, scrapes.length > 1 ? oldest.samples : []);
+      return createRow(title, ...QUANTILES.map(fraction => formatSeconds(quantile(buckets, fraction))));
     }));
-    const points = readings.slice(1).map((one, at) => [one.moment, rate(UPDATES, readings[at], one)]);
-    rates.show(new Map(points.length ? [["updates/s", points]] : []));
-    const buckets = bucketsOf(last.samples, LATENCY);
-    const recent = bucketsOf(last.samples, LATENCY, readings[0].samples);
-    const words = [0.5, 0.99].map(part => `p${part * 100} ${seconds(quantile(recent, part))}`).join(", ");
-    latency.replaceChildren(histogram(buckets, "Latency of updates"), el("p", { id: "quantiles", class: "muted" },
-      `All updates since the start; of the last ${Math.round((last.moment - readings[0].moment) / 1000)} s: ${words}`));
+    const points = scrapes.slice(1).map((scrape, index) => [scrape.time, ratePerSecond(UPDATE_COUNT_METRIC, scrapes[index], scrape)]);
+    rateChart.show(new Map(points.length ? [["updates/s", points]] : []));
+    const allBuckets = histogramBuckets(latest.samples, UPDATE_LATENCY_METRIC);
+    const recentBuckets = histogramBuckets(latest.samples, UPDATE_LATENCY_METRIC, oldest.samples);
+    const summary = QUANTILES.map(fraction => `p${fraction * 100} ${formatSeconds(quantile(recentBuckets, fraction))}`).join(", ");
+    latencyHistogram.replaceChildren(drawHistogram(allBuckets, "Update latency"), el("p", { id: "quantiles", class: "muted" },
+      `All updates since the start. In the last ${Math.round((latest.time - oldest.time) / 1000)} s: ${summary}`));
   };
-  const read = async () => {
+  const refresh = async () => {
     try {
-      const { text } = await get(paths.metrics, "text/plain");
-      readings = [...readings, { moment: Date.now(), samples: samplesOf(text) }].slice(-KEPT);
-      await Promise.all([connections.read().then(() => verdict.read(connections.slow)), mistakes.read()]);
-      const standing = (await getJson(paths.units)).units;
-      draw();
-      kinds.replaceChildren(...kindsOf(readings.at(-1).samples).map(kind => line(...kind)));
-      units.replaceChildren(...standing.map(unit => line(unit.cases, unit.followed, unit.query)));
-      said.say("");
+      const metricsText = await getText(paths.metrics, "text/plain");
+      scrapes = [...scrapes, { time: Date.now(), samples: parseSamples(metricsText) }].slice(-MAX_SCRAPES);
+      await Promise.all([
+        connectionList.refresh().then(() => alertSummary.refresh(connectionList.slowConnections)), errorList.refresh(),
+      ]);
+      const { units } = await getJson(paths.units);
+      drawMetrics();
+      kindsBody.replaceChildren(...subscriptionKinds(scrapes.at(-1).samples).map(cells => createRow(...cells)));
+      unitsBody.replaceChildren(...units.map(unit => createRow(unit.cases, unit.followed, unit.query)));
+      status.show("");
     } catch (error) {
-      said.say(error.status === 401 || error.status === 403 ? `For administrators: ${error.message}` : error.message, true);
+      status.show(error.status === 401 || error.status === 403 ? `For administrators: ${error.message}` : error.message, true);
     }
   };
-  const loop = async own => {
-    if (!document.hidden) await read();
-    if (own === turn) timer = setTimeout(loop, EVERY_MS, own);
+  const poll = async loopId => {
+    if (!document.hidden) await refresh();
+    if (loopId === activeLoopId) pollTimer = setTimeout(poll, POLL_INTERVAL_MS, loopId);
   };
-  const element = el("div", {}, el("h2", {}, "Operations"), said.node, verdict.element,
-    el("h3", {}, "Connections"), connections.element, el("h3", {}, "Latest errors"), mistakes.none, mistakes.element,
-    el("h3", {}, "Where the time goes"), table("Where the time goes", ["", "half within", "99 % within"], times), cards,
-    el("h3", {}, "Updates a second"), rates.element, el("h3", {}, "Latency of updates"), latency,
-    el("h3", {}, "Subscriptions by kind"), table("Subscriptions by kind", ["subscriptions", "evaluation", "form"], kinds),
-    el("h3", {}, "Active subscriptions"), table("Active subscriptions", ["queries", "evaluation", "query, or one of them"], units));
+  const element = el("div", {}, el("h2", {}, "Operations"), status.element, alertSummary.element,
+    el("h3", {}, "Connections"), connectionList.element,
+    el("h3", {}, "Recent errors"), errorList.emptyNote, errorList.element,
+    ...createTableSection("Latency", ["", "median", "99th percentile"], latencyBody), cards,
+    el("h3", {}, "Updates per second"), rateChart.element,
+    el("h3", {}, "Update latency"), latencyHistogram,
+    ...createTableSection("Subscriptions by kind", ["subscriptions", "evaluation", "form"], kindsBody),
+    ...createTableSection("Active subscriptions", ["queries", "evaluation", "example query"], unitsBody));
   return {
     id: "operations", title: "Operations", element,
-    shown: () => { turn += 1; loop(turn); },
-    hidden: () => { turn += 1; clearTimeout(timer); },
+    onShow: () => { activeLoopId += 1; poll(activeLoopId); },
+    onHide: () => { activeLoopId += 1; clearTimeout(pollTimer); },
   };
 }
 
-function figure([title, name, asRate, unit, labels], before, now) {
-  const value = asRate ? rate(name, before, now) : sumOf(now.samples, name, labels);
-  return value === null ? null : el("div", {}, el("dt", {}, title), el("dd", {}, unit === "B" ? bytes(value) : `${compact(value)}${unit && ` ${unit}`}`));
+/** Create the card for a metric, or return null if the broker does not export it. */
+function createCard([title, metric, isRate, unit, labels], previous, latest) {
+  const value = isRate ? ratePerSecond(metric, previous, latest) : sumSamples(latest.samples, metric, labels);
+  if (value === null) return null;
+  const text = unit === "B" ? formatBytes(value) : `${formatCompact(value)}${unit && ` ${unit}`}`;
+  return el("div", {}, el("dt", {}, title), el("dd", {}, text));
 }
 
-// A broker that has started anew counts from nothing.
-function rate(name, before, now) {
-  const [first, last] = [sumOf(before.samples, name), sumOf(now.samples, name)];
-  if (first === null || last === null) return null;
-  const span = (now.moment - before.moment) / 1000;
-  return span > 0 ? Math.max(0, last - first) / span : 0;
+/** Return a counter's rate between two scrapes. A counter that was reset by a restart gives 0. */
+function ratePerSecond(metric, earlier, later) {
+  const [earlierCount, laterCount] = [sumSamples(earlier.samples, metric), sumSamples(later.samples, metric)];
+  if (earlierCount === null || laterCount === null) return null;
+  const seconds = (later.time - earlier.time) / 1000;
+  return seconds > 0 ? Math.max(0, laterCount - earlierCount) / seconds : 0;
 }
 
-// [how many, how they are followed, the form of their query], the most first.
-function kindsOf(samples) {
-  return samples.filter(({ name, value }) => name === KINDS && value > 0)
+/** Return [count, evaluation strategy, query form] for each kind of subscription, the most frequent first. */
+function subscriptionKinds(samples) {
+  return samples.filter(({ name, value }) => name === SUBSCRIPTION_KINDS_METRIC && value > 0)
     .map(({ labels, value }) => [value, labels.followed, labels.form])
-    .sort((one, other) => other[0] - one[0]);
+    .sort((a, b) => b[0] - a[0]);
 }
 
-const line = (...texts) => el("tr", {}, ...texts.map(text => el("td", {}, String(text))));
+const createRow = (...values) => el("tr", {}, ...values.map(value => el("td", {}, String(value))));
 
-function table(label, names, body) {
-  return el("div", { class: "wide", tabindex: 0, role: "region", "aria-label": label }, el("table", { class: "plain", "aria-label": label },
-    el("thead", {}, el("tr", {}, ...names.map(name => el("th", { scope: "col" }, name)))), body));
+/** Return a heading and a scrollable table. */
+function createTableSection(title, columnNames, body) {
+  const head = el("thead", {}, el("tr", {}, ...columnNames.map(name => el("th", { scope: "col" }, name))));
+  const table = el("table", { class: "plain", "aria-label": title }, head, body);
+  return [el("h3", {}, title), el("div", { class: "wide", tabindex: 0, role: "region", "aria-label": title }, table)];
 }

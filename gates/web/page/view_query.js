@@ -1,102 +1,115 @@
-// Query: texts side by side, each with its answer.  They are kept, and the address has what was asked and whether it is followed.
+// The Query tab: any number of query panels, each with its own sub-tab. Their texts are saved in localStorage, and
+// the URL holds the current panel's last query and whether it is live.
 
-import { go, visit } from "./address.js";
-import { button, el, outcome } from "./dom.js";
-import { keep, kept, keptNames } from "./kept.js";
-import { Sheet, titleOf } from "./sheet.js";
-import { moved } from "./tabs.js";
+import { button, el, statusLine } from "./dom.js";
+import { QueryPanel, queryTitle } from "./query_panel.js";
+import { recordRoute } from "./router.js";
+import { loadValue, saveValue, storedKeys } from "./storage.js";
+import { tabForKey } from "./tabs.js";
 
-const FIRST = "SELECT * WHERE { ?s ?p ?o } LIMIT 100";
-const PREFIX = "query-";
+const DEFAULT_QUERY = "SELECT * WHERE { ?s ?p ?o } LIMIT 100";
+const PANEL_ID_PREFIX = "query-";
 
-export function queryView() {
-  const sheets = new Map(); // id -> Sheet
-  let current = null;
-  const list = el("div", { role: "tablist", class: "sheets", "aria-label": "Queries", on: { keydown: event => keys(event) } });
-  const said = outcome();
-  const place = el("div");
-  const add = (text, id = PREFIX + Date.now().toString(36) + Math.random().toString(36).slice(2, 6)) => {
-    const sheet = new Sheet(id, text, {
-      edited: () => {
-        keep(id, { text: sheet.text });
-        name(sheet);
+const generatePanelId = () => PANEL_ID_PREFIX + Date.now().toString(36) + Math.random().toString(36).slice(2, 6);
+// Browsers keep history entries across upgrades of the page, so the key `sheet` must not change.
+const routeOf = panel => ({ parameters: panel.routeParameters, state: { sheet: panel.id } });
+const saveText = panel => saveValue(panel.id, { text: panel.text });
+const updateTitle = panel => { panel.tab.textContent = queryTitle(panel.text); };
+
+export function createQueryView() {
+  const panelsById = new Map();
+  let currentPanel = null;
+  const tabList = el("div", {
+    role: "tablist", class: "query-tabs", "aria-label": "Queries", on: { keydown: event => handleKey(event) },
+  });
+  const status = statusLine();
+  const panelContainer = el("div");
+  const addPanel = (text, id = generatePanelId()) => {
+    const panel = new QueryPanel(id, text, {
+      onEdit: () => {
+        saveText(panel);
+        updateTitle(panel);
       },
-      // Another query in the same place; whether it is followed is told by the link.
-      asked: () => { if (sheet === current && !place.closest("[hidden]")) go("query", placeOf(sheet), true); },
+      // Running another query in the same panel replaces the history entry.
+      onStateChange: () => {
+        if (panel === currentPanel && !panelContainer.closest("[hidden]")) recordRoute("query", routeOf(panel), true);
+      },
     });
-    sheet.tab = el("button", { type: "button", role: "tab", id: `tab-${id}`, "aria-controls": id, on: { click: () => choose(sheet) } });
-    name(sheet);
-    sheets.set(id, sheet);
-    list.append(sheet.tab);
-    place.append(sheet.element);
-    return sheet;
+    panel.tab = el("button", {
+      type: "button", role: "tab", id: `tab-${id}`, "aria-controls": id, on: { click: () => selectPanel(panel) },
+    });
+    updateTitle(panel);
+    panelsById.set(id, panel);
+    tabList.append(panel.tab);
+    panelContainer.append(panel.element);
+    return panel;
   };
-  const name = sheet => { sheet.tab.textContent = titleOf(sheet.text); };
-  const placeOf = sheet => ({ parameters: sheet.asked, state: { sheet: sheet.id } });
-  const show = sheet => {
-    current = sheet;
-    for (const one of sheets.values()) {
-      one.element.hidden = one !== sheet;
-      one.tab.setAttribute("aria-selected", String(one === sheet));
-      one.tab.tabIndex = one === sheet ? 0 : -1;
+  const showPanel = selected => {
+    currentPanel = selected;
+    for (const panel of panelsById.values()) {
+      panel.element.hidden = panel !== selected;
+      panel.tab.setAttribute("aria-selected", String(panel === selected));
+      panel.tab.tabIndex = panel === selected ? 0 : -1;
     }
-    keep("current", sheet.id);
-    sheet.shown();
+    saveValue("current", selected.id);
+    selected.onShow();
   };
-  const choose = sheet => {
-    go("query", placeOf(sheet));
-    show(sheet);
+  const selectPanel = panel => {
+    recordRoute("query", routeOf(panel));
+    showPanel(panel);
   };
-  const keys = event => {
-    const id = moved([...sheets.keys()], current.id, event);
+  const handleKey = event => {
+    const id = tabForKey([...panelsById.keys()], currentPanel.id, event);
     if (id === undefined) return;
-    choose(sheets.get(id));
-    current.tab.focus();
+    selectPanel(panelsById.get(id));
+    currentPanel.tab.focus();
   };
-  const close = () => {
-    const gone = current;
-    const ids = [...sheets.keys()];
-    const at = ids.indexOf(gone.id);
-    gone.close();
-    sheets.delete(gone.id);
-    keep(gone.id, null);
-    choose(sheets.get(ids[at + 1] ?? ids[at - 1]) ?? add(FIRST));
-    said.say(`${titleOf(gone.text)} was closed. `);
-    said.node.append(button("Bring it back", () => {
-      said.say("");
-      const again = add(gone.text, gone.id);
-      keep(again.id, { text: again.text });
-      choose(again);
-    }, { class: "quiet" }));
-    current.tab.focus();
+  const closeCurrentPanel = () => {
+    const closed = currentPanel;
+    const ids = [...panelsById.keys()];
+    const index = ids.indexOf(closed.id);
+    closed.close();
+    panelsById.delete(closed.id);
+    saveValue(closed.id, null);
+    selectPanel(panelsById.get(ids[index + 1] ?? ids[index - 1]) ?? addPanel(DEFAULT_QUERY));
+    status.show(`${queryTitle(closed.text)} was closed. `);
+    status.element.append(button("Undo", () => {
+      status.show("");
+      const reopened = addPanel(closed.text, closed.id);
+      saveText(reopened);
+      selectPanel(reopened);
+    }, { class: "secondary" }));
+    currentPanel.tab.focus();
   };
-  const fresh = () => {
-    choose(add(""));
-    current.focus();
+  const openEmptyPanel = () => {
+    selectPanel(addPanel(""));
+    currentPanel.editor.focus();
   };
-  for (const id of keptNames(PREFIX)) {
-    const text = kept(id)?.text;
-    if (typeof text === "string") add(text, id);
+  for (const id of storedKeys(PANEL_ID_PREFIX)) {
+    const text = loadValue(id)?.text;
+    if (typeof text === "string") addPanel(text, id);
   }
-  show(sheets.get(kept("current")) ?? sheets.values().next().value ?? add(FIRST));
+  showPanel(panelsById.get(loadValue("current")) ?? panelsById.values().next().value ?? addPanel(DEFAULT_QUERY));
 
-  // By a link, by Back or after a reload: the same query again, without a second sheet for what is there.
-  const arrived = (parameters, state) => {
+  // After a link, Back or a reload, restore the query in the panel that already has it, if there is one.
+  const onNavigate = (parameters, state) => {
     const sparql = parameters.get("sparql");
+    const panelId = state?.sheet;
     if (sparql === null) {
-      if (sheets.has(state?.sheet)) show(sheets.get(state.sheet));
+      if (panelsById.has(panelId)) showPanel(panelsById.get(panelId));
       return;
     }
-    const own = sheets.get(state?.sheet) ?? [...sheets.values()].find(sheet => sheet.text === sparql) ?? add(sparql);
-    if (!state?.sheet) keep(own.id, { text: own.text });
-    show(own);
-    own.restore(sparql, parameters.has("live"));
-    go("query", placeOf(own), true);
+    const panel = panelsById.get(panelId) ?? [...panelsById.values()].find(({ text }) => text === sparql) ?? addPanel(sparql);
+    if (!panelId) saveText(panel);
+    showPanel(panel);
+    panel.restore(sparql, parameters.has("live"));
+    recordRoute("query", routeOf(panel), true);
   };
-  const element = el("div", {}, el("h2", {}, "Query"), el("div", { class: "tools" }, list, button("New", fresh, { class: "quiet" }),
-    button("Close", close, { class: "quiet", "aria-label": "Close this query" }), said.node), place);
-  return { id: "query", title: "Query", element, shown: () => current.shown(), place: () => placeOf(current), arrived };
+  const toolbar = el("div", { class: "tools" }, tabList, button("New", openEmptyPanel, { class: "secondary" }),
+    button("Close", closeCurrentPanel, { class: "secondary", "aria-label": "Close this query" }), status.element);
+  return {
+    id: "query", title: "Query", element: el("div", {}, el("h2", {}, "Query"), toolbar, panelContainer), onNavigate,
+    onShow: () => currentPanel.onShow(),
+    getRoute: () => routeOf(currentPanel),
+  };
 }
-
-// Where another part of the page leads to a query of its making.
-export const showQuery = (sparql, live = true) => visit("query", live ? { sparql, live: 1 } : { sparql });

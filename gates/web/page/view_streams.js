@@ -1,168 +1,178 @@
-// Streams: which there are, looked at every five seconds while this is seen, and the items of one as they come.
+// The Streams tab: the list of streams, which is polled while it is visible, and the live events of one stream.
 
 import { announce } from "./announce.js";
+import { FrameBatcher, throttle } from "./batching.js";
 import { getJson } from "./broker.js";
 import { Chart } from "./chart.js";
-import { button, el, outcome } from "./dom.js";
+import { button, el, setText, statusLine } from "./dom.js";
 import { EventStream } from "./event_stream.js";
-import { Batch, throttled } from "./frames.js";
 import { Grid } from "./grid.js";
 import { session } from "./session.js";
 import { paths } from "./settings.js";
 
-const KEPT = 1000; // items on the page
-const SECONDS = 60;
-const EVERY_MS = 5000;
-const COLUMNS = ["when", "source", "syntax", "item"];
+const MAX_EVENTS = 1000;
+const RATE_WINDOW_SECONDS = 60;
+const POLL_INTERVAL_MS = 5000;
 
-export function streamsView() {
-  const said = outcome("stream-state");
-  const listed = new Listed(stream => follow(stream));
-  const items = new Items();
-  let stream = null;
-  const stop = (why = "stopped", bad = false) => {
-    stream?.close();
-    stream = null;
-    end.hidden = true;
-    said.say(why, bad);
+export function createStreamsView() {
+  const status = statusLine("stream-state");
+  const streamTable = new StreamTable(stream => subscribe(stream));
+  const eventLog = new EventLog();
+  let eventStream = null;
+  const stop = (statusText = "stopped", isError = false) => {
+    eventStream?.close();
+    eventStream = null;
+    stopButton.hidden = true;
+    status.show(statusText, isError);
   };
-  const end = button("Stop", () => stop(), { hidden: true });
-  session.addEventListener("logout", () => stream && stop());
-  const follow = ({ url, title }) => {
+  const stopButton = button("Stop", () => stop(), { hidden: true });
+  session.addEventListener("logout", () => eventStream && stop());
+  const subscribe = ({ url, title }) => {
     stop();
-    items.begin(title);
-    end.hidden = false;
-    said.say(`connecting to ${title} \u2026`);
-    stream = new EventStream(url, {
-      event: data => items.batch.push(data),
-      state: (text, bad) => said.say(text === "following" ? `following ${title}` : text, bad),
-      ended: why => stop(why, true),
+    eventLog.reset(title);
+    stopButton.hidden = false;
+    status.show(`connecting to ${title} \u2026`);
+    eventStream = new EventStream(url, {
+      onEvent: data => eventLog.batcher.push(data),
+      onConnect: () => status.show(`subscribed to ${title}`),
+      onDisconnect: () => status.show("connection lost, retrying", true),
+      onEnd: reason => stop(reason, true),
     });
   };
-  let timer = null;
-  let turn = 0; // of being seen
-  const wait = () => { timer = setTimeout(() => (document.hidden ? wait() : load()), EVERY_MS); };
-  // Who is refused once does not ask again by itself.
-  const load = async () => {
-    clearTimeout(timer);
-    const own = turn;
+  let pollTimer = null;
+  let activeLoopId = 0; // changes when the tab is shown or hidden, which ends the previous polling loop
+  const scheduleRefresh = () => {
+    pollTimer = setTimeout(() => (document.hidden ? scheduleRefresh() : refresh()), POLL_INTERVAL_MS);
+  };
+  // Polling stops after an error, until the user refreshes.
+  const refresh = async () => {
+    clearTimeout(pollTimer);
+    const loopId = activeLoopId;
     try {
-      const found = (await getJson(paths.streams, "application/ld+json"))["dcat:dataset"].map(streamOf);
-      listed.show(found);
-      if (found.length === 0) said.say("there are no streams that you may follow");
-      if (own === turn) wait();
+      const streams = (await getJson(paths.streams, "application/ld+json"))["dcat:dataset"].map(parseStream);
+      streamTable.show(streams);
+      if (streams.length === 0) status.show("there are no streams that you may read");
+      if (loopId === activeLoopId) scheduleRefresh();
     } catch (error) {
-      said.say(error.message, true);
+      status.show(error.message, true);
     }
   };
-  const element = el("div", {}, el("h2", {}, "Streams"), listed.element,
-    el("div", { class: "tools" }, button("Look again", load), end, said.node), items.element);
+  const element = el("div", {}, el("h2", {}, "Streams"), streamTable.element,
+    el("div", { class: "tools" }, button("Refresh", refresh), stopButton, status.element), eventLog.element);
   return {
     id: "streams", title: "Streams", element,
-    shown: () => { turn += 1; load(); items.grid.refresh(); },
-    hidden: () => { turn += 1; clearTimeout(timer); },
+    onShow: () => { activeLoopId += 1; refresh(); eventLog.grid.refresh(); },
+    onHide: () => { activeLoopId += 1; clearTimeout(pollTimer); },
   };
 }
 
-// The directory as a table; a row stays the same element, so that a button keeps its focus.
-class Listed {
-  constructor(follow) {
-    this.follow = follow;
-    this.rows = new Map();
+/** Table of streams. Each stream keeps its row element across refreshes, so that its button keeps the focus. */
+class StreamTable {
+  constructor(onSubscribe) {
+    this.onSubscribe = onSubscribe;
+    this.rowsByUrl = new Map();
     this.body = el("tbody");
-    const names = ["stream", "what it is", "items a second", "kept", "newest", "sources", "follow"];
+    const columnNames = ["stream", "type", "events per second", "in history", "newest", "sources", "live"];
     this.element = el("div", { class: "wide" }, el("table", { "aria-label": "Streams", class: "plain level" },
-      el("thead", {}, el("tr", {}, ...names.map(name => el("th", { scope: "col" }, name)))), this.body));
+      el("thead", {}, el("tr", {}, ...columnNames.map(name => el("th", { scope: "col" }, name)))), this.body));
   }
 
   show(streams) {
-    const there = new Set(streams.map(stream => stream.url));
-    for (const [url, row] of this.rows) {
-      if (!there.has(url)) {
+    const urls = new Set(streams.map(stream => stream.url));
+    for (const [url, row] of this.rowsByUrl) {
+      if (!urls.has(url)) {
         row.remove();
-        this.rows.delete(url);
+        this.rowsByUrl.delete(url);
       }
     }
     for (const stream of streams) {
-      if (!this.rows.has(stream.url)) this.add(stream);
-      const cells = this.rows.get(stream.url).children;
-      [stream.title, stream.kind, stream.rate, stream.kept, stream.newest, stream.sources].forEach((value, at) => {
-        if (cells[at].textContent !== String(value)) cells[at].textContent = String(value);
-      });
+      if (!this.rowsByUrl.has(stream.url)) this.addRow(stream);
+      const cells = this.rowsByUrl.get(stream.url).children;
+      [stream.title, stream.type, stream.rate, stream.historySize, stream.newestTime, stream.sourceCount]
+        .forEach((value, column) => setText(cells[column], String(value)));
     }
   }
 
-  add(stream) {
-    const choose = button("Follow", () => this.follow(stream), { "aria-label": `Follow ${stream.title}` });
-    const overlay = stream.overlay && el("a",
-      { href: stream.overlay, target: "_blank", rel: "noopener noreferrer", "aria-label": `Overlay of ${stream.title}` }, "overlay");
-    const row = el("tr", {}, ...Array.from({ length: 6 }, () => el("td")), el("td", {}, choose, overlay && " ", overlay));
-    this.rows.set(stream.url, row);
+  addRow(stream) {
+    const subscribeButton = button("Subscribe", () => this.onSubscribe(stream), { "aria-label": `Subscribe to ${stream.title}` });
+    const overlayLink = stream.overlayUrl && el("a",
+      { href: stream.overlayUrl, target: "_blank", rel: "noopener noreferrer", "aria-label": `Overlay of ${stream.title}` }, "overlay");
+    const row = el("tr", {},
+      ...Array.from({ length: 6 }, () => el("td")), el("td", {}, subscribeButton, overlayLink && " ", overlayLink));
+    this.rowsByUrl.set(stream.url, row);
     this.body.append(row);
   }
 }
 
-class Items {
+/** Table of a stream's latest events, with a chart of their rate. */
+class EventLog {
   constructor() {
-    this.rate = el("output", { id: "stream-rate" });
-    this.chart = new Chart("Items a second", { zero: true });
-    this.grid = new Grid("Items", { cells: item => item.cells, state: item => item.state });
-    this.grid.columns(COLUMNS);
-    this.batch = new Batch(all => this.take(all));
-    this.draw = throttled(() => this.tell(), 1000);
-    this.element = el("div", { hidden: true }, this.rate, this.chart.element, this.grid.element);
+    this.rateText = el("output", { id: "stream-rate" });
+    this.chart = new Chart("Events per second", { startAtZero: true });
+    this.grid = new Grid("Events", { renderCells: row => row.cells, rowClass: row => row.state });
+    this.grid.setColumns(["time", "source", "syntax", "body"]);
+    this.batcher = new FrameBatcher(events => this.addEvents(events));
+    this.scheduleRateUpdate = throttle(() => this.updateRate(), 1000);
+    this.element = el("div", { hidden: true }, this.rateText, this.chart.element, this.grid.element);
   }
 
-  begin(title) {
-    this.batch.clear();
+  /** Clear the log for another stream. */
+  reset(title) {
+    this.batcher.clear();
     this.title = title;
-    this.kept = [];
-    this.seconds = new Map();
-    this.begun = Math.floor(Date.now() / 1000);
+    this.rows = [];
+    this.countsBySecond = new Map();
+    this.startSecond = Math.floor(Date.now() / 1000);
     this.element.hidden = false;
-    this.grid.show(0, () => null);
-    this.tell();
+    this.grid.setRows(0, () => null);
+    this.updateRate();
   }
 
-  take(all) {
+  addEvents(events) {
     const second = Math.floor(Date.now() / 1000);
-    this.seconds.set(second, (this.seconds.get(second) ?? 0) + all.length);
-    for (const old of this.seconds.keys()) if (old < second - SECONDS) this.seconds.delete(old);
-    for (const item of this.kept.slice(-50)) item.state = "";
-    this.kept.push(...all.slice(-KEPT).map(itemOf));
-    if (this.kept.length > KEPT) this.kept.splice(0, this.kept.length - KEPT);
-    this.grid.show(this.kept.length, number => this.kept[this.kept.length - 1 - number]);
-    announce(`${all.length} items from ${this.title}`);
-    this.draw();
+    this.countsBySecond.set(second, (this.countsBySecond.get(second) ?? 0) + events.length);
+    for (const key of this.countsBySecond.keys()) if (key < second - RATE_WINDOW_SECONDS) this.countsBySecond.delete(key);
+    for (const row of this.rows.slice(-50)) row.state = "";
+    this.rows.push(...events.slice(-MAX_EVENTS).map(eventToRow));
+    if (this.rows.length > MAX_EVENTS) this.rows.splice(0, this.rows.length - MAX_EVENTS);
+    this.grid.setRows(this.rows.length, index => this.rows[this.rows.length - 1 - index]);
+    announce(`${events.length} events from ${this.title}`);
+    this.scheduleRateUpdate();
   }
 
-  tell() {
-    const now = Math.floor(Date.now() / 1000);
-    const first = Math.max(this.begun, now - SECONDS);
-    const points = Array.from({ length: now - first }, (_, at) => [(first + at) * 1000, this.seconds.get(first + at) ?? 0]);
-    const recent = points.slice(-10).reduce((sum, [, count]) => sum + count, 0) / 10;
-    this.rate.textContent = `${this.title}: ${recent} items a second over the last ten seconds`;
-    this.chart.show(new Map(points.length ? [["items a second", points]] : []));
-    if (this.seconds.size) this.draw();
+  updateRate() {
+    const currentSecond = Math.floor(Date.now() / 1000);
+    const firstSecond = Math.max(this.startSecond, currentSecond - RATE_WINDOW_SECONDS);
+    const points = Array.from({ length: currentSecond - firstSecond },
+      (_, index) => [(firstSecond + index) * 1000, this.countsBySecond.get(firstSecond + index) ?? 0]);
+    const recentRate = points.slice(-10).reduce((sum, [, count]) => sum + count, 0) / 10;
+    this.rateText.textContent = `${this.title}: ${recentRate} events per second over the last ten seconds`;
+    this.chart.show(new Map(points.length ? [["events per second", points]] : []));
+    if (this.countsBySecond.size) this.scheduleRateUpdate();
   }
 }
 
-function itemOf(data) {
+function eventToRow(data) {
   try {
-    const item = JSON.parse(data);
-    const body = typeof item.Body === "string" ? item.Body : JSON.stringify(item.Body ?? "");
-    return { state: "added", cells: [item.Timestamp ?? "", item["Source-Id"] ?? "", item.Syntax ?? "", body.slice(0, 2000)] };
+    const event = JSON.parse(data);
+    const body = typeof event.Body === "string" ? event.Body : JSON.stringify(event.Body ?? "");
+    return { state: "added", cells: [event.Timestamp ?? "", event["Source-Id"] ?? "", event.Syntax ?? "", body.slice(0, 2000)] };
   } catch {
     return { state: "added", cells: ["", "", "", data.slice(0, 2000)] };
   }
 }
 
-function streamOf(dataset) {
-  const events = dataset["dcat:distribution"].find(way => way["dcat:mediaType"] === "text/event-stream");
+/** Extract what the table shows from a stream's DCAT description. */
+function parseStream(dataset) {
+  const sse = dataset["dcat:distribution"].find(distribution => distribution["dcat:mediaType"] === "text/event-stream");
   return {
-    url: events["dcat:accessURL"], title: dataset["dct:title"], kind: dataset["dct:type"], rate: dataset["tw:itemsPerSecond"],
-    kept: dataset["tw:itemsKept"], newest: dataset["dct:temporal"]?.["dcat:endDate"] ?? "",
-    sources: dataset["sosa:madeBySensor"].length + dataset["tw:sensorsNotListed"],
-    overlay: dataset["tw:tracker"]?.map(tracker => tracker["@id"]).find(url => /^https?:/i.test(url)),
+    url: sse["dcat:accessURL"],
+    title: dataset["dct:title"],
+    type: dataset["dct:type"],
+    rate: dataset["tw:itemsPerSecond"],
+    historySize: dataset["tw:itemsKept"],
+    newestTime: dataset["dct:temporal"]?.["dcat:endDate"] ?? "",
+    sourceCount: dataset["sosa:madeBySensor"].length + dataset["tw:sensorsNotListed"],
+    overlayUrl: dataset["tw:tracker"]?.map(tracker => tracker["@id"]).find(url => /^https?:/i.test(url)),
   };
 }

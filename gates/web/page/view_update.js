@@ -1,35 +1,42 @@
-// Update: change the dataset.
+// The Update tab: an editor for SPARQL updates, and a list of the updates sent.
 
-import { change } from "./broker.js";
-import { errorRanges } from "./diagnosis.js";
-import { button, el, once, outcome } from "./dom.js";
-import { editor } from "./editor.js";
-import { keep, kept } from "./kept.js";
-import { clock } from "./moments.js";
+import { sendUpdate } from "./broker.js";
+import { button, el, preventOverlap, statusLine } from "./dom.js";
+import { createEditor } from "./editor.js";
+import { loadValue, saveValue } from "./storage.js";
+import { errorRanges } from "./syntax_errors.js";
+import { formatTimeOfDay } from "./time_ticks.js";
 
-const KEPT = 20;
-const FIRST = `PREFIX ex: <http://example.org/>
+const MAX_HISTORY_ENTRIES = 20;
+const DEFAULT_UPDATE = `PREFIX ex: <http://example.org/>
 INSERT DATA { ex:kitchen ex:temperature 21.5 }`;
 
-export function updateView() {
-  const said = outcome("updated");
-  const sent = el("ol", { class: "log", "aria-label": "What was sent, the newest first", tabindex: 0 });
-  const send = button("Send", () => run(), { class: "main", title: "Ctrl-Enter" });
-  const run = once(send, async () => {
-    const sparql = text.whole();
-    said.say("sending \u2026");
+export function createUpdateView() {
+  const status = statusLine("update-status");
+  const historyList = el("ol", { class: "log", "aria-label": "Sent updates, newest first", tabindex: 0 });
+  const sendButton = button("Send", () => send(), { class: "primary", title: "Ctrl-Enter" });
+  const setText = sparql => { editor.text = sparql; };
+  const send = preventOverlap(sendButton, async () => {
+    const sparql = editor.declareMissingPrefixes();
+    status.show("sending \u2026");
     try {
-      const { words, changed } = await change(sparql);
-      said.say(words, !changed);
-      sent.prepend(el("li", {}, `${clock(Date.now())} `, button("again", () => { text.text = sparql; },
-        { class: "quiet", "aria-label": `Edit again: ${sparql.slice(0, 80)}` }), ` ${words}: `, el("code", {}, sparql.slice(0, 200))));
-      while (sent.children.length > KEPT) sent.lastChild.remove();
+      const { message, hasChanged } = await sendUpdate(sparql);
+      status.show(message, !hasChanged);
+      const editButton = button("Edit", () => setText(sparql),
+        { class: "secondary", "aria-label": `Edit again: ${sparql.slice(0, 80)}` });
+      historyList.prepend(
+        el("li", {}, `${formatTimeOfDay(Date.now())} `, editButton, ` ${message}: `, el("code", {}, sparql.slice(0, 200))));
+      while (historyList.children.length > MAX_HISTORY_ENTRIES) historyList.lastChild.remove();
     } catch (error) {
-      said.say(error.message, true);
-      if (text.text === sparql) text.mark(errorRanges(sparql, error.message));
+      status.show(error.message, true);
+      if (editor.text === sparql) editor.markErrors(errorRanges(sparql, error.message));
     }
   });
-  const text = editor({ id: "update", label: "Update", text: kept("update")?.text ?? FIRST, run, edited: () => keep("update", { text: text.text }) });
-  const element = el("div", {}, el("h2", {}, "Update"), text.element, el("div", { class: "tools" }, send, said.node), sent);
-  return { id: "update", title: "Update", element, write: sparql => { text.text = sparql; } };
+  const editor = createEditor({
+    id: "update", label: "Update", text: loadValue("update")?.text ?? DEFAULT_UPDATE, onRun: send,
+    onEdit: () => saveValue("update", { text: editor.text }),
+  });
+  const element = el("div", {},
+    el("h2", {}, "Update"), editor.element, el("div", { class: "tools" }, sendButton, status.element), historyList);
+  return { id: "update", title: "Update", element, setText };
 }

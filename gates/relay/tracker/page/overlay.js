@@ -1,52 +1,53 @@
-// The tracker's page: which streams it keeps, and a picture of the overlay of one of them, read again while it is seen.
+// The tracker's page: a list of its streams, and a diagram of one stream's overlay. It polls while it is visible.
 
 import { announce } from "./announce.js";
 import { getJson } from "./broker.js";
-import { el, outcome } from "./dom.js";
-import { legend, milliseconds } from "./overlay_bands.js";
-import { MOST_NODES, graphOf } from "./overlay_graph.js";
-import { Picture } from "./overlay_picture.js";
-import { Details, Listing } from "./overlay_side.js";
-import { tokenForm } from "./overlay_token.js";
+import { el, statusLine } from "./dom.js";
+import { createLegend, formatDelay } from "./overlay_bands.js";
+import { NodeDetails, NodeTable } from "./overlay_details.js";
+import { OverlayDiagram } from "./overlay_diagram.js";
+import { MAX_NODES, buildGraph } from "./overlay_graph.js";
+import { createTokenForm } from "./overlay_token.js";
 import { hasToken, session } from "./session.js";
-import { themeSwitch } from "./theme.js";
+import { createThemeSwitch } from "./theme.js";
 
-const EVERY_MS = 2000;
-const whole = new Intl.NumberFormat("en").format;
+const POLL_INTERVAL_MS = 2000;
+const formatInteger = new Intl.NumberFormat("en").format;
 
-const said = outcome("state");
-const chooser = el("select", { id: "stream", on: { change: () => choose(chooser.value) } });
-const form = tokenForm();
+const status = statusLine("state");
+const streamSelect = el("select", { id: "stream", on: { change: () => selectStream(streamSelect.value) } });
+const tokenForm = createTokenForm();
 const cards = el("dl", { class: "cards" });
-const details = new Details();
-const listing = new Listing();
-const picture = new Picture(node => details.show(node, graph));
-const note = el("p", { class: "muted", hidden: true });
-const nothing = el("p", { class: "muted", id: "nothing" }, "No stream has an overlay yet: it begins with the first node.");
+const nodeDetails = new NodeDetails();
+const nodeTable = new NodeTable();
+const diagram = new OverlayDiagram(node => nodeDetails.show(node, graph));
+const groupingNote = el("p", { class: "muted", hidden: true });
+const emptyNote = el("p", { class: "muted", id: "no-streams" }, "No stream has an overlay yet. One appears when the first relay joins.");
 const scene = el("div", { class: "scene" },
-  el("figure", {}, picture.element, el("figcaption", {}, legend(), note)),
-  el("div", { class: "side" }, cards, details.element));
-const waiting = el("p", { class: "muted", id: "waiting", hidden: true },
-  "The tracker waits until all relays have told it which links they have. Until then it changes none, and does not show those that it has not heard of.");
-const view = el("div", { hidden: true }, waiting, scene, listing.element);
+  el("figure", {}, diagram.element, el("figcaption", {}, createLegend(), groupingNote)),
+  el("div", { class: "side" }, cards, nodeDetails.element));
+const collectingNote = el("p", { class: "muted", id: "collecting", hidden: true },
+  "The tracker is waiting for all relays to report their links. Until then it changes no links, and shows only the reported ones.");
+const overlayView = el("div", { hidden: true }, collectingNote, scene, nodeTable.element);
 
-let streams = [];
-let chosen = addressed();
+let streamNames = [];
+let selectedStream = streamFromUrl();
 let graph = null;
-let text = "";
-let timer = null;
-let turn = 0;
+let drawnKey = "";
+let pollTimer = null;
+let activeLoopId = 0; // a polling loop ends when this changes
 
-document.querySelector("header").append(themeSwitch());
+document.querySelector("header").append(createThemeSwitch());
 document.querySelector("main").append(
-  el("div", { class: "tools" }, el("label", { for: "stream" }, "Stream"), chooser, said.node), form.element, nothing, view);
-session.addEventListener("change", again);
-addEventListener("hashchange", () => choose(addressed()));
-document.addEventListener("visibilitychange", () => { if (!document.hidden) again(); });
-again();
+  el("div", { class: "tools" }, el("label", { for: "stream" }, "Stream"), streamSelect, status.element),
+  tokenForm.element, emptyNote, overlayView);
+session.addEventListener("change", restartPolling);
+addEventListener("hashchange", () => selectStream(streamFromUrl()));
+document.addEventListener("visibilitychange", () => { if (!document.hidden) restartPolling(); });
+restartPolling();
 
-// The stream in the address, which anybody may have written.
-function addressed() {
+/** Return the stream name in the URL's fragment, or null if it is empty or malformed. */
+function streamFromUrl() {
   try {
     return decodeURIComponent(location.hash.slice(1)) || null;
   } catch {
@@ -54,84 +55,87 @@ function addressed() {
   }
 }
 
-function choose(stream) {
-  if (stream === chosen || stream === null) return;
-  chosen = stream;
+function selectStream(stream) {
+  if (stream === selectedStream || stream === null) return;
+  selectedStream = stream;
   history.replaceState(null, "", `#${encodeURIComponent(stream)}`);
-  again();
+  restartPolling();
 }
 
-function again() {
-  clearTimeout(timer);
-  turn += 1;
-  loop(turn);
+function restartPolling() {
+  clearTimeout(pollTimer);
+  activeLoopId += 1;
+  poll(activeLoopId);
 }
 
-async function loop(own) {
-  if (!document.hidden) await read(own);
-  if (own === turn) timer = setTimeout(loop, EVERY_MS, own);
+async function poll(loopId) {
+  if (!document.hidden) await refresh(loopId);
+  if (loopId === activeLoopId) pollTimer = setTimeout(poll, POLL_INTERVAL_MS, loopId);
 }
 
-async function read(own) {
+async function refresh(loopId) {
   try {
-    const found = (await getJson("/streams")).streams;
-    if (own !== turn) return;
-    offer(found.map(one => one.stream).sort());
-    if (chosen !== null && streams.includes(chosen)) {
-      const named = encodeURIComponent(chosen);
-      const [told, figures] = await Promise.all([
-        getJson(`/topology/${named}`), getJson(`/latency?stream=${named}`).catch(() => ({})),
+    const { streams } = await getJson("/streams");
+    if (loopId !== activeLoopId) return;
+    setStreamOptions(streams.map(({ stream }) => stream).sort());
+    if (selectedStream !== null && streamNames.includes(selectedStream)) {
+      const encodedName = encodeURIComponent(selectedStream);
+      const [topology, latency] = await Promise.all([
+        getJson(`/topology/${encodedName}`), getJson(`/latency?stream=${encodedName}`).catch(() => ({})),
       ]);
-      if (own === turn) show(told, figures);
+      if (loopId === activeLoopId) showOverlay(topology, latency);
     }
-    said.say("");
-    form.offer(hasToken());
+    status.show("");
+    tokenForm.setVisible(hasToken());
   } catch (error) {
-    if (own !== turn) return;
-    if (error.status === 401 || error.status === 403) form.offer(true);
-    view.hidden = true;
-    nothing.hidden = true;
-    text = "";
-    said.say(error.status ? error.message : "the tracker can't be reached", true);
+    if (loopId !== activeLoopId) return;
+    if (error.status === 401 || error.status === 403) tokenForm.setVisible(true);
+    overlayView.hidden = true;
+    emptyNote.hidden = true;
+    drawnKey = "";
+    status.show(error.status ? error.message : "the tracker is not reachable", true);
   }
 }
 
-function offer(names) {
-  if (names.join("\n") !== streams.join("\n")) {
-    streams = names;
-    chooser.replaceChildren(...names.map(name => el("option", { value: name }, name)));
+function setStreamOptions(names) {
+  if (names.join("\n") !== streamNames.join("\n")) {
+    streamNames = names;
+    streamSelect.replaceChildren(...names.map(name => el("option", { value: name }, name)));
   }
-  if (!streams.includes(chosen)) chosen = streams.at(0) ?? null;
-  if (chosen !== null) chooser.value = chosen;
-  nothing.hidden = streams.length > 0;
-  view.hidden = streams.length === 0;
-  chooser.parentElement.classList.toggle("empty", streams.length === 0);
+  if (!streamNames.includes(selectedStream)) selectedStream = streamNames.at(0) ?? null;
+  if (selectedStream !== null) streamSelect.value = selectedStream;
+  emptyNote.hidden = streamNames.length > 0;
+  overlayView.hidden = streamNames.length === 0;
+  streamSelect.parentElement.classList.toggle("empty", streamNames.length === 0);
 }
 
-function show(told, figures) {
-  waiting.hidden = told.collecting !== true;
-  const now = JSON.stringify([chosen, told.nodes]);
-  tell(told, figures);
-  if (now === text) return;
-  text = now;
-  const before = graph?.stream === chosen ? graph.total.nodes : null;
-  graph = { ...graphOf(told), stream: chosen };
-  picture.show(graph);
-  listing.show(told);
-  note.hidden = !graph.bundled;
-  note.textContent = `More than ${MOST_NODES} nodes: each circle is a region, each line all links between two.`;
-  tell(told, figures);
-  if (before !== null && before !== graph.total.nodes) announce(`${chosen}: ${graph.total.nodes} nodes`);
+/** Update the cards, and redraw the diagram if the topology has changed. */
+function showOverlay(topology, latency) {
+  collectingNote.hidden = topology.collecting !== true;
+  const key = JSON.stringify([selectedStream, topology.nodes]);
+  updateCards(latency);
+  if (key === drawnKey) return;
+  drawnKey = key;
+  const previousNodeCount = graph?.stream === selectedStream ? graph.total.nodes : null;
+  graph = { ...buildGraph(topology), stream: selectedStream };
+  diagram.show(graph);
+  nodeTable.show(topology);
+  groupingNote.hidden = !graph.isGrouped;
+  groupingNote.textContent = `More than ${MAX_NODES} nodes: each circle is a region, and each line all links between two regions.`;
+  updateCards(latency);
+  if (previousNodeCount !== null && previousNodeCount !== graph.total.nodes) {
+    announce(`${selectedStream}: ${graph.total.nodes} nodes`);
+  }
 }
 
-function tell(told, figures) {
+function updateCards(latency) {
   if (!graph) return;
-  const known = figures.pairs ? figures : {}; // of nobody there are no delays, and not 0 ms
-  const shown = [
-    ["Nodes", whole(graph.total.nodes)], ["Links", whole(graph.total.links)], ["Consumers", whole(graph.total.consumers)],
-    ["Mean delay", milliseconds(known.mean_ms)], ["99 % within", milliseconds(known.p99_ms)],
-    ["Hops at most", known.diameter_hops ?? "\u2013"],
-  ];
-  const content = shown.map(([title, value]) => el("div", {}, el("dt", {}, title), el("dd", {}, String(value))));
-  if (cards.textContent !== content.map(one => one.textContent).join("")) cards.replaceChildren(...content);
+  const measured = latency.pairs ? latency : {}; // without connected pairs the delay is unknown, not 0 ms
+  const { nodes, links, consumers } = graph.total;
+  const cardElements = [
+    ["Nodes", formatInteger(nodes)], ["Links", formatInteger(links)], ["Consumers", formatInteger(consumers)],
+    ["Mean delay", formatDelay(measured.mean_ms)], ["99th percentile", formatDelay(measured.p99_ms)],
+    ["Maximum hops", measured.diameter_hops ?? "\u2013"],
+  ].map(([title, value]) => el("div", {}, el("dt", {}, title), el("dd", {}, String(value))));
+  if (cards.textContent !== cardElements.map(card => card.textContent).join("")) cards.replaceChildren(...cardElements);
 }

@@ -1,23 +1,28 @@
-// Delays as colors: a few bands that are always the same, so that a color means the same on every day.
+// Colors for link delays. The bands are fixed, so that a color means the same in every overlay.
 
 import { el } from "./dom.js";
 
-// Up to so many milliseconds one way; the last band has no end.
-export const BANDS = [2, 10, 30, 60, 100, Infinity];
-const NONE = "none";
+// Upper bounds of the one-way delay, in milliseconds
+const BAND_LIMITS_MS = [2, 10, 30, 60, 100, Infinity];
 
-export function bandOf(ms) {
-  return ms === null ? NONE : `b${BANDS.findIndex(most => ms <= most)}`;
+/** Return the CSS class for a delay, which is null if it has not been measured. */
+export function bandClass(delayMs) {
+  return delayMs === null ? "unmeasured" : `b${BAND_LIMITS_MS.findIndex(limit => delayMs <= limit)}`;
 }
 
-export function milliseconds(ms) {
-  if (ms === null || ms === undefined) return "\u2013";
-  return `${ms < 10 ? Number(ms.toPrecision(2)) : Math.round(ms)} ms`;
+export function formatDelay(delayMs) {
+  if (delayMs === null || delayMs === undefined) return "\u2013";
+  return `${delayMs < 10 ? Number(delayMs.toPrecision(2)) : Math.round(delayMs)} ms`;
 }
 
-export function legend() {
-  const words = BANDS.map((most, at) => (most === Infinity ? `over ${BANDS[at - 1]} ms` : `${at ? `${BANDS[at - 1]}\u2013` : "up to "}${most} ms`));
-  return el("div", { class: "bands" }, el("span", { id: "bands" }, "One way over a link:"), el("ul", { class: "legend", "aria-labelledby": "bands" },
-    ...words.map((text, at) => el("li", {}, el("span", { class: `swatch band b${at}`, "aria-hidden": "true" }), text))),
-  el("p", { class: "muted" }, "The larger a node, the more consumers; with a ring, it publishes."));
+export function createLegend() {
+  const items = BAND_LIMITS_MS.map((limit, index) => {
+    const lowerLimit = BAND_LIMITS_MS[index - 1];
+    const text = limit === Infinity ? `over ${lowerLimit} ms` : `${index ? `${lowerLimit}\u2013` : "up to "}${limit} ms`;
+    return el("li", {}, el("span", { class: `swatch band b${index}`, "aria-hidden": "true" }), text);
+  });
+  return el("div", { class: "bands" },
+    el("span", { id: "bands" }, "One-way link delay:"),
+    el("ul", { class: "legend", "aria-labelledby": "bands" }, ...items),
+    el("p", { class: "muted" }, "Larger nodes have more consumers. A ring marks a publisher."));
 }

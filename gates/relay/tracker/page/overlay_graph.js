@@ -1,86 +1,98 @@
-// An overlay as the tracker tells it, made ready to be drawn: nodes with their links, or regions where there are too many.
+// Conversion of the tracker's topology to a graph for drawing. A large overlay is grouped by region.
 
-export const MOST_NODES = 256; // that are drawn one by one; and regions, where there are more nodes
-export const OTHERS = "other regions"; // the smallest, where there are too many: anybody names regions
+export const MAX_NODES = 256; // also the maximum number of regions
+// Relays choose their own region names, so there can be any number. The smallest regions are merged under this name.
+const OTHER_REGIONS = "other regions";
 
-// { nodes: [{ id, region, consumers, publishes, at, links: [[id, ms]], mean, count }], links: [{ from, to, ms, count }], total, bundled }
-// `ms` is one way, null where nobody has measured it; `mean` is that of a node's own links.
-export function graphOf(told, most = MOST_NODES) {
-  const known = new Map(Object.entries(told.nodes ?? {}));
+/**
+ * Build { nodes, links, total, isGrouped } from a response of /topology.
+ *
+ * A node is { id, region, consumers, publishes, streamsUrl, count, links: [[id, delayMs], ...], meanDelayMs }, and a
+ * link is { key, from, to, delayMs, count }. Delays are one-way, and null if they have not been measured.
+ */
+export function buildGraph(topology, maxNodes = MAX_NODES) {
+  const nodesById = new Map(Object.entries(topology.nodes ?? {}));
   const links = new Map();
-  for (const [id, node] of known) {
-    for (const [peer, ms] of Object.entries(node.neighbours ?? {})) {
-      if (peer !== id && known.has(peer)) join(links, ...[id, peer].sort(), number(ms));
+  for (const [id, node] of nodesById) {
+    for (const [peer, delayMs] of Object.entries(node.neighbours ?? {})) {
+      if (peer !== id && nodesById.has(peer)) addLink(links, ...[id, peer].sort(), validDelay(delayMs));
     }
   }
-  const nodes = [...known].map(([id, node]) => ({
-    id, region: node.region ?? "", consumers: node.consumers ?? 0, at: node.streams_at ?? "", publishes: node.publishes === true, count: 1,
+  const nodes = [...nodesById].map(([id, node]) => ({
+    id, region: node.region ?? "", consumers: node.consumers ?? 0, streamsUrl: node.streams_at ?? "",
+    publishes: node.publishes === true, count: 1,
   }));
-  const graph = linked(nodes.sort(byName), [...links.values()]);
+  const graph = attachLinks(nodes.sort(compareByRegionAndId), [...links.values()]);
   graph.total = { nodes: nodes.length, links: links.size, consumers: sum(nodes.map(node => node.consumers)) };
-  return nodes.length > most ? bundled(graph, most) : { ...graph, bundled: false };
+  return nodes.length > maxNodes ? groupByRegion(graph, maxNodes) : { ...graph, isGrouped: false };
 }
 
-// Each region is one node, and all links between two regions one link, of their mean delay.
-function bundled({ nodes, links, total }, most) {
-  const sizes = [...Map.groupBy(nodes, node => node.region)].sort(([, one], [, other]) => other.length - one.length);
-  const kept = new Set(sizes.slice(0, sizes.length > most ? most - 1 : most).map(([region]) => region));
-  const regionOf = new Map(nodes.map(node => [node.id, kept.has(node.region) ? node.region : OTHERS]));
-  const regions = Map.groupBy(nodes, node => regionOf.get(node.id));
-  const between = new Map();
+/** Merge each region into one node, and all links between two regions into one link with their mean delay. */
+function groupByRegion({ nodes, links, total }, maxRegions) {
+  const largestFirst = [...Map.groupBy(nodes, node => node.region)].sort(([, a], [, b]) => b.length - a.length);
+  const namedRegions = new Set(
+    largestFirst.slice(0, largestFirst.length > maxRegions ? maxRegions - 1 : maxRegions).map(([region]) => region));
+  const regionByNode = new Map(nodes.map(node => [node.id, namedRegions.has(node.region) ? node.region : OTHER_REGIONS]));
+  const regionLinks = new Map();
   for (const link of links) {
-    const [from, to] = [regionOf.get(link.from), regionOf.get(link.to)].sort();
-    if (from !== to) join(between, from, to, link.ms);
+    const [from, to] = [regionByNode.get(link.from), regionByNode.get(link.to)].sort();
+    if (from !== to) addLink(regionLinks, from, to, link.delayMs);
   }
-  const merged = [...regions].map(([region, all]) => ({
-    id: region, region, consumers: sum(all.map(node => node.consumers)), at: "", publishes: all.some(node => node.publishes), count: all.length,
+  const regionNodes = [...Map.groupBy(nodes, node => regionByNode.get(node.id))].map(([region, members]) => ({
+    id: region, region, consumers: sum(members.map(node => node.consumers)), streamsUrl: "",
+    publishes: members.some(node => node.publishes), count: members.length,
   }));
-  return { ...linked(merged.sort(byName), [...between.values()]), total, bundled: true };
+  return { ...attachLinks(regionNodes.sort(compareByRegionAndId), [...regionLinks.values()]), total, isGrouped: true };
 }
 
-function join(links, from, to, ms) {
+/** Add a link, or merge its delay into the mean of an existing link between the same nodes. */
+function addLink(links, from, to, delayMs) {
   const key = JSON.stringify([from, to]);
-  const link = links.get(key) ?? { key, from, to, count: 0, measured: 0, ms: null };
+  const link = links.get(key) ?? { key, from, to, count: 0, measurementCount: 0, delayMs: null };
   link.count += 1;
-  if (ms !== null) {
-    link.ms = ((link.ms ?? 0) * link.measured + ms) / (link.measured + 1);
-    link.measured += 1;
+  if (delayMs !== null) {
+    link.delayMs = ((link.delayMs ?? 0) * link.measurementCount + delayMs) / (link.measurementCount + 1);
+    link.measurementCount += 1;
   }
   links.set(key, link);
 }
 
-function linked(nodes, links) {
-  const of = new Map(nodes.map(node => [node.id, []]));
-  for (const { from, to, ms } of links) {
-    of.get(from).push([to, ms]);
-    of.get(to).push([from, ms]);
+/** Give each node its links, the fastest first, and their mean delay. */
+function attachLinks(nodes, links) {
+  const linksByNode = new Map(nodes.map(node => [node.id, []]));
+  for (const { from, to, delayMs } of links) {
+    linksByNode.get(from).push([to, delayMs]);
+    linksByNode.get(to).push([from, delayMs]);
   }
   for (const node of nodes) {
-    node.links = of.get(node.id).sort(([one, a], [other, b]) => (a ?? Infinity) - (b ?? Infinity) || (one < other ? -1 : 1));
-    node.mean = mean(node.links.map(([, ms]) => ms).filter(ms => ms !== null));
+    node.links = linksByNode.get(node.id)
+      .sort(([idA, delayA], [idB, delayB]) => (delayA ?? Infinity) - (delayB ?? Infinity) || (idA < idB ? -1 : 1));
+    node.meanDelayMs = mean(node.links.map(([, delayMs]) => delayMs).filter(delayMs => delayMs !== null));
   }
   return { nodes, links };
 }
 
-// The fastest ways from a node (Dijkstra), and their mean; null where it reaches nobody.
-export function meanTo({ nodes, links }, source) {
-  const of = new Map(nodes.map(node => [node.id, node.links]));
-  const best = new Map([[source, 0]]);
-  const done = new Set();
-  while (done.size < best.size) {
-    let next = null;
-    for (const [id, ms] of best) if (!done.has(id) && (next === null || ms < best.get(next))) next = id;
-    done.add(next);
-    for (const [id, ms] of of.get(next) ?? []) {
-      const way = best.get(next) + (ms ?? 0);
-      if (!done.has(id) && way < (best.get(id) ?? Infinity)) best.set(id, way);
+/** Return the mean delay of the shortest paths from a node (Dijkstra), or null if it reaches no other node. */
+export function meanPathDelay({ nodes, links }, sourceId) {
+  const linksByNode = new Map(nodes.map(node => [node.id, node.links]));
+  const distances = new Map([[sourceId, 0]]);
+  const visited = new Set();
+  while (visited.size < distances.size) {
+    let nearest = null;
+    for (const [id, distance] of distances) {
+      if (!visited.has(id) && (nearest === null || distance < distances.get(nearest))) nearest = id;
+    }
+    visited.add(nearest);
+    for (const [id, delayMs] of linksByNode.get(nearest) ?? []) {
+      const distance = distances.get(nearest) + (delayMs ?? 0);
+      if (!visited.has(id) && distance < (distances.get(id) ?? Infinity)) distances.set(id, distance);
     }
   }
-  best.delete(source);
-  return links.length ? mean([...best.values()]) : null;
+  distances.delete(sourceId);
+  return links.length ? mean([...distances.values()]) : null;
 }
 
-const byName = (one, other) => (one.region < other.region ? -1 : one.region > other.region ? 1 : one.id < other.id ? -1 : 1);
-const number = value => (typeof value === "number" && Number.isFinite(value) && value >= 0 ? value : null);
-const sum = values => values.reduce((all, value) => all + value, 0);
+const compareByRegionAndId = (a, b) => (a.region < b.region ? -1 : a.region > b.region ? 1 : a.id < b.id ? -1 : 1);
+const validDelay = value => (typeof value === "number" && Number.isFinite(value) && value >= 0 ? value : null);
+const sum = values => values.reduce((total, value) => total + value, 0);
 const mean = values => (values.length ? sum(values) / values.length : null);

@@ -1,25 +1,27 @@
-// The token that a closed tracker wants: given once, kept in this page only.
+// The form for the token that a secured tracker requires.
 
-import { button, el, outcome } from "./dom.js";
-import { hasToken, logOut, session, take } from "./session.js";
+import { button, el, statusLine } from "./dom.js";
+import { hasToken, logOut, session, setToken } from "./session.js";
 
-export function tokenForm() {
-  const said = outcome("token-state");
+export function createTokenForm() {
+  const status = statusLine("token-state");
   const input = el("input", { id: "token", type: "password", autocomplete: "off", spellcheck: "false", required: true });
-  const out = button("Forget it", logOut, { hidden: true });
-  const element = el("form", { class: "card token", "aria-label": "Token", hidden: true, on: {
-    submit: event => {
-      event.preventDefault();
-      const text = input.value.trim();
-      input.value = "";
-      if (/^[A-Za-z0-9._~+/-]+=*$/.test(text)) take(text);
-      else said.say("this is no bearer token (RFC 6750, 2.1)", true);
-    },
-  } }, el("p", {}, "This tracker is closed: it wants a token of its broker, whose client may follow a stream. The token is kept in this page, until it is closed."),
-  el("div", { class: "tools" }, el("label", { for: "token" }, "Token"), input, el("button", { class: "main" }, "Use it"), out, said.node));
+  const logOutButton = button("Log out", logOut, { hidden: true });
+  const submit = event => {
+    event.preventDefault();
+    const token = input.value.trim();
+    input.value = "";
+    if (/^[A-Za-z0-9._~+/-]+=*$/.test(token)) setToken(token);
+    else status.show("this is not a bearer token (RFC 6750, 2.1)", true);
+  };
+  const element = el("form", { class: "card token", "aria-label": "Token", hidden: true, on: { submit } },
+    el("p", {}, "This tracker requires a token from its broker, for a client that may read a stream. "
+      + "The token is kept in memory until you close the page."),
+    el("div", { class: "tools" },
+      el("label", { for: "token" }, "Token"), input, el("button", { class: "primary" }, "Use token"), logOutButton, status.element));
   session.addEventListener("change", () => {
-    out.hidden = !hasToken();
-    said.say("");
+    logOutButton.hidden = !hasToken();
+    status.show("");
   });
-  return { element, offer: wanted => { element.hidden = !wanted; } };
+  return { element, setVisible: isVisible => { element.hidden = !isVisible; } };
 }
