@@ -1,8 +1,15 @@
-"""Chromium for the tests of the page."""
+"""Chromium and shared pages for the tests of the web interface.
+
+Starting a broker and loading the page take much longer than most tests, so the tests of a module share both.
+"""
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
+from browser.actions import post_update, select_tab
+from support.npm import installed
 from support.pages import chromium, opened
 
 from triplewire.gates.web.assets import assets
@@ -10,20 +17,51 @@ from triplewire.gates.web.assets import assets
 
 @pytest.fixture(scope="module")
 def browser():
-    """One headless Chromium; for no longer than a module, as its event loop stands in the way of the tests that have their own."""
+    """Launch Chromium for one module. Playwright's event loop would conflict with async tests in other modules."""
     with chromium() as launched:
         yield launched
 
 
 @pytest.fixture(scope="module")
-def call(browser, broker):
-    """Call a function of a module of the page."""
-    with opened(browser, broker.http) as page:
+def shared_page(request, browser, broker):
+    """Open the page once for a module. Console errors fail the module, except its `EXPECTED_CONSOLE_ERRORS`."""
+    expected = getattr(request.module, "EXPECTED_CONSOLE_ERRORS", ())
+    # A time zone far from UTC reveals any accidental use of local time.
+    with opened(browser, broker.http, "query", expected=expected, timezone_id="Pacific/Auckland") as page:
+        yield page
 
-        def called(module, expression, *arguments):
-            return page.evaluate(
-                f"async arguments => {{ const it = await import('{assets().base}/{module}.js'); return ({expression}) }}",
-                list(arguments),
-            )
 
-        yield called
+@pytest.fixture
+def page(shared_page):
+    """Return the shared page on the Query tab, with a single new query panel."""
+    select_tab(shared_page, "Query")
+    for _ in range(shared_page.locator(".query-panel").count()):
+        shared_page.locator("[aria-label='Close this query']").dispatch_event("click")
+    return shared_page
+
+
+@pytest.fixture
+def empty_broker(broker):
+    """Return the module's broker with an empty dataset."""
+    post_update(broker, "DROP ALL")
+    return broker
+
+
+@pytest.fixture(scope="module")
+def call(shared_page):
+    """Return a function that evaluates a JavaScript expression, with one of the page's modules as `it`."""
+
+    def evaluate(module, expression, *arguments):
+        return shared_page.evaluate(
+            f"async arguments => {{ const it = await import('{assets().base}/{module}.js'); return ({expression}) }}",
+            list(arguments),
+        )
+
+    return evaluate
+
+
+@pytest.fixture(scope="session")
+def axe():
+    """Return the source code of axe-core."""
+    folder = installed("axe", Path(__file__).parent / "axe")
+    return (folder / "node_modules" / "axe-core" / "axe.min.js").read_text(encoding="utf-8")

@@ -1,4 +1,4 @@
-"""Accessibility of every tab in both themes, checked with axe-core. Screenshots go to build/screenshots."""
+"""Accessibility of the tabs in both themes. Screenshots go to build/screenshots; test_login.py audits the login."""
 
 from __future__ import annotations
 
@@ -15,40 +15,18 @@ from browser.actions import (
     set_editor_text,
     subscribe,
 )
+from browser.audit import find_violations, save_screenshots
 from playwright.sync_api import expect
-from support.npm import installed
-from support.pages import opened, wait_for_animations
-from support.secured import SecuredBroker
+from support.pages import opened
 
 pytestmark = pytest.mark.slow
 HERE = Path(__file__).parent
-SCREENSHOTS = HERE.parents[1] / "build" / "screenshots"
 PREFIXES = "PREFIX ex: <http://example.org/> PREFIX xsd: <http://www.w3.org/2001/XMLSchema#>"
 ROOMS = {
     "kitchen": (21.5, 22.4, 23.9, 22.8),
     "cellar": (12.1, 12.0, 12.3, 12.2),
     "attic": (26.0, 27.5, 29.1, 28.4),
 }
-
-
-@pytest.fixture(scope="session")
-def axe():
-    """The source of axe-core."""
-    return (installed("axe", HERE / "axe") / "node_modules" / "axe-core" / "axe.min.js").read_text(
-        encoding="utf-8"
-    )
-
-
-def barriers(page, axe):
-    """What is moderate or worse, with where it is."""
-    if not page.evaluate("'axe' in window"):
-        page.evaluate(axe)
-    found = page.evaluate("axe.run(document, { resultTypes: ['violations'] })")
-    return [
-        (one["id"], one["help"], [node["target"] for node in one["nodes"]])
-        for one in found["violations"]
-        if one["impact"] in {"moderate", "serious", "critical"}
-    ]
 
 
 def post_with_prefixes(broker, sparql):
@@ -198,49 +176,20 @@ SCENARIOS = {
 }
 
 
-@pytest.mark.parametrize("theme", ["light", "dark"])
-def test_no_tab_has_a_serious_barrier(browser, fresh_broker, axe, theme):
-    """Each after it was used."""
-    SCREENSHOTS.mkdir(parents=True, exist_ok=True)
-    with opened(
-        browser, fresh_broker.http, color_scheme=theme, viewport={"width": 1200, "height": 500}
-    ) as page:
-        found = {}
-        for tab, use in SCENARIOS.items():
-            select_tab(
-                page, {"Follow": "Query", "Map": "Query", "Table": "Data", "Thing": "Data"}.get(tab, tab)
-            )
-            use(page, fresh_broker)
+def test_no_tab_has_accessibility_violations(browser, broker, axe):
+    tabs = {"Follow": "Query", "Map": "Query", "Table": "Data", "Thing": "Data"}
+    violations = {}
+    with opened(browser, broker.http, viewport={"width": 1200, "height": 500}) as page:
+        for name, prepare in SCENARIOS.items():
+            select_tab(page, tabs.get(name, name))
+            prepare(page, broker)
             page.mouse.move(0, 0)
-            clip = {"x": 0, "y": 0, "width": 1200, "height": 900} if tab == "Operations" else None
-            page.screenshot(path=SCREENSHOTS / f"{tab.lower()}-{theme}.png", full_page=True, clip=clip)
-            wait_for_animations(page)
-            found[tab] = barriers(page, axe)
-        assert not any(found.values()), found
+            clip = {"x": 0, "y": 0, "width": 1200, "height": 900} if name == "Operations" else None
+            save_screenshots(page, name.lower(), full_page=True, clip=clip)
+            violations[name] = find_violations(page, axe)
+        assert not any(violations.values()), violations
 
-
-@pytest.mark.parametrize("theme", ["light", "dark"])
-def test_the_login_has_no_serious_barrier(browser, tmp_path, axe, theme):
-    """Nor what a closed broker shows to strangers."""
-    settings = {
-        "color_scheme": theme,
-        "ignore_https_errors": True,
-        "expected": ("Failed to load resource",),
-        "viewport": {"width": 1200, "height": 500},
-    }
-    with (
-        SecuredBroker(tmp_path) as closed,
-        opened(browser, closed.running.https, "login", **settings) as page,
-    ):
-        expect(page.get_by_role("tab", name="Login")).to_be_visible()
-        expect(page.locator("#panel-login")).to_be_visible()
-        page.screenshot(path=SCREENSHOTS / f"login-{theme}.png", full_page=True)
-        assert barriers(page, axe) == []
-
-
-def test_a_barrier_is_found(browser, broker, axe):
-    """What looks for them can tell one: a button without a name."""
-    with opened(browser, broker.http) as page:
-        assert barriers(page, axe) == []
+        # Prove that the audit can fail.
+        select_tab(page, "Update")
         page.evaluate("document.getElementById('theme').textContent = ''")
-        assert [one[0] for one in barriers(page, axe)] == ["button-name"]
+        assert [rule for _, rule, *_ in find_violations(page, axe)] == ["button-name"]

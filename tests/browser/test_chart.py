@@ -25,13 +25,6 @@ def build_readings_query(sensors, days=5):
     return f"{XSD} SELECT ?sensor ?when ?value {{ VALUES (?sensor ?when ?value) {{ {rows} }} }}"
 
 
-@pytest.fixture
-def page(browser, broker):
-    """On Query, somewhere far from Greenwich."""
-    with opened(browser, broker.http, "query", timezone_id="Pacific/Auckland") as page:
-        yield page
-
-
 def test_chart_has_a_series_for_each_sensor_with_times_in_utc(page):
     run_query(page, build_readings_query(2))
     chart = page.locator(f"{PANEL} svg.chart")

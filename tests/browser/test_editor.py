@@ -13,21 +13,18 @@ from browser.actions import (
     set_editor_text,
 )
 from playwright.sync_api import expect
-from support.pages import opened
 
 pytestmark = pytest.mark.slow
+EXPECTED_CONSOLE_ERRORS = ("Failed to load resource",)
 MACHINES = """PREFIX m: <https://plant.example/ns/machines#> PREFIX rdfs: <http://www.w3.org/2000/01/rdf-schema#>
 PREFIX owl: <http://www.w3.org/2002/07/owl#> INSERT DATA {
   m:press a m:HydraulicPress ; m:oilTemperature 61.5 . m:saw a m:BandSaw ; m:oilTemperature 40 .
   m:Lathe a owl:Class ; rdfs:label "Turning machine" . }"""
 
 
-@pytest.fixture
-def page(browser, fresh_broker):
-    """On Query, where machines of an unknown vocabulary are."""
-    post_update(fresh_broker, MACHINES)
-    with opened(browser, fresh_broker.http, "query", expected=("Failed to load resource",)) as page:
-        yield page
+@pytest.fixture(scope="module", autouse=True)
+def _load_machines(broker):
+    post_update(broker, MACHINES)
 
 
 def editor_lines(page):

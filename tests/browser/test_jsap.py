@@ -6,7 +6,7 @@ import json
 
 import pytest
 from playwright.sync_api import expect
-from support.pages import lasting_highlights, opened
+from support.pages import lasting_highlights
 
 pytestmark = pytest.mark.slow
 PROFILE = {
@@ -33,10 +33,11 @@ PROFILE = {
 
 
 @pytest.fixture
-def page(browser, broker):
-    """On JSAP."""
-    with opened(browser, broker.http, "jsap") as page:
-        yield page
+def page(shared_page):
+    """Reload the shared page on the JSAP tab, without a saved profile."""
+    shared_page.evaluate("localStorage.clear(); history.replaceState(null, '', '#jsap')")
+    shared_page.reload()
+    return shared_page
 
 
 def open_profile(page, text, name="home.jsap"):

@@ -4,15 +4,14 @@ from __future__ import annotations
 
 import re
 from contextlib import ExitStack
-from pathlib import Path
 
 import httpx
 import pytest
+from browser.audit import find_violations, save_screenshots
 from playwright.sync_api import expect
 from support.aws_delays import REGIONS
 from support.faults import until
-from support.npm import installed
-from support.pages import opened, wait_for_animations
+from support.pages import opened
 from support.running_tracker import FakeNodes, RunningTracker
 from support.secured import SecuredBroker
 
@@ -20,8 +19,6 @@ from triplewire.gates.relay.overlays.paths import fastest
 from triplewire.gates.relay.tracker.routes import overlay_assets
 
 pytestmark = pytest.mark.slow
-HERE = Path(__file__).parent
-SCREENSHOTS = HERE.parents[1] / "build" / "screenshots"
 STABLE_OVERLAY_SETTINGS = (
     "tracker.heartbeat_s=60",
     "tracker.silent_s=600",
@@ -42,14 +39,6 @@ def start_tracker(*settings):
 
 
 @pytest.fixture(scope="module")
-def axe():
-    """The source of axe-core."""
-    return (installed("axe", HERE / "axe") / "node_modules" / "axe-core" / "axe.min.js").read_text(
-        encoding="utf-8"
-    )
-
-
-@pytest.fixture(scope="module")
 def tracker():
     """Start one tracker for the module. Tests that change an overlay use their own stream."""
     running = start_tracker()
@@ -65,16 +54,32 @@ def traffic_nodes(tracker):
         yield nodes
 
 
-def barriers(page, axe):
-    """What is serious or critical, with where it is."""
-    if not page.evaluate("'axe' in window"):
-        page.evaluate(axe)
-    found = page.evaluate("axe.run(document, { resultTypes: ['violations'] })")
-    return [
-        (one["id"], one["help"], [node["target"] for node in one["nodes"]])
-        for one in found["violations"]
-        if one["impact"] in {"serious", "critical"}
-    ]
+@pytest.fixture(scope="module")
+def shared_page(browser, tracker):
+    """Open the tracker's page once for the module."""
+    with opened(browser, tracker.http, viewport=VIEWPORT) as page:
+        yield page
+
+
+@pytest.fixture
+def page(shared_page, traffic_nodes):
+    """Reload the shared page with the stream `traffic` selected."""
+    shared_page.evaluate("history.replaceState(null, '', '#traffic')")
+    shared_page.reload()
+    return shared_page
+
+
+@pytest.fixture(scope="module")
+def call(shared_page):
+    """Return a function that evaluates a JavaScript expression, with one of the page's modules as `it`."""
+
+    def evaluate(module, expression, *arguments):
+        return shared_page.evaluate(
+            f"async arguments => {{ const it = await import('{overlay_assets().base}/{module}.js'); return ({expression}) }}",
+            list(arguments),
+        )
+
+    return evaluate
 
 
 def count_links_by_band(page):
@@ -91,7 +96,7 @@ def fetch_topology(tracker, stream):
     return httpx.get(f"{tracker.http}/topology/{stream}", timeout=30).raise_for_status().json()
 
 
-def test_diagram_matches_the_tracker_topology(browser, tracker, traffic_nodes):
+def test_diagram_matches_the_tracker_topology(page, tracker):
     overlay = fetch_topology(tracker, "traffic")
     pairs = {
         frozenset((node_id, peer)): ms
@@ -101,62 +106,58 @@ def test_diagram_matches_the_tracker_topology(browser, tracker, traffic_nodes):
     expected = [0] * (len(BAND_LIMITS_MS) + 1)
     for ms in pairs.values():
         expected[sum(ms > bound for bound in BAND_LIMITS_MS)] += 1
-    with opened(browser, tracker.http, "traffic", viewport=VIEWPORT) as page:
-        expect(page.locator(NODES)).to_have_count(32)
-        expect(page.locator(LINKS)).to_have_count(len(pairs))
-        assert count_links_by_band(page) == expected
-        assert sum(map(bool, expected)) >= 4, "the overlay must have links in several bands"
-        expect(page.locator("svg.overlay .arcs text")).to_have_count(16)
-        for region in REGIONS:
-            expect(page.locator("svg.overlay .arcs text", has_text=region)).to_be_visible()
-        cards = page.locator(".cards div")
-        expect(cards.filter(has_text="Nodes")).to_have_text("Nodes32")
-        expect(cards.filter(has_text="Links")).to_have_text(f"Links{len(pairs)}")
-        expect(cards.filter(has_text="Mean delay")).to_have_text(re.compile(r"Mean delay\d+ ms"))
-        expect(page.locator(f"{NODES}.publishes")).to_have_count(1)
+    expect(page.locator(NODES)).to_have_count(32)
+    expect(page.locator(LINKS)).to_have_count(len(pairs))
+    assert count_links_by_band(page) == expected
+    assert sum(map(bool, expected)) >= 4, "the overlay must have links in several bands"
+    expect(page.locator("svg.overlay .arcs text")).to_have_count(16)
+    for region in REGIONS:
+        expect(page.locator("svg.overlay .arcs text", has_text=region)).to_be_visible()
+    cards = page.locator(".cards div")
+    expect(cards.filter(has_text="Nodes")).to_have_text("Nodes32")
+    expect(cards.filter(has_text="Links")).to_have_text(f"Links{len(pairs)}")
+    expect(cards.filter(has_text="Mean delay")).to_have_text(re.compile(r"Mean delay\d+ ms"))
+    expect(page.locator(f"{NODES}.publishes")).to_have_count(1)
+    expect(page.locator("#collecting")).to_be_hidden()
 
 
-def test_node_is_highlighted_by_pointer_and_keyboard(browser, tracker, traffic_nodes):
+def test_node_is_highlighted_by_pointer_and_keyboard(page, tracker):
     neighbors = fetch_topology(tracker, "traffic")["nodes"]["eu-west-1-a"]["neighbours"]
-    with opened(browser, tracker.http, "traffic", viewport=VIEWPORT) as page:
-        node = page.locator(f'{NODES}[aria-label^="eu-west-1-a,"]')
-        node.hover()
-        details = page.get_by_role("region", name="Node details")
-        expect(details.get_by_role("heading", name="eu-west-1-a")).to_be_visible()
-        expect(page.locator(f"{LINKS}.highlighted")).to_have_count(len(neighbors))
-        expect(details.get_by_role("listitem")).to_have_count(len(neighbors))
-        for name in neighbors:
-            expect(details).to_contain_text(name)
-        expect(details).to_contain_text(re.compile(r"Mean path delay\d+ ms"))
-        page.mouse.move(0, 0)
-        expect(page.locator(f"{LINKS}.highlighted")).to_have_count(0)
-        first = page.locator(f'{NODES}[tabindex="0"]')
-        expect(first).to_have_count(1)
-        first.focus()
-        name = first.get_attribute("aria-label")
-        page.keyboard.press("ArrowRight")
-        focused = page.locator(f"{NODES}:focus")
-        expect(focused).not_to_have_attribute("aria-label", name)
-        page.keyboard.press("Enter")
-        expect(focused).to_have_attribute("aria-pressed", "true")
-        page.get_by_label("Stream").focus()
-        expect(page.locator(f"{NODES}.highlighted")).to_have_count(1)
-        page.locator(f'{NODES}[tabindex="0"]').focus()
-        page.keyboard.press("Escape")
-        expect(page.locator(f'{NODES}[aria-pressed="true"]')).to_have_count(0)
+    node = page.locator(f'{NODES}[aria-label^="eu-west-1-a,"]')
+    node.hover()
+    details = page.get_by_role("region", name="Node details")
+    expect(details.get_by_role("heading", name="eu-west-1-a")).to_be_visible()
+    expect(page.locator(f"{LINKS}.highlighted")).to_have_count(len(neighbors))
+    expect(details.get_by_role("listitem")).to_have_count(len(neighbors))
+    for name in neighbors:
+        expect(details).to_contain_text(name)
+    expect(details).to_contain_text(re.compile(r"Mean path delay\d+ ms"))
+    page.mouse.move(0, 0)
+    expect(page.locator(f"{LINKS}.highlighted")).to_have_count(0)
+    first = page.locator(f'{NODES}[tabindex="0"]')
+    expect(first).to_have_count(1)
+    first.focus()
+    name = first.get_attribute("aria-label")
+    page.keyboard.press("ArrowRight")
+    focused = page.locator(f"{NODES}:focus")
+    expect(focused).not_to_have_attribute("aria-label", name)
+    page.keyboard.press("Enter")
+    expect(focused).to_have_attribute("aria-pressed", "true")
+    page.get_by_label("Stream").focus()
+    expect(page.locator(f"{NODES}.highlighted")).to_have_count(1)
+    page.locator(f'{NODES}[tabindex="0"]').focus()
+    page.keyboard.press("Escape")
+    expect(page.locator(f'{NODES}[aria-pressed="true"]')).to_have_count(0)
 
 
-def test_node_table_lists_every_node_with_its_neighbors(browser, tracker, traffic_nodes):
+def test_node_table_lists_every_node_with_its_neighbors(page, tracker):
     overlay = fetch_topology(tracker, "traffic")["nodes"]
-    with opened(browser, tracker.http, "traffic", viewport=VIEWPORT) as page:
-        page.get_by_text("Show as a table").click()
-        table = page.get_by_role("table", name="Nodes")
-        expect(table).to_have_attribute("aria-rowcount", "33")
-        row = table.get_by_role("row").filter(
-            has=page.get_by_role("cell", name="ap-northeast-1-a", exact=True)
-        )
-        for name in overlay["ap-northeast-1-a"]["neighbours"]:
-            expect(row).to_contain_text(name)
+    page.get_by_text("Show as a table").click()
+    table = page.get_by_role("table", name="Nodes")
+    expect(table).to_have_attribute("aria-rowcount", "33")
+    row = table.get_by_role("row").filter(has=page.get_by_role("cell", name="ap-northeast-1-a", exact=True))
+    for name in overlay["ap-northeast-1-a"]["neighbours"]:
+        expect(row).to_contain_text(name)
 
 
 def test_diagram_updates_and_keeps_the_focus_when_a_node_leaves(browser, tracker):
@@ -191,38 +192,23 @@ def test_selecting_a_stream_updates_the_diagram_and_the_url(browser, tracker, tr
             assert page.url.endswith("#another")
 
 
-def test_a_tracker_without_streams_says_so(browser):
-    """And shows the first as soon as it is there."""
-    running = start_tracker()
+def test_new_tracker_shows_that_it_has_no_streams_and_then_that_it_collects_links(browser):
+    """While the tracker collects the relays' links, the delay is unknown and must not be shown as 0."""
+    running = start_tracker("tracker.collect_s=3600")
     try:
         with opened(browser, running.http, viewport=VIEWPORT) as page:
             expect(page.locator("#no-streams")).to_be_visible()
             expect(page.get_by_label("Stream")).to_be_hidden()
-            with FakeNodes(running.http, "first", 1) as nodes:
+            with FakeNodes(running.http, "young", 3) as nodes:
                 nodes.settle()
-            expect(page.locator(NODES)).to_have_count(1)
-            expect(page.locator("#no-streams")).to_be_hidden()
+                expect(page.locator(NODES)).to_have_count(3)
+                expect(page.locator("#no-streams")).to_be_hidden()
+                expect(page.locator("#collecting")).to_be_visible()
+                expect(page.locator(".cards div").filter(has_text="Mean delay")).to_have_text(
+                    "Mean delay\u2013"
+                )
     finally:
         assert running.stop() == 0
-
-
-def test_it_says_when_the_tracker_waits_for_what_relays_have(browser, tracker, traffic_nodes):
-    """There are no links to show then, and no delays; which is not to say that these are 0."""
-    running = start_tracker("tracker.collect_s=3600")
-    try:
-        with (
-            FakeNodes(running.http, "young", 3) as nodes,
-            opened(browser, running.http, viewport=VIEWPORT) as page,
-        ):
-            nodes.settle()
-            expect(page.locator(NODES)).to_have_count(3)
-            expect(page.locator("#collecting")).to_be_visible()
-            expect(page.locator(".cards div").filter(has_text="Mean delay")).to_have_text("Mean delay\u2013")
-    finally:
-        assert running.stop() == 0
-    with opened(browser, tracker.http, "traffic", viewport=VIEWPORT) as page:
-        expect(page.locator(NODES)).to_have_count(32)
-        expect(page.locator("#collecting")).to_be_hidden()
 
 
 def test_secured_tracker_shows_only_streams_that_the_token_permits(browser, tmp_path):
@@ -269,29 +255,28 @@ def test_secured_tracker_shows_only_streams_that_the_token_permits(browser, tmp_
             assert running.stop() == 0
 
 
-def test_hidden_page_does_not_poll(browser, tracker, traffic_nodes):
-    with opened(browser, tracker.http, "traffic", viewport=VIEWPORT) as page:
-        expect(page.locator(NODES)).to_have_count(32)
-        requested_urls = []
-        page.on("request", lambda request: requested_urls.append(request.url))
-        # The page looks at `document.hidden` once in each round of polling.
+def test_hidden_page_does_not_poll(page, tracker):
+    expect(page.locator(NODES)).to_have_count(32)
+    requested_urls = []
+    page.on("request", lambda request: requested_urls.append(request.url))
+    # The page looks at `document.hidden` once in each round of polling.
+    page.evaluate(
+        """() => {
+          Object.assign(window, { isHidden: true, rounds: 0 });
+          Object.defineProperty(document, "hidden", { get: () => { rounds += 1; return isHidden; } });
+        }"""
+    )
+    until(lambda: page.evaluate("rounds") >= 1)  # earlier requests are over
+    requested_urls.clear()
+    until(lambda: page.evaluate("rounds") >= 3)
+    assert requested_urls == []
+    with page.expect_request(f"{tracker.http}/topology/traffic"):
         page.evaluate(
-            """() => {
-              Object.assign(window, { isHidden: true, rounds: 0 });
-              Object.defineProperty(document, "hidden", { get: () => { rounds += 1; return isHidden; } });
-            }"""
+            "isHidden = false; document.dispatchEvent(new Event('visibilitychange')); isHidden = true"
         )
-        until(lambda: page.evaluate("rounds") >= 1)  # earlier requests are over
-        requested_urls.clear()
-        until(lambda: page.evaluate("rounds") >= 3)
-        assert requested_urls == []
-        with page.expect_request(f"{tracker.http}/topology/traffic"):
-            page.evaluate(
-                "isHidden = false; document.dispatchEvent(new Event('visibilitychange')); isHidden = true"
-            )
 
 
-def test_large_overlay_is_grouped_by_region(browser, tracker, call):
+def test_large_overlay_is_grouped_by_region(call):
     graph = call(
         "overlay_graph",
         "it.buildGraph(arguments[0], 3)",
@@ -315,7 +300,7 @@ def test_large_overlay_is_grouped_by_region(browser, tracker, call):
     ]
 
 
-def test_smallest_regions_are_merged_above_the_limit(browser, tracker, call):
+def test_smallest_regions_are_merged_above_the_limit(call):
     """Relays choose their region names, and laying out thousands would take too long."""
     topology = {
         "nodes": {
@@ -341,20 +326,6 @@ def test_smallest_regions_are_merged_above_the_limit(browser, tracker, call):
     assert sum(counts.values()) == 2000 == total["consumers"]
     assert counts["large"] == 10
     assert counts["other regions"] >= 1000
-
-
-@pytest.fixture(scope="module")
-def call(browser, tracker):
-    """Call a function of a module."""
-    with opened(browser, tracker.http) as page:
-
-        def called(module, expression, *arguments):
-            return page.evaluate(
-                f"async arguments => {{ const it = await import('{overlay_assets().base}/{module}.js'); return ({expression}) }}",
-                list(arguments),
-            )
-
-        yield called
 
 
 def test_mean_path_delay_matches_the_tracker(call, tracker, traffic_nodes):
@@ -428,16 +399,10 @@ def test_region_labels_fit_inside_the_diagram(call, regions, count):
     assert outside == [True, regions, 0]
 
 
-@pytest.mark.parametrize("theme", ["light", "dark"])
-def test_the_page_has_no_serious_barrier(browser, tracker, traffic_nodes, axe, theme):
-    """In either theme, with a node chosen and the table open."""
-    SCREENSHOTS.mkdir(parents=True, exist_ok=True)
-    with opened(browser, tracker.http, "traffic", color_scheme=theme, viewport=VIEWPORT) as page:
-        expect(page.locator(NODES)).to_have_count(32)
-        wait_for_animations(page)
-        page.screenshot(path=SCREENSHOTS / f"overlay-{theme}.png")
-        page.locator(f'{NODES}[aria-label^="eu-west-1-a,"]').click()
-        page.get_by_text("Show as a table").click()
-        page.mouse.move(0, 0)
-        wait_for_animations(page)
-        assert barriers(page, axe) == []
+def test_tracker_page_has_no_serious_accessibility_violations(page, axe):
+    expect(page.locator(NODES)).to_have_count(32)
+    save_screenshots(page, "overlay", animations="disabled")
+    page.locator(f'{NODES}[aria-label^="eu-west-1-a,"]').click()
+    page.get_by_text("Show as a table").click()
+    page.mouse.move(0, 0)
+    assert find_violations(page, axe, impacts=("serious", "critical")) == []

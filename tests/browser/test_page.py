@@ -11,39 +11,49 @@ pytestmark = pytest.mark.slow
 TABS = ["Data", "Query", "Update", "JSAP", "Streams", "Operations"]
 
 
-def test_keyboard_selects_tabs_and_updates_the_url(browser, broker):
-    with opened(browser, broker.http) as page:
-        tabs = page.locator("#tabs").get_by_role("tab")
-        assert tabs.all_text_contents() == TABS
-        tabs.first.focus()
-        page.keyboard.press("ArrowRight")
-        expect(page.get_by_role("tab", name="Query")).to_be_focused()
-        expect(page.locator("#panel-query")).to_be_visible()
-        expect(page.locator("#panel-data")).to_be_hidden()
-        assert page.url.endswith("#query")
-        page.keyboard.press("End")
-        expect(page.get_by_role("tab", name="Operations")).to_have_attribute("aria-selected", "true")
-        page.keyboard.press("ArrowRight")
-        expect(page.get_by_role("tab", name="Data")).to_be_focused()
-        page.keyboard.press("Tab")
-        assert page.evaluate("document.activeElement.closest('#tabs')") is None
+def test_keyboard_selects_tabs_and_updates_the_url(page):
+    tabs = page.locator("#tabs").get_by_role("tab")
+    assert tabs.all_text_contents() == TABS
+    tabs.first.click()
+    page.keyboard.press("ArrowRight")
+    expect(page.get_by_role("tab", name="Query")).to_be_focused()
+    expect(page.locator("#panel-query")).to_be_visible()
+    expect(page.locator("#panel-data")).to_be_hidden()
+    assert page.url.endswith("#query")
+    page.keyboard.press("End")
+    expect(page.get_by_role("tab", name="Operations")).to_have_attribute("aria-selected", "true")
+    page.keyboard.press("ArrowRight")
+    expect(page.get_by_role("tab", name="Data")).to_be_focused()
+    page.keyboard.press("Tab")
+    assert page.evaluate("document.activeElement.closest('#tabs')") is None
 
 
-def test_url_fragment_selects_the_tab_and_back_returns(browser, broker):
-    with opened(browser, broker.http, "streams") as page:
-        expect(page.locator("#panel-streams")).to_be_visible()
-        page.evaluate("location.hash = 'jsap'")
-        expect(page.locator("#panel-jsap")).to_be_visible()
-        page.go_back()
-        expect(page.locator("#panel-streams")).to_be_visible()
-        select_tab(page, "Operations")
-        select_tab(page, "Update")
-        page.go_back()
-        expect(page.locator("#panel-operations")).to_be_visible()
-        page.go_back()
-        expect(page.locator("#panel-streams")).to_be_visible()
-        page.evaluate("location.hash = 'nothing'")
-        expect(page.locator("#panel-data")).to_be_visible()
+def test_url_fragment_selects_the_tab_and_back_returns(page):
+    page.evaluate("location.hash = 'streams'")
+    page.reload()
+    expect(page.locator("#panel-streams")).to_be_visible()
+    page.evaluate("location.hash = 'jsap'")
+    expect(page.locator("#panel-jsap")).to_be_visible()
+    page.go_back()
+    expect(page.locator("#panel-streams")).to_be_visible()
+    select_tab(page, "Operations")
+    select_tab(page, "Update")
+    page.go_back()
+    expect(page.locator("#panel-operations")).to_be_visible()
+    page.go_back()
+    expect(page.locator("#panel-streams")).to_be_visible()
+    page.evaluate("location.hash = 'nothing'")
+    expect(page.locator("#panel-data")).to_be_visible()
+    page.evaluate("location.hash = 'subscribe'")  # the former name of the Query tab
+    expect(page.locator("#panel-query")).to_be_visible()
+
+
+def test_open_broker_has_no_login_tab(page):
+    page.evaluate("location.hash = 'login'")
+    page.reload()
+    expect(page.locator("#health")).to_contain_text("ok:")
+    expect(page.get_by_role("tab", name="Login")).to_be_hidden()
+    expect(page.locator("#panel-data")).to_be_visible()
 
 
 def test_theme_follows_the_system_until_one_is_chosen_and_saved(browser, broker):
@@ -78,11 +88,10 @@ def test_policy_blocks_inline_scripts_and_markup_from_strings(browser, broker):
         assert thrown == "TypeError"
 
 
-def test_header_shows_the_broker_health_on_every_tab(browser, broker):
-    with opened(browser, broker.http) as page:
-        expect(page.locator("#health")).to_contain_text("ok: ")
-        select_tab(page, "JSAP")
-        expect(page.locator("#health")).to_be_visible()
+def test_header_shows_the_broker_health_on_every_tab(page):
+    expect(page.locator("#health")).to_contain_text("ok: ")
+    select_tab(page, "JSAP")
+    expect(page.locator("#health")).to_be_visible()
 
 
 def test_every_tab_fits_a_phone_screen(browser, broker):

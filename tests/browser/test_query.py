@@ -19,19 +19,8 @@ from browser.actions import (
 )
 from playwright.sync_api import expect
 from support.faults import until
-from support.pages import opened
 
-
-@pytest.fixture(scope="module")
-def page(browser, broker):
-    """On Query."""
-    with opened(browser, broker.http, "query", expected=("Failed to load resource",)) as page:
-        yield page
-
-
-@pytest.fixture(autouse=True)
-def _on_query(page):
-    select_tab(page, "Query")
+EXPECTED_CONSOLE_ERRORS = ("Failed to load resource",)
 
 
 def build_numbers_query(count):

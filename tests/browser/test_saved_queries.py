@@ -26,35 +26,34 @@ def query_tabs(page):
     return page.get_by_role("tablist", name="Queries").get_by_role("tab")
 
 
-def test_reload_restores_editor_texts_and_the_subscription(browser, broker):
+def test_reload_restores_editor_texts_and_the_subscription(page, broker):
     post_update(broker, "INSERT DATA { <urn:kept> <urn:p> 1 }")
-    with opened(browser, broker.http, "query") as page:
-        subscribe(page, "SELECT ?kept { <urn:kept> <urn:p> ?kept }")
-        set_editor_text(page, PANEL, "# not run yet")
-        page.get_by_role("button", name="New").click()
-        set_editor_text(page, PANEL, "SELECT (2 AS ?second) {}")
-        select_tab(page, "Update")
-        set_editor_text(page, "#update", "DELETE WHERE { <urn:never> ?p ?o }")
-        page.go_back()
-        expect(page.locator(f"{PANEL} .cm-content")).to_have_text("SELECT (2 AS ?second) {}")
-        page.go_back()
-        expect(page.locator(f"{PANEL} .cm-content")).to_have_text("# not run yet")
-        page.reload()
-        expect(page.locator(f"{PANEL} .cm-content")).to_have_text("# not run yet")
-        expect(query_status(page)).to_have_text("subscribed")
-        expect(result_cells(page)).to_have_text(["1"])
-        post_update(broker, "INSERT DATA { <urn:kept> <urn:p> 2 }")
-        expect(result_cells(page)).to_have_text(["2", "1"])
-        expect(query_tabs(page)).to_have_text(["not run yet", "second"])
-        select_tab(page, "Update")
-        expect(page.locator("#update .cm-content")).to_have_text("DELETE WHERE { <urn:never> ?p ?o }")
+    subscribe(page, "SELECT ?kept { <urn:kept> <urn:p> ?kept }")
+    set_editor_text(page, PANEL, "# not run yet")
+    page.get_by_role("button", name="New").click()
+    set_editor_text(page, PANEL, "SELECT (2 AS ?second) {}")
+    select_tab(page, "Update")
+    set_editor_text(page, "#update", "DELETE WHERE { <urn:never> ?p ?o }")
+    page.go_back()
+    expect(page.locator(f"{PANEL} .cm-content")).to_have_text("SELECT (2 AS ?second) {}")
+    page.go_back()
+    expect(page.locator(f"{PANEL} .cm-content")).to_have_text("# not run yet")
+    page.reload()
+    expect(page.locator(f"{PANEL} .cm-content")).to_have_text("# not run yet")
+    expect(query_status(page)).to_have_text("subscribed")
+    expect(result_cells(page)).to_have_text(["1"])
+    post_update(broker, "INSERT DATA { <urn:kept> <urn:p> 2 }")
+    expect(result_cells(page)).to_have_text(["2", "1"])
+    expect(query_tabs(page)).to_have_text(["not run yet", "second"])
+    select_tab(page, "Update")
+    expect(page.locator("#update .cm-content")).to_have_text("DELETE WHERE { <urn:never> ?p ?o }")
 
 
-def test_link_opens_live_results_in_another_browser(browser, broker):
+def test_link_opens_live_results_in_another_browser(page, browser, broker):
     post_update(broker, "INSERT DATA { <urn:linked> <urn:p> 'a & b' }")
-    with opened(browser, broker.http, "query") as one, opened(browser, broker.http, "query") as other:
-        subscribe(one, "SELECT ?shared\n{ <urn:linked> <urn:p> ?shared } # + & = %")
-        link = one.url
+    with opened(browser, broker.http, "query") as other:
+        subscribe(page, "SELECT ?shared\n{ <urn:linked> <urn:p> ?shared } # + & = %")
+        link = page.url
         set_editor_text(other, PANEL, "# mine")
         other.goto(link)
         expect(query_status(other)).to_have_text("subscribed")
@@ -65,71 +64,63 @@ def test_link_opens_live_results_in_another_browser(browser, broker):
         other.goto(f"{broker.http}/#query")
         other.goto(link)
         expect(query_tabs(other)).to_have_count(2)
-        run_query(one, "ASK {}")
-        expect(one).to_have_url(re.compile(r"sparql=ASK\+%7B%7D$"))
-        other.goto(one.url)
+        run_query(page, "ASK {}")
+        expect(page).to_have_url(re.compile(r"sparql=ASK\+%7B%7D$"))
+        other.goto(page.url)
         expect(result_cells(other)).to_have_text(["true"])
 
 
-def test_copy_link_works_without_the_clipboard_api(browser, broker):
+def test_copy_link_works_without_the_clipboard_api(page):
     """Browsers offer the API only on HTTPS and localhost."""
-    with opened(browser, broker.http, "query", permissions=["clipboard-read"]) as page:
-        clipboard = "navigator.clipboard.readText()"
-        page.evaluate("window.clipboard = navigator.clipboard")
-        page.evaluate("Object.defineProperty(navigator, 'clipboard', { value: undefined })")
-        for text in ("ASK {}", "ASK { ?s ?p ?o }"):
-            run_query(page, text)
-            page.get_by_role("button", name="Copy link").click()
-            expect(page.get_by_role("button", name="Copied")).to_be_visible()
-            assert page.evaluate(clipboard.replace("navigator", "window")) == page.url
-            expect(page.get_by_label("Link to this query")).to_have_value(page.url)
-            expect(page.get_by_role("button", name="Copy link")).to_be_visible()
-
-
-def test_copy_link_copies_the_current_url(browser, broker):
-    with opened(browser, broker.http, "query", permissions=["clipboard-read", "clipboard-write"]) as page:
-        subscribe(page, "SELECT * { <urn:copied> ?p ?o }")
+    page.context.grant_permissions(["clipboard-read"])
+    page.evaluate("window.clipboard = navigator.clipboard")
+    page.evaluate("Object.defineProperty(navigator, 'clipboard', { value: undefined, configurable: true })")
+    for text in ("ASK {}", "ASK { ?s ?p ?o }"):
+        run_query(page, text)
         page.get_by_role("button", name="Copy link").click()
         expect(page.get_by_role("button", name="Copied")).to_be_visible()
-        assert page.evaluate("navigator.clipboard.readText()") == page.url
-        assert page.url.endswith("&live=1")
+        assert page.evaluate("window.clipboard.readText()") == page.url
+        expect(page.get_by_label("Link to this query")).to_have_value(page.url)
+        expect(page.get_by_role("button", name="Copy link")).to_be_visible()
+    page.evaluate("delete navigator.clipboard")
 
 
-def test_back_returns_to_the_previous_tab_with_the_subscription_running(browser, broker):
-    with opened(browser, broker.http, "query") as page:
-        subscribe(page, "SELECT ?o { <urn:way> <urn:p> ?o }")
-        select_tab(page, "Operations")
-        select_tab(page, "Streams")
-        post_update(broker, "INSERT DATA { <urn:way> <urn:p> 1 }")
-        page.go_back()
-        expect(page.locator("#panel-operations")).to_be_visible()
-        page.go_back()
-        expect(query_status(page)).to_have_text("subscribed")
-        expect(result_cells(page)).to_have_text(["1"])
-        expect(page.locator(f"{PANEL} .log li")).to_have_count(1)
-        page.go_forward()
-        expect(page.locator("#panel-operations")).to_be_visible()
+def test_copy_link_copies_the_current_url(page):
+    page.context.grant_permissions(["clipboard-read", "clipboard-write"])
+    subscribe(page, "SELECT * { <urn:copied> ?p ?o }")
+    page.get_by_role("button", name="Copy link").click()
+    expect(page.get_by_role("button", name="Copied")).to_be_visible()
+    assert page.evaluate("navigator.clipboard.readText()") == page.url
+    assert page.url.endswith("&live=1")
 
 
-def test_closed_query_can_be_restored_with_undo(browser, broker):
-    with opened(browser, broker.http, "query") as page:
-        set_editor_text(page, PANEL, "# first")
-        page.get_by_role("button", name="New").click()
-        set_editor_text(page, PANEL, "# second")
-        expect(query_tabs(page)).to_have_text(["first", "second"])
-        page.get_by_role("button", name="Close this query").click()
-        expect(query_tabs(page)).to_have_text(["first"])
-        page.get_by_role("button", name="Undo").click()
-        expect(page.locator(f"{PANEL} .cm-content")).to_have_text("# second")
-        page.get_by_role("button", name="Close this query").click()
-        page.reload()
-        expect(query_tabs(page)).to_have_text(["first"])
-        query_tabs(page).first.focus()
-        page.keyboard.press("End")
-        expect(query_tabs(page).last).to_be_focused()
+def test_back_returns_to_the_previous_tab_with_the_subscription_running(page, broker):
+    subscribe(page, "SELECT ?o { <urn:way> <urn:p> ?o }")
+    select_tab(page, "Operations")
+    select_tab(page, "Streams")
+    post_update(broker, "INSERT DATA { <urn:way> <urn:p> 1 }")
+    page.go_back()
+    expect(page.locator("#panel-operations")).to_be_visible()
+    page.go_back()
+    expect(query_status(page)).to_have_text("subscribed")
+    expect(result_cells(page)).to_have_text(["1"])
+    expect(page.locator(f"{PANEL} .log li")).to_have_count(1)
+    page.go_forward()
+    expect(page.locator("#panel-operations")).to_be_visible()
 
 
-def test_the_old_address_of_subscriptions_leads_on(browser, broker):
-    """To where they are now."""
-    with opened(browser, broker.http, "subscribe") as page:
-        expect(page.locator("#panel-query")).to_be_visible()
+def test_closed_query_can_be_restored_with_undo(page):
+    set_editor_text(page, PANEL, "# first")
+    page.get_by_role("button", name="New").click()
+    set_editor_text(page, PANEL, "# second")
+    expect(query_tabs(page)).to_have_text(["first", "second"])
+    page.get_by_role("button", name="Close this query").click()
+    expect(query_tabs(page)).to_have_text(["first"])
+    page.get_by_role("button", name="Undo").click()
+    expect(page.locator(f"{PANEL} .cm-content")).to_have_text("# second")
+    page.get_by_role("button", name="Close this query").click()
+    page.reload()
+    expect(query_tabs(page)).to_have_text(["first"])
+    query_tabs(page).first.focus()
+    page.keyboard.press("End")
+    expect(query_tabs(page).last).to_be_focused()

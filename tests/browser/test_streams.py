@@ -65,7 +65,7 @@ def test_overlay_link_opens_the_tracker_page_without_an_opener(browser, broker_a
         assert other.value.evaluate("opener") is None
 
 
-def test_overlay_link_with_a_javascript_url_is_not_shown(browser, broker):
+def test_overlay_link_with_a_javascript_url_is_not_shown(page):
     served_documents = []
 
     def inject_javascript_url(route):
@@ -75,12 +75,12 @@ def test_overlay_link_with_a_javascript_url_is_not_shown(browser, broker):
         route.fulfill(response=response, json=document)
         served_documents.append(document)
 
-    with opened(browser, broker.http, "query") as page:
-        page.route("**/streams", inject_javascript_url)
-        select_tab(page, "Streams")
-        expect(page.get_by_role("row", name=re.compile("events publish"))).to_be_visible()
-        expect(page.locator("#panel-streams table a")).to_have_count(0)
-        assert served_documents
+    page.route("**/streams", inject_javascript_url)
+    select_tab(page, "Streams")
+    expect(page.get_by_role("row", name=re.compile("events publish"))).to_be_visible()
+    expect(page.locator("#panel-streams table a")).to_have_count(0)
+    assert served_documents
+    page.unroute("**/streams")
 
 
 def test_policy_blocks_requests_to_other_ports_of_the_host(browser, broker, fresh_broker):

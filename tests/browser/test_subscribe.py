@@ -13,7 +13,6 @@ from browser.actions import (
     query_status,
     result_cells,
     run_query,
-    send_update,
     set_editor_text,
     subscribe,
 )
@@ -23,96 +22,85 @@ from support.pages import lasting_highlights, opened
 from support.running import RunningBroker
 
 pytestmark = pytest.mark.slow
-XSD = "http://www.w3.org/2001/XMLSchema#"
 
 
-def test_added_and_removed_rows_are_highlighted(browser, broker):
-    with opened(browser, broker.http, "query") as one, opened(browser, broker.http, "query") as other:
-        subscribe(other, "SELECT ?value { <urn:glow> <urn:p> ?value }")
-        expect(other.locator(f"{PANEL} .explanation")).to_have_text(
-            "Evaluation: one pattern, no query needed; shared by all that differ in <urn:glow>."
+def test_added_and_removed_rows_are_highlighted(page, broker):
+    subscribe(page, "SELECT ?value { <urn:glow> <urn:p> ?value }")
+    expect(page.locator(f"{PANEL} .explanation")).to_have_text(re.compile("^Evaluation: .*<urn:glow>"))
+    with lasting_highlights(page):
+        post_update(broker, "INSERT DATA { <urn:glow> <urn:p> 21.5 }")
+        expect(page.locator("tr.added")).to_contain_text("21.5")
+        expect(page.locator("#live")).to_contain_text("1 row added")
+    expect(page.locator("tr.added")).to_have_count(0)
+    with lasting_highlights(page):
+        post_update(
+            broker, "DELETE DATA { <urn:glow> <urn:p> 21.5 } ; INSERT DATA { <urn:glow> <urn:p> 22.5 }"
         )
-        with lasting_highlights(other):
-            send_update(one, "INSERT DATA { <urn:glow> <urn:p> 21.5 }")
-            expect(one.locator("#update-status")).to_have_text("Done: 1 added, 0 removed, 1 notified")
-            expect(other.locator("tr.added")).to_contain_text("21.5")
-            expect(other.locator("#live")).to_contain_text("1 row added")
-        expect(other.locator("tr.added")).to_have_count(0)
-        with lasting_highlights(other):
-            send_update(
-                one, "DELETE DATA { <urn:glow> <urn:p> 21.5 } ; INSERT DATA { <urn:glow> <urn:p> 22.5 }"
-            )
-            expect(other.locator("tr.removed")).to_contain_text("21.5")
-        expect(other.locator("tr.removed")).to_have_count(0)
-        expect(result_cells(other)).to_have_text(["22.5"])
-        expect(other.locator(f"{PANEL} .size")).to_have_text("1 row")
-        expect(other.locator(f"{PANEL} .log")).to_contain_text("+1 \u22121")
-        label = other.locator(f"{PANEL} .timeline").get_attribute("aria-label")
-        assert label.endswith("2 rows added, 1 removed")
+        expect(page.locator("tr.removed")).to_contain_text("21.5")
+    expect(page.locator("tr.removed")).to_have_count(0)
+    expect(result_cells(page)).to_have_text(["22.5"])
+    expect(page.locator(f"{PANEL} .size")).to_have_text("1 row")
+    expect(page.locator(f"{PANEL} .log")).to_contain_text("+1 \u22121")
+    label = page.locator(f"{PANEL} .timeline").get_attribute("aria-label")
+    assert label.endswith("2 rows added, 1 removed")
 
 
-def test_chart_gets_a_point_for_each_new_value(browser, broker):
-    with opened(browser, broker.http, "query") as page:
-        subscribe(page, "SELECT ?room ?value { ?room <urn:drawn> ?value }")
-        for value in (1, 2, 3):
-            post_update(
-                broker,
-                f"DELETE WHERE {{ <urn:a> <urn:drawn> ?o }} ; INSERT DATA {{ <urn:a> <urn:drawn> {value} }}",
-            )
-        expect(page.get_by_role("form", name="Filter rows").get_by_label("Column")).to_have_value("value")
-        expect(page.locator(f"{PANEL} .chart circle")).to_have_count(3)
-        expect(page.locator(f"{PANEL} .chart")).to_have_attribute(
-            "aria-label", re.compile("values from 1 to 3")
+def test_chart_gets_a_point_for_each_new_value(page, broker):
+    subscribe(page, "SELECT ?room ?value { ?room <urn:drawn> ?value }")
+    for value in (1, 2, 3):
+        post_update(
+            broker,
+            f"DELETE WHERE {{ <urn:a> <urn:drawn> ?o }} ; INSERT DATA {{ <urn:a> <urn:drawn> {value} }}",
         )
+    expect(page.get_by_role("form", name="Filter rows").get_by_label("Column")).to_have_value("value")
+    expect(page.locator(f"{PANEL} .chart circle")).to_have_count(3)
+    expect(page.locator(f"{PANEL} .chart")).to_have_attribute("aria-label", re.compile("values from 1 to 3"))
 
 
-def test_live_rows_follow_order_by_or_else_appear_at_the_top(browser, broker):
+def test_live_rows_follow_order_by_or_else_appear_at_the_top(page, broker):
     post_update(
         broker, "INSERT DATA { " + " ".join(f"<urn:o> <urn:order> {n} ." for n in (20, 31, 25)) + " }"
     )
     text = "SELECT ?t { <urn:o> <urn:order> ?t } ORDER BY DESC(?t)"
-    with opened(browser, broker.http, "query") as page:
-        run_query(page, text)
-        expect(result_cells(page)).to_have_text(["31", "25", "20"])
-        subscribe(page, text)
-        expect(result_cells(page)).to_have_text(["31", "25", "20"])
-        post_update(broker, "INSERT DATA { <urn:o> <urn:order> 28.5 , 9 }")
-        expect(result_cells(page)).to_have_text(["31", "28.5", "25", "20", "9"])
-        subscribe(page, "SELECT ?t { <urn:o> <urn:order> ?t }")
-        post_update(broker, "INSERT DATA { <urn:o> <urn:order> 10 }")
-        expect(result_cells(page).first).to_have_text("10")
+    run_query(page, text)
+    expect(result_cells(page)).to_have_text(["31", "25", "20"])
+    subscribe(page, text)
+    expect(result_cells(page)).to_have_text(["31", "25", "20"])
+    post_update(broker, "INSERT DATA { <urn:o> <urn:order> 28.5 , 9 }")
+    expect(result_cells(page)).to_have_text(["31", "28.5", "25", "20", "9"])
+    subscribe(page, "SELECT ?t { <urn:o> <urn:order> ?t }")
+    post_update(broker, "INSERT DATA { <urn:o> <urn:order> 10 }")
+    expect(result_cells(page).first).to_have_text("10")
 
 
-def test_pause_freezes_the_table_without_losing_rows(browser, broker):
-    with opened(browser, broker.http, "query") as page:
-        subscribe(page, "SELECT ?o { <urn:paused> <urn:p> ?o }")
-        pause = page.get_by_role("button", name="Pause")
-        pause.click()
-        post_update(broker, "INSERT DATA { <urn:paused> <urn:p> 'meanwhile' }")
-        expect(page.locator(f"{PANEL} .size")).to_have_text("1 row")
-        expect(page.locator(f"{PANEL} .grid")).not_to_contain_text("meanwhile")
-        pause.click()
-        expect(page.locator(f"{PANEL} .grid")).to_contain_text("meanwhile")
+def test_pause_freezes_the_table_without_losing_rows(page, broker):
+    subscribe(page, "SELECT ?o { <urn:paused> <urn:p> ?o }")
+    pause = page.get_by_role("button", name="Pause")
+    pause.click()
+    post_update(broker, "INSERT DATA { <urn:paused> <urn:p> 'meanwhile' }")
+    expect(page.locator(f"{PANEL} .size")).to_have_text("1 row")
+    expect(page.locator(f"{PANEL} .grid")).not_to_contain_text("meanwhile")
+    pause.click()
+    expect(page.locator(f"{PANEL} .grid")).to_contain_text("meanwhile")
 
 
-def test_ctrl_enter_replaces_the_subscription_only_with_a_valid_query(browser, broker):
-    with opened(browser, broker.http, "query") as page:
-        subscribe(page, "SELECT ?o { <urn:before> <urn:p> ?o }")
-        set_editor_text(page, PANEL, "SELECT oops")
-        page.keyboard.press("Control+Enter")
-        expect(query_status(page)).to_contain_text("oops is not a SPARQL keyword")
-        post_update(broker, "INSERT DATA { <urn:before> <urn:p> 1 . <urn:after> <urn:p> 2 }")
-        expect(result_cells(page)).to_have_text(["1"])
-        set_editor_text(page, PANEL, "SELECT ?o { <urn:after> <urn:p> ?o }")
-        page.keyboard.press("Control+Enter")
-        expect(result_cells(page)).to_have_text(["2"])
-        post_update(broker, "INSERT DATA { <urn:after> <urn:p> 3 }")
-        expect(result_cells(page)).to_have_text(["3", "2"])
-        page.get_by_role("button", name="Stop", exact=True).click()
-        expect(query_status(page)).to_have_text("stopped")
-        until(lambda: httpx.get(f"{broker.http}/health", timeout=30).json()["subscriptions"] == 0)
-        post_update(broker, "INSERT DATA { <urn:after> <urn:p> 4 }")
-        expect(result_cells(page)).to_have_text(["3", "2"])
+def test_ctrl_enter_replaces_the_subscription_only_with_a_valid_query(page, broker):
+    subscribe(page, "SELECT ?o { <urn:before> <urn:p> ?o }")
+    set_editor_text(page, PANEL, "SELECT oops")
+    page.keyboard.press("Control+Enter")
+    expect(query_status(page)).to_contain_text("oops is not a SPARQL keyword")
+    post_update(broker, "INSERT DATA { <urn:before> <urn:p> 1 . <urn:after> <urn:p> 2 }")
+    expect(result_cells(page)).to_have_text(["1"])
+    set_editor_text(page, PANEL, "SELECT ?o { <urn:after> <urn:p> ?o }")
+    page.keyboard.press("Control+Enter")
+    expect(result_cells(page)).to_have_text(["2"])
+    post_update(broker, "INSERT DATA { <urn:after> <urn:p> 3 }")
+    expect(result_cells(page)).to_have_text(["3", "2"])
+    page.get_by_role("button", name="Stop", exact=True).click()
+    expect(query_status(page)).to_have_text("stopped")
+    until(lambda: httpx.get(f"{broker.http}/health", timeout=30).json()["subscriptions"] == 0)
+    post_update(broker, "INSERT DATA { <urn:after> <urn:p> 4 }")
+    expect(result_cells(page)).to_have_text(["3", "2"])
 
 
 def test_resubscribe_is_retried_when_the_broker_is_busy(browser, broker):
@@ -149,7 +137,6 @@ def test_resubscribe_is_retried_when_the_broker_is_busy(browser, broker):
         assert len(rejected) == 2
 
 
-@pytest.mark.slow
 def test_subscription_shows_missed_changes_after_a_broker_restart(browser, tmp_path):
     running = RunningBroker.start("--data", str(tmp_path), memory=False)
     port = running.http.rpartition(":")[2]

@@ -30,15 +30,15 @@ def save_screenshot(page, name):
     page.screenshot(path=SCREENSHOTS / f"task-{name}.png", full_page=True)
 
 
-def test_csv_can_be_imported_filtered_and_watched_without_writing_sparql(browser, fresh_broker):
+def test_csv_can_be_imported_filtered_and_watched_without_writing_sparql(browser, empty_broker):
     day = [
         f"2026-05-01T{hour:02}:00:00Z,{sensor},{start + hour * rise}"
         for sensor, start, rise in (("kitchen", 18, 0.5), ("cellar", 12, 0.1), ("server-room", 21, 0.6))
         for hour in range(12)
     ]
     with (
-        opened(browser, fresh_broker.http, **VIEWPORT_SETTINGS) as page,
-        opened(browser, fresh_broker.http) as other,
+        opened(browser, empty_broker.http, **VIEWPORT_SETTINGS) as page,
+        opened(browser, empty_broker.http) as other,
     ):
         import_file(page, "rooms.csv", readings_csv(*day))
         page.get_by_role("button", name="Import 36 rows").click()
@@ -61,12 +61,12 @@ def test_csv_can_be_imported_filtered_and_watched_without_writing_sparql(browser
         save_screenshot(page, "engineer")
 
 
-def test_query_written_with_completions_can_be_shared_as_a_live_link(browser, fresh_broker):
+def test_query_written_with_completions_can_be_shared_as_a_live_link(browser, empty_broker):
     birds = """@prefix b: <https://birds.example/terms#> . @prefix ex: <http://example.org/> .
     ex:n1 a b:Nest ; b:eggCount 4 ; b:builtBy ex:wren . ex:n2 a b:Nest ; b:eggCount 2 ; b:builtBy ex:robin ."""
     with (
-        opened(browser, fresh_broker.http, **VIEWPORT_SETTINGS) as page,
-        opened(browser, fresh_broker.http) as other,
+        opened(browser, empty_broker.http, **VIEWPORT_SETTINGS) as page,
+        opened(browser, empty_broker.http) as other,
     ):
         import_file(page, "birds.ttl", birds)
         expect(page.locator("#import-status")).to_have_text("Imported birds.ttl.")

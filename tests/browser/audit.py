@@ -1,0 +1,38 @@
+"""Accessibility audits with axe-core, and screenshots in both themes."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from support.pages import wait_for_animations
+
+SCREENSHOTS = Path(__file__).parents[2] / "build" / "screenshots"
+# The themes differ only in their colors, so the dark theme needs only these rules.
+_COLOR_RULES = ["color-contrast", "link-in-text-block"]
+
+
+def save_screenshots(page, name, **options):
+    """Save a screenshot of the page in each theme."""
+    SCREENSHOTS.mkdir(parents=True, exist_ok=True)
+    for theme in ("dark", "light"):
+        page.emulate_media(color_scheme=theme)
+        page.screenshot(path=SCREENSHOTS / f"{name}-{theme}.png", **options)
+
+
+def find_violations(page, axe, impacts=("moderate", "serious", "critical")):
+    """Audit the page in both themes, and return (theme, rule, description, selectors) for each violation."""
+    if not page.evaluate("'axe' in window"):
+        page.evaluate(axe)
+    violations = []
+    for theme, options in (("dark", {"runOnly": _COLOR_RULES}), ("light", {})):
+        page.emulate_media(color_scheme=theme)
+        wait_for_animations(page)
+        report = page.evaluate(
+            "options => axe.run(document, options)", {"resultTypes": ["violations"], **options}
+        )
+        violations += [
+            (theme, violation["id"], violation["help"], [node["target"] for node in violation["nodes"]])
+            for violation in report["violations"]
+            if violation["impact"] in impacts
+        ]
+    return violations
