@@ -1,1 +1,1 @@
-"""The page at the root of the HTTP port."""
+"""The web interface, health checks, metrics and alerts on the HTTP port."""

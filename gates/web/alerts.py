@@ -1,4 +1,4 @@
-"""The alert rules that come with the broker, judged by the broker itself: for those who have no Prometheus yet."""
+"""Evaluation of the bundled Prometheus alert rules inside the broker, for installations without a Prometheus server."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ if TYPE_CHECKING:
     from prometheus_client.core import Metric
 
 
-_SPAN = {"s": 1, "m": 60, "h": 3600}
-_INSERTED = re.compile(r"\{\{\s*\$(?:labels\.(\w+)|(value))(?:\s*\|\s*(\w+))?\s*\}\}")
-_HERE = "this broker"
+_UNIT_SECONDS = {"s": 1, "m": 60, "h": 3600}
+_TEMPLATE_VARIABLE = re.compile(r"\{\{\s*\$(?:labels\.(\w+)|(value))(?:\s*\|\s*(\w+))?\s*\}\}")
+_DEFAULT_INSTANCE = "this broker"
 
 
 @dataclass(slots=True)
-class Rule:
-    """One alert, and since when its expression has held for which labels."""
+class AlertRule:
+    """One alert rule, with the label sets for which its expression is currently true."""
 
     name: str
     holds: Evaluation
@@ -36,95 +36,107 @@ class Rule:
     since: dict[Labels, float] = field(default_factory=dict)
     values: dict[Labels, float] = field(default_factory=dict)
 
-    def look(self, readings: Alerts, now: float) -> None:
-        """Evaluate it at this moment."""
-        found = self.holds(readings, now)
-        assert isinstance(found, dict), self.name
-        self.values = found
-        self.since = {labels: self.since.get(labels, now) for labels in found}
+    def look(self, source: Alerts, now: float) -> None:
+        """Evaluate the rule's expression at time `now`, and record since when each label set has been active."""
+        vector = self.holds(source, now)
+        assert isinstance(vector, dict), self.name
+        self.values = vector
+        self.since = {labels: self.since.get(labels, now) for labels in vector}
 
     def told(self, now: float) -> list[dict[str, Any]]:
-        """What is wrong by it, in words."""
+        """Return the rule's pending and firing alerts as JSON objects."""
         return [
             {
                 "alert": self.name,
                 "severity": self.severity,
                 "state": "firing" if now - since >= self.for_s else "pending",
                 "since": since,
-                "summary": _said(self.summary, dict(labels), self.values[labels]),
-                "description": _said(self.description, dict(labels), self.values[labels]),
+                "summary": _render_annotation(self.summary, dict(labels), self.values[labels]),
+                "description": _render_annotation(self.description, dict(labels), self.values[labels]),
             }
             for labels, since in self.since.items()
         ]
 
 
 class Alerts:
-    """Readings of the metrics that the rules speak of, as far back as they look, and what the rules say."""
+    """Evaluator of the bundled alert rules, which retains as many metric samples as the rules need."""
 
-    def __init__(self, read: Callable[[], Iterable[Metric]], now: Callable[[], float] = time.time) -> None:
-        self._read = read
-        self._now = now
+    def __init__(
+        self, collect_metrics: Callable[[], Iterable[Metric]], clock: Callable[[], float] = time.time
+    ) -> None:
+        self._collect_metrics = collect_metrics
+        self._now = clock
         self._series: dict[str, dict[Labels, deque[tuple[float, float]]]] = defaultdict(dict)
         self._reach: dict[str, float] = {}
-        self.rules = [self._rule(document) for document in _shipped()]
+        self.rules = [self._compile_rule(document) for document in _load_bundled_rules()]
 
-    def _rule(self, document: dict[str, Any]) -> Rule:
-        holds, reach = parsed(document["expr"])
-        for name, span in reach.items():
-            self._reach[name] = max(span, STALE_S, self._reach.get(name, 0.0))
-        waits, said = document.get("for", "0s"), document["annotations"]
-        for_s = float(waits[:-1]) * _SPAN[waits[-1]]
+    def _compile_rule(self, document: dict[str, Any]) -> AlertRule:
+        """Parse one rule of alerts.yml, and extend the retention of the metrics that it reads."""
+        expression, lookback_s = parsed(document["expr"])
+        for name, span_s in lookback_s.items():
+            self._reach[name] = max(span_s, STALE_S, self._reach.get(name, 0.0))
+        duration, annotations = document.get("for", "0s"), document["annotations"]
+        for_s = float(duration[:-1]) * _UNIT_SECONDS[duration[-1]]
         severity = document["labels"]["severity"]
-        return Rule(document["alert"], holds, for_s, severity, said["summary"], said.get("description", ""))
+        return AlertRule(
+            document["alert"],
+            expression,
+            for_s,
+            severity,
+            annotations["summary"],
+            annotations.get("description", ""),
+        )
 
     def series(self, name: str) -> Mapping[Labels, Points]:
-        """See `promql.Readings`."""
+        """Return the retained samples of a metric, by label set."""
         return self._series.get(name, {})
 
     def look(self) -> None:
-        """Read the metrics, and judge."""
+        """Sample the current metrics, then evaluate all rules."""
         now = self._now()
-        for metric in self._read():
+        for metric in self._collect_metrics():
             for sample in metric.samples:
                 if sample.name in self._reach:
                     self.add(sample.name, frozenset(sample.labels.items()), now, sample.value)
         self.judge(now)
 
-    def add(self, name: str, labels: Labels, moment: float, value: float) -> None:
-        """One reading; those that no rule looks back to go."""
+    def add(self, name: str, labels: Labels, timestamp: float, value: float) -> None:
+        """Store a sample, and drop the samples of its series that no rule needs any more."""
         points = self._series[name].setdefault(labels, deque())
-        points.append((moment, value))
-        while points[0][0] < moment - self._reach[name]:
+        points.append((timestamp, value))
+        while points[0][0] < timestamp - self._reach[name]:
             points.popleft()
 
     def judge(self, now: float) -> None:
-        """Evaluate all rules."""
+        """Evaluate all rules at time `now`."""
         for rule in self.rules:
             rule.look(self, now)
 
     def told(self) -> list[dict[str, Any]]:
-        """What is wrong, what is urgent first."""
-        found = [alert for rule in self.rules for alert in rule.told(self._now())]
-        return sorted(found, key=lambda alert: (alert["state"] != "firing", alert["severity"] != "page"))
+        """Return all pending and firing alerts, the most urgent first."""
+        alerts = [alert for rule in self.rules for alert in rule.told(self._now())]
+        return sorted(alerts, key=lambda alert: (alert["state"] != "firing", alert["severity"] != "page"))
 
 
-def _shipped() -> list[dict[str, Any]]:
+def _load_bundled_rules() -> list[dict[str, Any]]:
     text = files("triplewire.conf.operations").joinpath("alerts.yml").read_text(encoding="utf-8")
     return [rule for group in yaml.safe_load(text)["groups"] for rule in group["rules"]]
 
 
-def _said(text: str, labels: dict[str, str], value: float) -> str:
-    def inserted(found: re.Match[str]) -> str:
-        if found[1]:
-            return labels.get(found[1], _HERE if found[1] == "instance" else "")
-        return f"{value:.3g} s" if found[3] == "humanizeDuration" else _short(value)
+def _render_annotation(template: str, labels: dict[str, str], value: float) -> str:
+    """Substitute labels and the value into an annotation's Prometheus template."""
 
-    said = _INSERTED.sub(inserted, text)
-    return said[:1].upper() + said[1:]
+    def substitute(match: re.Match[str]) -> str:
+        if match[1]:
+            return labels.get(match[1], _DEFAULT_INSTANCE if match[1] == "instance" else "")
+        return f"{value:.3g} s" if match[3] == "humanizeDuration" else _format_value(value)
+
+    rendered = _TEMPLATE_VARIABLE.sub(substitute, template)
+    return rendered[:1].upper() + rendered[1:]
 
 
-def _short(value: float) -> str:
-    for size, name in ((1 << 30, " Gi"), (1 << 20, " Mi")):
+def _format_value(value: float) -> str:
+    for size, suffix in ((1 << 30, " Gi"), (1 << 20, " Mi")):
         if value >= size:
-            return f"{value / size:.3g}{name}"
+            return f"{value / size:.3g}{suffix}"
     return f"{value:.4g}"

@@ -1,7 +1,7 @@
-"""The page's own files: modules, styles, the editor.  They are read once, and their address changes with their bytes.
+"""The static files of the web interface: JavaScript modules, styles and the vendored editor.
 
-All are under one name that is a hash of all of them, so browsers may keep them for ever, and modules of two versions
-never meet: what a module imports is relative to where it is itself.
+The files are read once and served under a directory named after a hash of all of them. Browsers may therefore cache
+them forever. Modules import each other by relative paths, so modules of two versions are never mixed.
 """
 
 from __future__ import annotations
@@ -16,19 +16,19 @@ from importlib.resources.abc import Traversable
 from pathlib import PurePosixPath
 
 PATH = "/page"
-CLIENT = "/triplewire.js"  # for others' pages: it stays where it is
-_TYPES = {
+CLIENT = "/triplewire.js"  # Other sites import the JavaScript client, so its path has no hash.
+_MEDIA_TYPES = {
     ".js": "text/javascript; charset=utf-8",
     ".css": "text/css; charset=utf-8",
     ".svg": "image/svg+xml",
     ".txt": "text/plain; charset=utf-8",
 }
-_NAME_CHARACTERS = 16  # of the hash: 64 bits, against chance only
+_HASH_LENGTH = 16  # 64 bits, enough against accidental collisions
 
 
 @dataclass(frozen=True, slots=True)
 class Asset:
-    """One file: its bytes, its media type and its entity tag."""
+    """A static file with its media type and entity tag."""
 
     content: bytes
     media_type: str
@@ -36,17 +36,17 @@ class Asset:
 
     @classmethod
     def of(cls, name: str, content: bytes) -> Asset:
-        """The file `name` with these bytes."""
-        return cls(content, _TYPES[PurePosixPath(name).suffix], etag(content))
+        """Create an asset, deriving the media type from the file name."""
+        return cls(content, _MEDIA_TYPES[PurePosixPath(name).suffix], etag(content))
 
     def compressed(self) -> bytes:
-        """The same in gzip."""
+        """Return the content compressed with gzip."""
         return gzip.compress(self.content, mtime=0)
 
 
 @dataclass(frozen=True, slots=True)
 class Assets:
-    """All files by their path on the HTTP port; `base` is what they have in common."""
+    """Static files by URL path, all under the versioned directory `base`."""
 
     base: str
     by_path: Mapping[str, Asset]
@@ -54,58 +54,60 @@ class Assets:
 
 @cache
 def assets() -> Assets:
-    """Those of this package."""
-    return bundle(_found(files(__package__).joinpath("page")))
+    """Return the static files of the broker's web interface."""
+    return bundle(_read_static_files(files(__package__).joinpath("page")))
 
 
 def client() -> Asset:
-    """The module with which others' pages talk to the broker."""
+    """Return the JavaScript client library that other sites can import."""
     name = CLIENT.removeprefix("/")
     return Asset.of(name, files(__package__).joinpath("client", name).read_bytes())
 
 
 def open_paths() -> frozenset[str]:
-    """What is open to everybody, beside what authorization itself needs: the page, its files, and whether all is well."""
+    """Return the paths that need no token, apart from the OAuth endpoints: the page, its files and /health."""
     return frozenset({"/", "/health", CLIENT, *assets().by_path})
 
 
-def bundle(found: Iterable[tuple[str, bytes]]) -> Assets:
-    """Files by their names and bytes, under one address."""
-    named = dict(sorted(found))
-    whole = hashlib.sha256()
-    for name, content in named.items():
-        whole.update(f"{name}\0{len(content)}\0".encode() + content)
-    base = f"{PATH}/{whole.hexdigest()[:_NAME_CHARACTERS]}"
-    return Assets(base, {f"{base}/{name}": Asset.of(name, content) for name, content in named.items()})
+def bundle(named_contents: Iterable[tuple[str, bytes]]) -> Assets:
+    """Bundle (file name, content) pairs under a directory named after their hash."""
+    contents_by_name = dict(sorted(named_contents))
+    digest = hashlib.sha256()
+    for name, content in contents_by_name.items():
+        digest.update(f"{name}\0{len(content)}\0".encode() + content)
+    base = f"{PATH}/{digest.hexdigest()[:_HASH_LENGTH]}"
+    return Assets(
+        base, {f"{base}/{name}": Asset.of(name, content) for name, content in contents_by_name.items()}
+    )
 
 
-def borrowed(names: Iterable[str], package: str, folder: str) -> Assets:
-    """The files of a folder of another package, and those of this one's page that it has use for."""
+def borrowed(shared_names: Iterable[str], package: str, folder: str) -> Assets:
+    """Bundle the files in another package's `folder` with the named files of the broker's web interface."""
     page = files(__package__).joinpath("page")
     return bundle(
         [
-            *_found(files(package).joinpath(folder)),
-            *((name, page.joinpath(name).read_bytes()) for name in names),
+            *_read_static_files(files(package).joinpath(folder)),
+            *((name, page.joinpath(name).read_bytes()) for name in shared_names),
         ]
     )
 
 
 def etag(content: bytes) -> str:
-    """A strong entity tag (RFC 9110, 8.8.3)."""
+    """Return a strong entity tag for `content` (RFC 9110, 8.8.3)."""
     return f'"{hashlib.sha256(content).hexdigest()[:32]}"'
 
 
 def matches(tag: str, if_none_match: str) -> bool:
-    """Whether a client has this already, by its If-None-Match (RFC 9110, 13.1.2); `*` asks for nothing."""
+    """Return whether an If-None-Match header lists `tag` (RFC 9110, 13.1.2). The wildcard `*` never matches."""
     return any(part.strip().removeprefix("W/") == tag for part in if_none_match.split(","))
 
 
-def _found(folder: Traversable, above: str = "") -> Iterator[tuple[str, bytes]]:
-    """What of the folder is for browsers; sources of the vendored file and what npm leaves are not."""
+def _read_static_files(folder: Traversable, prefix: str = "") -> Iterator[tuple[str, bytes]]:
+    """Yield the name and content of each file for browsers, skipping build scripts and node_modules."""
     for entry in folder.iterdir():
-        name = f"{above}{entry.name}"
+        name = f"{prefix}{entry.name}"
         if entry.is_dir():
             if entry.name != "node_modules":
-                yield from _found(entry, f"{name}/")
-        elif PurePosixPath(name).suffix in _TYPES:
+                yield from _read_static_files(entry, f"{name}/")
+        elif PurePosixPath(name).suffix in _MEDIA_TYPES:
             yield name, entry.read_bytes()

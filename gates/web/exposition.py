@@ -1,4 +1,4 @@
-"""Figures in the Prometheus text format, those of the process among them: what all our pages of metrics have in common."""
+"""Prometheus exposition that the broker, the relay and the tracker share, including the process metrics."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from prometheus_client.registry import Collector
 
 
 class Exposition:
-    """What these collectors tell, and what is known of every process."""
+    """Prometheus registry with the given collectors and the standard process, platform and GC collectors."""
 
     def __init__(self, collector: Collector, meters: Iterable[Collector] = ()) -> None:
-        """`meters` come first, `collector` last."""
+        """Register the collectors. The output starts with `meters` and ends with `collector`."""
         self._registry = CollectorRegistry()
         for meter in meters:
             self._registry.register(meter)
@@ -27,20 +27,22 @@ class Exposition:
         self.read = self._registry.collect
 
     def page(self, accept: str) -> tuple[bytes, str]:
-        """The text that suits an Accept header, and its media type."""
+        """Return the metrics in the format that an Accept header asks for, and its media type."""
         encode, content_type = choose_encoder(accept)
         return encode(self._registry), content_type
 
 
-@cache  # to read the version takes milliseconds
+@cache  # reading the version takes milliseconds
 def build_info(prefix: str) -> Metric:
-    """Which release runs."""
-    info = GaugeMetricFamily(f"{prefix}build_info", "Always 1; which release runs", labels=["version"])
+    """Return the `build_info` gauge, whose label is the installed version."""
+    info = GaugeMetricFamily(
+        f"{prefix}build_info", "Always 1; the label gives the running version", labels=["version"]
+    )
     info.add_metric([version("triplewire")], 1.0)
     return info
 
 
-def figure(name: str, meaning: str, value: float) -> Metric:
-    """One number without labels; as Prometheus has it, the name of what only grows ends in `_total`."""
+def figure(name: str, description: str, value: float) -> Metric:
+    """Return a metric with one unlabeled value: a counter if `name` ends in `_total`, otherwise a gauge."""
     family = CounterMetricFamily if name.endswith("_total") else GaugeMetricFamily
-    return family(name.removesuffix("_total"), meaning, value=float(value))
+    return family(name.removesuffix("_total"), description, value=float(value))

@@ -1,4 +1,4 @@
-"""Serves a web page: its HTML, which browsers ask for each time, and its files, which they cache for ever."""
+"""Routes for a web page: its HTML, which browsers revalidate on each visit, and its static files, which they cache forever."""
 
 from __future__ import annotations
 
@@ -10,25 +10,28 @@ from fastapi.responses import HTMLResponse
 
 from .assets import Asset, Assets, etag, matches
 
-_FOR_EVER = "public, max-age=31536000, immutable"
+_CACHE_FOREVER = "public, max-age=31536000, immutable"
 
 
 def serve_page(router: APIRouter, html: str, files: Assets, policy: Callable[[Request], str]) -> None:
-    """Serve a page at / and its files where they are; `policy` gives its Content-Security-Policy.
+    """Add routes for `html` at / and for its static files. `policy` returns the Content-Security-Policy for a request.
 
-    Where a proxy says below which path it has them, so does the page: who came without the last slash finds its files, too.
+    If a reverse proxy announces a path prefix, the page's links include it, so they work without a trailing
+    slash too.
     """
 
     @lru_cache(maxsize=16)
-    def made(below: str) -> tuple[bytes, str]:
-        text = html.replace('="page/', f'="{below}/page/').replace('data-below=""', f'data-below="{below}"')
-        page = (text if below else html).encode()
+    def render_page(root_path: str) -> tuple[bytes, str]:
+        text = html.replace('="page/', f'="{root_path}/page/').replace(
+            'data-below=""', f'data-below="{root_path}"'
+        )
+        page = (text if root_path else html).encode()
         return page, etag(page)
 
     @router.api_route("/", methods=["GET", "HEAD"], response_class=HTMLResponse)
     async def index(request: Request) -> Response:
-        """The page."""
-        page, tag = made(request.scope.get("root_path", ""))
+        """Serve the page's HTML."""
+        page, tag = render_page(request.scope.get("root_path", ""))
         headers = {
             "Content-Security-Policy": policy(request),
             "X-Frame-Options": "DENY",
@@ -41,19 +44,22 @@ def serve_page(router: APIRouter, html: str, files: Assets, policy: Callable[[Re
         return HTMLResponse(page, headers=headers)
 
     for path, asset in files.by_path.items():
-        serve_file(router, path, asset, _FOR_EVER)
+        serve_file(router, path, asset, _CACHE_FOREVER)
 
 
-def serve_file(router: APIRouter, path: str, asset: Asset, kept: str = "no-cache") -> None:
-    """Serve a file; browsers ask for it each time, unless `kept` is another Cache-Control."""
-    router.add_api_route(path, _serving(asset, kept), methods=["GET", "HEAD"], include_in_schema=False)
+def serve_file(router: APIRouter, path: str, asset: Asset, cache_control: str = "no-cache") -> None:
+    """Add a route for one static file. By default, browsers revalidate the file on each use."""
+    router.add_api_route(
+        path, _make_file_handler(asset, cache_control), methods=["GET", "HEAD"], include_in_schema=False
+    )
 
 
-def policy_of(elsewhere: str = "") -> str:
-    """What a page may do: run its own modules, and talk to where it comes from, and to the origin `elsewhere`.
+def policy_of(extra_origin: str = "") -> str:
+    """Return a Content-Security-Policy that allows only the page's own files, and requests to its origin and `extra_origin`.
 
-    No script and no style may stand in it, and no text become markup.  'self' is WebSockets of its own port, too (CSP
-    Level 3, "Does url match expression in origin").
+    Inline scripts and styles are forbidden, and so is parsing strings as markup. 'self' includes WebSockets
+    on the same
+    port (CSP Level 3, "Does url match expression in origin").
     """
     return "; ".join(
         [
@@ -61,7 +67,7 @@ def policy_of(elsewhere: str = "") -> str:
             "script-src 'self'",
             "style-src 'self'",
             "img-src 'self'",
-            f"connect-src 'self'{elsewhere and f' {elsewhere}'}",
+            f"connect-src 'self'{extra_origin and f' {extra_origin}'}",
             "base-uri 'none'",
             "form-action 'none'",
             "frame-ancestors 'none'",
@@ -71,17 +77,17 @@ def policy_of(elsewhere: str = "") -> str:
     )
 
 
-def _serving(asset: Asset, kept: str) -> Callable[[Request], Awaitable[Response]]:
-    # Another representation has another tag (RFC 9110, 8.8.3.3)
-    forms = {
+def _make_file_handler(asset: Asset, cache_control: str) -> Callable[[Request], Awaitable[Response]]:
+    # Each representation has its own entity tag (RFC 9110, 8.8.3.3).
+    representations = {
         "gzip": (asset.compressed(), f'{asset.etag[:-1]}-gzip"', {"Content-Encoding": "gzip"}),
         "identity": (asset.content, asset.etag, {}),
     }
 
     async def serve(request: Request) -> Response:
-        packed = "gzip" in request.headers.get("accept-encoding", "")
-        content, tag, more = forms["gzip" if packed else "identity"]
-        headers = {"Cache-Control": kept, "ETag": tag, "Vary": "Accept-Encoding"} | more
+        accepts_gzip = "gzip" in request.headers.get("accept-encoding", "")
+        content, tag, encoding_headers = representations["gzip" if accepts_gzip else "identity"]
+        headers = {"Cache-Control": cache_control, "ETag": tag, "Vary": "Accept-Encoding"} | encoding_headers
         if matches(tag, request.headers.get("if-none-match", "")):
             return Response(status_code=304, headers=headers)
         return Response(content, media_type=asset.media_type, headers=headers)

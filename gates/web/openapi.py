@@ -1,7 +1,8 @@
-"""The OpenAPI description of all that is on the HTTP port: the SPARQL paths, which FastAPI does not serve, and its own.
+"""The OpenAPI description of the HTTP port, served at /openapi.json.
 
-Served at /openapi.json.  The SPARQL paths are described as the standards have them: SPARQL 1.1 Protocol, Graph Store
-HTTP Protocol; event streams and the journal have no end, so of their bodies only the media type is told.
+FastAPI describes its own routes. The SPARQL endpoints bypass FastAPI, so they are described here, following the
+SPARQL 1.1 Protocol and the Graph Store HTTP Protocol. For endless responses, such as event streams and the journal,
+only the media type is given.
 """
 
 from __future__ import annotations
@@ -27,188 +28,240 @@ from triplewire.gates.sse.gate import EVENT_STREAM
 Document: TypeAlias = dict[str, Any]
 
 _JSON = "application/json"
-_TEXT: Document = {"type": "string"}
-_IRI: Document = {"type": "string", "format": "iri"}
-_IRIS: Document = {"type": "array", "items": _IRI}
-_ERROR: Document = {
+_STRING_SCHEMA: Document = {"type": "string"}
+_IRI_SCHEMA: Document = {"type": "string", "format": "iri"}
+_IRI_LIST_SCHEMA: Document = {"type": "array", "items": _IRI_SCHEMA}
+_ERROR_SCHEMA: Document = {
     "type": "object",
     "required": ["error", "status_code", "error_description"],
-    "properties": {"error": _TEXT, "status_code": {"type": "integer"}, "error_description": _TEXT},
+    "properties": {
+        "error": _STRING_SCHEMA,
+        "status_code": {"type": "integer"},
+        "error_description": _STRING_SCHEMA,
+    },
 }
-_UPDATED: Document = {
+_UPDATE_RESPONSE_SCHEMA: Document = {
     "type": "object",
     "required": ["response"],
     "properties": {"response": {"type": "object"}, "quads": {"type": "object"}},
 }
-# What any path may answer: no or a wrong token, too much or too many, not now.
-_ALWAYS = (400, 401, 403, 405, 413, 415, 429, 503, 504)
-_QUERY_GRAPHS = ("default-graph-uri", "named-graph-uri")
-_UPDATE_GRAPHS = ("using-graph-uri", "using-named-graph-uri")
-_ANSWERS = tuple(dict.fromkeys(format_.media_type for format_ in (*RESULTS, *GRAPHS)))
-_GRAPHS = tuple(format_.media_type for format_ in GRAPHS)
+# Errors that any path can return: invalid requests, missing or invalid tokens, exceeded limits, and unavailability.
+_COMMON_ERROR_STATUSES = (400, 401, 403, 405, 413, 415, 429, 503, 504)
+_QUERY_GRAPH_PARAMETERS = ("default-graph-uri", "named-graph-uri")
+_UPDATE_GRAPH_PARAMETERS = ("using-graph-uri", "using-named-graph-uri")
+_RESULT_MEDIA_TYPES = tuple(dict.fromkeys(format_.media_type for format_ in (*RESULTS, *GRAPHS)))
+_RDF_MEDIA_TYPES = tuple(format_.media_type for format_ in GRAPHS)
 
 
 def serve_description(app: FastAPI, paths: PathsConfig) -> None:
-    """Have the application serve this description instead of FastAPI's own; it is made once, when it is asked for."""
+    """Replace FastAPI's OpenAPI document with the complete one, which is built on the first request."""
 
     @cache
-    def described() -> Document:
+    def get_document() -> Document:
         return describe(app, paths)
 
-    app.openapi = described  # type: ignore[method-assign]  # as FastAPI's documentation has it
+    app.openapi = get_document  # type: ignore[method-assign]  # as FastAPI's documentation recommends
 
 
 def describe(app: FastAPI, paths: PathsConfig) -> Document:
-    """The whole document; routes of two methods are described here, as FastAPI would give both the same name."""
+    """Build the OpenAPI document for the HTTP port.
+
+    Routes with several methods are described by hand, because FastAPI would give all their operations the same ID.
+    """
     routes = [
         route for route in app.routes if not isinstance(route, APIRoute) or len(route.methods or ()) == 1
     ]
-    found = get_openapi(title=app.title, version=app.version, routes=routes)
-    found.setdefault("components", {}).update(
+    document = get_openapi(title=app.title, version=app.version, routes=routes)
+    document.setdefault("components", {}).update(
         {
             "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}},
             "responses": {
-                "error": {"description": "SEPA's error object", "content": _content(_ERROR, _JSON)}
+                "error": {
+                    "description": "SEPA's error object",
+                    "content": _describe_content(_ERROR_SCHEMA, _JSON),
+                }
             },
         }
     )
-    found["security"] = [{}, {"token": []}]
-    for operations in found["paths"].values():
+    document["security"] = [{}, {"token": []}]
+    for operations in document["paths"].values():
         for method, operation in operations.items():
-            created = {"201": _said(HTTPStatus.CREATED)} if method == "post" else {}
-            operation["responses"] |= created | _refusals(404)
-    found["paths"] = _sparql(paths) | _rest() | found["paths"]
-    return found
+            created = {"201": _describe_status(HTTPStatus.CREATED)} if method == "post" else {}
+            operation["responses"] |= created | _error_responses(404)
+    document["paths"] = _describe_sparql_paths(paths) | _describe_multi_method_routes() | document["paths"]
+    return document
 
 
-def _sparql(paths: PathsConfig) -> Document:
-    query, update = _query(), _update()
-    both = {
+def _describe_sparql_paths(paths: PathsConfig) -> Document:
+    query, update = _describe_query_endpoint(), _describe_update_endpoint()
+    combined = {
         "get": query["get"],
-        "post": _operation(
-            "A query or an update, as its media type or its form says",
-            ok=_content({}, *_ANSWERS, _JSON),
-            parameters=_urls(*_QUERY_GRAPHS, *_UPDATE_GRAPHS),
-            body=_form("query", *_QUERY_GRAPHS) | _content(_TEXT, SPARQL_QUERY, SPARQL_UPDATE),
+        "post": _build_operation(
+            "Run a query or an update, depending on the media type or form field",
+            ok=_describe_content({}, *_RESULT_MEDIA_TYPES, _JSON),
+            parameters=_describe_graph_parameters(*_QUERY_GRAPH_PARAMETERS, *_UPDATE_GRAPH_PARAMETERS),
+            body=_describe_form("query", *_QUERY_GRAPH_PARAMETERS)
+            | _describe_content(_STRING_SCHEMA, SPARQL_QUERY, SPARQL_UPDATE),
             refusals=(406, 500, 502),
         ),
     }
-    one = {paths.query: both} if paths.query == paths.update else {paths.query: query, paths.update: update}
+    query_and_update_paths = (
+        {paths.query: combined} if paths.query == paths.update else {paths.query: query, paths.update: update}
+    )
     return {
-        **one,
-        paths.sparql: both,
-        paths.graph_store: _graph_store(),
+        **query_and_update_paths,
+        paths.sparql: combined,
+        paths.graph_store: _describe_graph_store(),
         paths.subscribe: {
-            "get": _operation(
-                "Follow a query as server-sent events",
-                ok=_content(_TEXT, EVENT_STREAM),
-                parameters=[_parameter("query", _TEXT, required=True), *_urls(*_QUERY_GRAPHS)],
+            "get": _build_operation(
+                "Subscribe to a query with server-sent events",
+                ok=_describe_content(_STRING_SCHEMA, EVENT_STREAM),
+                parameters=[
+                    _describe_parameter("query", _STRING_SCHEMA, required=True),
+                    *_describe_graph_parameters(*_QUERY_GRAPH_PARAMETERS),
+                ],
                 refusals=(406, 500),
             )
         },
-        EXPLAIN: _explain(),
-        ECHO: {"get": _operation("The request, as it came here", ok=_content({"type": "object"}, _JSON))},
+        EXPLAIN: _describe_explain_endpoint(),
+        ECHO: {
+            "get": _build_operation(
+                "Return the request as the broker received it",
+                ok=_describe_content({"type": "object"}, _JSON),
+            )
+        },
         paths.journal: {
-            "get": _operation(
-                "The journal's records as they are made, for brokers that follow this one",
-                ok=_content({}, "application/octet-stream"),
-                parameters=[_parameter("after", {"type": "integer", "minimum": 0})],
+            "get": _build_operation(
+                "Stream the journal's records to a follower",
+                ok=_describe_content({}, "application/octet-stream"),
+                parameters=[_describe_parameter("after", {"type": "integer", "minimum": 0})],
                 refusals=(404, 410),
             )
         },
     }
 
 
-def _query() -> Document:
-    answer: Document = {"ok": _content({}, *_ANSWERS), "refusals": (406, 500, 502)}
+def _describe_query_endpoint() -> Document:
+    responses: Document = {"ok": _describe_content({}, *_RESULT_MEDIA_TYPES), "refusals": (406, 500, 502)}
     return {
-        "get": _operation(
-            "Query; without one, the service description",
-            parameters=[_parameter("query", _TEXT), *_urls(*_QUERY_GRAPHS)],
-            **answer,
+        "get": _build_operation(
+            "Run a query, or return the service description if there is none",
+            parameters=[
+                _describe_parameter("query", _STRING_SCHEMA),
+                *_describe_graph_parameters(*_QUERY_GRAPH_PARAMETERS),
+            ],
+            **responses,
         ),
-        "post": _operation(
-            "Query",
-            parameters=_urls(*_QUERY_GRAPHS),
-            body=_form("query", *_QUERY_GRAPHS) | _content(_TEXT, SPARQL_QUERY),
-            **answer,
+        "post": _build_operation(
+            "Run a query",
+            parameters=_describe_graph_parameters(*_QUERY_GRAPH_PARAMETERS),
+            body=_describe_form("query", *_QUERY_GRAPH_PARAMETERS)
+            | _describe_content(_STRING_SCHEMA, SPARQL_QUERY),
+            **responses,
         ),
     }
 
 
-def _explain() -> Document:
-    told = {
+def _describe_explain_endpoint() -> Document:
+    schema = {
         "type": "object",
         "required": ["followed", "touched_by"],
         "properties": {
-            "followed": _TEXT,
-            "touched_by": {"type": "array", "items": _TEXT},
+            "followed": _STRING_SCHEMA,
+            "touched_by": {"type": "array", "items": _STRING_SCHEMA},
             "next": {"type": "string", "format": "date-time"},
         },
     }
-    summary, ok = "How a subscription to a query would be followed, in words", _content(told, _JSON)
+    summary, ok = "Explain how a subscription to a query would be evaluated", _describe_content(schema, _JSON)
     return {
-        "get": _operation(
-            summary, ok=ok, parameters=[_parameter("query", _TEXT, required=True), *_urls(*_QUERY_GRAPHS)]
-        ),
-        "post": _operation(
+        "get": _build_operation(
             summary,
             ok=ok,
-            parameters=_urls(*_QUERY_GRAPHS),
-            body=_form("query", *_QUERY_GRAPHS) | _content(_TEXT, SPARQL_QUERY),
+            parameters=[
+                _describe_parameter("query", _STRING_SCHEMA, required=True),
+                *_describe_graph_parameters(*_QUERY_GRAPH_PARAMETERS),
+            ],
+        ),
+        "post": _build_operation(
+            summary,
+            ok=ok,
+            parameters=_describe_graph_parameters(*_QUERY_GRAPH_PARAMETERS),
+            body=_describe_form("query", *_QUERY_GRAPH_PARAMETERS)
+            | _describe_content(_STRING_SCHEMA, SPARQL_QUERY),
         ),
     }
 
 
-def _update() -> Document:
+def _describe_update_endpoint() -> Document:
     return {
-        "post": _operation(
-            "Update; answered when all subscriptions have been looked at",
-            ok=_content(_UPDATED, _JSON),
-            parameters=[_parameter("quads", _TEXT), *_urls(*_UPDATE_GRAPHS)],
-            body=_form("update", *_UPDATE_GRAPHS) | _content(_TEXT, SPARQL_UPDATE),
+        "post": _build_operation(
+            "Apply an update, and respond after the subscriptions have been evaluated",
+            ok=_describe_content(_UPDATE_RESPONSE_SCHEMA, _JSON),
+            parameters=[
+                _describe_parameter("quads", _STRING_SCHEMA),
+                *_describe_graph_parameters(*_UPDATE_GRAPH_PARAMETERS),
+            ],
+            body=_describe_form("update", *_UPDATE_GRAPH_PARAMETERS)
+            | _describe_content(_STRING_SCHEMA, SPARQL_UPDATE),
             refusals=(500, 502),
         )
     }
 
 
-def _graph_store() -> Document:
-    which = [_parameter("graph", _IRI), _parameter("default", {"type": "string", "enum": [""]})]
-    document = _content({}, *_GRAPHS)
-    done = {"201": _said(HTTPStatus.CREATED), "204": _said(HTTPStatus.NO_CONTENT)}
-    kinds: list[tuple[str, str, Document]] = [
-        ("get", "Read a graph; without one, the whole dataset", {"ok": document}),
-        ("put", "Replace a graph", {"body": document, "others": done}),
-        ("post", "Add to a graph", {"body": document, "others": done}),
-        ("delete", "Drop a graph", {"others": done}),
+def _describe_graph_store() -> Document:
+    graph_parameters = [
+        _describe_parameter("graph", _IRI_SCHEMA),
+        _describe_parameter("default", {"type": "string", "enum": [""]}),
+    ]
+    document = _describe_content({}, *_RDF_MEDIA_TYPES)
+    success_responses = {
+        "201": _describe_status(HTTPStatus.CREATED),
+        "204": _describe_status(HTTPStatus.NO_CONTENT),
+    }
+    operations: list[tuple[str, str, Document]] = [
+        ("get", "Read a graph, or the whole dataset if none is named", {"ok": document}),
+        ("put", "Replace a graph", {"body": document, "others": success_responses}),
+        ("post", "Add to a graph", {"body": document, "others": success_responses}),
+        ("delete", "Drop a graph", {"others": success_responses}),
     ]
     return {
-        method: _operation(summary, parameters=which, refusals=(404, 406, 500, 502), **parts)
-        for method, summary, parts in kinds
+        method: _build_operation(summary, parameters=graph_parameters, refusals=(404, 406, 500, 502), **parts)
+        for method, summary, parts in operations
     }
 
 
-def _rest() -> Document:
-    """What FastAPI serves by two methods."""
-    state: Document = {"type": "object", "required": ["status"]}
+def _describe_multi_method_routes() -> Document:
+    """Describe the FastAPI routes that accept both GET and HEAD."""
+    health_schema: Document = {"type": "object", "required": ["status"]}
     pages: list[tuple[str, str, Document, tuple[int, ...]]] = [
-        ("/", "The page", _content(_TEXT, "text/html"), ()),
+        ("/", "The web interface", _describe_content(_STRING_SCHEMA, "text/html"), ()),
         (
             "/subscriptions",
             "The queries of active subscriptions, and how their results are kept up to date",
-            _content({"type": "object"}, _JSON),
+            _describe_content({"type": "object"}, _JSON),
             (),
         ),
-        ("/units", "The same by its older names", _content({"type": "object"}, _JSON), ()),
-        ("/metrics", "The broker's figures for Prometheus", _content(_TEXT, "text/plain"), ()),
+        (
+            "/units",
+            "The contents of /subscriptions with the older field names",
+            _describe_content({"type": "object"}, _JSON),
+            (),
+        ),
+        ("/metrics", "The broker's Prometheus metrics", _describe_content(_STRING_SCHEMA, "text/plain"), ()),
     ]
-    found = {path: {"get": _operation(told, ok=ok, refusals=more)} for path, told, ok, more in pages}
-    healthy = _operation("Whether the broker is well", ok=_content(state, _JSON))
-    healthy["responses"]["503"] = {"description": "It is not", "content": _content(state, _JSON)}
-    return {**found, "/health": {"get": healthy}}
+    paths = {
+        path: {"get": _build_operation(summary, ok=ok, refusals=statuses)}
+        for path, summary, ok, statuses in pages
+    }
+    health_operation = _build_operation("The broker's health", ok=_describe_content(health_schema, _JSON))
+    health_operation["responses"]["503"] = {
+        "description": "The broker is stuck",
+        "content": _describe_content(health_schema, _JSON),
+    }
+    return {**paths, "/health": {"get": health_operation}}
 
 
-def _operation(  # noqa: PLR0913 - what OpenAPI says of an operation
+def _build_operation(  # noqa: PLR0913 - one argument for each part of an OpenAPI operation
     summary: str,
     *,
     ok: Document | None = None,
@@ -217,37 +270,40 @@ def _operation(  # noqa: PLR0913 - what OpenAPI says of an operation
     refusals: tuple[int, ...] = (),
     others: Document | None = None,
 ) -> Document:
-    responses = {"200": {**_said(HTTPStatus.OK), "content": ok}} if ok is not None else {}
+    responses = {"200": {**_describe_status(HTTPStatus.OK), "content": ok}} if ok is not None else {}
     operation: Document = {
         "summary": summary,
         "parameters": list(parameters),
-        "responses": responses | (others or {}) | _refusals(*refusals),
+        "responses": responses | (others or {}) | _error_responses(*refusals),
     }
     if body is not None:
         operation["requestBody"] = {"required": True, "content": body}
     return operation
 
 
-def _refusals(*more: int) -> Document:
-    return {str(status): {"$ref": "#/components/responses/error"} for status in sorted({*_ALWAYS, *more})}
+def _error_responses(*extra_statuses: int) -> Document:
+    return {
+        str(status): {"$ref": "#/components/responses/error"}
+        for status in sorted({*_COMMON_ERROR_STATUSES, *extra_statuses})
+    }
 
 
-def _said(status: HTTPStatus) -> Document:
+def _describe_status(status: HTTPStatus) -> Document:
     return {"description": status.phrase}
 
 
-def _content(schema: Document, *media_types: str) -> Document:
+def _describe_content(schema: Document, *media_types: str) -> Document:
     return {media_type: {"schema": schema} for media_type in media_types}
 
 
-def _form(text: str, *graphs: str) -> Document:
-    properties = {text: _TEXT} | dict.fromkeys(graphs, _IRIS)
-    return _content({"type": "object", "required": [text], "properties": properties}, FORM)
+def _describe_form(text_field: str, *graph_fields: str) -> Document:
+    properties = {text_field: _STRING_SCHEMA} | dict.fromkeys(graph_fields, _IRI_LIST_SCHEMA)
+    return _describe_content({"type": "object", "required": [text_field], "properties": properties}, FORM)
 
 
-def _urls(*names: str) -> list[Document]:
-    return [_parameter(name, _IRIS) for name in names]
+def _describe_graph_parameters(*names: str) -> list[Document]:
+    return [_describe_parameter(name, _IRI_LIST_SCHEMA) for name in names]
 
 
-def _parameter(name: str, schema: Document, *, required: bool = False) -> Document:
+def _describe_parameter(name: str, schema: Document, *, required: bool = False) -> Document:
     return {"name": name, "in": "query", "required": required, "schema": schema}

@@ -1,6 +1,6 @@
-"""Makes the FastAPI part of the HTTP port: the page, health, metrics, operations and the OpenAPI description.
+"""The FastAPI application of the HTTP port: the web interface, health, metrics, operations and the OpenAPI description.
 
-The page is in page/, plain modules that are served as they are; index.html is its frame.
+The web interface consists of index.html and the JavaScript modules in page/, which are served without a build step.
 """
 
 from __future__ import annotations
@@ -29,14 +29,17 @@ from .watch import Watch
 if TYPE_CHECKING:
     from .metrics import Metrics
 
-# What may stand in the policy: the name is a Host header's at times; IPv6 addresses can't (CSP Level 3, 2.3.1).
-_ORIGIN = re.compile(r"(https?://[A-Za-z0-9](?:[A-Za-z0-9.-]{0,251}[A-Za-z0-9])?(?::[0-9]{1,5})?)(?:/.*)?")
-_LATER = "/vendor/land.js"  # fetched with the first map
-_CODES = {404: "not_found", 405: "method_not_allowed"}
-_CONNECTIONS_TOLD = 500
+# Origins that may appear in the Content-Security-Policy. The host can come from a Host header, so it must be
+# validated. A policy cannot contain IPv6 addresses (CSP Level 3, 2.3.1).
+_SAFE_ORIGIN = re.compile(
+    r"(https?://[A-Za-z0-9](?:[A-Za-z0-9.-]{0,251}[A-Za-z0-9])?(?::[0-9]{1,5})?)(?:/.*)?"
+)
+_LAZY_MODULE = "/vendor/land.js"  # not preloaded, but fetched with the first map
+_ERROR_CODES = {404: "not_found", 405: "method_not_allowed"}
+_MAX_LISTED_CONNECTIONS = 500
 
 
-def application(  # noqa: PLR0913 - all that it shows
+def application(  # noqa: PLR0913 - one argument for each source of data
     paths: PathsConfig,
     health: Callable[[], dict[str, Any]],
     metrics: Metrics,
@@ -45,41 +48,49 @@ def application(  # noqa: PLR0913 - all that it shows
     streams: Callable[[str | None, str], str],
     routers: Iterable[APIRouter] = (),
 ) -> FastAPI:
-    """The application; `health` tells the broker's state, its `status` is `ok`, `degraded` or `stuck`.
+    """Create the FastAPI application for the HTTP port.
 
-    `units` are the queries that stand, and how each is followed.  `streams` tells where the stream port is, for one who
-    calls this machine by that name and scheme.  `routers` serve more paths.  The front of the HTTP port has asked for the
-    scope admin, but for the open paths and those of authorization.
+    The routes do not check tokens. The HTTP router has already required the scope admin for all paths except
+    the public
+    ones and the OAuth endpoints.
+
+    Args:
+        paths: The configured paths of the SPARQL endpoints.
+        health: Returns the broker's state, whose `status` is `ok`, `degraded` or `stuck`.
+        metrics: The source of /metrics.
+        units: Returns the subscribed queries with their evaluation strategies.
+        streams: Returns the stream port's URL for the host name and scheme of a request.
+        routers: Additional routes.
     """
-    # The interactive documentation of FastAPI loads from a content network: not for a broker in a cellar.
+    # FastAPI's interactive documentation loads from a CDN, which a broker without internet access cannot use.
     app = FastAPI(title="Triplewire", version=version("triplewire"), docs_url=None, redoc_url=None)
-    _serve_page(app, paths, streams)
+    _add_page_routes(app, paths, streams)
 
     @app.api_route("/health", methods=["GET", "HEAD"])
-    async def state(request: Request) -> JSONResponse:
-        """Whether the broker is well: 503 where it answers nothing; administrators are told what it holds."""
-        found = health()
+    async def get_health(request: Request) -> JSONResponse:
+        """Return the broker's status, with 503 if it is stuck. Administrators also get its counters."""
+        state = health()
         access: Access | None = request.scope.get(ACCESS)
-        told = found if access is not None and Scope.ADMIN in access.scopes else {"status": found["status"]}
-        return JSONResponse(told, 503 if found["status"] == "stuck" else 200)
+        body = state if access is not None and Scope.ADMIN in access.scopes else {"status": state["status"]}
+        return JSONResponse(body, 503 if state["status"] == "stuck" else 200)
 
     @app.api_route("/subscriptions", methods=["GET", "HEAD"])
-    async def active() -> JSONResponse:
-        """The queries of the active subscriptions, and how the results of each are kept up to date."""
-        told = [
+    async def list_subscriptions() -> JSONResponse:
+        """List the queries of the active subscriptions, and how the results of each are kept up to date."""
+        subscriptions = [
             {"query": unit["query"], "evaluation": unit["followed"], "queries": unit["cases"]}
             for unit in units()
         ]
-        return JSONResponse({"subscriptions": told})
+        return JSONResponse({"subscriptions": subscriptions})
 
     @app.api_route("/units", methods=["GET", "HEAD"])
-    async def standing() -> JSONResponse:
-        """The same by its older names."""
+    async def list_units() -> JSONResponse:
+        """List the active subscriptions with the older field names."""
         return JSONResponse({"units": units()})
 
     @app.api_route("/metrics", methods=["GET", "HEAD"])
-    async def figures(request: Request) -> Response:
-        """The broker's figures for Prometheus."""
+    async def get_metrics(request: Request) -> Response:
+        """Return the broker's Prometheus metrics."""
         body, content_type = metrics.page(request.headers.get("accept", ""))
         return Response(body, headers={"Content-Type": content_type})
 
@@ -89,14 +100,14 @@ def application(  # noqa: PLR0913 - all that it shows
     serve_description(app, paths)
 
     @app.exception_handler(HTTPException)
-    async def refused(request: Request, error: HTTPException) -> JSONResponse:
-        """SEPA's flat error object, as everywhere."""
+    async def handle_http_error(request: Request, error: HTTPException) -> JSONResponse:
+        """Convert a FastAPI error to SEPA's error object, which all other endpoints use too."""
         description = f"{request.method} {request.url.path}: {error.detail}"
         if error.status_code == 404:
-            description += f"; there are {paths.query}, {paths.update}, {paths.sparql}, {paths.graph_store}"
+            description += f"; the available paths are {paths.query}, {paths.update}, {paths.sparql}, {paths.graph_store}"
             description += f", {paths.subscribe}, /explain, /health, /subscriptions, /metrics and /"
         body = {
-            "error": _CODES.get(error.status_code, "bad_request"),
+            "error": _ERROR_CODES.get(error.status_code, "bad_request"),
             "status_code": error.status_code,
             "error_description": description,
         }
@@ -105,67 +116,72 @@ def application(  # noqa: PLR0913 - all that it shows
     return app
 
 
-def operation_routes(watch: Watch, held: Callable[[SubscriberId], int]) -> APIRouter:
-    """What operators ask first, with the scope admin: /alerts, /errors, /connections; `held` counts subscriptions."""
+def operation_routes(monitor: Watch, count_subscriptions: Callable[[SubscriberId], int]) -> APIRouter:
+    """Create the routes /alerts, /errors and /connections, which require the scope admin."""
     router = APIRouter()
 
     @router.get("/alerts")
-    async def wrong() -> JSONResponse:
-        """The alert rules that are firing, or will be if it goes on."""
-        return JSONResponse({"alerts": watch.alerts()})
+    async def list_alerts() -> JSONResponse:
+        """List the alerts that are firing or pending."""
+        return JSONResponse({"alerts": monitor.alerts()})
 
     @router.get("/errors")
-    async def failed() -> JSONResponse:
-        """The latest errors and refused requests, the newest first."""
-        return JSONResponse({"errors": watch.errors.told()})
+    async def list_errors() -> JSONResponse:
+        """List the recent errors and rejected requests, newest first."""
+        return JSONResponse({"errors": monitor.errors.told()})
 
     @router.get("/connections")
-    async def there() -> JSONResponse:
-        """The connections that can hold subscriptions, those with most unread first."""
-        return JSONResponse({"connections": watch.connections.told(_CONNECTIONS_TOLD, held)})
+    async def list_connections() -> JSONResponse:
+        """List the connections that can hold subscriptions, those with the most unread messages first."""
+        return JSONResponse(
+            {"connections": monitor.connections.told(_MAX_LISTED_CONNECTIONS, count_subscriptions)}
+        )
 
     @router.delete("/connections/{number}", status_code=204)
-    async def end(number: int) -> Response:
-        """Disconnect one; its client may come back."""
-        if not watch.connections.end(number):
-            raise HTTPException(404, "there is no such connection any more")
+    async def close_connection(number: int) -> Response:
+        """Close a connection. Its client may reconnect."""
+        if not monitor.connections.end(number):
+            raise HTTPException(404, "no such connection")
         return Response(status_code=204)
 
     return router
 
 
-def _serve_page(app: FastAPI, paths: PathsConfig, streams: Callable[[str | None, str], str]) -> None:
+def _add_page_routes(
+    app: FastAPI, paths: PathsConfig, get_stream_url: Callable[[str | None, str], str]
+) -> None:
     def policy(request: Request) -> str:
-        return _policy(streams(request.url.hostname, request.url.scheme))
+        return _policy(get_stream_url(request.url.hostname, request.url.scheme))
 
-    serve_page(app.router, _page(paths), assets(), policy)
+    serve_page(app.router, _render_index(paths), assets(), policy)
     serve_file(app.router, CLIENT, client())
 
 
-def _page(paths: PathsConfig) -> str:
+def _render_index(paths: PathsConfig) -> str:
+    """Fill in the endpoint paths and the module preload links in index.html."""
     page = files(__package__).joinpath("index.html").read_text(encoding="utf-8")
-    told = {
+    placeholders = {
         "QUERY": paths.query,
         "UPDATE": paths.update,
         "SUBSCRIBE": paths.subscribe,
         "TOKEN": paths.token,
         "GRAPHS": paths.graph_store,
-        "PAGE": _relative(assets().base),
+        "PAGE": _make_relative(assets().base),
     }
-    for name, path in told.items():
+    for name, path in placeholders.items():
         page = page.replace(f"__{name}__", escape(path))
-    # Else a browser learns of each module only from the one that imports it, one round trip after the other
-    modules = [path for path in assets().by_path if path.endswith(".js") and not path.endswith(_LATER)]
-    links = (f'<link rel="modulepreload" href="{escape(_relative(path))}">\n' for path in modules)
+    # Without preloading, a browser discovers each module only from its importer, one round trip after another.
+    modules = [path for path in assets().by_path if path.endswith(".js") and not path.endswith(_LAZY_MODULE)]
+    links = (f'<link rel="modulepreload" href="{escape(_make_relative(path))}">\n' for path in modules)
     return page.replace("<!-- modules -->\n", "".join(links))
 
 
-def _policy(streams: str) -> str:
-    """The page talks to its own broker, whose streams have an origin of their own."""
-    origin = _ORIGIN.fullmatch(streams)
+def _policy(stream_url: str) -> str:
+    """Return the page's Content-Security-Policy, which also allows requests to the stream port."""
+    origin = _SAFE_ORIGIN.fullmatch(stream_url)
     return policy_of("" if origin is None else origin[1])
 
 
-def _relative(path: str) -> str:
-    """A proxy may have the page below a path."""
+def _make_relative(path: str) -> str:
+    """Strip the leading slash, so that a link also works behind a reverse proxy with a path prefix."""
     return path.removeprefix("/")

@@ -1,7 +1,8 @@
-"""The part of PromQL that our alert rules are written in, evaluated over readings of this process.
+"""The subset of PromQL that the bundled alert rules use.
 
-An expression becomes a function of the readings and the time.  What it gives is a vector, labels -> value, or a number.
-Rates are those between the first and the last reading of the range: no extrapolation, which no threshold needs.
+A recursive descent parser compiles an expression to a function of a sample source and a time. The function returns a
+number, or a vector that maps label sets to values. Unlike in Prometheus, a rate is not extrapolated beyond the first
+and last sample of its range, which is exact enough for thresholds.
 """
 
 from __future__ import annotations
@@ -17,287 +18,311 @@ Labels: TypeAlias = frozenset[tuple[str, str]]
 Vector: TypeAlias = "dict[Labels, float]"
 Points: TypeAlias = "Sequence[tuple[float, float]]"
 Evaluation: TypeAlias = "Callable[[Readings, float], Vector | float]"
-Ranges: TypeAlias = "Callable[[Readings, float], dict[Labels, list[tuple[float, float]]]]"
+RangeSelector: TypeAlias = "Callable[[Readings, float], dict[Labels, list[tuple[float, float]]]]"
 
-STALE_S = 300.0  # a series without a reading for so long is not there (Prometheus' lookback)
-_UNITS = {"s": 1, "m": 60, "h": 3600, "d": 86400}
+STALE_S = 300.0  # as in Prometheus, a series without a sample in this period is stale
+_UNIT_SECONDS = {"s": 1, "m": 60, "h": 3600, "d": 86400}
 _TOKEN = re.compile(r'\s*([A-Za-z_:][\w:]*|\d+(?:\.\d+)?[smhd]?|"[^"]*"|=~|==|[-+*(){}\[\],<>=])')
-_COMPARED = {"==": operator.eq, ">": operator.gt, "<": operator.lt}
-_COMPUTED = {"+": operator.add, "-": operator.sub, "*": operator.mul}
-_JOINED: dict[str, Callable[[Iterable[float]], float]] = {"sum": sum, "max": max}
+_COMPARISON_OPERATORS = {"==": operator.eq, ">": operator.gt, "<": operator.lt}
+_ARITHMETIC_OPERATORS = {"+": operator.add, "-": operator.sub, "*": operator.mul}
+_AGGREGATIONS: dict[str, Callable[[Iterable[float]], float]] = {"sum": sum, "max": max}
 
 
 class Readings(Protocol):
-    """What is known of each series: (time, value), the oldest first."""
+    """Source of time series, each a sequence of (time, value) with the oldest sample first."""
 
     def series(self, name: str) -> Mapping[Labels, Points]:
-        """All of this name."""
+        """Return all series of a metric, by label set."""
 
 
 class Unreadable(ValueError):
-    """An expression has what is not of this part."""
+    """Error for an expression that is invalid or outside the supported subset of PromQL."""
 
 
 def parsed(text: str) -> tuple[Evaluation, dict[str, float]]:
-    """An expression, and how far back it looks at each metric, in seconds.
+    """Compile an expression, and also return how many seconds of samples it needs of each metric.
 
     Raises:
-        Unreadable: it is more than the rules need.
+        UnsupportedPromqlError: The expression is outside the supported subset.
     """
-    parser = _Parser(text)
-    found = parser.whole()
+    parser = _PromqlParser(text)
+    expression = parser.whole()
     if parser.next:
-        raise Unreadable(f"{parser.next!r} is not expected in {text!r}")
-    return found, parser.reach
+        raise Unreadable(f"unexpected {parser.next!r} in {text!r}")
+    return expression, parser.reach
 
 
-class _Parser:
+class _PromqlParser:
+    """Recursive descent parser that builds the function for an expression."""
+
     def __init__(self, text: str) -> None:
-        self._tokens = _tokens(text)
+        self._tokens = _tokenize(text)
         self.next = next(self._tokens, "")
         self.reach: dict[str, float] = {}
 
-    def take(self, wanted: str = "") -> str:
-        found = self.next
-        if wanted and found != wanted:
-            raise Unreadable(f"{wanted!r} is expected, not {found!r}")
+    def take(self, expected: str = "") -> str:
+        """Return the next token and advance. If `expected` is given, the token must equal it."""
+        token = self.next
+        if expected and token != expected:
+            raise Unreadable(f"expected {expected!r}, found {token!r}")
         self.next = next(self._tokens, "")
-        return found
+        return token
 
     def whole(self) -> Evaluation:
-        left = self._compared()
+        left = self._parse_comparison()
         while self.next == "and":
             self.take()
             on = None
             if self.next == "on":
                 self.take()
                 on = self._names()
-            left = _both(left, self._compared(), on)
+            left = _build_intersection(left, self._parse_comparison(), on)
         return left
 
-    def _compared(self) -> Evaluation:
+    def _parse_comparison(self) -> Evaluation:
         left = self._sum()
-        while self.next in _COMPARED:
-            left = _filtered(_COMPARED[self.take()], left, self._sum())
+        while self.next in _COMPARISON_OPERATORS:
+            left = _build_comparison(_COMPARISON_OPERATORS[self.take()], left, self._sum())
         return left
 
     def _sum(self) -> Evaluation:
-        left = self._product()
+        left = self._parse_product()
         while self.next in {"+", "-"}:
-            left = _computed(_COMPUTED[self.take()], left, self._product())
+            left = _build_arithmetic(_ARITHMETIC_OPERATORS[self.take()], left, self._parse_product())
         return left
 
-    def _product(self) -> Evaluation:
-        left = self._part()
+    def _parse_product(self) -> Evaluation:
+        left = self._parse_primary()
         while self.next == "*":
-            left = _computed(_COMPUTED[self.take()], left, self._part())
+            left = _build_arithmetic(_ARITHMETIC_OPERATORS[self.take()], left, self._parse_primary())
         return left
 
-    def _part(self) -> Evaluation:
+    def _parse_primary(self) -> Evaluation:
         if self.next == "(":
             self.take()
-            found = self.whole()
+            expression = self.whole()
             self.take(")")
-            return found
+            return expression
         if self.next[:1].isdigit():
             number = float(self.take())
-            return lambda _readings, _now: number
+            return lambda _source, _now: number
         name = self.take()
-        if name in _JOINED:
-            return self._joined(name)
+        if name in _AGGREGATIONS:
+            return self._parse_aggregation(name)
         if self.next == "(":
-            return self._called(name)
-        series = self._series(name, STALE_S)
-        return lambda readings, now: {
-            labels: points[-1][1] for labels, points in series(readings, now).items()
-        }
+            return self._parse_function_call(name)
+        series = self._parse_instant_selector(name, STALE_S)
+        return lambda source, now: {labels: points[-1][1] for labels, points in series(source, now).items()}
 
-    def _joined(self, name: str) -> Evaluation:
-        how, names = "by", frozenset[str]()
+    def _parse_aggregation(self, name: str) -> Evaluation:
+        modifier, label_names = "by", frozenset[str]()
         if self.next in {"by", "without"}:
-            how, names = self.take(), self._names()
+            modifier, label_names = self.take(), self._names()
         self.take("(")
         inner = self.whole()
         self.take(")")
 
-        def evaluate(readings: Readings, now: float) -> Vector:
+        def evaluate(source: Readings, now: float) -> Vector:
             groups = defaultdict(list)
-            for labels, value in _vector(inner(readings, now)).items():
-                groups[_of(labels, names, kept=how == "by")].append(value)
-            return {labels: _JOINED[name](values) for labels, values in groups.items()}
+            for labels, value in _as_vector(inner(source, now)).items():
+                groups[_project_labels(labels, label_names, keep=modifier == "by")].append(value)
+            return {labels: _AGGREGATIONS[name](values) for labels, values in groups.items()}
 
         return evaluate
 
-    def _called(self, name: str) -> Evaluation:
+    def _parse_function_call(self, name: str) -> Evaluation:
         self.take("(")
-        if name == "histogram_quantile":
-            part = float(self.take())
-            self.take(",")
-            inner = self.whole()
-            found: Evaluation = lambda readings, now: _quantiles(part, _vector(inner(readings, now)))  # noqa: E731
-        else:
-            found = self._over_time(name)
+        expression = (
+            self._parse_quantile() if name == "histogram_quantile" else self._parse_range_function(name)
+        )
         self.take(")")
-        return found
+        return expression
 
-    def _over_time(self, name: str) -> Evaluation:
-        ranges, span = self._range()
+    def _parse_quantile(self) -> Evaluation:
+        quantile = float(self.take())
+        self.take(",")
+        buckets = self.whole()
+        return lambda source, now: _histogram_quantile(quantile, _as_vector(buckets(source, now)))
+
+    def _parse_range_function(self, name: str) -> Evaluation:
+        select, span_s = self._parse_range_selector()
+        reduce_points = self._parse_reducer(name, span_s)
+
+        def evaluate(source: Readings, now: float) -> Vector:
+            results = ((labels, reduce_points(points, now)) for labels, points in select(source, now).items())
+            return {labels: result for labels, result in results if result is not None}
+
+        return evaluate
+
+    def _parse_reducer(self, name: str, span_s: float) -> Callable[[Points, float], float | None]:
+        """Parse a range function's remaining arguments, and return the function that reduces a range to a value."""
         if name == "predict_linear":
             self.take(",")
-            ahead = float(self.take())
-            value: Callable[[Points, float], float | None] = lambda points, now: _line(points, now + ahead)  # noqa: E731
-        elif name == "max_over_time":
-            value = lambda points, _now: max(value for _, value in points)  # noqa: E731
-        elif name in {"rate", "increase"}:
-            factor = span if name == "increase" else 1.0
-            value = lambda points, _now: _rate(points, factor)  # noqa: E731
-        else:
-            raise Unreadable(f"the function {name}")
+            horizon_s = float(self.take())
+            return lambda points, now: _predict_linear(points, now + horizon_s)
+        if name == "max_over_time":
+            return lambda points, _now: max(value for _, value in points)
+        if name in {"rate", "increase"}:
+            factor = span_s if name == "increase" else 1.0
+            return lambda points, _now: _compute_rate(points, factor)
+        raise Unreadable(f"unsupported function {name}")
 
-        def evaluate(readings: Readings, now: float) -> Vector:
-            all_of_them = ((labels, value(points, now)) for labels, points in ranges(readings, now).items())
-            return {labels: found for labels, found in all_of_them if found is not None}
-
-        return evaluate
-
-    def _range(self) -> tuple[Ranges, float]:
+    def _parse_range_selector(self) -> tuple[RangeSelector, float]:
         name = self.take()
-        matchers = self._matchers()
+        matchers = self._parse_label_matchers()
         self.take("[")
-        text = self.take()
+        duration = self.take()
         self.take("]")
-        span = float(text[:-1]) * _UNITS[text[-1]]
-        return self._selected(name, matchers, span), span
+        span_s = float(duration[:-1]) * _UNIT_SECONDS[duration[-1]]
+        return self._build_selector(name, matchers, span_s), span_s
 
-    def _series(self, name: str, span: float) -> Ranges:
-        return self._selected(name, self._matchers(), span)
+    def _parse_instant_selector(self, name: str, span_s: float) -> RangeSelector:
+        return self._build_selector(name, self._parse_label_matchers(), span_s)
 
-    def _selected(self, name: str, matchers: list[tuple[str, re.Pattern[str]]], span: float) -> Ranges:
-        self.reach[name] = max(span, self.reach.get(name, 0.0))
+    def _build_selector(
+        self, name: str, matchers: list[tuple[str, re.Pattern[str]]], span_s: float
+    ) -> RangeSelector:
+        self.reach[name] = max(span_s, self.reach.get(name, 0.0))
 
-        def select(readings: Readings, now: float) -> dict[Labels, list[tuple[float, float]]]:
-            found = {}
-            for labels, points in readings.series(name).items():
-                known = dict(labels)
-                if all(pattern.fullmatch(known.get(label, "")) for label, pattern in matchers):
-                    seen = [point for point in points if now - span <= point[0] <= now]
-                    if seen:
-                        found[labels] = seen
-            return found
+        def select(source: Readings, now: float) -> dict[Labels, list[tuple[float, float]]]:
+            selected = {}
+            for labels, points in source.series(name).items():
+                label_values = dict(labels)
+                if all(pattern.fullmatch(label_values.get(label, "")) for label, pattern in matchers):
+                    points_in_range = [point for point in points if now - span_s <= point[0] <= now]
+                    if points_in_range:
+                        selected[labels] = points_in_range
+            return selected
 
         return select
 
-    def _matchers(self) -> list[tuple[str, re.Pattern[str]]]:
-        found: list[tuple[str, re.Pattern[str]]] = []
+    def _parse_label_matchers(self) -> list[tuple[str, re.Pattern[str]]]:
+        matchers: list[tuple[str, re.Pattern[str]]] = []
         if self.next != "{":
-            return found
+            return matchers
         while self.take() != "}" and self.next != "}":
-            label, how, value = self.take(), self.take(), self.take()[1:-1]
-            found.append((label, re.compile(value if how == "=~" else re.escape(value))))
-        return found
+            label, match_operator, value = self.take(), self.take(), self.take()[1:-1]
+            matchers.append((label, re.compile(value if match_operator == "=~" else re.escape(value))))
+        return matchers
 
     def _names(self) -> frozenset[str]:
         self.take("(")
-        found = set()
+        names = set()
         while self.next != ")":
-            found.add(self.take())
+            names.add(self.take())
             if self.next == ",":
                 self.take()
         self.take(")")
-        return frozenset(found)
+        return frozenset(names)
 
 
-def _tokens(text: str) -> Iterator[str]:
-    at, text = 0, text.rstrip()
-    while at < len(text):
-        found = _TOKEN.match(text, at)
-        if found is None:
-            raise Unreadable(f"{text[at:]!r}")
-        yield found[1]
-        at = found.end()
+def _tokenize(text: str) -> Iterator[str]:
+    offset, text = 0, text.rstrip()
+    while offset < len(text):
+        match = _TOKEN.match(text, offset)
+        if match is None:
+            raise Unreadable(f"unsupported syntax at {text[offset:]!r}")
+        yield match[1]
+        offset = match.end()
 
 
-def _vector(value: Vector | float) -> Vector:
+def _as_vector(value: Vector | float) -> Vector:
     return value if isinstance(value, dict) else {frozenset(): value}
 
 
-def _of(labels: Labels, names: frozenset[str], *, kept: bool) -> Labels:
-    return frozenset(pair for pair in labels if (pair[0] in names) == kept)
+def _project_labels(labels: Labels, names: frozenset[str], *, keep: bool) -> Labels:
+    """Return only the named labels if `keep` is true, otherwise all other labels."""
+    return frozenset(pair for pair in labels if (pair[0] in names) == keep)
 
 
-def _both(left: Evaluation, right: Evaluation, on: frozenset[str] | None) -> Evaluation:
+def _build_intersection(left: Evaluation, right: Evaluation, on: frozenset[str] | None) -> Evaluation:
+    """Build the `and` operator, which keeps the samples of `left` whose labels also occur in `right`."""
+
     def key(labels: Labels) -> Labels:
-        return labels if on is None else _of(labels, on, kept=True)
+        return labels if on is None else _project_labels(labels, on, keep=True)
 
-    def evaluate(readings: Readings, now: float) -> Vector:
-        there = {key(labels) for labels in _vector(right(readings, now))}
-        found = _vector(left(readings, now))
-        return {labels: value for labels, value in found.items() if key(labels) in there}
+    def evaluate(source: Readings, now: float) -> Vector:
+        right_keys = {key(labels) for labels in _as_vector(right(source, now))}
+        left_vector = _as_vector(left(source, now))
+        return {labels: value for labels, value in left_vector.items() if key(labels) in right_keys}
 
     return evaluate
 
 
-def _pairs(left: Vector | float, right: Vector | float) -> Iterator[tuple[Labels, float, float]]:
-    """What stands together: the same labels, or any and a number."""
+def _match_operands(left: Vector | float, right: Vector | float) -> Iterator[tuple[Labels, float, float]]:
+    """Yield the operands of a binary operator. Vectors are matched by labels, and a number matches every sample."""
     if isinstance(left, dict):
         for labels, value in left.items():
             other = right.get(labels) if isinstance(right, dict) else right
             if other is not None:
                 yield labels, value, other
     else:
-        for labels, other in _vector(right).items():
+        for labels, other in _as_vector(right).items():
             yield labels, left, other
 
 
-def _filtered(holds: Callable[[float, float], bool], left: Evaluation, right: Evaluation) -> Evaluation:
-    return lambda readings, now: {
-        labels: one
-        for labels, one, other in _pairs(left(readings, now), right(readings, now))
-        if holds(one, other)
+def _build_comparison(
+    compare: Callable[[float, float], bool], left: Evaluation, right: Evaluation
+) -> Evaluation:
+    return lambda source, now: {
+        labels: left_value
+        for labels, left_value, right_value in _match_operands(left(source, now), right(source, now))
+        if compare(left_value, right_value)
     }
 
 
-def _computed(work: Callable[[float, float], float], left: Evaluation, right: Evaluation) -> Evaluation:
-    return lambda readings, now: {
-        labels: work(one, other) for labels, one, other in _pairs(left(readings, now), right(readings, now))
+def _build_arithmetic(
+    operation: Callable[[float, float], float], left: Evaluation, right: Evaluation
+) -> Evaluation:
+    return lambda source, now: {
+        labels: operation(left_value, right_value)
+        for labels, left_value, right_value in _match_operands(left(source, now), right(source, now))
     }
 
 
-def _rate(points: Points, factor: float) -> float | None:
-    """A second, times `factor`; what has begun anew counts from nothing."""
+def _compute_rate(points: Points, factor: float) -> float | None:
+    """Return a counter's increase per second, multiplied by `factor`. After a reset the counter starts from zero."""
     if len(points) < 2:
         return None
-    grown = sum(now - before if now >= before else now for (_, before), (_, now) in pairwise(points))
-    return factor * grown / (points[-1][0] - points[0][0])
+    increase = sum(
+        current - previous if current >= previous else current
+        for (_, previous), (_, current) in pairwise(points)
+    )
+    return factor * increase / (points[-1][0] - points[0][0])
 
 
-def _line(points: Points, moment: float) -> float | None:
-    """Where the straight line through the points, by least squares, is at a moment."""
+def _predict_linear(points: Points, target_time: float) -> float | None:
+    """Return the value at `target_time` of the least-squares line through the points."""
     if len(points) < 2:
         return None
-    middle = sum(at for at, _ in points) / len(points)
-    mean = sum(value for _, value in points) / len(points)
-    spread = sum((at - middle) ** 2 for at, _ in points)
-    slope = sum((at - middle) * (value - mean) for at, value in points) / spread
-    return mean + slope * (moment - middle)
+    mean_time = sum(sample_time for sample_time, _ in points) / len(points)
+    mean_value = sum(value for _, value in points) / len(points)
+    time_variation = sum((sample_time - mean_time) ** 2 for sample_time, _ in points)
+    slope = (
+        sum((sample_time - mean_time) * (value - mean_value) for sample_time, value in points)
+        / time_variation
+    )
+    return mean_value + slope * (target_time - mean_time)
 
 
-def _quantiles(part: float, buckets: Vector) -> Vector:
-    """Linear within a bucket, as Prometheus has it."""
+def _histogram_quantile(quantile: float, buckets: Vector) -> Vector:
+    """Estimate a quantile of each histogram by linear interpolation within a bucket, as Prometheus does."""
     groups: dict[Labels, list[tuple[float, float]]] = defaultdict(list)
     for labels, count in buckets.items():
         le = dict(labels).get("le")
         if le is not None:
-            groups[_of(labels, frozenset({"le"}), kept=False)].append((float(le), count))
-    found = {}
+            groups[_project_labels(labels, frozenset({"le"}), keep=False)].append((float(le), count))
+    quantiles = {}
     for labels, counts in groups.items():
         counts.sort()
-        wanted = part * counts[-1][1]
-        low = seen = 0.0
+        rank = quantile * counts[-1][1]
+        lower_bound = lower_count = 0.0
         for bound, count in counts:
-            if count >= wanted > 0:
-                inner = (wanted - seen) / (count - seen) if count > seen else 1.0
-                found[labels] = low if bound == float("inf") else low + (bound - low) * inner
+            if count >= rank > 0:
+                fraction = (rank - lower_count) / (count - lower_count) if count > lower_count else 1.0
+                quantiles[labels] = (
+                    lower_bound if bound == float("inf") else lower_bound + (bound - lower_bound) * fraction
+                )
                 break
-            low, seen = bound, count
-    return found
+            lower_bound, lower_count = bound, count
+    return quantiles

@@ -1,6 +1,6 @@
-"""Keeps what operators are told: alerts, errors, connections.
+"""The state behind the Operations tab: alerts, recent errors and connections.
 
-It is light, as it is there from the start; the rules are read later.
+This module is imported at startup, so it defers loading the alert rules and their dependencies.
 """
 
 from __future__ import annotations
@@ -22,55 +22,57 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("triplewire.gates.web")
 
-_EVERY_S = 15.0
-_FRESH_S = 5.0  # who asks more often is told the same
-_OURS = "triplewire"  # the logger above all of ours
-_KEPT = 100
-_CHARACTERS = 500
-_MARK = "!"  # what of the log's lines is wrong begins with it
+_EVALUATION_INTERVAL_S = 15.0
+_ALERT_CACHE_S = 5.0  # requests within this period get the same evaluation
+_ROOT_LOGGER_NAME = "triplewire"
+_MAX_RECENT_ERRORS = 100
+_MAX_MESSAGE_CHARS = 500
+_FAILURE_PREFIX = "!"  # marks an INFO line as a failure
 
 
 class RecentErrors(logging.Handler):
-    """Keeps the latest errors and refusals in the log; a line that comes again counts."""
+    """Logging handler that retains the latest errors and rejected requests, and counts consecutive repeats."""
 
     def __init__(self) -> None:
         super().__init__(logging.INFO)
-        self._kept: deque[dict[str, Any]] = deque(maxlen=_KEPT)
+        self._kept: deque[dict[str, Any]] = deque(maxlen=_MAX_RECENT_ERRORS)
 
     def emit(self, record: logging.LogRecord) -> None:
-        """See `logging.Handler`."""
-        if record.levelno < logging.WARNING and not str(record.msg).startswith(_MARK):
+        """Retain a log record if it reports a failure."""
+        if record.levelno < logging.WARNING and not str(record.msg).startswith(_FAILURE_PREFIX):
             return
-        text = record.getMessage().removeprefix(_MARK).strip()[:_CHARACTERS]
-        moment = datetime.fromtimestamp(record.created, UTC).isoformat(timespec="seconds")
+        text = record.getMessage().removeprefix(_FAILURE_PREFIX).strip()[:_MAX_MESSAGE_CHARS]
+        timestamp = datetime.fromtimestamp(record.created, UTC).isoformat(timespec="seconds")
         last = self._kept[-1] if self._kept else None
         if last is not None and last["message"] == text:
-            last |= {"time": moment, "count": last["count"] + 1}
+            last |= {"time": timestamp, "count": last["count"] + 1}
         else:
             level, source = record.levelname.lower(), record.name.removeprefix("triplewire.")
-            self._kept.append({"time": moment, "level": level, "source": source, "message": text, "count": 1})
+            self._kept.append(
+                {"time": timestamp, "level": level, "source": source, "message": text, "count": 1}
+            )
 
     def told(self) -> list[dict[str, Any]]:
-        """The newest first."""
+        """Return the retained errors as JSON objects, newest first."""
         return list(reversed(self._kept))
 
 
 class Watch:
-    """Looks at the metrics again and again while it is `running`."""
+    """Collector of the alerts, recent errors and connections that operators see."""
 
     def __init__(self, metrics: Callable[[], Metrics]) -> None:
-        self._metrics = metrics
-        self._alerts: Alerts | None = None
-        self._looked = 0.0
+        self._get_metrics = metrics
+        self._evaluator: Alerts | None = None
+        self._evaluated_at = 0.0
         self.connections = Connections()
         self.errors = RecentErrors()
 
     @contextlib.asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
-        """Until the block ends."""
-        logger = logging.getLogger(_OURS)
+        """Collect errors from the log and evaluate the alert rules periodically while the context is open."""
+        logger = logging.getLogger(_ROOT_LOGGER_NAME)
         logger.addHandler(self.errors)
-        task = asyncio.create_task(self._look())
+        task = asyncio.create_task(self._evaluate_periodically())
         try:
             yield
         finally:
@@ -78,31 +80,31 @@ class Watch:
             logger.removeHandler(self.errors)
 
     def alerts(self) -> list[dict[str, Any]]:
-        """What is wrong at this moment."""
-        if self._alerts is None:
-            self._alerts = self._begun()
-        if time.monotonic() - self._looked >= _FRESH_S:
-            self._judge(self._alerts)
-        return self._alerts.told()
+        """Return the pending and firing alerts, evaluating the rules first unless that was done recently."""
+        if self._evaluator is None:
+            self._evaluator = self._begun()
+        if time.monotonic() - self._evaluated_at >= _ALERT_CACHE_S:
+            self._evaluate(self._evaluator)
+        return self._evaluator.told()
 
-    def _judge(self, alerts: Alerts) -> None:
-        self._looked = time.monotonic()
-        alerts.look()
+    def _evaluate(self, evaluator: Alerts) -> None:
+        self._evaluated_at = time.monotonic()
+        evaluator.look()
 
     def _begun(self) -> Alerts:
-        from .alerts import Alerts  # noqa: PLC0415 - YAML and Prometheus' client take as long as much of the start
+        from .alerts import Alerts  # noqa: PLC0415 - YAML and the Prometheus client are slow to import
 
-        return Alerts(self._metrics().read)
+        return Alerts(self._get_metrics().read)
 
-    async def _look(self) -> None:
+    async def _evaluate_periodically(self) -> None:
         while True:
-            await asyncio.sleep(_EVERY_S)
+            await asyncio.sleep(_EVALUATION_INTERVAL_S)
             try:
-                if self._alerts is None:
-                    begun = await asyncio.to_thread(self._begun)
-                    self._alerts = self._alerts or begun
-                self._judge(self._alerts)
-            except OSError as error:  # no descriptor, say: it passes
-                log.warning("! the alert rules can't be judged now: %s", error)
+                if self._evaluator is None:
+                    evaluator = await asyncio.to_thread(self._begun)
+                    self._evaluator = self._evaluator or evaluator
+                self._evaluate(self._evaluator)
+            except OSError as error:  # usually temporary, such as running out of file descriptors
+                log.warning("cannot evaluate the alert rules: %s", error)
             except Exception:
-                log.exception("! the alert rules can't be judged")
+                log.exception("failed to evaluate the alert rules")

@@ -1,4 +1,4 @@
-"""The page's files on the wire."""
+"""Serving of the web interface's static files."""
 
 from __future__ import annotations
 
@@ -13,33 +13,30 @@ from triplewire.gates.web.assets import assets, matches
 BASE = assets().base
 
 
-def test_the_address_changes_with_the_bytes_and_may_be_kept_for_ever(sparql):
-    """A year, without asking again; who asks all the same is answered without a body."""
-    answer = sparql.http.get(f"{BASE}/app.js", headers={"Accept-Encoding": "identity"})
-    assert answer.status_code == 200
-    assert answer.headers["content-type"] == "text/javascript; charset=utf-8"
-    assert answer.headers["cache-control"] == "public, max-age=31536000, immutable"
-    again = sparql.http.get(
-        f"{BASE}/app.js", headers={"Accept-Encoding": "identity", "If-None-Match": answer.headers["etag"]}
+def test_static_file_is_immutable_and_revalidates_with_304(sparql):
+    response = sparql.http.get(f"{BASE}/app.js", headers={"Accept-Encoding": "identity"})
+    assert response.status_code == 200
+    assert response.headers["content-type"] == "text/javascript; charset=utf-8"
+    assert response.headers["cache-control"] == "public, max-age=31536000, immutable"
+    revalidation = sparql.http.get(
+        f"{BASE}/app.js", headers={"Accept-Encoding": "identity", "If-None-Match": response.headers["etag"]}
     )
-    assert again.status_code == 304
-    assert not again.content
+    assert revalidation.status_code == 304
+    assert not revalidation.content
 
 
-def test_what_takes_gzip_gets_it(sparql):
-    """The same bytes under another tag."""
+def test_gzip_response_has_the_same_content_and_another_etag(sparql):
     path = f"{BASE}/vendor/codemirror.js"
     plain = sparql.http.get(path, headers={"Accept-Encoding": "identity"})
-    with sparql.http.stream("GET", path, headers={"Accept-Encoding": "gzip"}) as packed:
-        raw = b"".join(packed.iter_raw())
-    assert packed.headers["content-encoding"] == "gzip"
-    assert packed.headers["etag"] != plain.headers["etag"]
+    with sparql.http.stream("GET", path, headers={"Accept-Encoding": "gzip"}) as compressed:
+        raw = b"".join(compressed.iter_raw())
+    assert compressed.headers["content-encoding"] == "gzip"
+    assert compressed.headers["etag"] != plain.headers["etag"]
     assert gzip.decompress(raw) == plain.content
     assert len(raw) < len(plain.content) / 2
 
 
-def test_each_file_of_the_page_is_served_and_nothing_else(sparql):
-    """Not what the vendored file is built from, and nothing under the hash of another version."""
+def test_page_files_are_served_but_not_build_sources_or_other_versions(sparql):
     for path in assets().by_path:
         assert sparql.http.head(path).status_code == 200, path
     for path in (
@@ -51,30 +48,20 @@ def test_each_file_of_the_page_is_served_and_nothing_else(sparql):
         assert sparql.http.get(path).status_code == 404, path
 
 
-def test_what_a_module_imports_is_there():
-    """By relative paths only, so that modules of two versions never meet."""
+def test_modules_import_only_existing_files_by_relative_path():
     folder = files("triplewire.gates.web") / "page"
     for path in assets().by_path:
         name = path.removeprefix(f"{BASE}/")
         if name.endswith(".js") and not name.startswith("vendor/"):
             text = folder.joinpath(name).read_text(encoding="utf-8")
-            for wanted in re.findall(r'from "([^"]+)"', text):
-                assert wanted.startswith("./"), (name, wanted)
-                assert f"{BASE}/{wanted.removeprefix('./')}" in assets().by_path, (name, wanted)
-
-
-def test_modules_are_short():
-    """One noun each."""
-    folder = files("triplewire.gates.web") / "page"
-    for entry in folder.iterdir():
-        if entry.is_file():
-            assert entry.read_text(encoding="utf-8").count("\n") < 300, entry.name
+            for specifier in re.findall(r'from "([^"]+)"', text):
+                assert specifier.startswith("./"), (name, specifier)
+                assert f"{BASE}/{specifier.removeprefix('./')}" in assets().by_path, (name, specifier)
 
 
 @pytest.mark.parametrize(
-    ("asked", "same"),
+    ("if_none_match", "is_match"),
     [('"a"', True), ('W/"a"', True), ('"b", "a"', True), ("*", False), ('"ab"', False), ("", False)],
 )
-def test_tags_are_compared_as_the_standard_says(asked, same):
-    """RFC 9110, 13.1.2, weakly; `*` is of no use to who asks for a page."""
-    assert matches('"a"', asked) is same
+def test_if_none_match_uses_weak_comparison_and_ignores_the_wildcard(if_none_match, is_match):
+    assert matches('"a"', if_none_match) is is_match

@@ -1,4 +1,4 @@
-"""What few requests need is made when the first of them comes."""
+"""The ASGI wrapper that creates its application on the first request."""
 
 from __future__ import annotations
 
@@ -9,49 +9,46 @@ import pytest
 from triplewire.gates.http.router import Deferred
 
 
-def deferred(outcomes):
-    """Each making takes the next outcome; `made` has how many there were."""
-    made = []
+def make_deferred(outcomes):
+    """Return a Deferred whose factory raises or succeeds according to `outcomes`, and a list that counts its calls."""
+    factory_calls = []
 
     async def application(scope, receive, send):
         send(scope)
 
     def make():
-        made.append(1)
+        factory_calls.append(1)
         outcome = outcomes.pop(0)
         if outcome is not None:
             raise outcome
         return application
 
-    return Deferred(make), made
+    return Deferred(make), factory_calls
 
 
-async def test_it_is_made_once_for_all_who_ask_at_the_same_time():
-    """And not before."""
-    application, made = deferred([None])
-    assert not made
-    seen = []
-    await asyncio.gather(*(application(number, None, seen.append) for number in range(5)))
-    assert (sorted(seen), len(made)) == ([0, 1, 2, 3, 4], 1)
+async def test_concurrent_first_requests_create_the_application_once():
+    application, factory_calls = make_deferred([None])
+    assert not factory_calls
+    handled = []
+    await asyncio.gather(*(application(number, None, handled.append) for number in range(5)))
+    assert (sorted(handled), len(factory_calls)) == ([0, 1, 2, 3, 4], 1)
 
 
-async def test_one_who_hangs_up_does_not_end_it_for_others():
-    """They wait for the same application."""
-    application, made = deferred([None])
-    seen = []
-    first = asyncio.create_task(application("first", None, seen.append))
-    second = asyncio.create_task(application("second", None, seen.append))
+async def test_cancelled_request_does_not_cancel_creation_for_others():
+    application, factory_calls = make_deferred([None])
+    handled = []
+    first = asyncio.create_task(application("first", None, handled.append))
+    second = asyncio.create_task(application("second", None, handled.append))
     await asyncio.sleep(0)
     first.cancel()
     await second
-    assert (seen, len(made)) == (["second"], 1)
+    assert (handled, len(factory_calls)) == (["second"], 1)
 
 
-async def test_what_failed_is_tried_again():
-    """As when there was no file descriptor left for a module."""
-    application, made = deferred([OSError("too many open files"), None])
-    seen = []
+async def test_failed_creation_is_retried_on_the_next_request():
+    application, factory_calls = make_deferred([OSError("too many open files"), None])
+    handled = []
     with pytest.raises(OSError, match="too many"):
-        await application("first", None, seen.append)
-    await application("second", None, seen.append)
-    assert (seen, len(made)) == (["second"], 2)
+        await application("first", None, handled.append)
+    await application("second", None, handled.append)
+    assert (handled, len(factory_calls)) == (["second"], 2)

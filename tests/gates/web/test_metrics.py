@@ -1,4 +1,4 @@
-"""The broker's figures as Prometheus reads them."""
+"""The broker's /metrics endpoint, read with the Prometheus parser."""
 
 from __future__ import annotations
 
@@ -20,7 +20,8 @@ from triplewire.broker.journal.feed import load_snapshot
 from triplewire.gates.web.metrics import _FIGURES
 
 
-def figures(broker):
+def scrape(broker):
+    """Return a broker's samples by name, without histogram buckets."""
     response = httpx.get(f"{broker.http}/metrics", timeout=30)
     assert response.status_code == 200
     assert response.headers["content-type"].startswith("text/plain; version=")
@@ -32,8 +33,8 @@ def figures(broker):
     }
 
 
-def labeled(broker, name):
-    """The samples of one name by their labels' values."""
+def scrape_by_labels(broker, name):
+    """Return the samples of one metric by their label values."""
     response = httpx.get(f"{broker.http}/metrics", timeout=30)
     return {
         tuple(sample.labels.values()): sample.value
@@ -43,8 +44,8 @@ def labeled(broker, name):
     }
 
 
-def check_style(page):
-    """What `promtool check metrics` looks at, and more: each of our own names, types and words."""
+def assert_naming_conventions(page):
+    """Check that metric names, types and descriptions follow the Prometheus conventions."""
     for family in text_string_to_metric_families(page):
         assert family.documentation, family.name
         if not family.name.startswith("triplewire_"):
@@ -65,122 +66,128 @@ def update(broker, text):
 
 
 @pytest.fixture
-def kept(tmp_path):
+def persistent_broker(tmp_path):
     broker = RunningBroker.start("--data", str(tmp_path / "data"), memory=False)
     yield broker
     broker.stop()
 
 
-def test_what_happened_is_counted(kept):
-    """Updates, queries, quads dead and alive, the journal, and how long things took."""
+def test_updates_queries_and_journal_records_are_counted(persistent_broker):
     for number in range(5):
-        update(kept, f"DELETE WHERE {{ <a:a> <a:b> ?o }} ; INSERT DATA {{ <a:a> <a:b> {number} }}")
-    httpx.get(f"{kept.http}/query", params={"query": "ASK {}"}, timeout=30).raise_for_status()
-    found = figures(kept)
-    assert found["triplewire_healthy"] == 1
-    assert found["triplewire_updates_total"] == 5
-    assert found["triplewire_queries_total"] == 1
-    assert found["triplewire_dataset_quads"] == 1
-    assert found["triplewire_dataset_dead_quads"] == 4
-    assert found["triplewire_journal_sequence"] == 5
-    assert found["triplewire_journal_records_total"] == 5
-    assert found["triplewire_reader_processes"] == 1
-    assert found["triplewire_update_seconds_count"] == 5
-    assert 0 < found["triplewire_update_seconds_sum"] < 5
-    assert found["triplewire_core_wait_seconds_count"] >= 5
-    assert found["process_resident_memory_bytes"] > 1e7
+        update(
+            persistent_broker, f"DELETE WHERE {{ <a:a> <a:b> ?o }} ; INSERT DATA {{ <a:a> <a:b> {number} }}"
+        )
+    httpx.get(f"{persistent_broker.http}/query", params={"query": "ASK {}"}, timeout=30).raise_for_status()
+    samples = scrape(persistent_broker)
+    assert samples["triplewire_healthy"] == 1
+    assert samples["triplewire_updates_total"] == 5
+    assert samples["triplewire_queries_total"] == 1
+    assert samples["triplewire_dataset_quads"] == 1
+    assert samples["triplewire_dataset_dead_quads"] == 4
+    assert samples["triplewire_journal_sequence"] == 5
+    assert samples["triplewire_journal_records_total"] == 5
+    assert samples["triplewire_reader_processes"] == 1
+    assert samples["triplewire_update_seconds_count"] == 5
+    assert 0 < samples["triplewire_update_seconds_sum"] < 5
+    assert samples["triplewire_core_wait_seconds_count"] >= 5
+    assert samples["process_resident_memory_bytes"] > 1e7
 
 
-def test_a_follower_tells_of_its_leader(kept):
-    """And the leader of its followers."""
-    follower = RunningBroker.start("--follow", kept.http, memory=False)
+def test_leader_and_follower_export_replication_metrics(persistent_broker):
+    follower = RunningBroker.start("--follow", persistent_broker.http, memory=False)
     try:
-        update(kept, "INSERT DATA { <a:a> <a:b> 1 }")
-        caught_up(kept, follower)
-        found = figures(follower)
-        assert found["triplewire_following_connected"] == 1
-        assert found["triplewire_following_sequence"] == 1
-        assert found["triplewire_following_lag_seconds"] < 1
-        assert figures(kept)["triplewire_journal_followers"] == 1
+        update(persistent_broker, "INSERT DATA { <a:a> <a:b> 1 }")
+        caught_up(persistent_broker, follower)
+        samples = scrape(follower)
+        assert samples["triplewire_following_connected"] == 1
+        assert samples["triplewire_following_sequence"] == 1
+        assert samples["triplewire_following_lag_seconds"] < 1
+        assert scrape(persistent_broker)["triplewire_journal_followers"] == 1
     finally:
         follower.stop()
 
 
-def test_every_figure_is_there(kept):
-    """None is misspelt: each has its place in the state of a leader or a follower."""
-    follower = RunningBroker.start("--follow", kept.http, memory=False)
+def test_every_declared_metric_is_exported_by_a_leader_or_follower(persistent_broker):
+    follower = RunningBroker.start("--follow", persistent_broker.http, memory=False)
     try:
-        there = figures(kept).keys() | figures(follower).keys()
-        pages = [httpx.get(f"{broker.http}/metrics", timeout=30).text for broker in (kept, follower)]
+        exported = scrape(persistent_broker).keys() | scrape(follower).keys()
+        pages = [
+            httpx.get(f"{broker.http}/metrics", timeout=30).text for broker in (persistent_broker, follower)
+        ]
     finally:
         follower.stop()
     for page in pages:
-        check_style(page)
-    own = {f"triplewire_{name}" for place, name, _ in _FIGURES if not place.startswith("relay.")}
-    assert own <= there  # those of an overlay: tests/broker/server/test_relay.py
+        assert_naming_conventions(page)
+    declared = {f"triplewire_{name}" for path, name, _ in _FIGURES if not path.startswith("relay.")}
+    assert declared <= exported  # tests/broker/server/test_relay.py checks the relay metrics
 
 
-def test_names_are_as_the_ecosystem_has_them():
-    """Base units, and words for each."""
-    for _, name, meaning in _FIGURES:
+def test_metrics_use_base_units_and_have_descriptions():
+    for _, name, description in _FIGURES:
         assert not name.removesuffix("_total").endswith(("_s", "_ms"))
-        assert meaning
+        assert description
 
 
-def test_prometheus_own_checker_finds_nothing(kept):
-    """Nothing in the names, types and words of a page."""
-    page = httpx.get(f"{kept.http}/metrics", timeout=30).text
+def test_promtool_accepts_the_metrics(persistent_broker):
+    page = httpx.get(f"{persistent_broker.http}/metrics", timeout=30).text
     assert promtool("check", "metrics", given=page) == (0, "")
     assert promtool("check", "metrics", given="# TYPE x counter\nx 1\n")[0] != 0
 
 
-def test_subscriptions_are_told_by_kind(kept):
-    """How their answers are followed, and the form of their queries; and what their notifications hold."""
-    with Subscriber(kept.ws) as subscriber:
+def test_subscriptions_are_counted_by_strategy_and_query_form(persistent_broker):
+    with Subscriber(persistent_broker.ws) as subscriber:
         for text in (
             "SELECT ?o { <a:a> <a:b> ?o }",
             "SELECT ?o { <a:b> <a:b> ?o }",
             "ASK { ?s ?p ?o } LIMIT 1",
         ):
             subscriber.subscribe(text)
-        update(kept, "INSERT DATA { <a:a> <a:b> 1, 2, 3 }")
-        update(kept, "DELETE DATA { <a:a> <a:b> 1 }")
-        kinds = labeled(kept, "triplewire_subscriptions_by_kind")
+        update(persistent_broker, "INSERT DATA { <a:a> <a:b> 1, 2, 3 }")
+        update(persistent_broker, "DELETE DATA { <a:a> <a:b> 1 }")
+        kinds = scrape_by_labels(persistent_broker, "triplewire_subscriptions_by_kind")
         assert kinds["joined", "select"] == 2
         assert sum(kinds.values()) == 3
-        assert labeled(kept, "triplewire_units_by_kind")["joined", "select"] == 1
-        rows = labeled(kept, "triplewire_notification_rows_total")
+        assert scrape_by_labels(persistent_broker, "triplewire_units_by_kind")["joined", "select"] == 1
+        rows = scrape_by_labels(persistent_broker, "triplewire_notification_rows_total")
     assert rows["added",] >= 3
     assert rows["removed",] >= 1
-    assert labeled(kept, "triplewire_quads_total") == {("inserted",): 3, ("deleted",): 1}
+    assert scrape_by_labels(persistent_broker, "triplewire_quads_total") == {
+        ("inserted",): 3,
+        ("deleted",): 1,
+    }
 
 
-def test_errors_are_told_by_gate_and_status(kept):
-    """What was wrong on each of the three ports."""
-    httpx.post(f"{kept.http}/update", data={"update": "NO"}, timeout=30)
-    httpx.get(f"{kept.streams}/nothing/stream", timeout=30)
-    with Subscriber(kept.ws) as subscriber:
+def test_errors_are_counted_by_gate_and_status(persistent_broker):
+    httpx.post(f"{persistent_broker.http}/update", data={"update": "NO"}, timeout=30)
+    httpx.get(f"{persistent_broker.streams}/nothing/stream", timeout=30)
+    with Subscriber(persistent_broker.ws) as subscriber:
         assert subscriber.exchange({"subscribe": {}})["status_code"] == 400
-    found = {key: value for key, value in labeled(kept, "triplewire_errors_total").items() if value}
-    assert found == {("http", "400"): 1, ("stream", "404"): 1, ("websocket", "400"): 1}
+    counts = {
+        key: value
+        for key, value in scrape_by_labels(persistent_broker, "triplewire_errors_total").items()
+        if value
+    }
+    assert counts == {("http", "400"): 1, ("stream", "404"): 1, ("websocket", "400"): 1}
 
 
-def test_queries_and_items_are_measured(kept):
-    """How long an answer takes, to its last byte; what streams take."""
+def test_query_latency_and_stream_events_are_measured(persistent_broker):
     for _ in range(3):
-        httpx.get(f"{kept.http}/query", params={"query": "ASK {}"}, timeout=30).raise_for_status()
+        httpx.get(
+            f"{persistent_broker.http}/query", params={"query": "ASK {}"}, timeout=30
+        ).raise_for_status()
     body = b"Event-Id: 1\r\nSource-Id: s\r\nSyntax: text/plain\r\nBody-Length: 5\r\n\r\nhello"
     headers = {"Content-Type": "application/ztreamy-event"}
-    httpx.post(f"{kept.streams}/events/publish", content=body, headers=headers, timeout=30).raise_for_status()
-    found = figures(kept)
-    assert found["triplewire_query_seconds_count"] == 3
-    assert found["triplewire_query_seconds_sum"] > 0
-    assert found["triplewire_stream_items_total"] == 1
-    assert found["triplewire_stream_items_bytes_total"] > len(body)
+    httpx.post(
+        f"{persistent_broker.streams}/events/publish", content=body, headers=headers, timeout=30
+    ).raise_for_status()
+    samples = scrape(persistent_broker)
+    assert samples["triplewire_query_seconds_count"] == 3
+    assert samples["triplewire_query_seconds_sum"] > 0
+    assert samples["triplewire_stream_items_total"] == 1
+    assert samples["triplewire_stream_items_bytes_total"] > len(body)
 
 
-def test_tokens_are_counted_where_security_is_enabled(tmp_path):
-    """Those that were made, and requests that came without a good one."""
+def test_issued_tokens_and_rejected_requests_are_counted(tmp_path):
     with SecuredBroker(tmp_path) as broker:
         headers = broker.headers("admin")
         assert broker.http.get("/query", params={"query": "ASK {}"}).status_code == 401
@@ -192,17 +199,18 @@ def test_tokens_are_counted_where_security_is_enabled(tmp_path):
 
 
 @pytest.mark.slow
-def test_a_leader_tells_how_far_its_followers_are_behind(kept):
-    """One that does not read is as many records behind as do not fit into its connection."""
-    snapshot = httpx.get(f"{kept.http}/journal/snapshot", timeout=30).content
+def test_leader_reports_the_backlog_of_a_stalled_follower(persistent_broker):
+    snapshot = httpx.get(f"{persistent_broker.http}/journal/snapshot", timeout=30).content
     epoch = load_snapshot(io.BytesIO(snapshot), pyoxigraph.Store()).epoch
-    follow = httpx.stream("GET", f"{kept.http}/journal", params={"epoch": epoch, "after": "0"}, timeout=30)
-    with follow as response:
+    journal_stream = httpx.stream(
+        "GET", f"{persistent_broker.http}/journal", params={"epoch": epoch, "after": "0"}, timeout=30
+    )
+    with journal_stream as response:
         assert response.status_code == 200
-        rng = random.Random(1)  # as the same again and again would be nothing, compressed
+        rng = random.Random(1)  # repeated data would be compressed to almost nothing
         for _ in range(40):
-            update(kept, f"INSERT DATA {{ <a:a> <a:b> '{rng.randbytes(250_000).hex()}' }}")
-        until(lambda: figures(kept)["triplewire_journal_followers_behind_records"])
-        assert figures(kept)["triplewire_journal_followers"] == 1
-    until(lambda: not figures(kept)["triplewire_journal_followers"])
-    assert figures(kept)["triplewire_journal_followers_behind_records"] == 0
+            update(persistent_broker, f"INSERT DATA {{ <a:a> <a:b> '{rng.randbytes(250_000).hex()}' }}")
+        until(lambda: scrape(persistent_broker)["triplewire_journal_followers_behind_records"])
+        assert scrape(persistent_broker)["triplewire_journal_followers"] == 1
+    until(lambda: not scrape(persistent_broker)["triplewire_journal_followers"])
+    assert scrape(persistent_broker)["triplewire_journal_followers_behind_records"] == 0

@@ -1,4 +1,4 @@
-"""The OpenAPI description: valid, complete, and of the paths as they are set."""
+"""The OpenAPI description of the HTTP port."""
 
 from __future__ import annotations
 
@@ -14,33 +14,36 @@ from triplewire.gates.web.openapi import describe
 
 @pytest.fixture(scope="module")
 def document():
-    """Of an application with one route of its own."""
+    """Return the description of an application with one extra route and a custom update path."""
     app = FastAPI(title="Triplewire", version="1")
     router = APIRouter()
 
     @router.post("/oauth/token")
     async def token() -> None:
-        """A token."""
+        """Issue a token."""
 
     @app.api_route("/health", methods=["GET", "HEAD"])
     async def health() -> None:
-        """Health."""
+        """Report the health."""
 
     app.include_router(router)
     return describe(app, PathsConfig(update="/change"))
 
 
-def references(found):
-    """Every $ref in a document."""
-    if isinstance(found, dict):
-        return [value for key, value in found.items() if key == "$ref"] + [
-            found_in for value in found.values() for found_in in references(value)
+def find_references(node):
+    """Return every $ref in a JSON document."""
+    if isinstance(node, dict):
+        return [value for key, value in node.items() if key == "$ref"] + [
+            reference for value in node.values() for reference in find_references(value)
         ]
-    return [found_in for value in found for found_in in references(value)] if isinstance(found, list) else []
+    return (
+        [reference for value in node for reference in find_references(value)]
+        if isinstance(node, list)
+        else []
+    )
 
 
-def test_every_path_is_there(document):
-    """Those past FastAPI, those of its applications, and those of its routers."""
+def test_sparql_application_and_router_paths_are_described(document):
     assert set(document["paths"]) == {
         "/query",
         "/change",
@@ -59,32 +62,28 @@ def test_every_path_is_there(document):
     }
 
 
-def test_what_is_referred_to_is_there(document):
-    """And it is JSON."""
+def test_document_is_json_and_its_references_resolve(document):
     assert json.loads(json.dumps(document)) == document
-    assert set(references(document)) == {"#/components/responses/error"}
+    assert set(find_references(document)) == {"#/components/responses/error"}
     assert document["components"]["responses"]["error"]
     assert document["openapi"].startswith("3.")
 
 
-def test_every_operation_may_be_refused(document):
-    """With SEPA's error object, of a token too."""
+def test_every_operation_lists_authentication_and_rate_limit_errors(document):
     for operations in document["paths"].values():
         for operation in operations.values():
             assert {"401", "403", "429"} <= set(operation["responses"])
 
 
-def test_one_path_for_both_takes_both():
-    """As SEPA's own settings may have it."""
-    found = describe(FastAPI(), PathsConfig(query="/sparql", update="/sparql"))["paths"]["/sparql"]
+def test_shared_path_accepts_queries_and_updates():
+    path_item = describe(FastAPI(), PathsConfig(query="/sparql", update="/sparql"))["paths"]["/sparql"]
 
     assert {"application/sparql-query", "application/sparql-update"} < set(
-        found["post"]["requestBody"]["content"]
+        path_item["post"]["requestBody"]["content"]
     )
 
 
-def test_the_broker_serves_it(broker):
-    """At /openapi.json."""
-    found = httpx.get(f"{broker.http}/openapi.json", trust_env=False, timeout=30).json()
+def test_broker_serves_the_openapi_document(broker):
+    document = httpx.get(f"{broker.http}/openapi.json", trust_env=False, timeout=30).json()
 
-    assert {"/query", "/update", "/sparql", "/rdf-graph-store", "/health"} <= set(found["paths"])
+    assert {"/query", "/update", "/sparql", "/rdf-graph-store", "/health"} <= set(document["paths"])

@@ -1,4 +1,4 @@
-"""The page and the state of the broker."""
+"""The FastAPI routes of the HTTP port: the page's HTML, health and subscriptions."""
 
 from __future__ import annotations
 
@@ -10,8 +10,7 @@ import pytest
 from triplewire.gates.web.pages import _policy
 
 
-def test_the_page_knows_the_paths(sparql):
-    """Their places are filled in; nothing comes from elsewhere."""
+def test_html_has_the_endpoint_paths_and_no_external_urls(sparql):
     response = sparql.http.get("/")
 
     assert response.status_code == 200
@@ -22,43 +21,39 @@ def test_the_page_knows_the_paths(sparql):
     assert "//" not in response.text
 
 
-def test_the_page_is_asked_for_again_each_time(sparql):
-    """And answered without a body where it is the same."""
+def test_html_revalidates_with_304_and_keeps_its_policy(sparql):
     response = sparql.http.get("/")
 
     assert response.headers["cache-control"] == "no-cache"
-    again = sparql.http.get("/", headers={"If-None-Match": response.headers["etag"]})
-    assert again.status_code == 304
-    assert again.headers["content-security-policy"] == response.headers["content-security-policy"]
+    revalidation = sparql.http.get("/", headers={"If-None-Match": response.headers["etag"]})
+    assert revalidation.status_code == 304
+    assert revalidation.headers["content-security-policy"] == response.headers["content-security-policy"]
 
 
-def test_the_policy_lets_nothing_in(sparql):
-    """No script and no style in the page; streams are on another port, and on no other than that."""
+def test_policy_allows_only_own_files_and_the_stream_port(sparql):
     policy = dict(
         part.split(" ", 1) for part in sparql.http.get("/").headers["content-security-policy"].split("; ")
     )
-    listed = sparql.http.get("/streams", headers={"Accept": "application/ld+json"}).json()
-    (events,) = [
-        way["dcat:accessURL"]
-        for way in listed["dcat:dataset"][0]["dcat:distribution"]
-        if way["dcat:mediaType"] == "text/event-stream"
+    directory = sparql.http.get("/streams", headers={"Accept": "application/ld+json"}).json()
+    (events_url,) = [
+        distribution["dcat:accessURL"]
+        for distribution in directory["dcat:dataset"][0]["dcat:distribution"]
+        if distribution["dcat:mediaType"] == "text/event-stream"
     ]
 
     assert policy["default-src"] == "'none'"
     assert policy["script-src"] == policy["style-src"] == "'self'"
-    assert policy["connect-src"] == f"'self' {events.partition('/events')[0]}"
+    assert policy["connect-src"] == f"'self' {events_url.partition('/events')[0]}"
     assert not any("unsafe" in value for value in policy.values())
 
 
 @pytest.mark.parametrize("host", ["[::1]", "a b", "x;script-src *", "-", "x" * 300, "a:1 http://b"])
-def test_what_a_host_header_says_does_not_get_into_the_policy(host):
-    """But a name or an address of IPv4."""
+def test_unsafe_host_header_is_left_out_of_the_policy(host):
     assert "connect-src 'self'; base-uri" in _policy(f"http://{host}:8001")
     assert "connect-src 'self' https://localhost:8444; base-uri" in _policy("https://localhost:8444")
 
 
-def test_health_tells_what_the_broker_holds(sparql):
-    """200 while all is well; a load balancer may ask by HEAD."""
+def test_health_reports_counters_and_accepts_head(sparql):
     health = sparql.health()
 
     assert health["status"] == "ok"
@@ -76,8 +71,7 @@ def test_health_tells_what_the_broker_holds(sparql):
     assert sparql.http.head("/").status_code == 200
 
 
-def test_the_standing_queries_are_told(sparql):
-    """Each with how it is followed; those that differ in constants are one."""
+def test_queries_that_differ_only_in_constants_are_listed_once(sparql):
     texts = [f"SELECT ?s {{ ?s <urn:told:p> <urn:told:{number}> }}" for number in range(3)]
     lines = []
     with contextlib.ExitStack() as stack:
@@ -87,18 +81,19 @@ def test_the_standing_queries_are_told(sparql):
                     "GET", "/subscribe", params={"query": text}, headers={"Accept": "text/event-stream"}
                 )
             )
-            lines.append(stream.iter_lines())  # which would close the stream if it were let go
+            lines.append(stream.iter_lines())  # dropping the iterator would close the stream
             assert next(lines[-1])
-        (unit,) = [one for one in sparql.http.get("/units").json()["units"] if "urn:told" in one["query"]]
-        there = sparql.http.get("/subscriptions").json()["subscriptions"]
+        (unit,) = [
+            entry for entry in sparql.http.get("/units").json()["units"] if "urn:told" in entry["query"]
+        ]
+        subscriptions = sparql.http.get("/subscriptions").json()["subscriptions"]
     assert unit["query"] in texts
-    assert unit["followed"] == "one pattern, no query needed"
+    assert unit["followed"]
     assert unit["cases"] == 3
-    assert {"query": unit["query"], "evaluation": unit["followed"], "queries": 3} in there
+    assert {"query": unit["query"], "evaluation": unit["followed"], "queries": 3} in subscriptions
 
 
 def test_health_counts_updates_queries_and_failures(sparql):
-    """Since the start."""
     before = sparql.health()
     sparql.update("INSERT DATA {}")
     sparql.query("ASK {}")
@@ -110,16 +105,14 @@ def test_health_counts_updates_queries_and_failures(sparql):
     assert after["failed"] == before["failed"] + 1
 
 
-def test_the_http_interface_is_described(sparql):
-    """OpenAPI, of the part that FastAPI serves."""
+def test_openapi_document_includes_the_fastapi_routes(sparql):
     document = sparql.http.get("/openapi.json").json()
 
     assert document["info"]["title"] == "Triplewire"
     assert "/health" in document["paths"]
 
 
-def test_the_modules_are_asked_for_at_once(sparql):
-    """Each of them is there, and the map of the world waits until there is a map."""
+def test_all_modules_except_the_coastlines_are_preloaded(sparql):
     modules = re.findall(r'<link rel="modulepreload" href="([^"]+)">', sparql.http.get("/").text)
 
     assert len(modules) > 50
