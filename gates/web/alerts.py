@@ -8,15 +8,12 @@ from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from importlib.resources import files
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import yaml
+from prometheus_client.core import Metric
 
 from .promql import STALE_S, Evaluation, Labels, Points, parsed
-
-if TYPE_CHECKING:
-    from prometheus_client.core import Metric
-
 
 _UNIT_SECONDS = {"s": 1, "m": 60, "h": 3600}
 _TEMPLATE_VARIABLE = re.compile(r"\{\{\s*\$(?:labels\.(\w+)|(value))(?:\s*\|\s*(\w+))?\s*\}\}")

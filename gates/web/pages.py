@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 from html import escape
 from importlib.metadata import version
 from importlib.resources import files
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from fastapi import APIRouter, FastAPI, Request
 from fastapi.responses import JSONResponse, Response
@@ -23,11 +23,9 @@ from triplewire.gates.http.router import ACCESS
 
 from .assets import CLIENT, assets, client
 from .frame import policy_of, serve_file, serve_page
+from .metrics import Metrics
 from .openapi import serve_description
 from .watch import Watch
-
-if TYPE_CHECKING:
-    from .metrics import Metrics
 
 # Origins that may appear in the Content-Security-Policy. The host can come from a Host header, so it must be
 # validated. A policy cannot contain IPv6 addresses (CSP Level 3, 2.3.1).

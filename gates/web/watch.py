@@ -27,7 +27,7 @@ _ALERT_CACHE_S = 5.0  # requests within this period get the same evaluation
 _ROOT_LOGGER_NAME = "triplewire"
 _MAX_RECENT_ERRORS = 100
 _MAX_MESSAGE_CHARS = 500
-_FAILURE_PREFIX = "!"  # marks an INFO line as a failure
+_FAILURE_PREFIX = "!"  # also marks an INFO line as a failure
 
 
 class RecentErrors(logging.Handler):
@@ -38,8 +38,9 @@ class RecentErrors(logging.Handler):
         self._kept: deque[dict[str, Any]] = deque(maxlen=_MAX_RECENT_ERRORS)
 
     def emit(self, record: logging.LogRecord) -> None:
-        """Retain a log record if it reports a failure."""
-        if record.levelno < logging.WARNING and not str(record.msg).startswith(_FAILURE_PREFIX):
+        """Retain a log record if it is at least a warning, or was logged with `extra={"is_failure": True}`."""
+        is_failure = getattr(record, "is_failure", False) or str(record.msg).startswith(_FAILURE_PREFIX)
+        if record.levelno < logging.WARNING and not is_failure:
             return
         text = record.getMessage().removeprefix(_FAILURE_PREFIX).strip()[:_MAX_MESSAGE_CHARS]
         timestamp = datetime.fromtimestamp(record.created, UTC).isoformat(timespec="seconds")

@@ -25,7 +25,7 @@ def logger_and_handler():
 def test_warnings_and_rejections_are_retained_and_repeats_are_counted(logger_and_handler):
     logger, handler = logger_and_handler
     logger.info("update ok")
-    logger.info("! %s refused", "one")
+    logger.info("%s refused", "one", extra={"is_failure": True})
     logger.info("! %s refused", "one")
     logger.warning("a disk is full")
     entries = handler.told()
