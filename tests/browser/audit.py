@@ -4,19 +4,29 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from support.pages import wait_for_animations
+from support.pages import lasting_highlights, wait_for_animations
 
 SCREENSHOTS = Path(__file__).parents[2] / "build" / "screenshots"
 # The themes differ only in their colors, so the dark theme needs only these rules.
 _COLOR_RULES = ["color-contrast", "link-in-text-block"]
+# A running animation keeps the colors of the theme in which it started.
+_RESTART_HIGHLIGHTS = """() => {
+    for (const row of document.querySelectorAll("tr.added, tr.removed")) {
+        row.style.animation = "none";
+        row.getBoundingClientRect();
+        row.style.animation = "";
+    }
+}"""
 
 
 def save_screenshots(page, name, **options):
     """Save a screenshot of the page in each theme."""
     SCREENSHOTS.mkdir(parents=True, exist_ok=True)
-    for theme in ("dark", "light"):
-        page.emulate_media(color_scheme=theme)
-        page.screenshot(path=SCREENSHOTS / f"{name}-{theme}.png", **options)
+    with lasting_highlights(page):
+        for theme in ("dark", "light"):
+            page.emulate_media(color_scheme=theme)
+            page.evaluate(_RESTART_HIGHLIGHTS)
+            page.screenshot(path=SCREENSHOTS / f"{name}-{theme}.png", **options)
 
 
 def find_violations(page, axe, impacts=("moderate", "serious", "critical")):
