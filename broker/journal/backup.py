@@ -9,7 +9,7 @@ from itertools import zip_longest
 from pathlib import Path
 
 from triplewire.broker.errors import JournalDamaged, StoreError
-from triplewire.broker.runtime.files import atomic_writer, sync_folder, write_synced
+from triplewire.broker.runtime.files import atomic_writer, sync_tree, write_synced
 
 from .inspection import verify
 from .moment import Moment, doubt
@@ -86,8 +86,7 @@ def _copy_data_directory(directory: Path, out: Path) -> None:
             shutil.copyfile(segment_path(directory, first), segment_path(out, first))
     if checkpoint is None:  # the first request with a key may have arrived during the copy
         _copy_receipts(directory, out)
-    sync_folder(out / FOLDER)
-    sync_folder(out)
+    sync_tree(out)
 
 
 def _copy_receipts(directory: Path, out: Path) -> None:

@@ -128,9 +128,10 @@ def _split_damaged_segment(directory: Path, first: int, offset: int, later_segme
         intact_copy = path.with_name(f"{path.name}.kept")
         with path.open("rb") as source:
             write_synced(intact_copy, source.read(offset))
-    findings = [f"{_rename_aside(path).name} holds the damaged data, and {path.name} the records before it"]
+    findings = [f"{_rename_aside(path).name} holds the damaged data"]
     if intact_copy is not None:
         intact_copy.replace(path)
+        findings[0] += f", and {path.name} the records before it"
     findings += [
         f"{_rename_aside(segment_path(directory, sequence)).name} followed the damage"
         for sequence in later_segments

@@ -12,7 +12,17 @@ from typing import BinaryIO
 
 def sync_folder(folder: Path) -> None:
     """Make the creation, removal and renaming of files in `folder` durable."""
-    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+    _sync_path(folder)
+
+
+def sync_tree(folder: Path) -> None:
+    """Make `folder` durable, with its own name and everything below it."""
+    for path in (*folder.rglob("*"), folder, folder.parent):
+        _sync_path(path)
+
+
+def _sync_path(path: Path) -> None:
+    descriptor = os.open(path, os.O_RDONLY)
     try:
         os.fsync(descriptor)
     finally:

@@ -98,7 +98,7 @@ def test_policy_refuse_issues_a_token_only_when_the_last_one_expires(backend):
     grants = make_grants(backend, token_while_valid="refuse")
     grants.grant("a")
     backend.now += 98
-    with pytest.raises(RequestError, match="still good") as refused:
+    with pytest.raises(RequestError, match="token_while_valid") as refused:
         grants.grant("a")
     assert refused.value.code == "invalid_grant"
     backend.now += 1.5

@@ -1,7 +1,9 @@
 """`triplewire journal`, on directories that are in use and that are not."""
 
 import json
+import os
 from datetime import UTC, datetime
+from pathlib import Path
 
 import pytest
 from pyoxigraph import NamedNode
@@ -86,7 +88,7 @@ def test_restore_refuses_invalid_or_unavailable_positions(data, tmp_path, capsys
     assert cli.run(["journal", "restore", str(data), str(out), "--at", "noon"]) == 2
     assert "neither a time nor" in capsys.readouterr().err
     assert cli.run(["journal", "restore", str(data), str(out), "--at", "400"]) == 1
-    assert "has not come" in capsys.readouterr().err
+    assert "record 400" in capsys.readouterr().err
     assert not out.exists()
 
 
@@ -107,3 +109,15 @@ def test_backup_of_empty_directory_fails(tmp_path, capsys):
     (tmp_path / "data").mkdir()
     assert cli.run(["journal", "backup", str(tmp_path / "data"), str(tmp_path / "out")]) == 1
     assert "neither a journal nor snapshots" in capsys.readouterr().err
+
+
+def test_backup_fsyncs_every_file_and_folder(data, tmp_path, monkeypatch):
+    synced = set()
+    monkeypatch.setattr(
+        os, "fsync", lambda descriptor: synced.add(Path(f"/proc/self/fd/{descriptor}").readlink())
+    )
+    out = tmp_path / "backup"
+
+    assert cli.run(["journal", "backup", str(data), str(out)]) == 0
+
+    assert synced >= {tmp_path, out, *out.rglob("*")}
