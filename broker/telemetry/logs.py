@@ -16,6 +16,9 @@ from functools import lru_cache
 
 from .tracing import COURSE
 
+# Pass as `extra` to list an INFO line in GET /errors, which otherwise shows only warnings and errors.
+FAILURE = {"is_failure": True}
+
 _TEXT_FORMAT = "%(asctime)s %(levelname)s %(name)s %(message)s"
 _write: Callable[[str], object] | None = None  # writes text lines; set by `configure`
 _waiting: deque[tuple[float, str, str, tuple[object, ...]]] = deque()

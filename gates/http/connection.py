@@ -33,6 +33,7 @@ from uvicorn.protocols.http.httptools_impl import STATUS_LINE, HttpToolsProtocol
 
 from triplewire.broker.errors import TooManyRequests
 from triplewire.broker.model import Failure
+from triplewire.broker.telemetry.logs import FAILURE
 from triplewire.broker.wire.subscribe import encode_failure
 from triplewire.gates.quotas import Quotas
 
@@ -206,7 +207,9 @@ class HttpConnection(HttpToolsProtocol):
         The connection is only half closed, because closing it with unread input could reset it before the client has
         read the response. The header timer closes it later.
         """
-        log.info("rejected a request from %s: %d %s: %s", self.client, status, code, description)
+        log.info(
+            "rejected a request from %s: %d %s: %s", self.client, status, code, description, extra=FAILURE
+        )
         self._is_rejected = True
         body = encode_failure(Failure(code, status, description)).encode()
         head = "Content-Type: application/json\r\nConnection: close\r\n"

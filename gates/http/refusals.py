@@ -6,6 +6,7 @@ import logging
 
 from triplewire.broker.errors import BrokerError, EngineError, StoreError
 from triplewire.broker.telemetry import metrics
+from triplewire.broker.telemetry.logs import FAILURE
 
 from .request import HttpRequest
 from .response import Reply, error_reply
@@ -28,6 +29,7 @@ def reply_to(error: Exception, request: HttpRequest, sender: str | None) -> Repl
             public_error.status,
             public_error.code,
             public_error.description,
+            extra=FAILURE,
         )
     elif isinstance(error, OSError):  # out of file descriptors or disk space; the system's message is enough
         public_error = StoreError(f"the system refused it: {error.strerror}")

@@ -17,6 +17,7 @@ from triplewire.broker.security.keys import Keys
 from triplewire.broker.security.registration import Registration
 from triplewire.broker.security.secrets import Attempts, Secrets
 from triplewire.broker.security.tokens import Grant, Grants, Tokens
+from triplewire.broker.telemetry.logs import FAILURE
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -220,7 +221,7 @@ class AuthorizationServer:
         self.parts.attempts.failed(address)
         # The ID of an unknown client is not logged, because it could be a secret sent in the wrong field.
         name = "an unknown client" if client is None else repr(client.client_id)
-        log.info("wrong secret from %s for %s", address, name)
+        log.info("wrong secret from %s for %s", address, name, extra=FAILURE)
 
     async def grant(self, login: Login, requested_scopes: frozenset[Scope] | None = None) -> Grant:
         """Issue a token to an authenticated client.

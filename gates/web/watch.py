@@ -27,7 +27,6 @@ _ALERT_CACHE_S = 5.0  # requests within this period get the same evaluation
 _ROOT_LOGGER_NAME = "triplewire"
 _MAX_RECENT_ERRORS = 100
 _MAX_MESSAGE_CHARS = 500
-_FAILURE_PREFIX = "!"  # also marks an INFO line as a failure
 
 
 class RecentErrors(logging.Handler):
@@ -38,11 +37,11 @@ class RecentErrors(logging.Handler):
         self._kept: deque[dict[str, Any]] = deque(maxlen=_MAX_RECENT_ERRORS)
 
     def emit(self, record: logging.LogRecord) -> None:
-        """Retain a log record if it is at least a warning, or was logged with `extra={"is_failure": True}`."""
-        is_failure = getattr(record, "is_failure", False) or str(record.msg).startswith(_FAILURE_PREFIX)
+        """Retain a log record if it is at least a warning, or was logged with `extra=FAILURE`."""
+        is_failure = getattr(record, "is_failure", False)
         if record.levelno < logging.WARNING and not is_failure:
             return
-        text = record.getMessage().removeprefix(_FAILURE_PREFIX).strip()[:_MAX_MESSAGE_CHARS]
+        text = record.getMessage().strip()[:_MAX_MESSAGE_CHARS]
         timestamp = datetime.fromtimestamp(record.created, UTC).isoformat(timespec="seconds")
         last = self._kept[-1] if self._kept else None
         if last is not None and last["message"] == text:

@@ -23,6 +23,7 @@ from triplewire.broker.model import Failure, Subscribe, SubscriberId, Unsubscrib
 from triplewire.broker.rights import Access, Scope
 from triplewire.broker.security.authority import Authority, access_of
 from triplewire.broker.telemetry import metrics
+from triplewire.broker.telemetry.logs import FAILURE
 from triplewire.broker.wire.subscribe import (
     ClientMessage,
     MessageError,
@@ -161,7 +162,9 @@ class Session:
             self._held.unsubscribe(access.client)
 
     def _tell(self, code: str, status: int, description: str, alias: str | None) -> None:
-        log.info("request of subscriber %d failed: %s: %.200s", self.subscriber, code, description)
+        log.info(
+            "request of subscriber %d failed: %s: %.200s", self.subscriber, code, description, extra=FAILURE
+        )
         metrics.refused("websocket", status)
         self.outbox.put(Failure(code, status, description, alias))
 

@@ -26,6 +26,7 @@ from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.errors import BrokerError, NotFound, Overloaded, TooManyRequests, Unauthorized
 from triplewire.broker.model import Failure
 from triplewire.broker.runtime.backoff import Backoff
+from triplewire.broker.telemetry.logs import FAILURE
 from triplewire.broker.wire.subscribe import encode_failure
 from triplewire.gates.relay.chains.counts import NodeCounts
 from triplewire.gates.relay.protocol.messages import LINK_LIMITS
@@ -171,7 +172,12 @@ class Links:
             response = _build_response(connection, error.status, body, "application/json")
             if isinstance(error, Unauthorized):
                 self._counters.links_refused += 1
-                log.info("refused a link from %s: %.200s", connection.remote_address, error.description)
+                log.info(
+                    "refused a link from %s: %.200s",
+                    connection.remote_address,
+                    error.description,
+                    extra=FAILURE,
+                )
                 response.headers["WWW-Authenticate"] = error.challenge
             elif isinstance(error, Overloaded):
                 response.headers["Retry-After"] = str(error.retry_after_s)
@@ -232,7 +238,7 @@ class Links:
                         "unexpected error while dialing %s", peer
                     )  # It is retried like any other failure.
                 self._counters.dials_failed += 1
-                log.info("cannot reach %s at %s: %.200s", peer, target.links_at, error)
+                log.info("cannot reach %s at %s: %.200s", peer, target.links_at, error, extra=FAILURE)
                 self._handler.failed(peer)
                 await asyncio.sleep(backoff.next_s())
             else:

@@ -26,6 +26,7 @@ from triplewire.broker.errors import (
     ShuttingDown,
     Unauthorized,
 )
+from triplewire.broker.telemetry.logs import FAILURE
 from triplewire.broker.wire.items import Item
 from triplewire.clients.protocol.authorization import TokenSource
 from triplewire.gates.relay.chains.checkpoints import Checkpoints
@@ -456,7 +457,7 @@ class Node:
             else:
                 self._announced.certified(message, link)
         except Unauthorized as error:
-            log.info("refused a token from %s: %s", link.peer, error.description)
+            log.info("refused a token from %s: %s", link.peer, error.description, extra=FAILURE)
             if isinstance(message, Join):
                 self.counted.links_refused += 1
                 link.send(encode(Leave(message.stream)))

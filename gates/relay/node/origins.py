@@ -11,6 +11,7 @@ import asyncio
 import logging
 from typing import Final
 
+from triplewire.broker.telemetry.logs import FAILURE
 from triplewire.gates.relay.chains.counts import NodeCounts
 from triplewire.gates.relay.chains.gaps import Want
 from triplewire.gates.relay.protocol.messages import Join, Wanted, encode
@@ -78,7 +79,7 @@ class Origins:
                 await self._connect_and_send(target, Join(certificate.stream, target.ticket), message)
             await asyncio.sleep(_REPLY_WAIT_S)
         except TimeoutError:
-            log.info("cannot reach %s, the origin of a chain of %s", peer, certificate.stream)
+            log.info("cannot reach %s, the origin of a chain of %s", peer, certificate.stream, extra=FAILURE)
         finally:
             self._dial_targets.pop(peer, None)
             del self._asked[peer]

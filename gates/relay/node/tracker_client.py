@@ -13,6 +13,7 @@ import httpx
 
 from triplewire.broker.errors import BrokerRefused, ClientError, ProtocolError
 from triplewire.broker.runtime.backoff import Backoff
+from triplewire.broker.telemetry.logs import FAILURE
 from triplewire.gates.relay.protocol.documents import expect_url, parse_document
 from triplewire.gates.relay.protocol.statuses import (
     Instructions,
@@ -208,7 +209,7 @@ class TrackerClient:
                     await self._read_instruction_stream(*self._registered_as)
                     self.poke()
             except (httpx.HTTPError, ClientError, ProtocolError) as error:
-                log.info("tracker %s: the instruction stream failed: %.200r", self.url, error)
+                log.info("tracker %s: the instruction stream failed: %.200r", self.url, error, extra=FAILURE)
                 self.poke()
             except Exception:
                 log.exception("tracker %s: the instruction stream failed", self.url)

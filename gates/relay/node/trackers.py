@@ -27,6 +27,7 @@ from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.errors import BrokerError, ClientError, ProtocolError
 from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.runtime.tls import client_context
+from triplewire.broker.telemetry.logs import FAILURE
 from triplewire.clients.protocol.authorization import TokenSource
 from triplewire.gates.bearer_auth import BearerAuth
 from triplewire.gates.relay.chains.counts import NodeCounts
@@ -164,7 +165,7 @@ class Trackers:
         try:
             registry_urls = await self._talks[default_url].trackers_of(stream)
         except (httpx.HTTPError, ClientError, ProtocolError) as error:
-            log.info("cannot look up the trackers of stream %s: %.200r", stream, error)
+            log.info("cannot look up the trackers of stream %s: %.200r", stream, error, extra=FAILURE)
             return False
         urls = [url.rstrip("/") for url in registry_urls]
         new_urls = [url for url in urls if url not in self._talks][: _MOST_TRACKERS - len(self._talks)]
@@ -329,7 +330,7 @@ class Trackers:
         try:
             self.keys.add(await self._talks[url].keys(), url)
         except (httpx.HTTPError, ClientError, ProtocolError) as error:
-            log.info("cannot fetch the keys of tracker %s: %.200r", url, error)
+            log.info("cannot fetch the keys of tracker %s: %.200r", url, error, extra=FAILURE)
             return False
         return True
 
@@ -374,7 +375,9 @@ class Trackers:
         try:
             return await self._talks[url].origin(self._node, stream, chain)
         except (httpx.HTTPError, ClientError, BrokerError, ProtocolError) as error:
-            log.info("tracker %s: cannot find the origin of chain %s: %.200r", url, chain, error)
+            log.info(
+                "tracker %s: cannot find the origin of chain %s: %.200r", url, chain, error, extra=FAILURE
+            )
             return None
 
     def health(self) -> dict[str, Any]:

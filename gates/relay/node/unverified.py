@@ -13,6 +13,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Final
 
+from triplewire.broker.telemetry.logs import FAILURE
 from triplewire.gates.relay.protocol.messages import Message
 
 from .link import Link
@@ -43,7 +44,11 @@ class Unverified:
     def put(self, link: Link, message: Message) -> None:
         """Queue a message until the keys are refreshed. If the queue is full, abort the link; the peer resends later."""
         if len(self._queue) >= _MAX_QUEUED_MESSAGES:
-            log.info("too many messages await unknown tracker keys; aborting the link to %s", link.peer)
+            log.info(
+                "too many messages await unknown tracker keys; aborting the link to %s",
+                link.peer,
+                extra=FAILURE,
+            )
             link.cut()
             return
         self._queue.append((link, message))

@@ -25,6 +25,7 @@ from triplewire.broker.errors import (
 from triplewire.broker.rights import Access, Scope
 from triplewire.broker.security.authority import Judge, access_of
 from triplewire.broker.telemetry import metrics
+from triplewire.broker.telemetry.logs import FAILURE
 from triplewire.gates.http.request import ClientGone
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.stream.accounts import Accounts, Hold, OwnAccounts
@@ -190,7 +191,7 @@ class StreamServer:
             connection.answer(response)
 
     def _failed(self, connection: Connection, request: StreamRequest, error: BrokerError) -> bytes:
-        log.info("%s %s %d %s", request.method, request.path, error.status, error.description)
+        log.info("%s %s %d %s", request.method, request.path, error.status, error.description, extra=FAILURE)
         metrics.refused("stream", error.status)
         return failure(
             error,

@@ -26,7 +26,7 @@ def test_warnings_and_rejections_are_retained_and_repeats_are_counted(logger_and
     logger, handler = logger_and_handler
     logger.info("update ok")
     logger.info("%s refused", "one", extra={"is_failure": True})
-    logger.info("! %s refused", "one")
+    logger.info("%s refused", "one", extra={"is_failure": True})
     logger.warning("a disk is full")
     entries = handler.told()
     assert [(entry["level"], entry["message"], entry["count"]) for entry in entries] == [
