@@ -26,24 +26,24 @@ def chat(broker):
 
 async def test_duplicate_registration_notifies_subscribers_once(chat, broker):
     """The update finds the user with GRAPH, while SEPA's clients subscribe with a default graph only."""
-    heard = SimpleQueue()
+    added_rows = SimpleQueue()
     query = chat.query("USERS")
     async with websockets.connect(broker.ws) as socket:
         message = {"sparql": query.sparql, "default-graph-uri": list(query.default_graphs), "alias": None}
         await socket.send(json.dumps({"subscribe": message}))
         assert json.loads(await socket.recv())["notification"]["sequence"] == 0
         with (
-            Consumer(chat, "USERS", on_added=heard.put) as consumer,
+            Consumer(chat, "USERS", on_added=added_rows.put) as consumer,
             Producer(chat, "REGISTER_USER") as producer,
         ):
             consumer.subscribe()
             producer.update(userName="Ann")
             producer.update(userName="Ann")
             producer.update(userName="Bob")
-            names = [[row["userName"].value for row in heard.get(timeout=30)] for _ in range(2)]
+            names = [[row["userName"].value for row in added_rows.get(timeout=30)] for _ in range(2)]
         assert names == [["Ann"], ["Bob"]]
-        told = [
+        notified_rows = [
             json.loads(await socket.recv())["notification"]["addedResults"]["results"]["bindings"]
             for _ in range(2)
         ]
-    assert [[row["userName"]["value"] for row in rows] for rows in told] == names
+    assert [[row["userName"]["value"] for row in rows] for rows in notified_rows] == names

@@ -42,7 +42,7 @@ def test_json_and_yaml_syntax_errors_report_their_line(problems, tmp_path):
         f"error: line 2, column 12: {tmp_path}/p.jsap is not JSON: Expecting ':' delimiter"
     ]
     (tmp_path / "p.ysap").write_text("a: 1\nb: [\n")
-    assert [(found.severity, found.line) for found in check(tmp_path / "p.ysap")] == [("error", 3)]
+    assert [(problem.severity, problem.line) for problem in check(tmp_path / "p.ysap")] == [("error", 3)]
 
 
 def test_missing_profile_or_include_is_an_error(problems, tmp_path):
@@ -61,7 +61,7 @@ def test_one_malformed_member_does_not_hide_other_problems(problems):
         "updates": [],
         "queries": {"Q": {}, "R": 5, "S": {"sparql": "FOO"}},
     }
-    assert [found.partition(": ")[2].partition(":")[0] for found in problems(document)] == [
+    assert [problem.partition(": ")[2].partition(":")[0] for problem in problems(document)] == [
         "host",
         "oauth",
         "sparql11protocol.port",

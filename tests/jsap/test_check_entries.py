@@ -159,13 +159,17 @@ def test_binding_for_an_assigned_variable_is_an_error():
     st.lists(st.tuples(st.integers(0, 2), st.integers(0, 2), st.text(max_size=3)), max_size=3),
 )
 def test_offsets_in_edited_text_map_back_to_the_source(text, steps):
-    done, position = [], 0
+    edits, position = [], 0
     for skip, length, replacement in steps:
         start, end = position + skip, position + skip + length
         if end <= len(text):
-            done.append((start, end, replacement))
+            edits.append((start, end, replacement))
             position = end
-    kept = [index for index in range(len(text)) if not any(start <= index < end for start, end, _ in done)]
-    marked = splice(text, [(start, end, "#" * len(replacement)) for start, end, replacement in done])
-    found = [source_offset(done, offset) for offset, character in enumerate(marked) if character != "#"]
-    assert found == kept
+    unchanged_offsets = [
+        index for index in range(len(text)) if not any(start <= index < end for start, end, _ in edits)
+    ]
+    marked = splice(text, [(start, end, "#" * len(replacement)) for start, end, replacement in edits])
+    source_offsets = [
+        source_offset(edits, offset) for offset, character in enumerate(marked) if character != "#"
+    ]
+    assert source_offsets == unchanged_offsets

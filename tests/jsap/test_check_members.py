@@ -39,8 +39,8 @@ def test_path_with_whitespace_or_without_slash_gets_a_warning():
         "sparql11protocol": {"query": {"path": "secure/query"}, "update": {"path": "/update "}},
         "sparql11seprotocol": {"availableProtocols": {"ws": {"path": " s"}}},
     }
-    found = [*protocol_problems(document, ""), *subscription_problems(document, "")]
-    assert _strings(found) == [
+    problems = [*protocol_problems(document, ""), *subscription_problems(document, "")]
+    assert _strings(problems) == [
         "warning: sparql11protocol.query.path: 'secure/query' does not begin with /; one is added",
         "warning: sparql11protocol.update.path: '/update ' has surrounding whitespace, which is ignored",
         "warning: sparql11seprotocol.availableProtocols.ws.path: ' s' has surrounding whitespace, which is ignored",
@@ -57,11 +57,11 @@ def test_unknown_protocol_method_format_or_scheme_is_an_error():
         },
         "sparql11seprotocol": {"protocol": "wss", "availableProtocols": {"ws": {"scheme": "http"}}},
     }
-    found = [
+    problems = [
         *protocol_problems(document, "queries.Q"),
         *subscription_problems(document, "queries.Q"),
     ]
-    assert _strings(found) == [
+    assert _strings(problems) == [
         "error: queries.Q.sparql11protocol.protocol: 'ftp' is not one of http, https, jena_api, jena-api",
         "error: queries.Q.sparql11protocol.query.method: 'PUT' is not one of GET, POST, URL_ENCODED_POST",
         "error: queries.Q.sparql11protocol.query.format: 'YAML' is not one of JSON, XML, CSV",

@@ -10,7 +10,7 @@ from triplewire.jsap.terms import ForcedBinding
 
 
 def test_entry_is_read_with_all_its_members():
-    found = entry(
+    query = entry(
         "Q",
         {
             "sparql": "ASK {?s ?p ?o}",
@@ -26,15 +26,15 @@ def test_entry_is_read_with_all_its_members():
         },
         "queries.Q",
     )
-    assert (found.id, found.path, found.sparql, found.host) == ("Q", "queries.Q", "ASK {?s ?p ?o}", "h")
-    assert found.forced_bindings == {
+    assert (query.id, query.path, query.sparql, query.host) == ("Q", "queries.Q", "ASK {?s ?p ?o}", "h")
+    assert query.forced_bindings == {
         "s": ForcedBinding("uri"),
         "o": ForcedBinding("literal", "v", "xsd:date"),
     }
-    assert found.graphs == Graphs(default=("urn:g",), named=())
-    assert found.protocol == {"port": 1}
-    assert found.se_protocol == {"protocol": "wss"}
-    assert found.authentication == {"a": (1,)}
+    assert query.graphs == Graphs(default=("urn:g",), named=())
+    assert query.protocol == {"port": 1}
+    assert query.se_protocol == {"protocol": "wss"}
+    assert query.authentication == {"a": (1,)}
 
 
 @pytest.mark.parametrize(
@@ -71,8 +71,8 @@ def test_profile_namespaces_extend_and_override_builtin_ones():
 
 
 def test_oauth_urls_are_read_from_the_legacy_layout():
-    found = oauth({"oauth": {"enable": True, "register": "https://h/r", "tokenRequest": "https://h/t"}})
-    assert (found.enable, found.register, found.token, found.provider) == (
+    settings = oauth({"oauth": {"enable": True, "register": "https://h/r", "tokenRequest": "https://h/t"}})
+    assert (settings.enable, settings.register, settings.token, settings.provider) == (
         True,
         "https://h/r",
         "https://h/t",
@@ -81,7 +81,7 @@ def test_oauth_urls_are_read_from_the_legacy_layout():
 
 
 def test_oauth_settings_are_read_from_the_current_layout():
-    found = oauth(
+    settings = oauth(
         {
             "oauth": {
                 "enable": True,
@@ -94,10 +94,14 @@ def test_oauth_settings_are_read_from_the_current_layout():
             }
         }
     )
-    assert (found.register, found.token, found.provider) == ("https://h/r", "https://h/t", "keycloak")
-    assert (found.ssl, found.trust_all, found.trust_material["jks"]) == ("TLSv1.2", True, "sepa.jks")
-    assert found.registration["username"] == "u"
-    assert "hidden" not in repr(found)
+    assert (settings.register, settings.token, settings.provider) == (
+        "https://h/r",
+        "https://h/t",
+        "keycloak",
+    )
+    assert (settings.ssl, settings.trust_all, settings.trust_material["jks"]) == ("TLSv1.2", True, "sepa.jks")
+    assert settings.registration["username"] == "u"
+    assert "hidden" not in repr(settings)
 
 
 def test_oauth_is_disabled_by_default():

@@ -122,8 +122,11 @@ def test_bound_entry_is_valid_sparql_unless_check_reports_it(name):
         for entry in getattr(profile, kind).values():
             if any(path.startswith(f"{entry.path}.forcedBindings.") for path in reported):
                 continue  # it can't be bound
-            found = fault(bind(entry.id, sample_values(entry, profile.namespaces)).sparql)
-            assert (found is not None) == (f"{entry.path}.sparql" in reported), (entry.id, found)
+            syntax_fault = fault(bind(entry.id, sample_values(entry, profile.namespaces)).sparql)
+            assert (syntax_fault is not None) == (f"{entry.path}.sparql" in reported), (
+                entry.id,
+                syntax_fault,
+            )
 
 
 @pytest.mark.parametrize("name", FILES)

@@ -73,9 +73,9 @@ def test_uri_value_becomes_one_iri_or_is_rejected(value):
         text = bind(template, URI, {"v": value}, NAMESPACES)
     except ProfileError:
         return
-    found, expected = list(tokens(text)), list(tokens(template.replace("?v", "<urn:v>")))
-    assert [token.kind for token in found] == [token.kind for token in expected]
-    assert [token.text for token in found if token.kind != "iri"] == [
+    actual, expected = list(tokens(text)), list(tokens(template.replace("?v", "<urn:v>")))
+    assert [token.kind for token in actual] == [token.kind for token in expected]
+    assert [token.text for token in actual if token.kind != "iri"] == [
         token.text for token in expected if token.kind != "iri"
     ]
     rows = [list(row) for row in ox.Store().query(text, base_iri=BASE)]

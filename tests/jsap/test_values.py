@@ -40,8 +40,8 @@ def literal(text, datatype):
     ],
 )
 def test_term_converts_to_the_matching_python_type(term, value):
-    found = value_of(term)
-    assert (type(found), found) == (type(value), value)
+    converted = value_of(term)
+    assert (type(converted), converted) == (type(value), value)
 
 
 @pytest.mark.parametrize(
@@ -72,8 +72,8 @@ def test_term_without_python_equivalent_is_returned_unchanged(term):
 @example(datetime(2400, 1, 1, tzinfo=UTC))
 def test_python_value_survives_a_round_trip_through_a_literal(value):
     text, datatype = lexical(value, None)
-    found = value_of(ox.Literal(text, datatype=ox.NamedNode(datatype)))
-    assert (type(found), found) == (type(value), value)
+    converted = value_of(ox.Literal(text, datatype=ox.NamedNode(datatype)))
+    assert (type(converted), converted) == (type(value), value)
 
 
 def test_iri_and_text_equal_strings_and_survive_copying():

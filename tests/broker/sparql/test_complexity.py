@@ -130,9 +130,9 @@ def test_bracket_inside_a_comparison_does_not_close_an_outer_bracket():
 
 
 def test_operator_limit_applies_per_operation_but_planning_cost_adds_up():
-    one = "DELETE { ?s ?p ?o } WHERE { ?s ?p ?o FILTER(?o > 1 + 2 + 3) }"
-    assert passes(";".join([one] * 50), operators=5)
-    assert cost(";".join([one] * 50)) == 50 * cost(one)
+    operation = "DELETE { ?s ?p ?o } WHERE { ?s ?p ?o FILTER(?o > 1 + 2 + 3) }"
+    assert passes(";".join([operation] * 50), operators=5)
+    assert cost(";".join([operation] * 50)) == 50 * cost(operation)
     assert not passes(";".join([f"INSERT {{}} WHERE {{ {'?s ?p ?o . ' * 60} }}"] * 9))
     assert cost("INSERT DATA { <a> <b> 1 } ; CLEAR ALL ; DELETE DATA { <a> <b> 1 }") == 0
 

@@ -104,12 +104,12 @@ def test_length_limit_applies_to_queries_but_not_updates():
 
 
 def test_limit_error_names_its_setting():
-    told = {
+    cases = {
         "nesting": refused_by(check_query, as_query(EXPRESSIONS["parentheses"](5000))),
         "operators": refused_by(check_query, as_query(OPERATORS["&&"](20_000))),
         "joins": refused_by(check_query, as_query(JOINS["star"](320))),
     }
-    assert all(f"limits.{name}" in description for name, description in told.items())
+    assert all(f"limits.{name}" in description for name, description in cases.items())
     more = LimitsConfig(nesting=10_000, operators=100_000, joins=1000)
     check_query(as_query(EXPRESSIONS["parentheses"](5000)), more)
     check_query(as_query(OPERATORS["&&"](20_000)), more)
@@ -183,13 +183,13 @@ def test_sepa_application_profiles_pass_the_guard():
 @pytest.mark.needs_data("w3c")
 def test_w3c_test_suite_passes_the_guard():
     """This includes the syntax errors, which are the parser's concern."""
-    found = 0
+    checked_count = 0
     for path in W3C_DATA.rglob("*.r[qu]"):
         (check_query if path.suffix == ".rq" else check_update)(
             path.read_bytes().decode(errors="replace"), LIMITS
         )
-        found += 1
-    assert found > 900
+        checked_count += 1
+    assert checked_count > 900
 
 
 @settings(max_examples=examples(100))

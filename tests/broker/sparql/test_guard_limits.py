@@ -126,9 +126,9 @@ def run(filled, texts):
     )
     lines = [json.loads(line) for line in process.stdout.splitlines()]
     assert process.returncode == 0, f"{lines[-1:]} ended the process with {process.returncode}"
-    found = dict(line for line in lines if isinstance(line, list))
-    assert len(found) == len(texts), f"{lines[-1:]} did not end"
-    return found
+    errors = dict(line for line in lines if isinstance(line, list))
+    assert len(errors) == len(texts), f"{lines[-1:]} did not end"
+    return errors
 
 
 @pytest.mark.parametrize("filled", ["empty", "filled"])
@@ -143,5 +143,5 @@ def test_oxigraph_evaluates_the_largest_accepted_queries(filled):
 
 
 def test_oxigraph_applies_the_largest_accepted_updates():
-    found = run("empty", list(largest_passing_updates()))
-    assert len(found) > 90
+    errors = run("empty", list(largest_passing_updates()))
+    assert len(errors) > 90

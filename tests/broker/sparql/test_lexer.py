@@ -112,19 +112,21 @@ def test_non_ascii_word_is_not_a_keyword_even_if_its_upper_case_is():
 
 @given(texts)
 def test_tokens_and_skipped_text_reconstruct_the_input(text):
-    done = 0
+    position = 0
     for token in tokens(text):
-        assert SKIPPED.fullmatch(text, done, token.start)
+        assert SKIPPED.fullmatch(text, position, token.start)
         assert text[token.start : token.end] == token.text != ""
-        done = token.end
-    assert SKIPPED.fullmatch(text, done)
+        position = token.end
+    assert SKIPPED.fullmatch(text, position)
 
 
 @given(texts, st.integers(0, 5))
 def test_scan_from_any_token_gives_the_same_remaining_tokens(text, number):
-    found = list(tokens(text))
-    if number < len(found) and found[number].kind != "word":  # a word may have been cut from one with another
-        assert list(tokens(text, found[number].start)) == found[number:]
+    all_tokens = list(tokens(text))
+    if (
+        number < len(all_tokens) and all_tokens[number].kind != "word"
+    ):  # a word may have been cut from one with another
+        assert list(tokens(text, all_tokens[number].start)) == all_tokens[number:]
 
 
 @settings(max_examples=examples(200))
@@ -146,16 +148,16 @@ def test_lexer_and_oxigraph_agree_on_adjacent_strings(text):
         rows = list(pyoxigraph.Store().query(f"SELECT * {{ VALUES ?x {{ {text}\n}} }}"))
     except SyntaxError:
         return
-    found = words(f"{text}\n")
-    alone = [next(pyoxigraph.Store().query(f"SELECT ({one} AS ?x) {{}}")) for one in found]
+    strings = words(f"{text}\n")
+    alone = [next(pyoxigraph.Store().query(f"SELECT ({string} AS ?x) {{}}")) for string in strings]
     assert [row["x"] for row in rows] == [row["x"] for row in alone]
 
 
 def insert_comments(text):
     """Insert a comment and a line break between all tokens of a text."""
-    found = list(tokens(text))
-    parts = [found[0].text]
-    for before, token in pairwise(found):
+    all_tokens = list(tokens(text))
+    parts = [all_tokens[0].text]
+    for before, token in pairwise(all_tokens):
         glued = token.kind == "lang" or "^^" in {token.text, before.text}
         parts.append(token.text if glued else f" # '{{(<\n{token.text}")
     return "".join(parts)
@@ -220,9 +222,9 @@ def test_variable_names_follow_the_varname_rule(name, is_one):
 )
 def test_splice_replaces_only_the_given_spans(parts, rest):
     text, expected, changes = "", "", []
-    for kept, old, new in parts:
-        changes.append((len(text) + len(kept), len(text) + len(kept) + len(old), new))
-        text, expected = text + kept + old, expected + kept + new
+    for unchanged, old, new in parts:
+        changes.append((len(text) + len(unchanged), len(text) + len(unchanged) + len(old), new))
+        text, expected = text + unchanged + old, expected + unchanged + new
     assert splice(text + rest, changes) == expected + rest
 
 
@@ -237,8 +239,8 @@ def test_chunked_string_scan_matches_the_single_regex(parts):
     text = "".join(parts)
     for token in tokens(text):
         if token.text[0] in "\"'":
-            found = re.compile(STRING, re.DOTALL).match(text, token.start)
-            assert (token.kind, token.end) == (("string", found.end()) if found else ("other", len(text)))
+            match = re.compile(STRING, re.DOTALL).match(text, token.start)
+            assert (token.kind, token.end) == (("string", match.end()) if match else ("other", len(text)))
 
 
 def test_scanning_a_long_string_lets_other_threads_run():

@@ -104,11 +104,11 @@ EVERYTHING = all_candidate_quads()
 def evaluate(store, text):
     """Return the rows of a query regardless of column order, or None if Oxigraph rejects the query."""
     try:
-        found = store.query(text)
-        if hasattr(found, "variables"):
-            names = sorted(found.variables, key=str)
-            return names, Counter(tuple(row[name] for name in names) for row in found)
-        return bool(found) if not hasattr(found, "__iter__") else Counter(found)
+        results = store.query(text)
+        if hasattr(results, "variables"):
+            names = sorted(results.variables, key=str)
+            return names, Counter(tuple(row[name] for name in names) for row in results)
+        return bool(results) if not hasattr(results, "__iter__") else Counter(results)
     except (SyntaxError, RuntimeError, ValueError):
         return None
 
@@ -123,11 +123,11 @@ def random_store(draw):
 @RELAXED
 @given(texts, seeds)
 def test_reordering_exists_patterns_preserves_the_results(text, seed):
-    found = ordered(text)
-    if found != text and is_deterministic(text):
+    reordered = ordered(text)
+    if reordered != text and is_deterministic(text):
         store = random_store(random.Random(seed))
-        assert evaluate(store, found) == evaluate(store, text)
-        assert ordered(found) == found
+        assert evaluate(store, reordered) == evaluate(store, text)
+        assert ordered(reordered) == reordered
 
 
 @RELAXED
@@ -139,8 +139,8 @@ def test_restrictable_query_without_given_values_has_the_same_results(text, seed
     if plain is None or "LIMIT" in text or "CONSTRUCT" in text:
         return
     names = [name for name in ("s", "v", "n", "o", "r") if draw.random() < 0.5]
-    found = restrictable(parse_query(text), names)
-    assert found is None or evaluate(store, found.sparql) == plain
+    rewritten = restrictable(parse_query(text), names)
+    assert rewritten is None or evaluate(store, rewritten.sparql) == plain
 
 
 @pytest.mark.parametrize(

@@ -109,17 +109,17 @@ def test_prefix_may_be_redeclared_many_times():
 
 def prologue(*declarations):
     """Build a prologue from these declarations, on top of one default prefix."""
-    made = Prologue("http://base/x", {"set": "http://set/"})
-    made.read(" ".join(f"PREFIX {name} {iri}" if name else f"BASE {iri}" for name, iri in declarations))
-    return made
+    result = Prologue("http://base/x", {"set": "http://set/"})
+    result.read(" ".join(f"PREFIX {name} {iri}" if name else f"BASE {iri}" for name, iri in declarations))
+    return result
 
 
 def test_last_declaration_wins_and_relative_iris_use_the_preceding_base():
-    made = prologue(
+    declared = prologue(
         ("a:", "<a#>"), ("", "<http://b/c>"), ("b:", "<d/>"), ("", "<e/>"), ("c:", "<>"), ("a:", "<a>")
     )
-    assert made.base_declaration == "BASE <http://b/e/>"
-    assert made.prefixes == {
+    assert declared.base_declaration == "BASE <http://b/e/>"
+    assert declared.prefixes == {
         "set": "http://set/",
         "a": "http://b/e/a",
         "b": "http://b/d/",
@@ -138,13 +138,13 @@ def test_last_declaration_wins_and_relative_iris_use_the_preceding_base():
     ],
 )
 def test_prefixed_names_are_expanded_outside_strings_iris_and_comments(pattern, spelling):
-    made = prologue(*((f"{name}:", f"<http://{name}/>") for name in ("a", "b", "ab")))
-    assert Rewriter(parse_query(f"ASK {{ {pattern}\n}}", made)).text() == f"ASK {{ {spelling} }}"
+    declared = prologue(*((f"{name}:", f"<http://{name}/>") for name in ("a", "b", "ab")))
+    assert Rewriter(parse_query(f"ASK {{ {pattern}\n}}", declared)).text() == f"ASK {{ {spelling} }}"
 
 
 def test_invalid_iri_is_left_unresolved():
-    made = prologue(("a:", "<http://[>"), ("b:", "<//[>"))
-    assert (made.expand("a:"), made.expand("b:")) == ("<http://[>", "<//[>")
+    declared = prologue(("a:", "<http://[>"), ("b:", "<//[>"))
+    assert (declared.expand("a:"), declared.expand("b:")) == ("<http://[>", "<//[>")
 
 
 def test_long_prefixed_name_is_read_in_linear_time():

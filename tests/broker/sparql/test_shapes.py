@@ -72,14 +72,16 @@ SHAPED = st.lists(
 @settings(max_examples=examples(1000))
 @given(SHAPED | texts)
 def test_shape_constants_are_whole_tokens_and_rebuild_the_text(text):
-    found = shape(text)
-    if found is None:
+    split = shape(text)
+    if split is None:
         return
-    one, constants = found
-    assert one.filled(constants) == text
+    text_shape, constants = split
+    assert text_shape.filled(constants) == text
     terminals = {(token.start, token.end): token.kind for token in tokens(text)}
-    end = len(one.declarations)
-    for part, constant, kind in zip(one.between.split("\0"), constants, one.kinds, strict=False):
+    end = len(text_shape.declarations)
+    for part, constant, kind in zip(
+        text_shape.between.split("\0"), constants, text_shape.kinds, strict=False
+    ):
         start = end + len(part)
         end = start + len(constant)
         if kind == "#":
@@ -94,16 +96,16 @@ def test_shape_constants_are_whole_tokens_and_rebuild_the_text(text):
 @settings(max_examples=examples(300))
 @given(SHAPED | texts, SHAPED | texts)
 def test_texts_of_one_shape_differ_only_in_constant_tokens(first, second):
-    found = shape(first)
-    if found is None:
+    split = shape(first)
+    if split is None:
         return
-    swapped = found[0].filled(
+    swapped = split[0].filled(
         {"<": "<other>", '"': "'other'", "0": "7", "-": "-7", "#": "#other"}.get(kind, kind)
-        for kind in found[0].kinds
+        for kind in split[0].kinds
     )
     assert [kind for kind, _ in kinds(swapped)] == [kind for kind, _ in kinds(first)]
     again = shape(swapped)
-    assert again is None or again[0] == found[0]
+    assert again is None or again[0] == split[0]
 
 
 @pytest.mark.parametrize(
@@ -124,11 +126,11 @@ def test_texts_of_one_shape_differ_only_in_constant_tokens(first, second):
     ],
 )
 def test_unambiguous_constants_are_extracted_from_the_text(text, between, constants):
-    found = shape(text)
+    split = shape(text)
     assert (
         (between, constants) == (None, None)
-        if found is None
-        else (found[0].between, [*found[1]]) == (between, constants)
+        if split is None
+        else (split[0].between, [*split[1]]) == (between, constants)
     )
 
 
@@ -141,9 +143,9 @@ def test_different_prefix_declarations_give_different_shapes():
 
 
 def test_different_constant_kinds_give_different_shapes():
-    found = ["'a'", "1", "-1", "+1", "<a>", "'a'^^<b>", "'a'^^<c>"]
-    assert len({shape(f"s p {one} .")[0] for one in found}) == len(found)
-    assert len({shape(f"s p {one} .")[0] for one in ("'a'", '"b"', "'''c'''", '"""d"""')}) == 1
+    constants = ["'a'", "1", "-1", "+1", "<a>", "'a'^^<b>", "'a'^^<c>"]
+    assert len({shape(f"s p {constant} .")[0] for constant in constants}) == len(constants)
+    assert len({shape(f"s p {constant} .")[0] for constant in ("'a'", '"b"', "'''c'''", '"""d"""')}) == 1
 
 
 def test_long_texts_have_no_shape():

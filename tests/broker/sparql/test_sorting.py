@@ -59,8 +59,8 @@ def test_broker_sorts_incomparable_values_in_subscriptions_updates_and_queries(k
         assert len(sparql.rows("SELECT * { ?s <urn:p> ?v } ORDER BY ?v")) == 300
         # Whether Oxigraph notices the circle depends on the order in which values come, which only VALUES fixes
         given = f"SELECT * {{ VALUES ?v {{ {' '.join(MIXED[kind])} }} }} ORDER BY ?v"
-        found = [row["v"] for row in sparql.rows(given)]
-        assert len(values(client.subscribe(given)["addedResults"])) == len(found) == 300
+        sorted_values = [row["v"] for row in sparql.rows(given)]
+        assert len(values(client.subscribe(given)["addedResults"])) == len(sorted_values) == 300
     assert broker.stop() == 0
     if kind == "strings":
-        assert found == [*map(str, range(0, 300, 2)), *sorted(map(str, range(1, 300, 2)))]
+        assert sorted_values == [*map(str, range(0, 300, 2)), *sorted(map(str, range(1, 300, 2)))]

@@ -53,8 +53,8 @@ def test_timestamp_is_formatted_as_a_literal_with_nanoseconds():
 def test_now_call_is_replaced_in_any_spelling(now):
     text = f"SELECT ({now} AS ?now) {{}}"
     assert translate_query(text, DEFAULTS).reads_clock
-    ((found,),) = pyoxigraph.Store().query(translate_query(text, DEFAULTS).text(MOMENT))
-    assert str(found) == LITERAL
+    ((now_value,),) = pyoxigraph.Store().query(translate_query(text, DEFAULTS).text(MOMENT))
+    assert str(now_value) == LITERAL
 
 
 @pytest.mark.parametrize(

@@ -21,9 +21,9 @@ OUTPUT = {"query": "SELECT ?v { ?s <urn:v> ?v }"}
 
 @pytest.fixture
 async def broker():
-    made = Running()
-    yield made
-    await made.scheduler.close()
+    running = Running()
+    yield running
+    await running.scheduler.close()
 
 
 def connectors(broker, section, **settings):
@@ -32,23 +32,23 @@ def connectors(broker, section, **settings):
 
 
 async def test_health_is_empty_without_configured_connectors(broker):
-    made = connectors(broker, "outputs")
-    async with made.running():
-        assert made.health() == {
+    configured = connectors(broker, "outputs")
+    async with configured.running():
+        assert configured.health() == {
             "outputs": {"sent": 0, "waiting": 0, "set_aside": 0, "of": {}},
             "inputs": {"taken": 0, "refused": 0, "unchanged": 0, "skipped": 0, "lost": 0, "of": {}},
         }
-        assert not any(made.problems().values())
+        assert not any(configured.problems().values())
 
 
 async def test_connector_directory_prevents_resending_after_a_restart(broker, tmp_path):
     server = WebhookServer().start()
     try:
         for _ in range(2):
-            made = connectors(broker, "outputs", url=server.url, directory=tmp_path, **OUTPUT)
-            async with made.running():
+            configured = connectors(broker, "outputs", url=server.url, directory=tmp_path, **OUTPUT)
+            async with configured.running():
                 await broker.scheduler.submit(PUT)
-                await _is_delivered(made, server)
+                await _is_delivered(configured, server)
     finally:
         server.stop()
     assert (tmp_path / "outputs" / "a.db").exists()
@@ -72,23 +72,23 @@ async def test_missing_library_error_names_the_extra(broker, monkeypatch, tmp_pa
     profile = tmp_path / "a.jsap"
     profile.write_text(json.dumps({"updates": {"X": {"sparql": "INSERT DATA { <urn:a> <urn:b> 1 }"}}}))
     extra = library.removeprefix("aio")
-    for made in (
+    for configured in (
         connectors(broker, "outputs", url=url, **OUTPUT),
         connectors(broker, "inputs", url=url, jsap=profile, id="X"),
     ):
         with pytest.raises(
             ConfigError, match=rf"a\.url needs a library: pip install 'triplewire\[{extra}\]'"
         ):
-            async with made.running():
+            async with configured.running():
                 pass
 
 
 async def test_damaged_state_file_prevents_startup(broker, tmp_path):
     (tmp_path / "outputs").mkdir()
     (tmp_path / "outputs" / "a.db").write_bytes(b"no database" * 1000)
-    made = connectors(broker, "outputs", url="http://127.0.0.1:1/", directory=tmp_path, **OUTPUT)
+    configured = connectors(broker, "outputs", url="http://127.0.0.1:1/", directory=tmp_path, **OUTPUT)
     with pytest.raises(StoreError, match=r"a\.db can't be used"):
-        async with made.running():
+        async with configured.running():
             pass
 
 

@@ -43,11 +43,11 @@ def receiver_values(events):
 
 def drain(queue):
     """Remove and return all queued events."""
-    found = []
+    drained = []
     while events := queue.first(2):
-        found += events
+        drained += events
         queue.drop(events)
-    return found
+    return drained
 
 
 def test_missed_changes_become_one_event_after_a_restart(tmp_path):
@@ -105,13 +105,13 @@ def test_second_process_cannot_open_the_queue_file(tmp_path):
         "import sys; from pathlib import Path; from triplewire.broker.config.connectors import OutputConfig; "
         "from triplewire.gates.connectors.event_queue import EventQueue; EventQueue(Path(sys.argv[1]), OutputConfig())"
     )
-    done = subprocess.run(
+    process = subprocess.run(
         [sys.executable, "-P", "-c", program, str(tmp_path / "a.db")],
         capture_output=True,
         text=True,
         check=False,
     )
-    assert "another program has it" in done.stderr
+    assert "another program has it" in process.stderr
     queue.close()
 
 

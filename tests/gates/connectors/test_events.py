@@ -25,9 +25,9 @@ def read(part, sequence=7):
 def test_event_body_equals_the_websocket_notification():
     row, open_ = (ROOM, Literal('თბილი "21"\n')), (HALL, None)
     (part,) = parts(change({row: 2}, {open_: 1}), "", 1000)
-    told = read(part)
-    assert (told.spuid, told.sequence) == ("sepa://subscription/1", 7)
-    assert told.delta == BindingsDelta(("room", "t"), Counter({row: 2}), Counter({open_: 1}))
+    notification = read(part)
+    assert (notification.spuid, notification.sequence) == ("sepa://subscription/1", 7)
+    assert notification.delta == BindingsDelta(("room", "t"), Counter({row: 2}), Counter({open_: 1}))
     assert part.type == "triplewire.changed"
 
 
@@ -38,24 +38,24 @@ def test_change_is_split_into_one_message_per_key_value():
         (HALL, Literal("1")),
         (None, Literal("1")),
     )
-    found = {part.key: part for part in parts(change([new, other, none], [old]), "room", 1000)}
-    assert {key: part.type for key, part in found.items()} == {
+    part_by_key = {part.key: part for part in parts(change([new, other, none], [old]), "room", 1000)}
+    assert {key: part.type for key, part in part_by_key.items()} == {
         "urn:room": "triplewire.changed",
         "urn:hall": "triplewire.added",
         None: "triplewire.added",
     }
-    assert read(found["urn:room"]).delta == BindingsDelta(("room", "t"), Counter([new]), Counter([old]))
+    assert read(part_by_key["urn:room"]).delta == BindingsDelta(("room", "t"), Counter([new]), Counter([old]))
 
 
 def test_large_change_is_split_into_messages_within_the_size_limit():
     rows = [(ROOM, Literal("ü" * length)) for length in (1, 500, 20, 20, 20)]
     gone = [(HALL, Literal(str(number))) for number in range(30)]
-    found = [*parts(change(rows, gone), "", 400)]
-    sizes = [sum(len(row.encode()) for row in (*part.added, *part.removed)) for part in found]
+    messages = [*parts(change(rows, gone), "", 400)]
+    sizes = [sum(len(row.encode()) for row in (*part.added, *part.removed)) for part in messages]
     assert [size for size in sizes if size > 400] == [max(sizes)]
-    assert sum((read(part).delta.added for part in found), Counter()) == Counter(rows)
-    assert sum((read(part).delta.removed for part in found), Counter()) == Counter(gone)
-    assert found[0].type == "triplewire.removed"
+    assert sum((read(part).delta.added for part in messages), Counter()) == Counter(rows)
+    assert sum((read(part).delta.removed for part in messages), Counter()) == Counter(gone)
+    assert messages[0].type == "triplewire.removed"
 
 
 def test_empty_initial_results_produce_one_message():
@@ -65,12 +65,12 @@ def test_empty_initial_results_produce_one_message():
 
 def test_event_has_cloudevents_attributes_with_optional_partition_key():
     event = Event(3, "run-3", "triplewire.added", "2026-05-04T12:00:00.000Z", None, b"{}")
-    said = event.attributes("/outputs/a")
-    assert said == {
+    attributes = event.attributes("/outputs/a")
+    assert attributes == {
         "specversion": "1.0",
         "id": "run-3",
         "source": "/outputs/a",
         "type": "triplewire.added",
         "time": "2026-05-04T12:00:00.000Z",
     }
-    assert event._replace(key="k").attributes("/outputs/a") == {**said, "partitionkey": "k"}
+    assert event._replace(key="k").attributes("/outputs/a") == {**attributes, "partitionkey": "k"}

@@ -33,12 +33,12 @@ async def collect_messages(mosquitto, count, sent):
 
 async def test_events_are_published_in_order_with_user_properties(mosquitto):
     sink = sink_to(mosquitto)
-    found = await collect_messages(mosquitto, 100, sink.send(events(100, "k")))
+    received = await collect_messages(mosquitto, 100, sink.send(events(100, "k")))
     await sink.close()
-    assert [int(each.payload) for each in found] == [*range(100)]
-    assert str(found[3].topic) == "changes/all"
-    assert found[3].properties.ContentType == "application/json"
-    assert dict(found[3].properties.UserProperty) == {
+    assert [int(each.payload) for each in received] == [*range(100)]
+    assert str(received[3].topic) == "changes/all"
+    assert received[3].properties.ContentType == "application/json"
+    assert dict(received[3].properties.UserProperty) == {
         "specversion": "1.0",
         "id": "run-3",
         "source": "/outputs/a",
@@ -50,9 +50,9 @@ async def test_events_are_published_in_order_with_user_properties(mosquitto):
 
 async def test_key_fills_exactly_one_topic_level(mosquitto):
     sink = sink_to(mosquitto, "rooms/{key}/co2", key="room")
-    (found,) = await collect_messages(mosquitto, 1, sink.send(events(1, "urn:a/b+#")))
+    (received,) = await collect_messages(mosquitto, 1, sink.send(events(1, "urn:a/b+#")))
     await sink.close()
-    assert str(found.topic) == "rooms/urn:a%2Fb%2B%23/co2"
+    assert str(received.topic) == "rooms/urn:a%2Fb%2B%23/co2"
 
 
 async def test_negative_acknowledgment_raises_undelivered(mosquitto_with, tmp_path):

@@ -26,9 +26,9 @@ def put(*values):
 
 @pytest.fixture
 async def broker():
-    made = Running()
-    yield made
-    await made.scheduler.close()
+    running = Running()
+    yield running
+    await running.scheduler.close()
 
 
 @pytest.fixture
@@ -47,12 +47,12 @@ def output(broker, server, tmp_path):
         config = OutputConfig(url=server.url, timeout_s=30.0, **settings)
         queue = EventQueue(tmp_path / "a.db", config)
         hook = Webhook("outputs.a", "/outputs/a", config)
-        made = Output("a", VALUES, (queue, hook), broker.scheduler, LimitsConfig())
+        connector = Output("a", VALUES, (queue, hook), broker.scheduler, LimitsConfig())
         try:
-            async with running(made.run()):
-                yield made
+            async with running(connector.run()):
+                yield connector
         finally:
-            await made.close()
+            await connector.close()
 
     return make
 
@@ -75,8 +75,8 @@ async def test_initial_results_and_each_change_are_delivered_in_order(broker, se
 
 
 async def test_changes_between_runs_are_delivered_as_one_message(broker, server, output):
-    async with output() as made:
-        await until(lambda: made.sent == 1)
+    async with output() as connector:
+        await until(lambda: connector.sent == 1)
     for value in range(5):
         await broker.scheduler.submit(put(value, 9))
     async with output():
@@ -86,32 +86,32 @@ async def test_changes_between_runs_are_delivered_as_one_message(broker, server,
 
 async def test_refused_messages_are_retried_in_order_and_shown_in_health(broker, server, output):
     server.answer = lambda _: 500
-    async with output() as made:
-        await until(lambda: made.health()["trouble"] == "127.0.0.1 answered 500 not now")
+    async with output() as connector:
+        await until(lambda: connector.health()["trouble"] == "127.0.0.1 answered 500 not now")
         server.answer = lambda number: 200 if number % 2 else 500
         for value in range(5):
             await broker.scheduler.submit(put(value))
-        await until(lambda: receiver_values(server) == [4] and made.sent == len(server.came))
-        assert (made.health()["waiting"], made.health()["trouble"]) == (0, "")
+        await until(lambda: receiver_values(server) == [4] and connector.sent == len(server.came))
+        assert (connector.health()["waiting"], connector.health()["trouble"]) == (0, "")
     assert [each.told.sequence for each in server.came] == [*range(len(server.came))]
 
 
 async def test_unreachable_receiver_bounds_the_queue_and_coalesces_changes(broker, server, output):
     server.answer = lambda _: 500
-    async with output(waiting_bytes=3000) as made:
+    async with output(waiting_bytes=3000) as connector:
         for value in range(200):
             await broker.scheduler.submit(put(value))
         await until(lambda: broker.scheduler.subscribers == 0)
-        assert made.health()["waiting_bytes"] < 6000 + 200 * 400
-        await until(lambda: "500" in made.health()["trouble"])
+        assert connector.health()["waiting_bytes"] < 6000 + 200 * 400
+        await until(lambda: "500" in connector.health()["trouble"])
         for value in range(200, 300):
             await broker.scheduler.submit(put(value))
         server.answer = lambda _: 200
         await until(lambda: receiver_values(server) == [299])
-        await until(lambda: made.health()["waiting"] == 0)
+        await until(lambda: connector.health()["waiting"] == 0)
     assert len(server.came) < 250
 
 
 async def test_key_that_is_not_a_result_variable_is_reported_in_health(output):
-    async with output(key="room") as made:
-        await until(lambda: "there is no ?room in the results, but ?v" in made.health()["trouble"])
+    async with output(key="room") as connector:
+        await until(lambda: "there is no ?room in the results, but ?v" in connector.health()["trouble"])

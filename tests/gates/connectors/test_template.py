@@ -52,9 +52,9 @@ def test_json_members_fill_the_forced_bindings(template):
 
 
 def test_body_topic_and_time_of_a_non_json_message_can_be_bound(template):
-    made = template(room="$topic", t="$body", by="$topic.2")
+    mapper = template(room="$topic", t="$body", by="$topic.2")
     with pytest.raises(MalformedRequest, match="home/kitchen/t"):  # no absolute IRI
-        made.convert(message("21.5"))
+        mapper.convert(message("21.5"))
     text = (
         template(room="$key", t="$body", by="$topic.2")
         .convert(message("21.5", key="urn:a"))

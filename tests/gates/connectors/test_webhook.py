@@ -30,9 +30,9 @@ def server():
 
 @pytest.fixture
 async def hook(server):
-    made = Webhook("outputs.a", "/outputs/a", OutputConfig(url=server.url, timeout_s=30.0))
-    yield made
-    await made.close()
+    webhook = Webhook("outputs.a", "/outputs/a", OutputConfig(url=server.url, timeout_s=30.0))
+    yield webhook
+    await webhook.close()
 
 
 def test_signature_matches_the_standard_webhooks_reference():
@@ -49,8 +49,10 @@ async def test_event_attributes_are_sent_as_percent_encoded_headers(server, hook
     await hook.send([EVENT])
     (came,) = server.came
     assert came.body == EVENT.body
-    said = {name: value for name, value in came.headers.items() if name.startswith(("ce-", "content-type"))}
-    assert said == {
+    event_headers = {
+        name: value for name, value in came.headers.items() if name.startswith(("ce-", "content-type"))
+    }
+    assert event_headers == {
         "content-type": "application/json",
         "ce-specversion": "1.0",
         "ce-id": "run-1",

@@ -29,14 +29,14 @@ def server():
 @pytest.fixture
 def start(tmp_path):
     """Return a function that starts a broker on the test's data. All brokers stop when the test ends."""
-    made = []
+    started_brokers = []
 
     def begun(*settings):
-        made.append(RunningBroker.start("--data", str(tmp_path / "data"), *settings, memory=False))
-        return made[-1]
+        started_brokers.append(RunningBroker.start("--data", str(tmp_path / "data"), *settings, memory=False))
+        return started_brokers[-1]
 
     yield begun
-    for broker in made:
+    for broker in started_brokers:
         if broker.alive:
             broker.stop()
 
@@ -54,24 +54,24 @@ def test_webhook_receives_every_change_across_broker_kills(start, server):
     rng = random.Random(7)
     server.answer = lambda _: 500 if rng.random() < 0.2 else 200
     settings = (f"--set=outputs.n.url={server.url}", f"--set=outputs.n.query={COUNT}")
-    made = 0
+    update_count = 0
     for _ in range(4):
         broker = start(*settings)
         with httpx.Client(base_url=broker.http, timeout=30) as http:
             for _ in range(rng.randint(8, 20)):
-                made += 1
-                text = f"DELETE {{ ?s <urn:n> ?n }} INSERT {{ <urn:counter> <urn:n> {made} }} WHERE {{ OPTIONAL {{ ?s <urn:n> ?n }} }}"
+                update_count += 1
+                text = f"DELETE {{ ?s <urn:n> ?n }} INSERT {{ <urn:counter> <urn:n> {update_count} }} WHERE {{ OPTIONAL {{ ?s <urn:n> ?n }} }}"
                 assert http.post("/update", data={"update": text}).is_success
         broker.kill()
     broker = start(*settings)
     server.wait_for(
-        lambda: server.came and [row[0].value for row in folded(once(server.came))] == [str(made)]
+        lambda: server.came and [row[0].value for row in folded(once(server.came))] == [str(update_count)]
     )
     server.wait_for(lambda: health(broker)["outputs"]["waiting"] == 0)
     assert broker.stop() == 0
-    told = once(server.came)
-    assert [each.sequence for each in told] == [*range(len(told))]
-    assert len({each.spuid for each in told}) == 1
+    deliveries = once(server.came)
+    assert [each.sequence for each in deliveries] == [*range(len(deliveries))]
+    assert len({each.spuid for each in deliveries}) == 1
 
 
 @pytest.mark.parametrize("batch", [1, 20])
@@ -98,9 +98,9 @@ async def test_mqtt_messages_are_applied_once_across_broker_kills(start, tmp_pat
         await publish("rooms/b", '{"room": "urn:b", "by": 1}')
     await until(lambda: len(rows(broker, ROOMS)) == 2, 120)
     assert rows(broker, ROOMS) == [("urn:a", str(sent)), ("urn:b", "1")]
-    told = health(broker)["inputs"]
-    assert told["refused"] == 1
-    assert "not JSON" in told["of"]["seen"]["last_refusal"]
+    input_health = health(broker)["inputs"]
+    assert input_health["refused"] == 1
+    assert "not JSON" in input_health["of"]["seen"]["last_refusal"]
     assert broker.stop() == 0
 
 
