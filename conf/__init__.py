@@ -1,1 +1,1 @@
-"""Every setting with its default, and the example applications."""
+"""Default settings, monitoring configuration and example applications."""

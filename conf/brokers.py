@@ -1,6 +1,7 @@
-"""The command lines of the example applications: which profile, which broker instead of the profile's, and how to end.
+"""Command-line helpers for the example applications: broker options, signal handling and exit codes.
 
-A profile says where its broker is.  `--url` and `--ws` say it for one run, so that the shipped profiles need no editing.
+A JSAP profile contains the address of its broker. `--url` and `--ws` override that address for one run, so the
+bundled profiles need no editing.
 """
 
 from __future__ import annotations
@@ -19,59 +20,64 @@ import click
 from triplewire.broker.errors import ClientError, ConnectionLost, ProfileError
 from triplewire.clients.protocol.addresses import Addresses, socket_url
 
-C = TypeVar("C", bound="Callable[..., object]")
+C = TypeVar("CommandT", bound="Callable[..., object]")
 
-FAILED, USAGE, UNREACHABLE, INTERRUPTED = 1, 2, 3, 130
+EXIT_FAILED, USAGE, EXIT_UNREACHABLE, EXIT_INTERRUPTED = 1, 2, 3, 130
 _PORTS = {"http": 80, "https": 443, "ws": 80, "wss": 443}
 
 
 def broker_options(command: C) -> C:
-    """`--jsap`, `--url` and `--ws`."""
+    """Add the `--jsap`, `--url` and `--ws` options to a click command."""
     command = click.option(
-        "--ws", metavar="URL", help="Where to subscribe; without it the profile's address, or that of --url."
+        "--ws",
+        metavar="URL",
+        help="WebSocket URL for subscriptions. Defaults to that of --url or the profile.",
     )(command)
     command = click.option(
-        "--url", envvar="TRIPLEWIRE_URL", metavar="URL", help="The broker, instead of the profile's."
+        "--url", envvar="TRIPLEWIRE_URL", metavar="URL", help="Broker URL; overrides the profile."
     )(command)
     return click.option(
         "--jsap",
         type=click.Path(exists=True, dir_okay=False),
-        help="A profile of yours, instead of the shipped one.",
+        help="JSAP profile to use instead of the bundled one.",
     )(command)
 
 
 def overrides(url: str | None, ws: str | None = None) -> dict[str, object]:
-    """What a profile must be loaded with so that its broker is the one at `url` and, to subscribe, at `ws`.
+    """Build the profile overrides that select the broker at `url` and the WebSocket endpoint at `ws`.
 
     Raises:
-        ValueError: they are not addresses of a broker.
+        ValueError: `url` or `ws` is not a valid broker address.
     """
-    found: dict[str, object] = {}
+    members: dict[str, object] = {}
     if url is not None:
-        at = Addresses.of(url)
-        found["sparql11protocol"] = {**endpoint(at.query, "query"), **endpoint(at.update, "update")}
-        ws = ws or at.subscribe
+        addresses = Addresses.of(url)
+        members["sparql11protocol"] = {
+            **endpoint(addresses.query, "query"),
+            **endpoint(addresses.update, "update"),
+        }
+        ws = ws or addresses.subscribe
     if ws is not None:
         parts = urlsplit(socket_url(ws))
-        found["sparql11seprotocol"] = {
+        members["sparql11seprotocol"] = {
             "host": parts.hostname,
             "protocol": parts.scheme,
             "availableProtocols": {
                 parts.scheme: {"port": parts.port or _PORTS[parts.scheme], "path": parts.path}
             },
         }
-    return found
+    return members
 
 
 def endpoint(url: str, operation: str) -> dict[str, Any]:
-    """A `sparql11protocol` member for one URL; `operation` is "query" or "update".
+    """Build a profile's `sparql11protocol` member for the "query" or "update" operation at `url`.
 
     Raises:
-        ValueError: it is not an http or https URL.
+        ValueError: `url` is not an HTTP or HTTPS URL.
     """
     parts = urlsplit(url)
     if parts.scheme not in {"http", "https"} or not parts.hostname:
-        raise ValueError(f"an endpoint's URL starts with http:// or https:// and a host; {url!r} does not")
+        raise ValueError(f"endpoint URL must start with http:// or https:// and a host, got {url!r}")
     return {
         "protocol": parts.scheme,
         "host": parts.hostname,
@@ -80,17 +86,20 @@ def endpoint(url: str, operation: str) -> dict[str, Any]:
     }
 
 
-def until_stopped(work: Coroutine[Any, Any, int | None]) -> int:
-    """Run `work` until it ends, or is cancelled by SIGINT or SIGTERM, which is a good end; its exit code, 0 for None."""
-    return asyncio.run(_until_stopped(work))
+def until_stopped(coroutine: Coroutine[Any, Any, int | None]) -> int:
+    """Run a coroutine until it returns or SIGINT or SIGTERM cancels it, and return the exit code.
+
+    The exit code is the coroutine's result, or 0 if the coroutine returns None or is canceled.
+    """
+    return asyncio.run(_await_with_signal_handlers(coroutine))
 
 
-async def _until_stopped(work: Coroutine[Any, Any, int | None]) -> int:
+async def _await_with_signal_handlers(coroutine: Coroutine[Any, Any, int | None]) -> int:
     loop = asyncio.get_running_loop()
-    task = asyncio.create_task(work)
-    for number in (signal.SIGINT, signal.SIGTERM):
+    task = asyncio.create_task(coroutine)
+    for signal_number in (signal.SIGINT, signal.SIGTERM):
         with contextlib.suppress(NotImplementedError):  # Windows: Ctrl-C raises KeyboardInterrupt instead
-            loop.add_signal_handler(number, task.cancel)
+            loop.add_signal_handler(signal_number, task.cancel)
     try:
         return await task or 0
     except asyncio.CancelledError:
@@ -98,7 +107,10 @@ async def _until_stopped(work: Coroutine[Any, Any, int | None]) -> int:
 
 
 def run(command: click.Command, name: str) -> int:
-    """Run a command with the arguments of this process; its exit code, errors being one line on standard error."""
+    """Run a click command with the process's arguments and return the exit code.
+
+    An expected error is printed as one line on standard error.
+    """
     logging.basicConfig(level=logging.WARNING, format="%(asctime)s %(levelname)s %(name)s: %(message)s")
     try:
         result = command.main(prog_name=name, standalone_mode=False)
@@ -106,14 +118,14 @@ def run(command: click.Command, name: str) -> int:
         error.show()
         return USAGE
     except (click.Abort, KeyboardInterrupt):
-        return INTERRUPTED
+        return EXIT_INTERRUPTED
     except ConnectionLost as error:
-        return _failed(name, error, UNREACHABLE)
+        return _failed(name, error, EXIT_UNREACHABLE)
     except (ClientError, ProfileError, ImportError, ValueError, OSError) as error:
-        return _failed(name, error, FAILED)
+        return _failed(name, error, EXIT_FAILED)
     return result if isinstance(result, int) else 0
 
 
-def _failed(name: str, error: Exception, code: int) -> int:
+def _failed(name: str, error: Exception, exit_code: int) -> int:
     print(f"{name}: {' '.join(str(error).split())}", file=sys.stderr)
-    return code
+    return exit_code

@@ -1,4 +1,4 @@
-"""Updates that must not be lost because the broker was away, or had no time, when they were to be made."""
+"""Retries for updates that must not be lost while the broker is unreachable or overloaded."""
 
 from __future__ import annotations
 
@@ -18,32 +18,32 @@ async def persistently(
     settings: ClientSettings | None = None,
     stopping: asyncio.Event | None = None,
 ) -> None:
-    """Make the update, again and again where the broker is away or not well, until it is made or we are `stopping`.
+    """Run an update, retrying with backoff after temporary failures until it succeeds or `stopping` is set.
 
-    It may be made twice, where only the answer got lost: it has to be one that changes nothing the second time.
+    The update must be idempotent, because it is applied twice if only the response was lost.
 
     Raises:
-        BrokerRefused: the update itself is wrong, so it would be refused for ever.
+        BrokerRefused: The update is invalid, so a retry would also fail.
     """
     backoff = create_backoff(settings or ClientSettings())
     while True:
         try:
             await update()
         except (ConnectionLost, BrokerRefused) as error:
-            # From 500 on the request may be right, and another time it may go well
+            # After status 429 or 5xx, the same request may succeed later.
             if isinstance(error, BrokerRefused) and error.status != 429 and error.status < 500:
                 raise
-            wait_s = backoff.next_s()
-            logger.warning("! %s; again in %.1f s", error, wait_s)
-            if await _comes(stopping or asyncio.Event(), wait_s):
+            delay_s = backoff.next_s()
+            logger.warning("%s; retrying in %.1f s", error, delay_s)
+            if await _wait_for_event(stopping or asyncio.Event(), delay_s):
                 return
         else:
             return
 
 
-async def _comes(event: asyncio.Event, within_s: float) -> bool:
+async def _wait_for_event(event: asyncio.Event, timeout_s: float) -> bool:
     try:
-        async with asyncio.timeout(within_s):
+        async with asyncio.timeout(timeout_s):
             return await event.wait()
     except TimeoutError:
         return False

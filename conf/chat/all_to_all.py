@@ -1,4 +1,4 @@
-"""Many users in one process, each of whom sends messages to every other: the chat as a measure of a broker."""
+"""Broker benchmark in which many chat users in one process each send messages to every other user."""
 
 from __future__ import annotations
 
@@ -20,79 +20,79 @@ if TYPE_CHECKING:
     from triplewire.jsap import Profile
 
 
-# A message makes four notifications: SENT and RECEIVED each gain a row and lose it again.
-EVENTS = 4
+# SENT and RECEIVED each gain a row and then lose it.
+NOTIFICATIONS_PER_MESSAGE = 4
 
 
 @dataclass(slots=True)
 class Totals:
-    """What all clients have counted together."""
+    """Message, notification and error counts, summed over all chat clients."""
 
     sent: int = 0
-    received: int = 0  # at their receivers
-    delivered: int = 0  # and known so at their senders
+    received: int = 0  # seen by the recipient
+    delivered: int = 0  # receipt seen by the sender
     removed: int = 0
-    known: int = 0  # receivers who know that their senders know
+    known: int = 0  # the recipient has learned that the sender saw the receipt
     events: int = 0
     errors: int = 0
 
     def is_complete(self, messages: int) -> bool:
-        """Whether everything has happened that this many messages make happen, and nothing else."""
+        """Return whether the counts are exactly those expected for the given number of messages."""
         expected = Totals(
             sent=messages,
             received=messages,
             delivered=messages,
             removed=messages,
             known=messages,
-            events=EVENTS * messages,
+            events=NOTIFICATIONS_PER_MESSAGE * messages,
         )
         return self == expected
 
     def lines(self) -> list[str]:
-        """For people."""
+        """Format each count as a line of the benchmark report."""
         return [f"{field.name:<10}{getattr(self, field.name)}" for field in fields(self)]
 
 
 class Tally(Listener):
-    """Counts for all clients."""
+    """Listener that counts the events of all chat clients."""
 
     def __init__(self) -> None:
         self.totals = Totals()
         self.moved = asyncio.Event()
 
     def on_message(self, _: Message) -> None:
-        """See `Listener`."""
+        """Count a message that reached its recipient."""
         self.totals.received += 1
 
     def on_known(self, _: NamedNode) -> None:
-        """See `Listener`."""
+        """Count a message whose recipient has learned that the sender saw the receipt."""
         self.totals.known += 1
 
     def on_delivered(self, _: NamedNode) -> None:
-        """See `Listener`."""
+        """Count a delivery receipt."""
         self.totals.delivered += 1
 
     def on_removed(self, _: NamedNode) -> None:
-        """See `Listener`."""
+        """Count a message that was deleted from the store."""
         self.totals.removed += 1
         self.moved.set()
 
     def on_event(self) -> None:
-        """See `Listener`."""
+        """Count a notification from the broker."""
         self.totals.events += 1
         self.moved.set()
 
     def on_error(self, _: Exception) -> None:
-        """See `Listener`."""
+        """Count an agent's error."""
         self.totals.errors += 1
         self.moved.set()
 
-    async def comes_to(self, condition: Callable[[Totals], bool], patience_s: float) -> bool:
-        """Wait for it; False where nothing has moved for so long."""
+    async def comes_to(self, condition: Callable[[Totals], bool], idle_timeout_s: float) -> bool:
+        """Wait until the totals satisfy `condition`; return False after `idle_timeout_s` without progress."""
         while not condition(self.totals):
             self.moved.clear()
             try:
-                async with asyncio.timeout(patience_s):
+                async with asyncio.timeout(idle_timeout_s):
                     await self.moved.wait()
             except TimeoutError:
                 return condition(self.totals)
@@ -107,33 +107,35 @@ async def all_to_all(
     patience_s: float = 30.0,
     settings: ClientSettings | None = None,
 ) -> Totals:
-    """Every user sends so many messages to every other; returns when all is done, or when nothing moves any more.
+    """Send `messages` messages from every user to every other user, and return the totals.
 
-    Users have names of their own in each run, so nothing that is in the store before counts.
+    Returns when all messages are delivered and removed, or after `idle_timeout_s` without progress. User names are
+    unique to each run, so existing data in the store does not affect the totals.
 
     Raises:
-        ClientError: the broker can't be reached, or refuses.
+        ClientError: The broker is unreachable or rejects a request.
     """
-    run = uuid.uuid4().hex[:8]
-    tally = Tally()
+    run_id = uuid.uuid4().hex[:8]
+    listener = Tally()
     async with AsyncExitStack() as stack:
         users = [
-            await stack.enter_async_context(Client(profile, f"{run}-{number}", tally, settings))
+            await stack.enter_async_context(Client(profile, f"{run_id}-{number}", listener, settings))
             for number in range(clients)
         ]
-        await _all_of([_talk(user, users, messages, tally) for user in users])
-        total = clients * (clients - 1) * messages
-        await tally.comes_to(lambda totals: totals.is_complete(total), patience_s)
-        # Leaving takes a user's messages out of the answers, where some are left
-        counted = replace(tally.totals)
+        await _gather_or_cancel([_send_to_all_others(user, users, messages, listener) for user in users])
+        message_count = clients * (clients - 1) * messages
+        await listener.comes_to(lambda totals: totals.is_complete(message_count), patience_s)
+        # Copy the totals first: unregistering removes any remaining messages from the results, which causes more
+        # events.
+        final_totals = replace(listener.totals)
         for user in users:
             await user.leave()
-    return counted
+    return final_totals
 
 
-async def _all_of(works: Sequence[Coroutine[Any, Any, None]]) -> None:
-    """All of them, or the first error."""
-    tasks = [asyncio.create_task(work) for work in works]
+async def _gather_or_cancel(coroutines: Sequence[Coroutine[Any, Any, None]]) -> None:
+    """Run coroutines concurrently; if one fails, cancel the others and raise its error."""
+    tasks = [asyncio.create_task(coroutine) for coroutine in coroutines]
     try:
         await asyncio.gather(*tasks)
     finally:
@@ -142,9 +144,9 @@ async def _all_of(works: Sequence[Coroutine[Any, Any, None]]) -> None:
         await asyncio.gather(*tasks, return_exceptions=True)
 
 
-async def _talk(user: Client, users: Sequence[Client], messages: int, tally: Tally) -> None:
+async def _send_to_all_others(user: Client, users: Sequence[Client], messages: int, listener: Tally) -> None:
     for number in range(messages):
-        for other in users:
-            if other is not user:
-                await user.say(other.user, f"message {number} from {user.name} to {other.name}")
-                tally.totals.sent += 1
+        for recipient in users:
+            if recipient is not user:
+                await user.say(recipient.user, f"message {number} from {user.name} to {recipient.name}")
+                listener.totals.sent += 1

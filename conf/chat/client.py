@@ -1,4 +1,4 @@
-"""A chat client: one user's three agents.  Two are aggregators; the sender is a producer of SEND and needs no code."""
+"""Chat client made of one user's three agents: a sender (a plain producer), a receiver and a remover (aggregators)."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 
 class Client(AsyncClosing):
-    """One user; `async with` joins the chat and closes the connections at the end."""
+    """Chat client for one user. `async with` joins the chat and closes the connections on exit."""
 
     def __init__(
         self,
@@ -43,20 +43,20 @@ class Client(AsyncClosing):
         listener = listener or Listener()
         self._sender = AsyncProducer(profile, "SEND", settings=settings)
         self._receiver = Receiver(profile, listener, settings)
-        self._remover = Remover(profile, listener, settings)
+        self._remover = MessageRemover(profile, listener, settings)
         self._registry = AsyncGenericClient(profile, settings=settings)
 
     @property
     def user(self) -> NamedNode:
-        """The user's IRI, once joined."""
+        """The user's IRI, available after `join`."""
         assert self._user is not None
         return self._user
 
     async def join(self) -> None:
-        """Register the user, where that has not been done, and begin to listen.
+        """Register the user if necessary, and subscribe to incoming messages and delivery receipts.
 
         Raises:
-            ClientError: the broker can't be reached, or refuses.
+            ClientError: The broker is unreachable or rejects a request.
         """
         await self._registry.update("REGISTER_USER", userName=self.name)
         users = await self.users()
@@ -67,21 +67,22 @@ class Client(AsyncClosing):
         await self._remover.subscribe(sender=self._user)
 
     async def users(self) -> dict[str, NamedNode]:
-        """Who can be sent messages, by name."""
-        answer = await self._registry.query("USERS")
-        assert isinstance(answer, Bindings)  # USERS is a SELECT
-        return {text(row, "userName"): iri(row, "user") for row in solutions_of(answer)}
+        """Return the IRIs of all registered users, by user name."""
+        results = await self._registry.query("USERS")
+        assert isinstance(results, Bindings)  # USERS is a SELECT
+        return {text(row, "userName"): iri(row, "user") for row in solutions_of(results)}
 
-    async def say(self, receiver: NamedNode, words: str) -> None:
-        """Send a message to a registered user; to anybody else nothing is sent.
+    async def say(self, receiver: NamedNode, message_text: str) -> None:
+        """Send a message to a registered user. Nothing is sent to an unregistered user.
 
         Raises:
-            ClientError: it may not have been sent.  It is not sent again by itself, as it could be a second one.
+            ClientError: The message may or may not have been sent. It is not retried, because that could
+                duplicate it.
         """
-        await self._sender.update(sender=self.user, receiver=receiver, text=words)
+        await self._sender.update(sender=self.user, receiver=receiver, text=message_text)
 
     async def leave(self) -> None:
-        """Unregister the user: nobody can send messages to it any more."""
+        """Unregister the user, who then receives no more messages."""
         await self._registry.update("UNREGISTER_USER", user=self.user)
 
     async def close(self) -> None:
@@ -100,8 +101,8 @@ class Client(AsyncClosing):
         return self
 
 
-class _Agent(AsyncAggregator):
-    """Follows messages and makes one update for each; the update may be made twice, as the profile's can."""
+class _MessageAggregator(AsyncAggregator):
+    """Aggregator that runs one idempotent update for each message that appears in its query's results."""
 
     def __init__(
         self,
@@ -117,65 +118,65 @@ class _Agent(AsyncAggregator):
         self._stopping = asyncio.Event()
 
     async def on_first_results(self, rows: list[Solution]) -> None:
-        """What came while the user was away is as good as what comes now."""
-        await self._added(rows)
+        """Process the messages that arrived while the user was offline like new messages."""
+        await self._process_added_rows(rows)
 
     async def on_notification(self, notification: Notification) -> None:
-        """Rows that came are counted before those that went: a message whose sender has another name now stays."""
+        """Process added rows before removed rows, so that renaming a sender does not make its messages vanish."""
         self._listener.on_event()
         delta = notification.delta
-        await self._added(solutions(delta.vars, delta.added.elements()))
+        await self._process_added_rows(solutions(delta.vars, delta.added.elements()))
         for message in self._messages.removed(solutions(delta.vars, delta.removed.elements())):
             self.vanished(message)
 
-    async def _added(self, rows: list[Solution]) -> None:
-        """One update for each message, in turn; the next notification is read when all are made."""
+    async def _process_added_rows(self, rows: list[Solution]) -> None:
+        """Run the update for each new message in turn. The next notification waits until all updates are done."""
         for row in self._messages.added(rows):
             self.appeared(row)
             update = partial(self.update, message=iri(row, "message"))
             await persistently(update, self._settings, self._stopping)
 
     def on_error(self, error: Exception) -> None:
-        """The agent's own failures as well as the broker's."""
+        """Pass an error of the agent or the broker to the listener."""
         self._listener.on_error(error)
 
     async def close(self) -> None:
-        """Close both connections; an update that the broker is away for is given up."""
+        """Close both connections, abandoning any update that is waiting for a retry."""
         self._stopping.set()
         await super().close()
 
     def appeared(self, row: Solution) -> None:
-        """A message is in the answer now."""
+        """Handle a message that has entered the query results."""
 
     def vanished(self, message: NamedNode) -> None:
-        """A message is in the answer no longer."""
+        """Handle a message that has left the query results."""
 
 
-class Receiver(_Agent):
-    """Hears of messages to its user, and says that they have come."""
+class Receiver(_MessageAggregator):
+    """Agent that subscribes to its user's incoming messages and marks them as received."""
 
     def __init__(self, profile: Profile, listener: Listener, settings: ClientSettings | None = None) -> None:
         super().__init__(profile, "SENT", "SET_RECEIVED", listener, settings)
 
     def appeared(self, row: Solution) -> None:
-        """A message has come."""
+        """Report an incoming message to the listener."""
         self._listener.on_message(Message.of(row))
 
     def vanished(self, message: NamedNode) -> None:
-        """Its sender has taken it away, so its sender knows."""
+        """Report that the sender has deleted a message, and has therefore seen the receipt."""
         self._listener.on_known(message)
 
 
-class Remover(_Agent):
-    """Hears which messages from its user have come, and takes them away."""
+class MessageRemover(_MessageAggregator):
+    """Agent that deletes its user's outgoing messages once they have been received."""
 
     def __init__(self, profile: Profile, listener: Listener, settings: ClientSettings | None = None) -> None:
         super().__init__(profile, "RECEIVED", "REMOVE", listener, settings)
 
     def appeared(self, row: Solution) -> None:
-        """A message has come to its receiver."""
+        """Report that a message has reached its recipient."""
         self._listener.on_delivered(iri(row, "message"))
 
     def vanished(self, message: NamedNode) -> None:
-        """It is out of the store."""
+        """Report that a message has been deleted from the store."""
         self._listener.on_removed(message)

@@ -1,4 +1,4 @@
-"""The chat's nouns: a message, what a user wants to hear of it, and which messages an answer holds."""
+"""Chat messages, the listener interface for chat events, and tracking of the messages in query results."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from triplewire.clients import Solution
 
 @dataclass(frozen=True, slots=True)
 class Message:
-    """A message as its receiver sees it; `iri` is what it is told from others by."""
+    """Chat message as its recipient sees it, identified by `iri`."""
 
     iri: NamedNode
     sender: NamedNode
@@ -24,46 +24,46 @@ class Message:
 
     @classmethod
     def of(cls, row: Solution) -> Message:
-        """The message in a row of SENT."""
+        """Build a message from a result row of the SENT query."""
         return cls(
             iri(row, "message"), iri(row, "sender"), text(row, "name"), text(row, "text"), text(row, "time")
         )
 
 
 class Listener:
-    """What a client tells of; override what you want to hear.  Nothing here may block."""
+    """Callbacks for the events of a chat client. Override those you need; they must not block."""
 
     def on_message(self, message: Message) -> None:
-        """A message to the user has come."""
+        """Handle an incoming message."""
 
     def on_known(self, message: NamedNode) -> None:
-        """The sender of a message to the user knows that it came."""
+        """Handle the confirmation that the sender of an incoming message has seen its delivery receipt."""
 
     def on_delivered(self, message: NamedNode) -> None:
-        """A message from the user has come to its receiver."""
+        """Handle the delivery receipt of an outgoing message."""
 
     def on_removed(self, message: NamedNode) -> None:
-        """A message from the user is no longer in the store."""
+        """Handle the deletion of an outgoing message from the store."""
 
     def on_event(self) -> None:
-        """The broker has sent one of the agents a notification; first results are none."""
+        """Handle any notification from the broker, except the initial results."""
 
     def on_error(self, error: Exception) -> None:
-        """An agent could not do its part."""
+        """Handle the failure of one of the client's agents."""
 
 
 class Answer:
-    """Which messages are in the answer that an agent follows.
+    """Tracker of which messages are present in a subscription's results.
 
-    A message may have several rows, as when its sender has two names, and rows may come and go while others of the same
-    message stay.  It has appeared with its first row, and vanished with its last.
+    A message may have several rows, for example if its sender has two names, and these rows are added and removed
+    independently. A message appears with its first row and vanishes with its last.
     """
 
     def __init__(self) -> None:
         self._rows: Counter[NamedNode] = Counter()
 
     def added(self, rows: Iterable[Solution]) -> list[Solution]:
-        """For each message that has appeared, one of its rows."""
+        """Record added rows, and return the first row of each message that has appeared."""
         appeared = []
         for row in rows:
             message = iri(row, "message")
@@ -73,7 +73,7 @@ class Answer:
         return appeared
 
     def removed(self, rows: Iterable[Solution]) -> list[NamedNode]:
-        """The messages that have vanished."""
+        """Record removed rows, and return the IRIs of the messages that have vanished."""
         vanished = []
         for row in rows:
             message = iri(row, "message")
@@ -85,10 +85,10 @@ class Answer:
 
 
 def iri(row: Solution, name: str) -> NamedNode:
-    """The IRI of that name in a row.
+    """Return the IRI bound to the variable `name` in a row.
 
     Raises:
-        BrokerMisbehaved: there is none, which the profile's queries do not allow.
+        BrokerMisbehaved: The variable is not bound to an IRI, which the profile's queries rule out.
     """
     term = row.get(name)
     if isinstance(term, NamedNode):
@@ -97,7 +97,11 @@ def iri(row: Solution, name: str) -> NamedNode:
 
 
 def text(row: Solution, name: str) -> str:
-    """The text of the literal of that name in a row; raises as `iri` does."""
+    """Return the text of the literal bound to the variable `name` in a row.
+
+    Raises:
+        BrokerMisbehaved: The variable is not bound to a literal.
+    """
     term = row.get(name)
     if isinstance(term, Literal):
         return term.value

@@ -1,4 +1,4 @@
-"""`python -m triplewire.conf.monitoring`: each agent of the monitoring on its own, or all of them in one process."""
+"""Command line of the monitoring example, which runs one agent or all agents in one process."""
 
 from __future__ import annotations
 
@@ -24,20 +24,20 @@ SHIPPED = Path(__file__).with_name("monitoring.jsap")
 
 @click.group(context_settings={"help_option_names": ["-h", "--help"]})
 def monitoring() -> None:
-    """The monitoring of the SEPA paper: MQTT messages become observations that say what they mean."""
+    """Run the monitoring example of the SEPA paper, which turns MQTT messages into semantic observations."""
 
 
-def _options(command: Callable[..., int]) -> Callable[..., int]:
+def _agent_options(command: Callable[..., int]) -> Callable[..., int]:
     command = click.option(
-        "--store-url", metavar="URL", help="The second endpoint's update operation, instead of the profile's."
+        "--store-url", metavar="URL", help="Update URL of the history endpoint; overrides the profile."
     )(command)
-    command = click.option(
-        "--mqtt", metavar="HOST[:PORT]", help="The MQTT broker, instead of the profile's."
-    )(command)
+    command = click.option("--mqtt", metavar="HOST[:PORT]", help="MQTT broker; overrides the profile.")(
+        command
+    )
     return broker_options(command)
 
 
-def _profile(
+def _load_profile(
     jsap: str | None, url: str | None, ws: str | None, mqtt: str | None = None, store_url: str | None = None
 ) -> Profile:
     members = {**overrides(url, ws), **OVERRIDES}
@@ -51,8 +51,10 @@ def _profile(
 
 @monitoring.command()
 @broker_options
-@click.option("--topic", help="Add this one mapping instead of the profile's; needs the IRIs too.")
-@click.option("--observation", metavar="IRI", help="What the topic is mapped to; IRIs may be prefixed names.")
+@click.option("--topic", help="Add only this topic's mapping. Requires --observation, --unit and --location.")
+@click.option(
+    "--observation", metavar="IRI", help="Observation that the topic maps to. IRIs may be prefixed names."
+)
 @click.option("--unit", metavar="IRI")
 @click.option("--location", metavar="IRI")
 @click.option("--label")
@@ -66,11 +68,11 @@ def topics(
     ws: str | None,
     **entry: str | None,
 ) -> int:
-    """Tell the broker the profile's mappings, or one; or take one back."""
-    profile = _profile(jsap, url, ws)
+    """Add the profile's topic mappings to the broker, or add or remove a single mapping."""
+    profile = _load_profile(jsap, url, ws)
     mapping = Mapping.of(topic, entry, "the options") if topic is not None else None
 
-    async def work() -> None:
+    async def update_mappings() -> None:
         async with TopicsManager(profile) as manager:
             if remove is not None:
                 await manager.remove(remove)
@@ -79,76 +81,82 @@ def topics(
             else:
                 print(f"{await manager.add_all()} mappings")
 
-    return until_stopped(work())
+    return until_stopped(update_mappings())
 
 
 @monitoring.command()
-@_options
+@_agent_options
 def adapter(**options: str | None) -> int:
-    """Make each MQTT message the value of its observation."""
-    return until_stopped(_adapter(_profile(**options)))
+    """Update observation values from MQTT messages."""
+    return until_stopped(_run_adapter(_load_profile(**options)))
 
 
 @monitoring.command()
-@_options
+@_agent_options
 def values(**options: str | None) -> int:
-    """Show the present values as they change."""
-    return until_stopped(Values(_profile(**options), sys.stdout).run())
+    """Show the current values as they change."""
+    return until_stopped(Values(_load_profile(**options), sys.stdout).run())
 
 
 @monitoring.command()
-@_options
+@_agent_options
 def silence(**options: str | None) -> int:
-    """Tell which observations have had no value for five minutes, and when they have one again."""
-    return until_stopped(Silence(_profile(**options), sys.stdout).follow())
+    """Report observations that have had no new value for five minutes, and their recovery."""
+    return until_stopped(Silence(_load_profile(**options), sys.stdout).follow())
 
 
 @monitoring.command()
-@_options
+@_agent_options
 def store(**options: str | None) -> int:
-    """Keep every value at the second endpoint."""
-    return until_stopped(_store(StoringService(_profile(**options))))
+    """Store every value at the history endpoint."""
+    return until_stopped(_run_storing_service(StoringService(_load_profile(**options))))
 
 
 @monitoring.command(name="all")
-@_options
+@_agent_options
 def everything(**options: str | None) -> int:
-    """The profile's mappings, and then adapter, values and store in one process."""
-    profile = _profile(**options)
+    """Add the profile's mappings, then run adapter, values and store in one process."""
+    profile = _load_profile(**options)
 
-    async def work() -> None:
+    async def run_agents() -> None:
         async with TopicsManager(profile) as manager:
             await manager.add_all()
-        storing = StoringService(profile)
+        storing_service = StoringService(profile)
 
-        async def adapter_after_store() -> None:
-            await storing.following.wait()  # or the first values might not be stored
-            await _adapter(profile)
+        async def run_adapter_after_store() -> None:
+            await storing_service.following.wait()  # otherwise the first values might not be stored
+            await _run_adapter(profile)
 
-        await together(adapter_after_store(), Values(profile, sys.stdout).run(), _store(storing))
+        await together(
+            run_adapter_after_store(),
+            Values(profile, sys.stdout).run(),
+            _run_storing_service(storing_service),
+        )
 
-    return until_stopped(work())
+    return until_stopped(run_agents())
 
 
-async def _adapter(profile: Profile) -> None:
-    from .adapter import MqttAdapter  # noqa: PLC0415 - the other agents do without MQTT's library
+async def _run_adapter(profile: Profile) -> None:
+    from .adapter import MqttAdapter  # noqa: PLC0415 - only this agent needs the MQTT library
 
     agent = MqttAdapter(profile)
     try:
         await agent.run()
     finally:
-        _report("adapter", {**asdict(agent.counts), "repeated": agent.link.repeated, "lost": agent.link.lost})
+        _print_counts(
+            "adapter", {**asdict(agent.counts), "repeated": agent.link.repeated, "lost": agent.link.lost}
+        )
 
 
-async def _store(agent: StoringService) -> None:
+async def _run_storing_service(agent: StoringService) -> None:
     try:
         await agent.run()
     finally:
-        _report("store", {"stored": agent.stored, "refused": agent.refused})
+        _print_counts("store", {"stored": agent.stored, "refused": agent.refused})
 
 
-def _report(name: str, counts: dict[str, Any]) -> None:
-    print(f"{name}: {', '.join(f'{count} {what}' for what, count in counts.items())}", file=sys.stderr)
+def _print_counts(name: str, counts: dict[str, Any]) -> None:
+    print(f"{name}: {', '.join(f'{count} {label}' for label, count in counts.items())}", file=sys.stderr)
 
 
 if __name__ == "__main__":

@@ -1,8 +1,8 @@
-"""The MQTT adapter: each MQTT message becomes the value of the observation that its topic is mapped to.
+"""MQTT adapter that turns each MQTT message into a new value of the observation mapped to its topic.
 
-Messages are dealt with one after the other, so values of a topic are in order, and one is acknowledged when its updates
-are made (see `clients/mqtt/link.py`).  What no mapping or format is for, and what is no number, is counted, and told of once a
-topic.  A message for a topic whose mapping comes later is not kept for it.
+Messages are processed one at a time, which keeps the values of a topic in order. A message is acknowledged after its
+updates have been applied (see `clients/mqtt/link.py`). Messages without a mapping, a format or a number are counted,
+and logged once per topic. They are not retained in case a mapping is added later.
 """
 
 from __future__ import annotations
@@ -27,23 +27,23 @@ from .topics_manager import Topics
 
 logger = logging.getLogger("triplewire.conf.monitoring")
 
-_MOST_TOLD = 10_000  # topics; there may be any number of them under `#`
-_GRACE_S = 5.0  # the update that is under way when we are stopped
+_MAX_WARNED_TOPICS = 10_000  # the `#` wildcard can match any number of topics
+_GRACE_S = 5.0  # time for the update in progress to finish
 
 
 @dataclass(slots=True)
 class Counts:
-    """What became of the messages; one message may have several readings."""
+    """Counts of the MQTT adapter's messages by outcome. One message may contain several readings."""
 
     messages: int = 0
     updates: int = 0
     unparsable: int = 0  # messages without a reading
     unknown: int = 0  # readings without an observation
-    refused: int = 0  # updates
+    refused: int = 0  # updates that the broker rejected
 
 
 class MqttAdapter:
-    """Subscribed to the MQTT broker on one side, and to the mappings on the other."""
+    """Agent that subscribes to MQTT messages and topic mappings, and updates the mapped observations."""
 
     def __init__(self, profile: Profile, settings: ClientSettings | None = None) -> None:
         extended = profile.extended
@@ -54,30 +54,30 @@ class MqttAdapter:
         self._producer = AsyncProducer(profile, "UPDATE_VALUE", settings=settings)
         self._settings = settings
         self._clock = Clock()
-        self._told: set[str] = set()
+        self._warned_topics: set[str] = set()
 
     async def run(self) -> None:
-        """Work until cancelled.
+        """Process MQTT messages until canceled.
 
         Raises:
-            ClientError: the broker was away at the start, or refuses the subscription.
-            OSError: a file with a certificate or the password can't be read.
+            ClientError: The broker is unreachable at startup or rejects the subscription.
+            OSError: A certificate or password file cannot be read.
         """
         try:
-            await self._topics.subscribe()  # before MQTT, or the first messages would be of unknown topics
-            # In this order they are stopped: what was done can still be acknowledged.
-            await together(self._topics.failure(), self._work(), self.link.run())
+            await self._topics.subscribe()  # before MQTT, so the first topics are mapped
+            # The tasks stop in this order, so a processed message can still be acknowledged.
+            await together(self._topics.failure(), self._process_inbox(), self.link.run())
         finally:
             await self._topics.close()
             await self._producer.close()
 
-    async def _work(self) -> None:
+    async def _process_inbox(self) -> None:
         while True:
             message = await self.link.inbox.get()
-            # Half done it would be done again by the next run.
-            await finish_before_cancel(self._carry_out(message), _GRACE_S)
+            # The next run would repeat a partly processed message.
+            await finish_before_cancel(self._process_message(message), _GRACE_S)
 
-    async def _carry_out(self, message: MqttMessage) -> None:
+    async def _process_message(self, message: MqttMessage) -> None:
         self.counts.messages += 1
         readings = self._formats.readings(message.topic, message.payload)
         if not readings:
@@ -93,10 +93,12 @@ class MqttAdapter:
                     reading.name, "no observation is mapped to %s (topic %s)", reading.name, message.topic
                 )
             for observation in observations:
-                await self._update(observation, reading, message)
+                await self._update_observation(observation, reading, message)
         self.link.done(message)
 
-    async def _update(self, observation: NamedNode, reading: Reading, message: MqttMessage) -> None:
+    async def _update_observation(
+        self, observation: NamedNode, reading: Reading, message: MqttMessage
+    ) -> None:
         values = {
             "observation": observation,
             "value": reading.value,
@@ -106,23 +108,23 @@ class MqttAdapter:
             await persistently(lambda: self._producer.update(values), self._settings)
         except BrokerRefused as error:
             self.counts.refused += 1
-            self._tell(message.topic, "the broker refuses %s: %s", reading, error)
+            self._tell(message.topic, "the broker rejected %s: %s", reading, error)
         else:
             self.counts.updates += 1
 
-    def _tell(self, topic: str, line: str, *arguments: object) -> None:
-        if topic not in self._told and len(self._told) < _MOST_TOLD:
-            self._told.add(topic)
-            logger.warning(f"? {line}; told once", *arguments)  # noqa: G004 - a constant around a constant
+    def _tell(self, topic: str, log_format: str, *arguments: object) -> None:
+        if topic not in self._warned_topics and len(self._warned_topics) < _MAX_WARNED_TOPICS:
+            self._warned_topics.add(topic)
+            logger.warning(f"{log_format} (logged once per topic)", *arguments)  # noqa: G004 - both parts are constants
 
 
 class Clock:
-    """Times for readings, no two the same: what is told of twice in one microsecond is one microsecond later."""
+    """Source of strictly increasing timestamps for readings; a tie is moved one microsecond later."""
 
     def __init__(self) -> None:
         self._last = datetime.min.replace(tzinfo=UTC)
 
-    def stamp(self, arrived: datetime) -> datetime:
-        """The time of a reading that arrived then."""
-        self._last = max(arrived, self._last + timedelta(microseconds=1))
+    def stamp(self, arrived_at: datetime) -> datetime:
+        """Return a unique timestamp for a reading that arrived at `arrived_at`."""
+        self._last = max(arrived_at, self._last + timedelta(microseconds=1))
         return self._last

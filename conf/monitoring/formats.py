@@ -1,14 +1,15 @@
-r"""How numbers are read out of MQTT messages, whose payloads are whatever their senders agreed on.
+r"""Extraction of numbers from MQTT payloads, which have no standard format.
 
-A format in `extended.formats` is for the topics that its regular expression `topic` matches as a whole.  Of those that
-match, the first that finds a number in the payload is used.  It has one of::
+A format in `extended.formats` applies to the topics that its regular expression `topic` matches in full. The first
+applicable format that finds a number in the payload is used. A format has one of these members::
 
     "value": "^(?<value>\\d+) °C$"              a regular expression with a group `value`; each match is a reading
-    "json": {"{topic}/humidity": "air.rh"}     names of readings, and the paths to their members
+    "json": {"{topic}/humidity": "air.rh"}     names of readings, and the paths to their JSON members
 
-The name of a reading is what mappings call it: a template in which {topic} is the MQTT topic, {id} and any other group
-of the two expressions what they matched, and with JSON {id} the member at the path `id`.  For `value` the template is
-`name`, and `{topic}` where there is none.  So an identifier in the topic and one in the payload end up in the same place.
+Mappings refer to a reading by its name. The name is a template: {topic} is the MQTT topic, and any named group of the
+two expressions, such as {id}, is the text that it matched. For JSON, {id} is the member at the path `id`. With `value`,
+the template is the member `name`, which defaults to `{topic}`. A sensor's identifier can thus come from either the
+topic or the payload.
 """
 
 from __future__ import annotations
@@ -28,17 +29,17 @@ from triplewire.jsap.shape import at, members, text
 if TYPE_CHECKING:
     Groups: TypeAlias = Mapping[str, str]
 
-PATH = "extended.formats"
+FORMATS_PATH = "extended.formats"
 
-# More than this is no sensor's message, and a regular expression may take its time.
-_LARGEST_BYTES = 64 * 1024
+# Sensor messages are smaller than this, and a regular expression can be slow on a large payload.
+_MAX_PAYLOAD_BYTES = 64 * 1024
 
-# What every store can hold as a decimal: Oxigraph has 18 digits after the point and not many more before it.
-_MOST_DIGITS = 18
-_DOUBLES_END = 308  # 1e308 is the last power of ten among doubles
+# Precision that every store supports: Oxigraph has 18 digits after the decimal point and slightly more before it.
+_MAX_DECIMAL_DIGITS = 18
+_MAX_DOUBLE_EXPONENT = 308  # 1e308 is the largest power of ten that fits in a double
 
 _XSD = "http://www.w3.org/2001/XMLSchema#"
-_DECIMAL, _DOUBLE = NamedNode(_XSD + "decimal"), NamedNode(_XSD + "double")
+_XSD_DECIMAL, _XSD_DOUBLE = NamedNode(_XSD + "decimal"), NamedNode(_XSD + "double")
 _NUMBER = re.compile(r"[-+]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][-+]?[0-9]+)?")
 _PLACEHOLDER = re.compile(r"\{(\w+)\}")
 # Other languages write (?<name>...) for Python's (?P<name>...); (?<= and (?<! are the same in all of them.
@@ -47,44 +48,46 @@ _NAMED_GROUP = re.compile(r"\(\?<(?=[A-Za-z_])")
 
 @dataclass(frozen=True, slots=True)
 class Reading:
-    """A number and the name that mappings know it by."""
+    """Number extracted from an MQTT message, with the name by which mappings refer to it."""
 
     name: str
     value: Literal
 
 
 class Formats:
-    """The formats of a profile, in order."""
+    """Ordered list of the MQTT payload formats in a profile."""
 
     def __init__(self, formats: Sequence[Format]) -> None:
         self._formats = formats
 
     @classmethod
     def of(cls, extended: Mapping[str, Any]) -> Formats:
-        """The formats in the `extended` member of a profile.
+        """Parse the formats in the `extended` member of a profile.
 
         Raises:
-            ProfileError: one of them is not as it should be.
+            ProfileError: A format is invalid.
         """
-        found = extended.get("formats")
-        if not isinstance(found, list) or not all(isinstance(item, dict) for item in found):
-            raise ProfileError(PATH, "expected an array of objects")
-        return cls([Format.of(item, f"{PATH}[{index}]") for index, item in enumerate(found)])
+        entries = extended.get("formats")
+        if not isinstance(entries, list) or not all(isinstance(item, dict) for item in entries):
+            raise ProfileError(FORMATS_PATH, "expected an array of objects")
+        return cls([Format.of(item, f"{FORMATS_PATH}[{index}]") for index, item in enumerate(entries)])
 
     def readings(self, topic: str, payload: bytes) -> list[Reading]:
-        """The readings in a message; none where no format finds a number."""
-        if len(payload) > _LARGEST_BYTES:
+        """Return the readings of the first format that finds a number in the payload, or an empty list."""
+        if len(payload) > _MAX_PAYLOAD_BYTES:
             return []
         try:
             content = payload.decode()
         except UnicodeDecodeError:
             return []
-        return next(filter(None, (form.readings(topic, content) for form in self._formats)), [])
+        return next(
+            filter(None, (payload_format.readings(topic, content) for payload_format in self._formats)), []
+        )
 
 
 @dataclass(frozen=True, slots=True)
 class Format:
-    """One format; either `value` or `json` says where the numbers are."""
+    """Rule that locates numbers in an MQTT payload, by a regular expression (`value`) or by JSON paths (`json`)."""
 
     topic: re.Pattern[str]
     name: str = "{topic}"
@@ -94,7 +97,11 @@ class Format:
 
     @classmethod
     def of(cls, item: Mapping[str, Any], path: str) -> Format:
-        """The format that an object describes; raises ProfileError."""
+        """Parse one entry of `extended.formats`.
+
+        Raises:
+            ProfileError: The entry is invalid.
+        """
         topic = _pattern(text(item, "topic", path) or ".*", at(path, "topic"))
         pattern, paths = text(item, "value", path), members(item, "json", path)
         if bool(pattern) == bool(paths):
@@ -103,82 +110,91 @@ class Format:
             value, name = _pattern(pattern, at(path, "value")), text(item, "name", path) or "{topic}"
             if "value" not in value.groupindex:
                 raise ProfileError(at(path, "value"), "it has no group (?<value>...)")
-            _check(name, {"topic", *topic.groupindex, *value.groupindex}, at(path, "name"))
+            _check_placeholders(name, {"topic", *topic.groupindex, *value.groupindex}, at(path, "name"))
             return cls(topic, name, value)
         identifier = text(item, "id", path)
         for template in paths:
             text(paths, template, at(path, "json"))
-            known = {"topic", *topic.groupindex, *(["id"] if identifier else [])}
-            _check(template, known, at(path, "json"))
+            placeholders = {"topic", *topic.groupindex, *(["id"] if identifier else [])}
+            _check_placeholders(template, placeholders, at(path, "json"))
         return cls(topic, json=paths, id=identifier)
 
     def readings(self, topic: str, content: str) -> list[Reading]:
-        """The readings in a message, none where it is not in this format."""
-        matched = self.topic.fullmatch(topic)
-        if matched is None:
+        """Return the readings in a message, or an empty list if the message is not in this format."""
+        topic_match = self.topic.fullmatch(topic)
+        if topic_match is None:
             return []
-        groups = {"topic": topic, **_groups(matched)}
-        found = self._in_json(content, groups) if self.json else self._in_text(content, groups)
-        return [Reading(name, value) for name, value in found if value is not None]
+        groups = {"topic": topic, **_named_groups(topic_match)}
+        candidates = (
+            self._extract_from_json(content, groups)
+            if self.json
+            else self._extract_from_text(content, groups)
+        )
+        return [Reading(name, value) for name, value in candidates if value is not None]
 
-    def _in_text(self, content: str, groups: Groups) -> Iterator[tuple[str, Literal | None]]:
+    def _extract_from_text(self, content: str, groups: Groups) -> Iterator[tuple[str, Literal | None]]:
         assert self.value is not None
-        for matched in self.value.finditer(content):
-            yield _filled(self.name, {**groups, **_groups(matched)}), number(matched["value"] or "")
+        for value_match in self.value.finditer(content):
+            yield (
+                _fill_template(self.name, {**groups, **_named_groups(value_match)}),
+                number(value_match["value"] or ""),
+            )
 
-    def _in_json(self, content: str, groups: Groups) -> Iterator[tuple[str, Literal | None]]:
+    def _extract_from_json(self, content: str, groups: Groups) -> Iterator[tuple[str, Literal | None]]:
         assert self.json is not None
         try:
-            # Numbers as they are written, so that 0.1 stays 0.1.
+            # Keep numbers as text, so that 0.1 is not rounded to a float.
             document = json.loads(content, parse_float=str, parse_int=str, parse_constant=str)
         except (ValueError, RecursionError):
             return
         if self.id is not None:
-            identifier = _member(document, self.id)
+            identifier = _get_json_member(document, self.id)
             if identifier is None:
                 return
             groups = {**groups, "id": identifier}
         for template, path in self.json.items():
-            yield _filled(template, groups), number(_member(document, path) or "")
+            yield _fill_template(template, groups), number(_get_json_member(document, path) or "")
 
 
-def number(written: str) -> Literal | None:
-    """The number as a typed literal, None where it is none; NaN and infinity are no readings of a sensor."""
-    if _NUMBER.fullmatch(written.strip()) is None:  # stricter than Decimal, which knows NaN and 1_000
+def number(number_text: str) -> Literal | None:
+    """Parse a number into an xsd:decimal or xsd:double literal; return None for other text, NaN and infinity."""
+    if _NUMBER.fullmatch(number_text.strip()) is None:  # Decimal would also accept NaN and 1_000
         return None
-    value = Decimal(written.strip())
-    plain = format(value, "f") if abs(value.adjusted()) <= _MOST_DIGITS else ""
-    whole, _, fraction = plain.lstrip("+-").partition(".")
-    if plain and "e" not in written.lower() and len(fraction) <= _MOST_DIGITS >= len(whole):
-        return Literal(plain, datatype=_DECIMAL)
-    return Literal(repr(float(value)), datatype=_DOUBLE) if value.adjusted() < _DOUBLES_END else None
+    value = Decimal(number_text.strip())
+    fixed_point = format(value, "f") if abs(value.adjusted()) <= _MAX_DECIMAL_DIGITS else ""
+    whole, _, fraction = fixed_point.lstrip("+-").partition(".")
+    if fixed_point and "e" not in number_text.lower() and len(fraction) <= _MAX_DECIMAL_DIGITS >= len(whole):
+        return Literal(fixed_point, datatype=_XSD_DECIMAL)
+    return (
+        Literal(repr(float(value)), datatype=_XSD_DOUBLE) if value.adjusted() < _MAX_DOUBLE_EXPONENT else None
+    )
 
 
-def _pattern(written: str, path: str) -> re.Pattern[str]:
+def _pattern(pattern: str, path: str) -> re.Pattern[str]:
     try:
-        return re.compile(_NAMED_GROUP.sub("(?P<", written))
+        return re.compile(_NAMED_GROUP.sub("(?P<", pattern))
     except re.error as error:
-        raise ProfileError(path, f"{written!r} is not a regular expression: {error}") from error
+        raise ProfileError(path, f"{pattern!r} is not a regular expression: {error}") from error
 
 
-def _check(template: str, known: set[str], path: str) -> None:
-    unknown = set(_PLACEHOLDER.findall(template)) - known
+def _check_placeholders(template: str, allowed: set[str], path: str) -> None:
+    unknown = set(_PLACEHOLDER.findall(template)) - allowed
     if unknown:
         raise ProfileError(
-            path, f"{template!r} has {', '.join(sorted(unknown))}; there are {', '.join(sorted(known))}"
+            path, f"{template!r} has {', '.join(sorted(unknown))}; there are {', '.join(sorted(allowed))}"
         )
 
 
-def _groups(matched: re.Match[str]) -> Groups:
-    return {name: group or "" for name, group in matched.groupdict().items()}
+def _named_groups(match: re.Match[str]) -> Groups:
+    return {name: group or "" for name, group in match.groupdict().items()}
 
 
-def _filled(template: str, groups: Groups) -> str:
-    return _PLACEHOLDER.sub(lambda found: groups[found[1]], template)
+def _fill_template(template: str, groups: Groups) -> str:
+    return _PLACEHOLDER.sub(lambda match: groups[match[1]], template)
 
 
-def _member(document: Any, path: str) -> str | None:
-    """The number or string at a path like `air.sensors.0.t`, None where there is none."""
+def _get_json_member(document: Any, path: str) -> str | None:
+    """Return the number or string at a path such as `air.sensors.0.t`, or None if there is none."""
     for step in path.split("."):
         if isinstance(document, dict):
             document = document.get(step)

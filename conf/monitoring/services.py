@@ -1,4 +1,4 @@
-"""What the monitoring's agents have in common: each works until it is stopped, and none dies unnoticed."""
+"""Base class and task helpers for monitoring agents, which run until stopped and never fail silently."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 class Follower(AsyncConsumer):
-    """A consumer that ends with an error where its live query does, or where one of its own methods raised."""
+    """Consumer that stops with an exception when its subscription fails or one of its callbacks raises."""
 
     def __init__(self, profile: Profile, query_id: str, *, settings: ClientSettings | None = None) -> None:
         super().__init__(profile, query_id, settings=settings)
@@ -23,10 +23,10 @@ class Follower(AsyncConsumer):
         self._error: Exception | None = None
 
     async def follow(self) -> None:
-        """Follow the query, across lost connections, until cancelled.
+        """Stay subscribed to the query until canceled, reconnecting when the connection is lost.
 
         Raises:
-            ClientError: the broker refused, or was away at the start.
+            ClientError: The broker is unreachable at startup or rejects the subscription.
         """
         try:
             await self.subscribe()
@@ -37,24 +37,24 @@ class Follower(AsyncConsumer):
             await self.close()
 
     async def failure(self) -> None:
-        """Wait for the error, and raise it."""
+        """Wait until the subscription or a callback fails, and raise that error."""
         await self._failed.wait()
         assert self._error is not None
         raise self._error
 
     def on_first_results(self, rows: list[Solution]) -> object:
-        """What is there at the start is as good as what comes later."""
+        """Treat the initial results as added rows."""
         return self.on_added(rows)
 
     def on_error(self, error: Exception) -> None:
-        """The first one counts."""
+        """Record the first error, which stops the consumer."""
         self._error = self._error or error
         self._failed.set()
 
 
-async def unless(event: asyncio.Event, work: Awaitable[object]) -> bool:
-    """Whether `work` has ended before the event came; if not, it is cancelled."""
-    tasks = asyncio.ensure_future(work), asyncio.create_task(event.wait())
+async def unless(event: asyncio.Event, awaitable: Awaitable[object]) -> bool:
+    """Run an awaitable, canceling it if `event` is set first, and return whether it finished."""
+    tasks = asyncio.ensure_future(awaitable), asyncio.create_task(event.wait())
     try:
         await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         return tasks[0].done()
@@ -64,18 +64,18 @@ async def unless(event: asyncio.Event, work: Awaitable[object]) -> bool:
         await asyncio.gather(*tasks, return_exceptions=True)
 
 
-async def together(*works: Awaitable[object]) -> None:
-    """Run them all until one ends, then stop the others, one after the other in their order here.
+async def together(*awaitables: Awaitable[object]) -> None:
+    """Run awaitables concurrently until one finishes, then cancel the others one by one in argument order.
 
-    Raises what the first to end raised.
+    If the first to finish raised an exception, that exception is raised.
     """
-    tasks = [asyncio.ensure_future(work) for work in works]
+    tasks = [asyncio.ensure_future(awaitable) for awaitable in awaitables]
     try:
-        ended, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        finished, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
     finally:
         for task in tasks:
             task.cancel()
             await asyncio.gather(task, return_exceptions=True)
     for task in tasks:
-        if task in ended:
+        if task in finished:
             task.result()

@@ -1,9 +1,10 @@
-"""The storing service: what the broker holds for a moment, a second SPARQL endpoint keeps.
+"""Service that copies every observation value from the broker to a second SPARQL endpoint, which keeps the history.
 
-Each notification's values are stored in order.  While the second endpoint is away or slow they wait here, up to
-`WAITING` of them; then reading stops, and they wait at the broker, up to the limits that it sets itself.  Values that
-come and go while this service is not connected to the broker are not stored: a subscription tells how an answer changed,
-not what happened in between.  The values of the moment are stored at each start, which does not store any of them twice.
+Values are stored in notification order. While the history endpoint is down or slow, up to `MAX_QUEUED_ROWS`
+values are
+queued here. Then the service stops reading, and the broker buffers values up to its own limits. A value that is
+replaced while the service is disconnected is not stored, because a resumed subscription reports only the net change.
+The current values are stored at every start, which is idempotent.
 """
 
 from __future__ import annotations
@@ -27,11 +28,11 @@ if TYPE_CHECKING:
 logger = logging.getLogger("triplewire.conf.monitoring")
 
 WAITING = 10_000
-_GRACE_S = 10.0  # for what waits when we are stopped
+_GRACE_S = 10.0  # time to store the queued rows at shutdown
 
 
 class StoringService(Follower):
-    """Follows OBSERVATIONS_VALUES and makes a STORE_OBSERVATION of each row that is added."""
+    """Agent that runs STORE_OBSERVATION for each row added to the results of OBSERVATIONS_VALUES."""
 
     def __init__(self, profile: Profile, settings: ClientSettings | None = None) -> None:
         super().__init__(profile, "OBSERVATIONS_VALUES", settings=settings)
@@ -41,31 +42,31 @@ class StoringService(Follower):
         self._rows: asyncio.Queue[Solution] = asyncio.Queue(WAITING)
 
     async def run(self) -> None:
-        """Work until cancelled; then what waits is stored, if that does not take long.
+        """Store values until canceled, then drain the queue for a limited time.
 
         Raises:
-            ClientError: the broker was away at the start, or refuses the subscription.
+            ClientError: The broker is unreachable at startup or rejects the subscription.
         """
-        work = asyncio.create_task(self._store_all())
+        store_task = asyncio.create_task(self._store_queued_rows())
         try:
-            await together(self.follow(), asyncio.shield(work))
+            await together(self.follow(), asyncio.shield(store_task))
         finally:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(0 if work.done() else _GRACE_S):
+                async with asyncio.timeout(0 if store_task.done() else _GRACE_S):
                     await self._rows.join()
-            work.cancel()
-            await asyncio.gather(work, return_exceptions=True)
+            store_task.cancel()
+            await asyncio.gather(store_task, return_exceptions=True)
             await self._producer.close()
 
     async def on_added(self, rows: list[Solution]) -> None:
-        """New values."""
+        """Queue new values for storing, waiting if the queue is full."""
         for row in rows:
             if not self._rows.full():
                 self._rows.put_nowait(row)
             elif not await unless(self.stopping, self._rows.put(row)):
                 return
 
-    async def _store_all(self) -> None:
+    async def _store_queued_rows(self) -> None:
         while True:
             row = await self._rows.get()
             try:
@@ -81,7 +82,8 @@ class StoringService(Follower):
                 "value": Literal(),
                 "time": Literal(value=time),
             }:
-                # As a string the time gets the profile's datatype again, which the broker's store may have widened.
+                # Passed as a string, the time regains the profile's datatype, which the broker's store may have
+                # widened.
                 values = {
                     "observation": row["observation"],
                     "unit": row["unit"],
@@ -94,6 +96,6 @@ class StoringService(Follower):
             await persistently(lambda: self._producer.update(values), self._settings)
         except BrokerRefused:
             self.refused += 1
-            logger.exception("! the second endpoint refuses %s", values)
+            logger.exception("the history endpoint rejected %s", values)
         else:
             self.stored += 1

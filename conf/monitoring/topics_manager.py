@@ -1,4 +1,4 @@
-"""Which observation a name of a reading stands for: `TopicsManager` tells the broker, `Topics` follows what it has."""
+"""Mappings from reading names to observations: `TopicsManager` writes them to the broker, and `TopicIndex` reads them."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ from triplewire.jsap.shape import at, members, text
 
 from .services import Follower
 
-PATH = "extended.semantic-mappings"
+MAPPINGS_PATH = "extended.semantic-mappings"
 
 
 @dataclass(frozen=True, slots=True)
 class Mapping:
-    """What a reading of this name means; IRIs may be prefixed names of the profile."""
+    """Link from the name of a reading to an observation. IRIs may be prefixed names from the profile."""
 
     topic: str
     observation: str
@@ -33,53 +33,60 @@ class Mapping:
 
     @classmethod
     def of(cls, topic: str, entry: AbstractMapping[str, Any], path: str) -> Mapping:
-        """The mapping that an entry of `semantic-mappings` is; without a label it has its topic for one.
+        """Parse an entry of `semantic-mappings`. The label defaults to the topic.
 
         Raises:
-            ProfileError: a member is missing or is not a string.
+            ProfileError: A member is missing or is not a string.
         """
-        found = {name: text(entry, name, path) for name in ("observation", "unit", "location")}
-        missing = [name for name, value in found.items() if not value]
+        iris = {name: text(entry, name, path) for name in ("observation", "unit", "location")}
+        missing = [name for name, value in iris.items() if not value]
         if missing:
             raise ProfileError(at(path, missing[0]), "missing")
         return cls(
             topic,
-            **{name: value or "" for name, value in found.items()},
+            **{name: value or "" for name, value in iris.items()},
             label=text(entry, "label", path) or topic,
             comment=text(entry, "comment", path) or "",
         )
 
     def bindings(self) -> dict[str, object]:
-        """The values of ADD_OBSERVATION."""
+        """Return the forced bindings for the ADD_OBSERVATION update."""
         return {**asdict(self)}
 
 
 def mappings(extended: AbstractMapping[str, Any]) -> list[Mapping]:
-    """The mappings in the `extended` member of a profile; raises ProfileError."""
-    found = members(extended, "semantic-mappings", "extended")
-    return [Mapping.of(topic, members(found, topic, PATH), f"{PATH}.{topic}") for topic in found]
+    """Parse the topic mappings in the `extended` member of a profile.
+
+    Raises:
+        ProfileError: A mapping is invalid.
+    """
+    entries = members(extended, "semantic-mappings", "extended")
+    return [
+        Mapping.of(topic, members(entries, topic, MAPPINGS_PATH), f"{MAPPINGS_PATH}.{topic}")
+        for topic in entries
+    ]
 
 
 class Topics(Follower):
-    """The mappings that are in the broker now."""
+    """Live index from reading names to observations, kept current by a subscription to TOPICS."""
 
     def __init__(self, profile: Profile, settings: ClientSettings | None = None) -> None:
         super().__init__(profile, "TOPICS", settings=settings)
         self._observations: defaultdict[str, set[NamedNode]] = defaultdict(set)
 
     def observations(self, name: str) -> tuple[NamedNode, ...]:
-        """The observations that a reading of this name belongs to: mostly one, or none yet."""
+        """Return the observations mapped to a reading name: usually one, or none if the name is not mapped yet."""
         return tuple(self._observations.get(name, ()))
 
     def on_added(self, rows: list[Solution]) -> None:
-        """New ones."""
+        """Add new mappings to the index."""
         for row in rows:
             match row:
                 case {"topic": Literal(value=topic), "observation": NamedNode() as observation}:
                     self._observations[topic].add(observation)
 
     def on_removed(self, rows: list[Solution]) -> None:
-        """Those that are no more."""
+        """Remove deleted mappings from the index."""
         for row in rows:
             match row:
                 case {"topic": Literal(value=topic), "observation": NamedNode() as observation}:
@@ -89,35 +96,35 @@ class Topics(Follower):
 
 
 class TopicsManager(AsyncClosing):
-    """Adds and removes mappings; an adapter that is running hears of each at once."""
+    """Client that adds and removes topic mappings. A running adapter is notified of each change immediately."""
 
     def __init__(self, profile: Profile, settings: ClientSettings | None = None) -> None:
         self._profile = profile
         self._client = AsyncGenericClient(profile, settings=settings)
 
     async def add_all(self) -> int:
-        """Add every mapping of the profile; how many there are.
+        """Add every mapping in the profile, and return their number.
 
         Raises:
-            ProfileError: one of them is not as it should be; then none is added.
-            ClientError: the broker can't be reached, or refuses.
+            ProfileError: A mapping is invalid, in which case none is added.
+            ClientError: The broker is unreachable or rejects the update.
         """
-        found = mappings(self._profile.extended)
-        for mapping in found:
+        profile_mappings = mappings(self._profile.extended)
+        for mapping in profile_mappings:
             await self.add(mapping)
-        return len(found)
+        return len(profile_mappings)
 
     async def add(self, mapping: Mapping) -> None:
-        """Add a mapping, or change what its observation is described by; a value that is there stays.
+        """Add a mapping, or replace the description of its observation while preserving the current value.
 
         Raises:
-            ProfileError: one of its IRIs is none.
-            ClientError: the broker can't be reached, or refuses.
+            ProfileError: The mapping contains an invalid IRI.
+            ClientError: The broker is unreachable or rejects the update.
         """
         await self._client.update("ADD_OBSERVATION", mapping.bindings())
 
     async def remove(self, observation: str) -> None:
-        """Remove an observation with its mapping and its value; raises as `add` does."""
+        """Remove an observation with its mapping and its value. Raises the same exceptions as `add`."""
         await self._client.update("REMOVE_OBSERVATION", observation=observation)
 
     async def close(self) -> None:

@@ -1,4 +1,4 @@
-"""What the monitoring shows to people: the present values, and the observations that have fallen silent."""
+"""Console displays of the monitoring example: current values, and observations that have stopped reporting."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from triplewire.jsap import Profile
 
 COLUMNS = ("location", "label", "value", "unit", "time")
-# Any profile of the monitoring does: what it lacks is set over it.
+# Added to the profile at load time, so that a profile without this query also works.
 OVERRIDES = {
     "queries.SILENT_OBSERVATIONS.sparql": "SELECT ?observation ?location ?label ?time WHERE {"
     " ?observation a sosa:Observation ; rdfs:label ?label ; sosa:hasFeatureOfInterest ?location ; sosa:resultTime ?time"
@@ -27,7 +27,7 @@ OVERRIDES = {
 
 
 class Values(Follower):
-    """Shows OBSERVATIONS_VALUES on `out`: a table that lives on a terminal, or else a line for each change."""
+    """Display of the current observation values: a live table on a terminal, otherwise one line per change."""
 
     def __init__(self, profile: Profile, out: IO[str], settings: ClientSettings | None = None) -> None:
         super().__init__(profile, "OBSERVATIONS_VALUES", settings=settings)
@@ -36,10 +36,10 @@ class Values(Follower):
         self._rows: dict[tuple[Term | None, ...], list[str]] = {}
 
     async def run(self) -> None:
-        """Show it until cancelled.
+        """Display the values until canceled.
 
         Raises:
-            ClientError: the broker was away at the start, or refuses the subscription.
+            ClientError: The broker is unreachable at startup or rejects the subscription.
         """
         if not self._console.is_terminal:
             await self.follow()
@@ -48,7 +48,7 @@ class Values(Follower):
             await self.follow()
 
     def on_added(self, rows: list[Solution]) -> None:
-        """New values."""
+        """Display new values."""
         for row in rows:
             cells = [_short(row[name]) for name in COLUMNS]
             self._rows[_key(row)] = cells
@@ -57,7 +57,7 @@ class Values(Follower):
         self._out.flush()
 
     def on_removed(self, rows: list[Solution]) -> None:
-        """Values that were replaced, and observations that are gone."""
+        """Drop replaced values and deleted observations from the table."""
         for row in rows:
             self._rows.pop(_key(row), None)
 
@@ -73,7 +73,7 @@ def _key(row: Solution) -> tuple[Term | None, ...]:
 
 
 def _short(term: Term) -> str:
-    """What a person wants to read of a term: a text, or the last part of an IRI."""
+    """Format a term for display: the text of a literal, or the last segment of an IRI."""
     if isinstance(term, Literal):
         return term.value
     if isinstance(term, NamedNode):
@@ -82,23 +82,23 @@ def _short(term: Term) -> str:
 
 
 class Silence(Follower):
-    """Follows SILENT_OBSERVATIONS: a line when the broker tells that a value is too old, and one when there is a new one."""
+    """Consumer that prints a line when an observation's value becomes too old, and another when a new value arrives."""
 
     def __init__(self, profile: Profile, out: IO[str], settings: ClientSettings | None = None) -> None:
         super().__init__(profile, "SILENT_OBSERVATIONS", settings=settings)
         self._out = out
 
     def on_added(self, rows: list[Solution]) -> None:
-        """Too long without a value."""
+        """Report observations that have had no new value for too long."""
         self._tell("silent since", rows)
 
     def on_removed(self, rows: list[Solution]) -> None:
-        """There is a new value, or the observation is gone."""
+        """Report silent observations that have a new value or were deleted."""
         self._tell("no longer silent since", rows)
 
-    def _tell(self, what: str, rows: list[Solution]) -> None:
+    def _tell(self, status: str, rows: list[Solution]) -> None:
         for row in rows:
             self._out.write(
-                f"{_short(row['location'])}\t{_short(row['label'])}\t{what} {_short(row['time'])}\n"
+                f"{_short(row['location'])}\t{_short(row['label'])}\t{status} {_short(row['time'])}\n"
             )
         self._out.flush()

@@ -1,1 +1,1 @@
-"""For those who run a broker: Prometheus' settings and alert rules, and a dashboard for Grafana."""
+"""Prometheus configuration, alert rules and a Grafana dashboard for broker operators."""

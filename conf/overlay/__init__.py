@@ -1,12 +1,12 @@
-"""A network of relays in one process: a tracker, some relays in several regions, a publisher and a consumer at each.
+"""Example relay network in one process: a tracker, relays in several regions, a publisher, and a consumer per relay.
 
 ::
 
-    publisher  --item a second-->  relay-01  <==>  relay-02 .. relay-16     each has 4 of the others as neighbours
+    publisher  --1 item/second-->  relay-01  <==>  relay-02 .. relay-16     each relay has 4 neighbors
                                       |               |           |
-                                   consumer        consumer    consumer     and says when the item came
+                                   consumer        consumer    consumer     each records arrival times
 
-The publisher knows one relay, and sends each item once.  The tracker says who is whose neighbour; its page shows that.
+The publisher sends each item once, to one relay. The tracker assigns the neighbors and shows them on its web page.
 
-Run it: `python -m triplewire.conf.overlay`, with other numbers: `... --relays 40 --degree 5`.
+Run `python -m triplewire.conf.overlay`, optionally with `--relays 40 --degree 5`.
 """

@@ -1,4 +1,4 @@
-"""Compares the mean of the newest hour with that of a year ago, live; its argument is the broker's URL."""
+"""Compare the latest hour's mean with the mean a year earlier, live. Pass the broker's URL as the argument."""
 
 import sys
 from collections import defaultdict

@@ -1,4 +1,4 @@
-"""Tells which rooms are too warm, and when that changes; its argument is the broker's URL."""
+"""Report rooms as they become too warm or cool down again. Pass the broker's URL as the argument."""
 
 import sys
 

@@ -1,5 +1,5 @@
 # ruff: noqa: INP001 - MkDocs loads it by its path
-"""The page of the command line: each command with its help and options, as click has them."""
+"""Generation of the command-line reference page from the click commands."""
 
 from __future__ import annotations
 
@@ -32,26 +32,33 @@ Errors are one line on standard error.
 
 
 def command_line_page() -> str:
-    """The page, in Markdown."""
+    """Render the command-line reference as Markdown."""
     return "\n".join(
-        [_INTRODUCTION, *(_told(command, path) for command, path in _commands(cli, "triplewire"))]
+        [
+            _INTRODUCTION,
+            *(_render_command(command, path) for command, path in _walk_commands(cli, "triplewire")),
+        ]
     )
 
 
-def _commands(group: click.Group, path: str) -> Iterator[tuple[click.Command, str]]:
-    """In the order of the help, without older names."""
+def _walk_commands(group: click.Group, path: str) -> Iterator[tuple[click.Command, str]]:
+    """Yield each command with its full name, in help order, skipping deprecated aliases."""
     for name, command in commands_below(group):
         if name in OLDER:
             continue
         yield command, f"{path} {name}"
         if isinstance(command, click.Group):
-            yield from _commands(command, f"{path} {name}")
+            yield from _walk_commands(command, f"{path} {name}")
 
 
-def _told(command: click.Command, path: str) -> str:
+def _render_command(command: click.Command, path: str) -> str:
     context = click.Context(command, info_name=path)
     usage = " ".join(command.collect_usage_pieces(context))
-    parts = [f"## {path} {{ #{path.replace(' ', '-')} }}", f"```text\n{path} {usage}\n```", _help(command)]
+    parts = [
+        f"## {path} {{ #{path.replace(' ', '-')} }}",
+        f"```text\n{path} {usage}\n```",
+        _render_help(command),
+    ]
     if command.epilog:
         lines = inspect.cleandoc(command.epilog).splitlines()
         parts.append("```sh\n" + "\n".join(line.strip() for line in lines if line.startswith("  ")) + "\n```")
@@ -61,29 +68,32 @@ def _told(command: click.Command, path: str) -> str:
         if (record := parameter.get_help_record(context)) is not None and parameter.name != "help"
     ]
     if options:
-        rows = "\n".join(f"| `{_cell(_today(name))}` | {_text(_cell(help_))} |" for name, help_ in options)
+        rows = "\n".join(
+            f"| `{_escape_table_cell(_strip_deprecated_names(name))}` | {_escape_markdown(_escape_table_cell(help_))} |"
+            for name, help_ in options
+        )
         parts.append(f"| option | meaning |\n|---|---|\n{rows}")
     return "\n\n".join(parts) + "\n"
 
 
-def _today(names: str) -> str:
-    """The names of an option without the older ones."""
+def _strip_deprecated_names(names: str) -> str:
+    """Remove deprecated aliases from an option's comma-separated names."""
     return re.sub(rf", (?:{'|'.join(map(re.escape, OLDER))})\b", "", names)
 
 
-def _help(command: click.Command) -> str:
-    return _text(inspect.cleandoc(command.help or ""))
+def _render_help(command: click.Command) -> str:
+    return _escape_markdown(inspect.cleandoc(command.help or ""))
 
 
-def _cell(text: str) -> str:
-    """On one line, and no end of the cell."""
+def _escape_table_cell(text: str) -> str:
+    """Collapse whitespace and escape pipes, so that the text fits in one Markdown table cell."""
     return re.sub(r"\s+", " ", text).replace("|", "\\|")
 
 
-def _text(text: str) -> str:
-    """Words that are no markup: brackets, stars and underscores stay as they are; what is in backquotes is code."""
+def _escape_markdown(text: str) -> str:
+    """Escape Markdown's special characters outside code spans."""
     parts = text.split("`")
-    plain = [
-        re.sub(r"([*_<>\[\]])", r"\\\1", part) if place % 2 == 0 else part for place, part in enumerate(parts)
+    escaped_parts = [
+        re.sub(r"([*_<>\[\]])", r"\\\1", part) if index % 2 == 0 else part for index, part in enumerate(parts)
     ]
-    return "`".join(plain)
+    return "`".join(escaped_parts)

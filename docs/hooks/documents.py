@@ -1,5 +1,5 @@
 # ruff: noqa: INP001 - MkDocs loads it by its path
-"""Documents in the root of the repository as pages."""
+"""Documentation pages made from Markdown files in the repository root."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ if TYPE_CHECKING:
 
 
 def security_page(root: Path) -> str:
-    """SECURITY.md, with links from the folder of the page."""
+    """Return SECURITY.md with its links rewritten relative to the reference folder."""
     text = (root / "SECURITY.md").read_text(encoding="utf-8")
     return text.replace("# Security\n", "# Security promises\n", 1).replace("](docs/", "](../")
 
 
 def changelog_page(root: Path) -> str:
-    """CHANGELOG.md as it is."""
+    """Return the text of CHANGELOG.md."""
     return (root / "CHANGELOG.md").read_text(encoding="utf-8")

@@ -1,5 +1,5 @@
 # ruff: noqa: INP001 - MkDocs loads it by its path
-"""MkDocs' hook: pages that are made at each build of what they tell about, so that they can't be stale."""
+"""MkDocs hook that generates reference pages from their sources at every build, so they cannot become stale."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ if TYPE_CHECKING:
     from mkdocs.structure.files import Files
 
 ROOT = Path(__file__).parents[2]
-_FOLDERS = ("broker", "clients", "conf", "gates", "jsap", "spu")
+_SOURCE_FOLDERS = ("broker", "clients", "conf", "gates", "jsap", "spu")
 
 
 def on_startup(**_: object) -> None:
-    """Lay out the folders as the import package `triplewire`, by links: mkdocstrings reads files, and looks for them when it begins."""
+    """Link the source folders into a `triplewire` package, which mkdocstrings needs to find on disk at startup."""
     package = ROOT / "build" / "typing" / "triplewire"
     package.mkdir(parents=True, exist_ok=True)
-    for folder in _FOLDERS:
+    for folder in _SOURCE_FOLDERS:
         link = package / folder
         if not link.exists():
             link.symlink_to(ROOT / folder)

@@ -1,5 +1,5 @@
 # ruff: noqa: INP001 - MkDocs loads it by its path
-"""The page of the settings: conf/broker.toml's sections and comments, with the kinds of values that broker/config has."""
+"""Generation of the settings reference page from the comments in conf/broker.toml and the types in broker/config."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from triplewire.broker.config import Config
 if TYPE_CHECKING:
     from pathlib import Path
 
-_SECTION = re.compile(r"^\[([\w.]+)\]\s*(?:#\s*(.*))?$")
-_SETTING = re.compile(r"""^(\w+) = ("[^"]*"|\[[^\]]*\]|\{[^}]*\}|[^\s#]+)\s*(?:#\s*(.*))?$""")
-_OLDER = "older name of "  # such a setting goes on working, and nobody has to learn it
-_KINDS = {bool: "true or false", int: "whole number", float: "number", str: "string"}
+_SECTION_LINE = re.compile(r"^\[([\w.]+)\]\s*(?:#\s*(.*))?$")
+_SETTING_LINE = re.compile(r"""^(\w+) = ("[^"]*"|\[[^\]]*\]|\{[^}]*\}|[^\s#]+)\s*(?:#\s*(.*))?$""")
+_ALIAS_COMMENT_PREFIX = "older name of "  # deprecated aliases still work, but are not documented
+_TYPE_NAMES = {bool: "true or false", int: "whole number", float: "number", str: "string"}
 
 _INTRODUCTION = """# Settings
 
-`triplewire config` prints this list as a file. A setting can stand in several places, and the last of these counts:
+`triplewire config` prints this list as a file. A setting can be given in several places; later ones take precedence:
 
 1. its default
 2. SEPA's `engine.jpar` and `endpoint.jpar`
@@ -28,14 +28,14 @@ _INTRODUCTION = """# Settings
 4. the environment: `TRIPLEWIRE_SCHEDULER__QUEUE_SIZE=10`
 5. the command line: `--set scheduler.queue_size=10`
 
-`triplewire config --config FILE --effective` prints what holds. An unknown setting or a wrong value stops the start. Names end with
-their unit: `_s` seconds, `_bytes` bytes.
+`triplewire config --config FILE --effective` prints the values in effect. An unknown setting or an invalid value prevents startup.
+Names end with their unit: `_s` for seconds, `_bytes` for bytes.
 """
 
 
 @dataclass(frozen=True, slots=True)
-class Setting:
-    """One line of conf/broker.toml."""
+class DocumentedSetting:
+    """Setting parsed from one line of conf/broker.toml, with its default and comment."""
 
     section: str
     key: str
@@ -44,70 +44,74 @@ class Setting:
 
 
 def settings_page(root: Path) -> str:
-    """The page, in Markdown.
+    """Render the settings reference as Markdown.
 
     Raises:
-        ValueError: a line of conf/broker.toml is not understood, or tells of what broker/config has not.
+        ValueError: A line of conf/broker.toml cannot be parsed, or names a setting that broker/config lacks.
     """
     parts = [_INTRODUCTION]
-    for title, comment, settings in _sections((root / "conf" / "broker.toml").read_text(encoding="utf-8")):
+    for title, comment, settings in _parse_sections(
+        (root / "conf" / "broker.toml").read_text(encoding="utf-8")
+    ):
         parts.append(
-            f"\n## `[{title}]`\n\n{_sentence(comment)}\n\n| setting | default | kind | meaning |\n|---|---|---|---|"
+            f"\n## `[{title}]`\n\n{_capitalize(comment)}\n\n| setting | default | kind | meaning |\n|---|---|---|---|"
         )
-        parts += [_row(setting) for setting in settings]
+        parts += [_render_row(setting) for setting in settings]
     return "\n".join(parts) + "\n"
 
 
-def _sections(text: str) -> list[tuple[str, str, list[Setting]]]:
-    sections: list[tuple[str, str, list[Setting]]] = []
+def _parse_sections(text: str) -> list[tuple[str, str, list[DocumentedSetting]]]:
+    sections: list[tuple[str, str, list[DocumentedSetting]]] = []
     for number, line in enumerate(text.splitlines(), 1):
         if not line.strip() or line.startswith("#"):
             continue
-        if found := _SECTION.match(line):
-            sections.append((found.group(1), found.group(2) or "", []))
-        elif found := _SETTING.match(line):
-            key, default, comment = found.groups()
-            if (comment or "").startswith(_OLDER):
+        if match := _SECTION_LINE.match(line):
+            sections.append((match.group(1), match.group(2) or "", []))
+        elif match := _SETTING_LINE.match(line):
+            key, default, comment = match.groups()
+            if (comment or "").startswith(_ALIAS_COMMENT_PREFIX):
                 continue
-            sections[-1][2].append(Setting(sections[-1][0], key, default, comment or ""))
+            sections[-1][2].append(DocumentedSetting(sections[-1][0], key, default, comment or ""))
         else:
             raise ValueError(f"conf/broker.toml, line {number}: {line}")
     return sections
 
 
-def _row(setting: Setting) -> str:
-    kind, comment = _kind(setting), setting.comment.replace("|", "\\|")
-    return f"| `{setting.key}` | `{setting.default}` | {kind} | {_sentence(comment)} |"
+def _render_row(setting: DocumentedSetting) -> str:
+    kind, comment = _describe_setting_type(setting), setting.comment.replace("|", "\\|")
+    return f"| `{setting.key}` | `{setting.default}` | {kind} | {_capitalize(comment)} |"
 
 
-def _kind(setting: Setting) -> str:
-    """What kind of value broker/config takes."""
+def _describe_setting_type(setting: DocumentedSetting) -> str:
+    """Describe the type that broker/config declares for a setting."""
     name = f"{setting.section}.{setting.key}"
-    found: Any = Config
+    annotation: Any = Config
     for step in name.split("."):
-        if typing.get_origin(found) is not None and not is_dataclass(found):  # a table of any names
-            found = typing.get_args(found)[-1]
+        if typing.get_origin(annotation) is not None and not is_dataclass(
+            annotation
+        ):  # a table with arbitrary keys
+            annotation = typing.get_args(annotation)[-1]
             continue
-        found = typing.get_type_hints(found).get(step) if is_dataclass(found) else None
-        if found is None:
-            raise ValueError(f"conf/broker.toml has {name}, and broker/config has not")
-    return _words(found)
+        annotation = typing.get_type_hints(annotation).get(step) if is_dataclass(annotation) else None
+        if annotation is None:
+            raise ValueError(f"conf/broker.toml has {name}, which is missing from broker/config")
+    return _describe_type(annotation)
 
 
-def _words(kind: Any) -> str:
-    if kind in _KINDS:
-        return _KINDS[kind]
-    if typing.get_origin(kind) is tuple:
-        return f"list of {_words(typing.get_args(kind)[0])}s"
+def _describe_type(annotation: Any) -> str:
+    if annotation in _TYPE_NAMES:
+        return _TYPE_NAMES[annotation]
+    if typing.get_origin(annotation) is tuple:
+        return f"list of {_describe_type(typing.get_args(annotation)[0])}s"
     return "table"
 
 
-def _sentence(text: str) -> str:
+def _capitalize(text: str) -> str:
     return text[:1].upper() + text[1:] if text and not text.startswith(("http", "`")) else text
 
 
 def all_settings() -> set[str]:
-    """`section.key` of each setting of broker/config, for the test that none is left out."""
+    """Return `section.key` for every setting in broker/config, so that a test can check that all are documented."""
     hints = typing.get_type_hints(Config)
     return {
         f"{section.name}.{key.name}"
