@@ -20,13 +20,13 @@ import click
 from triplewire.broker.errors import ClientError, ConnectionLost, ProfileError
 from triplewire.clients.protocol.addresses import Addresses, socket_url
 
-C = TypeVar("CommandT", bound="Callable[..., object]")
+CommandT = TypeVar("CommandT", bound="Callable[..., object]")
 
 EXIT_FAILED, USAGE, EXIT_UNREACHABLE, EXIT_INTERRUPTED = 1, 2, 3, 130
 _PORTS = {"http": 80, "https": 443, "ws": 80, "wss": 443}
 
 
-def broker_options(command: C) -> C:
+def broker_options(command: CommandT) -> CommandT:
     """Add the `--jsap`, `--url` and `--ws` options to a click command."""
     command = click.option(
         "--ws",

@@ -1,4 +1,4 @@
-# When somebody should look.  `page` means now, `ticket` means today; the limits are where most brokers are well below.
+# Alert rules. Severity `page` needs attention now, `ticket` today. Most brokers stay well below these thresholds.
 
 groups:
   - name: triplewire
@@ -8,8 +8,8 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          description: "Its /metrics could not be read for a minute.  Is the process there, and may Prometheus read it?"
+          summary: "{{ $labels.instance }} is not responding"
+          description: "/metrics has been unreachable for a minute. Check that the process is running and that Prometheus has access."
 
       - alert: TriplewireStuck
         expr: triplewire_healthy == 0
@@ -17,22 +17,22 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "The core of {{ $labels.instance }} is stuck"
-          description: "One update or subscribe has taken longer than scheduler.timeout_s; all others wait behind it."
+          description: "An update or subscribe request has exceeded scheduler.timeout_s and is blocking all others."
 
       - alert: TriplewireQueueGrowing
         expr: triplewire_requests_waiting > 0.5 * triplewire_requests_waiting_limit
         for: 2m
         labels: {severity: page}
         annotations:
-          summary: "{{ $value }} requests wait at {{ $labels.instance }}"
-          description: "More updates come than are carried out.  From scheduler.queue_size on they are refused (429)."
+          summary: "{{ $value }} requests are queued at {{ $labels.instance }}"
+          description: "Updates arrive faster than they are applied. Once the queue reaches scheduler.queue_size, they are rejected (429)."
 
       - alert: TriplewireRefusing
         expr: rate(triplewire_refused_total[5m]) > 0
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }} refuses requests, as too many wait"
+          summary: "{{ $labels.instance }} is rejecting requests because its queue is full"
 
       - alert: TriplewireUpdatesSlow
         expr: >-
@@ -40,45 +40,45 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "One update in a hundred takes more than {{ $value | humanizeDuration }} at {{ $labels.instance }}"
-          description: "From its admission to its reply.  triplewire_core_wait_seconds tells how much of it is waiting."
+          summary: "The 99th percentile of update latency is {{ $value | humanizeDuration }} at {{ $labels.instance }}"
+          description: "Measured from admission to response. triplewire_core_wait_seconds shows the time spent in the queue."
 
       - alert: TriplewireJournalFailing
         expr: triplewire_problem{part=~"updates|syncing"} == 1
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} can't write its journal ({{ $labels.part }})"
-          description: "The disk is full or broken.  Updates are refused until it is well; /health says why."
+          description: "The disk is full or failing. Updates are rejected until it recovers; /health shows the cause."
 
       - alert: TriplewirePartFailing
         expr: triplewire_problem{part=~"queries|endpoint|files|trackers|outputs|inputs"} == 1
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "A part of {{ $labels.instance }} does not work: {{ $labels.part }}"
-          description: "It goes on by itself when it has what it needs; /health and the log say what that is."
+          summary: "A component of {{ $labels.instance }} is failing: {{ $labels.part }}"
+          description: "The component recovers automatically once the cause is fixed; /health and the log show the cause."
 
       - alert: TriplewireStreamNotKept
         expr: triplewire_problem{part="streams"} == 1
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "A stream of {{ $labels.instance }} can't be kept, or is cut off from where it comes from"
-          description: "Where the disk is full or broken, what publishers send is refused until it is well; /health says which."
+          summary: "A stream of {{ $labels.instance }} can't be persisted, or has lost its upstream source"
+          description: "If the disk is full or failing, published items are rejected until it recovers; /health shows the cause."
 
       - alert: TriplewireUpkeepFailing
         expr: triplewire_problem{part=~"snapshots|flushes|renewals"} == 1
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.part }} fail at {{ $labels.instance }}"
+          summary: "{{ $labels.part }} are failing at {{ $labels.instance }}"
 
       - alert: TriplewireClockSet
         expr: max without (part) (max_over_time(triplewire_problem{part="clock"}[10m])) == 1
         labels: {severity: ticket}
         annotations:
-          summary: "The clock of {{ $labels.instance }} was set"
-          description: "Records may bear wrong times, so that restoring by a time gives another dataset."
+          summary: "The clock of {{ $labels.instance }} was changed"
+          description: "Journal records may have wrong timestamps, so a point-in-time restore may produce the wrong dataset."
 
       - alert: TriplewireSyncSlow
         expr: >-
@@ -102,7 +102,7 @@ groups:
         for: 1h
         labels: {severity: ticket}
         annotations:
-          summary: "The journal's disk of {{ $labels.instance }} is full within a day, if this goes on"
+          summary: "The journal's disk of {{ $labels.instance }} will be full within a day at the current rate"
 
       - alert: TriplewireFollowerAlone
         expr: triplewire_following_connected == 0
@@ -123,27 +123,27 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "A follower of {{ $labels.instance }} has {{ $value }} records still to come"
+          summary: "A follower of {{ $labels.instance }} has {{ $value }} records left to receive"
 
       - alert: TriplewireSlowSubscribers
         expr: increase(triplewire_slow_subscribers_total{outcome="closed"}[10m]) > 0
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "Subscribers of {{ $labels.instance }} do not read, and are disconnected"
+          summary: "Subscribers of {{ $labels.instance }} are being disconnected for reading too slowly"
 
       - alert: TriplewireTokensRefused
         expr: sum by (job, instance) (rate(triplewire_errors_total{status="401"}[5m])) > 1
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $value | humanize }} requests a second come to {{ $labels.instance }} without a good token"
+          summary: "{{ $value | humanize }} requests per second reach {{ $labels.instance }} without a valid token"
 
       - alert: TriplewireFaults
         expr: sum by (job, instance) (increase(triplewire_errors_total{status="500"}[10m])) > 0
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} had internal errors; its log has more"
+          summary: "{{ $labels.instance }} had internal errors; see its log"
 
       - alert: TriplewireFilesRunningOut
         expr: process_open_fds > 0.8 * process_max_fds and on (job, instance) triplewire_healthy

@@ -1,4 +1,4 @@
-# An example: what Prometheus reads of a broker and its followers.
+# Example Prometheus configuration that scrapes a broker and its followers.
 
 global:
   scrape_interval: 15s
@@ -13,7 +13,7 @@ scrape_configs:
     static_configs:
       - targets: ["127.0.0.1:8000"]
 
-  # A broker with security.enabled shows /metrics to clients with the scope admin.  Register one first:
+  # A broker with security.enabled shows /metrics to clients with the scope admin. Register one first:
   #   triplewire register --url https://broker.example:8443 --identity prometheus
   # give it `scopes = ["admin"]` in the permissions, and put its secret into a file that only Prometheus reads.
   #

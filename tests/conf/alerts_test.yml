@@ -20,8 +20,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: triplewire, instance: a}
             exp_annotations:
-              summary: "a does not answer"
-              description: "Its /metrics could not be read for a minute.  Is the process there, and may Prometheus read it?"
+              summary: "a is not responding"
+              description: "/metrics has been unreachable for a minute. Check that the process is running and that Prometheus has access."
       - {alertname: TriplewireStuck, eval_time: 1m}
       - alertname: TriplewireStuck
         eval_time: 3m
@@ -29,7 +29,7 @@ tests:
           - exp_labels: {severity: page, job: triplewire, instance: b}
             exp_annotations:
               summary: "The core of b is stuck"
-              description: "One update or subscribe has taken longer than scheduler.timeout_s; all others wait behind it."
+              description: "An update or subscribe request has exceeded scheduler.timeout_s and is blocking all others."
 
   - name: the queue grows, then requests are refused; elsewhere it is half full and no more
     interval: 1m
@@ -47,14 +47,14 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, instance: a}
             exp_annotations:
-              summary: "1000 requests wait at a"
-              description: "More updates come than are carried out.  From scheduler.queue_size on they are refused (429)."
+              summary: "1000 requests are queued at a"
+              description: "Updates arrive faster than they are applied. Once the queue reaches scheduler.queue_size, they are rejected (429)."
       - {alertname: TriplewireRefusing, eval_time: 5m}
       - alertname: TriplewireRefusing
         eval_time: 14m
         exp_alerts:
           - exp_labels: {severity: page, instance: a}
-            exp_annotations: {summary: "a refuses requests, as too many wait"}
+            exp_annotations: {summary: "a is rejecting requests because its queue is full"}
 
   - name: two in a hundred updates take more than a second, and syncing half of one
     interval: 1m
@@ -75,8 +75,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: j, instance: a}
             exp_annotations:
-              summary: "One update in a hundred takes more than 1.75s at a"
-              description: "From its admission to its reply.  triplewire_core_wait_seconds tells how much of it is waiting."
+              summary: "The 99th percentile of update latency is 1.75s at a"
+              description: "Measured from admission to response. triplewire_core_wait_seconds shows the time spent in the queue."
       - alertname: TriplewireSyncSlow
         eval_time: 20m
         exp_alerts:
@@ -101,7 +101,7 @@ tests:
         eval_time: 30m
         exp_alerts:
           - exp_labels: {severity: ticket, instance: a, part: snapshots}
-            exp_annotations: {summary: "snapshots fail at a"}
+            exp_annotations: {summary: "snapshots are failing at a"}
       - alertname: TriplewireDiskFull
         eval_time: 30m
         exp_alerts:
@@ -113,7 +113,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, instance: b}
             exp_annotations:
-              summary: "The journal's disk of b is full within a day, if this goes on"
+              summary: "The journal's disk of b will be full within a day at the current rate"
 
   - name: a journal that can't be made safe
     interval: 1m
@@ -127,7 +127,7 @@ tests:
           - exp_labels: {severity: page, instance: a, part: syncing}
             exp_annotations:
               summary: "a can't write its journal (syncing)"
-              description: "The disk is full or broken.  Updates are refused until it is well; /health says why."
+              description: "The disk is full or failing. Updates are rejected until it recovers; /health shows the cause."
       - {alertname: TriplewireJournalFailing, eval_time: 20m}
 
   - name: no descriptors for a while, and a clock that was set
@@ -142,16 +142,16 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, instance: a, part: files}
             exp_annotations:
-              summary: "A part of a does not work: files"
-              description: "It goes on by itself when it has what it needs; /health and the log say what that is."
+              summary: "A component of a is failing: files"
+              description: "The component recovers automatically once the cause is fixed; /health and the log show the cause."
       - {alertname: TriplewirePartFailing, eval_time: 20m}
       - alertname: TriplewireClockSet
         eval_time: 8m
         exp_alerts:
           - exp_labels: {severity: ticket, instance: a}
             exp_annotations:
-              summary: "The clock of a was set"
-              description: "Records may bear wrong times, so that restoring by a time gives another dataset."
+              summary: "The clock of a was changed"
+              description: "Journal records may have wrong timestamps, so a point-in-time restore may produce the wrong dataset."
       - {alertname: TriplewireClockSet, eval_time: 20m}
 
   - name: a kept stream on a disk that is full
@@ -165,8 +165,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, instance: a, part: streams}
             exp_annotations:
-              summary: "A stream of a can't be kept, or is cut off from where it comes from"
-              description: "Where the disk is full or broken, what publishers send is refused until it is well; /health says which."
+              summary: "A stream of a can't be persisted, or has lost its upstream source"
+              description: "If the disk is full or failing, published items are rejected until it recovers; /health shows the cause."
       - {alertname: TriplewireStreamNotKept, eval_time: 15m}
 
   - name: a follower without its leader, one that is behind, and a leader that sees it
@@ -194,7 +194,7 @@ tests:
         eval_time: 6m
         exp_alerts:
           - exp_labels: {severity: ticket, instance: c}
-            exp_annotations: {summary: "A follower of c has 20000 records still to come"}
+            exp_annotations: {summary: "A follower of c has 20000 records left to receive"}
 
   - name: slow subscribers, refused tokens, faults, and files
     interval: 1m
@@ -216,19 +216,19 @@ tests:
         eval_time: 15m
         exp_alerts:
           - exp_labels: {severity: ticket, instance: a, outcome: closed}
-            exp_annotations: {summary: "Subscribers of a do not read, and are disconnected"}
+            exp_annotations: {summary: "Subscribers of a are being disconnected for reading too slowly"}
       - {alertname: TriplewireTokensRefused, eval_time: 9m}
       - alertname: TriplewireTokensRefused
         eval_time: 15m
         exp_alerts:
           - exp_labels: {severity: ticket, job: j, instance: a}
-            exp_annotations: {summary: "2 requests a second come to a without a good token"}
+            exp_annotations: {summary: "2 requests per second reach a without a valid token"}
       - {alertname: TriplewireFaults, eval_time: 12m}
       - alertname: TriplewireFaults
         eval_time: 16m
         exp_alerts:
           - exp_labels: {severity: ticket, job: j, instance: b}
-            exp_annotations: {summary: "b had internal errors; its log has more"}
+            exp_annotations: {summary: "b had internal errors; see its log"}
       - alertname: TriplewireFilesRunningOut
         eval_time: 10m
         exp_alerts:

@@ -1,4 +1,4 @@
-"""The monitoring's profile, at brokers and stores of the test."""
+"""Fixtures that point the monitoring profile at the test's brokers and stores."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from support.monitoring import FORMATS, MAPPINGS, clean
 
 @pytest.fixture
 async def profile_for(broker, oxigraph, mosquitto):
-    """Makes the monitoring's profile with the formats and mappings of the tests; all stores are empty."""
+    """Empty all stores, and provide a factory for monitoring profiles with the test formats and mappings."""
     await clean(broker.http, oxigraph.url)
     more = {"extended.formats": FORMATS, "extended.semantic-mappings": MAPPINGS}
     return lambda **members: monitoring_profile(broker, mosquitto.port, oxigraph.update, **(more | members))

@@ -1,4 +1,4 @@
-"""The MQTT adapter between real brokers."""
+"""Tests of the MQTT adapter with a real MQTT broker and a real SPARQL broker."""
 
 from __future__ import annotations
 
@@ -13,8 +13,9 @@ from triplewire.conf.monitoring.adapter import Counts, MqttAdapter
 from triplewire.conf.monitoring.topics_manager import Mapping, TopicsManager
 
 
-async def test_a_mapping_counts_from_the_moment_it_is_added(profile_for, broker, mosquitto, quick):
-    """And no longer when it is removed."""
+async def test_adapter_applies_mapping_only_between_its_addition_and_removal(
+    profile_for, broker, mosquitto, quick
+):
     profile = profile_for()
     adapter = MqttAdapter(profile, quick)
     async with running(adapter.run()), mosquitto.publisher() as publish, TopicsManager(profile) as manager:
@@ -33,8 +34,7 @@ async def test_a_mapping_counts_from_the_moment_it_is_added(profile_for, broker,
     assert await rows(broker.http, "SELECT * { ?s ?p ?o }") == []
 
 
-async def test_two_observations_may_share_a_topic(profile_for, broker, mosquitto, quick):
-    """Both get the value."""
+async def test_observations_sharing_a_topic_both_get_the_value(profile_for, broker, mosquitto, quick):
     profile = profile_for()
     adapter = MqttAdapter(profile, quick)
     async with TopicsManager(profile) as manager:
@@ -49,8 +49,9 @@ async def test_two_observations_may_share_a_topic(profile_for, broker, mosquitto
 
 @pytest.mark.timeout(180)
 @pytest.mark.slow
-async def test_while_the_broker_is_away_messages_wait(oxigraph, mosquitto, quick, tmp_path):
-    """At the MQTT broker; when it is back every one becomes a value, in order."""
+async def test_messages_sent_during_broker_outage_are_applied_in_order_afterwards(
+    oxigraph, mosquitto, quick, tmp_path
+):
     data = ("--data", str(tmp_path / "data"))
     broker = RunningBroker.start(*data, memory=False)
     ports = (
@@ -83,10 +84,9 @@ async def test_while_the_broker_is_away_messages_wait(oxigraph, mosquitto, quick
         broker.stop()
 
 
-async def test_an_update_that_is_refused_is_counted_and_holds_up_nothing(
+async def test_rejected_update_is_counted_and_does_not_block_later_messages(
     profile_for, mosquitto, quick, caplog
 ):
-    """Here UPDATE_VALUE is no SPARQL, and so is STORE_OBSERVATION."""
     profile = profile_for(**{"updates.UPDATE_VALUE.sparql": "INSERT { ?observation ?value ?time"})
     await mapped(profile)
     adapter = MqttAdapter(profile, quick)
@@ -96,4 +96,4 @@ async def test_an_update_that_is_refused_is_counted_and_holds_up_nothing(
         await publish("plain/0", "2")
         await until(lambda: adapter.counts.refused == 2)
     assert adapter.counts == Counts(messages=2, refused=2)
-    assert caplog.text.count("the broker refuses") == 1
+    assert caplog.text.count("rejected") == 1

@@ -1,4 +1,4 @@
-"""The addresses that options put in the place of a profile's."""
+"""Tests of the example applications' broker options, exit codes and signal handling."""
 
 from __future__ import annotations
 
@@ -14,21 +14,18 @@ from triplewire.conf.brokers import endpoint, overrides, run, until_stopped
 from triplewire.jsap import Profile
 
 
-def test_without_options_the_profile_holds():
-    """Nothing is overridden."""
+def test_profile_is_not_overridden_without_options():
     assert overrides(None) == {}
 
 
-def test_one_url_is_enough():
-    """Queries, updates and subscriptions all go to that one port."""
+def test_url_option_sets_query_update_and_subscribe_addresses():
     profile = Profile.load(CHAT, overrides=overrides("http://[::1]:8123/base/"))
     assert profile.query_url("USERS") == "http://[::1]:8123/base/query"
     assert profile.update_url("SEND") == "http://[::1]:8123/base/update"
     assert profile.subscribe_url("SENT") == "ws://[::1]:8123/base/subscribe"
 
 
-def test_subscriptions_may_have_an_address_of_their_own():
-    """As with a broker whose WebSocket port is another."""
+def test_ws_option_sets_separate_subscribe_address():
     profile = Profile.load(
         CHAT, overrides=overrides("https://broker.example", "wss://broker.example:9443/secure/subscribe")
     )
@@ -36,14 +33,12 @@ def test_subscriptions_may_have_an_address_of_their_own():
     assert profile.subscribe_url("SENT") == "wss://broker.example:9443/secure/subscribe"
 
 
-def test_the_second_endpoint_stays_where_it_is():
-    """An update with a protocol of its own is not moved with the broker."""
+def test_url_option_does_not_move_history_endpoint():
     profile = Profile.load(MONITORING, overrides=overrides("https://broker.example"))
     assert profile.update_url("STORE_OBSERVATION") == "http://localhost:7878/update"
 
 
-def test_the_second_endpoint_can_be_moved_alone():
-    """By its own option."""
+def test_history_endpoint_can_be_overridden_separately():
     members = {
         "updates.STORE_OBSERVATION.sparql11protocol": endpoint("https://store.example/repo/update", "update")
     }
@@ -53,11 +48,10 @@ def test_the_second_endpoint_can_be_moved_alone():
 
 
 @pytest.mark.parametrize("url", ["broker", "ftp://broker", "http://"])
-def test_what_is_no_address_is_refused(url):
-    """Before anything is sent."""
-    with pytest.raises(ValueError, match="URL starts with"):
+def test_invalid_broker_address_is_rejected(url):
+    with pytest.raises(ValueError, match="http://"):
         overrides(url)
-    with pytest.raises(ValueError, match="URL starts with"):
+    with pytest.raises(ValueError, match="http://"):
         endpoint(url, "update")
 
 
@@ -65,8 +59,7 @@ def test_what_is_no_address_is_refused(url):
     ("error", "code"),
     [(ConnectionLost("away"), 3), (ValueError("bad"), 1), (click.UsageError("what?"), 2), (None, 0)],
 )
-def test_errors_are_one_line_and_an_exit_code(monkeypatch, capsys, error, code):
-    """No traceback for what is not our bug."""
+def test_expected_error_prints_one_line_and_sets_exit_code(monkeypatch, capsys, error, code):
 
     @click.command()
     def command() -> None:
@@ -79,8 +72,7 @@ def test_errors_are_one_line_and_an_exit_code(monkeypatch, capsys, error, code):
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
-def test_a_signal_is_a_good_end(number):
-    """The work is cancelled, so that it can tidy up, and the exit code is 0."""
+def test_signal_cancels_coroutine_and_exits_with_zero(number):
     tidied = []
 
     async def work() -> int:

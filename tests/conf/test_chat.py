@@ -1,4 +1,4 @@
-"""The chat over a real broker: every message is sent, received and removed, by events alone."""
+"""Tests of the chat example with a real broker."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ EVERYTHING = "SELECT * { { ?s ?p ?o } UNION { GRAPH ?g { ?s ?p ?o } } }"
 CHAT_GRAPH = "http://example.org/chat"
 
 
-class Diary(Listener):
-    """Writes down what one client is told, into a book that clients share."""
+class RecordingListener(Listener):
+    """Listener that appends one client's events to a log shared by all clients."""
 
     def __init__(self, who: str, book: list[tuple[str, str]]) -> None:
         self.who = who
@@ -52,10 +52,10 @@ async def stored(broker) -> int:
         return len(await client.select(EVERYTHING))
 
 
-async def test_two_clients_follow_the_sequence_of_the_paper(fresh_broker):
-    """Figure 8: SEND, SENT added, SET_RECEIVED, RECEIVED added, REMOVE, and both answers lose the message."""
+async def test_two_clients_produce_event_sequence_of_sepa_paper(fresh_broker):
+    """See figure 8 of the paper."""
     book: list[tuple[str, str]] = []
-    anna_hears, bob_hears = Diary("Anna", book), Diary("Bob", book)
+    anna_hears, bob_hears = RecordingListener("Anna", book), RecordingListener("Bob", book)
     profile = chat_profile(fresh_broker)
     async with Client(profile, "Anna", anna_hears) as anna, Client(profile, "Bob", bob_hears) as bob:
         before = await stored(fresh_broker)
@@ -73,8 +73,7 @@ async def test_two_clients_follow_the_sequence_of_the_paper(fresh_broker):
     assert not anna_hears.errors + bob_hears.errors
 
 
-async def test_each_step_leaves_in_the_store_what_the_paper_says(broker):
-    """With the agents' updates made by hand: the bold graph after SEND, the dotted triple, and then nothing."""
+async def test_store_contents_after_each_chat_step_match_sepa_paper(broker):
     profile = chat_profile(broker)
     async with Client(profile, "Carl") as carl, Client(profile, "Dora") as dora:
         await dora._receiver.close()  # so that nobody answers
@@ -96,11 +95,13 @@ async def test_each_step_leaves_in_the_store_what_the_paper_says(broker):
         await dora.leave()
 
 
-async def test_messages_sent_at_once_are_all_delivered(broker):
-    """The same text to the same receiver at the same time: what tells them apart is their IRI."""
+async def test_identical_concurrent_messages_are_all_delivered(broker):
     profile, book = chat_profile(broker), []
-    hears = Diary("Bob", book)
-    async with Client(profile, "Anna", Diary("Anna", book)) as anna, Client(profile, "Bob", hears) as bob:
+    hears = RecordingListener("Bob", book)
+    async with (
+        Client(profile, "Anna", RecordingListener("Anna", book)) as anna,
+        Client(profile, "Bob", hears) as bob,
+    ):
         await asyncio.gather(*(anna.say(bob.user, "now") for _ in range(20)))
         await until(lambda: len(book) == 80)
         assert hears.texts == ["now"] * 20
@@ -109,12 +110,11 @@ async def test_messages_sent_at_once_are_all_delivered(broker):
     assert await stored(broker) == 0
 
 
-async def test_one_notification_may_bring_many_messages(broker):
-    """Somebody sends to everybody by one update; each message is received and removed on its own."""
+async def test_each_message_in_one_notification_is_received_and_removed(broker):
     profile, book = chat_profile(broker), []
     async with (
-        Client(profile, "Anna", Diary("Anna", book)) as anna,
-        Client(profile, "Bob", Diary("Bob", book)) as bob,
+        Client(profile, "Anna", RecordingListener("Anna", book)) as anna,
+        Client(profile, "Bob", RecordingListener("Bob", book)) as bob,
     ):
         send = f"""PREFIX schema: <http://schema.org/>
             INSERT {{ GRAPH <{CHAT_GRAPH}> {{ ?m a schema:Message ; schema:text ?t ; schema:sender {anna.user} ;
@@ -128,15 +128,14 @@ async def test_one_notification_may_bring_many_messages(broker):
         await bob.leave()
 
 
-async def test_a_user_who_is_away_gets_the_messages_later(broker):
-    """A user has one IRI for ever; and who sent them learns of it when both are there."""
+async def test_offline_user_receives_messages_after_rejoining(broker):
     profile, book = chat_profile(broker), []
     async with Client(profile, "Bob") as bob:
         address = bob.user
-    async with Client(profile, "Anna", Diary("Anna", book)) as anna:
+    async with Client(profile, "Anna", RecordingListener("Anna", book)) as anna:
         await anna.say(address, "Are you there?")
         await anna.say(address, "Well, later")
-        hears = Diary("Bob", book)
+        hears = RecordingListener("Bob", book)
         async with Client(profile, "Bob", hears) as bob:
             assert bob.user == address
             await until(lambda: len(book) == 8)
@@ -149,12 +148,11 @@ async def test_a_user_who_is_away_gets_the_messages_later(broker):
 @pytest.mark.parametrize(
     "text", ['"quotes"', "back\\slash", "'''", "line\nline", "?sender", "} DROP ALL #", "გამარჯობა", ""]
 )
-async def test_any_text_arrives_as_it_was_written(broker, text):
-    """A text can't become anything else than a text."""
+async def test_message_text_arrives_unchanged(broker, text):
     profile, book = chat_profile(broker), []
-    hears = Diary("Bob", book)
+    hears = RecordingListener("Bob", book)
     async with (
-        Client(profile, 'An"na } #', Diary("Anna", book)) as anna,
+        Client(profile, 'An"na } #', RecordingListener("Anna", book)) as anna,
         Client(profile, "Bob", hears) as bob,
     ):
         await anna.say(bob.user, text)
@@ -164,8 +162,7 @@ async def test_any_text_arrives_as_it_was_written(broker, text):
         await bob.leave()
 
 
-async def test_nothing_is_sent_to_strangers(broker):
-    """SEND asks for two registered users."""
+async def test_message_to_unregistered_user_is_not_sent(broker):
     profile = chat_profile(broker)
     async with Client(profile, "Anna") as anna:
         before = await stored(broker)
@@ -174,13 +171,12 @@ async def test_nothing_is_sent_to_strangers(broker):
         await anna.leave()
 
 
-async def test_a_message_that_came_twice_is_received_once(broker):
-    """Two devices of one user: the second SET_RECEIVED changes nothing, so the sender hears of it once."""
+async def test_message_received_on_two_devices_yields_one_receipt(broker):
     profile, book = chat_profile(broker), []
-    first, second = Diary("Bob", book), Diary("Bob's telephone", book)
+    first, second = RecordingListener("Bob", book), RecordingListener("Bob's telephone", book)
     heard = []
     async with (
-        Client(profile, "Anna", Diary("Anna", book)) as anna,
+        Client(profile, "Anna", RecordingListener("Anna", book)) as anna,
         Client(profile, "Bob", first) as bob,
         Client(profile, "Bob", second),
         AsyncConsumer(profile, "RECEIVED", on_notification=heard.append) as consumer,
@@ -193,8 +189,7 @@ async def test_a_message_that_came_twice_is_received_once(broker):
         await bob.leave()
 
 
-async def test_without_a_broker_there_is_no_chat(broker, quick):
-    """The error is the first thing that happens, and nothing stays open."""
+async def test_joining_chat_fails_when_broker_is_unreachable(broker, quick):
     profile = chat_profile(broker, **{"sparql11protocol.port": 1})
     with pytest.raises(ConnectionLost):
         await Client(profile, "Anna", settings=quick).__aenter__()
@@ -202,8 +197,7 @@ async def test_without_a_broker_there_is_no_chat(broker, quick):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("messages", [2, pytest.param(10, marks=pytest.mark.soak)])
-async def test_ten_clients_write_to_each_other(fresh_broker, messages):
-    """Each of ten users writes to the nine others, and each message causes four events."""
+async def test_all_messages_between_ten_clients_are_delivered(fresh_broker, messages):
     totals = await all_to_all(chat_profile(fresh_broker), 10, messages)
     count = 10 * 9 * messages
     assert totals == Totals(
@@ -212,8 +206,7 @@ async def test_ten_clients_write_to_each_other(fresh_broker, messages):
     assert await stored(fresh_broker) == 0
 
 
-async def test_what_is_missing_is_told(fresh_broker, quick, monkeypatch):
-    """A REMOVE that removes nothing: messages are received, and never removed."""
+async def test_totals_are_incomplete_when_messages_are_never_removed(fresh_broker, quick, monkeypatch):
     profile = chat_profile(
         fresh_broker, **{"updates.REMOVE.sparql": "DELETE DATA { <urn:a> <urn:b> ?message }"}
     )

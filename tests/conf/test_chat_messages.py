@@ -1,4 +1,4 @@
-"""Which messages an answer holds."""
+"""Tests of parsing chat messages and tracking them in query results."""
 
 from __future__ import annotations
 
@@ -21,45 +21,39 @@ def row(message: NamedNode, name: str = "Anna") -> dict:
     }
 
 
-def test_two_messages_of_one_instant_are_two():
-    """Sender, text and time may be the same; the IRI is not."""
+def test_messages_differing_only_in_iri_are_distinct():
     answer = Answer()
     assert [found["message"] for found in answer.added([row(ONE), row(OTHER)])] == [ONE, OTHER]
     assert answer.removed([row(OTHER)]) == [OTHER]
 
 
-def test_a_message_with_two_rows_appears_once():
-    """Its sender has two names."""
+def test_message_with_two_rows_appears_once():
     answer = Answer()
     assert len(answer.added([row(ONE), row(ONE, "Annabelle")])) == 1
     assert answer.removed([row(ONE)]) == []
     assert answer.removed([row(ONE, "Annabelle")]) == [ONE]
 
 
-def test_a_row_that_is_replaced_is_no_news():
-    """Its sender was renamed: the new row is told before the old one goes."""
+def test_replacing_a_row_does_not_report_message_again():
     answer = Answer()
     answer.added([row(ONE)])
     assert answer.added([row(ONE, "Annabelle")]) == []
     assert answer.removed([row(ONE)]) == []
 
 
-def test_a_message_can_come_again():
-    """After it has gone."""
+def test_removed_message_can_reappear():
     answer = Answer()
     answer.added([row(ONE)])
     answer.removed([row(ONE)])
     assert len(answer.added([row(ONE)])) == 1
 
 
-def test_a_row_becomes_a_message():
-    """With the names of the profile's variables."""
+def test_message_is_built_from_result_row():
     message = Message.of(row(ONE))
     assert (message.iri, message.name, message.text) == (ONE, "Anna", "Ciao!")
 
 
 @pytest.mark.parametrize("change", [{"message": Literal("x")}, {"text": ONE}])
-def test_a_row_of_something_else_is_refused(change):
-    """The profile's own queries can't give it; somebody else's can."""
+def test_row_with_wrong_term_types_is_rejected(change):
     with pytest.raises(BrokerMisbehaved, match="is not"):
         Message.of(row(ONE) | change)

@@ -1,4 +1,4 @@
-"""`python -m triplewire.conf.chat`: many users at once, or people who type."""
+"""Tests of `python -m triplewire.conf.chat` in benchmark and interactive mode."""
 
 from __future__ import annotations
 
@@ -15,8 +15,7 @@ from triplewire.clients import SparqlClient
 pytestmark = pytest.mark.slow
 
 
-def test_the_program_runs_many_users_and_counts(broker):
-    """`python -m triplewire.conf.chat`, exit code 0 where nothing is missing."""
+def test_chat_benchmark_prints_totals_and_exits_with_zero(broker):
     command = [sys.executable, "-P", "-m", "triplewire.conf.chat", "--url", broker.http, "--ws", broker.ws]
     done = preloaded.run(
         [*command, "--clients", "3", "--messages", "4"],
@@ -35,8 +34,7 @@ def test_the_program_runs_many_users_and_counts(broker):
     }
 
 
-def test_the_program_fails_where_something_is_missing(broker, tmp_path):
-    """Exit code 1."""
+def test_chat_benchmark_exits_with_1_when_events_are_missing(broker, tmp_path):
     profile = tmp_path / "chat.jsap"
     text = CHAT.read_text(encoding="utf-8")
     profile.write_text(
@@ -64,16 +62,15 @@ def test_the_program_fails_where_something_is_missing(broker, tmp_path):
     assert "removed   0\n" in done.stdout
 
 
-def test_the_program_tells_that_there_is_no_broker():
-    """Exit code 3 and one line."""
+def test_chat_exits_with_3_when_broker_is_unreachable():
     command = [sys.executable, "-P", "-m", "triplewire.conf.chat", "--url", "http://127.0.0.1:1"]
     done = preloaded.run(command, check=False, capture_output=True, text=True, timeout=60)
     assert done.returncode == 3
     assert done.stderr.startswith("triplewire.conf.chat: can't reach http://127.0.0.1:1")
 
 
-class Typist:
-    """A person at `python -m triplewire.conf.chat --name`."""
+class InteractiveChatProcess:
+    """Interactive chat process that a test drives through standard input and output."""
 
     def __init__(self, broker, name: str) -> None:
         command = [sys.executable, "-P", "-m", "triplewire.conf.chat", "--url", broker.http, "--name", name]
@@ -98,9 +95,8 @@ class Typist:
         assert self.process.wait(30) == 0
 
 
-def test_people_can_chat(broker):
-    """Lines in and lines out, in two processes."""
-    with Typist(broker, "anna") as anna, Typist(broker, "bob") as bob:
+def test_two_interactive_chat_processes_exchange_messages(broker):
+    with InteractiveChatProcess(broker, "anna") as anna, InteractiveChatProcess(broker, "bob") as bob:
         anna.types("/users")
         assert anna.reads() == "anna, bob"
         anna.types("bob: hello: you")
@@ -116,17 +112,16 @@ def test_people_can_chat(broker):
         assert anna.process.wait(30) == 0
 
 
-def test_a_signal_ends_a_conversation(broker):
-    """Although a read from the terminal can't be cancelled."""
-    with Typist(broker, "anna") as anna:
+def test_signal_stops_interactive_chat(broker):
+    """A read from the terminal cannot be canceled."""
+    with InteractiveChatProcess(broker, "anna") as anna:
         anna.process.terminate()
         assert anna.process.wait(30) == 0
-    with Typist(broker, "anna") as anna:
+    with InteractiveChatProcess(broker, "anna") as anna:
         anna.types("/leave")
 
 
-def test_the_program_tells_that_the_broker_has_gone(fresh_broker):
-    """In the middle of it, with all users writing: one line, soon."""
+def test_chat_benchmark_reports_broker_loss_in_one_line(fresh_broker):
     command = [sys.executable, "-P", "-m", "triplewire.conf.chat", "--url", fresh_broker.http]
     with preloaded.Popen(
         [*command, "--clients", "5", "--messages", "1000"],

@@ -1,4 +1,4 @@
-"""Times for readings."""
+"""Tests of the MQTT adapter's unique timestamps."""
 
 from __future__ import annotations
 
@@ -12,16 +12,14 @@ from triplewire.conf.monitoring.adapter import Clock
 NOON = datetime(2030, 1, 1, 12, tzinfo=UTC)
 
 
-def test_a_reading_has_the_time_when_its_message_arrived():
-    """Where no other has it."""
+def test_reading_timestamp_is_message_arrival_time():
     clock = Clock()
     assert clock.stamp(NOON) == NOON
     assert clock.stamp(NOON + timedelta(seconds=1)) == NOON + timedelta(seconds=1)
 
 
 @given(st.lists(st.integers(0, 20)))
-def test_no_two_readings_have_the_same_time(offsets):
-    """Neither in one message, nor in one microsecond, nor after the clock was set back."""
+def test_reading_timestamps_are_unique_even_if_clock_goes_back(offsets):
     clock = Clock()
     stamps = [clock.stamp(NOON + timedelta(microseconds=offset)) for offset in offsets]
     assert stamps == sorted(set(stamps))

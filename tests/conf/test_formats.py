@@ -1,4 +1,4 @@
-"""Numbers out of payloads of any kind."""
+"""Tests of extracting numbers from MQTT payloads."""
 
 from __future__ import annotations
 
@@ -49,8 +49,7 @@ def formats(*items: dict) -> Formats:
         ("servers/disk", "web-1=31", {"servers/web-1/disk": "31"}),
     ],
 )  # fmt: skip
-def test_the_shipped_formats_read_what_sensors_send(topic, payload, readings):
-    """Plain numbers, numbers with units, members of JSON; identifiers in the topic or in the payload."""
+def test_bundled_formats_parse_typical_sensor_payloads(topic, payload, readings):
     found = SHIPPED.readings(topic, payload.encode())
     assert found == [Reading(name, decimal(value)) for name, value in readings.items()]
 
@@ -77,14 +76,12 @@ def test_the_shipped_formats_read_what_sensors_send(topic, payload, readings):
         ("servers/cpu", b"web-1"),
     ],
 )
-def test_what_is_no_number_is_no_reading(topic, payload):
-    """And no error either."""
+def test_payload_without_number_yields_no_readings(topic, payload):
     assert SHIPPED.readings(topic, payload) == []
 
 
 @given(topic=st.text(), payload=st.binary())
-def test_any_message_is_readings_or_nothing(topic, payload):
-    """Whatever anybody publishes."""
+def test_arbitrary_payload_never_raises(topic, payload):
     for reading in SHIPPED.readings(topic, payload):
         float(reading.value.value)
 
@@ -94,8 +91,7 @@ def test_any_message_is_readings_or_nothing(topic, payload):
     | st.integers()
     | st.decimals(allow_nan=False, allow_infinity=False)
 )
-def test_a_number_stays_the_number_that_it_is(value):
-    """As a decimal exactly, as a double to a double's precision."""
+def test_parsed_number_preserves_its_value(value):
     literal = number(str(value))
     if literal is not None:
         assert float(literal.value) == float(value)
@@ -120,13 +116,11 @@ def test_a_number_stays_the_number_that_it_is(value):
         ("", None),
     ],
 )
-def test_numbers_are_typed(written, literal):
-    """A decimal where every store holds it exactly, otherwise a double; what is too large for both is none."""
+def test_number_is_typed_as_decimal_or_double_by_size(written, literal):
     assert number(written) == literal
 
 
-def test_the_first_format_that_finds_a_number_is_used():
-    """So a general one may follow a special one."""
+def test_first_format_that_finds_a_number_is_used():
     special = {"topic": "a/.*", "value": "^temperature=(?<value>\\d+)$", "name": "{topic}/special"}
     found = formats(special, {"value": "(?<value>\\d+)"})
     assert found.readings("a/b", b"temperature=5") == [Reading("a/b/special", decimal("5"))]
@@ -134,8 +128,7 @@ def test_the_first_format_that_finds_a_number_is_used():
     assert found.readings("b/a", b"temperature=5") == [Reading("b/a", decimal("5"))]
 
 
-def test_groups_of_the_topic_are_for_names_too():
-    """In the spelling of Python or of everybody else; a lookbehind is no group."""
+def test_reading_name_can_use_named_groups_of_topic_pattern():
     item = {
         "topic": "(?P<site>\\w+)/(?<kind>\\w+)",
         "value": "(?<=:)(?<value>\\d+)",
@@ -144,8 +137,7 @@ def test_groups_of_the_topic_are_for_names_too():
     assert formats(item).readings("home/heat", b"x:5") == [Reading("heat at home", decimal("5"))]
 
 
-def test_a_member_may_be_in_an_array():
-    """By its number."""
+def test_json_path_can_index_an_array():
     item = {"json": {"{topic}": "sensors.1.t"}}
     assert formats(item).readings("x", json.dumps({"sensors": [{"t": 1}, {"t": 2}]}).encode()) == [
         Reading("x", decimal("2"))
@@ -166,15 +158,13 @@ def test_a_member_may_be_in_an_array():
         ({"json": 5}, "extended.formats[0].json"),
     ],
 )
-def test_a_wrong_format_is_told_by_its_path(item, path):
-    """When the adapter starts, not when the first message comes."""
+def test_invalid_format_error_names_its_profile_path(item, path):
     with pytest.raises(ProfileError) as caught:
         formats(item)
     assert caught.value.path == path
 
 
 @pytest.mark.parametrize("extended", [{}, {"formats": {}}, {"formats": ["x"]}])
-def test_formats_are_an_array_of_objects(extended):
-    """Anything else is told too."""
+def test_formats_that_are_not_an_array_of_objects_are_rejected(extended):
     with pytest.raises(ProfileError, match="expected an array of objects"):
         Formats.of(extended)

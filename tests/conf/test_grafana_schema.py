@@ -1,4 +1,4 @@
-"""The dashboard is of the shape that Grafana publishes: TypeScript compares it, part by part, with Grafana's own types."""
+"""Type-check of the dashboard against Grafana's published TypeScript types."""
 
 from __future__ import annotations
 
@@ -35,11 +35,13 @@ pytestmark = pytest.mark.slow
 
 @pytest.fixture(scope="module")
 def compared():
-    """What TypeScript has to say of a dashboard; nothing where it is one."""
+    """Return the TypeScript compiler's errors for a dashboard, which are empty if it is valid."""
     folder = installed("grafana", SOURCE)
 
     def compare(dashboard):
-        (folder / "dashboard.ts").write_text(HEAD + "\n".join(_parts(dashboard)), encoding="utf-8")
+        (folder / "dashboard.ts").write_text(
+            HEAD + "\n".join(_declare_dashboard_parts(dashboard)), encoding="utf-8"
+        )
         program = folder / "node_modules" / ".bin" / "tsc"
         done = subprocess.run(
             [program, *OPTIONS, "dashboard.ts"],
@@ -54,8 +56,8 @@ def compared():
     return compare
 
 
-def _parts(dashboard):
-    """Each part as a constant of its type: a literal may have no member that its type has not."""
+def _declare_dashboard_parts(dashboard):
+    """Declare each part of the dashboard as a typed constant, because TypeScript rejects unknown members in literals."""
     whole = copy.deepcopy(dashboard)
     panels, variables = whole.pop("panels"), whole.pop("templating")["list"]
     yield _constant("whole", 'Plain<Omit<Dashboard, "panels" | "templating">>', whole)
@@ -77,8 +79,7 @@ def _constant(name, kind, value):
     return f"export const {name}: {kind} = {json.dumps(value)};"
 
 
-def test_the_dashboard_is_of_grafanas_schema(compared):
-    """All of its parts, and no member that Grafana does not know."""
+def test_dashboard_matches_grafana_schema(compared):
     assert compared(DASHBOARD) == ""
 
 
@@ -91,8 +92,7 @@ def test_the_dashboard_is_of_grafanas_schema(compared):
         (lambda board: board["templating"]["list"][0].update(current={}), "text, value"),
     ],
 )
-def test_what_grafana_does_not_know_is_found(compared, spoil, word):
-    """A value, a member, a type, and what is missing."""
+def test_schema_check_detects_invalid_dashboard(compared, spoil, word):
     spoiled = copy.deepcopy(DASHBOARD)
     spoil(spoiled)
     assert word in compared(spoiled)

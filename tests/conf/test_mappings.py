@@ -1,4 +1,4 @@
-"""Mappings out of a profile, and as the broker tells them."""
+"""Tests of parsing topic mappings and indexing them from notifications."""
 
 from __future__ import annotations
 
@@ -17,8 +17,7 @@ def row(topic: str, observation: str) -> dict:
     return {"topic": Literal(topic), "observation": NamedNode(observation)}
 
 
-def test_a_profiles_mappings_are_read():
-    """In order, each with everything that ADD_OBSERVATION wants."""
+def test_mappings_are_parsed_from_profile_in_order():
     profile = Profile.load(MONITORING)
     found = mappings(profile.extended)
     assert len(found) == 7
@@ -27,23 +26,20 @@ def test_a_profiles_mappings_are_read():
         assert "Observation" in profile.update("ADD_OBSERVATION", mapping.bindings()).sparql
 
 
-def test_a_label_is_the_topic_where_there_is_none():
-    """Rows of OBSERVATIONS_VALUES need one."""
+def test_mapping_label_defaults_to_topic():
     mapping = Mapping.of("a/b", ENTRY, "")
     assert (mapping.label, mapping.comment) == ("a/b", "")
 
 
 @pytest.mark.parametrize("name", ["observation", "unit", "location"])
-def test_a_missing_member_is_told_by_its_path(name):
-    """Before any mapping is added."""
+def test_missing_mapping_member_error_names_its_profile_path(name):
     entry = {key: value for key, value in ENTRY.items() if key != name}
     with pytest.raises(ProfileError) as caught:
         mappings({"semantic-mappings": {"x": ENTRY, "a/b": entry}})
     assert caught.value.path == f"extended.semantic-mappings.a/b.{name}"
 
 
-def test_topics_come_and_go():
-    """One may have several observations; a change adds the new one before the old one goes."""
+def test_topic_index_tracks_added_and_removed_mappings():
     topics = Topics(Profile.load(MONITORING))
     topics.on_first_results([row("a", "urn:1"), row("b", "urn:2")])
     assert topics.observations("a") == (NamedNode("urn:1"),)

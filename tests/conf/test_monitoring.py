@@ -1,4 +1,4 @@
-"""The monitoring from end to end: a real Mosquitto, a real broker, and Oxigraph as the second endpoint."""
+"""End-to-end tests of the monitoring example with Mosquitto, a broker, and Oxigraph as the history endpoint."""
 
 from __future__ import annotations
 
@@ -16,10 +16,9 @@ from triplewire.conf.monitoring.storing import StoringService
 
 @pytest.mark.timeout(180)
 @pytest.mark.slow
-async def test_a_thousand_messages_are_a_thousand_stored_observations(
+async def test_every_mqtt_message_is_stored_despite_mosquitto_restart(
     profile_for, broker, oxigraph, mosquitto, caplog
 ):
-    """20 topics of four formats, equal values in a row, noise among them, and a restart of Mosquitto in between."""
     profile = profile_for()
     await mapped(profile)
     adapter, storing = MqttAdapter(profile), StoringService(profile)
@@ -35,7 +34,7 @@ async def test_a_thousand_messages_are_a_thousand_stored_observations(
         await until(lambda: adapter.counts.messages == 1100)
     assert adapter.counts == Counts(messages=1100, updates=1000, unparsable=50, unknown=50)
     assert (adapter.link.lost, storing.stored, storing.refused) == (0, 1000, 0)
-    assert caplog.text.count("told once") == 2
+    assert caplog.text.count("logged once") == 2
     stored = await rows(oxigraph.url, STORED)
     assert len(stored) == 1000
     values = defaultdict(list)
@@ -53,7 +52,7 @@ async def test_a_thousand_messages_are_a_thousand_stored_observations(
 
 
 async def publish_all(mosquitto, numbers: range) -> None:
-    """The messages of these numbers of all topics, and with each number one that is no reading and one of nothing."""
+    """Publish the numbered messages on all topics, plus one unparsable and one unmapped message per number."""
     async with mosquitto.publisher() as publish:
         for number in numbers:
             await asyncio.gather(*(publish(*message(topic, number)) for topic in TOPICS))
@@ -61,8 +60,7 @@ async def publish_all(mosquitto, numbers: range) -> None:
             await publish("unknown/topic", "21.5")
 
 
-async def test_stored_numbers_compare_as_numbers_and_times_as_times(profile_for, oxigraph, mosquitto, quick):
-    """9 is less than 10, and a double can be compared with a decimal."""
+async def test_stored_numbers_and_times_compare_by_value(profile_for, oxigraph, mosquitto, quick):
     profile = profile_for(**{"extended.formats": [{"value": "(?<value>.+)"}]})
     await mapped(profile)
     adapter, storing = MqttAdapter(profile, quick), StoringService(profile, quick)

@@ -1,4 +1,4 @@
-"""`python -m triplewire.conf.monitoring`."""
+"""Tests of `python -m triplewire.conf.monitoring`."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ TOPICS = (
 
 @pytest.fixture
 async def options(broker, oxigraph, mosquitto):
-    """Where the brokers of the test are; all stores are empty."""
+    """Empty all stores, and provide the command-line options that select the test's brokers."""
     await clean(broker.http, oxigraph.url)
     at_broker = ("--url", broker.http, "--ws", broker.ws)
     return at_broker, ("--mqtt", f"127.0.0.1:{mosquitto.port}", "--store-url", oxigraph.update)
 
 
-async def runs(*arguments: str) -> tuple[int, str, str]:
-    """Exit code, output and errors of a command that ends by itself."""
+async def run_to_completion(*arguments: str) -> tuple[int, str, str]:
+    """Run a monitoring command, and return its exit code, standard output and standard error."""
     done = await asyncio.to_thread(
         subprocess.run, [*PROGRAM, *arguments], check=False, capture_output=True, text=True, timeout=60
     )
@@ -38,8 +38,8 @@ async def runs(*arguments: str) -> tuple[int, str, str]:
 
 
 @contextmanager
-def started(tmp_path, *arguments: str):
-    """A command that works until SIGTERM, which must be a good end; its output and errors are in files."""
+def run_in_background(tmp_path, *arguments: str):
+    """Run a monitoring command with its output in files, then check that SIGTERM stops it cleanly."""
     out, err = tmp_path / f"{arguments[0]}.out", tmp_path / f"{arguments[0]}.err"
     with out.open("w") as stdout, err.open("w") as stderr:
         process = preloaded.Popen([*PROGRAM, *arguments], stdout=stdout, stderr=stderr)
@@ -50,10 +50,11 @@ def started(tmp_path, *arguments: str):
         assert process.wait(30) == 0, err.read_text()
 
 
-async def test_all_in_one_process(options, mosquitto, broker, oxigraph, tmp_path):
-    """Mappings, adapter, values and store, with the shipped profile."""
+async def test_all_command_runs_monitoring_pipeline_in_one_process(
+    options, mosquitto, broker, oxigraph, tmp_path
+):
     at_broker, elsewhere = options
-    with started(tmp_path, "all", *at_broker, *elsewhere) as (out, err):
+    with run_in_background(tmp_path, "all", *at_broker, *elsewhere) as (out, err):
         async with mosquitto.publisher() as publish:
             await until_async(lambda: _subscribed(mosquitto), expected=True)
             await until(lambda: _count_subscriptions(broker) == 3)
@@ -83,15 +84,16 @@ async def test_all_in_one_process(options, mosquitto, broker, oxigraph, tmp_path
     assert len(await rows(broker.http, PRESENT)) == 7
 
 
-async def test_each_agent_on_its_own(options, mosquitto, broker, oxigraph, tmp_path):
-    """Four processes that know of each other by events alone."""
+async def test_monitoring_agents_cooperate_as_separate_processes(
+    options, mosquitto, broker, oxigraph, tmp_path
+):
     at_broker, elsewhere = options
     with (
-        started(tmp_path, "adapter", *at_broker, *elsewhere) as (_, adapter),
-        started(tmp_path, "values", *at_broker) as (values, _),
-        started(tmp_path, "store", *at_broker, *elsewhere) as (_, store),
+        run_in_background(tmp_path, "adapter", *at_broker, *elsewhere) as (_, adapter),
+        run_in_background(tmp_path, "values", *at_broker) as (values, _),
+        run_in_background(tmp_path, "store", *at_broker, *elsewhere) as (_, store),
     ):
-        assert await runs("topics", *at_broker) == (0, "7 mappings\n", "")
+        assert await run_to_completion("topics", *at_broker) == (0, "7 mappings\n", "")
         await until_async(lambda: _subscribed(mosquitto), expected=True)
         await until(lambda: _count_subscriptions(broker) == 3)
         async with mosquitto.publisher() as publish:
@@ -103,8 +105,7 @@ async def test_each_agent_on_its_own(options, mosquitto, broker, oxigraph, tmp_p
     assert "3 stored" in store.read_text()
 
 
-async def test_mappings_by_hand(options, broker):
-    """One is added, described anew, and taken back."""
+async def test_topics_command_adds_changes_and_removes_a_mapping(options, broker):
     at_broker, _ = options
     one = (
         "--topic",
@@ -116,30 +117,28 @@ async def test_mappings_by_hand(options, broker):
         "--location",
         "monitor:Hall",
     )
-    assert (await runs("topics", *at_broker, *one, "--label", "A label"))[0] == 0
+    assert (await run_to_completion("topics", *at_broker, *one, "--label", "A label"))[0] == 0
     assert [row["t"].value for row in await rows(broker.http, TOPICS)] == ["a/b"]
-    assert (await runs("topics", *at_broker, *one[2:], "--topic", "a/c"))[0] == 0
+    assert (await run_to_completion("topics", *at_broker, *one[2:], "--topic", "a/c"))[0] == 0
     assert [row["t"].value for row in await rows(broker.http, TOPICS)] == ["a/c"]
-    assert (await runs("topics", *at_broker, "--remove", "monitor:A"))[0] == 0
+    assert (await run_to_completion("topics", *at_broker, "--remove", "monitor:A"))[0] == 0
     assert await rows(broker.http, "SELECT * { ?s ?p ?o }") == []
-    code, _, error = await runs("topics", *at_broker, *one[:4])
+    code, _, error = await run_to_completion("topics", *at_broker, *one[:4])
     assert (code, error) == (1, "triplewire.conf.monitoring: the options.unit: missing\n")
 
 
 @pytest.mark.parametrize("command", ["topics", "adapter", "values", "store", "all"])
-async def test_without_a_broker_it_says_so(command):
-    """Exit code 3 and one line."""
-    code, _, error = await runs(command, "--url", "http://127.0.0.1:1")
+async def test_monitoring_exits_with_3_when_broker_is_unreachable(command):
+    code, _, error = await run_to_completion(command, "--url", "http://127.0.0.1:1")
     assert code == 3
     assert "triplewire.conf.monitoring: can't " in error
     assert "Traceback" not in error
 
 
-async def test_a_wrong_profile_is_told_by_its_path(tmp_path):
-    """Exit code 1 and one line."""
+async def test_invalid_profile_exits_with_1_and_names_the_path(tmp_path):
     profile = tmp_path / "mine.jsap"
     profile.write_text(MONITORING.read_text(encoding="utf-8").replace('"queue": 10000', '"queue": "long"'))
-    code, _, error = await runs("adapter", "--jsap", str(profile))
+    code, _, error = await run_to_completion("adapter", "--jsap", str(profile))
     assert code == 1
     assert error.startswith("triplewire.conf.monitoring: extended.mqtt.queue: expected a whole number")
 

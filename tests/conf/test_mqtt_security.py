@@ -1,4 +1,4 @@
-"""TLS and passwords towards a real MQTT broker."""
+"""Tests of TLS and password authentication with a real MQTT broker."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ DAY = dt.timedelta(days=1)
 
 @pytest.fixture
 def certificate(tmp_path):
-    """A certificate for 127.0.0.1 that vouches for itself, and its key: the paths of their files."""
+    """Create a self-signed certificate for 127.0.0.1, and return the paths of the certificate and its key."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "127.0.0.1")])
     now = dt.datetime.now(dt.UTC)
@@ -49,8 +49,7 @@ def certificate(tmp_path):
     return str(tmp_path / "broker.pem"), str(tmp_path / "broker.key")
 
 
-async def test_messages_come_over_tls(mosquitto_with, certificate, quick):
-    """From a broker that an authority of the profile vouches for."""
+async def test_mqtt_messages_arrive_over_tls(mosquitto_with, certificate, quick):
     authority, key = certificate
     mosquitto = mosquitto_with(f"certfile {authority}", f"keyfile {key}")
     settings = MqttSettings(host="127.0.0.1", port=mosquitto.port, tls=Tls(authority=authority))
@@ -67,8 +66,7 @@ async def test_messages_come_over_tls(mosquitto_with, certificate, quick):
 
 
 @pytest.mark.filterwarnings("ignore::ResourceWarning")  # paho forgets the socket of a handshake that failed
-async def test_an_unknown_broker_is_not_trusted(mosquitto_with, certificate, quick, caplog):
-    """The system's authorities do not know it."""
+async def test_mqtt_broker_with_untrusted_certificate_is_rejected(mosquitto_with, certificate, quick, caplog):
     authority, key = certificate
     mosquitto = mosquitto_with(f"certfile {authority}", f"keyfile {key}")
     link = MqttLink(MqttSettings(host="127.0.0.1", port=mosquitto.port, tls=Tls()), quick)
@@ -80,14 +78,15 @@ async def test_an_unknown_broker_is_not_trusted(mosquitto_with, certificate, qui
 
 @pytest.fixture
 def passwords(tmp_path):
-    """Mosquitto's file of passwords; anna's is s3cret."""
+    """Create a Mosquitto password file for the user anna with the password s3cret."""
     path = tmp_path / "passwords"
     subprocess.run([program("mosquitto_passwd"), "-c", "-b", str(path), "anna", "s3cret"], check=True)
     return path
 
 
-async def test_a_password_opens_the_broker(mosquitto_with, passwords, tmp_path, quick, caplog):
-    """The right one, out of its file, which is read at each attempt."""
+async def test_mqtt_password_file_is_reread_at_each_connection_attempt(
+    mosquitto_with, passwords, tmp_path, quick, caplog
+):
     mosquitto = mosquitto_with("allow_anonymous false", f"password_file {passwords}")
     secret = tmp_path / "secret"
     settings = MqttSettings(host="127.0.0.1", port=mosquitto.port, username="anna", password_file=str(secret))

@@ -1,4 +1,4 @@
-"""What is given to operators: it is what Prometheus and Grafana take, and speaks of what a broker shows."""
+"""Tests that the alert rules and the dashboard are valid and use metrics that the broker exports."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def metrics_of(expressions):
 
 @pytest.fixture(scope="module")
 def shown(tmp_path_factory):
-    """The names of all samples of a leader and its follower, to which somebody has subscribed."""
+    """Collect the sample names exported by a leader and its follower that have a subscriber."""
     directory = tmp_path_factory.mktemp("data")
     leader = RunningBroker.start("--data", str(directory), memory=False)
     follower = RunningBroker.start("--follow", leader.http, memory=False)
@@ -53,15 +53,14 @@ def shown(tmp_path_factory):
     }
 
 
-def test_a_broker_shows_all_that_the_rules_and_the_dashboard_speak_of(shown):
-    """A misspelt metric would be an alert that never comes, or a panel that is empty."""
+def test_broker_exports_every_metric_in_alerts_and_dashboard(shown):
+    """A misspelled metric would silence an alert or leave a panel empty."""
     asked = metrics_of([*(rule["expr"] for rule in RULES), *SHOWN])
     assert len(asked) > 50
     assert not asked - shown
 
 
-def test_the_dashboard_leaves_little_out(shown):
-    """Whoever adds a metric decides where it is to be seen."""
+def test_dashboard_shows_all_metrics_except_listed_ones(shown):
     left_out = {name for name in shown if name.startswith("triplewire_")} - metrics_of(SHOWN)
     left_out = {name for name in left_out if not name.endswith(("_count", "_sum"))}
     assert left_out == {
@@ -85,8 +84,7 @@ def test_the_dashboard_leaves_little_out(shown):
     }
 
 
-def test_the_dashboard_is_one_that_grafana_takes():
-    """Its data source is to be chosen, each panel has its own place, number and words."""
+def test_dashboard_has_selectable_data_source_and_distinct_panels():
     assert DASHBOARD["schemaVersion"] >= 39
     variables = {each["name"]: each["type"] for each in DASHBOARD["templating"]["list"]}
     assert variables == {"datasource": "datasource", "job": "query", "instance": "query"}
@@ -108,8 +106,7 @@ def test_the_dashboard_is_one_that_grafana_takes():
             assert 'job=~"$job", instance=~"$instance"' in target["expr"]
 
 
-def test_the_dashboards_questions_are_promql(tmp_path):
-    """Each parses, when Grafana has put in what it is asked for."""
+def test_dashboard_queries_are_valid_promql(tmp_path):
     rules = [
         {"record": f"panel:{number}", "expr": text.replace("$__rate_interval", "1m").replace("$", "")}
         for number, text in enumerate(SHOWN)
@@ -121,21 +118,19 @@ def test_the_dashboards_questions_are_promql(tmp_path):
 
 
 @pytest.mark.parametrize("what", [("rules", "alerts.yml"), ("config", "prometheus.yml")])
-def test_prometheus_takes_them(what):
-    """The rules, and the settings that name them."""
+def test_promtool_accepts_alert_rules_and_configuration(what):
     kind, name = what
     status, said = promtool("check", kind, str(OPERATIONS.joinpath(name)))
     assert status == 0, said
 
 
-def test_each_alert_is_raised_by_what_it_is_for():
-    """And by nothing less: see alerts_test.yml."""
+def test_alerts_fire_only_under_their_conditions():
+    """The cases are in alerts_test.yml."""
     status, said = promtool("test", "rules", str(RULES_TEST))
     assert (status, "SUCCESS" in said) == (0, True), said
 
 
-def test_each_alert_is_tested_and_says_how_soon_to_look():
-    """Raised, that is: one that is only expected not to be there proves nothing."""
+def test_each_alert_has_firing_test_and_severity():
     tested = {
         case["alertname"]
         for test in yaml.safe_load(RULES_TEST.read_text(encoding="utf-8"))["tests"]
@@ -148,8 +143,7 @@ def test_each_alert_is_tested_and_says_how_soon_to_look():
         assert rule["annotations"]["summary"]
 
 
-def test_the_book_says_what_to_do_when_an_alert_is_raised():
-    """All of them, in the order of the rules, and as soon as these say."""
+def test_docs_list_every_alert_with_its_severity():
     told = []
     for names, how_soon, _ in _ROW.findall(BOOK):
         alerts, soon = re.findall(r"\w+", names), how_soon.split(", ")
@@ -160,8 +154,7 @@ def test_the_book_says_what_to_do_when_an_alert_is_raised():
         assert len(advice) > 40
 
 
-def test_the_figures_of_the_book_are_a_brokers(shown):
-    """Histograms by the name of the whole."""
+def test_documented_metrics_are_exported_by_broker(shown):
     named = set(re.findall(r"`((?:triplewire|process)_[a-z_]+)`", BOOK))
     assert len(named) > 20
     assert not named - shown - {name.removesuffix("_bucket") for name in shown if name.endswith("_bucket")}

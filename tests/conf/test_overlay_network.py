@@ -1,4 +1,4 @@
-"""`python -m triplewire.conf.overlay`: a network of relays, in one command."""
+"""Tests of `python -m triplewire.conf.overlay`, the example relay network."""
 
 from __future__ import annotations
 
@@ -19,8 +19,7 @@ pytestmark = pytest.mark.slow
 PROGRAM = (sys.executable, "-P", "-m", "triplewire.conf.overlay", "--port", "0")
 
 
-def test_sixteen_relays_in_one_command():
-    """Each item comes to all, and the tracker shows how they are linked; Ctrl-C ends it well."""
+def test_example_network_delivers_items_to_sixteen_relays():
     with preloaded.Popen(PROGRAM, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
         try:
             assert process.stdout is not None
@@ -41,16 +40,14 @@ def test_sixteen_relays_in_one_command():
     assert (process.returncode, errors) == (0, "")
 
 
-async def test_so_many_items_and_an_end(capsys):
-    """With any number of relays, one among them."""
+async def test_example_network_exits_after_given_number_of_items(capsys):
     for relays in (1, 3):
         assert await shown(Network(relays, 2, 0), items=2, pause_s=0.0) == 0
         said = capsys.readouterr().out.splitlines()
         assert [line.split(" ")[0] for line in said] == ["tracker", "relays", "item", "item"]
 
 
-async def test_an_item_that_does_not_come_is_told(capsys, monkeypatch):
-    """By the exit code, too."""
+async def test_undelivered_item_is_reported_and_sets_exit_code(capsys, monkeypatch):
 
     async def never(*_):
         await asyncio.sleep(0)
@@ -61,8 +58,7 @@ async def test_an_item_that_does_not_come_is_told(capsys, monkeypatch):
     assert "of 2 relays only" in capsys.readouterr().out
 
 
-async def test_waiting_for_an_item_has_an_end(monkeypatch):
-    """Whatever does not come."""
+async def test_waiting_for_undelivered_item_times_out(monkeypatch):
     monkeypatch.setattr("triplewire.conf.overlay.__main__.PATIENCE_S", 0.01)
     with pytest.raises(TimeoutError):
         await Arrivals().everywhere("e1", 1)

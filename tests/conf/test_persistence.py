@@ -1,4 +1,4 @@
-"""Updates that are made in the end."""
+"""Tests of retrying updates in the example applications."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused, Connection
 from triplewire.conf.persistence import persistently
 
 
-class Updates:
-    """Fails in turn with these, and then does well."""
+class FlakyUpdate:
+    """Update that raises the given errors in turn and then succeeds."""
 
     def __init__(self, *errors: Exception) -> None:
         self.errors = list(errors)
@@ -34,26 +34,23 @@ class Updates:
     ],
     ids=str,
 )
-async def test_what_passes_is_waited_for(quick, error):
-    """Again and again, until it is made once."""
-    updates = Updates(error, error, error)
+async def test_update_is_retried_after_temporary_errors(quick, error):
+    updates = FlakyUpdate(error, error, error)
     await persistently(updates, quick)
     assert updates.made == 1
 
 
 @pytest.mark.parametrize("error", [BrokerRefused("syntax", 400, ""), BrokerMisbehaved("what?")], ids=str)
-async def test_what_does_not_pass_is_raised(quick, error):
-    """The same update would never be taken."""
-    updates = Updates(error)
+async def test_permanent_update_error_is_raised_without_retry(quick, error):
+    updates = FlakyUpdate(error)
     with pytest.raises(type(error)):
         await persistently(updates, quick)
     assert updates.made == 0
 
 
-async def test_who_is_stopping_does_not_wait(quick):
-    """The update is tried, and given up."""
+async def test_update_is_not_retried_while_stopping(quick):
     stopping = asyncio.Event()
-    updates = Updates(*[ConnectionLost("away")] * 1000)
+    updates = FlakyUpdate(*[ConnectionLost("away")] * 1000)
     task = asyncio.create_task(persistently(updates, quick, stopping))
     await until(lambda: len(updates.errors) <= 998)
     stopping.set()

@@ -1,4 +1,4 @@
-"""The shipped profiles."""
+"""Tests of the bundled JSAP profiles."""
 
 from __future__ import annotations
 
@@ -12,14 +12,13 @@ from triplewire.jsap import Profile, check
 
 
 @pytest.mark.parametrize("path", [CHAT, MONITORING], ids=["chat", "monitoring"])
-def test_a_shipped_profile_has_no_problems(path):
-    """`triplewire jsap check` finds nothing to say."""
+def test_bundled_profile_passes_jsap_check(path):
     assert check(path) == []
 
 
 @pytest.mark.parametrize("path", [CHAT, MONITORING], ids=["chat", "monitoring"])
-def test_a_shipped_profile_is_plain_json_for_any_client(path):
-    """Nothing in it needs our own reader: SEPA's clients know JSON and these members only."""
+def test_bundled_profile_uses_only_standard_json_members(path):
+    """SEPA's clients must be able to read the profile."""
     document = json.loads(path.read_text(encoding="utf-8"))
     assert {
         "host",
@@ -31,15 +30,15 @@ def test_a_shipped_profile_is_plain_json_for_any_client(path):
     } <= document.keys()
 
 
-def test_the_chat_has_the_operations_of_the_paper():
-    """Listing 16, and what registers users."""
+def test_chat_profile_has_operations_of_sepa_paper():
+    """See listing 16 of the paper."""
     profile = Profile.load(CHAT)
     assert profile.updates.keys() >= {"SEND", "SET_RECEIVED", "REMOVE", "REGISTER_USER", "UNREGISTER_USER"}
     assert profile.queries.keys() >= {"SENT", "RECEIVED", "USERS"}
 
 
-def test_the_monitoring_has_the_operations_of_the_paper():
-    """Listing 18; storing goes to an endpoint of its own."""
+def test_monitoring_profile_has_operations_of_sepa_paper():
+    """See listing 18 of the paper."""
     profile = Profile.load(MONITORING)
     assert profile.updates.keys() >= {"ADD_OBSERVATION", "UPDATE_VALUE", "STORE_OBSERVATION"}
     assert profile.queries.keys() >= {"TOPICS", "OBSERVATIONS_VALUES"}
@@ -48,8 +47,7 @@ def test_the_monitoring_has_the_operations_of_the_paper():
 
 
 @pytest.mark.parametrize("path", [CHAT, MONITORING], ids=["chat", "monitoring"])
-def test_a_shipped_profile_is_in_the_wheel(path):
-    """Its folder is a package whose data it is."""
+def test_bundled_profile_is_package_data(path):
     project = tomllib.loads((path.parents[2] / "pyproject.toml").read_text(encoding="utf-8"))
     setuptools, name = project["tool"]["setuptools"], f"triplewire.conf.{path.parent.name}"
     assert name in setuptools["packages"]

@@ -1,4 +1,4 @@
-"""What the agents of the monitoring have in common."""
+"""Tests of the monitoring agents' base class and task helpers."""
 
 from __future__ import annotations
 
@@ -17,8 +17,7 @@ from triplewire.conf.monitoring.values import Values
 
 
 @pytest.mark.parametrize("agent", [MqttAdapter, StoringService])
-async def test_an_agent_ends_with_what_ends_its_subscription(profile_for, quick, agent):
-    """It does not go on half alive."""
+async def test_agent_raises_the_error_that_ends_its_subscription(profile_for, quick, agent):
     profile = profile_for(
         **{"queries.TOPICS.sparql": "SELECT {", "queries.OBSERVATIONS_VALUES.sparql": "SELECT {"}
     )
@@ -29,8 +28,7 @@ async def test_an_agent_ends_with_what_ends_its_subscription(profile_for, quick,
         await agent(nowhere, quick).run()
 
 
-async def test_what_fails_ends_the_others_in_their_order():
-    """And its error is the one that is raised."""
+async def test_failing_task_cancels_others_in_order_and_raises():
     ended = []
 
     async def works(name: str) -> None:
@@ -49,8 +47,7 @@ async def test_what_fails_ends_the_others_in_their_order():
     assert ended == ["first", "last"]
 
 
-async def test_what_was_begun_is_finished():
-    """A cancellation is raised after it, or when its time is over."""
+async def test_cancellation_waits_for_work_in_progress_until_timeout():
     steps = []
 
     async def work(seconds: float) -> None:
@@ -66,8 +63,7 @@ async def test_what_was_begun_is_finished():
     assert steps == [0.05]
 
 
-async def test_what_can_wait_no_longer_is_given_up():
-    """When the event comes first."""
+async def test_awaitable_is_canceled_when_event_is_set_first():
     event, queue = asyncio.Event(), asyncio.Queue(1)
     assert await unless(event, queue.put(1))
     asyncio.get_running_loop().call_later(0.01, event.set)
@@ -76,8 +72,7 @@ async def test_what_can_wait_no_longer_is_given_up():
 
 
 @pytest.mark.parametrize("delay_s", [0, 0.002, 0.005, 0.01, 0.015, 0.02, 0.03, 0.05])
-async def test_services_can_be_stopped_while_they_start(profile_for, quick, delay_s):
-    """At any moment, with nothing left behind."""
+async def test_services_stop_cleanly_during_startup(profile_for, quick, delay_s):
     profile = profile_for()
     before = len(asyncio.all_tasks())
     async with (

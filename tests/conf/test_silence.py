@@ -1,4 +1,4 @@
-"""Observations without a value for a while."""
+"""Tests of reporting observations that have stopped receiving values."""
 
 from __future__ import annotations
 
@@ -12,8 +12,7 @@ from triplewire.clients import AsyncProducer
 from triplewire.conf.monitoring.values import OVERRIDES, Silence
 
 
-async def test_a_line_when_a_value_gets_old_and_one_when_there_is_a_new_one(profile_for):
-    """Nobody has to write anything for the first."""
+async def test_silence_is_reported_when_value_ages_and_cleared_by_new_value(profile_for):
     profile, out = profile_for(**OVERRIDES), io.StringIO()
     await mapped(profile)
     async with AsyncProducer(profile, "UPDATE_VALUE") as update:

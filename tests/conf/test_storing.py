@@ -1,4 +1,4 @@
-"""The storing service between a real broker and a second endpoint."""
+"""Tests of the storing service with a real broker and a history endpoint."""
 
 from __future__ import annotations
 
@@ -17,8 +17,7 @@ from triplewire.conf.monitoring.storing import StoringService
 
 
 @pytest.mark.timeout(180)
-async def test_while_the_second_endpoint_is_away_values_wait(broker, mosquitto, quick, caplog):
-    """In the storing service; and what is there at its start is stored too, but not twice."""
+async def test_values_are_queued_while_history_endpoint_is_down(broker, mosquitto, quick, caplog):
     second = RunningBroker.start()
     port = ("--http-port", second.http.rpartition(":")[2])
     url = f"{second.http}/update"
@@ -50,10 +49,7 @@ async def test_while_the_second_endpoint_is_away_values_wait(broker, mosquitto, 
         second.stop()
 
 
-async def test_what_waits_is_stored_when_the_service_is_stopped(
-    profile_for, oxigraph, mosquitto, quick, monkeypatch
-):
-    """It does not end with values that nobody will have."""
+async def test_queued_values_are_stored_at_shutdown(profile_for, oxigraph, mosquitto, quick, monkeypatch):
     monkeypatch.setattr(storing_module, "_GRACE_S", 60)
     profile = profile_for()
     await mapped(profile)
@@ -69,8 +65,7 @@ async def test_what_waits_is_stored_when_the_service_is_stopped(
     assert len(await rows(oxigraph.url, STORED)) == storing.stored >= 29
 
 
-async def test_a_second_endpoint_that_refuses_is_told_of(profile_for, mosquitto, quick, caplog):
-    """Each value that could not be stored."""
+async def test_value_rejected_by_history_endpoint_is_logged(profile_for, mosquitto, quick, caplog):
     profile = profile_for(
         **{"updates.STORE_OBSERVATION.sparql": "INSERT { ?observation ?unit ?value ; ?time"}
     )
@@ -80,11 +75,10 @@ async def test_a_second_endpoint_that_refuses_is_told_of(profile_for, mosquitto,
         await asyncio.wait_for(adapter.link.connected.wait(), 30)
         await publish("plain/0", "1")
         await until(lambda: storing.refused == 1)
-    assert "the second endpoint refuses" in caplog.text
+    assert "rejected" in caplog.text
 
 
-async def test_a_full_queue_does_not_hold_up_the_end(profile_for, quick, monkeypatch, caplog):
-    """The second endpoint is away, and more waits than there is room for."""
+async def test_full_queue_does_not_block_shutdown(profile_for, quick, monkeypatch, caplog):
     monkeypatch.setattr(storing_module, "WAITING", 2)
     monkeypatch.setattr(storing_module, "_GRACE_S", 0.1)
     away = {"updates.STORE_OBSERVATION.sparql11protocol": endpoint("http://127.0.0.1:1/update", "update")}

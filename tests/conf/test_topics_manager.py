@@ -1,4 +1,4 @@
-"""Mappings in the broker."""
+"""Tests of writing topic mappings to the broker."""
 
 from __future__ import annotations
 
@@ -15,10 +15,9 @@ from triplewire.conf.monitoring.storing import StoringService
 from triplewire.conf.monitoring.topics_manager import Mapping, TopicsManager
 
 
-async def test_adding_a_mapping_again_keeps_the_value_and_notifies_nobody(
+async def test_adding_same_mapping_again_keeps_value_and_sends_no_notification(
     profile_for, broker, mosquitto, quick
 ):
-    """Unless it has changed; then only what has."""
     profile = profile_for()
     await mapped(profile)
     adapter, storing = MqttAdapter(profile, quick), StoringService(profile, quick)
@@ -44,8 +43,7 @@ async def test_adding_a_mapping_again_keeps_the_value_and_notifies_nobody(
         assert Literal("21.5", datatype=NamedNode("http://www.w3.org/2001/XMLSchema#decimal")) in added
 
 
-async def test_a_mapping_with_a_wrong_iri_is_refused_before_anything_is_sent(profile_for, broker):
-    """With its path into the profile."""
+async def test_mapping_with_invalid_iri_is_rejected_before_sending(profile_for, broker):
     async with TopicsManager(profile_for()) as manager:
         with pytest.raises(ProfileError, match="ADD_OBSERVATION"):
             await manager.add(Mapping("a", "no iri", "unit:Percent", "monitor:Hall", "x"))

@@ -1,4 +1,4 @@
-"""The present values for people."""
+"""Tests of the console display of current values."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from triplewire.conf.monitoring.values import Values
 from triplewire.jsap import Profile
 
 
-class Terminal(io.StringIO):
-    """What a person looks at."""
+class FakeTerminal(io.StringIO):
+    """Text buffer that reports being a terminal."""
 
     def isatty(self) -> bool:
         return True
@@ -31,8 +31,7 @@ def row(observation: str, value: str, time: str = "2030-01-01T00:00:00Z") -> dic
     }
 
 
-async def test_each_value_is_a_line(profile_for):
-    """Where the output is no terminal; the values of the moment come first."""
+async def test_values_are_printed_as_lines_when_output_is_not_a_terminal(profile_for):
     profile, out = profile_for(), io.StringIO()
     await mapped(profile)
     async with AsyncProducer(profile, "UPDATE_VALUE") as update:
@@ -48,9 +47,8 @@ async def test_each_value_is_a_line(profile_for):
     ]
 
 
-async def test_on_a_terminal_it_is_a_table_that_lives(profile_for):
-    """One row for an observation, whose value changes in its place."""
-    profile, out = profile_for(), Terminal()
+async def test_values_are_shown_as_live_table_on_a_terminal(profile_for):
+    profile, out = profile_for(), FakeTerminal()
     await mapped(profile)
     async with running(Values(profile, out).run()), AsyncProducer(profile, "UPDATE_VALUE") as update:
         await update.update(observation="monitor:plain-0", value="20.5", time="2030-01-01T00:00:00Z")
@@ -58,9 +56,8 @@ async def test_on_a_terminal_it_is_a_table_that_lives(profile_for):
     assert "location" in out.getvalue()
 
 
-def test_a_value_that_is_replaced_is_gone():
-    """The new one is told before the old one goes; an observation that was removed leaves the table."""
-    values = Values(Profile.load(MONITORING), Terminal())
+def test_replaced_and_removed_values_leave_the_table():
+    values = Values(Profile.load(MONITORING), FakeTerminal())
     values.on_first_results([row("A", "1"), row("B", "2")])
     values.on_added([row("A", "3", "2030-01-01T00:00:01Z")])
     values.on_removed([row("A", "1")])
