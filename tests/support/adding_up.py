@@ -1,4 +1,4 @@
-"""First results and changes, added up and held against a fresh answer after each update."""
+"""Check that initial results plus notified changes equal a fresh query result after each update."""
 
 from __future__ import annotations
 
@@ -14,10 +14,12 @@ from .stores import embedded
 
 
 def adds_up(analyse, data, texts, updates, alike=lambda bag: bag):
-    """Holds the queries `texts` over a block of data while the updates are made; `analyse` is as the broker's.
+    """Subscribe to the queries `texts`, apply the updates, and compare the accumulated results with fresh ones.
 
-    `alike` makes one of bags that need not be told apart, for answers that the store may give in more than one way;
-    what is told must still take away only what was told before, and one who subscribes later must be told the same.
+    `analyse` is the broker's query analyzer. `alike` normalizes result bags that the store may return in several
+    equivalent forms. Even then, a notification may only remove rows that were sent earlier, and a later
+    subscriber must
+    get the same results.
     """
     store = embedded()
     core = Core(store, Subscriptions(LimitsConfig(), analyse=analyse))

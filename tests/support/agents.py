@@ -1,4 +1,4 @@
-"""Language models' programs, for tests: the official client of the Model Context Protocol, over both transports."""
+"""Test agents that use the official Model Context Protocol (MCP) client over stdio or HTTP."""
 
 from __future__ import annotations
 
@@ -23,32 +23,32 @@ PROGRAM = ("-P", "-m", "triplewire.clients", "mcp")
 
 
 class Agent:
-    """Calls tools and reads resources as JSON."""
+    """MCP client that calls tools and reads resources as JSON."""
 
     def __init__(self, client: Client) -> None:
         self.client = client
 
     async def call(self, tool: str, **arguments: Any) -> dict[str, Any]:
-        """What a tool gives; it must not fail."""
+        """Call a tool that must succeed, and return its result."""
         result = await self.client.call_tool(tool, arguments)
         assert not result.is_error, result.content
         assert json.loads(result.content[0].text) == result.structured_content
         return result.structured_content
 
     async def refused(self, tool: str, **arguments: Any) -> str:
-        """The error of a tool, which must fail."""
+        """Call a tool that must fail, and return its error message."""
         result = await self.client.call_tool(tool, arguments)
         assert result.is_error, result.content
         return result.content[0].text
 
     async def read(self, uri: str) -> dict[str, Any]:
-        """A resource."""
+        """Read an MCP resource as JSON."""
         return json.loads((await self.client.read_resource(uri)).contents[0].text)
 
 
 @asynccontextmanager
 async def over_stdio(*arguments: str, **client: Any) -> AsyncIterator[Agent]:
-    """An agent that started `triplewire mcp` itself."""
+    """Start `triplewire mcp` as a child process, and yield an agent connected to it."""
     program = StdioServerParameters(command=sys.executable, args=[*PROGRAM, *arguments])
     async with Client(stdio_client(program), **client) as connected:
         yield Agent(connected)
@@ -56,7 +56,7 @@ async def over_stdio(*arguments: str, **client: Any) -> AsyncIterator[Agent]:
 
 @contextmanager
 def listening(*arguments: str) -> Iterator[str]:
-    """The URL of `triplewire mcp` on a free port; it must end well."""
+    """Run `triplewire mcp` on a free port, yield its URL, and check that it exits cleanly."""
     command = [sys.executable, *PROGRAM, "--transport", "http", "--port", "0", *arguments]
     with preloaded.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
         try:
@@ -73,7 +73,7 @@ def listening(*arguments: str) -> Iterator[str]:
 
 @asynccontextmanager
 async def over_http(url: str, token: str | None = None, **client: Any) -> AsyncIterator[Agent]:
-    """An agent that brings a token."""
+    """Yield an agent that connects over HTTP with a bearer token."""
     headers = {"Authorization": f"Bearer {token}"} if token is not None else {}
     async with (
         httpx2.AsyncClient(headers=headers, timeout=30) as http,

@@ -1,4 +1,4 @@
-"""Any JSON at all, small, for what must not fail whatever stands where."""
+"""Hypothesis strategy for small arbitrary JSON values."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 
 def any_json(words: SearchStrategy[str] | None = None) -> SearchStrategy[Any]:
-    """A value of any kind, with all numbers that Python's writer has; `words` are names that members may have."""
+    """Generate any JSON value, including every number that Python can serialize; `words` are candidate member names."""
     names = st.text(max_size=8) if words is None else st.text(max_size=8) | words
     return st.recursive(
         st.none() | st.booleans() | st.integers() | st.floats() | st.text(max_size=20),

@@ -1,4 +1,4 @@
-"""A real MQTT broker in a process of its own, and profiles of the example applications for brokers of a test."""
+"""Mosquitto process, and profiles that point the example applications at a test's brokers."""
 
 from __future__ import annotations
 
@@ -40,14 +40,14 @@ _SEEN = {
 
 
 def seen_profile(folder: Path) -> Path:
-    """Its update SEEN adds `by` to what is counted for `room`: made twice, it would show."""
+    """Write a profile whose SEEN update adds `by` to the counter of `room`, so that a duplicate update is visible."""
     path = folder / "seen.jsap"
     path.write_text(json.dumps(_SEEN), encoding="utf-8")
     return path
 
 
 class Mosquitto:
-    """`mosquitto` on a port of its own, which keeps sessions in files, so that it can be stopped and started again."""
+    """Mosquitto process on a free port. Sessions are saved to disk and survive a restart."""
 
     def __init__(self, folder: Path, *settings: str, port: int = 0) -> None:
         self.port = port or free_port()
@@ -83,10 +83,11 @@ class Mosquitto:
                 return
 
     def stop(self) -> None:
-        """SIGTERM: sessions are saved."""
+        """Stop Mosquitto with SIGTERM, which saves its sessions."""
         for _ in range(30):
             self._process.terminate()
-            # One that comes just before mosquitto begins to wait is noticed with the next event: another signal is one.
+            # Mosquitto misses a signal that arrives just before it starts to wait, until the next event, such as
+            # another signal.
             with contextlib.suppress(subprocess.TimeoutExpired):
                 self._process.wait(1)
                 return
@@ -95,9 +96,9 @@ class Mosquitto:
 
     @asynccontextmanager
     async def publisher(self, tls=None):
-        """Publishes with `await publish(topic, payload)`, QoS 1, so it returns when mosquitto has it."""
+        """Yield an async `publish(topic, payload)` function that uses QoS 1 and returns once Mosquitto has the message."""
         async with aiomqtt.Client("127.0.0.1", self.port, tls_context=tls) as client:
-            client.pending_calls_threshold = 1000  # it would warn of more
+            client.pending_calls_threshold = 1000  # avoids a warning about many pending calls
 
             async def publish(
                 topic: str, payload: str | bytes, qos: int = 1, *, retain: bool = False
@@ -108,14 +109,14 @@ class Mosquitto:
 
 
 def chat_profile(broker, **more) -> Profile:
-    """The chat's profile, at a broker of the test."""
+    """Load the chat profile with the address of a test broker."""
     return Profile.load(CHAT, overrides={**overrides(broker.http, broker.ws), **more})
 
 
 def monitoring_profile(
     broker, mqtt_port: int = 1, store_url: str = "http://127.0.0.1:1/update", **more
 ) -> Profile:
-    """The monitoring's profile, at brokers of the test."""
+    """Load the monitoring profile with the addresses of the test's brokers."""
     members = {
         **overrides(broker.http, broker.ws),
         "extended.mqtt": {"host": "127.0.0.1", "port": mqtt_port},
@@ -126,7 +127,7 @@ def monitoring_profile(
 
 @asynccontextmanager
 async def running(work):
-    """A service that works while the test does, and is stopped after it; its own error is the test's."""
+    """Run a service in the background during the block; an error in the service fails the test."""
     task = asyncio.create_task(work)
     try:
         yield task
@@ -137,7 +138,7 @@ async def running(work):
 
 
 async def until(condition, timeout_s: float = 30.0) -> None:
-    """Wait for something that other tasks or processes bring about."""
+    """Wait until another task or process makes `condition` true."""
 
     async def asked():
         return bool(condition())
@@ -146,7 +147,7 @@ async def until(condition, timeout_s: float = 30.0) -> None:
 
 
 async def until_async(question, expected, timeout_s: float = 30.0) -> None:
-    """Ask again and again until the answer is the expected one."""
+    """Call an async function repeatedly until it returns the expected value."""
     deadline = time.monotonic() + timeout_s
     answer = await question()
     while answer != expected and time.monotonic() < deadline:

@@ -1,4 +1,4 @@
-"""A broker with a directory, updates to it, and what its journal says."""
+"""Helpers that fill a persistent broker's journal and compare the journal with an archive."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ COLUMNS = ("sequence", "time", "client", "added", "graph", "subject", "predicate
 
 @contextlib.contextmanager
 def broker_at(directory, *arguments):
-    """A broker that keeps its journal there."""
+    """Start a broker that stores its journal in `directory`."""
     broker = RunningBroker.start("--data", str(directory), *arguments, memory=False)
     try:
         yield broker
@@ -26,7 +26,7 @@ def broker_at(directory, *arguments):
 
 
 def fill(broker, count, first=0):
-    """`count` updates, each of three quads: a value that is replaced, a new quad, and one in a graph."""
+    """Send `count` updates of three quads each: a replaced value, a new quad, and a quad in a named graph."""
     for number in range(first, first + count):
         update(
             broker,
@@ -36,7 +36,7 @@ def fill(broker, count, first=0):
 
 
 def told(directory, after=0):
-    """The rows of the journal itself, by its own reader."""
+    """Read the rows of a journal with the broker's own journal reader."""
     return sorted(
         (row.sequence, row.time_ms, row.client, row.added, *((term or "") for term in row.quad))
         for record in dump(directory, after)
@@ -45,7 +45,7 @@ def told(directory, after=0):
 
 
 def archived(frame):
-    """The rows of an archive, in the same form."""
+    """Read the rows of an archive in the same form as `read_journal_rows`."""
     return sorted(
         (
             row.sequence,
@@ -61,8 +61,8 @@ def archived(frame):
     )
 
 
-def until_record(broker, sequence, within_s=30.0):
-    """Wait until the broker's journal is there."""
+def wait_for_record(broker, sequence, within_s=30.0):
+    """Wait until the broker's journal has reached the record `sequence`."""
     deadline = time.monotonic() + within_s
     while journal(broker)["last_sequence"] < sequence:
         assert time.monotonic() < deadline

@@ -1,6 +1,6 @@
-"""A program: an OpenID Connect provider made of Authlib's parts; see `identity_provider` for how tests run it.
+"""OpenID Connect provider built on Authlib. Tests run it as a program through `identity_provider`.
 
-Tokens by client credentials (RFC 6749, 4.4), as JWTs of RFC 9068; discovery and JWKS.
+It serves discovery and JWKS, and issues RFC 9068 JWTs for the client credentials grant (RFC 6749, section 4.4).
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from urllib.parse import parse_qsl
 
 from quiet_server import QuietServer
 
-os.environ["AUTHLIB_INSECURE_TRANSPORT"] = "1"  # it never leaves this machine
+os.environ["AUTHLIB_INSECURE_TRANSPORT"] = "1"  # the provider only listens on loopback
 
 from authlib.oauth2.rfc6749 import AuthorizationServer, ClientMixin, OAuth2Request
 from authlib.oauth2.rfc6749.grants import ClientCredentialsGrant
@@ -30,8 +30,8 @@ CLIENT, SECRET = "app", "the-app's-secret"
 DISCOVERY, JWKS, TOKEN = "/.well-known/openid-configuration", "/jwks", "/token"
 
 
-class State:
-    """What the provider signs with, what it was told to do wrong, and what it was asked."""
+class ProviderState:
+    """Signing key, injected faults and request counts of the test identity provider."""
 
     def __init__(self):
         self.issuer = ""
@@ -43,7 +43,7 @@ class State:
         self.key = RSAKey.generate_key(2048, {"use": "sig", "alg": "RS256"}, auto_kid=True)
 
     def metadata(self):
-        """OpenID Connect Discovery 1.0, 3."""
+        """Return the provider metadata (OpenID Connect Discovery 1.0, section 3)."""
         metadata = OpenIDProviderMetadata(
             issuer=self.told.get("issuer", self.issuer),
             authorization_endpoint=f"{self.issuer}/authorize",
@@ -66,8 +66,8 @@ class State:
         return found
 
 
-class Client(ClientMixin):
-    """The one client there is."""
+class OAuthClient(ClientMixin):
+    """The only OAuth client that the test provider knows."""
 
     def get_client_id(self):
         return CLIENT
@@ -85,8 +85,8 @@ class Client(ClientMixin):
         return grant_type == "client_credentials"
 
 
-class Generator(JWTBearerTokenGenerator):
-    """Makes the access tokens."""
+class AccessTokenGenerator(JWTBearerTokenGenerator):
+    """Generator of JWT access tokens."""
 
     def __init__(self, state):
         super().__init__(state.issuer, expires_generator=lambda *_: 3600)
@@ -103,23 +103,23 @@ class Generator(JWTBearerTokenGenerator):
 
 
 class FormRequest(OAuth2Request):
-    """A request for a token, of which the form has been read."""
+    """Token request whose form body has already been parsed."""
 
     @property
     def form(self):
         return self.payload.data
 
 
-class Server(AuthorizationServer):
-    """Authlib's authorization server, between an HTTP server's handler and the grant."""
+class ProviderAuthorizationServer(AuthorizationServer):
+    """Authlib authorization server that connects the HTTP handler to the grant."""
 
     def __init__(self, state):
         super().__init__()
         self.register_grant(ClientCredentialsGrant)
-        self.register_token_generator("default", Generator(state))
+        self.register_token_generator("default", AccessTokenGenerator(state))
 
     def query_client(self, client_id):
-        return Client() if client_id == CLIENT else None
+        return OAuthClient() if client_id == CLIENT else None
 
     def save_token(self, *_):
         pass
@@ -137,12 +137,12 @@ class Server(AuthorizationServer):
         return status, body, headers
 
 
-class Handler(BaseHTTPRequestHandler):
-    """The provider's HTTP, and /control."""
+class ProviderRequestHandler(BaseHTTPRequestHandler):
+    """HTTP handler for the provider's endpoints and for /control."""
 
     protocol_version = "HTTP/1.1"
-    state: State
-    oauth: Server
+    state: ProviderState
+    oauth: ProviderAuthorizationServer
 
     def do_GET(self):
         state, told = self.state, self.state.told
@@ -186,7 +186,7 @@ class Handler(BaseHTTPRequestHandler):
         self.end_headers()
         try:
             self.wfile.write(content)
-        except OSError:  # whoever asked has had enough
+        except OSError:  # the client disconnected
             self.close_connection = True
 
     def log_message(self, *_):
@@ -194,11 +194,11 @@ class Handler(BaseHTTPRequestHandler):
 
 
 def main(port):
-    """Serve until standard input ends, as it does with the test; the issuer's URL goes to standard output."""
-    Handler.state = state = State()
-    http = QuietServer(("127.0.0.1", port), Handler)
+    """Print the issuer URL, then serve until the test closes standard input."""
+    ProviderRequestHandler.state = state = ProviderState()
+    http = QuietServer(("127.0.0.1", port), ProviderRequestHandler)
     state.issuer = f"http://127.0.0.1:{http.server_port}"
-    Handler.oauth = Server(state)
+    ProviderRequestHandler.oauth = ProviderAuthorizationServer(state)
     print(state.issuer, flush=True)
     threading.Thread(target=lambda: (sys.stdin.read(), os._exit(0)), daemon=True).start()
     http.serve_forever()

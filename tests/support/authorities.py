@@ -1,4 +1,4 @@
-"""What judges tokens, put together for tests: a clock that stands, keys, tokens, permissions, revocations."""
+"""Token validation components assembled for tests: a manual clock, keys, tokens, permissions and revocations."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ ISSUER, AUDIENCE = "https://broker.example:8443", "triplewire"
 
 @dataclass
 class Clock:
-    """Seconds since the epoch, as the test says."""
+    """Wall clock, in seconds since the epoch, that the test sets."""
 
     now: float = 1_800_000_000.0
 
@@ -35,7 +35,7 @@ class Clock:
 
 @dataclass
 class Revoked:
-    """What was revoked, as `clients.db` would have it."""
+    """In-memory substitute for the revocations in `clients.db`."""
 
     tokens: set[str] = field(default_factory=set)
     clients: dict[str, float] = field(default_factory=dict)
@@ -45,7 +45,7 @@ class Revoked:
 
 
 class World:
-    """A broker's security without the broker."""
+    """Security components of a broker, without the broker."""
 
     def __init__(self, directory: Path, algorithm: str = "ES256", provider=None, **settings):
         self.clock = Clock()
@@ -57,7 +57,7 @@ class World:
         self.guarded = Guarded(self.tokens, self.permissions, self.revoked, provider, now=self.clock)
 
     def claims(self, **others):
-        """Those of a good token; None leaves one out."""
+        """Return the claims of a valid token, with overrides; None omits a claim."""
         now = self.clock()
         claims = {
             "iss": ISSUER,
@@ -73,7 +73,7 @@ class World:
         return {name: value for name, value in claims.items() if value is not None}
 
     def signed(self, payload=None, key=None, **header):
-        """A token by the current key's hand: `payload` bytes or claims, `header` members changed or added."""
+        """Sign `payload` (bytes or claims) with the current key, overriding the members given in `header`."""
         key = key or self.keys.current
         header = {"alg": key.algorithm, "kid": key.kid, "typ": "at+jwt"} | header
         payload = payload if isinstance(payload, bytes) else json.dumps(payload or self.claims()).encode()
@@ -86,6 +86,6 @@ def segment(content) -> str:
 
 
 def by_secret(header, claims, secret: bytes) -> str:
-    """A token whose signature is an HMAC."""
+    """Build a token that is signed with an HMAC secret."""
     signed = f"{segment(header)}.{segment(claims)}"
     return f"{signed}.{segment(hmac.digest(secret, signed.encode(), hashlib.sha256))}"

@@ -1,7 +1,8 @@
-"""Mean one-way delays between 16 regions of Amazon Web Services, in ms.
+"""Mean one-way delays between 16 regions of Amazon Web Services, in milliseconds.
 
-Table 1 of "The Streamr Network: Performance and Scalability" (2020): the means of pings between 1,024 virtual machines, 64 in
-each region.  A row is where a message begins, a column where it ends.  Between two machines of the same region the paper reckons with 0.1 ms, as we do.
+The data is table 1 of "The Streamr Network: Performance and Scalability" (2020): mean pings between 1,024 virtual
+machines, 64 per region. Rows are senders and columns are receivers. As in the paper, the delay within a
+region is 0.1 ms.
 """
 
 from __future__ import annotations
@@ -50,5 +51,5 @@ DELAYS_MS = (
 
 
 def one_way_ms(here, there):
-    """From a machine in one region to another machine in the other or the same, both given by their numbers."""
+    """Return the one-way delay between two regions, given by their indexes."""
     return SAME_REGION_MS if here == there else DELAYS_MS[here][there]

@@ -1,4 +1,4 @@
-"""What benchmarks have in common: a core to ask, quantiles, memory, a process of one's own, and tables."""
+"""Benchmark helpers: an in-memory core, quantiles, memory usage, process isolation and result tables."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _PAGE_MB = resource.getpagesize() / 2**20
 
 
 def memory_core(*, naive=False):
-    """A core over an empty store in memory; a `naive` one evaluates each query again after each update."""
+    """Create a core with an empty in-memory store. A `naive` core reevaluates every query after each update."""
     sparql = SparqlConfig()
     known = None if naive else partial(analyse, base_iri=sparql.base_iri, prefixes=sparql.prefixes)
     limits = LimitsConfig(subscriptions_per_socket=10**7)
@@ -36,15 +36,15 @@ def memory_core(*, naive=False):
 
 
 def subscribed(core, text, subscriber=1):
-    """Hold a query; its first notification."""
+    """Subscribe to a query, and return the first notification."""
     ((_, told),) = core.handle(Subscribe(Query(text), subscriber)).messages
     return told
 
 
 class Timed:
-    """One update through a core: seconds until the core is done, and until all notifications are texts.
+    """Timing of one update: seconds until the core finishes, and until all notifications are serialized.
 
-    `cpu_s` are seconds of this thread, up to the texts: on a busy machine others' slices are not among them.
+    `cpu_s` is this thread's CPU time including serialization, which other processes on a busy machine do not inflate.
     """
 
     def __init__(self, core, text):
@@ -56,41 +56,41 @@ class Timed:
         self.cpu_s = time.thread_time() - busy
 
     def delta(self):
-        """The change in the one notification that there must be."""
+        """Return the delta of the update's only notification."""
         ((_, told),) = self.messages
         return told.delta
 
 
 def quantile(values, share):
-    """The value that `share` of the values are below."""
+    """Return the value below which the fraction `share` of the values lies."""
     ordered = sorted(values)
     return ordered[min(int(len(ordered) * share), len(ordered) - 1)]
 
 
 def resident_mb():
-    """What this process has in memory now."""
+    """Return the current resident memory of this process in megabytes."""
     return int(Path("/proc/self/statm").read_text(encoding="ascii").split()[1]) * _PAGE_MB
 
 
 def peak_mb():
-    """The most that this process has had in memory."""
+    """Return the peak resident memory of this process in megabytes."""
     return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1024
 
 
 def apart(function: Callable[..., Any], *arguments: Any) -> Any:
-    """What the function returns in a process of its own, so that what one measurement leaves behind is not in the next.
+    """Call a function in a separate process and return its result, so that measurements do not affect each other.
 
     Raises:
-        AssertionError: with its traceback, where it raises.
+        AssertionError: The function raised; the message contains its traceback.
     """
     context = multiprocessing.get_context("fork")
     here, there = context.Pipe()
 
     def work() -> None:
-        gc.freeze()  # what pytest holds is no part of what is measured
+        gc.freeze()  # exclude pytest's objects from the measurement
         try:
             there.send((True, function(*arguments)))
-        except BaseException:  # noqa: BLE001 - it is told to the test
+        except BaseException:  # noqa: BLE001 - reported to the test
             there.send((False, traceback.format_exc()))
 
     process = context.Process(target=work)
@@ -107,20 +107,20 @@ def apart(function: Callable[..., Any], *arguments: Any) -> Any:
 
 
 class Table:
-    """Rows under headings; printed with columns as wide as they must be."""
+    """Table of benchmark results, printed with aligned columns."""
 
     def __init__(self, title: str, *headings: str) -> None:
         self.title = title
         self._rows: list[Sequence[str]] = [headings]
 
     def add(self, *cells: object) -> None:
-        """A row; floats are shown with three digits that count."""
-        row = [_shown(cell) for cell in cells]
+        """Add a row. Floats are shown with three significant digits."""
+        row = [_format_cell(cell) for cell in cells]
         self._rows.append(row)
         print(f"\n   {' | '.join(row)}", end="", flush=True)
 
     def print(self) -> None:
-        """All of it."""
+        """Print the headings and all rows."""
         widths = [max(map(len, column)) for column in zip(*self._rows, strict=True)]
         load = os.getloadavg()[0]
         print(f"\n\n{self.title} (load average in the end {load:.1f} on {os.cpu_count()} processors)")
@@ -129,7 +129,7 @@ class Table:
             print("  ".join([first.strip().ljust(widths[0]), *rest]))
 
 
-def _shown(cell: object) -> str:
+def _format_cell(cell: object) -> str:
     if cell is None:
         return "-"
     if isinstance(cell, float):

@@ -1,4 +1,4 @@
-"""The fenced blocks of a page of the book: found, looked at and compared, without running anything."""
+"""Extraction and static checks of the fenced code blocks in a documentation page."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _FENCE = re.compile(r"^```(?:(\w+)|\{([^}]*)\})\n(.*?)^```$", re.MULTILINE | re.
 
 @dataclass(frozen=True, slots=True)
 class Block:
-    """A fence: its language, its other classes, the title, and what is in it."""
+    """Fenced code block with its language, classes, title and content."""
 
     language: str
     classes: frozenset[str]
@@ -27,7 +27,7 @@ class Block:
 
 
 def blocks_of(markdown: str) -> list[Block]:
-    """All fences of a page, in order."""
+    """Return the fenced code blocks of a Markdown page in order."""
     found = []
     for language, attributes, text in _FENCE.findall(markdown):
         classes = re.findall(r"\.(\w+)", re.sub(r'"[^"]*"', "", attributes)) if attributes else [language]
@@ -37,7 +37,7 @@ def blocks_of(markdown: str) -> list[Block]:
 
 
 def assert_like(came: Any, expected: Any) -> None:
-    """The same JSON, but for `…`."""
+    """Assert that a JSON value equals the expected one, in which `…` matches anything."""
     if isinstance(expected, dict):
         assert came.keys() == expected.keys(), came
         for name, value in expected.items():
@@ -53,7 +53,7 @@ def assert_like(came: Any, expected: Any) -> None:
 
 
 def commands_of(text: str) -> list[list[str]]:
-    """The words of each `triplewire` in a shell's text."""
+    """Return the words of each `triplewire` command in a shell script."""
     found = []
     for line in text.replace("\\\n", " ").splitlines():
         words = shlex.split(line, comments=True)
@@ -63,7 +63,7 @@ def commands_of(text: str) -> list[list[str]]:
 
 
 def look_at(text: str) -> None:
-    """Whether bash can read the text, and `triplewire` has the commands and options."""
+    """Check that bash can parse a script, and that its `triplewire` commands and options exist."""
     read = subprocess.run(["bash", "-n", "-c", text], capture_output=True, text=True, check=False)
     assert read.returncode == 0, read.stderr
     for line in commands_of(text):

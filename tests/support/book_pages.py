@@ -1,20 +1,21 @@
-"""The fenced blocks of a page of the documentation, run in their order against real brokers.
+"""Execution of a documentation page's fenced code blocks, in order, against real brokers.
 
-What is done with a block, the page says by its language and classes (```{ .sh .follows }):
+A block's language and classes (```{ .sh .follows }) determine how it is handled:
 
-- `sh` is run by bash to its end, which must be 0; variables that it exports stay.  `triplewire serve` starts a broker, whose
-  default ports, and those of its options, are replaced by free ones wherever they stand in the page; `triplewire tracker` and
-  `triplewire relay` likewise.  `.follows` is started and left to run.  `.elsewhere` can't be run here (systemctl, a cluster):
-  its syntax is looked at, and the options of each `triplewire`.
-  `mosquitto` is an MQTT broker at a free port.
-- `python` is a program of its own; `.follows` as above.  `.file` is only written to the file of its title.
-- `sparql` is asked or made at the broker.
-- `json` and `toml` are read, and written to the file that their title names; `.settings` must be accepted by the broker.
-  JSON with `.sent` is sent on the page's WebSocket, and `.received` is what must come.
-- `html` is written to the file of its title, and opened in Chromium; what it shows is said, too.
-- `text` with `.output` is what must be said by what has been started so far, line by line.
+- `sh` runs in bash and must exit with 0; exported variables persist. `triplewire serve` starts a broker, and
+  its ports
+  (default or given as options) are replaced by free ports throughout the page. The same applies to
+      `triplewire tracker`
+  and `triplewire relay`. `.follows` runs in the background. `.elsewhere` cannot run here (systemctl, a cluster), so
+  only its syntax and its `triplewire` options are checked. `mosquitto` starts an MQTT broker on a free port.
+- `python` runs as a separate program, in the background with `.follows`. `.file` is only saved under its title.
+- `sparql` is sent to the broker as a query or an update.
+- `json` and `toml` are parsed and saved under their title; the broker must accept `.settings`.
+  JSON with `.sent` is sent on the page's WebSocket, and `.received` is the expected message.
+- `html` is saved under its title and opened in Chromium; the displayed text counts as output.
+- `text` with `.output` lists the lines that the programs started so far must have printed.
 
-`…` in what is expected stands for anything.
+In expected output, `…` matches anything.
 """
 
 from __future__ import annotations
@@ -61,21 +62,21 @@ _PORTS_BESIDE = {
     "tracker": {"--port": 8003},
     "relay": {"--stream-port": 8001, "--link-port": 8002},
 }
-_PORTS_OF_OTHERS = (1883, 5000)  # MQTT's, and that of a receiver of webhooks
+_PORTS_OF_OTHERS = (1883, 5000)  # MQTT and a webhook receiver
 _UPDATE = re.compile(r"\b(INSERT|DELETE|LOAD|CLEAR|DROP|CREATE|MOVE|COPY|ADD)\b")
-_OUR_URL = "'TRIPLEWIRE_URL=\"http://127'"  # the running broker's: it may be another by the next block
+_OUR_URL = "'TRIPLEWIRE_URL=\"http://127'"  # the current broker, which may change between blocks
 _WAIT_S = 30.0
 _SPARK = "".join(f"{key} {value}\n" for key, value in SMALL_JOBS.items())
 
 
 @dataclass
 class PageRun:
-    """The brokers, programs and files of one page; `directory` is where its commands are run."""
+    """Brokers, programs and files of one documentation page, whose commands run in `directory`."""
 
     directory: Path
-    brokers: dict[int, RunningBroker] = field(default_factory=dict)  # by the HTTP port that the page says
+    brokers: dict[int, RunningBroker] = field(default_factory=dict)  # by documented HTTP port
     ports: dict[int, int] = field(default_factory=lambda: {port: free_port() for port in _PORTS_OF_OTHERS})
-    relays: list[str] = field(default_factory=list)  # where each tells how it is
+    relays: list[str] = field(default_factory=list)  # URLs of the relays' status pages
     socket: ClientConnection | None = None
     spuid: str = ""
     shown: Any = None
@@ -86,12 +87,12 @@ class PageRun:
     _outputs: list[Path] = field(default_factory=list)
 
     def run(self, block: Block) -> None:
-        """Do what the block says; AssertionError where it does not come to that."""
+        """Execute a code block, and raise AssertionError if the outcome differs from the page."""
         assert block.language in LANGUAGES, f"nothing is known of fences in {block.language}"
         getattr(self, f"_{block.language}")(block)
 
     def close(self) -> None:
-        """End all that was started; the brokers must end well."""
+        """Stop every started process, and check that the brokers exit cleanly."""
         self._open.close()
         for program in self._programs:
             if program.poll() is None:
@@ -112,7 +113,7 @@ class PageRun:
             self._open.callback(Mosquitto(self.directory, port=self.ports[1883]).stop)
         elif block.text.startswith(("triplewire tracker", "triplewire relay")):
             for command in commands_of(block.text):
-                self._beside(command)
+                self._start_tracker_or_relay(command)
         else:
             self._start(["bash", "-c", self._with_exports(block)], follows="follows" in block.classes)
 
@@ -182,8 +183,8 @@ class PageRun:
             if found := re.search(r":(\d+)", url):
                 self.ports[port] = int(found.group(1))
 
-    def _beside(self, command: list[str]) -> None:
-        """A tracker or a relay, until the page ends."""
+    def _start_tracker_or_relay(self, command: list[str]) -> None:
+        """Start a tracker or a relay that runs until the page ends."""
         declared, given = dict(_PORTS_BESIDE[command[1]]), []
         rest = iter(command[2:])
         for argument in rest:
@@ -214,7 +215,7 @@ class PageRun:
         return self.brokers[8000]
 
     def _here(self, text: str) -> str:
-        """The text with the addresses of the brokers that run."""
+        """Replace the documented addresses in a text with those of the running brokers."""
 
         def free(found: re.Match[str]) -> str:
             return f"{found.group(1)}{self.ports.get(int(found.group(2)), int(found.group(2)))}"
@@ -247,7 +248,7 @@ class PageRun:
             assert program.wait(240) == 0, f"{command[-1]}\n{output.read_text(encoding='utf-8')}"
 
     def _wait_for_followers(self) -> None:
-        """What follows is there before what comes next in the page is done, or it has ended."""
+        """Wait until each background program has subscribed or exited, before the next block runs."""
         deadline = time.monotonic() + _WAIT_S
         while self._followed() < sum(program.poll() is None for program in self._following):
             assert time.monotonic() < deadline, f"nobody follows:\n{self._said()}"
@@ -264,7 +265,7 @@ class PageRun:
         (spark / "spark-defaults.conf").write_text(_SPARK, encoding="utf-8")
         return os.environ | {
             "PATH": f"{sysconfig.get_path('scripts')}:{os.environ['PATH']}",
-            # Where nobody is, so that a page can't meet somebody's own broker
+            # Default to an unused address, so that a page never reaches a developer's own broker.
             "TRIPLEWIRE_URL": self.brokers[8000].http if 8000 in self.brokers else "http://127.0.0.1:9",
             "XDG_CONFIG_HOME": str(self.directory / "config"),
             "XDG_STATE_HOME": str(self.directory / "state"),

@@ -1,10 +1,10 @@
-"""Carriers of items to others, in one process and without a network."""
+"""In-process fake of the carrier that transports stream items between nodes."""
 
 from __future__ import annotations
 
 
 class Overlay:
-    """What carries between nodes in one process: what one publishes comes to the sinks of the others, in order."""
+    """Fake network that delivers each node's published items to the sinks of all other nodes, in order."""
 
     def __init__(self):
         self.nodes = []
@@ -16,19 +16,23 @@ class Overlay:
 
 
 class FakeCarrier:
-    """One node's end of it.  `refuses` is raised by ready; `fails` by the next calls of publish, one each; `there` is told."""
+    """One node's end of an `InProcessOverlay`.
+
+    `ready` raises `refuses`. Each `publish` call raises the next error in `fails`. `there` is the reported
+    connection state.
+    """
 
     def __init__(self, overlay=None):
         self.overlay = overlay
         self.sinks = {}
         self.places = {}
-        self.told = []  # how many followed
+        self.told = []  # reported consumer counts
         self.carried = []
         self.dropped = []
         self.refuses = None
         self.there = True
         self.fails = []
-        self.hold = None  # an event: publish returns when it is set
+        self.hold = None  # optional event that `publish` waits for
 
     def carry(self, stream, sink, places=None):
         self.sinks[stream] = sink

@@ -1,4 +1,4 @@
-"""Certificates for brokers of tests: an authority made on the spot, and as many certificates of it as are wanted."""
+"""Temporary certificate authority that issues TLS certificates for test brokers."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _DAY = dt.timedelta(days=1)
 
 
 def for_authority(builder: x509.CertificateBuilder) -> x509.CertificateBuilder:
-    """With all that clients on Python 3.13 want to see of who vouches for others."""
+    """Add the extensions that Python 3.13 clients require in a CA certificate."""
     rights = ("key_cert_sign", "crl_sign", "digital_signature")
     others = (
         "content_commitment",
@@ -36,7 +36,7 @@ def for_authority(builder: x509.CertificateBuilder) -> x509.CertificateBuilder:
 
 
 class LocalAuthority:
-    """Keeps its files in `directory`: `ca`, and what `certify` has made last as `certificate` and `key`."""
+    """Certificate authority with files in `directory`: `ca`, and the most recently issued `certificate` and `key`."""
 
     def __init__(self, directory: Path) -> None:
         self.ca = directory / "ca.pem"
@@ -50,7 +50,7 @@ class LocalAuthority:
         self.certify()
 
     def certify(self, name: str = "localhost") -> int:
-        """A new key and certificate in place of the old ones, good for 127.0.0.1 too; its serial number."""
+        """Replace the key and certificate with new ones, also valid for 127.0.0.1, and return the serial number."""
         key = ec.generate_private_key(ec.SECP256R1())
         subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
         names = [x509.DNSName("localhost"), x509.IPAddress(ipaddress.ip_address("127.0.0.1"))]
@@ -69,11 +69,11 @@ class LocalAuthority:
         return made.serial_number
 
     def context(self) -> ssl.SSLContext:
-        """For a client that trusts this authority alone."""
+        """Return a client TLS context that trusts only this certificate authority."""
         return ssl.create_default_context(cafile=str(self.ca))
 
     def settings(self) -> tuple[str, ...]:
-        """The arguments of a broker that has the certificate, on free ports."""
+        """Return the arguments that make a broker use the certificate on free ports."""
         settings = (
             f"tls.certificate={self.certificate}",
             f"tls.key={self.key}",

@@ -1,4 +1,4 @@
-"""Commands in processes of their own."""
+"""Helper that runs a `triplewire` command as a subprocess."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from . import preloaded
 
 @contextmanager
 def running(*arguments):
-    """`triplewire` with these arguments, in a process of its own; ended by SIGINT."""
+    """Run `triplewire` with the given arguments during the block, and stop it with SIGINT."""
     command = [sys.executable, "-P", "-m", "triplewire.clients", *arguments]
     with preloaded.Popen(
         command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE

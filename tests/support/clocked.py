@@ -1,4 +1,4 @@
-"""A core with a clock that tests set, and subscribers who add up what they hear."""
+"""Broker core with a manual clock, and subscribers that accumulate their notifications."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ SPARQL = SparqlConfig()
 ANALYSE = partial(analyse, base_iri=SPARQL.base_iri, prefixes=SPARQL.prefixes)
 
 
-class Held:
-    """A subscription as its client sees it."""
+class AccumulatedSubscription:
+    """Client-side view of a subscription's results."""
 
     def __init__(self, query: Query, first: Notification) -> None:
         self.query = query
@@ -43,7 +43,7 @@ class Held:
 
 
 class Clocked:
-    """A broker's core at a moment, `now`."""
+    """Broker core whose current time, `now`, is set by the test."""
 
     def __init__(self, every_s: float = 10.0) -> None:
         self.now = START
@@ -52,19 +52,19 @@ class Clocked:
             LimitsConfig(), analyse=ANALYSE, timetable=Timetable(lambda: self.now, every_s)
         )
         self.core = Core(self.store, self.subscriptions)
-        self.held: dict[str, Held] = {}
+        self.held: dict[str, AccumulatedSubscription] = {}
 
-    def subscribe(self, text: str) -> Held:
+    def subscribe(self, text: str) -> AccumulatedSubscription:
         query = Query(PROLOGUE + text)
         ((_, first),) = self.core.handle(Subscribe(query, 1)).messages
-        found = self.held[first.spuid] = Held(query, first)
+        found = self.held[first.spuid] = AccumulatedSubscription(query, first)
         return found
 
     def update(self, text: str) -> None:
         self._hear(self.core.handle(Update(PROLOGUE + text)))
 
     def pass_to(self, now: int, *, set_back: bool = False) -> int:
-        """It is another time, and the core is woken as often as it wants; how often that was."""
+        """Advance the clock to `now`, waking the core whenever it asks, and return the number of wakeups."""
         self.now, ticks = now, 0
         while set_back or (self.core.next_tick is not None and self.core.next_tick <= now):
             self._hear(self.core.handle(Tick(set_back)))
@@ -77,12 +77,12 @@ class Clocked:
             self.held[message.spuid].hear(message)
 
     def fresh(self, query: Query) -> Counter:
-        """The answer of this moment."""
+        """Evaluate a query at the current time."""
         self.store.now = self.now
         construct = StableConstruct.of(query)
         return (self.store.evaluate(query) if construct is None else construct.evaluate(self.store)).bag()
 
 
 def at(seconds: float) -> str:
-    """So many seconds after the start, as a literal."""
+    """Return the SPARQL literal for the time `seconds` after the start."""
     return written(START + round(seconds * SECOND))

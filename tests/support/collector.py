@@ -1,4 +1,4 @@
-"""A small OTLP collector: takes spans over HTTP as OpenTelemetry's protocol has it, and keeps them."""
+"""Minimal OpenTelemetry (OTLP) collector that receives spans over HTTP and records them."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ PROTOBUF = "application/x-protobuf"
 
 
 class Collector:
-    """On a free port of this machine; `status` is what it answers."""
+    """OTLP collector on a free local port that responds with `status`."""
 
     def __init__(self, status: int = 200) -> None:
         self.status = status
@@ -63,7 +63,7 @@ class Collector:
         return [span for span in self.spans if span.name == name]
 
     def wait(self, count: int, name: str = "update", within_s: float = 60.0) -> list[Any]:
-        """As many spans of this name, when they have come."""
+        """Wait until `count` spans with this name have arrived, and return them."""
         deadline = time.monotonic() + within_s
         while len(self.named(name)) < count:
             assert time.monotonic() < deadline, f"there are {[span.name for span in self.spans]}"
@@ -80,5 +80,5 @@ class Collector:
 
 
 def attributes(span: Any) -> dict[str, Any]:
-    """A span's attributes as plain values."""
+    """Return a span's attributes as plain Python values."""
     return {each.key: getattr(each.value, each.value.WhichOneof("value")) for each in span.attributes}

@@ -1,4 +1,4 @@
-"""A core over a store in memory, and units that do as they are told."""
+"""Helpers for testing a core with an in-memory store and scripted processing units."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ NEVER = Query(f"{PROLOGUE}SELECT ?o {{ ?s :never ?o }}")
 
 
 class Double:
-    """A unit that fails on command, and writes down what it is asked."""
+    """Fake processing unit that fails on demand and records its calls."""
 
     def __init__(self, query):
         self.query = query
@@ -40,12 +40,12 @@ class Double:
 
 
 def insert(*values):
-    """An update that adds values of :p."""
+    """Build an update that inserts values of the property :p."""
     return Update(f"{PROLOGUE} INSERT DATA {{ :s :p {', '.join(map(str, values))} }}")
 
 
 def subscribe(core, query=ALL, subscriber=1, alias=None):
-    """The first notification."""
+    """Subscribe to a query on a core, and return the first notification."""
     outcome = core.handle(Subscribe(query, subscriber, alias))
     assert outcome.reply is None
     ((told, message),) = outcome.messages
@@ -54,5 +54,5 @@ def subscribe(core, query=ALL, subscriber=1, alias=None):
 
 
 def values(bag):
-    """The numbers in a bag of rows."""
+    """Return the numbers in a bag of result rows."""
     return sorted(int(term.value) for (term,) in bag.elements())

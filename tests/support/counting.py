@@ -1,4 +1,4 @@
-"""By how much the meters of this process rise."""
+"""Measurement of how much this process's metrics increase."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 @contextmanager
 def counting(**meters: Any) -> Iterator[dict[str, float]]:
-    """For a `with`: at its end, by name, how much each has counted within it."""
+    """Yield a dict that, after the block, maps each metric name to its increase during the block."""
 
     def now() -> dict[str, float]:
         return {

@@ -1,4 +1,4 @@
-"""Quads of every kind, and histories of exact changes, for Hypothesis; and directories for each example."""
+"""Hypothesis strategies for quads and sequences of dataset changes, and a temporary directory per example."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ quads = st.builds(
 
 
 def examples(count=100):
-    """So many, however long each takes on a busy machine."""
+    """Return Hypothesis settings for `count` examples without a deadline."""
     return settings(
         max_examples=in_profile(count), deadline=None, suppress_health_check=[HealthCheck.too_slow]
     )
@@ -63,13 +63,13 @@ def examples(count=100):
 
 @dataclass
 class World:
-    """A dataset in Python: what Oxigraph must hold after the same changes."""
+    """Pure Python model of the dataset that Oxigraph must contain after the same changes."""
 
     quads: frozenset[Quad] = frozenset()
     graphs: frozenset = frozenset()
 
     def exact(self, deleted, inserted, created, dropped) -> QuadDelta:
-        """The exact change that these wishes come to, as an update's plan nets it."""
+        """Reduce the requested changes to their net effect, as an update plan does."""
         dropped = (dropped & self.graphs) - created - {quad.graph_name for quad in inserted}
         gone = deleted | {quad for quad in self.quads if quad.graph_name in dropped}
         new = inserted - self.quads
@@ -82,7 +82,7 @@ class World:
         )
 
     def after(self, delta: QuadDelta) -> World:
-        """The dataset after a change."""
+        """Return the dataset that results from applying a delta."""
         implied = {quad.graph_name for quad in delta.inserted if quad.graph_name != DefaultGraph()}
         return World(
             (self.quads - delta.deleted) | delta.inserted,
@@ -91,29 +91,29 @@ class World:
 
     @classmethod
     def of(cls, store: pyoxigraph.Store) -> World:
-        """What a store holds."""
+        """Copy the contents of a store into a model dataset."""
         return cls(frozenset(store), frozenset(store.named_graphs()))
 
 
 @dataclass
-class History:
-    """Changes, and the dataset after each of them; `worlds[0]` is empty."""
+class ChangeHistory:
+    """Sequence of deltas with the dataset after each; `worlds[0]` is empty."""
 
     deltas: list[QuadDelta] = field(default_factory=list)
     worlds: list[World] = field(default_factory=lambda: [World()])
 
     def add(self, delta: QuadDelta) -> None:
-        """One more change."""
+        """Append a delta and the resulting dataset."""
         self.deltas.append(delta)
         self.worlds.append(self.worlds[-1].after(delta))
 
 
 @st.composite
 def histories(draw, min_size=1, max_size=8):
-    """Changes that come back to the same few quads, so that they undo and repeat each other."""
+    """Generate change histories over a few quads, so that changes undo and repeat each other."""
     pool = draw(st.lists(quads, min_size=3, max_size=10, unique=True))
     some = st.frozensets(st.sampled_from(pool), max_size=4)
-    history = History()
+    history = ChangeHistory()
     for _ in range(draw(st.integers(min_size, max_size))):
         wishes = (
             draw(some),
@@ -129,26 +129,27 @@ def histories(draw, min_size=1, max_size=8):
 
 
 def replacement(number: int) -> QuadDelta:
-    """A sensor's value that takes the place of the one before: change `number`, counted from 1."""
+    """Return the delta `number`, counted from 1, which replaces a sensor's previous value."""
     return QuadDelta(
-        frozenset({_value(number)}), frozenset({_value(number - 1)} if number > 1 else frozenset())
+        frozenset({_sensor_quad(number)}),
+        frozenset({_sensor_quad(number - 1)} if number > 1 else frozenset()),
     )
 
 
-def _value(number: int) -> Quad:
+def _sensor_quad(number: int) -> Quad:
     return Quad(NamedNode(f"{EX}sensor"), NamedNode(f"{EX}value"), Literal(str(number)), NamedNode(f"{EX}g"))
 
 
-def replacements(count: int) -> History:
-    """Many of them."""
-    history = History()
+def replacements(count: int) -> ChangeHistory:
+    """Return a history of `count` sensor value replacements."""
+    history = ChangeHistory()
     for number in range(1, count + 1):
         history.add(replacement(number))
     return history
 
 
 def record(journal, deltas, store=None, *, client="tester", now=1000.0):
-    """Append changes as the engine does: journal, store, settled; a second for each."""
+    """Append deltas one second apart, as the engine does: write the journal, apply to the store, then settle."""
     for number, delta in enumerate(deltas):
         journal.append(delta, client, now + number)
         if store is not None:
@@ -158,7 +159,7 @@ def record(journal, deltas, store=None, *, client="tester", now=1000.0):
 
 @contextlib.contextmanager
 def fresh_directory():
-    """A directory for one of many examples; in memory where that is to be had, for the many fsyncs."""
+    """Create a temporary directory for one example, in memory if possible to make fsync cheap."""
     memory = Path("/dev/shm")
     with tempfile.TemporaryDirectory(prefix="triplewire-", dir=memory if memory.is_dir() else None) as name:
         yield Path(name)

@@ -1,8 +1,8 @@
-"""What subscribers are told, held against what `NaiveSpu` says of the same store.
+"""Comparison of subscribers' notifications with the reference implementation, `NaiveSpu`.
 
-`Judged` is a broker's core with a judge beside each query that is held: after every write the judge evaluates the query
-whole, whether or not the core thought it touched, and each subscription must have been told exactly the difference.
-What was done is written down, so that a disagreement can be done again, and made smaller (`shrunk`).
+`CheckedCore` pairs each subscribed query with a reference evaluator. After every write, the reference evaluates the
+whole query, whether or not the core considered it affected, and each subscription must have received exactly the
+difference. Steps are recorded, so that a mismatch can be replayed and minimized (`shrink_steps`).
 """
 
 from __future__ import annotations
@@ -39,11 +39,11 @@ _ORDERED = re.compile(r"ORDER\s+BY", re.IGNORECASE)
 
 
 class Disagreement(AssertionError):
-    """Somebody was told another thing than the judge says."""
+    """Failure raised when a notification differs from the reference evaluator's result."""
 
 
 class Gone(NamedTuple):
-    """A step: one of those who hold the query leaves."""
+    """Test step in which one subscriber of a query unsubscribes."""
 
     query: Query
 
@@ -51,8 +51,8 @@ class Gone(NamedTuple):
 Step = Query | Update | GraphWrite | Gone
 
 
-class Kind(NamedTuple):
-    """What serves a query: its form, the class of the unit, and of its way where it has one, and words for how."""
+class UnitKind(NamedTuple):
+    """Description of what serves a query: the query form, the unit and strategy classes, and their explanation."""
 
     form: str
     unit: str
@@ -61,16 +61,16 @@ class Kind(NamedTuple):
 
 @dataclass
 class Tally:
-    """How many pairs of a query and an update there were; an update that was refused makes none."""
+    """Counts of the checked pairs of a query and an update. Rejected updates are not counted."""
 
-    pairs: Counter[Kind] = field(default_factory=Counter)
-    touched: Counter[Kind] = field(default_factory=Counter)
-    changed: Counter[Kind] = field(default_factory=Counter)
-    firsts: int = 0  # first results that were compared
-    beyond: int = 0  # queries that the judge itself could no longer evaluate
+    pairs: Counter[UnitKind] = field(default_factory=Counter)
+    touched: Counter[UnitKind] = field(default_factory=Counter)
+    changed: Counter[UnitKind] = field(default_factory=Counter)
+    firsts: int = 0  # initial results that were compared
+    beyond: int = 0  # queries that the reference evaluator could no longer evaluate
 
     def table(self) -> str:
-        """One line for each kind of unit, and the sums."""
+        """Format one line per kind of processing unit, followed by the totals."""
         lines = [f"{'pairs':>9} {'touched':>9} {'changed':>9}  unit"]
         for kind, pairs in sorted(self.pairs.items()):
             name = f"{kind.form:9} {kind.unit:24} {kind.words}"
@@ -81,8 +81,8 @@ class Tally:
         return "\n".join(lines)
 
 
-class _Met(Subscriptions):
-    """Remembers whom the core thought touched."""
+class _AffectedUnitRecorder(Subscriptions):
+    """Recorder of the processing units that the core considered affected."""
 
     met: frozenset[int] = frozenset()
 
@@ -93,20 +93,20 @@ class _Met(Subscriptions):
 
 
 @dataclass
-class _Held:
-    """A query that is held, with its judge, the unit that serves it, and each subscription's last sequence."""
+class _CheckedQuery:
+    """Subscribed query with its reference evaluator, its processing unit, and each subscription's last sequence number."""
 
     judge: NaiveSpu
     unit: int
-    kind: Kind
+    kind: UnitKind
     sequences: dict[str, int]
 
 
 class Judged:
-    """A core and its judges."""
+    """Broker core whose notifications are checked against reference evaluators."""
 
     def __init__(self, tally: Tally | None = None, *, union: bool = False) -> None:
-        """`union`: the default graph is all graphs together."""
+        """Create the core. With `union`, the default graph is the union of all graphs."""
         self.tally = Tally() if tally is None else tally
         self.union = union
         self.steps: list[Step] = []
@@ -114,20 +114,20 @@ class Judged:
         self.analyse = partial(
             analyse, base_iri=SPARQL.base_iri, prefixes=SPARQL.prefixes, union_default_graph=union
         )
-        self._subscriptions = _Met(LIMITS, analyse=self.analyse)
+        self._subscriptions = _AffectedUnitRecorder(LIMITS, analyse=self.analyse)
         self._core = Core(self.store, self._subscriptions)
-        self._held: dict[Query, _Held] = {}
+        self._held: dict[Query, _CheckedQuery] = {}
 
     @property
     def queries(self) -> list[Query]:
-        """Those that are held."""
+        """Return the subscribed queries."""
         return list(self._held)
 
     def take(self, step: Step) -> bool:
-        """Carry out one step; whether it was accepted.
+        """Execute one step, and return whether the core accepted it.
 
         Raises:
-            Disagreement: somebody was told another thing than the judge says.
+            NotificationMismatch: A notification differs from the reference evaluator's result.
         """
         self.steps.append(step)
         match step:
@@ -151,8 +151,8 @@ class Judged:
         self._check_first(query, told.delta)
         if held is None:
             unit, _ = self._subscriptions.unit_of(query)
-            kind = _kind(self.analyse(query), unit)
-            held = self._held[query] = _Held(judge, id(unit), kind, {})
+            kind = _classify_unit(self.analyse(query), unit)
+            held = self._held[query] = _CheckedQuery(judge, id(unit), kind, {})
             judge.first(self.store)
         held.sequences[told.spuid] = told.sequence
         return True
@@ -191,7 +191,7 @@ class Judged:
             raise Disagreement(f"told to nobody: {told}")
         return accepted
 
-    def _judge(self, query: Query, held: _Held, told: dict, *, counts: bool) -> None:
+    def _judge(self, query: Query, held: _CheckedQuery, told: dict, *, counts: bool) -> None:
         messages = {spuid: told.pop(spuid, None) for spuid in held.sequences}
         try:
             expected = held.judge.after(None, self.store)
@@ -199,14 +199,14 @@ class Judged:
             self._give_up(query, messages)
             return
         for spuid, message in messages.items():
-            held.sequences[spuid] = _checked(message, expected, held.sequences[spuid], query, held.kind)
+            held.sequences[spuid] = _check_message(message, expected, held.sequences[spuid], query, held.kind)
         if counts:
             self.tally.pairs[held.kind] += 1
             self.tally.touched[held.kind] += held.unit in self._subscriptions.met
             self.tally.changed[held.kind] += bool(expected)
 
     def _give_up(self, query: Query, messages: dict) -> None:
-        """The judge can't evaluate it any more."""
+        """Stop checking a query that the reference evaluator can no longer evaluate."""
         self.tally.beyond += 1
         del self._held[query]
         for spuid, message in messages.items():
@@ -214,8 +214,8 @@ class Judged:
                 self._core.handle(Unsubscribe(spuid, 1))
 
 
-def _checked(message, expected: BindingsDelta, sequence: int, query: Query, kind: Kind) -> int:
-    """The sequence after this message, which is None where nobody was told anything."""
+def _check_message(message, expected: BindingsDelta, sequence: int, query: Query, kind: UnitKind) -> int:
+    """Check a message (None if nothing was sent) against the expected change, and return the new sequence number."""
     about = f"{query}\nserved by {kind}"
     if message is None:
         if expected:
@@ -232,7 +232,7 @@ def _checked(message, expected: BindingsDelta, sequence: int, query: Query, kind
     return message.sequence
 
 
-def _kind(analysis, held) -> Kind:
+def _classify_unit(analysis, held) -> UnitKind:
     unit = held.unit
     way = getattr(unit, "way", None)
     name = type(unit).__name__.removesuffix("Spu")
@@ -241,11 +241,11 @@ def _kind(analysis, held) -> Kind:
     if held.key != analysis.query:
         name += ", shared"
     form = "-" if analysis.form is None else analysis.form.value
-    return Kind(form, name, _roughly(explained(held.analysis, unit)))
+    return UnitKind(form, name, _generalize_explanation(explained(held.analysis, unit)))
 
 
-def _roughly(words: str) -> str:
-    """The words without names of variables, terms and reasons."""
+def _generalize_explanation(words: str) -> str:
+    """Remove variable names, terms and reasons from an explanation."""
     found = re.sub(r"by group.*? of solutions that are", "by group of solutions", words)
     parts = (re.split(r" \?|: | by |, no", part)[0] for part in found.split("; "))
     return "; ".join(sorted(dict.fromkeys(parts)))
@@ -254,8 +254,8 @@ def _roughly(words: str) -> str:
 # --- reproductions ----------------------------------------------------------------------------------------------
 
 
-def replayed(steps: list[Step], *, union: bool = False) -> str | None:
-    """Do it again from the beginning; the disagreement that it comes to, if any."""
+def replay_steps(steps: list[Step], *, union: bool = False) -> str | None:
+    """Replay steps on a new core, and return the description of the mismatch, if any."""
     judged = Judged(union=union)
     try:
         for step in steps:
@@ -268,10 +268,10 @@ def replayed(steps: list[Step], *, union: bool = False) -> str | None:
 
 
 def shrunk(steps: list[Step], *, union: bool = False, within_s: float = 20) -> list[Step]:
-    """Fewer steps, and fewer triples in those that insert data, that still come to a disagreement."""
+    """Remove steps and inserted triples for as long as the mismatch still occurs."""
     deadline = time.monotonic() + within_s
-    found = [part for step in steps for part in _split(step)]
-    if replayed(found, union=union) is None:
+    found = [part for step in steps for part in _split_update(step)]
+    if replay_steps(found, union=union) is None:
         found = list(steps)
     size = max(1, len(found) // 2)
     while True:
@@ -279,7 +279,7 @@ def shrunk(steps: list[Step], *, union: bool = False, within_s: float = 20) -> l
         before = len(found)
         while place < len(found) and time.monotonic() < deadline:
             fewer = found[:place] + found[place + size :]
-            if replayed(fewer, union=union) is None:
+            if replay_steps(fewer, union=union) is None:
                 place += size
             else:
                 found = fewer
@@ -288,28 +288,28 @@ def shrunk(steps: list[Step], *, union: bool = False, within_s: float = 20) -> l
         size = max(1, size // 2)
 
 
-def _split(step: Step) -> list[Step]:
-    """An update made of lines that can each be one: how data is put in."""
+def _split_update(step: Step) -> list[Step]:
+    """Split a multi-line data update into one update per line."""
     if not isinstance(step, Update) or not step.sparql.startswith("# data\n"):
         return [step]
     return [Update(line) for line in step.sparql.splitlines()[1:]]
 
 
 def reproduction(steps: list[Step], *, union: bool = False) -> str:
-    """The steps as a text, with what they come to."""
+    """Format the steps and their outcome as a failure report."""
     lines = [f"union_default_graph = {union}"] if union else []
     for step in steps:
         match step:
             case Query(text):
-                lines.append(f"SUBSCRIBE {' '.join(text.split())} {_dataset(step)}")
+                lines.append(f"SUBSCRIBE {' '.join(text.split())} {_format_dataset_clause(step)}")
             case Update(text):
                 lines.append(f"UPDATE    {' '.join(text.split())}")
             case _:
                 lines.append(str(step))
-    return "\n".join([*lines, "", str(replayed(steps, union=union))])
+    return "\n".join([*lines, "", str(replay_steps(steps, union=union))])
 
 
-def _dataset(query: Query) -> str:
+def _format_dataset_clause(query: Query) -> str:
     if not query.default_graphs and not query.named_graphs:
         return ""
     return f"(default {query.default_graphs}, named {query.named_graphs})"

@@ -1,4 +1,4 @@
-"""A reader of server-sent events, line by line as the broker sends them."""
+"""Line-by-line reader of the broker's server-sent events."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Event:
-    """One event, or a comment."""
+    """One server-sent event or comment."""
 
     name: str = "message"
     id: str | None = None
@@ -23,13 +23,13 @@ class Event:
 
     @property
     def notification(self) -> dict[str, Any]:
-        """The notification in it."""
+        """Return the notification in the event's data."""
         assert self.data is not None
         return json.loads(self.data)["notification"]
 
 
 class EventStream:
-    """The response to one request for an event stream."""
+    """Streaming response to one request for server-sent events."""
 
     def __init__(self, client: httpx.Client, sparql: str, method: str = "GET", **request: Any) -> None:
         headers = {"Accept": "text/event-stream"} | request.pop("headers", {})
@@ -37,7 +37,7 @@ class EventStream:
             request["params"] = {"query": sparql} | request.get("params", {})
         self._context = client.stream(method, "/subscribe", headers=headers, **request)
         self.response = self._context.__enter__()
-        self._events = self._read(_lines(self.response.iter_text()))
+        self._events = self._read(_split_lines(self.response.iter_text()))
 
     def __enter__(self) -> Self:
         return self
@@ -46,18 +46,18 @@ class EventStream:
         self.close()
 
     def close(self) -> None:
-        """Hang up."""
+        """Close the connection."""
         self._context.__exit__(None, None, None)
 
     def __iter__(self) -> Iterator[Event]:
         return self._events
 
     def next(self) -> Event:
-        """The next event or comment."""
+        """Read the next event or comment."""
         return next(self._events)
 
     def next_event(self) -> Event:
-        """The next event; comments are skipped."""
+        """Read the next event, skipping comments."""
         return next(event for event in self._events if event.comment is None)
 
     @staticmethod
@@ -72,8 +72,8 @@ class EventStream:
                 fields = {}
 
 
-def _lines(parts: Iterator[str]) -> Iterator[str]:
-    """Lines end with a line feed only; httpx would end them with a U+2028 in the data too."""
+def _split_lines(parts: Iterator[str]) -> Iterator[str]:
+    """Split a text stream at line feeds only; httpx would also split at U+2028 in the data."""
     rest = ""
     for part in parts:
         *lines, rest = (rest + part).split("\n")

@@ -1,4 +1,4 @@
-"""A small server of one stream, `/events`, whose connections a test can cut and whose answers it can script."""
+"""Fake server for one stream, `/events`, with scriptable responses and connections that a test can break."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ from triplewire.broker.wire.items import Item, ItemError, encode_item
 from .quiet_server import QuietServer
 
 
-class _Follower:
-    """One response that goes on."""
+class _OpenResponse:
+    """Streaming response to one consumer."""
 
     def __init__(self, connection: socket.socket, *, compressed: bool) -> None:
         self.connection = connection
@@ -36,15 +36,15 @@ class _Follower:
 
 
 class FakeStream:
-    """`with FakeStream() as stream:`; `requests` are (method, target, headers), `items` is its history."""
+    """Fake stream server, used as a context manager. `requests` records (method, target, headers); `items` is the history."""
 
     def __init__(self, *, history: int = 1000) -> None:
         self.items: deque[Item] = deque(maxlen=history)
         self.requests: list[tuple[str, str, dict[str, str]]] = []
-        self.replies: deque[tuple[int, dict[str, str], bytes]] = deque()  # instead of an answer, in turn
-        self.cuts_posts = 0  # so many POSTs are read, taken and not answered
+        self.replies: deque[tuple[int, dict[str, str], bytes]] = deque()  # scripted responses, in order
+        self.cuts_posts = 0  # number of POSTs to accept without responding
         self.posts: list[list[Item]] = []
-        self._followers: list[_Follower] = []
+        self._followers: list[_OpenResponse] = []
         self._lock = threading.RLock()
         self._server = QuietServer(("127.0.0.1", 0), self._handler())
         self._thread = threading.Thread(target=self._server.serve_forever, args=(0.01,))
@@ -65,7 +65,7 @@ class FakeStream:
         return len(self._followers)
 
     def publish(self, *items: Item, live: bool = True) -> None:
-        """Into the history, where their ids are not there, and to those who follow."""
+        """Send items to all consumers, and add those with new IDs to the history."""
         with self._lock:
             known = {item.event_id for item in self.items}
             new = [item for item in items if item.event_id not in known]
@@ -74,14 +74,14 @@ class FakeStream:
                 self.send(b"".join(map(encode_item, new)))
 
     def send(self, data: bytes) -> None:
-        """These bytes, to those who follow."""
+        """Send raw bytes to all consumers."""
         with self._lock:
             for follower in list(self._followers):
                 with contextlib.suppress(OSError):
                     follower.send(data)
 
     def cut(self) -> None:
-        """Break all connections of followers."""
+        """Abort all consumer connections."""
         with self._lock:
             for follower in self._followers:
                 with contextlib.suppress(OSError):
@@ -99,7 +99,7 @@ class FakeStream:
             self._followers.clear()
 
     def until(self, reached, timeout_s: float = 30) -> None:
-        """Wait until something is so."""
+        """Wait until the condition `reached` is true."""
         deadline = time.monotonic() + timeout_s
         while not reached():
             assert time.monotonic() < deadline, "it was not reached in time"
@@ -159,7 +159,7 @@ class FakeStream:
         accepted = handler.headers.get("Accept-Encoding", "")
         compressed = access == "compressed" or (access == "stream" and "deflate" in accepted)
         last_seen = parse_qs(target.query).get("last-seen", [None])[0]
-        follower = _Follower(handler.connection, compressed=compressed)
+        follower = _OpenResponse(handler.connection, compressed=compressed)
         with self._lock:
             handler.send_response(200)
             handler.send_header("Content-Type", "application/ztreamy-stream")

@@ -1,4 +1,4 @@
-"""A tracker that sends consumers to the first of its relays that they don't avoid, and can be silent, or dead."""
+"""Fake tracker that directs a consumer to the first relay it does not avoid, and can simulate hanging or being down."""
 
 from __future__ import annotations
 
@@ -12,10 +12,11 @@ from .quiet_server import QuietServer
 
 
 class FakeTracker:
-    """`with FakeTracker() as tracker:`; `relays` are their names with their base URLs, the best first.
+    """Fake tracker, used as a context manager. `relays` has the relay names and base URLs in order of preference.
 
-    `asked` has the parameters of each request, `tokens` what was in Authorization.  `replies` (status, headers) come
-    first, in turn.
+    `asked` records each request's parameters, and `tokens` its Authorization header. Scripted `replies`
+    (status, headers)
+    are sent first, in order.
     """
 
     def __init__(self, relays: dict[str, str] | None = None) -> None:
@@ -39,7 +40,7 @@ class FakeTracker:
         self.close()
 
     def close(self) -> None:
-        """Nobody is there any more; may be called again."""
+        """Stop the server. Repeated calls are harmless."""
         self.speaks.set()
         if self._thread.is_alive():
             self._server.shutdown()

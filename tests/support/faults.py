@@ -1,4 +1,4 @@
-"""Real faults for brokers in processes of their own: full disks, no descriptors, wrong clocks; and when they are over."""
+"""Real faults for broker processes, such as full disks, exhausted file descriptors and wrong clocks, and recovery checks."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ SOON_S = 30.0
 
 @contextlib.contextmanager
 def small_disk(folder, megabytes):
-    """A file system of that size in `folder`, until the block ends."""
+    """Mount a file system of the given size at `folder` for the duration of the block."""
     folder.mkdir()
     command = ["mount", "-t", "tmpfs", "-o", f"size={megabytes}m", "tmpfs", folder]
     if os.geteuid() or subprocess.run(command, check=False).returncode:
@@ -31,17 +31,17 @@ def small_disk(folder, megabytes):
 
 
 def fill(disk, left=0):
-    """A file that takes all room but so many bytes; unlink it to give it back."""
+    """Create a file that leaves only `left` bytes free. Delete the file to free the space."""
     filler = disk / "filler"
     free = os.statvfs(disk)
-    with contextlib.suppress(OSError):  # somebody else was faster
+    with contextlib.suppress(OSError):  # another writer filled the disk first
         filler.write_bytes(bytes(max(0, free.f_bavail * free.f_bsize - left)))
     return filler
 
 
 @contextlib.contextmanager
 def no_descriptors(pid, spare=0):
-    """The process can open so many more files, until the block ends."""
+    """Allow a process to open only `spare` more files for the duration of the block."""
     soft, hard = resource.prlimit(pid, resource.RLIMIT_NOFILE)
     most = max(int(each.name) for each in Path(f"/proc/{pid}/fd").iterdir()) + 1
     resource.prlimit(pid, resource.RLIMIT_NOFILE, (most + spare, hard))
@@ -52,7 +52,7 @@ def no_descriptors(pid, spare=0):
 
 
 class Asking:
-    """Talks to a broker over one connection, which a broker without descriptors still serves."""
+    """Client that reuses one connection, which a broker without free file descriptors can still serve."""
 
     def __init__(self, broker, timeout=30):
         self._http = httpx.Client(base_url=broker.http, timeout=timeout)
@@ -68,12 +68,12 @@ class Asking:
         return self._http.post("/update", data={"update": text})
 
     def insert(self, number, size=0):
-        """Whether a numbered triple was acknowledged."""
+        """Insert a numbered triple, and return whether the broker acknowledged it."""
         value = f"{number} {os.urandom(size // 2).hex()}"
         return self.update(f"INSERT DATA {{ <urn:n{number}> <urn:p> '{value}' }}").is_success
 
     def numbers(self):
-        """Those that are there."""
+        """Return the numbers of the triples in the store."""
         answer = self._http.get("/query", params={"query": "SELECT ?s { ?s <urn:p> ?o }"})
         answer.raise_for_status()
         rows = answer.json()["results"]["bindings"]
@@ -87,7 +87,7 @@ class Asking:
 
 
 def until(condition, within_s=SOON_S, what=lambda: "it does not hold"):
-    """Wait until it holds; how long it took."""
+    """Wait until `condition` is true, and return the elapsed time."""
     began = time.monotonic()
     while not condition():
         assert time.monotonic() - began < within_s, f"after {within_s} s: {what()}"
@@ -96,7 +96,7 @@ def until(condition, within_s=SOON_S, what=lambda: "it does not hold"):
 
 
 def tracebacks(broker):
-    """The messages of its log that have one."""
+    """Return the broker's log messages that contain a traceback."""
     return [
         message
         for message in re.split(r"^(?=\d{4}-\d\d-\d\d )", broker.log, flags=re.MULTILINE)
@@ -105,7 +105,7 @@ def tracebacks(broker):
 
 
 def leftovers(folder):
-    """What was to go and is still there."""
+    """List the files in `folder` that should have been deleted."""
     return [
         path for path in Path(folder).rglob("*") if path.suffix in {".draft", ".kept"} or "tmp" in path.name
     ]

@@ -1,4 +1,4 @@
-"""A follower that a test runs by hand: its flow is told what the servers answer, its clock is turned."""
+"""Helpers that drive a stream consumer's flow with scripted server responses and a manual clock."""
 
 from __future__ import annotations
 
@@ -15,24 +15,24 @@ TRACKER = "http://tracker/consume/events/compressed"
 ONE, TWO = "http://one/events/compressed", "http://two/events/compressed"
 OK = Reply(200)
 KNOWN = Reply(200, {"triplewire-overlap": "10.000"})
-AGAIN = (("last-seen", "e58"), ("overlap", "10"))  # after `followed_for(60, ...)`, at once, at the same relay
-EARLIER = (*AGAIN, ("away", "2"))  # and at another
+AGAIN = (("last-seen", "e58"), ("overlap", "10"))  # query for an immediate reconnection to the same relay
+EARLIER = (*AGAIN, ("away", "2"))  # query for a reconnection to another relay
 
 
 def following(told=None, settings=None, **options):
-    """Of one server's."""
+    """Create a consumer flow that reads from a single server."""
     return Following(
         [URL], settings or StreamSettings(), told=told or Told(), rng=random.Random(1), **options
     )
 
 
 def wire(*items):
-    """As they come."""
+    """Serialize items in their wire format."""
     return b"".join(map(encode_item, items))
 
 
-class Clock:
-    """Seconds from 1000 on."""
+class ManualFlowClock:
+    """Manual clock that starts at 1000 seconds."""
 
     def __init__(self):
         self.now = 1000.0
@@ -42,13 +42,13 @@ class Clock:
 
 
 def sent_to(url, node=""):
-    """A tracker's answer."""
+    """Build a tracker response that directs the consumer to a relay."""
     return Reply(307, {"location": url, **({"triplewire-node": node} if node else {})})
 
 
 def tracked(*others, told=None, settings=None, url=TRACKER, **options):
-    """A follower of a tracker's, and its clock."""
-    clock = options.pop("clock", None) or Clock()
+    """Create a consumer flow that uses a tracker, and return the flow with its clock."""
+    clock = options.pop("clock", None) or ManualFlowClock()
     settings = settings or StreamSettings()
     made = Following(
         [url, *others],
@@ -63,12 +63,12 @@ def tracked(*others, told=None, settings=None, url=TRACKER, **options):
 
 
 def stamp(clock, ahead_s=0.0):
-    """The Timestamp of what is published now, by a clock that is so much ahead of the wall clock of `tracked`."""
+    """Return the Timestamp header of an item published now, by a publisher whose clock is `ahead_s` ahead."""
     return datetime.fromtimestamp(clock.now + 1e9 + ahead_s, UTC).isoformat(timespec="milliseconds")
 
 
 def followed_for(seconds, flow, clock, item, node=""):
-    """Follow at a relay, an item a second, which comes at once; the flow is at its next read then."""
+    """Feed the flow one item per second from a relay without delay, leaving the flow at its next read."""
     step = next(flow)
     assert step.url == TRACKER
     step = flow.send(sent_to(ONE, node))

@@ -1,4 +1,4 @@
-"""Asking a leader and its followers."""
+"""Helpers that query and update a leader broker and its followers."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def rows(broker, text):
 
 
 def dataset(broker):
-    """All of it, blank nodes by their labels."""
+    """Return a broker's whole dataset, with blank node labels preserved."""
     response = httpx.post(
         f"{broker.http}/query",
         data={"query": "SELECT * { { ?s ?p ?o } UNION { GRAPH ?g { ?s ?p ?o } } UNION { GRAPH ?g {} } }"},
@@ -50,7 +50,7 @@ def journal(broker):
 
 
 def caught_up(leader, follower, within_s=30.0):
-    """Wait until the follower is at the leader's record."""
+    """Wait until the follower has reached the leader's latest journal record."""
     deadline = time.monotonic() + within_s
     while following(follower)["sequence"] < journal(leader)["last_sequence"]:
         assert time.monotonic() < deadline, (following(follower), journal(leader))

@@ -1,6 +1,7 @@
-"""Fuzzing for as long as TRIPLEWIRE_FUZZ_S says: what is drawn, what must hold of it, and rounds until the time is up.
+"""Fuzzing strategies, property checks, and a loop that runs them for TRIPLEWIRE_FUZZ_S seconds.
 
-The checks take any text.  `tests/fuzz` draws texts by Hypothesis; `tests/fuzz/coverage_guided.py` has atheris find them.
+The checks accept any text. `tests/fuzz` generates texts with Hypothesis; `tests/fuzz/coverage_guided.py` uses
+atheris.
 """
 
 from __future__ import annotations
@@ -200,7 +201,7 @@ real = st.one_of(
 
 @st.composite
 def spoilt(draw):
-    """A real text, with a part of it taken out, doubled, or a word put in, some times."""
+    """Generate a valid text with several mutations: deleted parts, duplicated parts and inserted words."""
     text = draw(real)
     for _ in range(draw(st.integers(1, 4))):
         start = draw(st.integers(0, len(text)))
@@ -243,7 +244,7 @@ def fuzz(strategy, check, seconds: float) -> int:
 
 
 def check_tokens(text: str) -> None:
-    """Terminals are parts of the text in order, with nothing but space and comments between them."""
+    """Check that the tokens cover the text in order, with only whitespace and comments between them."""
     end = 0
     for token in tokens(text):
         assert text[token.start : token.end] == token.text != ""
@@ -255,14 +256,14 @@ def check_tokens(text: str) -> None:
 
 
 def check_shape(text: str) -> None:
-    """A shape filled with a text's constants is the text."""
+    """Check that filling a text's shape with its constants reproduces the text."""
     found = shape(text)
     if found is not None:
         assert found[0].filled(found[1]) == text
 
 
 def check_guard(text: str) -> None:
-    """A text passes, or is a request error."""
+    """Check that the guard either accepts a text or raises a request error."""
     for check in (check_query, check_update):
         try:
             check(text, LIMITS)
@@ -271,7 +272,7 @@ def check_guard(text: str) -> None:
 
 
 def is_query(text: str) -> bool:
-    """Whether Oxigraph takes it as a query; what the guard would keep from it is not tried."""
+    """Return whether Oxigraph parses the text as a query. Texts that the guard rejects are not tried."""
     try:
         check_query(text, LIMITS)
         EMPTY.query(text, base_iri=BASE, prefixes=PREFIXES)
@@ -281,7 +282,7 @@ def is_query(text: str) -> bool:
 
 
 def check_analysis(text: str) -> None:
-    """Nothing that a query says makes its analysis raise; nor anything that is no query, which never gets there."""
+    """Check that query analysis never raises, even for a text that is not a query."""
     query = Query(text)
     query_form(text)
     with suppress(RequestError):
@@ -291,7 +292,7 @@ def check_analysis(text: str) -> None:
 
 
 def check_operations(text: str) -> None:
-    """An update is read or not; what it could change is known or not."""
+    """Check that parsing an update and estimating its changes never fail unexpectedly."""
     for reader in (OperationReader(PREFIXES, BASE), CandidateReader(PREFIXES, BASE, graphs_apart=True)):
         try:
             _ = reader.read(text) if isinstance(reader, OperationReader) else reader.update(text)
@@ -300,18 +301,18 @@ def check_operations(text: str) -> None:
 
 
 def check_message(text: str) -> None:
-    """A message is one, and is said again as it was understood; or it is an error with a code."""
+    """Check that a client message either survives a round trip or raises an error with a code."""
     try:
         said = decode_client(text)
     except MessageError:
         return
     again = decode_client(encode_client(said))
-    # A token is said with its scheme, and a text that is no token need not come through that
+    # Serializing adds the scheme to a token, so an invalid token may not survive the round trip.
     assert replace(again, authorization="") == replace(said, authorization="")
 
 
 def check_json(text: str) -> None:
-    """The front of the reader of JSON refuses what the reader does, and what is too much."""
+    """Check that the JSON front end rejects what the JSON parser rejects, and input that exceeds the limits."""
     try:
         found = json_of(text)
     except QueryTooComplex:
@@ -326,7 +327,7 @@ def check_json(text: str) -> None:
 
 
 def check_broker_message(text: str) -> None:
-    """What a broker says is a message, or an error of the protocol."""
+    """Check that a broker message either parses or raises a protocol error."""
     with suppress(ProtocolError):
         decode_broker(text)
 

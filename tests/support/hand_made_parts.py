@@ -1,4 +1,4 @@
-"""Directories of parts as a mapping leaves them, without Spark."""
+"""Helpers that write the output directory of a mapping without running Spark."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from triplewire.clients.historic.part_files import PartFiles
 
 
 def observations(count, graph=None):
-    """Lines of N-Quads, three for each observation, sorted."""
+    """Return sorted N-Quads lines, three per observation."""
     lines = set()
     for number in range(count):
         subject = NamedNode(f"http://example.org/observation/{number:07}")
@@ -30,7 +30,7 @@ def graph_name(graph):
 
 
 def write_parts(directory, lines, parts=3, *, gzipped=False):
-    """So many parts of about the same size, and their manifest."""
+    """Write lines into `parts` files of similar size, with their manifest."""
     directory.mkdir(parents=True, exist_ok=True)
     size = -(-len(lines) // parts) or 1
     told = []

@@ -1,4 +1,4 @@
-"""`triplewire history` in processes of its own, with real Spark, and small inputs for it."""
+"""Helpers that run `triplewire history` as a subprocess with real Spark, and small inputs for it."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ MAPPING = """
 
 
 def documented(beginning):
-    """The block of the documents that begins like this, word for word."""
+    """Return the code block in the documentation that starts with `beginning`."""
     pages = (ROOT / "docs" / "use" / "import.md", ROOT / "conf" / "historic" / "README.md")
     blocks = [block for page in pages for block in blocks_of(page.read_text(encoding="utf-8"))]
     (found,) = (block.text for block in blocks if block.text.startswith(beginning))
@@ -39,12 +39,12 @@ def documented(beginning):
 
 
 def environment(folder):
-    """With the state directory below a folder: never the user's."""
+    """Return an environment whose state directory is under `folder`, so that the user's is never touched."""
     return os.environ | {"XDG_STATE_HOME": str(Path(folder) / "state")}
 
 
 def run(folder, *arguments, **more):
-    """The command, done."""
+    """Run `triplewire history` to completion."""
     return preloaded.run(
         [*COMMAND, *map(str, arguments)],
         env=environment(folder),
@@ -58,7 +58,7 @@ def run(folder, *arguments, **more):
 
 @contextmanager
 def started(folder, *arguments):
-    """The command, at work; killed in the end where it still is."""
+    """Run `triplewire history` during the block, and kill it afterwards if it is still running."""
     with preloaded.Popen(
         [*COMMAND, *map(str, arguments)],
         env=environment(folder),
@@ -74,11 +74,15 @@ def started(folder, *arguments):
 
 
 def executors(pid):
-    """The processes of Spark's executors below a process."""
-    return [child for child in _below(pid) if "CoarseGrainedExecutorBackend" in _command(child)]
+    """Return the Spark executor processes that descend from a process."""
+    return [
+        child
+        for child in _find_descendants(pid)
+        if "CoarseGrainedExecutorBackend" in _read_command_line(child)
+    ]
 
 
-def _below(pid):
+def _find_descendants(pid):
     parents = {}
     for folder in Path("/proc").iterdir():
         if folder.name.isdigit():
@@ -93,7 +97,7 @@ def _below(pid):
     return sorted(found)
 
 
-def _command(pid):
+def _read_command_line(pid):
     try:
         return Path(f"/proc/{pid}/cmdline").read_bytes().decode(errors="replace")
     except OSError:
@@ -101,7 +105,7 @@ def _command(pid):
 
 
 def dump(url):
-    """All that a broker's default graph has, sorted."""
+    """Return the sorted contents of a broker's default graph."""
     response = httpx.get(
         f"{url}/rdf-graph-store?default", headers={"Accept": "application/n-triples"}, timeout=60
     )

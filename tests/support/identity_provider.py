@@ -1,4 +1,4 @@
-"""An OpenID Connect provider in a process of its own, made of Authlib's parts (`authlib_provider`)."""
+"""OpenID Connect provider that runs `authlib_provider` as a subprocess."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ PROGRAM = Path(__file__).with_name("authlib_provider.py")
 
 @dataclass
 class RunningProvider:
-    """The provider; `issuer` is its URL."""
+    """Running identity provider process; `issuer` is its URL."""
 
     process: subprocess.Popen[str]
     issuer: str
@@ -39,7 +39,7 @@ class RunningProvider:
         return cls(process, issuer)
 
     def token(self, scope: str = "") -> str:
-        """A token for its one client, by HTTP as any client gets it."""
+        """Request a token for the provider's only client over HTTP."""
         credentials = b64encode(f"{CLIENT}:{SECRET}".encode()).decode()
         form = {"grant_type": "client_credentials"} | ({"scope": scope} if scope else {})
         request = Request(
@@ -51,16 +51,17 @@ class RunningProvider:
             return json.load(response)["access_token"]
 
     def control(self, **told) -> None:
-        """What it is to do from now on; None takes back.
+        """Change the provider's behavior; a value of None resets an option.
 
-        `rotate=True`, `issuer` and `jwks_uri` (in the discovery document), `padding` (bytes in the JWKS), `compress`,
-        `redirect` (a URL), `status`, `delay` (s), `claims` and `audience` (of the tokens to come).
+        The options are `rotate=True`, `issuer` and `jwks_uri` (in the discovery document), `padding` (bytes
+        in the JWKS),
+        `compress`, `redirect` (a URL), `status`, `delay` (seconds), and the `claims` and `audience` of future tokens.
         """
         with urlopen(f"{self.issuer}/control", data=json.dumps(told).encode(), timeout=30) as response:
             response.read()
 
     def asked(self, path: str) -> int:
-        """How often that path was asked for."""
+        """Return the number of requests for a path."""
         with urlopen(f"{self.issuer}/control", timeout=30) as response:
             return json.load(response).get(path, 0)
 

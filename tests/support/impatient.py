@@ -1,4 +1,4 @@
-"""A core that has no time for some evaluations, and has them worked out beside it, whenever that is."""
+"""Broker core that randomly moves query evaluations to the background and completes them in random order."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ from triplewire.spu.units.naive import NaiveSpu
 from .stores import embedded
 
 
-class Told:
-    """What one subscription has heard."""
+class ReceivedResults:
+    """Results that one subscription has received so far."""
 
     def __init__(self, query):
         self.query = query
@@ -38,8 +38,8 @@ class Told:
         self.rows = message.delta.apply(self.rows)
 
 
-class Snapshot:
-    """One moment's dataset in this process: quicker than a copy in another one."""
+class InProcessSnapshot:
+    """In-process copy of the dataset, which is faster than a snapshot in a reader process."""
 
     def __init__(self, store, undo=None, now=0):
         quads, graphs = set(store), set(store.named_graphs())
@@ -55,14 +55,16 @@ class Snapshot:
 
 
 class Impatient:
-    """A core that has time for an evaluation only when the dice say so, and work that is done when they do."""
+    """Broker core whose evaluations time out at random, and whose background work finishes at random times."""
 
     def __init__(self, seed, *, forks, clock=time.time_ns):
         self.rng = Random(seed)
-        self.impatience = 0.3  # the part of evaluations that it has no time for
+        self.impatience = 0.3  # fraction of evaluations that time out
         self.store = open_store(Config())
         if not forks:
-            self.store.copy = lambda _, undo=None: Snapshot(self.store.dataset.store, undo, self.store.now)
+            self.store.copy = lambda _, undo=None: InProcessSnapshot(
+                self.store.dataset.store, undo, self.store.now
+            )
             self.store.evaluators._budget.allows = lambda *_: True
         known = partial(analyse, base_iri="http://localhost/", prefixes=SparqlConfig().prefixes)
         self.subscriptions = Subscriptions(LimitsConfig(), analyse=known, timetable=Timetable(clock))
@@ -85,7 +87,7 @@ class Impatient:
         try:
             at_once = isinstance(request, Update) and self.rng.random() < 0.5
             outcome = (at_once and self.core.at_once(request)) or self.core.handle(request)
-        except RequestError:  # some are no SPARQL
+        except RequestError:  # some generated texts are invalid SPARQL
             self.asked.pop(id(request), None)
             return
         for _, message in outcome.messages:
@@ -114,7 +116,7 @@ class Impatient:
 
     def subscribe(self, query, resume=None):
         request = Subscribe(query, 1, resume=resume)
-        self.asked[id(request)] = request, Told(query)
+        self.asked[id(request)] = request, ReceivedResults(query)
         self.take(request)
 
     def unsubscribe(self):
@@ -124,13 +126,13 @@ class Impatient:
             del self.told[spuid]
 
     def begin_anew(self):
-        """A client is back, and what it missed is not known any more."""
+        """Simulate a client that reconnects after its missed notifications were discarded."""
         if self.told:
             spuid = self.rng.choice(sorted(self.told))
             self.subscribe(self.told[spuid].query, Resume(spuid, None))
 
     def work(self):
-        """Some of the work is done, in any order."""
+        """Complete some of the background evaluations, in random order."""
         while self.tasks and self.rng.random() < 0.5:
             task = self.tasks.pop(self.rng.randrange(len(self.tasks)))
             task.run()

@@ -1,4 +1,4 @@
-"""Items as Hypothesis draws them: all that can be said in one, and bytes that are nearly one."""
+"""Hypothesis strategies for valid stream items and for nearly valid bytes."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ bodies = st.one_of(
 
 @st.composite
 def items(draw, *, syntax=syntaxes, body=bodies) -> Item:
-    """Any item, a command now and then."""
+    """Generate any stream item, occasionally a command."""
     maybe = st.one_of(st.none(), values)
     common = {
         "application_id": draw(maybe),
@@ -63,7 +63,7 @@ streams = st.lists(items(), max_size=4)
 
 @st.composite
 def pieces(draw, data: bytes) -> list[bytes]:
-    """The same bytes, cut anywhere."""
+    """Split bytes into chunks at arbitrary positions."""
     cuts = sorted(draw(st.lists(st.integers(0, len(data)), max_size=8)))
     return [data[start:end] for start, end in zip([0, *cuts], [*cuts, len(data)], strict=True)]
 
@@ -91,8 +91,8 @@ _parts = [
 
 
 @st.composite
-def spoilt_streams(draw) -> bytes:
-    """Items, with a part of their bytes taken out, doubled, or something put in, some times."""
+def corrupted_streams(draw) -> bytes:
+    """Generate serialized items with several mutations: deleted, duplicated and inserted bytes."""
     data = b"".join(map(encode_item, draw(streams)))
     for _ in range(draw(st.integers(1, 3))):
         start = draw(st.integers(0, len(data)))
@@ -103,5 +103,5 @@ def spoilt_streams(draw) -> bytes:
 
 
 nearly_items = st.one_of(
-    spoilt_streams(), st.lists(st.sampled_from(_parts), max_size=40).map(b"".join), st.binary(max_size=200)
+    corrupted_streams(), st.lists(st.sampled_from(_parts), max_size=40).map(b"".join), st.binary(max_size=200)
 )

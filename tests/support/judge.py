@@ -1,4 +1,4 @@
-"""An authority for tests of tokens that run out, and what such a token allows."""
+"""Fake token authority and access rights for tests of token expiry."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from triplewire.broker.rights import Access
 
 
 class Judge:
-    """An authority that knows what the test lets it know: who is not in it is as good as ever."""
+    """Token authority scripted by the test. The access of an unlisted token stays unchanged."""
 
     def __init__(self):
         self.known_by_now = {}

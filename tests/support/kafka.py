@@ -1,4 +1,4 @@
-"""A real Kafka of one node, from Maven Central's jars; they are kept outside the checkout."""
+"""Real single-node Kafka, run from Maven Central jars that are cached outside the checkout."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ _API_VERSIONS = b"\0\0\0\x0a\0\x12\0\0\0\0\0\x01\xff\xff"
 
 
 def jars() -> Path:
-    """The folder with Kafka's jars; skips the test, with the reason, where they can't be had."""
+    """Return the folder with Kafka's jars, or skip the test if they are unavailable."""
     place = _CACHE / f"kafka-{VERSION}"
     _CACHE.mkdir(parents=True, exist_ok=True)
     with (_CACHE / ".lock").open("w") as lock:
@@ -86,7 +86,7 @@ def jars() -> Path:
 
 @dataclass
 class RunningKafka:
-    """One that answers at `address`; `stop` or `kill` it, then `go_on` with the same data at the same port."""
+    """Kafka process at `address`. After `stop` or `kill`, `go_on` restarts it with the same data and port."""
 
     folder: Path
     address: str
@@ -94,7 +94,7 @@ class RunningKafka:
 
     @classmethod
     def start(cls, folder: Path, authority: LocalAuthority | None = None) -> RunningKafka:
-        """A new one, with its data and its log in `folder`; with an `authority` over TLS, and for USER only."""
+        """Start Kafka with its data and log in `folder`. With `authority`, it uses TLS and admits only USER."""
         folder.mkdir(parents=True, exist_ok=True)
         port, controller = free_port(), free_port()
         settings = _SETTINGS.format(port=port, controller=controller, data=folder / "data")
@@ -107,18 +107,18 @@ class RunningKafka:
             settings += _SECURE.format(keys=keys, ca=authority.ca, user=USER, password=PASSWORD)
         (folder / "server.properties").write_text(settings)
         name = "AAAAAAAAAAAAAAAAAAAAAQ"
-        command = [*_java(), "kafka.tools.StorageTool", "format", "--standalone", "-t", name]
+        command = [*_java_command(), "kafka.tools.StorageTool", "format", "--standalone", "-t", name]
         if authority is not None:
             command += ["--add-scram", f"SCRAM-SHA-512=[name={USER},password={PASSWORD}]"]
         run([*command, "-c", str(folder / "server.properties")])
-        return cls(folder, f"127.0.0.1:{port}", _started(folder, port))
+        return cls(folder, f"127.0.0.1:{port}", _start_kafka(folder, port))
 
     def go_on(self) -> None:
-        """Start it again."""
-        self.process = _started(self.folder, int(self.address.rpartition(":")[2]))
+        """Restart Kafka with the same data and port."""
+        self.process = _start_kafka(self.folder, int(self.address.rpartition(":")[2]))
 
     def stop(self) -> None:
-        """SIGTERM, and wait for its end."""
+        """Send SIGTERM to Kafka and wait for it to exit."""
         self.process.terminate()
         try:
             self.process.wait(30)
@@ -126,20 +126,20 @@ class RunningKafka:
             self.kill()
 
     def kill(self) -> None:
-        """As by a loss of power."""
+        """Kill Kafka abruptly, as a power failure would."""
         self.process.kill()
         self.process.wait()
 
     def pause(self) -> None:
-        """It answers nobody until `resume`."""
+        """Suspend Kafka, so that it stops responding until `resume`."""
         self.process.send_signal(signal.SIGSTOP)
 
     def resume(self) -> None:
-        """After `pause`."""
+        """Resume Kafka after `pause`."""
         self.process.send_signal(signal.SIGCONT)
 
 
-def _java() -> list[str]:
+def _java_command() -> list[str]:
     try:
         home = java_home()
     except NoJava as error:
@@ -149,10 +149,10 @@ def _java() -> list[str]:
     return [java, *options, "-cp", f"{jars()}/*"]
 
 
-def _started(folder: Path, port: int) -> subprocess.Popen[bytes]:
+def _start_kafka(folder: Path, port: int) -> subprocess.Popen[bytes]:
     with (folder / "out.log").open("ab") as log:
         process = subprocess.Popen(
-            [*_java(), "kafka.Kafka", str(folder / "server.properties")],
+            [*_java_command(), "kafka.Kafka", str(folder / "server.properties")],
             cwd=folder,
             env=environment(),
             stdin=subprocess.DEVNULL,
@@ -160,7 +160,7 @@ def _started(folder: Path, port: int) -> subprocess.Popen[bytes]:
             stderr=log,
         )
     until = time.monotonic() + START_S
-    while not _answers(port):
+    while not _is_responding(port):
         if process.poll() is not None or time.monotonic() > until:
             process.kill()
             said = (folder / "out.log").read_text()[-2000:]
@@ -169,7 +169,7 @@ def _started(folder: Path, port: int) -> subprocess.Popen[bytes]:
     return process
 
 
-def _answers(port: int) -> bool:
+def _is_responding(port: int) -> bool:
     try:
         with socket.create_connection(("127.0.0.1", port), timeout=2) as connection:
             connection.sendall(_API_VERSIONS)

@@ -1,4 +1,4 @@
-"""Changes of one column, for one subscription."""
+"""Builders of single-column deltas and notifications for one subscription."""
 
 from __future__ import annotations
 

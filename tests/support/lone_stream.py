@@ -1,4 +1,4 @@
-"""A stream port with one stream, `events`, in a process of its own: what a relay is to consumers, and can be killed."""
+"""Killable server process with one stream, `events`, which stands in for a relay in consumer tests."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from triplewire.gates.stream.stream import open_stream
 
 
 class LoneStream:
-    """`with LoneStream() as stream:`; `url` is the stream's."""
+    """Stream server process, used as a context manager; `url` is the stream's URL."""
 
     def __init__(self, port: int = 0) -> None:
         tests = str(Path(__file__).parents[1])
@@ -39,7 +39,7 @@ class LoneStream:
         self.kill()
 
     def kill(self) -> None:
-        """It is gone from one moment to the next; may be called again."""
+        """Kill the server process. Repeated calls are harmless."""
         self.process.kill()
         self.process.wait()
         assert self.process.stdout is not None

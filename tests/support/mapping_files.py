@@ -1,4 +1,4 @@
-"""Mappings written into files, and what they make of rows in plain Python."""
+"""Helpers that write mapping files and load their plans."""
 
 from __future__ import annotations
 
@@ -29,14 +29,14 @@ JSON = (
 
 
 def rml(directory: Path, text: str) -> Mapping:
-    """The plan of an RML document, of which the prefixes are left out."""
+    """Write an RML document with the usual prefixes added, and return its mapping plan."""
     path = directory / "mapping.ttl"
     path.write_text(PREFIXES + dedent(text), encoding="utf-8")
     return read_mapping(path)
 
 
 def form(directory: Path, text: str) -> Mapping:
-    """The plan of a form for observations."""
+    """Write an observation form, and return its mapping plan."""
     path = directory / "form.toml"
     path.write_text(dedent(text), encoding="utf-8")
     return read_mapping(path)

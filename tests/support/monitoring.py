@@ -1,4 +1,4 @@
-"""Sensors of four kinds with their formats and mappings, and the questions that tests of the monitoring ask."""
+"""Four kinds of test sensors with their formats and mappings, and queries for the monitoring tests."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ TOPICS = [f"{kind}/{number}" for kind in WRITERS for number in range(5)]
 
 
 def named(topic: str) -> str:
-    """What the formats call a reading of the topic."""
+    """Return the name that the formats give to a reading from `topic`."""
     return f"{topic}/sensor" if topic.startswith("shared") else topic
 
 
@@ -59,25 +59,25 @@ MAPPINGS = {
 
 
 def message(topic: str, number: int) -> tuple[str, str]:
-    """The topic's message of that number; every second says the same as the one before."""
+    """Return the message `number` of a topic. Every second message repeats the previous value."""
     value = round(number // 2 + TOPICS.index(topic) / 100, 2)
     return topic, WRITERS[topic.partition("/")[0]](value)
 
 
 async def mapped(profile: Profile) -> None:
-    """Add all mappings of the profile."""
+    """Add all topic mappings of a profile to the broker."""
     async with TopicsManager(profile) as manager:
         await manager.add_all()
 
 
 async def rows(url: str, query: str) -> list:
-    """The answer of a broker or an endpoint at a base URL."""
+    """Run a query at a base URL, and return the result rows."""
     async with AsyncSparqlClient(f"{url}/") as client:
         return await client.select(query)
 
 
 async def clean(*urls: str) -> None:
-    """Empty the stores at these base URLs."""
+    """Empty the stores at the given base URLs."""
     for url in urls:
         async with AsyncSparqlClient(f"{url}/") as client:
             await client.update("DROP ALL")

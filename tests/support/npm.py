@@ -1,4 +1,4 @@
-"""What npm installs for tests, by the versions of a lock file, into a folder under build/."""
+"""Installation of locked npm packages for tests, into a folder under build/."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A state machine of updates, slow readers and cuts, for outboxes."""
+"""Hypothesis state machine that tests outboxes with updates, slow clients and broken connections."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ names = st.sampled_from(["a", "b"])
 plain = st.sampled_from(["c", "d"])
 
 
-class Client:
-    """What one subscription has heard."""
+class SubscriptionModel:
+    """Results that one subscription has received so far."""
 
     def __init__(self, alias):
         self.alias = alias
@@ -44,7 +44,7 @@ class Client:
 
 
 class OutboxMachine(RuleBasedStateMachine):
-    """Two resumable subscriptions and two that are not, over connections that are slow and break."""
+    """State machine with two resumable and two ordinary subscriptions over slow, unreliable connections."""
 
     make = Outbox
 
@@ -67,7 +67,7 @@ class OutboxMachine(RuleBasedStateMachine):
 
     def open(self):
         self.outbox = self.make(self.limits)
-        self.wire = []  # what left and has not been read
+        self.wire = []  # messages sent but not yet read
         self.held = []  # batches that are being sent
         self.room = 0
         self.away = None
@@ -75,7 +75,7 @@ class OutboxMachine(RuleBasedStateMachine):
         self.running = self.loop.create_task(self.outbox.run(self.send, self))
 
     async def send(self, batch):
-        while self.room <= 0:  # noqa: ASYNC110 - turned step by step
+        while self.room <= 0:  # noqa: ASYNC110 - the test steps the loop
             await asyncio.sleep(0)
         self.room -= 1
         self.wire.extend(text for _, text in batch)
@@ -101,7 +101,7 @@ class OutboxMachine(RuleBasedStateMachine):
 
     def subscribe(self, name):
         self.core_sequence[name] = 0
-        self.clients[name] = Client(f"{name} {self.generation}")
+        self.clients[name] = SubscriptionModel(f"{name} {self.generation}")
         rows = self.answers[name]
         first = Notification(
             self.spuid(name), f"{name} {self.generation}", 0, BindingsDelta(VARS, rows.copy(), Counter())
@@ -116,7 +116,7 @@ class OutboxMachine(RuleBasedStateMachine):
 
     @rule(name=names | plain, after=bags, room=st.none() | st.integers(0, 2))
     def update(self, name, after, room):
-        """Flushed where the socket's `room` is given."""
+        """Change a subscription's results, and flush the outbox if the socket's free space `room` is given."""
         delta = BindingsDelta.between(VARS, self.answers[name], after)
         self.answers[name] = after
         if delta and (self.away is None or name in self.away):
@@ -153,7 +153,7 @@ class OutboxMachine(RuleBasedStateMachine):
     @precondition(lambda self: self.away is None)
     @rule()
     def is_cut(self):
-        """Whatever the client has not read is gone."""
+        """Break the connection, losing everything that the client has not read."""
         self.running.cancel()
         self.turn(2)
         kept = self.outbox.lose()
@@ -184,7 +184,7 @@ class OutboxMachine(RuleBasedStateMachine):
     @precondition(lambda self: self.away is None)
     @rule(name=names | plain)
     def starts_anew(self, name):
-        """Unsubscribed, read to the end, and subscribed again."""
+        """Unsubscribe, read all remaining messages, and subscribe again."""
         self.outbox.put(Unsubscribed(self.spuid(name)))
         self.read_all()
         self.subscribe(name)

@@ -1,4 +1,4 @@
-"""Notifications for an outbox, and what it sends."""
+"""Helpers that build notifications for an outbox and collect the messages that it sends."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ def notification(sequence: int, delta: BindingsDelta | None = None, spuid: str =
 
 
 def step(sequence: int, spuid: str = SPUID) -> Notification:
-    """One value is replaced by the next."""
+    """Build a notification that replaces one value with the next."""
     came, went = Counter([(Literal(sequence),)]), Counter([(Literal(sequence - 1),)])
     return Notification(spuid, None, sequence, BindingsDelta(("x",), came, went))
 
 
 async def sent_by(outbox: Outbox, together: list[int] | None = None) -> list[tuple[object, bytes]]:
-    """All that the outbox sends until it is finished; `together` takes how many leave at once."""
+    """Collect an outbox's messages until it finishes, recording each batch size in `together`."""
     sent: list[tuple[object, bytes]] = []
 
     async def send(batch):

@@ -1,4 +1,4 @@
-"""Tabs of a browser with the broker's page, which load nothing from elsewhere and complain of nothing."""
+"""Browser helpers that open the broker's web page and fail on external requests or console errors."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def chromium():
 
 @contextmanager
 def opened(browser, url, tab="", *, expected=(), **settings):
-    """A tab of its own at `url`; what is wrong in it but the `expected` fails when it is closed."""
+    """Open `url` in a new tab. On closing, fail if the page reported any problem that is not `expected`."""
     context = browser.new_context(**settings)
     page = context.new_page()
     problems = []
@@ -73,7 +73,7 @@ def wait_for_animations(page):
 
 
 def until_handled(page, condition):
-    """Wait for what Playwright's event handlers bring about; they run only during calls to the page."""
+    """Wait for a condition set by Playwright's event handlers, which run only during calls to the page."""
     until(lambda: page.evaluate("null") or condition())
 
 

@@ -1,10 +1,11 @@
-"""A mapping carried out in plain Python, row by row: what Spark must agree with.
+"""Reference implementation of mappings in pure Python, which the Spark implementation must match.
 
-    lines, broken = plain_mapping(rows, mapping)             # one source: broken are (row number from 0, reason)
-    lines, broken = plain_mapping_of({name: rows}, mapping)  # several: broken are (source's name, row number, reason)
+    lines, broken = plain_mapping(rows, mapping)                # one source: broken has (row index, reason)
+    lines, broken = map_sources({name: rows}, mapping)          # several: broken has (source name, row index, reason)
 
-Rows are dicts of str, int, float, bool, None, and for JSON of dicts and lists.  It is made to be read and not to be fast, and shares
-with the engine only the plan and the words for reasons: IRIs are judged by Oxigraph, times by Python.
+Rows are dicts of str, int, float, bool and None, plus dicts and lists for JSON. The code favors readability
+over speed.
+It shares only the plan and the rejection reasons with the engine: Oxigraph validates IRIs, and Python parses times.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ _TAG = re.compile(r"[A-Za-z]{2,3}(-[A-Za-z0-9]{1,8})*|[xXiI](-[A-Za-z0-9]{1,8})+
 
 
 def plain_mapping(rows: Sequence[Row], mapping: plan.Mapping) -> tuple[set[str], list[tuple[int, Reason]]]:
-    """The lines of N-Quads (without line ends) and the broken rows of a mapping with one source."""
+    """Apply a single-source mapping, and return the N-Quads lines (without line endings) and the rejected rows."""
     (source,) = mapping.sources
     lines, broken = plain_mapping_of({source.name: rows}, mapping)
     return lines, [(row, reason) for _, row, reason in broken]
@@ -52,7 +53,7 @@ def plain_mapping(rows: Sequence[Row], mapping: plan.Mapping) -> tuple[set[str],
 def plain_mapping_of(
     rows: Mapping[str, Sequence[Row]], mapping: plan.Mapping
 ) -> tuple[set[str], list[tuple[str, int, Reason]]]:
-    """The same for any number of sources; a broken row stands there once for each of its reasons."""
+    """Apply a mapping to several sources. A rejected row is listed once for each reason."""
     lines: set[str] = set()
     broken: list[tuple[str, int, Reason]] = []
     for source in mapping.sources:
@@ -60,9 +61,9 @@ def plain_mapping_of(
         for position, row in enumerate(rows[source.name]):
             reasons: set[Reason] = set()
             joined: set[str] = set()
-            # Rules with the same `given` stand or fall together; a join needs the whole row.
+            # Rules with the same `given` succeed or fail together; a join needs the whole row.
             for given in {rule.given for rule in rules}:
-                evaluation = _Row(row, rows, mapping, set())
+                evaluation = _RowMapper(row, rows, mapping, set())
                 made = [(rule, evaluation.lines(rule)) for rule in rules if rule.given == given]
                 reasons |= evaluation.reasons
                 if not evaluation.reasons:
@@ -75,14 +76,14 @@ def plain_mapping_of(
 
 
 @dataclass
-class _Row:
+class _RowMapper:
     row: Row
     rows: Mapping[str, Sequence[Row]]
     mapping: plan.Mapping
     reasons: set[Reason]
 
     def lines(self, rule: plan.Rule) -> list[str]:
-        """The quads that a rule makes of this row."""
+        """Return the quads that a rule generates from this row."""
         if any(not self.values(given) for given in rule.given):
             return []
         before, self.reasons = (
@@ -103,14 +104,14 @@ class _Row:
         found: list[str] = []
         sides = [(self.texts(child), parent) for child, parent in rule.join.on]
         for row in self.rows[rule.join.parent]:
-            other = _Row(row, self.rows, self.mapping, set())
+            other = _RowMapper(row, self.rows, self.mapping, set())
             if all(set(texts) & set(other.texts(parent)) for texts, parent in sides):
                 made = other.terms(rule.object)
                 found += made if not other.reasons else []
         return found
 
     def terms(self, term: plan.TermMap) -> list[str]:
-        """The terms in N-Quads that a term map makes; none where something is null or broken."""
+        """Return the N-Quads terms that a term map generates, or none if a value is null or invalid."""
         found = []
         for text, datatype in self.typed(term):
             try:
@@ -145,7 +146,7 @@ class _Row:
             raise Broken(Reason.BAD_IRI) from None
 
     def typed(self, term: plan.TermMap) -> list[tuple[str, str | None]]:
-        """The texts of a term map's expression, with the datatypes that the source or a reading gives them."""
+        """Evaluate a term map's expression into texts, each with the datatype from the source or the conversion."""
         if not isinstance(term.expression, Reference):
             encoding = term.encoding if term.type is TermType.IRI else Encoding.NONE
             return [(text, None) for text in self.texts(term.expression, encoding)]
@@ -153,7 +154,7 @@ class _Row:
         return self.read(term.expression, term.reading or term.expression.reading, datatype)
 
     def texts(self, expression: plan.Expression, encoding: Encoding = Encoding.NONE) -> list[str]:
-        """The texts of an expression: one for each combination of the values in it."""
+        """Evaluate an expression into one text for each combination of its values."""
         if isinstance(expression, Constant):
             return [expression.value]
         if isinstance(expression, Reference):
@@ -187,7 +188,7 @@ class _Row:
         return found
 
     def values(self, reference: Reference) -> list[Any]:
-        """What a reference names, without nulls."""
+        """Return the non-null values that a reference selects."""
         if reference.joined:
             parts = [[part] if isinstance(part, str) else self.texts(part) for part in reference.joined]
             return ["".join(chosen) for chosen in itertools.product(*parts)]
@@ -198,12 +199,12 @@ class _Row:
             return [] if value is None or _is_missing(value, reference.missing) else [value]
         values: list[Any] = [self.row]
         for step in reference.path:
-            values = [found for value in values for found in _step(value, step)]
+            values = [found for value in values for found in _apply_path_step(value, step)]
         return [value for value in values if value is not None and not _is_missing(value, reference.missing)]
 
 
 def _is_missing(value: Any, missing: tuple[str, ...]) -> bool:
-    """Whether it stands for nothing: words in any letter case, numbers by value, and a source's own NaN."""
+    """Return whether a value marks missing data: a marker word in any case, an equal number, or the source's NaN."""
     if not missing or isinstance(value, bool | dict | list):
         return False
     text = str(value).strip(" \t\r\n\u00a0").lower()
@@ -218,7 +219,7 @@ def _is_missing(value: Any, missing: tuple[str, ...]) -> bool:
         return False
 
 
-def _step(value: Any, step: str | int | None) -> list[Any]:
+def _apply_path_step(value: Any, step: str | int | None) -> list[Any]:
     if step is None:
         return value if isinstance(value, list) else list(value.values()) if isinstance(value, dict) else []
     if isinstance(step, int):

@@ -1,4 +1,4 @@
-"""Moments read in plain Python, by the rules of `clients/historic/plan.py`, Spark's patterns included."""
+"""Reference timestamp parser in pure Python, following `clients/historic/plan.py` and Spark's date patterns."""
 
 from __future__ import annotations
 
@@ -37,12 +37,12 @@ _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 def moment(value: object, reading: Moment) -> str:
-    """The moment as xsd:dateTime in UTC, in its canonical form."""
+    """Parse a timestamp into a canonical xsd:dateTime in UTC."""
     if isinstance(value, bool) or not isinstance(value, str | int | float):
         raise Broken(Reason.IMPOSSIBLE_TIME if isinstance(value, bool) else Reason.NOT_A_VALUE)
     text = value.strip(SPACE) if isinstance(value, str) else _plain(value)
     for format_ in reading.formats or ("",):
-        found = _read(text, format_, reading.zone)
+        found = _parse_timestamp(text, format_, reading.zone)
         if found is not None:
             return _written(found)
     raise Broken(Reason.IMPOSSIBLE_TIME)
@@ -55,23 +55,23 @@ def _plain(value: float) -> str:
         raise Broken(Reason.IMPOSSIBLE_TIME) from None
 
 
-def _read(text: str, format_: str, zone: str) -> datetime | None:
+def _parse_timestamp(text: str, format_: str, zone: str) -> datetime | None:
     try:
         if format_ in _UNITS:
-            return _epoch(text, format_)
-        patterns = _ISO if not format_ else [_pattern(relaxed(format_))]
+            return _parse_epoch(text, format_)
+        patterns = _ISO if not format_ else [_compile_date_pattern(relaxed(format_))]
         found = next((match for pattern in patterns if (match := pattern.fullmatch(text))), None)
-        return None if found is None else _moment(found.groupdict(), zone)
+        return None if found is None else _build_datetime(found.groupdict(), zone)
     except (ValueError, OverflowError):
         return None
 
 
-def _epoch(text: str, format_: str) -> datetime | None:
+def _parse_epoch(text: str, format_: str) -> datetime | None:
     found = re.fullmatch(r"(-?)([0-9]+)(?:\.([0-9]+))?", text)
     if found is None or (format_ != "epoch_s" and found[3] is not None) or len(found[2]) > 19:
         return None
     nanos = int(found[2] + (found[3] or "")[:9].ljust(9, "0"))
-    # Beyond the year 9999 it was counted in a smaller unit.
+    # A time beyond the year 9999 must have been counted in a smaller unit.
     for unit in range(_UNITS.index(format_), 4):
         if int(found[2]) < 253_402_300_800 * 1000**unit:
             micros = nanos // 1000 ** (unit + 1)
@@ -81,7 +81,7 @@ def _epoch(text: str, format_: str) -> datetime | None:
     return _EPOCH + timedelta(microseconds=-micros if found[1] else micros)
 
 
-def _moment(fields: dict[str, str | None], zone: str) -> datetime | None:
+def _build_datetime(fields: dict[str, str | None], zone: str) -> datetime | None:
     rest = (fields.get("m"), fields.get("s"), fields.get("S"))
     is_end = fields.get("H") == "24" and not any(int(part or 0) for part in rest)
     if is_end:
@@ -90,9 +90,9 @@ def _moment(fields: dict[str, str | None], zone: str) -> datetime | None:
         timedelta(days=is_end)
         + datetime(  # noqa: DTZ001 the zone comes next
             int(fields["y"] or 1970) + (2000 if len(fields["y"] or "1970") == 2 else 0),
-            _month(fields.get("M") or "1"),
+            _parse_month(fields.get("M") or "1"),
             int(fields.get("d") or 1),
-            _hour(fields),
+            _parse_hour(fields),
             int(fields.get("m") or 0),
             int(fields.get("s") or 0),
             int((fields.get("S") or "0")[:6].ljust(6, "0")),
@@ -100,20 +100,20 @@ def _moment(fields: dict[str, str | None], zone: str) -> datetime | None:
     )
     offset = fields.get("X")
     if offset is not None:
-        return local.replace(tzinfo=_offset(offset)).astimezone(UTC)
+        return local.replace(tzinfo=_parse_utc_offset(offset)).astimezone(UTC)
     if not zone:
         return local
     placed = local.replace(tzinfo=ZoneInfo(zone)).astimezone(UTC)
-    # The hour that spring leaves out comes back as another one.
+    # A time in the hour skipped by daylight saving does not survive a round trip.
     is_real = placed.astimezone(ZoneInfo(zone)).replace(tzinfo=None) == local
     return placed if is_real else None
 
 
-def _month(text: str) -> int:
+def _parse_month(text: str) -> int:
     return int(text) if text.isdigit() else _MONTHS.index(text.lower()[:3]) + 1
 
 
-def _hour(fields: dict[str, str | None]) -> int:
+def _parse_hour(fields: dict[str, str | None]) -> int:
     if fields.get("h") is None:
         return int(fields.get("H") or 0)
     hour = int(fields["h"] or 0)
@@ -122,7 +122,7 @@ def _hour(fields: dict[str, str | None]) -> int:
     return hour % 12 + (12 if (fields.get("a") or "am").lower() == "pm" else 0)
 
 
-def _offset(text: str) -> timezone:
+def _parse_utc_offset(text: str) -> timezone:
     if text in ("Z", "z", "UTC", "GMT"):
         return UTC
     digits = text[1:].replace(":", "").ljust(4, "0")
@@ -132,11 +132,13 @@ def _offset(text: str) -> timezone:
     return timezone(timedelta(minutes=-minutes if text[0] == "-" else minutes))
 
 
-def _pattern(format_: str) -> re.Pattern[str]:
-    return re.compile("".join(_piece(found) for found in _LETTERS.finditer(format_)), re.IGNORECASE)
+def _compile_date_pattern(format_: str) -> re.Pattern[str]:
+    return re.compile(
+        "".join(_translate_pattern_token(found) for found in _LETTERS.finditer(format_)), re.IGNORECASE
+    )
 
 
-def _piece(found: re.Match[str]) -> str:
+def _translate_pattern_token(found: re.Match[str]) -> str:
     if found["quoted"] is not None:
         return re.escape(found["quoted"].replace("''", "'") or "'")
     letter, count = found["letter"], len(found.group())

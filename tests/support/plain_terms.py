@@ -1,4 +1,4 @@
-"""Terms made in plain Python, by the rules of `clients/historic/plan.py`: what Spark's expressions are compared with."""
+"""Reference construction of RDF terms in pure Python, following `clients/historic/plan.py`, to compare with Spark."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ _ECHARS = {
 
 
 class Broken(Exception):
-    """The row makes no quads; its argument is the reason."""
+    """Error raised when a row generates no quads; its argument is the reason."""
 
 
 def escaped(text: str) -> str:
-    """The inside of a literal in canonical N-Quads."""
+    """Escape a literal's text for canonical N-Quads."""
     return "".join(_ECHARS.get(c) or (f"\\u{ord(c):04X}" if _is_control(c) else c) for c in text)
 
 
@@ -36,7 +36,7 @@ def _is_control(c: str) -> bool:
 
 
 def encoded(text: str, encoding: Encoding) -> str:
-    """A value in a template that makes an IRI."""
+    """Percent-encode a value for use in an IRI template."""
     if encoding is Encoding.NONE:
         return text
     keeps = encoding is Encoding.IRI
@@ -44,14 +44,14 @@ def encoded(text: str, encoding: Encoding) -> str:
 
 
 def is_ucschar(code: int) -> bool:
-    """RFC 3987 2.2."""
+    """Return whether a code point is a `ucschar` (RFC 3987, section 2.2)."""
     if code < 0x10000:
         return 0xA0 <= code <= 0xD7FF or 0xF900 <= code <= 0xFDCF or 0xFDF0 <= code <= 0xFFEF
     return code & 0xFFFF <= 0xFFFD and code >> 16 <= 0xE and not 0xE0000 <= code < 0xE1000
 
 
 def double(value: float) -> str:
-    """XSD 1.1 part 2, the canonical form: `2.05E1`."""
+    """Format a number as a canonical xsd:double, such as `2.05E1` (XSD 1.1 part 2)."""
     if math.isnan(value) or math.isinf(value):
         return "NaN" if math.isnan(value) else "INF" if value > 0 else "-INF"
     sign, digits, exponent = Decimal(repr(value)).as_tuple()
@@ -65,7 +65,7 @@ def double(value: float) -> str:
 
 
 def natural(value: object) -> tuple[str, str | None]:
-    """RML's natural mapping: a value's text and its datatype; None is a string."""
+    """Return a value's text and datatype under RML's natural mapping. The datatype of a string is None."""
     if isinstance(value, bool):
         return ("true" if value else "false"), f"{XSD}boolean"
     if isinstance(value, int):
@@ -78,17 +78,17 @@ def natural(value: object) -> tuple[str, str | None]:
 
 
 def number(value: object, reading: Number, datatype: str | None) -> tuple[str, str]:
-    """A value read as a number: its canonical form, and its datatype."""
+    """Parse a value as a number, and return its canonical form and datatype."""
     if isinstance(value, bool):
         raise Broken(Reason.BAD_NUMBER)
     if isinstance(value, int | float) and not reading.factor:
-        return _own_number(value, datatype)
+        return _convert_native_number(value, datatype)
     if not isinstance(value, str | int | float):
         raise Broken(Reason.NOT_A_VALUE)
-    text = _plain_spelling(value.strip(SPACE), reading) if isinstance(value, str) else repr(value)
+    text = _normalize_separators(value.strip(SPACE), reading) if isinstance(value, str) else repr(value)
     if reading.factor and re.fullmatch(r"[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]+)?", text):
         text = f"{Decimal(text) * Decimal(reading.factor):f}"
-    kind = datatype or f"{XSD}{_kind(text)}"
+    kind = datatype or f"{XSD}{_infer_number_type(text)}"
     if kind in (f"{XSD}double", f"{XSD}float"):
         return _double_text(text), kind
     if kind == f"{XSD}decimal":
@@ -96,7 +96,7 @@ def number(value: object, reading: Number, datatype: str | None) -> tuple[str, s
     return _decimal_text(text, r"[+-]?[0-9]+(\.0*)?"), kind
 
 
-def _own_number(value: float, datatype: str | None) -> tuple[str, str]:
+def _convert_native_number(value: float, datatype: str | None) -> tuple[str, str]:
     kind = datatype or (f"{XSD}integer" if isinstance(value, int) else f"{XSD}double")
     if kind in (f"{XSD}double", f"{XSD}float"):
         try:
@@ -108,19 +108,19 @@ def _own_number(value: float, datatype: str | None) -> tuple[str, str]:
     exact = Decimal(value) if isinstance(value, int) else Decimal(repr(value))
     if kind == f"{XSD}decimal":
         places = Decimal(1).scaleb(-18)
-        rounded = exact if exact == exact.to_integral_value() else _quantized(exact, places)
+        rounded = exact if exact == exact.to_integral_value() else _round_to_places(exact, places)
         return _canonical(f"{rounded:f}"), kind
     if exact != exact.to_integral_value():
         raise Broken(Reason.BAD_NUMBER)
     return _canonical(f"{exact:f}"), kind
 
 
-def _quantized(exact: Decimal, places: Decimal) -> Decimal:
+def _round_to_places(exact: Decimal, places: Decimal) -> Decimal:
     return exact.quantize(places, rounding=ROUND_HALF_UP)
 
 
-def _plain_spelling(text: str, reading: Number) -> str:
-    """The number with a point and without groups."""
+def _normalize_separators(text: str, reading: Number) -> str:
+    """Rewrite a number with a decimal point and without digit group separators."""
     sign, rest = (text[0], text[1:]) if text[:1] in ("+", "-") else ("", text)
     whole, point, fraction = rest.partition(reading.decimal)
     if reading.decimal != "." and "." in rest and reading.grouping != ".":
@@ -130,7 +130,7 @@ def _plain_spelling(text: str, reading: Number) -> str:
         is_grouped = re.fullmatch("[0-9]{1,3}", groups[0]) and all(
             re.fullmatch("[0-9]{3}", group) for group in groups[1:]
         )
-        # A group's mark after the point, or a group of another size, is a slip: 1,5 is not 15.
+        # A group separator after the point, or a group of the wrong size, is an error: 1,5 is not 15.
         exponent = re.fullmatch(r"([0-9]{3})([eE][+-]?[0-9]+)", groups[-1]) if not point else None
         if exponent is not None:
             groups[-1] = exponent[1]
@@ -143,7 +143,7 @@ def _plain_spelling(text: str, reading: Number) -> str:
     return f"{sign}{whole}{'.' if point else ''}{fraction}"
 
 
-def _kind(text: str) -> str:
+def _infer_number_type(text: str) -> str:
     if re.fullmatch("[+-]?[0-9]+", text):
         return "integer"
     return "decimal" if re.fullmatch(r"[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)", text) else "double"

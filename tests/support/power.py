@@ -1,7 +1,7 @@
-"""What a loss of power leaves of a broker's files: what was synced, and any part of what came behind it.
+"""Simulation of a power failure, which keeps a broker's synced data and an arbitrary part of the unsynced data.
 
-The broker runs as ever, with one hook: each `fsync` is noted when it has returned, with how long the file was when it began
-and, of a folder, which names it had.
+The broker runs normally, except for one hook. Each completed `fsync` is recorded with the file's size when the call
+began or, for a folder, with the names that it contained.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ os.fsync = noted
 
 
 class Power:
-    """Notes the syncs of a broker that is started with `env`."""
+    """Recorder of the fsync calls of a broker that is started with `env`."""
 
     def __init__(self, folder):
         hook, self._notes = folder / "hook", folder / "syncs"
@@ -37,15 +37,15 @@ class Power:
         self.env = {"PYTHONPATH": str(hook), "SYNCS": str(self._notes)}
 
     def syncs(self):
-        """When, what, and its size or names; the oldest first."""
+        """Return the recorded fsync calls as (time, file, size or names), oldest first."""
         return [json.loads(line) for line in self._notes.read_text().splitlines()]
 
     def lost(self, data, copy, more=0):
-        """A copy of the directory as a loss of power leaves it, with `more` bytes of each file behind what was synced."""
+        """Copy a data directory as a power failure would leave it, keeping `more` unsynced bytes of each file."""
         sizes, names = {}, {str(data): {path.name for path in data.iterdir()}}
         for _, path, size, listed in self.syncs():
             if listed is None:
-                # A draft that was renamed is still the file that was synced
+                # A temporary file keeps its synced data when it is renamed.
                 sizes[Path(path.replace(".draft", "")).relative_to(data)] = size
             else:
                 names[path] = set(listed)

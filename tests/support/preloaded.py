@@ -1,11 +1,13 @@
-"""Programs of the project without their start: forked from a process that has imported everything.
+"""Fast startup of the project's programs by forking from a process that has already imported everything.
 
-A fresh `triplewire serve` needs seconds of processor time, nearly all of it for imports; a forked one a tenth.  It is a process
-of its own all the same, with its own sockets, files, environment and signals, and it ends as any Python does.
+A fresh `triplewire serve` needs seconds of CPU time, mostly for imports; a forked one needs a tenth of that.
+It is still
+a separate process with its own sockets, files, environment and signals, and it exits like any Python program.
 
-`Popen` and `run` are used like those of `subprocess`.  What can't be forked is started as usual: other programs than
-`python -P -m MODULE`, environments that speak to the interpreter or the linker (`PYTHON...`, `LD_...`), and what a thread
-in another network namespace starts.
+`Popen` and `run` work like those in `subprocess`. They start a process normally if it cannot be forked:
+commands other
+than `python -P -m MODULE`, environments that configure the interpreter or the linker (`PYTHON...`, `LD_...`), and
+commands started by a thread in another network namespace.
 """
 
 from __future__ import annotations
@@ -23,12 +25,12 @@ from pathlib import Path
 
 _COMMAND = [sys.executable, "-P", "-m"]
 _PLAIN = {"preexec_fn": None, "pass_fds": (), "start_new_session": False, "process_group": -1, "umask": -1}
-_LARGEST = 128 * 1024  # of a message to the preloaded process
+_LARGEST = 128 * 1024  # bytes per message to the fork server
 _parameters = inspect.signature(subprocess.Popen._execute_child)
 
 
 class Popen(subprocess.Popen):
-    """Started from the preloaded process where that can be."""
+    """Variant of `subprocess.Popen` that forks from the preloaded process when possible."""
 
     _preloaded = None
 
@@ -40,13 +42,13 @@ class Popen(subprocess.Popen):
             command[:3] != _COMMAND
             or given["shell"]
             or any(given.get(name, value) != value for name, value in _PLAIN.items())
-            or _for_the_interpreter(environment) != _for_the_interpreter(os.environ)
-            or _network("thread-self") != _network("self")
+            or _interpreter_variables(environment) != _interpreter_variables(os.environ)
+            or _network_namespace("thread-self") != _network_namespace("self")
         ):
             super()._execute_child(*arguments, **named)
             return
         streams = [given[name] for name in ("p2cread", "c2pwrite", "errwrite")]
-        self._preloaded = _preloaded()
+        self._preloaded = _get_fork_server()
         self.pid = self._preloaded.ask(
             {"argv": command[3:], "env": environment, "cwd": str(Path(given["cwd"] or ".").resolve())},
             [number if stream == -1 else stream for number, stream in enumerate(streams)],
@@ -59,7 +61,8 @@ class Popen(subprocess.Popen):
     def _internal_poll(self, _deadstate=None, **_):
         if self._preloaded is None:
             return super()._internal_poll(_deadstate)
-        # As there, but for who is asked; how that is told to it differs between versions of Python
+        # Like the base class, but waits through the fork server. The way to override this differs between Python
+        # versions.
         if self.returncode is None and self._waitpid_lock.acquire(blocking=False):
             try:
                 pid, status = self._preloaded.waitpid(self.pid, os.WNOHANG)
@@ -72,7 +75,7 @@ class Popen(subprocess.Popen):
         return self.returncode
 
     def __exit__(self, kind, value, trace):
-        if kind is not None:  # else what failed would wait for it, perhaps for ever
+        if kind is not None:  # otherwise a failing test might wait forever
             self.kill()
         super().__exit__(kind, value, trace)
 
@@ -83,7 +86,7 @@ class Popen(subprocess.Popen):
 
 
 def run(command, *, input=None, capture_output=False, timeout=None, check=False, **more):  # noqa: A002 - as there
-    """As `subprocess.run`."""
+    """Run a command like `subprocess.run`, forking from the preloaded process when possible."""
     if capture_output:
         more |= {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
     if input is not None:
@@ -100,8 +103,8 @@ def run(command, *, input=None, capture_output=False, timeout=None, check=False,
     return done
 
 
-class _Preloaded:
-    """The connection to the process that forks; it ends when the connection does."""
+class _ForkServerConnection:
+    """Connection to the fork server, which exits when the connection closes."""
 
     def __init__(self):
         self._lock = threading.Lock()
@@ -114,7 +117,7 @@ class _Preloaded:
         atexit.register(self.close)
 
     def ask(self, message, files=()):
-        """Send it with these files, and give the answer."""
+        """Send a message and file descriptors to the fork server, and return its reply."""
         content = json.dumps(message).encode()
         assert len(content) < _LARGEST, "too long a command line or environment"
         with self._lock:
@@ -122,7 +125,7 @@ class _Preloaded:
             return json.loads(self._socket.recv(_LARGEST))
 
     def waitpid(self, pid, flags):
-        """As `os.waitpid`, which can wait for own children only."""
+        """Wait for a forked process through the fork server, because `os.waitpid` only works on direct children."""
         while not (ended := tuple(self.ask({"wait": pid})))[0] and not flags & os.WNOHANG:
             time.sleep(0.002)
         return ended
@@ -136,16 +139,16 @@ _only = []
 _making = threading.Lock()
 
 
-def _preloaded():
+def _get_fork_server():
     with _making:
         if not _only:
-            _only.append(_Preloaded())
+            _only.append(_ForkServerConnection())
         return _only[0]
 
 
-def _for_the_interpreter(environment):
+def _interpreter_variables(environment):
     return {name: value for name, value in environment.items() if name.startswith(("PYTHON", "LD_"))}
 
 
-def _network(whose):
+def _network_namespace(whose):
     return Path(f"/proc/{whose}/ns/net").readlink()

@@ -1,4 +1,4 @@
-"""The process that `preloaded.py` forks programs from; its argument is the number of their socket."""
+"""Fork server used by `preloaded.py`. Its argument is the file descriptor of the control socket."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ import tempfile
 import time
 
 PACKAGES = ("broker", "gates", "jsap", "spu", "clients")
-# What is imported where it is used first.
+# Modules that the project imports lazily.
 MORE = (
     "httpx",
     "uvicorn.lifespan.on",
@@ -23,35 +23,35 @@ MORE = (
     "uvloop",
     "websockets.asyncio.server",
 )
-# Spark, agents and notebooks are for few programs; `__main__` would run.
+# Few programs need Spark, agents or notebooks, and importing `__main__` would run it.
 LEFT_OUT = ("__main__", "historic", "mcp", "notebook")
 
 
 def preload() -> None:
-    """Import what the programs of the project do; to look for garbage in it would take half of a short program's time."""
+    """Import the project's modules and exclude them from garbage collection, which would take half of a short run."""
     gc.disable()
     for name in MORE:
         importlib.import_module(name)
     for package in PACKAGES:
-        _import(f"triplewire.{package}")
+        _import_package(f"triplewire.{package}")
     gc.collect()
     gc.freeze()
     gc.enable()
 
 
-def _import(package: str) -> None:
+def _import_package(package: str) -> None:
     for found in pkgutil.iter_modules(importlib.import_module(package).__path__):
         if found.name in LEFT_OUT:
             continue
         name = f"{package}.{found.name}"
         if found.ispkg:
-            _import(name)
+            _import_package(name)
         else:
             importlib.import_module(name)
 
 
 def serve(connection: socket.socket) -> dict[str, list[str]]:
-    """Fork whenever it is asked; returns in the forked process, with what that has to run."""
+    """Fork on each request. Returns only in the child, with the description of the program to run."""
     while True:
         content, files, _, _ = socket.recv_fds(connection, 1 << 20, 3)
         if not content:
@@ -63,7 +63,7 @@ def serve(connection: socket.socket) -> dict[str, list[str]]:
         pid = os.fork()
         if not pid:
             connection.close()
-            become(request, files)
+            adopt_process_state(request, files)
             return request
         for file in files:
             os.close(file)
@@ -77,8 +77,8 @@ def _waited(pid: int) -> tuple[int, int]:
         return pid, 0
 
 
-def become(request, files) -> None:
-    """Take over what a new process would have been given."""
+def adopt_process_state(request, files) -> None:
+    """Adopt the files and settings that a newly started process would have inherited."""
     for number, file in enumerate(files):
         os.dup2(file, number)
     for file in files:

@@ -1,4 +1,4 @@
-"""Somebody who updates a broker while it does something else, in a process of its own, and how long each update took."""
+"""Latency probe that sends updates to a busy broker from a separate process."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _CONTEXT = multiprocessing.get_context("spawn")
 
 @contextmanager
 def probing(url, per_s=50):
-    """The seconds that each update took, in a list that is full when the block has ended."""
+    """Send updates during the block, and yield a list that afterwards contains their durations in seconds."""
     here, there = _CONTEXT.Pipe()
     process = _CONTEXT.Process(target=_probe, args=(url, 1 / per_s, there))
     process.start()
@@ -37,7 +37,7 @@ def _probe(url, every_s, told):
         while not told.poll():
             number = len(latencies)
             text = f"DELETE WHERE {{ <urn:probe> <urn:value> ?o }} ; INSERT DATA {{ <urn:probe> <urn:value> {number} }}"
-            # From when it was due: a broker that stalls is not asked less often
+            # Measure from the scheduled time, so that a stalled broker does not get fewer samples.
             time.sleep(max(0.0, due - time.perf_counter()))
             client.post(f"{url}/update", data={"update": text}).raise_for_status()
             latencies.append(time.perf_counter() - due)

@@ -1,4 +1,4 @@
-"""Prometheus' own checker, from Debian's package `prometheus`."""
+"""Wrapper for promtool, the Prometheus checker from the Debian package `prometheus`."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from .requirements import program
 
 
 def promtool(*arguments: str, given: str = "") -> tuple[int, str]:
-    """Its exit status, and all that it says."""
+    """Run promtool, and return its exit status and output."""
     done = subprocess.run(
         [program("promtool"), *arguments],
         input=given,

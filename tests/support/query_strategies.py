@@ -1,7 +1,7 @@
-"""Random queries of the kinds that applications hold, and data and updates that meet them, for Hypothesis.
+"""Hypothesis strategies for typical application queries, and for data and updates that affect them.
 
-Things have a type, values, a time, and are in rooms that are in houses.  The vocabulary is small, so that everything keeps
-meeting everything; values are numbers in all forms that they can be written in, and what is no number.
+Resources have a type, values and a time, and are located in rooms within houses. The vocabulary is small, so patterns
+match often. Values include numbers in every lexical form as well as non-numbers.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from .sparql_strategies import one_of_weighted
 EX = "http://example.org/"
 PROLOGUE = f"PREFIX : <{EX}> PREFIX xsd: <http://www.w3.org/2001/XMLSchema#> "
 THINGS, ROOMS, TYPES, GRAPHS = (":a", ":b", ":c"), (":kitchen", ":hall"), (":Lamp", ":Door"), (":g", ":h")
-# Sums of these are exact in whatever order they are made, and no two are equal and yet another term.
+# Sums of these numbers are exact in any order, and no two are equal in value but different as terms.
 PLAIN_NUMBERS = ("0", "1", "01", "2", "2.5", "-3", "10", "0.25")
 NUMBERS = (*PLAIN_NUMBERS, "1.0", "1e0", "'2'^^xsd:float", "'NaN'^^xsd:double", "1e400", "'x'^^xsd:integer")
 DATES = (
@@ -37,7 +37,7 @@ missing = st.sampled_from((":missing", "'missing'", "999"))
 
 
 def triples(*, blanks: bool = True, number=values):
-    """One triple of the vocabulary; without blanks also for DELETE DATA."""
+    """Generate one triple of the vocabulary. Without blank nodes, it is also valid in DELETE DATA."""
     subjects = one_of_weighted((6, things), (1, st.just("_:x"))) if blanks else things
     ends = one_of_weighted((4, things), (1, rooms), (1, st.just("_:x" if blanks else ":a")))
     terms = st.builds("<<( {} :value {} )>>".format, things, st.sampled_from(("1", "2")))
@@ -54,7 +54,7 @@ def triples(*, blanks: bool = True, number=values):
 
 
 def blocks(*, blanks: bool = True, number=values):
-    """The inside of INSERT DATA, in one graph or two."""
+    """Generate the body of an INSERT DATA operation for one or two graphs."""
     some = st.lists(triples(blanks=blanks, number=number), min_size=1, max_size=5).map(" . ".join)
     return one_of_weighted(
         (4, some),
@@ -64,7 +64,7 @@ def blocks(*, blanks: bool = True, number=values):
     )
 
 
-# Everything about each thing, so that most queries have an answer; in the default graph, and a part of it in others.
+# Describe every resource fully, so that most queries have results; copy part of the data into named graphs.
 FULL = (
     ":a a :Lamp ; :value 1 , 2.5 ; :at '2020-01-01T00:00:00Z'^^xsd:dateTime ; :in :kitchen ; :next :b ; :label 'x' . "
     ":b a :Lamp , :Door ; :value 2 ; :at '2020-01-01'^^xsd:date ; :in :kitchen , :hall ; :next :c , :b . "
@@ -83,7 +83,7 @@ _SOME_REFERENCES = st.sampled_from(("DEFAULT", "NAMED", "ALL", "GRAPH :g", "GRAP
 
 
 def operations(number=values):
-    """One operation of an update."""
+    """Generate one SPARQL update operation."""
     return one_of_weighted(
         (6, blocks(number=number).map("INSERT DATA {{ {} }}".format)),
         (4, blocks(blanks=False, number=number).map("DELETE DATA {{ {} }}".format)),
@@ -141,12 +141,12 @@ _WRITES = st.builds(
 
 
 def changes(number=values):
-    """An update of one operation or several, or a write to the Graph Store."""
+    """Generate an update with one or more operations, or a Graph Store write."""
     texts = st.lists(operations(number), min_size=1, max_size=3).map(" ; ".join)
     return one_of_weighted((9, texts.map(lambda text: Update(PROLOGUE + text))), (1, _WRITES))
 
 
-# So much of one subject that a star is not looked up at once any more.
+# Enough triples on one subject to exceed the limit for a direct star lookup.
 HUB = Update(
     f"{PROLOGUE}INSERT DATA {{ :a :next {', '.join(f':n{number}' for number in range(40))} . :n7 :value 2 }}"
 )
@@ -232,7 +232,7 @@ filters = one_of_weighted(
 
 
 def patterns(depth: int = 2):
-    """What stands between the braces of WHERE."""
+    """Generate the body of a WHERE clause."""
     if not depth:
         return basics
     inner = st.deferred(lambda: patterns(depth - 1))
@@ -297,9 +297,9 @@ _SELECTS = one_of_weighted(
     (2, st.builds("SELECT DISTINCT {} {{ {} }}".format, _SHOWN, patterns())),
     (1, st.builds("SELECT ({} AS ?constant) {} {{ {} }}".format, values, _SHOWN, patterns())),
     (1, st.builds("SELECT ?s (STR(?v) AS ?text) {{ {} }}".format, patterns())),
-    # By text: values of several kinds would end the process that these are evaluated in (broker/sparql/sorting.py)
+    # Sort by text: mixed value types would crash the evaluating process (see broker/sparql/sorting.py).
     (1, st.builds("SELECT {} {{ {} }} ORDER BY DESC(STR({})) STR(?s)".format, _SHOWN, patterns(), variables)),
-    # What a slice holds is sure where rows that tie are equal.
+    # A slice is deterministic if tied rows are identical.
     (1, st.builds("SELECT (STR({}) AS ?k) {{ {} }} ORDER BY ?k LIMIT 2".format, variables, patterns())),
     (1, st.builds("SELECT {} {{ {} }} VALUES ?s {{ {} }}".format, _SHOWN, patterns(), things)),
 )
@@ -339,7 +339,7 @@ _FUNCTIONS = st.sampled_from(
         "SUM(?w)",
     )
 )
-# Over PLAIN_NUMBERS only: of numbers that are equal, or not exact, what comes out depends on who comes first.
+# Only for PLAIN_NUMBERS: with equal or inexact numbers, the result depends on the evaluation order.
 aggregates = _asked(
     one_of_weighted(
         (
@@ -374,7 +374,7 @@ aggregates = _asked(
         ),
     )
 )
-# The same with other constants: what one unit serves.
+# Queries that differ only in constants, and so share one processing unit.
 _SHAPES = (
     "SELECT ?s {{ ?s :value ?v ; a {type} FILTER(?v {op} {number}) }}",
     "SELECT ?s ?v {{ ?s :value ?v FILTER(?v > {number} && ?v <= {other}) }}",
@@ -402,7 +402,7 @@ _COUNTING_SHAPES = (
 
 
 def cases(shapes=_SHAPES):
-    """A query that differs from others in constants only."""
+    """Generate a query that differs from other generated queries only in its constants."""
     return _asked(
         st.builds(
             lambda shape, thing, room, type_, operator, number, other: shape.format(

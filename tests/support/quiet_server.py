@@ -1,4 +1,4 @@
-"""The HTTP server of the tests' stand-ins."""
+"""HTTP server base class for fake services in tests."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from http.server import ThreadingHTTPServer
 
 
 class QuietServer(ThreadingHTTPServer):
-    """Does not print that a client hung up."""
+    """HTTP server that does not print an error when a client disconnects."""
 
     def handle_error(self, request, client_address) -> None:
         if not isinstance(sys.exception(), OSError):

@@ -1,4 +1,4 @@
-"""Random updates that meet given queries: made of the terms and patterns of the data and of the queries themselves."""
+"""Random updates that affect given queries, built from the terms and patterns of the data and the queries."""
 
 from __future__ import annotations
 
@@ -35,8 +35,8 @@ NUMBERS = tuple(
 )
 
 
-class Wish(NamedTuple):
-    """A triple that a query looks for; None is any term."""
+class WantedPattern(NamedTuple):
+    """Triple pattern that a query matches; None matches any term."""
 
     subject: NamedNode | None
     predicate: NamedNode | None
@@ -44,8 +44,8 @@ class Wish(NamedTuple):
     graphs: tuple[NamedNode | DefaultGraph, ...]
 
 
-def wishes(analysis: Analysis, named: Sequence[NamedNode]) -> list[Wish]:
-    """What an analysed query looks for, where `named` are the graphs that there are."""
+def wishes(analysis: Analysis, named: Sequence[NamedNode]) -> list[WantedPattern]:
+    """List the patterns that an analyzed query matches, given the existing named graphs `named`."""
     found = []
     for one in analysis.occurrences:
         graphs = list(named if one.graphs.named is None else sorted(one.graphs.named, key=str))
@@ -56,17 +56,21 @@ def wishes(analysis: Analysis, named: Sequence[NamedNode]) -> list[Wish]:
             for place in (one.subject, one.predicate, one.object)
         ]
         if not isinstance(terms[0], Literal):
-            found.append(Wish(*terms, tuple(graphs)))
+            found.append(WantedPattern(*terms, tuple(graphs)))
     return found
 
 
 class Updates:
-    """A source of updates."""
+    """Generator of random updates."""
 
     def __init__(
-        self, rng: Random, data: Iterable[Quad], wanted: Iterable[Wish], numbers: Sequence[Literal] = NUMBERS
+        self,
+        rng: Random,
+        data: Iterable[Quad],
+        wanted: Iterable[WantedPattern],
+        numbers: Sequence[Literal] = NUMBERS,
     ) -> None:
-        """`numbers` are put in whatever the data and the queries know."""
+        """Create the generator. `numbers` are used as values even if neither the data nor the queries contain them."""
         self._rng = rng
         self._numbers = numbers
         self._data = sorted(data, key=str)
@@ -85,7 +89,7 @@ class Updates:
         self._graphs = [*sorted(graphs, key=str), DefaultGraph(), OTHER_GRAPH]
 
     def any(self, present: Sequence[Quad]) -> Update | GraphWrite:
-        """One more, where these quads are there."""
+        """Generate an update or Graph Store write for a dataset that contains the quads `present`."""
         if self._rng.random() < 0.06:
             return self._graph_write()
         count = self._rng.choice([1, 1, 1, 1, 2, 3])
@@ -109,7 +113,7 @@ class Updates:
         return maker(present)
 
     def _insert(self, _: Sequence[Quad]) -> str:
-        quads = [self._wished() for _ in range(self._rng.choice([1, 1, 2, 4]))]
+        quads = [self._generate_matching_quad() for _ in range(self._rng.choice([1, 1, 2, 4]))]
         return "INSERT DATA { " + " ".join(map(block, quads)) + " }"
 
     def _restore(self, _: Sequence[Quad]) -> str:
@@ -122,10 +126,14 @@ class Updates:
         if not present:
             return self._insert(present)
         quads = self._rng.sample(present, min(len(present), self._rng.choice([1, 1, 2, 4])))
-        return " ; ".join(map(_deletion, quads))
+        return " ; ".join(map(_format_deletion, quads))
 
     def _replace(self, present: Sequence[Quad]) -> str:
-        quad = self._rng.choice(present) if present and self._rng.random() < 0.6 else self._wished()
+        quad = (
+            self._rng.choice(present)
+            if present and self._rng.random() < 0.6
+            else self._generate_matching_quad()
+        )
         subject = quad.subject if isinstance(quad.subject, NamedNode) else self._node()
         new = self._rng.choice(self._numbers) if self._rng.random() < 0.4 else self._object()
         old = block(Quad(subject, quad.predicate, NamedNode("urn:x"), quad.graph_name)).replace(
@@ -156,7 +164,7 @@ class Updates:
         return f"DELETE WHERE {{ {inner if isinstance(graph, DefaultGraph) else f'GRAPH {graph} {{ {inner} }}'} }}"
 
     def _blank(self, _: Sequence[Quad]) -> str:
-        quad = self._wished()
+        quad = self._generate_matching_quad()
         inner = self._rng.choice(
             [
                 f"_:x {quad.predicate} {quad.object}",
@@ -189,15 +197,15 @@ class Updates:
     def _graph_write(self) -> GraphWrite:
         graph = self._graph()
         name = None if isinstance(graph, DefaultGraph) else graph.value
-        quads = [self._wished() for _ in range(self._rng.randint(0, 3))]
+        quads = [self._generate_matching_quad() for _ in range(self._rng.randint(0, 3))]
         triples = "\n".join(f"{quad.subject} {quad.predicate} {quad.object} ." for quad in quads)
         edit = self._rng.choice([GraphEdit.MERGE, GraphEdit.MERGE, GraphEdit.REPLACE, GraphEdit.DROP])
         return GraphWrite(edit, name, "" if edit is GraphEdit.DROP else triples)
 
     # --- terms --------------------------------------------------------------------------------------------------
 
-    def _wished(self) -> Quad:
-        """A quad that a query could look for."""
+    def _generate_matching_quad(self) -> Quad:
+        """Generate a quad that could match one of the queries."""
         if not self._wanted or self._rng.random() < 0.15:
             return Quad(self._node(), self._predicate(), self._object(), self._graph())
         wish = self._rng.choice(self._wanted)
@@ -223,13 +231,13 @@ class Updates:
 
 
 def block(quad: Quad) -> str:
-    """A quad as INSERT DATA has it."""
+    """Format a quad for INSERT DATA."""
     triple = f"{quad.subject} {quad.predicate} {quad.object} ."
     return triple if isinstance(quad.graph_name, DefaultGraph) else f"GRAPH {quad.graph_name} {{ {triple} }}"
 
 
-def _deletion(quad: Quad) -> str:
-    """Deletes it; where it has blank nodes, which can't be named, one that is alike."""
+def _format_deletion(quad: Quad) -> str:
+    """Build an update that deletes a quad, or a similar quad if blank nodes prevent naming it."""
     inner = [
         f"?{name}" if isinstance(term, BlankNode | Triple) else str(term)
         for name, term in (("s", quad.subject), ("p", quad.predicate), ("o", quad.object))

@@ -1,4 +1,4 @@
-"""HTTP as bytes on a socket, for what no client library would send."""
+"""Raw HTTP over a socket, for requests that no client library would send."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 
 
 class Raw:
-    """One TCP connection."""
+    """TCP connection that sends arbitrary bytes and parses HTTP responses."""
 
     def __init__(self, url: str, timeout_s: float = 30) -> None:
         address = urlsplit(url)
@@ -23,31 +23,31 @@ class Raw:
         self.close()
 
     def close(self) -> None:
-        """Hang up."""
+        """Close the connection."""
         self._file.close()
         self.socket.close()
 
     def send(self, *parts: str | bytes) -> None:
-        """Send bytes, and texts as UTF-8."""
+        """Send bytes, encoding strings as UTF-8."""
         self.socket.sendall(b"".join(part.encode() if isinstance(part, str) else part for part in parts))
 
     def response(self, method: str = "GET") -> tuple[int, http.client.HTTPMessage, bytes]:
-        """Status, headers and body of the next response."""
-        response = http.client.HTTPResponse(_Connection(self._file), method=method)  # type: ignore[arg-type]
+        """Read the next response, and return its status, headers and body."""
+        response = http.client.HTTPResponse(_SocketAdapter(self._file), method=method)  # type: ignore[arg-type]
         response.begin()
         return response.status, response.headers, response.read()
 
     def line(self) -> bytes:
-        """The next line."""
+        """Read the next line."""
         return self._file.readline()
 
     def rest(self) -> bytes:
-        """All bytes until the broker closes."""
+        """Read all bytes until the broker closes the connection."""
         return self._file.read()
 
 
-class _Connection:
-    """Stands for the socket: the response reads the bytes that are its own and leaves the file open."""
+class _SocketAdapter:
+    """Socket substitute that lets an HTTP response read its own bytes without closing the shared file."""
 
     def __init__(self, file: Any) -> None:
         self._file = file
@@ -56,7 +56,7 @@ class _Connection:
         return self
 
     def close(self) -> None:
-        """The next response is read from the same file."""
+        """Leave the file open for the next response."""
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._file, name)
@@ -65,7 +65,7 @@ class _Connection:
 def exchange(
     url: str, *parts: str | bytes, method: str = "GET"
 ) -> tuple[int, http.client.HTTPMessage, bytes]:
-    """Send bytes on a connection of their own; status, headers and body of the response."""
+    """Send bytes on a new connection, and return the response's status, headers and body."""
     with Raw(url) as raw:
         raw.send(*parts)
         return raw.response(method)

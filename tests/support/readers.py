@@ -1,4 +1,4 @@
-"""Stores with reader processes, and what tests ask and see of them."""
+"""Helpers for testing stores with reader processes."""
 
 from __future__ import annotations
 
@@ -26,13 +26,13 @@ GRAPH = NamedNode(f"{EX}g")
 
 
 def quad(subject, value, graph=None, predicate="p"):
-    """One quad; the value is a number, a text or a term."""
+    """Build a quad whose object is a number, a string or a term."""
     term = value if isinstance(value, BlankNode | NamedNode | Literal) else Literal(value)
     return Quad(subject_of(subject), NamedNode(EX + predicate), term, graph or DefaultGraph())
 
 
 def odd_iri():
-    """A term that no text can name, as a lenient reader lets it in."""
+    """Return an IRI that SPARQL syntax cannot express, but that a lenient parser accepts."""
     text = rb"<http://x/s> <http://x/p> <http://x/a\u003E b> ."
     (triple,) = pyoxigraph.parse(text, format=pyoxigraph.RdfFormat.N_TRIPLES, lenient=True)
     return triple.object
@@ -43,16 +43,16 @@ def subject_of(name):
 
 
 def question(text, **options):
-    """A question with the prefix `:`."""
+    """Build a query request with the prefix `:` declared."""
     return Question(text, EX, PREFIXES, **options)
 
 
 def wanted():
-    """Nobody gives up."""
+    """Act as a cancellation check that never cancels."""
 
 
 def deadline(seconds):
-    """A check that raises from then on, and counts its calls."""
+    """Return a cancellation check that counts its calls and raises after `seconds`."""
     until = time.monotonic() + seconds
 
     def check():
@@ -65,7 +65,7 @@ def deadline(seconds):
 
 
 class File(BytesIO):
-    """A sink in memory."""
+    """In-memory sink for query results."""
 
     form = None
     format = None
@@ -75,7 +75,7 @@ class File(BytesIO):
 
 
 class World:
-    """A store, its lock, and processes that answer for it."""
+    """Store with its lock and its reader processes."""
 
     def __init__(  # noqa: PLR0913 - as the pool's
         self, path, quads, *, count=2, memory_bytes=0, idle_s=60.0, pending_quads=10_000
@@ -91,7 +91,7 @@ class World:
         self.pool = ReaderProcesses(self.source, count, memory_bytes, idle_s, pending_quads)
 
     def write(self, inserted=(), deleted=(), created=(), dropped=()):
-        """As the core thread does."""
+        """Apply a change to the store as the core thread does."""
         self.write_delta(
             QuadDelta(frozenset(inserted), frozenset(deleted), frozenset(created), frozenset(dropped))
         )
@@ -102,7 +102,7 @@ class World:
             self.pool.told(delta)
 
     def answer(self, text, format_=None, check=wanted, **options):
-        """What a process says, as bytes."""
+        """Run a query in a reader process, and return the serialized results."""
         sink = File()
         self.pool.answer(
             question(text, **options),
@@ -113,11 +113,11 @@ class World:
         return sink.getvalue()
 
     def values(self, text):
-        """The answer's rows, as lines of CSV, sorted."""
+        """Run a query, and return its rows as sorted CSV lines."""
         return sorted(self.answer(text, CSV).decode().split("\r\n")[1:-1])
 
     def processes(self):
-        """The numbers of the processes that live."""
+        """Return the IDs of the live reader processes."""
         return {process.pid for process in self.pool._living.copy()}
 
 
@@ -132,7 +132,7 @@ DATA = [
 
 
 def children():
-    """The processes whose parent this one is, zombies too."""
+    """List the child processes of this process, including zombies."""
     found = set()
     for task in Path("/proc/self/task").iterdir():
         with contextlib.suppress(FileNotFoundError):  # a thread that ended meanwhile
@@ -152,7 +152,7 @@ def watch_for_work(pid):
 
 
 class Answering:
-    """A query that runs on a thread until it is let go on; the thread stays until it is joined, and its process too."""
+    """Query that is paused on a thread until released. The thread and its reader process live until it is joined."""
 
     def __init__(self, world):
         self._started, self._go_on, self._done, self._leave = (threading.Event() for _ in range(4))
@@ -172,7 +172,7 @@ class Answering:
     def _run(self):
         try:
             self._world.pool.answer(question("SELECT ?s ?o { ?s :p ?o }"), lambda _: CSV, self, wanted)
-        except Exception as error:  # noqa: BLE001 - the test looks at it
+        except Exception as error:  # noqa: BLE001 - checked by the test
             self.error = error
         self._done.set()
         self._leave.wait(60)
@@ -189,7 +189,7 @@ class Answering:
 
 
 def ring(size=400):
-    """Nodes, each with links to others and a value."""
+    """Build a ring of nodes, each with a value and links to other nodes."""
     found = []
     for n in range(size):
         found.append(quad(f"n{n}", f"value {n}"))

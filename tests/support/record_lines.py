@@ -1,15 +1,15 @@
-"""What stands in records, with a look at each of them: that it is what `records.py` says."""
+"""Helpers that extract the lines of records and validate them against the format in `records.py`."""
 
 from __future__ import annotations
 
 
 def lines_in(frame):
-    """The lines of all records: quads, and JSON objects of rejected rows."""
+    """Return the lines of all records in a frame: quads, and JSON objects for rejected rows."""
     return [line for row in frame.collect() for line in lines_of(row)]
 
 
 def lines_of(row):
-    """Those of one record."""
+    """Return the lines of one record."""
     if row.subject is None:
         return []
     if row.subject.startswith("{"):

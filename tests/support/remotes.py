@@ -1,4 +1,4 @@
-"""A core over a remote endpoint, as the broker makes it."""
+"""Helpers for testing a core that uses a remote SPARQL endpoint."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from .stores import remote
 
 
 def remote_core(query, update, **settings):
-    """The store behind the endpoint, and its core."""
+    """Create a remote store and its core, as the broker does."""
     store = remote(query, update, **settings)
     sparql = SparqlConfig()
     apart = settings.get("endpoint_graphs_apart", False)
@@ -23,8 +23,8 @@ def remote_core(query, update, **settings):
     return store, Core(store, subscriptions)
 
 
-def meets(pattern, quad):
-    """Whether a quad is one of a pattern; a blank node stands for any."""
+def matches_pattern(pattern, quad):
+    """Return whether a quad matches a pattern, in which a blank node matches any blank node."""
     pairs = zip(pattern, (quad.subject, quad.predicate, quad.object, quad.graph_name), strict=True)
     return all(
         known is None or known == term or (type(known) is type(term) and str(known).startswith("_:"))
@@ -33,9 +33,10 @@ def meets(pattern, quad):
 
 
 def contains(candidates, delta):
-    """Whether all of a change is among what it could be at most."""
+    """Return whether the estimated candidates include every quad of a delta."""
     if not all(
-        any(meets(one, quad) for one in candidates.patterns) for quad in delta.inserted | delta.deleted
+        any(matches_pattern(one, quad) for one in candidates.patterns)
+        for quad in delta.inserted | delta.deleted
     ):
         return False
     named = {one.graph for one in candidates.patterns if one[:3] == (None, None, None)}

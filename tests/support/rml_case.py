@@ -1,14 +1,17 @@
-"""RML's test cases (tests/clients/historic/rml_cases), for any evaluator.
+"""Runner of the RML test cases (tests/clients/historic/rml_cases) for any evaluator.
 
     @pytest.mark.parametrize("case", cases(), ids=str)
     def test_..(case, tmp_path):
         case.check(tmp_path, evaluate)
 
-`evaluate(mapping)` gets the plan, whose sources' paths are files below `tmp_path`, and gives lines of N-Quads and how many rows
-were broken: `(set[str], int)`.  `check` compares the quads as RDF datasets, blank nodes by isomorphism (our IRIs for them become
-blank nodes again), and wants an error or a broken row where the case does.  By hand: `case.write(directory)` puts the files there and
-gives the mapping's path, `Case.mapping(directory)` the plan, `rows(source)` a source's rows in plain Python, `.expected()`
-the quads.  What can't pass, and why, stands in `EXCEPTIONS`: these are expected to fail in the way that is written there.
+`evaluate(mapping)` receives the plan, whose sources are files under `tmp_path`, and returns the N-Quads lines and the
+number of rejected rows. `check` compares the quads as RDF datasets up to blank node isomorphism, after
+turning skolem IRIs
+back into blank nodes. If the case specifies an error, it expects an exception or a rejected row.
+
+For debugging, `case.write(directory)` writes the files, `case.mapping(directory)` returns the plan,
+`rows(source)` reads
+a source, and `case.expected()` returns the quads. `EXCEPTIONS` lists the cases that are expected to fail, and how.
 """
 
 from __future__ import annotations
@@ -58,7 +61,7 @@ EXCEPTIONS: dict[str, str] = {
 
 @dataclass(frozen=True)
 class Case:
-    """One test case: a mapping, its sources, and the quads or the error that it must give."""
+    """RML test case: a mapping, its sources, and the expected quads or error."""
 
     set: str
     name: str
@@ -72,28 +75,28 @@ class Case:
 
     @property
     def is_error(self) -> bool:
-        """Whether it must not go well."""
+        """Whether the case expects an error."""
         return self.output is None
 
     def write(self, directory: Path) -> Path:
-        """Put its files into a directory; the path of the mapping."""
+        """Write the case's files into a directory, and return the path of the mapping."""
         for name, content in self.files.items():
             (directory / name).write_bytes(content)
         return directory / "mapping.ttl"
 
     def mapping(self, directory: Path) -> Mapping:
-        """The plan, of files in the directory."""
+        """Return the mapping plan for the case's files in `directory`."""
         return read_rml(self.write(directory), self.base_iri)
 
     def expected(self) -> Dataset:
-        """What must come out."""
+        """Return the expected dataset."""
         try:
             return dataset((self.output or "").encode(), self.base_iri)
         except SyntaxError as error:
             raise AssertionError("what the case expects is no N-Quads") from error
 
     def check(self, directory: Path, evaluate: Evaluate) -> None:
-        """Whether an evaluator does what the case wants."""
+        """Assert that an evaluator produces the case's expected outcome."""
         try:
             with contextlib.chdir(directory):  # which rml:CurrentWorkingDirectory means
                 lines, broken = evaluate(self.mapping(directory))
@@ -110,11 +113,11 @@ class Case:
 
 
 def cases() -> list[Case]:
-    """All of them, in the order of their names."""
-    return [case for path in sorted(CASES.glob("*.json")) for case in _read(path)]
+    """Return all RML test cases, sorted by name."""
+    return [case for path in sorted(CASES.glob("*.json")) for case in _read_cases(path)]
 
 
-def _read(path: Path) -> Iterator[Case]:
+def _read_cases(path: Path) -> Iterator[Case]:
     document = json.loads(path.read_text(encoding="utf-8"))
     for name, files in sorted(document["cases"].items()):
         output = files.get("output")
@@ -126,16 +129,16 @@ def _read(path: Path) -> Iterator[Case]:
 
 
 def plain(mapping: Mapping) -> tuple[set[str], int]:
-    """The evaluator in plain Python."""
+    """Evaluate a mapping with the pure Python reference implementation."""
     lines, broken = plain_mapping_of({source.name: rows(source) for source in mapping.sources}, mapping)
     return lines, len({(source, row) for source, row, _ in broken})
 
 
 def rows(source: Source) -> list[dict[str, Any]]:
-    """The rows of a file, read in plain Python.
+    """Read the rows of a source file in pure Python.
 
     Raises:
-        SourceError: there is no such file, it can't be read, or a line of it has too few or too many columns.
+        SourceError: The file is missing or unreadable, or a line has the wrong number of columns.
     """
     try:
         content = Path(source.path).read_bytes()
@@ -146,7 +149,7 @@ def rows(source: Source) -> list[dict[str, Any]]:
         return list(_csv_rows(text, source))
     if source.format == "jsonl":
         return [json.loads(line) for line in text.splitlines() if line.strip()]
-    return _iterated(json.loads(text), json_path(source.iterator))
+    return _apply_json_iterator(json.loads(text), json_path(source.iterator))
 
 
 def _csv_rows(text: str, source: Source) -> Iterator[dict[str, str | None]]:
@@ -162,14 +165,14 @@ def _csv_rows(text: str, source: Source) -> Iterator[dict[str, str | None]]:
             }
 
 
-def _iterated(document: Any, path: tuple[str | int | None, ...]) -> list[dict[str, Any]]:
+def _apply_json_iterator(document: Any, path: tuple[str | int | None, ...]) -> list[dict[str, Any]]:
     found = [document]
     for step in path:
-        found = [inner for outer in found for inner in _inner(outer, step)]
+        found = [inner for outer in found for inner in _apply_iterator_step(outer, step)]
     return found
 
 
-def _inner(outer: Any, step: str | int | None) -> list[Any]:
+def _apply_iterator_step(outer: Any, step: str | int | None) -> list[Any]:
     if step is None:
         return outer if isinstance(outer, list) else []
     if isinstance(outer, dict) and isinstance(step, str):
@@ -178,17 +181,18 @@ def _inner(outer: Any, step: str | int | None) -> list[Any]:
 
 
 def dataset(content: bytes, base_iri: str) -> Dataset:
-    """The quads with canonical names for blank nodes; equal datasets are isomorphic."""
+    """Parse quads and canonicalize their blank nodes, so that isomorphic datasets compare equal."""
     prefix = genid(base_iri)
     found = Dataset(
-        Quad(*(_blank(term, prefix) for term in quad)) for quad in parse(content, format=RdfFormat.N_QUADS)
+        Quad(*(_deskolemize(term, prefix) for term in quad))
+        for quad in parse(content, format=RdfFormat.N_QUADS)
     )
     found.canonicalize(CanonicalizationAlgorithm.UNSTABLE)
     return found
 
 
-def _blank(term: Any, prefix: str) -> Any:
-    """Our IRI for a blank node as one."""
+def _deskolemize(term: Any, prefix: str) -> Any:
+    """Turn a skolem IRI back into a blank node."""
     if isinstance(term, NamedNode) and term.value.startswith(prefix):
         return BlankNode(f"b{term.value.removeprefix(prefix).encode().hex()}")
     return term

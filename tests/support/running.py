@@ -1,4 +1,4 @@
-"""Real brokers in processes of their own, for tests over real sockets."""
+"""Broker and Oxigraph subprocesses for tests over real sockets."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from .running_program import RunningProgram, started
 
 
 def free_port() -> int:
-    """One that nobody listens at, below those that the system hands out: no connection takes it while a server starts."""
+    """Find an unused port below the ephemeral range, so that no outgoing connection takes it while a server starts."""
     while True:
         port = 20_000 + secrets.randbelow(12_000)
         with socket.socket() as probe, contextlib.suppress(OSError):
@@ -25,10 +25,11 @@ def free_port() -> int:
 
 @dataclass
 class RunningBroker(RunningProgram):
-    """`triplewire serve` on free ports; `http` is the base URL, `ws` the subscribe URL of the WebSocket port.
+    """`triplewire serve` process on free ports.
 
-    `streams` is the base URL of the stream port.  `https`, `wss` and `streams_tls` are the same over TLS, "" without a
-    certificate.
+    `http` is the base URL, `ws` the WebSocket subscribe URL, and `streams` the base URL of the stream port.
+    `https`, `wss`
+    and `streams_tls` are their TLS counterparts, which are "" without a certificate.
     """
 
     http: str
@@ -40,7 +41,7 @@ class RunningBroker(RunningProgram):
 
     @classmethod
     def start(cls, *arguments: str, env: dict[str, str] | None = None, memory: bool = True) -> RunningBroker:
-        """Start it and wait for `ready`; raises RuntimeError with its output where it ends instead."""
+        """Start the broker and wait until it is ready. If it exits instead, raise RuntimeError with its output."""
         command = ["--http-port", "0", "--ws-port", "0", "--stream-port", "0", "--set", "tls.stream_port=0"]
         command += ["--memory", *arguments] if memory else [*arguments]
         found = started("serve", *command, env=env)
@@ -60,7 +61,7 @@ class RunningBroker(RunningProgram):
 
 @dataclass
 class RunningOxigraph:
-    """`oxigraph serve`, in memory where no location is given: the remote SPARQL endpoint of the tests."""
+    """`oxigraph serve` process that acts as the remote SPARQL endpoint. Without a location, it stores data in memory."""
 
     process: subprocess.Popen[bytes]
     url: str

@@ -1,4 +1,4 @@
-"""A program of the project in a process of its own, which says `ready` when it answers."""
+"""Helpers that run a `triplewire` server command as a subprocess and wait until it prints `ready`."""
 
 from __future__ import annotations
 
@@ -14,16 +14,16 @@ from typing import NamedTuple
 from . import preloaded
 
 
-class Started(NamedTuple):
-    """The process, the file that has its log, and the lines with which it says where it is, `ready` the last."""
+class StartedProgram(NamedTuple):
+    """Started process with its log file and its startup lines, which list its addresses and end with `ready`."""
 
     process: subprocess.Popen[str]
     log_path: Path
     lines: list[str]
 
 
-def started(name: str, *arguments: str, env: dict[str, str] | None = None) -> Started:
-    """`triplewire NAME ...`, when it is ready; raises RuntimeError with its output where it ends instead."""
+def started(name: str, *arguments: str, env: dict[str, str] | None = None) -> StartedProgram:
+    """Start `triplewire NAME ...` and wait until it is ready. If it exits instead, raise RuntimeError with its output."""
     log = tempfile.NamedTemporaryFile(  # noqa: SIM115 - it outlives this function
         mode="w", suffix=".log", prefix="triplewire-", delete=False
     )
@@ -40,7 +40,7 @@ def started(name: str, *arguments: str, env: dict[str, str] | None = None) -> St
     for line in process.stdout:
         lines.append(line.rstrip("\n"))
         if lines[-1] == "ready":
-            return Started(process, Path(log.name), lines)
+            return StartedProgram(process, Path(log.name), lines)
     process.wait()
     process.stdout.close()
     message = f"`{name}` ended with {process.returncode}: {lines} {Path(log.name).read_text()}"
@@ -49,7 +49,7 @@ def started(name: str, *arguments: str, env: dict[str, str] | None = None) -> St
 
 @dataclass
 class RunningProgram:
-    """One that was `started`; who starts it ends it, by `stop` or `kill`."""
+    """Running server process, which the caller must end with `stop` or `kill`."""
 
     process: subprocess.Popen[str]
     log_path: Path
@@ -64,7 +64,7 @@ class RunningProgram:
         return self.log_path.read_text(encoding="utf-8", errors="replace")
 
     def stop(self, timeout: float = 30) -> int:
-        """SIGTERM, and its exit status; the log of one that does not end is left where it is."""
+        """Send SIGTERM and return the exit status. If the process does not exit, its log is preserved."""
         if self.alive:
             self.process.send_signal(signal.SIGTERM)
         try:
@@ -79,7 +79,7 @@ class RunningProgram:
         return status
 
     def kill(self) -> None:
-        """As by a loss of power."""
+        """Kill the process abruptly, as a power failure would."""
         self.process.kill()
         self.process.wait()
         self._close()

@@ -1,4 +1,4 @@
-"""A real relay of an overlay in a process of its own."""
+"""Relay subprocess for overlay tests."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from .running_program import RunningProgram, started
 
 @dataclass
 class RunningRelay(RunningProgram):
-    """`triplewire relay` on free ports; `streams` is the base URL of its stream port, `links` that of its links."""
+    """`triplewire relay` process on free ports. `streams` and `links` are the base URLs of its stream and link ports."""
 
     streams: str
     links: str
@@ -21,7 +21,7 @@ class RunningRelay(RunningProgram):
     def start(
         cls, *arguments: str, streams: tuple[str, ...] = ("news",), env: dict[str, str] | None = None
     ) -> RunningRelay:
-        """Start it and wait for `ready`; raises RuntimeError with its output where it ends instead."""
+        """Start the relay and wait until it is ready. If it exits instead, raise RuntimeError with its output."""
         command = ["--stream-port", "0", "--link-port", "0"]
         for name in streams:
             command += ["--stream", name]
@@ -34,16 +34,16 @@ class RunningRelay(RunningProgram):
 
     @property
     def pages(self) -> str:
-        """Where its health and figures are."""
+        """Base URL of the relay's health and metrics endpoints."""
         return "http" + self.links.removeprefix("ws")
 
     def figures(self) -> dict[str, float]:
-        """What its /metrics tells."""
+        """Fetch the relay's metrics by name."""
         return figures(f"{self.pages}/metrics")
 
 
 def figures(url: str) -> dict[str, float]:
-    """The values of a page of metrics by their names, those without labels."""
+    """Fetch a metrics page, and return the values of its unlabeled metrics by name."""
     page = httpx.get(url, timeout=30)
     assert page.status_code == 200, page.text
     lines = [line.split(" ") for line in page.text.splitlines() if not line.startswith("#")]

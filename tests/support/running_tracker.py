@@ -1,4 +1,4 @@
-"""A real tracker in a process of its own, and nodes that tell it over HTTP that they have what it told them to have."""
+"""Tracker subprocess, and fake nodes that report over HTTP that they have followed its instructions."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ _CONSUMERS = (3, 0, 120, 40, 1500, 12, 260)
 
 @dataclass
 class RunningTracker(RunningProgram):
-    """`triplewire tracker` on a free port; `http` is its base URL."""
+    """`triplewire tracker` process on a free port; `http` is its base URL."""
 
     http: str
 
     @classmethod
     def start(cls, *arguments: str, env: dict[str, str] | None = None) -> RunningTracker:
-        """Start it and wait for `ready`; raises RuntimeError with its output where it ends instead."""
+        """Start the tracker and wait until it is ready. If it exits instead, raise RuntimeError with its output."""
         found = started("tracker", "--set", "tracker.port=0", *arguments, env=env)
         return cls(
             *found, next(m.group() for line in found.lines if (m := re.search(r"http://[^/\s]+", line)))
@@ -34,7 +34,7 @@ class RunningTracker(RunningProgram):
 
 
 class FakeNodes:
-    """So many nodes of a stream, shared out to the regions of the world, without sockets of their own."""
+    """Group of simulated nodes of one stream, spread over the world's regions, without sockets of their own."""
 
     def __init__(
         self,
@@ -45,7 +45,7 @@ class FakeNodes:
         letters: str = "abcdefgh",
         headers: dict[str, str] | None = None,
     ) -> None:
-        """Nodes of two streams need other `letters`, or they are the same nodes, and leave the one for the other."""
+        """Create the nodes. Use different `letters` for each stream, or the same nodes would switch between the streams."""
         self.http = httpx.Client(base_url=at, timeout=30, headers=headers)
         self.stream = stream
         self.regions = {f"{REGIONS[n % _WORLD]}-{letters[n // _WORLD]}": n % _WORLD for n in range(count)}
@@ -63,12 +63,12 @@ class FakeNodes:
         return Simulated(name, REGIONS[self.regions[name]], links=links, rtt_ms=self.rtt_ms, more=said)
 
     def rtt_ms(self, node: str, peer: str) -> float:
-        """There and back, as far as it is between their regions."""
+        """Return the round-trip time between the regions of two nodes."""
         here, there = self.regions[node], self.regions.get(peer, 0)
         return one_way_ms(here, there) + one_way_ms(there, here)
 
     def put(self, name: str) -> None:
-        """Its status, and it does as it is told."""
+        """Send a node's status to the tracker, and apply the instructions in the response."""
         headers = {"Content-Type": "application/json"}
         node = self.nodes[name]
         answer = self.http.put(f"/nodes/{name}", content=node.status().encode(), headers=headers)
@@ -76,7 +76,7 @@ class FakeNodes:
         node.take(Instructions.read(answer.content, StatusLimits()))
 
     def settle(self) -> None:
-        """Until all have what they were told and have said so, or five rounds."""
+        """Exchange statuses until all nodes have confirmed their instructions, for at most five rounds."""
         for _ in range(5):
             before = self.links()
             for name in self.nodes:
@@ -85,11 +85,11 @@ class FakeNodes:
                 return
 
     def links(self) -> dict[str, set[str]]:
-        """What each has links with."""
+        """Map each node to its linked neighbors."""
         return {name: set(node.links.get(self.stream, ())) for name, node in self.nodes.items()}
 
     def leave(self, name: str) -> None:
-        """Says goodbye; the others are told with their next statuses."""
+        """Deregister a node. The other nodes learn of it in the response to their next status."""
         answer = self.http.delete(f"/nodes/{name}", params={"instance": self.nodes[name].instance})
         assert answer.status_code == 204, answer.text
         del self.nodes[name]

@@ -1,4 +1,4 @@
-"""A scheduler with a real core over a real store, whose updates can be held up."""
+"""Scheduler with a real core and store, whose updates a test can block."""
 
 from __future__ import annotations
 
@@ -21,16 +21,16 @@ MANY = Query(f"SELECT * {{ {' '.join(f'VALUES ?{name} {{ {DIGITS} }}' for name i
 
 
 def choose(form):
-    """The first format."""
+    """Choose the first result format for a query form."""
     return negotiate(None, formats_of(form))
 
 
 class Inbox:
-    """A subscriber's messages."""
+    """Recorder of a subscriber's messages."""
 
     def __init__(self):
         self.messages = []
-        self.flushed = 0  # so many messages
+        self.flushed = 0  # number of flushed messages
         self.finished = False
 
     def put(self, message):
@@ -44,7 +44,7 @@ class Inbox:
 
 
 class Running:
-    """A scheduler over a store whose updates can be held up."""
+    """Running scheduler over a store whose updates a test can block."""
 
     def __init__(self, limits=None, store=None, **config):
         limits = limits or LimitsConfig()
@@ -54,7 +54,7 @@ class Running:
         apply, loop_thread = self.store.apply, threading.current_thread()
 
         def held_up(*arguments):
-            if threading.current_thread() is not loop_thread:  # which would have to open the gate
+            if threading.current_thread() is not loop_thread:  # blocking the loop thread would deadlock
                 self.gate.wait(30)
             return apply(*arguments)
 
@@ -66,21 +66,21 @@ class Running:
         self.scheduler = Scheduler(core, self.store, SchedulerConfig(**config), limits)
 
     def submit(self, request):
-        """A task that waits for the reply."""
+        """Submit a request, and return a task that waits for the reply."""
         return asyncio.create_task(self.scheduler.submit(request))
 
     async def subscribed(self, query=ALL):
-        """An inbox with the first results in it, and its subscriber."""
+        """Subscribe to a query, and return the subscriber and an inbox that contains the initial results."""
         inbox = Inbox()
         subscriber = self.scheduler.join(inbox)
         await self.scheduler.submit(Subscribe(query, subscriber))
         return inbox, subscriber
 
     async def whole(self, text):
-        """The rows of a small answer."""
+        """Run a small query and return all its rows."""
         return parse_results((await self.scheduler.query(Query(PROLOGUE + text), choose)).whole).rows
 
 
 async def turn():
-    """Tasks that were made have begun."""
+    """Yield to the event loop until newly created tasks have started."""
     await asyncio.sleep(0.01)

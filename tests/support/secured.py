@@ -1,4 +1,4 @@
-"""A broker that is closed, for tests over real sockets: TLS, an authorization server, permissions; and its clients."""
+"""Broker with TLS, an authorization server and permissions, and its clients, for tests over real sockets."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from .subscriber import Subscriber
 if TYPE_CHECKING:
     from pathlib import Path
 
-# What the clients of most tests may do; `nobody` may register, and that is all.
+# Client permissions for most tests; `nobody` may only register.
 PERMISSIONS = """
 [clients.all]
 scopes = ["query", "update", "subscribe", "publish"]
@@ -44,7 +44,7 @@ scopes = []
 
 
 class SecuredBroker:
-    """A broker with its files in `directory`; `settings` are `section.key=value`."""
+    """Secured broker process with its files in `directory`; `settings` have the form `section.key=value`."""
 
     def __init__(self, directory: Path, *settings: str, permissions: str | None = PERMISSIONS) -> None:
         self.authority = LocalAuthority(directory)
@@ -79,7 +79,7 @@ class SecuredBroker:
             assert status == 0
 
     def secret(self, identity: str) -> str:
-        """What the identity logs in with; it is registered when it is asked for first."""
+        """Return an identity's client secret, registering the identity on first use."""
         if identity not in self._secrets:
             asked = {"register": {"client_identity": identity, "grant_types": ["client_credentials"]}}
             answer = self.http.post("/oauth/register", json=asked)
@@ -88,7 +88,7 @@ class SecuredBroker:
         return self._secrets[identity]
 
     def token(self, identity: str = "all") -> str:
-        """A new token."""
+        """Request a new access token for an identity."""
         form = {"grant_type": "client_credentials"}
         answer = self.http.post("/oauth/token", data=form, auth=(identity, self.secret(identity)))
         assert answer.status_code == 200, answer.text
@@ -103,7 +103,7 @@ class SecuredBroker:
         return self.http.post("/update", content=text.encode(), headers=given, params=parameters)
 
     def subscriber(self) -> Subscriber:
-        """A connection to the WSS port."""
+        """Open a subscriber connection to the WSS port."""
         return Subscriber(self.running.wss, ssl=self.authority.context())
 
     def wait(self, condition: Any, within_s: float = 30) -> None:

@@ -1,4 +1,4 @@
-"""Brokers that share a dataset on a Kafka, and clients that count at them while writers come and go."""
+"""Brokers that share a dataset through Kafka, and clients that increment counters while the writer changes."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ COUNT = "DELETE {{ :{0} :n ?o }} INSERT {{ :{0} :n ?m }} WHERE {{ :{0} :n ?o BIN
 
 
 class Sharing:
-    """Some of them; `start` gives one more."""
+    """Group of brokers that share one dataset; `start` adds a broker."""
 
     def __init__(self, kafka, *settings):
         self.kafka = kafka
@@ -39,7 +39,7 @@ class Sharing:
         return self.brokers[-1]
 
     def writer(self, within_s=120.0, but=None):
-        """The broker that writes, as the others say; waits until there is one."""
+        """Wait until the brokers report a writer, and return that broker."""
         until = time.monotonic() + within_s
         while time.monotonic() < until:
             for broker in [broker for broker in self.brokers if broker is not but]:
@@ -66,7 +66,7 @@ class Sharing:
 
 
 class Client(threading.Thread):
-    """Counts, each time one more: an update goes to any broker until one has answered that it is made."""
+    """Client that increments a counter, retrying each update at any broker until one acknowledges it."""
 
     def __init__(self, sharing, name, rng, done):
         super().__init__(daemon=True)
@@ -105,7 +105,7 @@ class Client(threading.Thread):
 
 
 class Folded:
-    """A subscription's initial results and changes, added up; it knows all brokers, and begins at the first."""
+    """Accumulated results of a subscription that starts at the first broker and can fail over to the others."""
 
     def __init__(self, brokers, query):
         self.rows = Counter()

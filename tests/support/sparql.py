@@ -1,4 +1,4 @@
-"""SPARQL over HTTP as a test says it: nothing is added to help, and nothing hidden."""
+"""Minimal SPARQL HTTP client for tests, which neither alters requests nor hides errors."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ QUERY, UPDATE = "application/sparql-query", "application/sparql-update"
 
 
 class Sparql:
-    """A kept connection to one broker."""
+    """SPARQL client with a persistent connection to one broker."""
 
     def __init__(self, url: str, timeout_s: float = 30) -> None:
         self.http = httpx.Client(base_url=url, timeout=timeout_s, trust_env=False)
@@ -23,22 +23,22 @@ class Sparql:
         self.http.close()
 
     def query(self, sparql: str, accept: str | None = None, **parameters: Any) -> httpx.Response:
-        """A direct POST to the query path, whatever comes of it."""
+        """POST a query directly, and return the response whatever its status."""
         headers = {"Content-Type": QUERY} | ({"Accept": accept} if accept else {})
         return self.http.post("/query", content=sparql, headers=headers, params=parameters)
 
     def try_update(self, sparql: str, **parameters: Any) -> httpx.Response:
-        """A direct POST to the update path, whatever comes of it."""
+        """POST an update directly, and return the response whatever its status."""
         return self.http.post("/update", content=sparql, headers={"Content-Type": UPDATE}, params=parameters)
 
     def update(self, sparql: str, **parameters: Any) -> None:
-        """An update that must succeed."""
+        """Send an update, and assert that it succeeds."""
         response = self.try_update(sparql, **parameters)
 
         assert response.status_code == 200, response.text
 
     def rows(self, sparql: str, **parameters: Any) -> list[dict[str, str]]:
-        """The rows of a SELECT that must succeed; of each term its value."""
+        """Run a SELECT query that must succeed, and return its rows with each term reduced to its value."""
         response = self.query(sparql, **parameters)
 
         assert response.status_code == 200, response.text
@@ -46,15 +46,15 @@ class Sparql:
         return [{name: term["value"] for name, term in row.items()} for row in found]
 
     def ask(self, sparql: str, **parameters: Any) -> bool:
-        """The answer to an ASK that must succeed."""
+        """Run an ASK query that must succeed, and return its result."""
         return self.query(sparql, **parameters).json()["boolean"]
 
     def health(self) -> dict[str, Any]:
-        """What the broker says of itself."""
+        """Fetch the broker's health report."""
         return self.http.get("/health").json()
 
     def wait_for_health(self, within_s: float = 30, **wanted: Any) -> None:
-        """Wait until the broker says so of itself."""
+        """Wait until the broker's health report contains the expected values."""
         deadline = time.monotonic() + within_s
         while True:
             health = self.health()

@@ -1,6 +1,8 @@
-"""Random datasets, queries and updates over a vocabulary so small that they keep meeting each other.
+"""Hypothesis strategies for datasets, queries and updates over a vocabulary so small that they often match.
 
-Everything is drawn grammar-directed, so nearly every text is SPARQL; what Oxigraph refuses is refused for all alike.
+Generation follows the grammar, so nearly every text is valid SPARQL. A text that Oxigraph rejects is rejected
+by every
+implementation under test.
 """
 
 from __future__ import annotations
@@ -23,7 +25,7 @@ objects = st.one_of(iris, literals)
 
 
 def one_of_weighted(*pairs):
-    """A choice in which each strategy is as frequent as its number says."""
+    """Choose among strategies in proportion to their weights."""
     return st.sampled_from([strategy for number, strategy in pairs for _ in range(number)]).flatmap(
         lambda s: s
     )
@@ -36,7 +38,7 @@ blank_labels = st.sampled_from(["_:m", "_:n"])
 
 @st.composite
 def data_blocks(draw, *, blanks: bool = True):
-    """The inside of INSERT DATA or, without blanks, of DELETE DATA."""
+    """Generate the body of INSERT DATA or, without blank nodes, of DELETE DATA."""
     subjects = st.one_of(iris, blank_labels) if blanks else iris
     values = st.one_of(objects, blank_labels) if blanks else objects
     triples = draw(st.lists(st.tuples(subjects, predicates, values), min_size=1, max_size=4))
@@ -76,7 +78,7 @@ filters = st.one_of(
 
 
 def groups(depth: int = 2):
-    """What stands between the braces of WHERE."""
+    """Generate the body of a WHERE clause."""
     inner = st.deferred(lambda: groups(depth - 1)) if depth else triples
     parts = [(6, triples), (2, filters)]
     if depth:
@@ -119,7 +121,7 @@ selects = st.one_of(
         groups(1),
     ),
     st.builds("SELECT {} WHERE {{ {} }} ORDER BY {}".format, projections, groups(), variables),
-    # what a slice holds is sure where rows that tie are equal
+    # A slice is deterministic if tied rows are identical.
     st.builds(
         "SELECT (STR({}) AS ?t) WHERE {{ {} }} ORDER BY {} LIMIT {} OFFSET {}".format,
         variables,

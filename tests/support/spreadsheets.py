@@ -1,4 +1,4 @@
-"""Small .xlsx files, with no more in them than a reader needs."""
+"""Writer of minimal .xlsx files."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ PACKAGE = "http://schemas.openxmlformats.org/package/2006/relationships"
 
 
 def write_spreadsheet(path, rows):
-    """Texts are shared, numbers are numbers, and a pair (number, style) has one: 1 is a date, 2 a format of its own."""
+    """Write rows to an .xlsx file. A cell is a string, a number, or (number, style), where style 1 is a date and 2 is custom."""
     strings = sorted({cell for row in rows for cell in row if isinstance(cell, str)})
     lines = "".join(
         f'<row r="{number}">'
-        + "".join(_cell(cell, f"{chr(65 + place)}{number}", strings) for place, cell in enumerate(row))
+        + "".join(_format_cell(cell, f"{chr(65 + place)}{number}", strings) for place, cell in enumerate(row))
         + "</row>"
         for number, row in enumerate(rows, start=1)
     )
@@ -41,7 +41,7 @@ def write_spreadsheet(path, rows):
         )
 
 
-def _cell(cell, place, strings):
+def _format_cell(cell, place, strings):
     if cell is None:
         return ""
     if isinstance(cell, str):

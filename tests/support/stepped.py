@@ -1,4 +1,4 @@
-"""An event loop whose clock is turned by hand, and what a stream needs around it: no test of a window has to sleep."""
+"""Manually stepped event loop and stream helpers, so that tests of batching windows never sleep."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ SINCE_1970 = 1_767_225_600.0  # 2026-01-01T00:00:00Z
 
 
 class Handle:
-    """What is to be called; as asyncio's."""
+    """Scheduled callback, like `asyncio.Handle`."""
 
     def __init__(self, callback, args):
         self.callback, self.args = callback, args
@@ -25,7 +25,7 @@ class Handle:
 
 
 class SteppedLoop:
-    """The part of an event loop that streams use.  `step` calls what is ready, `advance` lets time pass."""
+    """The subset of an event loop that streams use. `step` runs the ready callbacks, and `advance` moves the clock."""
 
     def __init__(self):
         self.now = 100.0
@@ -37,7 +37,7 @@ class SteppedLoop:
         return self.now
 
     def wall(self):
-        """Seconds since 1970."""
+        """Return the simulated wall-clock time in seconds since the epoch."""
         return SINCE_1970 + self.now - 100.0
 
     def call_soon(self, callback, *args):
@@ -51,7 +51,7 @@ class SteppedLoop:
         return handle
 
     def step(self):
-        """One step: what was ready when it began."""
+        """Run the callbacks that are ready now, but not those that they schedule."""
         ready, self._ready = self._ready, []
         while self._timers and self._timers[0][0] <= self.now:
             ready.append(heapq.heappop(self._timers)[2])
@@ -60,12 +60,12 @@ class SteppedLoop:
                 handle.callback(*handle.args)
 
     def settle(self):
-        """Steps until nothing is ready at this moment."""
+        """Run callbacks until none is ready at the current time."""
         while self._ready or (self._timers and self._timers[0][0] <= self.now):
             self.step()
 
     def advance(self, seconds):
-        """Let so much time pass, calling what is due in between at its moment."""
+        """Advance the clock, running each callback at its due time."""
         end = self.now + seconds
         self.settle()
         while self._timers and self._timers[0][0] <= end:
@@ -76,17 +76,17 @@ class SteppedLoop:
 
 
 def item(event_id, body=b"<a> <b> <c> .", **fields):
-    """An item of an ordinary source."""
+    """Build a stream item from an ordinary source."""
     return Item(event_id=event_id, **{"source_id": "src-1", "syntax": "text/turtle", "body": body, **fields})
 
 
 def ids(batch):
-    """The events' ids of a batch, or of entries."""
+    """Return the event IDs in a batch or a list of entries."""
     return [entry.item.event_id for entry in getattr(batch, "entries", batch)]
 
 
 class Reader:
-    """Hears every batch of a stream and when it came."""
+    """Stream listener that records every batch with its arrival time."""
 
     def __init__(self, stream, loop):
         self.batches, self.now, self.times = [], [], {}
@@ -116,7 +116,7 @@ class Reader:
 
 
 def stream_of(loop, *, history=None, source_id="stream-1", silence_s=0.0, **settings):
-    """A stream on this loop; without signs of life where not told otherwise."""
+    """Create a stream on the given loop, without heartbeats by default."""
     config = StreamConfig(**settings)
     if history is None:
         history = History("events", config, loop.wall)
@@ -126,11 +126,11 @@ def stream_of(loop, *, history=None, source_id="stream-1", silence_s=0.0, **sett
 
 
 def join(feed, last_seen, limit):
-    """What a new reader of batches is sent first, and the number after which it continues."""
+    """Return the backlog for a new consumer of batches, and the entry number after which it continues."""
     position = max(feed.sent, (last_seen is not None and feed.history.place(last_seen)) or 0)
     return feed.history.replay(last_seen, limit, upto=feed.sent), position
 
 
 def join_now(feed, last_seen, limit):
-    """The same for a reader that `listen_now` serves: what waits in the window is part of what it is sent first."""
+    """Return the backlog, including the open window, and the position for a consumer that uses `listen_now`."""
     return feed.history.replay(last_seen, limit), feed.history.last

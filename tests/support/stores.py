@@ -1,4 +1,4 @@
-"""Small stores with a few triples in three graphs, and ways to ask them."""
+"""Small stores with a few triples in three graphs, and helpers that query them."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ DATA = ":a :p 0 GRAPH :g { :a :p 1 . :b :p 1 } GRAPH :h { :a :p 2 }"
 
 
 def embedded(*, data="", engine="memory", limits=None, journal=None, isolation="thread", **sparql):
-    """An embedded store with settings of its own."""
+    """Create an embedded store with the given settings."""
     limits = limits or LimitsConfig()
     dataset = open_dataset(StoreConfig(data=data, engine=engine), journal or JournalConfig())
     readers = open_readers(dataset, SchedulerConfig(reader_isolation=isolation), limits)
@@ -25,28 +25,28 @@ def embedded(*, data="", engine="memory", limits=None, journal=None, isolation="
 
 
 def remote(query, update, **settings):
-    """A store behind an endpoint."""
+    """Create a store that uses a remote SPARQL endpoint."""
     config = StoreConfig(query_endpoint=query, update_endpoint=update, **settings)
     return EndpointStore(config, SparqlConfig(), LimitsConfig())
 
 
 def fill(store):
-    """The three graphs and nothing else."""
+    """Replace a store's contents with the three sample graphs."""
     store.apply(Update(f"{PROLOGUE} DROP ALL ; INSERT DATA {{ {DATA} }}"))
     return store
 
 
 def ask(store, text, **graphs):
-    """The rows of an answer, each as a text, sorted."""
+    """Run a query, and return its rows as sorted strings."""
     found = store.evaluate(Query(PROLOGUE + text, **graphs)).rows
     return sorted(" ".join(getattr(term, "value", "-") for term in row) for row in found)
 
 
 class File(BytesIO):
-    """A sink in memory that always wants more."""
+    """In-memory sink for query results that never cancels the query."""
 
     def check(self):
-        """Go on."""
+        """Allow the query to continue."""
 
     form = None
     format = None
@@ -56,7 +56,7 @@ class File(BytesIO):
 
 
 def written(store, text, format_):
-    """An answer in a format."""
+    """Run a query, and return its results in the given format."""
     sink = File()
     store.answer(Query(PROLOGUE + text), lambda _: format_, sink)
     return sink

@@ -1,4 +1,4 @@
-"""Streams on the running event loop, and waiting for what happens to them."""
+"""Helpers that create streams on the running event loop and wait for their events."""
 
 from __future__ import annotations
 
@@ -16,17 +16,17 @@ if TYPE_CHECKING:
 
 
 def opened(name: str = "events", silence_s: float = 0.0, **settings) -> Stream:
-    """A stream that keeps nothing over a restart."""
+    """Open a stream whose history is not persisted."""
     return open_stream(name, StreamConfig(**settings), asyncio.get_running_loop(), silence_s=silence_s)
 
 
 def kept(stream) -> list[str]:
-    """The ids of what it keeps."""
+    """Return the event IDs in a stream's history."""
     return [entry.item.event_id for entry in stream.history]
 
 
 async def until(condition: Callable[[], object], timeout_s: float = 30) -> None:
-    """Wait for it."""
+    """Wait until `condition` is true."""
     async with asyncio.timeout(timeout_s):
         while not condition():  # noqa: ASYNC110 - conditions have no event
             await asyncio.sleep(0.002)
@@ -34,7 +34,7 @@ async def until(condition: Callable[[], object], timeout_s: float = 30) -> None:
 
 @contextlib.asynccontextmanager
 async def running(work: Awaitable[None]) -> AsyncIterator[asyncio.Task[None]]:
-    """A task that has begun, and is ended with the block; where it failed, that is raised."""
+    """Run a task for the duration of the block, and raise its error if it failed."""
     task = asyncio.ensure_future(work)
     await asyncio.sleep(0)
     try:

@@ -1,11 +1,11 @@
-"""Doubles of the clients that are out there: each reads as little, and dies as easily, as the real one was seen to.
+"""Imitations of third-party stream clients, with the same limitations and failures as the originals.
 
 - `StrictConsumer`: Ztreamy's published Python client (0.3 to HEAD).
-- `LineJsonConsumer`: a reader of LDJSON over deflate that splits at CRLF and stores the last id.
-- `LineConsumer`: a client for Node.js that reads lines, knows no compression and no last-seen.
+- `LineJsonConsumer`: a reader of deflated LDJSON that splits at CRLF and stores the last ID.
+- `LineConsumer`: a line-based Node.js client that supports neither compression nor last-seen.
 
-Each follows on a thread of its own: `items` are what its callback got, `requests` the targets that it asked for,
-`deaths` why it stopped reading (it stays connected then, and hears nothing), `gave_up` the status that sent it away.
+Each runs on its own thread. `items` has the received items, `requests` the request targets, `deaths` the errors that
+stopped its reading (it then stays connected), and `gave_up` the HTTP status that made it quit.
 """
 
 from __future__ import annotations
@@ -23,8 +23,8 @@ from .strict_reader import Dies, Received, StrictReader
 
 
 @dataclass
-class _Foreign:
-    """A client on a thread; `pace` scales its waits, so that tests need not wait as long as it would."""
+class _ThirdPartyConsumer:
+    """Base class for a client on its own thread. `pace` scales its delays to keep tests fast."""
 
     url: str
     pace: float = 0.01
@@ -33,8 +33,8 @@ class _Foreign:
     requests: list[str] = field(default_factory=list)
     deaths: list[str] = field(default_factory=list)
     gave_up: int | None = None
-    failures: int = 0  # attempts in a row that gave nothing
-    error: BaseException | None = None  # of the double itself, or what is no HTTP
+    failures: int = 0  # consecutive attempts without data
+    error: BaseException | None = None  # a bug in this class, or an invalid HTTP response
 
     def __enter__(self) -> Self:
         self._getting: Getting | None = None
@@ -51,12 +51,12 @@ class _Foreign:
         assert not self._thread.is_alive()
 
     def until(self, count: int, timeout_s: float = 30) -> list[Received]:
-        """Wait for so many items; those that there are then."""
+        """Wait until `count` items have arrived, and return all items received so far."""
         self.reached(lambda: len(self.items) >= count, timeout_s)
         return list(self.items)
 
     def reached(self, condition, timeout_s: float = 30) -> None:
-        """Wait until something is so; AssertionError, with what this client knows, where it is not in time."""
+        """Wait until `condition` is true. On timeout, raise AssertionError with the client's state."""
         deadline = time.monotonic() + timeout_s
         while not condition():
             assert self.error is None, self.error
@@ -65,14 +65,14 @@ class _Foreign:
 
     def _run(self) -> None:
         try:
-            while not self._stopped.is_set() and self._goes_on():
+            while not self._stopped.is_set() and self._consume_one_connection():
                 self._stopped.wait(self._wait_s() * self.pace)
-        except BaseException as error:  # noqa: BLE001 - it is told by whoever waits
+        except BaseException as error:  # noqa: BLE001 - reported to the waiting test
             if not self._stopped.is_set():
                 self.error = error
 
-    def _goes_on(self) -> bool:
-        """One connection; whether there is to be another."""
+    def _consume_one_connection(self) -> bool:
+        """Read from one connection, and return whether to reconnect."""
         try:
             self._getting = Getting(self._next_url(), self._headers(), self.timeout_s)
         except (OSError, Cut):
@@ -92,7 +92,7 @@ class _Foreign:
             self.gave_up = getting.status
             return False
         if getting.status >= 500:
-            # What comes with it goes into its reader of items, which never gets over it.
+            # The original passes the response body to its item parser, which never recovers.
             assert not b"".join(getting.chunks()), "a failure with a body"
             self.failures += 1
             return True
@@ -105,21 +105,21 @@ class _Foreign:
                     try:
                         feed(data)
                     except Dies as death:
-                        # The callback has raised: the connection goes on, and nobody listens.
+                        # After the callback raises, the connection stays open but items are no longer delivered.
                         self.deaths.append(str(death))
                         dead = True
             clean = True
         except (OSError, Cut):
-            pass  # it comes again
+            pass  # the client reconnects
         return self._again(clean=clean)
 
-    def _again(self, *, clean: bool) -> bool:  # noqa: ARG002 - most do not care
+    def _again(self, *, clean: bool) -> bool:  # noqa: ARG002 - only some subclasses use `clean`
         return True
 
 
 @dataclass
-class StrictConsumer(_Foreign):
-    """Ztreamy's client: `finished` counts how often it was told so; see facts on tolerance."""
+class StrictConsumer(_ThirdPartyConsumer):
+    """Imitation of Ztreamy's Python client; `finished` counts the end-of-stream commands that it received."""
 
     compression: bool = True
     parses: bool = True
@@ -134,7 +134,7 @@ class StrictConsumer(_Foreign):
         ]
 
     def _next_url(self) -> str:
-        # With a question mark, whatever the URL is, and as it is.
+        # The original always appends a question mark, and does not escape the value.
         return f"{self.url}?last-seen={self.items[-1].event_id}" if self.items else self.url
 
     def _wait_s(self) -> float:
@@ -158,13 +158,13 @@ class StrictConsumer(_Foreign):
         return feed
 
     def _again(self, *, clean: bool) -> bool:
-        # Told that the stream has finished, it stays away only where the connection is then cut.
+        # After an end-of-stream command, the original stops reconnecting only if the connection is then aborted.
         return clean or not self._is_finished
 
 
 @dataclass
-class LineJsonConsumer(_Foreign):
-    """Gets `url` with the last stored id behind it, so a URL ends in `last-seen=`; a line ends in CRLF."""
+class LineJsonConsumer(_ThirdPartyConsumer):
+    """LDJSON client that expects CRLF line endings and appends the last ID to `url`, which must end in `last-seen=`."""
 
     last_id: str = ""
 
@@ -207,11 +207,12 @@ class LineJsonConsumer(_Foreign):
 
 
 @dataclass
-class LineConsumer(_Foreign):
-    """Reads lines: `name: value`, an empty one, and the body, on whose last line the next item's first header is glued.
+class LineConsumer(_ThirdPartyConsumer):
+    """Line-based client that reads `name: value` headers, a blank line, and a body that runs into the next item's header.
 
-    A body of several lines gets CRLF between them, and Body-Length is taken for characters.  One that ends with the end
-    of a line is not seen to end there: such bodies are none for this client.
+    It joins the lines of a body with CRLF and treats Body-Length as a character count. It cannot detect the
+    end of a body
+    that ends with a line break.
     """
 
     def _headers(self):
@@ -228,11 +229,11 @@ class LineConsumer(_Foreign):
         return getting.chunks()
 
     def _fresh(self):
-        reader = _Lines(self.items)
+        reader = _LineItemParser(self.items)
         return reader.feed
 
 
-class _Lines:
+class _LineItemParser:
     def __init__(self, items: list[Received]) -> None:
         self._items = items
         self._rest = ""

@@ -1,4 +1,4 @@
-"""GET of a response that goes on, by hand: the very bytes of a foreign client's request, and what libcurl makes of the answer."""
+"""Hand-written streaming HTTP GET that sends a third-party client's exact bytes and decodes the response like libcurl."""
 
 from __future__ import annotations
 
@@ -15,13 +15,15 @@ BITS = {"deflate": 15, "gzip": 31}
 
 
 class Cut(Exception):
-    """The connection ended where the response had not."""
+    """Error raised when the connection closes before the response is complete."""
 
 
 class Getting:
-    """One connection, one request; `status` and `headers` (in lower case) are there when it is made.
+    """Single GET request on its own connection. `status` and the lowercase `headers` are set on construction.
 
-    Raises OSError where nobody is there or nothing comes in time, Cut where there is no whole head.
+    Raises:
+        OSError: The connection fails or times out.
+        ResponseTruncated: The response head is incomplete.
     """
 
     def __init__(self, url: str, headers: list[tuple[str, str]], timeout_s: float) -> None:
@@ -29,7 +31,7 @@ class Getting:
         self.connection = socket.create_connection((parts.hostname, parts.port), timeout_s)
         self._data = b""
         try:
-            target = url[url.index(parts.netloc) + len(parts.netloc) :]  # as it is: nothing is escaped
+            target = url[url.index(parts.netloc) + len(parts.netloc) :]  # sent without escaping
             lines = [f"GET {target} HTTP/1.1", f"Host: {parts.netloc}"]
             lines += [f"{name}: {value}" for name, value in headers]
             self.connection.sendall("\r\n".join([*lines, "", ""]).encode())
@@ -42,10 +44,10 @@ class Getting:
         self.headers = {name.lower(): value.strip() for name, _, value in pairs}
 
     def chunks(self) -> Iterator[bytes]:
-        """The body's chunks as they are on the wire, until it ends.
+        """Yield the body's chunks as they appear on the wire.
 
         Raises:
-            Cut: it ended in the midst.
+            ResponseTruncated: The connection closed in the middle of the body.
         """
         if self.headers.get("transfer-encoding") == "chunked":
             while size := int(self._until(b"\r\n").split(b";")[0], 16):
@@ -60,7 +62,7 @@ class Getting:
                 yield data
 
     def decoded(self) -> Iterator[bytes]:
-        """The same with its content coding undone, as libcurl does it: deflate without its header passes, too."""
+        """Yield the decompressed body. Like libcurl, accept deflate data without its header."""
         coding = self.headers.get("content-encoding")
         if coding is None:
             yield from self.chunks()
@@ -76,8 +78,8 @@ class Getting:
             began = True
 
     def close(self) -> None:
-        """From any thread: a read that waits is woken."""
-        with suppress(OSError):  # it is over
+        """Close the connection from any thread, waking a blocked read."""
+        with suppress(OSError):  # already closed
             self.connection.shutdown(socket.SHUT_RDWR)
         self.connection.close()
 

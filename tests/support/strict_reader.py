@@ -1,6 +1,6 @@
-"""A reader of items that dies as easily as that of Ztreamy's published client was seen to.
+"""Item parser that is as intolerant as the one in Ztreamy's published client.
 
-It shares no code with the broker's own.
+It shares no code with the broker's parser.
 """
 
 from __future__ import annotations
@@ -26,12 +26,12 @@ SYNTAX = re.compile(r"[\w.+-]+/[\w.+-]+(\s*;.*)?")
 
 
 class Dies(Exception):
-    """What comes is nothing that this client could read."""
+    """Error raised for input that Ztreamy's client could not parse."""
 
 
 @dataclass(frozen=True)
 class Received:
-    """An item as it was read; `headers` are all of them, by their names."""
+    """Parsed stream item, with all its headers by name in `headers`."""
 
     headers: dict[str, str]
     body: bytes
@@ -46,7 +46,7 @@ class Received:
 
 
 class StrictReader:
-    """Items from bytes, by the rules of Ztreamy's own; `parses` bodies of text/n3, as it does unless told otherwise."""
+    """Item parser that follows Ztreamy's rules. With `parses`, Ztreamy's default, it also parses text/n3 bodies."""
 
     def __init__(self, *, parses: bool = True) -> None:
         self._parses = parses
@@ -54,10 +54,10 @@ class StrictReader:
         self._head: dict[str, str] | None = None
 
     def feed(self, data: bytes) -> list[Received]:
-        """The items that are whole.
+        """Parse more bytes, and return the items that are now complete.
 
         Raises:
-            Dies: one of them is none.
+            StrictParseError: An item is malformed.
         """
         self._data += data
         items = []
@@ -90,7 +90,7 @@ class StrictReader:
             headers[name] = value.strip()
         missing = {"Event-Id", "Source-Id", "Syntax"} - set(headers)
         if missing:
-            # An empty line between two items is an empty block of headers; another case is another name.
+            # A blank line between items counts as an empty header block, and header names are case-sensitive.
             raise Dies(f"missing headers: {sorted(missing)}")
         if not headers.get("Body-Length", "0").isdigit():
             raise Dies(f"Body-Length: {headers['Body-Length']!r}")

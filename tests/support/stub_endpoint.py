@@ -1,4 +1,4 @@
-"""A SPARQL endpoint that says what it is told to say, and remembers what it was asked."""
+"""Stub SPARQL endpoint that returns scripted responses and records requests."""
 
 from __future__ import annotations
 
@@ -12,9 +12,11 @@ ROWS = {"head": {"vars": ["x"]}, "results": {"bindings": [{"x": {"type": "litera
 
 
 class Stub:
-    """An endpoint that says what it is told to say, and remembers what it was asked.
+    """SPARQL endpoint that returns a scripted response and records requests.
 
-    `answer` is a status, a type and a text, or a function of the body that returns them; `headers` come along.
+    `answer` is (status, content type, text), or a function that computes these from the request body.
+    `headers` are added
+    to the response.
     """
 
     def __init__(self):

@@ -1,4 +1,4 @@
-"""A client of the SPARQL 1.1 Secure Event Protocol that says exactly what a test tells it to."""
+"""Low-level SPARQL 1.1 Secure Event Protocol client that sends exactly what a test specifies."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ FENCE = "sepa://subscription/there-is-none"
 _LOOP = LoopThread()
 
 
-class OverTls:
-    """The library's asyncio client where the other one would read and write one TLS connection on two threads."""
+class TlsWebSocket:
+    """Blocking wrapper for the asyncio WebSocket client; the threaded client would use one TLS connection on two threads."""
 
     def __init__(self, url: str, **options: Any) -> None:
         self._opening = partial(connect_async, url, **options)
@@ -53,11 +53,11 @@ class OverTls:
 
 
 class Subscriber:
-    """One WebSocket connection."""
+    """Test client with one WebSocket connection to the broker."""
 
     def __init__(self, url: str, **options: Any) -> None:
-        # Of the library's newer releases only the context gives the connection.
-        connects = OverTls if "ssl" in options else connect
+        # Newer websockets releases provide the connection only through the context manager.
+        connects = TlsWebSocket if "ssl" in options else connect
         # The keep-alive thread would use the global `random`, which Hypothesis forbids while it draws an example.
         defaults = {"open_timeout": 30, "ping_interval": None}
         self._context = connects(url, max_size=None, proxy=None, **defaults | options)
@@ -70,42 +70,42 @@ class Subscriber:
         self.close()
 
     def close(self) -> None:
-        """Say goodbye and hang up."""
+        """Close the connection with a closing handshake."""
         self._context.__exit__(None, None, None)
 
     def cut(self) -> None:
-        """Be gone without a goodbye, over TLS."""
+        """Abort the TLS connection without a closing handshake."""
         self.socket.cut()
 
     def say(self, message: Any) -> None:
-        """Send a message; texts and bytes as they are."""
+        """Send a message as JSON. Strings and bytes are sent unchanged."""
         self.socket.send(message if isinstance(message, str | bytes) else json.dumps(message))
 
     def hear(self, timeout_s: float = 30) -> dict[str, Any]:
-        """The next message."""
+        """Receive the next message."""
         return json.loads(self.socket.recv(timeout_s))
 
     def exchange(self, message: Any) -> dict[str, Any]:
-        """Send a message and hear the next."""
+        """Send a message, and return the next message received."""
         self.say(message)
         return self.hear()
 
     def subscribe(self, sparql: str, **members: Any) -> dict[str, Any]:
-        """A subscribe that must succeed; the notification with the first results."""
+        """Subscribe to a query, assert success, and return the notification with the initial results."""
         heard = self.exchange({"subscribe": {"sparql": sparql} | members})
 
         assert "notification" in heard, heard
         return heard["notification"]
 
     def notification(self) -> dict[str, Any]:
-        """The next message, which must be a notification."""
+        """Receive the next message, and assert that it is a notification."""
         heard = self.hear()
 
         assert "notification" in heard, heard
         return heard["notification"]
 
     def all_so_far(self) -> list[dict[str, Any]]:
-        """Everything that the broker has said up to now: what comes before the answer to one more message."""
+        """Return all pending messages, by sending one more request and reading up to its reply."""
         self.say({"unsubscribe": {"spuid": FENCE}})
         heard = []
         while (message := self.hear()).get("error") != "sid_not_found":
@@ -114,24 +114,24 @@ class Subscriber:
 
 
 def values(results: dict[str, Any]) -> list[dict[str, str]]:
-    """The rows of `addedResults` or `removedResults`; of each term its value."""
+    """Return the rows of `addedResults` or `removedResults`, with each term reduced to its value."""
     return [{name: term["value"] for name, term in row.items()} for row in results["results"]["bindings"]]
 
 
 def bag(results: dict[str, Any]) -> Counter[str]:
-    """The rows as a bag of their JSON texts."""
+    """Return result rows as a multiset of their JSON texts."""
     return Counter(json.dumps(row, sort_keys=True) for row in results["results"]["bindings"])
 
 
 class Folded:
-    """The answer that notifications add up to so far; their sequence must be whole."""
+    """Query results accumulated from notifications, whose sequence numbers must have no gaps."""
 
     def __init__(self) -> None:
         self.rows: Counter[str] = Counter()
         self.sequence = -1
 
     def hear(self, notification: dict[str, Any]) -> None:
-        """The next one."""
+        """Apply the next notification to the results."""
         self.sequence += 1
         assert notification["sequence"] == self.sequence
         for row, count in bag(notification["removedResults"]).items():
@@ -143,7 +143,7 @@ class Folded:
 
 
 def fold(notifications: list[dict[str, Any]]) -> Counter[str]:
-    """The answer that they add up to."""
+    """Return the query results that a sequence of notifications adds up to."""
     folded = Folded()
     for notification in notifications:
         folded.hear(notification)

@@ -1,4 +1,4 @@
-"""What Spark reads of a source, in one go: rows as dicts, and where each stands."""
+"""Helpers that read a whole source with Spark and return its rows with their positions."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import json
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
-from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
+from pyspark.sql import functions as F  # noqa: N812 - the conventional alias
 
 from triplewire.clients.historic.parts.quarantine import numbered
 from triplewire.clients.historic.plan import (
@@ -22,8 +22,8 @@ from triplewire.clients.historic.plan import (
 from triplewire.clients.historic.sources.sources import table_of
 
 
-class Found(NamedTuple):
-    """One row: its file's name, its line, its cells (None where there is a fault), the fault, and its text."""
+class SourceRow(NamedTuple):
+    """Source row with its file name, line number, cells (None if the row is malformed), error and raw text."""
 
     file: str
     line: int
@@ -33,11 +33,11 @@ class Found(NamedTuple):
 
 
 def found(spark, path, format_, **more):
-    """All rows of a source in the order of their files and lines, without headers."""
+    """Read all rows of a source except headers, ordered by file and line."""
     table = table_of(spark, Source("s", str(path), format_, **more))
     frame = numbered(table.frame, table).withColumn("cells", F.to_json("row", {"ignoreNullFields": "false"}))
     rows = [
-        Found(
+        SourceRow(
             PurePosixPath(row.file).name,
             row.line,
             None if row.fault or row.cells is None else json.loads(row.cells),
@@ -53,7 +53,7 @@ BY_NUMBER = ("http://e/", Reference("n"))
 
 
 def literals(*names, subject=BY_NUMBER, source="s"):
-    """A rule for each name (a column, or a path): its value as a literal by its own type, at `urn:NAME`."""
+    """Build one rule per column or path that emits the value as a naturally typed literal of `urn:NAME`."""
     made = TermMap(Template(subject), TermType.IRI)
     return tuple(
         Rule(
@@ -67,5 +67,5 @@ def literals(*names, subject=BY_NUMBER, source="s"):
 
 
 def mapping_of(path, format_, *rules, **more):
-    """A mapping with one source, `s`."""
+    """Build a mapping with a single source named `s`."""
     return Mapping((Source("s", str(path), format_, **more),), rules, "http://base/")

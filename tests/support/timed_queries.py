@@ -1,4 +1,4 @@
-"""Random queries that compare stored times with NOW(), and updates of what they ask for."""
+"""Random queries that compare stored times with NOW(), and updates that affect them."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 SENSORS = [f":s{number}" for number in range(4)]
 SPANS = ["PT0S", "PT30S", "PT2M", "P1DT0.5S", "-PT1M"]
-# Each reads the clock in a way that can be foreseen; LATE is `NOW() - "..."`.
+# Each query depends on the clock in a predictable way; LATE stands for `NOW() - "..."`.
 QUERIES = [
     "SELECT ?s { ?s :seen ?t FILTER(?t < LATE) }",
     "SELECT ?s ?t { ?s :seen ?t FILTER(?t >= LATE) }",
@@ -45,7 +45,7 @@ QUERIES = [
 
 
 def asked(rng: Random) -> str:
-    """One of them, with a span of its own; sometimes said from the other side."""
+    """Generate a query with a random time span, sometimes with the comparison reversed."""
     text, span = rng.choice(QUERIES), rng.choice(SPANS)
     kind = rng.choice(["duration", "dayTimeDuration"])
     text = text.replace("LATE", f'NOW() - "{span}"^^xsd:{kind}')
@@ -53,7 +53,7 @@ def asked(rng: Random) -> str:
 
 
 def time(rng: Random, now: int) -> str:
-    """A time about now, as sensors write them."""
+    """Generate a time near `now`, in one of the forms that sensors use."""
     text = at((now - START) / SECOND + rng.choice([0, 1, 10, rng.uniform(-200, 200), -86400.5, 50400]))
     match rng.randrange(8):
         case 0:
@@ -70,7 +70,7 @@ def time(rng: Random, now: int) -> str:
 
 
 def written(rng: Random, now: int) -> str:
-    """An update."""
+    """Generate an update that affects the timed queries."""
     sensor, observation = rng.choice(SENSORS), f":o{rng.randrange(12)}"
     match rng.randrange(6):
         case 0:

@@ -1,4 +1,4 @@
-"""A real HTTP server that takes webhooks, and can be slow, refuse, or be away."""
+"""HTTP server that receives webhooks and can simulate slow responses, errors and outages."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from .quiet_server import QuietServer
 
 
 @dataclass
-class Came:
-    """A request as it came."""
+class ReceivedWebhook:
+    """Webhook request as the server received it."""
 
     headers: dict[str, str]
     body: bytes
@@ -26,16 +26,16 @@ class Came:
 
     @property
     def told(self):
-        """The notification in it."""
+        """Return the notification in the request body."""
         return decode_broker(self.body)
 
 
 @dataclass
 class WebhookServer:
-    """`answer(number)` is called with the number of each request, from 0 on: a status, and headers if need be."""
+    """Webhook receiver. `answer(number)` returns the status, and optionally headers, for each request, counted from 0."""
 
     answer: object = lambda _: 200
-    came: list[Came] = field(default_factory=list)
+    came: list[ReceivedWebhook] = field(default_factory=list)
     port: int = 0
     tries: int = 0
     check: object = lambda _body: None  # returns the status with which a body is refused, if any
@@ -57,7 +57,7 @@ class WebhookServer:
                 said = outer.check(body) or outer.answer(number)
                 status, headers = said if isinstance(said, tuple) else (said, {})
                 if status < 300:
-                    outer.came.append(Came({k.lower(): v for k, v in self.headers.items()}, body))
+                    outer.came.append(ReceivedWebhook({k.lower(): v for k, v in self.headers.items()}, body))
                 self.send_response(status)
                 for name, value in headers.items():
                     self.send_header(name, value)
@@ -67,7 +67,7 @@ class WebhookServer:
                 self.wfile.write(text)
 
             def log_message(self, *_):
-                """Nobody reads it."""
+                """Suppress request logging."""
 
         self._server = QuietServer(("127.0.0.1", self.port), Handler)
         self.port = self._server.server_address[1]
@@ -80,7 +80,7 @@ class WebhookServer:
         return f"http://127.0.0.1:{self.port}/hook"
 
     def stop(self) -> None:
-        """Nobody listens at the port any more."""
+        """Stop listening on the port."""
         self._server.shutdown()
         self._thread.join()
         self._server.server_close()
@@ -93,7 +93,7 @@ class WebhookServer:
 
 
 def folded(notifications) -> Counter:
-    """What a receiver has who adds up the changes; no row is taken away that was not there."""
+    """Add up notifications into results, asserting that no absent row is removed."""
     rows = Counter()
     for told in notifications:
         assert not told.delta.removed - rows
@@ -102,7 +102,7 @@ def folded(notifications) -> Counter:
 
 
 def once(came):
-    """The notifications of requests, each id once, as a receiver sees them who remembers the last ids."""
+    """Return the requests' notifications without repeated IDs, as a deduplicating receiver sees them."""
     seen = {}
     for each in came:
         seen.setdefault(each.id, each.told)

@@ -1,6 +1,6 @@
-"""Patterns that grow with a number: what overflows Oxigraph's stack or keeps its planner busy when there is too much of it.
+"""Families of growing SPARQL patterns that overflow Oxigraph's stack or stall its planner at large sizes.
 
-Each family makes what stands between the braces of a WHERE; `as_query` and `as_update` put the braces around it.
+Each family builds the body of a WHERE clause; `as_query` and `as_update` wrap it into a complete text.
 """
 
 from __future__ import annotations
@@ -12,27 +12,27 @@ Family: TypeAlias = Callable[[int], str]
 
 
 def nested(before: str, opening: str, core: str, closing: str, after: str = "") -> Family:
-    """Something within itself."""
+    """Return a family of patterns that nest a construct inside itself."""
     return lambda n: before + opening * n + core + closing * n + after
 
 
 def chain(before: str, link: str, after: str = "") -> Family:
-    """The same again and again; `#` in the link is its number."""
+    """Return a family of patterns that repeat `link`, in which `#` is replaced by the repetition's number."""
     return lambda n: before + "".join(link.replace("#", str(number)) for number in range(n)) + after
 
 
 def as_query(body: str) -> str:
-    """A SELECT of the pattern."""
+    """Wrap a pattern in a SELECT query."""
     return f"SELECT * {{ {body} }}"
 
 
 def as_update(body: str) -> str:
-    """An update by the pattern."""
+    """Wrap a pattern in an update."""
     return f"INSERT {{ <a> <b> <c> }} WHERE {{ {body} }}"
 
 
 def largest(family: Family, passes: Callable[[str], bool], most: int = 1024) -> int:
-    """The largest number for which the text passes; more must not pass again."""
+    """Find the largest size at which a family's text passes, assuming that all larger sizes fail."""
     low, step = 0, 1
     while low + step <= most and passes(family(low + step)):
         low, step = low + step, step * 2
@@ -43,7 +43,7 @@ def largest(family: Family, passes: Callable[[str], bool], most: int = 1024) -> 
     return low
 
 
-def _star(count: int, prefix: str = "o") -> str:
+def _star_pattern(count: int, prefix: str = "o") -> str:
     return " . ".join(f"?s <p{number % 3}> ?{prefix}{number}" for number in range(count)) + " "
 
 
@@ -167,25 +167,29 @@ JOINS: dict[str, Family] = {
 }
 # Many scopes that stand in or around each other: each is within its limit, and all together take long.
 TOGETHER: dict[str, Family] = {
-    "large OPTIONALs": chain("?s ?p ?o ", f"OPTIONAL {{ {_star(50)} }} "),
-    "large MINUSes": chain("?s ?p ?o ", f"MINUS {{ {_star(60)} }} "),
-    "large UNIONs": chain("{}", f" UNION {{ {_star(60)} }} "),
-    "large sub-SELECTs": chain("", f"{{SELECT ?s {{ {_star(20)} }}}} "),
-    "stars in sub-SELECTs": lambda n: (_star(n) + "{SELECT ?s {") * 2 + _star(n) + "}}" * 2,
+    "large OPTIONALs": chain("?s ?p ?o ", f"OPTIONAL {{ {_star_pattern(50)} }} "),
+    "large MINUSes": chain("?s ?p ?o ", f"MINUS {{ {_star_pattern(60)} }} "),
+    "large UNIONs": chain("{}", f" UNION {{ {_star_pattern(60)} }} "),
+    "large sub-SELECTs": chain("", f"{{SELECT ?s {{ {_star_pattern(20)} }}}} "),
+    "stars in sub-SELECTs": lambda n: (_star_pattern(n) + "{SELECT ?s {") * 2 + _star_pattern(n) + "}}" * 2,
     "stars in aggregates": lambda n: (
-        (_star(n) + "{SELECT ?s (COUNT(*) AS ?c) {") * 4 + _star(n) + "} GROUP BY ?s}" * 4
+        (_star_pattern(n) + "{SELECT ?s (COUNT(*) AS ?c) {") * 4 + _star_pattern(n) + "} GROUP BY ?s}" * 4
     ),
-    "stars in OPTIONALs": lambda n: (_star(n) + "OPTIONAL {") * 4 + _star(n) + "}" * 4,
-    "stars in UNIONs": lambda n: (_star(n) + "{?s ?p ?o} UNION {") * 4 + _star(n) + "}" * 4,
-    "a star after OPTIONALs": lambda n: chain("?s ?p ?o ", "OPTIONAL {?s ?p ?x#} ")(n) + _star(30, "y"),
-    "a star after a group of UNIONs": lambda n: "{ " + "{?s ?p ?o} UNION {?s ?p ?o} " * n + "} " + _star(30),
+    "stars in OPTIONALs": lambda n: (_star_pattern(n) + "OPTIONAL {") * 4 + _star_pattern(n) + "}" * 4,
+    "stars in UNIONs": lambda n: (_star_pattern(n) + "{?s ?p ?o} UNION {") * 4 + _star_pattern(n) + "}" * 4,
+    "a star after OPTIONALs": lambda n: (
+        chain("?s ?p ?o ", "OPTIONAL {?s ?p ?x#} ")(n) + _star_pattern(30, "y")
+    ),
+    "a star after a group of UNIONs": lambda n: (
+        "{ " + "{?s ?p ?o} UNION {?s ?p ?o} " * n + "} " + _star_pattern(30)
+    ),
     "a star after a sub-SELECT": lambda n: (
-        "{SELECT * {" + chain("", "OPTIONAL {?s ?p ?x#} ")(n) + "}} " + _star(30)
+        "{SELECT * {" + chain("", "OPTIONAL {?s ?p ?x#} ")(n) + "}} " + _star_pattern(30)
     ),
     "steps among alternatives": chain("?o <p> ?z . ?s <p>", "/<p>", "|<q> ?o"),
     "steps in a closure": chain("?o <p> ?z . ?s (<p>", "/<p>", ")+ ?o"),
-    "values in a star": lambda n: _star(50) + "VALUES ?s {" + "1 " * (n * 200) + "}",
-    "values in a smaller star": lambda n: _star(30) + "VALUES ?s {" + "1 " * (n * 200) + "}",
+    "values in a star": lambda n: _star_pattern(50) + "VALUES ?s {" + "1 " * (n * 200) + "}",
+    "values in a smaller star": lambda n: _star_pattern(30) + "VALUES ?s {" + "1 " * (n * 200) + "}",
     "a filter over UNIONs": lambda n: (
         " UNION ".join(["{?s ?p ?o}"] * (n + 1)) + f" FILTER(?s IN ({','.join(['1'] * 5000)}))"
     ),

@@ -1,4 +1,4 @@
-"""Load by wrk, which costs so little itself that the server is what is measured."""
+"""Load generation with wrk, whose low overhead ensures that the server is what is measured."""
 
 from __future__ import annotations
 
@@ -27,16 +27,16 @@ end
 """
 
 
-class Load(NamedTuple):
-    """Requests a second, and how long one took, in microseconds."""
+class WrkResult(NamedTuple):
+    """Throughput in requests per second, and latencies in microseconds."""
 
     rate: float
     median_us: float
     p99_us: float
 
 
-def load(url: str, form: str, text: str, connections: int, seed: int = 1) -> Load:
-    """Post queries or updates (`form`) to a path of that name; `text` is a Lua function's body that returns the next one."""
+def load(url: str, form: str, text: str, connections: int, seed: int = 1) -> WrkResult:
+    """POST queries or updates to the path named by `form`. `text` is the body of a Lua function that returns the next one."""
     if PROGRAM is None:
         pytest.skip("wrk is not installed")
     with tempfile.NamedTemporaryFile("w", suffix=".lua") as script:
@@ -46,4 +46,4 @@ def load(url: str, form: str, text: str, connections: int, seed: int = 1) -> Loa
         told = subprocess.run(command, capture_output=True, text=True, check=True).stdout
     found = _FIGURES.search(told)
     assert found is not None and not int(found[4]), told
-    return Load(*map(float, found.groups()[:3]))
+    return WrkResult(*map(float, found.groups()[:3]))
