@@ -34,7 +34,7 @@ A `BrokerError` has the code, the HTTP status and the description that the clien
         StoreError               500  a failure of disk or memory: logged without a traceback
         EndpointError            502  the remote SPARQL endpoint refused the request
           EndpointUnavailable         a retry may succeed
-        SubscriptionFailed       500
+        EvaluationFailed         500
       OverBudget                     internal: too slow for the core, evaluate in the background
     CannotRunInline                  internal: may be slow, run on the core thread
     AlreadyApplied                   internal: the idempotency key has a receipt

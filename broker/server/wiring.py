@@ -169,9 +169,9 @@ class Broker:
         config, paths = self.config, self.config.paths
         access_control, authority = self.admission, self.admission.authority
         # The stream directory is not only for administrators, and checks the client's rights itself.
-        public_paths = open_paths() | access_control.open_paths | {Streams.PATH}
+        unprotected_paths = open_paths() | access_control.open_paths | {Streams.PATH}
         pages = Deferred(self._create_web_application)
-        router = Router(config.http, config.limits, authority, pages, public_paths, self.quotas)
+        router = Router(config.http, config.limits, authority, pages, unprotected_paths, self.quotas)
         query_gate = query.QueryGate(self.scheduler, config.limits)
         update_gate = update.UpdateGate(self.writes)
         union_default_graph = config.sparql.union_default_graph

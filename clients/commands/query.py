@@ -152,8 +152,8 @@ def explain(sparql: str | None, file: IO[bytes] | None) -> None:
     from triplewire.spu.explanation import explanation  # noqa: PLC0415 - the other commands load no engine
 
     config = SparqlConfig()
-    analyze_query = partial(analyse, base_iri=config.base_iri, prefixes=config.prefixes)
-    report = explanation(Query(sparql_text(sparql, file)), analyze_query)
+    analyzer = partial(analyse, base_iri=config.base_iri, prefixes=config.prefixes)
+    report = explanation(Query(sparql_text(sparql, file)), analyzer)
     reason = report.followed.removeprefix(_FULL_EVALUATION_PREFIX)
     print(f"{'re-evaluated' if reason != report.followed else 'incremental'}: {reason}")
     for pattern in report.touched_by:
