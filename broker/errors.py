@@ -193,10 +193,10 @@ class RequestTooLarge(RequestError):
 class TermTooLong(RequestTooLarge):
     """An RDF term is too long for Oxigraph's parsers, which must read it again from the journal or in a compaction."""
 
-    LIMIT = 16 * 1024 * 1024
+    MAX_BYTES = 16 * 1024 * 1024
 
     def __init__(self) -> None:
-        super().__init__(f"cannot store a term of {self.LIMIT} bytes or more")
+        super().__init__(f"cannot store a term of {self.MAX_BYTES} bytes or more")
 
 
 class UnsupportedMediaType(RequestError):
@@ -278,19 +278,21 @@ class EndpointError(EngineError):
     status = 502
 
 
-class EndpointAway(EndpointError):
+class EndpointUnavailable(EndpointError):
     """The remote SPARQL endpoint is temporarily unavailable.
 
     `is_reachable` is true if the endpoint responded at all. `retry_after_s` is the delay that it asked for, if any.
     """
 
-    def __init__(self, description: str, *, there: bool = False, retry_after_s: float | None = None) -> None:
+    def __init__(
+        self, description: str, *, is_reachable: bool = False, retry_after_s: float | None = None
+    ) -> None:
         super().__init__(description)
-        self.there = there
+        self.is_reachable = is_reachable
         self.retry_after_s = retry_after_s
 
 
-class UnitFailed(EngineError):
+class EvaluationFailed(EngineError):
     """A subscription has ended because its query could no longer be evaluated."""
 
     code = "subscription_failed"
@@ -300,12 +302,12 @@ class OverBudget(BrokerError):
     """An evaluation exceeds the core's time budget and must run in the background. Clients never see this error."""
 
 
-class NotAtOnce(Exception):
+class CannotRunInline(Exception):
     """The work may be too slow for the event loop. Nothing has changed, and the core thread must do it."""
 
 
 class AlreadyApplied(Exception):
-    """The request repeats one with the same idempotency key. The attributes are those of `model.Updated`."""
+    """The request repeats one with the same idempotency key. The attributes are those of `model.UpdateResult`."""
 
     def __init__(self, sequence: int | None, created: bool, graph: str) -> None:
         super().__init__()
@@ -314,12 +316,12 @@ class AlreadyApplied(Exception):
         self.graph = graph
 
 
-class StillWriting(Exception):
+class WritePending(Exception):
     """A write to a remote store is still running. When `future` is done, the core calls `finish` to complete it."""
 
     def __init__(self, future: Future[bool], finish: Callable[[Any], bool]) -> None:
         super().__init__()
-        self.writing = future
+        self.future = future
         self.finish = finish
 
 
@@ -385,7 +387,7 @@ class OutboxFull(ClientError):
     """The outbox has reached its size limit while the broker is unreachable. The update was not queued."""
 
 
-def without_frames(error: BrokerError) -> BrokerError:
+def strip_tracebacks(error: BrokerError) -> BrokerError:
     """Remove the tracebacks from `error` and its causes, and return `error`.
 
     A frame can refer to a pyoxigraph result, which must be freed by the thread that created it.

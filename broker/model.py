@@ -21,8 +21,8 @@ from typing import Final, NamedTuple, Protocol, TypeAlias
 
 from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad, Triple, Variable
 
-from .errors import BrokerError, UnitFailed
-from .rights import ALL, Graphs, Rights, name_of
+from .errors import BrokerError, EvaluationFailed
+from .rights import ALL_RIGHTS, GraphSet, Rights, graph_key
 
 Term: TypeAlias = NamedNode | BlankNode | Literal | Triple
 Row: TypeAlias = tuple[Term | None, ...]
@@ -59,14 +59,14 @@ class Query:
     sparql: str
     default_graphs: tuple[str, ...] = ()
     named_graphs: tuple[str, ...] = ()
-    readable: Graphs = None
+    readable_graphs: GraphSet = None
 
 
 @dataclass(slots=True, unsafe_hash=True)
 class Update:
     """An update operation (SPARQL 1.1 Protocol, 2.2). The lists of graphs act as USING and USING NAMED.
 
-    An update with an idempotency `key` is applied once, however often it is sent (`broker/store/repeats.py`).
+    An update with an idempotency `key` is applied once, however often it is sent (`broker/store/idempotency.py`).
     The broker
     sets `sender`, the client that owns the key, and `fingerprint`, a digest of the request.
     """
@@ -74,7 +74,7 @@ class Update:
     sparql: Final[str]
     using_graphs: Final[tuple[str, ...]] = ()
     using_named_graphs: Final[tuple[str, ...]] = ()
-    rights: Final[Rights] = ALL
+    rights: Final[Rights] = ALL_RIGHTS
     key: Final[str] = ""
     sender: Final[str] = ""
     fingerprint: Final[str] = ""
@@ -99,8 +99,8 @@ class GraphWrite:
     edit: GraphEdit
     graph: str | None
     triples: str = ""
-    rights: Rights = ALL
-    whole: bool = False
+    rights: Rights = ALL_RIGHTS
+    is_whole_dataset: bool = False
     key: str = ""
     sender: str = ""
     fingerprint: str = ""
@@ -126,7 +126,7 @@ class Receipt(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Resume:
+class ResumePoint:
     """The subscription that a reconnected client wants to resume, and the last notification that it received.
 
     A `sequence` of None means that the later notifications are no longer available, so the subscription starts over.
@@ -137,7 +137,7 @@ class Resume:
 
 
 @dataclass(frozen=True, slots=True)
-class Subscribe:
+class SubscribeRequest:
     """A request to notify `subscriber` of every change in the results of `query` (SPARQL 1.1 SE Protocol).
 
     A `resumable` subscription outlives its connection for a while. `resume` names an earlier subscription to
@@ -149,12 +149,12 @@ class Subscribe:
     subscriber: SubscriberId
     alias: str | None = None
     resumable: bool = False
-    resume: Resume | None = None
+    resume: ResumePoint | None = None
     client: str = ""
 
 
 @dataclass(frozen=True, slots=True)
-class Unsubscribe:
+class UnsubscribeRequest:
     """A request to end the subscription `spuid`. Only the subscriber that owns it may do so."""
 
     spuid: str
@@ -162,7 +162,7 @@ class Unsubscribe:
 
 
 @dataclass(frozen=True, slots=True)
-class Leave:
+class SubscriberLeft:
     """A notice to the core that a connection has closed. It is queued like any request, so no lock is needed.
 
     The connection's subscriptions end, except `resumable_spuids`. These stay with the subscriber until a
@@ -171,11 +171,11 @@ class Leave:
     """
 
     subscriber: SubscriberId
-    keep: frozenset[str] = frozenset()
+    resumable_spuids: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
-class Replay:
+class ReplayRequest:
     """A request to apply the exact delta of another broker's journal record, whose number is `sequence`.
 
     A replay is accepted even if the queue is full. It is refused if it does not follow the last record, unless
@@ -186,12 +186,12 @@ class Replay:
 
     delta: QuadDelta
     sequence: int
-    leap: bool = False
+    skips_records: bool = False
     client: str = ""
-    is_undone: bool = False
+    is_rollback: bool = False
 
 
-class Task(Protocol):
+class OffloadedWork(Protocol):
     """Work that the core hands to another thread."""
 
     def run(self) -> None:
@@ -202,20 +202,29 @@ class Task(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Done:
+class TaskDone:
     """A notice to the core that a background task, or a pending write to a remote store, has finished."""
 
-    task: Task | Future[bool]
+    task: OffloadedWork | Future[bool]
 
 
 @dataclass(frozen=True, slots=True)
-class Tick:
+class ClockTick:
     """A request to re-evaluate the subscriptions whose results depend on the current time."""
 
-    set_back: bool = False
+    clock_moved_back: bool = False
 
 
-Request: TypeAlias = Update | GraphWrite | Subscribe | Unsubscribe | Leave | Replay | Done | Tick
+CoreRequest: TypeAlias = (
+    Update
+    | GraphWrite
+    | SubscribeRequest
+    | UnsubscribeRequest
+    | SubscriberLeft
+    | ReplayRequest
+    | TaskDone
+    | ClockTick
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -278,27 +287,29 @@ class QuadDelta:
 
     inserted: Final[AbstractSet[Quad]]
     deleted: Final[AbstractSet[Quad]]
-    created: Final[frozenset[NamedNode]] = frozenset()
-    dropped: Final[frozenset[NamedNode]] = frozenset()
-    emptied: Final[frozenset[GraphName]] = field(default=frozenset(), compare=False)
-    implied: Final[frozenset[NamedNode]] = field(default=frozenset(), compare=False)
+    created_graphs: Final[frozenset[NamedNode]] = frozenset()
+    dropped_graphs: Final[frozenset[NamedNode]] = frozenset()
+    emptied_graphs: Final[frozenset[GraphName]] = field(default=frozenset(), compare=False)
+    implied_graphs: Final[frozenset[NamedNode]] = field(default=frozenset(), compare=False)
 
     def __bool__(self) -> bool:
-        return bool(self.inserted or self.deleted or self.created or self.dropped)
+        return bool(self.inserted or self.deleted or self.created_graphs or self.dropped_graphs)
 
-    def undone(self) -> QuadDelta:
+    def inverse(self) -> QuadDelta:
         """Return the delta that undoes this one."""
-        return QuadDelta(self.deleted, self.inserted, self.dropped, self.created | self.implied)
+        return QuadDelta(
+            self.deleted, self.inserted, self.dropped_graphs, self.created_graphs | self.implied_graphs
+        )
 
-    def seen_by(self, readable_graphs: Graphs) -> QuadDelta:
+    def restricted_to(self, readable_graphs: GraphSet) -> QuadDelta:
         """Return the part of this delta that is in `readable_graphs`. None means all graphs."""
         if readable_graphs is None:
             return self
         return QuadDelta(
-            frozenset(quad for quad in self.inserted if name_of(quad.graph_name) in readable_graphs),
-            frozenset(quad for quad in self.deleted if name_of(quad.graph_name) in readable_graphs),
-            frozenset(graph for graph in self.created if graph.value in readable_graphs),
-            frozenset(graph for graph in self.dropped if graph.value in readable_graphs),
+            frozenset(quad for quad in self.inserted if graph_key(quad.graph_name) in readable_graphs),
+            frozenset(quad for quad in self.deleted if graph_key(quad.graph_name) in readable_graphs),
+            frozenset(graph for graph in self.created_graphs if graph.value in readable_graphs),
+            frozenset(graph for graph in self.dropped_graphs if graph.value in readable_graphs),
         )
 
 
@@ -312,7 +323,7 @@ class QuadPattern(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Candidates:
+class PossibleChanges:
     """An upper bound on an update's delta, for stores that do not report the exact one. It is never sent to clients.
 
     Every added or removed quad matches one of `patterns`. `graphs` may be created or dropped without a quad.
@@ -321,8 +332,8 @@ class Candidates:
     patterns: frozenset[QuadPattern]
     graphs: frozenset[NamedNode] = frozenset()
 
-    def __or__(self, other: Candidates) -> Candidates:
-        return Candidates(self.patterns | other.patterns, self.graphs | other.graphs)
+    def __or__(self, other: PossibleChanges) -> PossibleChanges:
+        return PossibleChanges(self.patterns | other.patterns, self.graphs | other.graphs)
 
     def __bool__(self) -> bool:
         return bool(self.patterns or self.graphs)
@@ -377,18 +388,20 @@ class Failure:
     spuid: str | None = None
 
     @classmethod
-    def of(cls, subscription: Subscription, error: BrokerError) -> Failure:
+    def for_subscription(cls, subscription: Subscription, error: BrokerError) -> Failure:
         """Build the message that ends `subscription` because of `error`."""
-        return cls(UnitFailed.code, error.status, error.description, subscription.alias, subscription.spuid)
+        return cls(
+            EvaluationFailed.code, error.status, error.description, subscription.alias, subscription.spuid
+        )
 
 
-Message: TypeAlias = Notification | Unsubscribed | Failure
+SubscriberMessage: TypeAlias = Notification | Unsubscribed | Failure
 # The messages that the core produces. The send queue turns a Resumed into a Notification.
-CoreMessage: TypeAlias = Message | Resumed
+CoreMessage: TypeAlias = SubscriberMessage | Resumed
 
 
 @dataclass(slots=True)
-class Updated:
+class UpdateResult:
     """The result of an update. `created` is true if a Graph Store write created its graph.
 
     `delta` is the exact change, or None if a remote store does not report it. `sequence` is the number of the journal
@@ -397,7 +410,7 @@ class Updated:
     `created` and `sequence` describe that request, and `graph` is the graph that it created.
     """
 
-    notified: Final[int] = 0
+    notified_count: Final[int] = 0
     created: Final[bool] = False
     delta: Final[QuadDelta | None] = field(default=None, compare=False)
     sequence: Final[int | None] = field(default=None, compare=False)
@@ -410,12 +423,12 @@ class BackgroundResults:
     """The results of background work: messages for subscribers, replies to earlier subscribe requests, and new tasks."""
 
     messages: tuple[tuple[SubscriberId, CoreMessage], ...] = ()
-    answers: tuple[tuple[Subscribe, Notification | BrokerError], ...] = ()
-    work: tuple[Task, ...] = ()
+    subscribe_replies: tuple[tuple[SubscribeRequest, Notification | BrokerError], ...] = ()
+    tasks: tuple[OffloadedWork, ...] = ()
 
 
 @dataclass(slots=True)
-class Outcome:
+class CoreOutcome:
     """The result of one request to the core: the sender's reply, and the messages for subscribers in delivery order.
 
     The reply to a subscribe request is its first message. If there is none, the reply comes later, in the
@@ -423,31 +436,31 @@ class Outcome:
     of another outcome. If `pending_write` is set, the real outcome is that of the `TaskDone` request for that future.
     """
 
-    reply: Final[Updated | None] = None
+    reply: Final[UpdateResult | None] = None
     messages: Final[tuple[tuple[SubscriberId, CoreMessage], ...]] = ()
-    aside: Final[BackgroundResults | None] = None
-    writing: Final[Future[bool] | None] = None
+    background: Final[BackgroundResults | None] = None
+    pending_write: Final[Future[bool] | None] = None
 
 
-Given: TypeAlias = "Mapping[Variable, Term]"
+VariableValues: TypeAlias = "Mapping[Variable, Term]"
 # Finds the quads with the given subject, predicate, object and graph. None matches anything.
-Match: TypeAlias = "Callable[[NamedNode | BlankNode | None, NamedNode | None, Term | None, GraphName | None], Iterable[Quad]]"
+QuadMatcher: TypeAlias = "Callable[[NamedNode | BlankNode | None, NamedNode | None, Term | None, GraphName | None], Iterable[Quad]]"
 
 
-class Dataset(Protocol):
+class DatasetView(Protocol):
     """The read-only view of the store that SPUs evaluate against.
 
     `now_ns` is the value of NOW() in nanoseconds since 1970. If it is 0, the system clock is used.
     """
 
-    now: int
+    now_ns: int
 
     @property
-    def match(self) -> Match:
+    def match(self) -> QuadMatcher:
         """A function that finds quads, valid until the next write. Only stores that report exact deltas have one."""
 
     def evaluate(
-        self, query: Query, given: Sequence[Given] | None = None, as_values: bool = False
+        self, query: Query, given: Sequence[VariableValues] | None = None, as_values: bool = False
     ) -> Bindings:
         """Evaluate `query` and return all its results, or only the rows that agree with one of the mappings in `given`.
 

@@ -13,10 +13,10 @@ from pyoxigraph import BlankNode, DefaultGraph, NamedNode
 from .errors import Forbidden
 
 # Graph IRIs, with DEFAULT_GRAPH for the default graph. None means all graphs, including future ones.
-Graphs: TypeAlias = frozenset[str] | None
+GraphSet: TypeAlias = frozenset[str] | None
 # Stream names. None means all streams.
-Streams: TypeAlias = frozenset[str] | None
-DEFAULT = ""
+StreamSet: TypeAlias = frozenset[str] | None
+DEFAULT_GRAPH = ""
 
 
 class Scope(Enum):
@@ -37,11 +37,11 @@ class Rights:
     clients with the same graph rights can share subscriptions.
     """
 
-    read: Graphs = None
-    append: Graphs = None
-    write: Graphs = None
-    publish: Streams = field(default=None, compare=False)
-    follow: Streams = field(default=None, compare=False)
+    read: GraphSet = None
+    append: GraphSet = None
+    write: GraphSet = None
+    publish: StreamSet = field(default=None, compare=False)
+    follow: StreamSet = field(default=None, compare=False)
 
     def may_read(self, graph: str) -> bool:
         """Return whether the client may read `graph`."""
@@ -59,7 +59,7 @@ class Rights:
         """Return whether the client may publish events to `stream`."""
         return self.publish is None or stream in self.publish
 
-    def may_follow(self, stream: str) -> bool:
+    def may_consume(self, stream: str) -> bool:
         """Return whether the client may read the events of `stream`."""
         return self.follow is None or stream in self.follow
 
@@ -73,22 +73,22 @@ class Rights:
         )
 
 
-def _union(left: Graphs, right: Graphs) -> Graphs:
+def _union(left: GraphSet, right: GraphSet) -> GraphSet:
     return None if left is None or right is None else left | right
 
 
-ALL = Rights()
-NONE = Rights(frozenset(), frozenset(), frozenset(), frozenset(), frozenset())
+ALL_RIGHTS = Rights()
+NO_RIGHTS = Rights(frozenset(), frozenset(), frozenset(), frozenset(), frozenset())
 
 
-def name_of(graph: NamedNode | BlankNode | DefaultGraph) -> str:
+def graph_key(graph: NamedNode | BlankNode | DefaultGraph) -> str:
     """Return the string that identifies `graph` in `Rights`. For a blank node, no right contains that string."""
     if isinstance(graph, NamedNode):
         return graph.value
-    return DEFAULT if isinstance(graph, DefaultGraph) else str(graph)
+    return DEFAULT_GRAPH if isinstance(graph, DefaultGraph) else str(graph)
 
 
-def visible(
+def visible_dataset(
     readable_graphs: frozenset[str],
     request_graphs: Sequence[Sequence[str]],
     from_graphs: Sequence[Sequence[str]],
@@ -106,13 +106,13 @@ def visible(
         union: Whether the store's default graph is the union of all graphs.
     """
     all_readable = tuple(sorted(readable_graphs))
-    all_named = tuple(name for name in all_readable if name != DEFAULT)
+    all_named = tuple(name for name in all_readable if name != DEFAULT_GRAPH)
     if any(request_graphs):
         default, named = request_graphs
     elif any(from_graphs):
         default, named = all_readable if union else from_graphs[0], from_graphs[1]
     else:
-        default, named = all_readable if union else (DEFAULT,), all_named
+        default, named = all_readable if union else (DEFAULT_GRAPH,), all_named
     return tuple(filter(readable_graphs.__contains__, default)), tuple(filter(all_named.__contains__, named))
 
 
@@ -125,16 +125,16 @@ class Access:
 
     client: str
     scopes: frozenset[Scope] = field(default_factory=lambda: frozenset(Scope))
-    rights: Rights = ALL
-    expires: float = math.inf
+    rights: Rights = ALL_RIGHTS
+    expires_at: float = math.inf
     issuer: str = ""
     jti: str = ""
 
-    def need(self, scope: Scope) -> None:
+    def require_scope(self, scope: Scope) -> None:
         """Raise `Forbidden` if the token lacks `scope`."""
         if scope not in self.scopes:
             raise Forbidden(f"the token has no scope {scope.value}", code="insufficient_scope")
 
 
 # The access of every client when authentication is off.
-OPEN = Access("")
+OPEN_ACCESS = Access("")

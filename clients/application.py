@@ -12,12 +12,12 @@ from typing import Generic, TypeAlias, TypedDict, TypeVar
 from triplewire.broker.errors import ProfileError
 from triplewire.broker.model import Query, Update
 from triplewire.clients.auth.credentials import CredentialsFile
-from triplewire.clients.protocol.addresses import Addresses
+from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.flows import Method
-from triplewire.jsap.entries import Entry, entry
-from triplewire.jsap.forced_bindings import check_names
-from triplewire.jsap.joined import joined
+from triplewire.jsap.entries import Entry, read_entry
+from triplewire.jsap.forced_bindings import check_variable_names
+from triplewire.jsap.join_updates import join_update_texts
 from triplewire.jsap.profile import Profile
 
 from .client_credentials import ClientCredentials
@@ -31,7 +31,7 @@ Operation = TypeVar("Operation", Query, Update)
 
 
 @dataclass(frozen=True, slots=True)
-class Addressed(Generic[Operation]):
+class AddressedOperation(Generic[Operation]):
     """A query or update with the URL and the HTTP method to send it with. Subscriptions ignore the method."""
 
     operation: Operation
@@ -46,7 +46,7 @@ class ClientOptions(TypedDict):
     authorization: Authorization | None
 
 
-class Application:
+class ProfileResolver:
     """A builder of requests, settings and token sources from an application profile.
 
     An operation is given by its name in the profile, or as SPARQL text, which gets the profile's prefixes and
@@ -57,38 +57,41 @@ class Application:
     def __init__(self, profile: Profile | str | PathLike[str]) -> None:
         self.profile = profile if isinstance(profile, Profile) else Profile.load(Path(profile))
 
-    def query(self, name: str, values: Values) -> Addressed[Query]:
+    def build_query(self, name: str, values: Values) -> AddressedOperation[Query]:
         """Return a query with its values bound and its endpoint, or raise `ProfileError`."""
         profile = self._profile_with_query(name, values)
         endpoint = profile.query_endpoint(name)
-        return Addressed(profile.query(name, values), endpoint.url, Method(endpoint.method))
+        return AddressedOperation(profile.query(name, values), endpoint.url, Method(endpoint.method))
 
-    def update(self, name: str, values: Values) -> Addressed[Update]:
+    def build_update(self, name: str, values: Values) -> AddressedOperation[Update]:
         """Return an update with its values bound and its endpoint, or raise `ProfileError`."""
         profile = self._profile_with_update(name, values)
         endpoint = profile.update_endpoint(name)
-        return Addressed(profile.update(name, values), endpoint.url, Method(endpoint.method))
+        return AddressedOperation(profile.update(name, values), endpoint.url, Method(endpoint.method))
 
-    def updates(self, name: str, rows: Iterable[Values]) -> Addressed[Update]:
+    def build_bulk_update(self, name: str, rows: Iterable[Values]) -> AddressedOperation[Update]:
         """Return one update that applies the named update for each row in order, or raise `ProfileError`."""
-        updates = [self.update(name, values) for values in rows]
+        updates = [self.build_update(name, values) for values in rows]
         if not updates:
             raise ProfileError(name, "there are no rows of values")
-        return as_one(updates)
+        return combine_updates(updates)
 
-    def subscription(self, name: str, values: Values) -> Addressed[Query]:
+    def build_subscription(self, name: str, values: Values) -> AddressedOperation[Query]:
         """Return a query with its values bound and its WebSocket URL, or raise `ProfileError`."""
         profile = self._profile_with_query(name, values)
-        return Addressed(profile.query(name, values), profile.subscribe_url(name))
+        return AddressedOperation(profile.query(name, values), profile.subscribe_url(name))
 
     def client_options(
         self, settings: ClientSettings | None, authorization: Authorization | None, identity: str | None
     ) -> ClientOptions:
         """Return a client's settings and token source: those given, or else those that the profile describes."""
-        settings = self.settings(settings)
-        return {"settings": settings, "authorization": self.authorization(authorization, identity, settings)}
+        settings = self.resolve_settings(settings)
+        return {
+            "settings": settings,
+            "authorization": self.resolve_authorization(authorization, identity, settings),
+        }
 
-    def settings(self, settings: ClientSettings | None) -> ClientSettings:
+    def resolve_settings(self, settings: ClientSettings | None) -> ClientSettings:
         """Return `settings` if given, or else the defaults with the profile's `reconnect` and `trustall` options."""
         if settings is not None:
             return settings
@@ -99,7 +102,7 @@ class Application:
             )
         return ClientSettings(reconnect=self.profile.reconnect, verify=not trusts_any_certificate)
 
-    def authorization(
+    def resolve_authorization(
         self, authorization: Authorization | None, identity: str | None, settings: ClientSettings
     ) -> Authorization | None:
         """Return `authorization` if given, or else the token source that the profile's `oauth` section describes.
@@ -140,7 +143,7 @@ class Application:
             *map(self.profile.query_url, self.profile.queries),
             *map(self.profile.update_url, self.profile.updates),
         )
-        addresses = Addresses.of(urls[0]) if urls else None
+        addresses = EndpointUrls.from_url(urls[0]) if urls else None
         if addresses is None or identity not in CredentialsFile().identities(addresses.token):
             logger.warning(
                 "identity %r is not used: the profile's oauth is not enabled, and it is not registered at %s",
@@ -153,18 +156,18 @@ class Application:
     def _profile_with_query(self, name: str, values: Values) -> Profile:
         if name in self.profile.queries or not _is_sparql(name):
             return self.profile
-        return replace(self.profile, queries={name: _entry(name, values)})
+        return replace(self.profile, queries={name: _create_entry(name, values)})
 
     def _profile_with_update(self, name: str, values: Values) -> Profile:
         if name in self.profile.updates or not _is_sparql(name):
             return self.profile
-        return replace(self.profile, updates={name: _entry(name, values)})
+        return replace(self.profile, updates={name: _create_entry(name, values)})
 
 
-def as_one(updates: Sequence[Addressed[Update]]) -> Addressed[Update]:
+def combine_updates(updates: Sequence[AddressedOperation[Update]]) -> AddressedOperation[Update]:
     """Combine one or more updates for the same endpoint into a single request."""
     first = updates[0]
-    text = joined(update.operation.sparql for update in updates)
+    text = join_update_texts(update.operation.sparql for update in updates)
     return replace(first, operation=replace(first.operation, sparql=text))
 
 
@@ -173,6 +176,6 @@ def _is_sparql(name: str) -> bool:
     return "{" in name or len(name.split()) > 1
 
 
-def _entry(sparql: str, values: Values) -> Entry:
-    check_names(sparql, values)
-    return entry("text", {"sparql": sparql, "forcedBindings": {name: {} for name in values}}, "text")
+def _create_entry(sparql: str, values: Values) -> Entry:
+    check_variable_names(sparql, values)
+    return read_entry("text", {"sparql": sparql, "forcedBindings": {name: {} for name in values}}, "text")

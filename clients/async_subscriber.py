@@ -11,15 +11,15 @@ from typing import Any, Self, Unpack
 
 from triplewire.broker.errors import ClientError, ConnectionLost
 from triplewire.broker.model import Query
-from triplewire.clients.protocol.addresses import Failover, socket_url
+from triplewire.clients.protocol.addresses import Failover, to_websocket_url
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import AsyncClosing
-from triplewire.clients.protocol.connection import Callback, SessionRunner
-from triplewire.clients.protocol.session import Session
-from triplewire.clients.protocol.sockets import AsyncSocket
+from triplewire.clients.protocol.session import SubscriberSession
+from triplewire.clients.protocol.session_runner import Callback, SessionRunner
+from triplewire.clients.protocol.websocket import ClientWebSocket
 
 from .callbacks import CallbackOptions, Callbacks
-from .live_query import LiveQuery, State
+from .live_query import LiveQuery, SubscriptionState
 from .settings import ClientSettings, create_backoff
 from .sparql import as_query
 
@@ -47,9 +47,9 @@ class AsyncSubscriber(AsyncClosing):
         on_reconnect: Callable[[None], object] = lambda _: None,
         patient: bool = False,
     ) -> None:
-        self._failover = Failover(",".join(map(socket_url, Failover(url).urls)))
+        self._failover = Failover(",".join(map(to_websocket_url, Failover(url).urls)))
         self._settings = settings or ClientSettings()
-        self._session = Session(reconnect=self._settings.reconnect, authorization=authorization)
+        self._session = SubscriberSession(reconnect=self._settings.reconnect, authorization=authorization)
         self._runner = SessionRunner(
             self._session,
             create_backoff(self._settings, rng),
@@ -96,10 +96,10 @@ class AsyncSubscriber(AsyncClosing):
             await self._send_requests()
             is_confirmed = await self._wait_for_response(live, waiter)
         except ClientError:
-            self._session.forget(live)  # the request was not sent, or the error has ended the subscription
+            self._session.discard(live)  # the request was not sent, or the error has ended the subscription
             raise
         finally:
-            if not is_confirmed and live.state is not State.ENDED:
+            if not is_confirmed and live.state is not SubscriptionState.ENDED:
                 await self.unsubscribe(live, wait=False)
         if not is_confirmed:
             raise ConnectionLost(f"no initial results from {self.url} within {self._settings.timeout_s:g} s")
@@ -108,7 +108,7 @@ class AsyncSubscriber(AsyncClosing):
     async def unsubscribe(self, live: LiveQuery, *, wait: bool = True) -> None:
         """End a subscription, and wait for the broker's confirmation. See `Subscriber.unsubscribe`."""
         events = self._session.unsubscribe(live)
-        waiter = self._create_waiter(live) if wait and live.state is State.LEAVING else None
+        waiter = self._create_waiter(live) if wait and live.state is SubscriptionState.UNSUBSCRIBING else None
         await self._runner.deliver(events)
         await self._send_requests(fetch_token=wait)
         if not await self._wait_for_response(live, waiter):
@@ -161,9 +161,9 @@ class AsyncSubscriber(AsyncClosing):
 
         In a callback no token is fetched: the reader task does that after the callback has returned.
         """
-        if self._session.token_wanted and fetch_token and not self._is_in_callback():
-            token = await self._session.tokens.token_async(self._session.refused_token)
-            await self._runner.deliver(self._session.authorized(token))
+        if self._session.needs_token and fetch_token and not self._is_in_callback():
+            token = await self._session.token_source.token_async(self._session.refused_token)
+            await self._runner.deliver(self._session.handle_token(token))
         try:
             await self._runner.flush()
         except ConnectionLost:
@@ -178,7 +178,7 @@ class AsyncSubscriber(AsyncClosing):
             try:
                 await self._runner.close_socket()
             finally:
-                for event in self._session.abandon(ConnectionLost("the subscriber was closed")):
+                for event in self._session.fail_all(ConnectionLost("the subscriber was closed")):
                     event.live.settle(event.error)
 
     async def _call_uninterrupted(self, callback: Callback, argument: Any) -> None:
@@ -202,11 +202,11 @@ class AsyncSubscriber(AsyncClosing):
             # Something that the callback awaited was cancelled, which must not end the reader task.
             raise RuntimeError(f"{callback!r} was cancelled") from error
 
-    async def _open_socket(self) -> AsyncSocket:
+    async def _open_socket(self) -> ClientWebSocket:
         """Connect to the broker that was used last or, if that fails, to one of the others."""
         for url in self._failover:
             try:
-                return await AsyncSocket.open(url, self._settings)
+                return await ClientWebSocket.open(url, self._settings)
             except ConnectionLost as error:
                 last_error = error
         raise last_error

@@ -19,13 +19,13 @@ from triplewire.broker.errors import ConnectionLost
 from triplewire.broker.model import Notification, Row
 
 from .live_query import LiveQuery
-from .solutions import Solution, solutions
+from .solutions import Solution, rows_to_solutions
 
-Told: TypeAlias = "tuple[Callable[[Any], object], Any]"
+CallbackCall: TypeAlias = "tuple[Callable[[Any], object], Any]"
 
 
 @dataclass(frozen=True, slots=True)
-class FirstResults:
+class InitialResultsReceived:
     """The event that a subscription has received its initial results."""
 
     live: LiveQuery
@@ -33,7 +33,7 @@ class FirstResults:
 
 
 @dataclass(frozen=True, slots=True)
-class Changed:
+class ResultsChanged:
     """The event that a subscription's results changed. After reconnecting, the notification holds the difference."""
 
     live: LiveQuery
@@ -41,7 +41,7 @@ class Changed:
 
 
 @dataclass(frozen=True, slots=True)
-class Failed:
+class SubscriptionFailed:
     """The event that the broker refused or ended a subscription, or that the connection is permanently lost."""
 
     live: LiveQuery
@@ -49,14 +49,16 @@ class Failed:
 
 
 @dataclass(frozen=True, slots=True)
-class Ended:
+class SubscriptionEnded:
     """The event that a subscription was unsubscribed. `spuid` is None if the broker never confirmed it."""
 
     live: LiveQuery
     spuid: str | None
 
 
-Event: TypeAlias = FirstResults | Changed | Failed | Ended
+SubscriptionEvent: TypeAlias = (
+    InitialResultsReceived | ResultsChanged | SubscriptionFailed | SubscriptionEnded
+)
 
 
 class CallbackOptions(TypedDict, total=False):
@@ -72,7 +74,7 @@ class CallbackOptions(TypedDict, total=False):
     on_reconnect: Callable[[None], object]
 
 
-NAMES = frozenset(CallbackOptions.__annotations__)
+CALLBACK_NAMES = frozenset(CallbackOptions.__annotations__)
 
 
 class Callbacks:
@@ -88,9 +90,11 @@ class Callbacks:
     """
 
     def __init__(self, **given: Any) -> None:
-        unknown_names = given.keys() - NAMES
+        unknown_names = given.keys() - CALLBACK_NAMES
         if unknown_names:
-            raise TypeError(f"{sorted(unknown_names)} are not callbacks; the callbacks are {sorted(NAMES)}")
+            raise TypeError(
+                f"{sorted(unknown_names)} are not callbacks; the callbacks are {sorted(CALLBACK_NAMES)}"
+            )
         for name, function in given.items():
             setattr(self, name, function)
 
@@ -118,23 +122,26 @@ class Callbacks:
     def on_reconnect(self, _: None) -> object:
         """Handle a restored connection. The missed changes follow as one notification."""
 
-    def told(self, event: Event) -> Iterator[Told]:
+    def told(self, event: SubscriptionEvent) -> Iterator[CallbackCall]:
         """Yield the callbacks to call for an event, in order, each with its argument."""
         match event:
-            case FirstResults(_, notification):
-                yield self.on_first_results, _rows(notification.delta.vars, notification.delta.added)
-            case Changed(_, notification):
+            case InitialResultsReceived(_, notification):
+                yield (
+                    self.on_first_results,
+                    _bag_to_solutions(notification.delta.vars, notification.delta.added),
+                )
+            case ResultsChanged(_, notification):
                 delta = notification.delta
                 yield self.on_notification, notification
                 if delta.removed:
-                    yield self.on_removed, _rows(delta.vars, delta.removed)
+                    yield self.on_removed, _bag_to_solutions(delta.vars, delta.removed)
                 if delta.added:
-                    yield self.on_added, _rows(delta.vars, delta.added)
-            case Failed(_, error):
+                    yield self.on_added, _bag_to_solutions(delta.vars, delta.added)
+            case SubscriptionFailed(_, error):
                 yield self.on_error, error
-            case Ended(_, spuid):
+            case SubscriptionEnded(_, spuid):
                 yield self.on_unsubscribe, spuid
 
 
-def _rows(variables: tuple[str, ...], bag: Counter[Row]) -> list[Solution]:
-    return solutions(variables, bag.elements())
+def _bag_to_solutions(variables: tuple[str, ...], bag: Counter[Row]) -> list[Solution]:
+    return rows_to_solutions(variables, bag.elements())

@@ -13,15 +13,23 @@ from collections import deque
 from collections.abc import Iterator
 from datetime import UTC, datetime
 
-from triplewire.broker.composition import Composition
+from triplewire.broker.coalescing import CoalescedDelta
 from triplewire.broker.model import BindingsDelta
-from triplewire.jsap.forced_bindings import near
+from triplewire.jsap.forced_bindings import suggest_names
 
-from .callbacks import Callbacks, Changed, Ended, Event, Failed, FirstResults, Told
-from .live_query import KeptAnswer
+from .callbacks import (
+    CallbackCall,
+    Callbacks,
+    InitialResultsReceived,
+    ResultsChanged,
+    SubscriptionEnded,
+    SubscriptionEvent,
+    SubscriptionFailed,
+)
+from .live_query import CurrentResults
 from .rows import Row, rows
 
-MANY = 10_000
+COALESCE_THRESHOLD_ROWS = 10_000
 
 
 class Change:
@@ -36,7 +44,13 @@ class Change:
     """
 
     def __init__(
-        self, delta: BindingsDelta, state: KeptAnswer, key: tuple[str, ...], time: datetime, *, is_first: bool
+        self,
+        delta: BindingsDelta,
+        state: CurrentResults,
+        key: tuple[str, ...],
+        time: datetime,
+        *,
+        is_first: bool,
     ) -> None:
         self.added: list[Row] = rows(delta.vars, delta.added.elements())
         self.removed: list[Row] = rows(delta.vars, delta.removed.elements())
@@ -44,7 +58,7 @@ class Change:
         self.time = time
         """The time at which the client received the change, in UTC."""
         self.is_first = is_first
-        self._results: KeptAnswer | None = state
+        self._results: CurrentResults | None = state
         if key and self.added and self.removed:
             self._pair_modified_rows(key)
 
@@ -68,10 +82,10 @@ class Change:
     def _pair_modified_rows(self, key: tuple[str, ...]) -> None:
         removed_by_key: dict[tuple[object, ...], deque[Row]] = {}
         for row in self.removed:
-            removed_by_key.setdefault(_key(row, key), deque()).append(row)
+            removed_by_key.setdefault(_key_terms(row, key), deque()).append(row)
         added, self.added = self.added, []
         for row in added:
-            old_rows = removed_by_key.get(_key(row, key))
+            old_rows = removed_by_key.get(_key_terms(row, key))
             if old_rows:
                 self.modified.append((old_rows.popleft(), row))
             else:
@@ -82,7 +96,7 @@ class Change:
         return f"<Change +{len(self.added)} -{len(self.removed)} ~{len(self.modified)}>"
 
 
-def _key(row: Row, names: tuple[str, ...]) -> tuple[object, ...]:
+def _key_terms(row: Row, names: tuple[str, ...]) -> tuple[object, ...]:
     return tuple(row.terms.get(name) for name in names)
 
 
@@ -92,19 +106,19 @@ class ChangeQueue(Callbacks):
     def __init__(self, key: tuple[str, ...]) -> None:
         super().__init__()
         self._key = key
-        self._changes: deque[tuple[Composition, datetime]] = deque()
-        self._rows = 0
-        self._results = KeptAnswer()
-        self._last: Change | None = None
+        self._changes: deque[tuple[CoalescedDelta, datetime]] = deque()
+        self._queued_rows = 0
+        self._results = CurrentResults()
+        self._last_change: Change | None = None
         self._wakeup = asyncio.Event()
-        self.is_over = False
+        self.is_ended = False
         self._error: Exception | None = None
 
-    def told(self, event: Event) -> Iterator[Told]:
+    def told(self, event: SubscriptionEvent) -> Iterator[CallbackCall]:
         """Yield a single callback that handles any event."""
-        yield self._take, event
+        yield self._handle_event, event
 
-    async def next(self) -> Change | None:
+    async def next_change(self) -> Change | None:
         """Wait for the next change. Return None if the subscription has ended.
 
         Raises:
@@ -114,45 +128,49 @@ class ChangeQueue(Callbacks):
         while not self._changes:
             if self._error is not None:
                 raise self._error
-            if self.is_over:
+            if self.is_ended:
                 return None
             self._wakeup.clear()
             await self._wakeup.wait()
         coalesced, time = self._changes.popleft()
-        self._rows -= len(coalesced)
-        if self._last is not None:
-            self._last.is_past()
+        self._queued_rows -= len(coalesced)
+        if self._last_change is not None:
+            self._last_change.is_past()
         delta = self._results.apply(coalesced.delta())
         for name in self._key if delta.vars else ():
             if name not in delta.vars:
-                raise ValueError(f"key: there is no ?{name} in the results{near(name, delta.vars)}")
-        self._last = Change(delta, self._results, self._key, time, is_first=self._last is None)
-        return self._last
+                raise ValueError(f"key: there is no ?{name} in the results{suggest_names(name, delta.vars)}")
+        self._last_change = Change(delta, self._results, self._key, time, is_first=self._last_change is None)
+        return self._last_change
 
     def end(self) -> None:
         """End the queue after the changes that are already in it."""
-        self.is_over = True
+        self.is_ended = True
         self._wakeup.set()
 
-    def _take(self, event: Event) -> None:
+    def _handle_event(self, event: SubscriptionEvent) -> None:
         match event:
-            case FirstResults(_, notification) | Changed(_, notification):
-                self._put(notification.delta)
-            case Failed(_, error):
+            case InitialResultsReceived(_, notification) | ResultsChanged(_, notification):
+                self._enqueue(notification.delta)
+            case SubscriptionFailed(_, error):
                 self._error = error
-            case Ended():
-                self.is_over = True
+            case SubscriptionEnded():
+                self.is_ended = True
         self._wakeup.set()
 
-    def _put(self, delta: BindingsDelta) -> None:
+    def _enqueue(self, delta: BindingsDelta) -> None:
         now = datetime.now(UTC)
         # Never coalesce with the first change, which may hold the initial results.
-        if self._rows < MANY or len(self._changes) < 2 or self._changes[-1][0].vars != delta.vars:
-            self._changes.append((Composition(delta.vars), now))
+        if (
+            self._queued_rows < COALESCE_THRESHOLD_ROWS
+            or len(self._changes) < 2
+            or self._changes[-1][0].vars != delta.vars
+        ):
+            self._changes.append((CoalescedDelta(delta.vars), now))
         last, _ = self._changes[-1]
         previous_size = len(last)
         last.add(delta)
-        self._rows += len(last) - previous_size
+        self._queued_rows += len(last) - previous_size
         self._changes[-1] = last, now
         if not len(last) and len(self._changes) > 1:
             self._changes.pop()

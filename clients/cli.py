@@ -21,54 +21,54 @@ from triplewire.broker.errors import (
     JournalDamaged,
     ProfileError,
 )
-from triplewire.clients.commands.help import Lazy, LazyGroup
+from triplewire.clients.commands.help import LazyCommand, LazyGroup
 
-REFUSED, USAGE, EXIT_UNREACHABLE, EXIT_INTERRUPTED = 1, 2, 3, 130
+EXIT_REFUSED, EXIT_USAGE, EXIT_UNREACHABLE, EXIT_INTERRUPTED = 1, 2, 3, 130
 HTTP_UNAUTHORIZED = 401
 _LOGIN_HINT = "; give --identity NAME, which `triplewire login` registers, or --token-file FILE"
 _SERVER_COMMANDS = "triplewire.broker.server.commands"
 
-SECTIONS = {
+COMMAND_SECTIONS = {
     "Servers": {
-        "serve": Lazy(f"{_SERVER_COMMANDS}.serve", "Run a broker"),
-        "relay": Lazy(f"{_SERVER_COMMANDS}.relay", "Serve streams of other brokers and relays"),
-        "tracker": Lazy(f"{_SERVER_COMMANDS}.serve", "Connect relays with each other"),
-        "config": Lazy(f"{_SERVER_COMMANDS}.config", "Print the settings"),
+        "serve": LazyCommand(f"{_SERVER_COMMANDS}.serve", "Run a broker"),
+        "relay": LazyCommand(f"{_SERVER_COMMANDS}.relay", "Serve streams of other brokers and relays"),
+        "tracker": LazyCommand(f"{_SERVER_COMMANDS}.serve", "Connect relays with each other"),
+        "config": LazyCommand(f"{_SERVER_COMMANDS}.config", "Print the settings"),
     },
     "Data": {
-        "query": Lazy(".query", "Evaluate a SPARQL query"),
-        "update": Lazy(".query", "Execute a SPARQL update"),
-        "subscribe": Lazy(".subscribe", "Print changes in the results of a query"),
-        "load": Lazy(".load", "Load RDF files"),
-        "explain": Lazy(".query", "Show what a subscription to a query costs"),
+        "query": LazyCommand(".query", "Evaluate a SPARQL query"),
+        "update": LazyCommand(".query", "Execute a SPARQL update"),
+        "subscribe": LazyCommand(".subscribe", "Print changes in the results of a query"),
+        "load": LazyCommand(".load", "Load RDF files"),
+        "explain": LazyCommand(".query", "Show what a subscription to a query costs"),
     },
     "Streams": {
-        "publish": Lazy(".streams.publish", "Publish events to a stream"),
-        "consume": Lazy(".streams.consume", "Print the events of a stream"),
-        "mirror": Lazy(".streams.mirror", "Copy a stream to another server"),
+        "publish": LazyCommand(".streams.publish", "Publish events to a stream"),
+        "consume": LazyCommand(".streams.consume", "Print the events of a stream"),
+        "mirror": LazyCommand(".streams.mirror", "Copy a stream to another server"),
     },
     "History": {
-        "journal": Lazy(f"{_SERVER_COMMANDS}.journal", "Verify, print, restore and back up a journal"),
-        "history": Lazy(".history.history", "Import sensor files, archive and query changes"),
+        "journal": LazyCommand(f"{_SERVER_COMMANDS}.journal", "Verify, print, restore and back up a journal"),
+        "history": LazyCommand(".history.history", "Import sensor files, archive and query changes"),
     },
     "Access": {
-        "register": Lazy(".login", "Register a client"),
-        "login": Lazy(".login", "Get a token"),
-        "logout": Lazy(".login", "Revoke the token"),
-        "keys": Lazy(f"{_SERVER_COMMANDS}.keys", "Create a TLS certificate for testing"),
+        "register": LazyCommand(".login", "Register a client"),
+        "login": LazyCommand(".login", "Get a token"),
+        "logout": LazyCommand(".login", "Revoke the token"),
+        "keys": LazyCommand(f"{_SERVER_COMMANDS}.keys", "Create a TLS certificate for testing"),
     },
     "Tools": {
-        "top": Lazy(".top", "Show load, latency and queues"),
-        "jsap": Lazy(".jsap", "Check an application profile"),
-        "mcp": Lazy(".mcp", "Serve a broker to language models"),
+        "top": LazyCommand(".top", "Show load, latency and queues"),
+        "jsap": LazyCommand(".jsap", "Check an application profile"),
+        "mcp": LazyCommand(".mcp", "Serve a broker to language models"),
     },
     "Older names": {
-        "token": Lazy(".login", "As register, and login --show"),
+        "token": LazyCommand(".login", "As register, and login --show"),
     },
 }
 
 # Commands and options that have been renamed. The old names keep working.
-OLDER = ("token", "--chunk-least", "--chunk-most", "--anew")
+LEGACY_NAMES = ("token", "--chunk-least", "--chunk-most", "--anew")
 
 
 def installed_version() -> str:
@@ -79,7 +79,9 @@ def installed_version() -> str:
     return "unknown"
 
 
-@click.command(cls=LazyGroup, sections=SECTIONS, context_settings={"help_option_names": ["-h", "--help"]})
+@click.command(
+    cls=LazyGroup, sections=COMMAND_SECTIONS, context_settings={"help_option_names": ["-h", "--help"]}
+)
 @click.version_option(installed_version(), prog_name="triplewire")
 def cli() -> None:
     """A SPARQL event broker and its clients. Run `triplewire COMMAND --help` for a command's options and an example."""
@@ -106,7 +108,7 @@ def run(arguments: list[str]) -> int:
         return exit_request.exit_code
     except click.UsageError as error:
         error.show()
-        return USAGE
+        return EXIT_USAGE
     except (click.Abort, KeyboardInterrupt):
         return EXIT_INTERRUPTED
     except BrokenPipeError:
@@ -114,19 +116,19 @@ def run(arguments: list[str]) -> int:
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return 0
     except ConfigError as error:
-        return _report_error(error, USAGE)
+        return _report_error(error, EXIT_USAGE)
     except ConnectionLost as error:
         return _report_error(error, EXIT_UNREACHABLE)
     except BrokerRefused as error:
-        return _report_error(error, REFUSED, _LOGIN_HINT if error.status == HTTP_UNAUTHORIZED else "")
+        return _report_error(error, EXIT_REFUSED, _LOGIN_HINT if error.status == HTTP_UNAUTHORIZED else "")
     except (BrokerError, ClientError, JournalDamaged, ProfileError, click.ClickException, OSError) as error:
-        return _report_error(error, REFUSED)
+        return _report_error(error, EXIT_REFUSED)
     return result if isinstance(result, int) else 0
 
 
 def _report_error(error: Exception, code: int, hint: str = "") -> int:
-    from .prefixes import escaped  # noqa: PLC0415 - --help does not need it
+    from .prefixes import escape_control_characters  # noqa: PLC0415 - --help does not need it
 
     message = error.message if isinstance(error, click.ClickException) else str(error)
-    print(f"triplewire: {escaped(' '.join(message.split()))}{hint}", file=sys.stderr)
+    print(f"triplewire: {escape_control_characters(' '.join(message.split()))}{hint}", file=sys.stderr)
     return code

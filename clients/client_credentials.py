@@ -23,12 +23,12 @@ import httpx
 
 from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost
 from triplewire.clients.auth import oauth
-from triplewire.clients.auth.credentials import Credentials, CredentialsFile
-from triplewire.clients.auth.oauth import Granted, Secret
-from triplewire.clients.protocol.addresses import Addresses
-from triplewire.clients.protocol.authorization import Authorization, Token
-from triplewire.clients.protocol.exchange import HttpDriver
+from triplewire.clients.auth.credentials import CredentialsFile, StoredCredentials
+from triplewire.clients.auth.oauth import ClientSecret, TokenGrant
+from triplewire.clients.protocol.addresses import EndpointUrls
+from triplewire.clients.protocol.authorization import Authorization, BearerToken
 from triplewire.clients.protocol.flows import Flow
+from triplewire.clients.protocol.http_drivers import HttpDriver
 
 from .settings import ClientSettings
 
@@ -91,17 +91,17 @@ class ClientCredentials:
         self._register_url = register_url
         self._token_url = token_url
         self._issuer = issuer
-        self._form = form or issuer is not None or scope is not None
+        self._uses_form = form or issuer is not None or scope is not None
         self._scope = scope
         self._settings = settings or ClientSettings()
         self._transport = transport
         self._now, self._clock = now, clock
-        self._secret: Secret | None = None
+        self._secret: ClientSecret | None = None
         self._file: CredentialsFile | None = CredentialsFile(file) if remember else None
         if client_secret is not None:
-            self._secret = oauth.Secret(client_id or identity, client_secret)
+            self._secret = oauth.ClientSecret(client_id or identity, client_secret)
             self._file = self._register_url = None
-        self._held: Token | None = None
+        self._cached_token: BearerToken | None = None
         self._lock = threading.Lock()
         self._locks_by_loop: WeakKeyDictionary[asyncio.AbstractEventLoop, asyncio.Lock] = WeakKeyDictionary()
 
@@ -110,14 +110,14 @@ class ClientCredentials:
         """The URL of the issuer or token endpoint, which is the key of these credentials in the file."""
         return self._issuer or self._token_url or ""
 
-    def known(self, refused: str | None = None) -> Token | None:
+    def known(self, refused: str | None = None) -> BearerToken | None:
         """Return the cached token, or None if it is due for renewal or equals `refused`. No request is sent."""
-        cached = self._held
+        cached = self._cached_token
         if cached is None or cached.text == refused or self._now() >= cached.renew_at:
             return None
         return cached
 
-    def token(self, refused: str | None = None) -> Token:
+    def token(self, refused: str | None = None) -> BearerToken:
         """Return a valid token. If several threads need a new token, one requests it and the others wait.
 
         Args:
@@ -134,7 +134,7 @@ class ClientCredentials:
                 return cached
             return self._run_flow(self._renew_token(refused))
 
-    async def token_async(self, refused: str | None = None) -> Token:
+    async def token_async(self, refused: str | None = None) -> BearerToken:
         """Return a valid token like `token`, without blocking the event loop."""
         # Fetch on a thread, because the file and the lock can block. One thread serves all tasks of a loop.
         lock = self._locks_by_loop.setdefault(asyncio.get_running_loop(), asyncio.Lock())
@@ -161,23 +161,27 @@ class ClientCredentials:
             ConnectionLost: The server is unreachable, and the token is kept.
         """
         with self._lock:
-            stored = self._known_credentials()
+            stored = self._load_credentials()
             token = (
-                self._held.text if self._held is not None else stored.token if stored is not None else None
+                self._cached_token.text
+                if self._cached_token is not None
+                else stored.token
+                if stored is not None
+                else None
             )
             if token is None:
                 return False
             self._run_flow(self._revoke_token(token, revoke_url))
-            self._held = None
+            self._cached_token = None
             if self._file is not None and stored is not None:
-                self._file.keep(self.at, replace(stored, token=None, expires_at=None))
+                self._file.save(self.at, replace(stored, token=None, expires_at=None))
             return True
 
     def forget(self) -> bool:
         """Delete the secret and the token locally. Return whether the file had them."""
         with self._lock:
-            self._held = self._secret = None
-            return self._file is not None and self._file.forget(self.at, self.identity)
+            self._cached_token = self._secret = None
+            return self._file is not None and self._file.remove(self.at, self.identity)
 
     def __repr__(self) -> str:
         return f"<ClientCredentials {self.identity!r} of {self.at}>"
@@ -186,22 +190,22 @@ class ClientCredentials:
         with closing(HttpDriver(self._settings, transport=self._transport)) as driver:
             return driver.run(flow)
 
-    def _renew_token(self, refused: str | None) -> Flow[Token]:
+    def _renew_token(self, refused: str | None) -> Flow[BearerToken]:
         """Fetch and cache a new token. If that fails, keep using the old token until it expires."""
-        cached = self._held
+        cached = self._cached_token
         try:
-            token = yield from self._fetched(refused)
+            token = yield from self._fetch_token(refused)
         except (BrokerRefused, ConnectionLost) as error:
             if cached is None or cached.text == refused or self._now() >= cached.expires_at:
                 raise
             logger.info("cannot renew the token yet: %s", error)
             token = replace(cached, renew_at=cached.expires_at)
-        self._held = token
+        self._cached_token = token
         return token
 
-    def _fetched(self, refused: str | None) -> Flow[Token]:
+    def _fetch_token(self, refused: str | None) -> Flow[BearerToken]:
         """Return a token that another process has stored in the file, or else request one."""
-        stored = self._known_credentials()
+        stored = self._load_credentials()
         if stored is not None and stored.token is not None and stored.token != refused:
             token = self._restore_token(stored)
             if token is not None and self._now() < token.renew_at:
@@ -219,23 +223,23 @@ class ClientCredentials:
             secret = yield from self._register_identity(error)
             requested_at = self._now()
             grant = yield from self._request_grant(secret)
-        return self._taken(secret, grant, requested_at)
+        return self._store_grant(secret, grant, requested_at)
 
-    def _known_credentials(self) -> Credentials | None:
+    def _load_credentials(self) -> StoredCredentials | None:
         stored = self._file.read(self.at, self.identity) if self._file is not None else None
         if stored is not None:
-            self._secret = oauth.Secret(stored.client_id, stored.secret)
+            self._secret = oauth.ClientSecret(stored.client_id, stored.secret)
         return stored
 
-    def _restore_token(self, stored: Credentials) -> Token | None:
-        cached = self._held
+    def _restore_token(self, stored: StoredCredentials) -> BearerToken | None:
+        cached = self._cached_token
         if stored.token is None or (cached is not None and stored.token == cached.text):
             return None  # the cached token has more precise deadlines
         if stored.expires_at is None:
-            return Token(stored.token)
+            return BearerToken(stored.token)
         return _create_token(stored.token, stored.expires_at - self._clock(), self._now())
 
-    def _register_identity(self, original_error: BrokerRefused | None = None) -> Flow[Secret]:
+    def _register_identity(self, original_error: BrokerRefused | None = None) -> Flow[ClientSecret]:
         if self._register_url is None:
             raise ClientError(f"no credentials for {self.identity!r} at {self.at}: register it first")
         previous_secret = self._secret
@@ -243,22 +247,24 @@ class ClientCredentials:
             secret = yield from oauth.register(self._register_url, self.identity, self._settings)
         except BrokerRefused as error:
             # Another process may have just registered the same identity.
-            self._known_credentials()
+            self._load_credentials()
             if self._secret is not None and self._secret != previous_secret:
                 return self._secret
             raise (original_error or error) from error
         self._secret = secret
         if self._file is not None:
-            self._file.keep(self.at, Credentials(self.identity, secret.client_id, secret.secret))
+            self._file.save(self.at, StoredCredentials(self.identity, secret.client_id, secret.secret))
         return secret
 
-    def _request_grant(self, secret: Secret) -> Flow[Granted]:
+    def _request_grant(self, secret: ClientSecret) -> Flow[TokenGrant]:
         if self._token_url is None:
             assert self._issuer is not None  # the constructor requires one of the two
             self._token_url = (yield from oauth.discover(self._issuer, self._settings)).token_url
-        if self._form:
-            return (yield from oauth.token_by_form(self._token_url, secret, self._settings, self._scope))
-        return (yield from oauth.token(self._token_url, secret, self._settings))
+        if self._uses_form:
+            return (
+                yield from oauth.request_standard_token(self._token_url, secret, self._settings, self._scope)
+            )
+        return (yield from oauth.request_sepa_token(self._token_url, secret, self._settings))
 
     def _revoke_token(self, token: str, url: str | None) -> Flow[None]:
         if url is None and self._issuer is not None:
@@ -266,24 +272,26 @@ class ClientCredentials:
         if url is not None and self._secret is not None:
             yield from oauth.revoke(url, self._secret, token, self._settings)
 
-    def _taken(self, secret: Secret, grant: Granted, requested_at: float) -> Token:
+    def _store_grant(self, secret: ClientSecret, grant: TokenGrant, requested_at: float) -> BearerToken:
         lifetime_s = max(grant.expires_in_s, _MIN_TOKEN_LIFETIME_S)
         token = _create_token(grant.token, lifetime_s, requested_at)
-        if self._held is not None and self._held.text == token.text:
+        if self._cached_token is not None and self._cached_token.text == token.text:
             # The broker returns the same token while it is valid, so do not ask again before it expires.
             token = replace(token, renew_at=token.expires_at)
         if self._file is not None:
             expires_at = None if math.isinf(lifetime_s) else round(self._clock() + lifetime_s, 3)
-            stored = Credentials(self.identity, secret.client_id, secret.secret, grant.token, expires_at)
-            self._file.keep(self.at, stored)
+            stored = StoredCredentials(
+                self.identity, secret.client_id, secret.secret, grant.token, expires_at
+            )
+            self._file.save(self.at, stored)
         return token
 
 
-def _create_token(text: str, lifetime_s: float, issued_at: float) -> Token:
-    return Token(text, issued_at + max(0.9 * lifetime_s, lifetime_s - 5), issued_at + lifetime_s)
+def _create_token(text: str, lifetime_s: float, issued_at: float) -> BearerToken:
+    return BearerToken(text, issued_at + max(0.9 * lifetime_s, lifetime_s - 5), issued_at + lifetime_s)
 
 
-def tokens_for(
+def resolve_authorization(
     url: str, identity: str | None, authorization: Authorization | None, settings: ClientSettings | None
 ) -> Authorization | None:
     """Return the credentials that `triplewire register` stored for `identity`, or else `authorization`.
@@ -295,5 +303,5 @@ def tokens_for(
         return authorization
     if authorization is not None:
         raise ValueError("identity and authorization exclude each other")
-    addresses = Addresses.of(url)
+    addresses = EndpointUrls.from_url(url)
     return ClientCredentials(identity, addresses.register, addresses.token, settings=settings)

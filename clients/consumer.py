@@ -10,17 +10,17 @@ from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import AsyncClosing, Closing
 from triplewire.jsap.profile import Profile
 
-from .application import Application
+from .application import ProfileResolver
 from .async_subscriber import AsyncSubscriber
 from .callbacks import Callbacks
 from .live_query import LiveQuery
 from .settings import ClientSettings
 from .subscriber import Subscriber
 
-S = TypeVar("S")
+SubscriberT = TypeVar("SubscriberT")
 
 
-class _ConsumerBase(Callbacks, Generic[S]):
+class _ConsumerBase(Callbacks, Generic[SubscriberT]):
     """The constructor that `Consumer` and `AsyncConsumer` share."""
 
     def __init__(  # noqa: PLR0913 - most are keyword-only
@@ -35,12 +35,12 @@ class _ConsumerBase(Callbacks, Generic[S]):
         **callbacks: Any,
     ) -> None:
         super().__init__(**callbacks)
-        self._application = Application(profile)
+        self._application = ProfileResolver(profile)
         self._query_id = query_id
         self._alias = alias
         self._client_options = self._application.client_options(settings, authorization, identity)
         self._settings = self._client_options["settings"]  # for subclasses
-        self._subscriber: S | None = None
+        self._subscriber: SubscriberT | None = None
         self.live: LiveQuery | None = None
 
 
@@ -80,7 +80,7 @@ class Consumer(_ConsumerBase[Subscriber], Closing):
             BrokerRefused: The broker refused the subscription.
             ConnectionLost: The broker is unreachable, or sent no initial results in time.
         """
-        request = self._application.subscription(self._query_id, {**(values or {}), **bindings})
+        request = self._application.build_subscription(self._query_id, {**(values or {}), **bindings})
         self.unsubscribe()
         if self._subscriber is None:
             self._subscriber = Subscriber(request.url, **self._client_options)
@@ -108,7 +108,7 @@ class AsyncConsumer(_ConsumerBase[AsyncSubscriber], AsyncClosing):
 
     async def subscribe(self, values: Mapping[str, object] | None = None, /, **bindings: object) -> LiveQuery:
         """Subscribe to the query, and wait for the initial results. See `Consumer.subscribe`."""
-        request = self._application.subscription(self._query_id, {**(values or {}), **bindings})
+        request = self._application.build_subscription(self._query_id, {**(values or {}), **bindings})
         await self.unsubscribe()
         if self._subscriber is None:
             self._subscriber = AsyncSubscriber(request.url, **self._client_options)

@@ -9,12 +9,12 @@ from typing import Any, Generic, TypeVar
 from triplewire.broker.model import Query
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import AsyncClosing, Closing
-from triplewire.clients.protocol.flows import Answer
+from triplewire.clients.protocol.flows import QueryResults
 from triplewire.jsap.profile import Profile
 
-from .application import Application
+from .application import ProfileResolver
 from .async_subscriber import AsyncSubscriber
-from .callbacks import NAMES, Callbacks
+from .callbacks import CALLBACK_NAMES, Callbacks
 from .live_query import LiveQuery
 from .settings import ClientSettings
 from .sparql import AsyncSparqlClient, SparqlClient
@@ -38,7 +38,7 @@ class _GenericClientBase(Generic[ClientT, SubscriberT]):
         authorization: Authorization | None = None,
         identity: str | None = None,
     ) -> None:
-        self._application = Application(profile)
+        self._application = ProfileResolver(profile)
         self._client_options = self._application.client_options(settings, authorization, identity)
         self._sparql_client: ClientT = self._client_class(**self._client_options)
         self._subscribers: dict[str, SubscriberT] = {}  # by URL
@@ -47,9 +47,9 @@ class _GenericClientBase(Generic[ClientT, SubscriberT]):
         self, query: str, values: Mapping[str, object] | None, keywords: dict[str, Any]
     ) -> tuple[SubscriberT, Query, Callbacks]:
         """Return the subscriber, the bound query and the callbacks for the arguments of `subscribe`."""
-        callbacks = {name: value for name, value in keywords.items() if name in NAMES}
-        bindings = {name: value for name, value in keywords.items() if name not in NAMES}
-        request = self._application.subscription(query, {**(values or {}), **bindings})
+        callbacks = {name: value for name, value in keywords.items() if name in CALLBACK_NAMES}
+        bindings = {name: value for name, value in keywords.items() if name not in CALLBACK_NAMES}
+        request = self._application.build_subscription(query, {**(values or {}), **bindings})
         if request.url not in self._subscribers:
             # `setdefault` is atomic, so threads agree on one subscriber. The other one never connects.
             self._subscribers.setdefault(
@@ -76,7 +76,9 @@ class GenericClient(_GenericClientBase[SparqlClient, Subscriber], Closing):
     _client_class = SparqlClient
     _subscriber_class = Subscriber
 
-    def query(self, query: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> Answer:
+    def query(
+        self, query: str, values: Mapping[str, object] | None = None, /, **bindings: object
+    ) -> QueryResults:
         """Run a query.
 
         Args:
@@ -92,12 +94,12 @@ class GenericClient(_GenericClientBase[SparqlClient, Subscriber], Closing):
             BrokerRefused: The broker refused the query.
             ConnectionLost: The broker is unreachable, or did not respond in time.
         """
-        request = self._application.query(query, {**(values or {}), **bindings})
+        request = self._application.build_query(query, {**(values or {}), **bindings})
         return self._sparql_client.query(request.operation, request.method, endpoint=request.url)
 
     def update(self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
         """Send an update, given by name or as SPARQL. The values and exceptions are those of `query`."""
-        request = self._application.update(update, {**(values or {}), **bindings})
+        request = self._application.build_update(update, {**(values or {}), **bindings})
         self._sparql_client.update(request.operation, request.method, endpoint=request.url)
 
     def subscribe(
@@ -151,16 +153,16 @@ class AsyncGenericClient(_GenericClientBase[AsyncSparqlClient, AsyncSubscriber],
 
     async def query(
         self, query: str, values: Mapping[str, object] | None = None, /, **bindings: object
-    ) -> Answer:
+    ) -> QueryResults:
         """Run a query, given by name or as SPARQL. See `GenericClient.query`."""
-        request = self._application.query(query, {**(values or {}), **bindings})
+        request = self._application.build_query(query, {**(values or {}), **bindings})
         return await self._sparql_client.query(request.operation, request.method, endpoint=request.url)
 
     async def update(
         self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object
     ) -> None:
         """Send an update, given by name or as SPARQL. See `GenericClient.update`."""
-        request = self._application.update(update, {**(values or {}), **bindings})
+        request = self._application.build_update(update, {**(values or {}), **bindings})
         await self._sparql_client.update(request.operation, request.method, endpoint=request.url)
 
     async def subscribe(

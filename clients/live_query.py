@@ -9,12 +9,12 @@ from enum import Enum
 from typing import Any, Protocol
 
 from triplewire.broker.errors import ConnectionLost
-from triplewire.broker.model import BindingsDelta, Query, Resume, Row
+from triplewire.broker.model import BindingsDelta, Query, ResumePoint, Row
 
-from .solutions import Solution, solutions
+from .solutions import Solution, rows_to_solutions
 
 
-class KeptAnswer:
+class CurrentResults:
     """The current results of a subscription, as a bag of rows over `vars`.
 
     The variables of a query never change. But a broker may omit them from empty results, and another version
@@ -73,7 +73,7 @@ def _reorder_columns(rows: Counter[Row], source_indexes: list[int | None]) -> Co
     return reordered
 
 
-class State(Enum):
+class SubscriptionState(Enum):
     """The state of a subscription.
 
     ::
@@ -84,7 +84,7 @@ class State(Enum):
 
     WAITING = "waiting for first results"
     LIVE = "live"
-    LEAVING = "being unsubscribed"
+    UNSUBSCRIBING = "being unsubscribed"
     ENDED = "ended"
 
 
@@ -120,27 +120,27 @@ class LiveQuery:
         self.query = query
         self.alias = alias
         self.callbacks = callbacks
-        self.state = State.WAITING
+        self.state = SubscriptionState.WAITING
         self.spuid: str | None = None
         self.sequence = 0
-        self.heard: Resume | None = None  # the last notification before the connection was lost
-        self.answered = False
-        self.label = ""  # unique within the session, unlike `alias`
-        self.kept = KeptAnswer()
+        self.resume_point: ResumePoint | None = None  # the last notification before the connection was lost
+        self.has_initial_results = False
+        self.wire_alias = ""  # unique within the session, unlike `alias`
+        self.results = CurrentResults()
         self.waiter: asyncio.Future[None] | None = None  # of the caller that waits for the broker's response
 
     @property
     def vars(self) -> tuple[str, ...]:
         """The variables of the results."""
-        return self.kept.vars
+        return self.results.vars
 
     @property
     def answer(self) -> list[Solution]:
         """The current results, with all notifications so far applied."""
         # Copy in one atomic step, because another thread may be applying a notification.
         rows: Counter[Any] = Counter()
-        dict.update(rows, dict.copy(self.kept.rows))
-        return solutions(self.kept.vars, rows.elements())
+        dict.update(rows, dict.copy(self.results.rows))
+        return rows_to_solutions(self.results.vars, rows.elements())
 
     def settle(self, error: Exception | None = None) -> bool:
         """Wake the caller that waits for the broker's response, raising `error` if given. Return whether one waited."""
@@ -154,4 +154,4 @@ class LiveQuery:
         return True
 
     def __repr__(self) -> str:
-        return f"<LiveQuery {self.alias or self.spuid or self.label!r} {self.state.value}>"
+        return f"<LiveQuery {self.alias or self.spuid or self.wire_alias!r} {self.state.value}>"

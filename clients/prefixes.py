@@ -19,12 +19,12 @@ _LOCAL_NAME_PATTERN = re.compile(r"[A-Za-z0-9_](?:[\w.\-]*[\w\-])?")
 _CONTROL_CHARACTER_PATTERN = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 
 
-def escaped(text: str) -> str:
+def escape_control_characters(text: str) -> str:
     """Replace the control characters in a text with SPARQL's code point escapes."""
     return _CONTROL_CHARACTER_PATTERN.sub(lambda match: f"\\u{ord(match.group()):04X}", text)
 
 
-class Prefixes:
+class TermFormatter:
     """A formatter that abbreviates IRIs with prefixes. The longest matching namespace wins."""
 
     def __init__(self, namespaces: Mapping[str, str]) -> None:
@@ -34,15 +34,15 @@ class Prefixes:
         self._namespaces_by_length = sorted(prefix_by_namespace.items(), key=lambda pair: -len(pair[0]))
 
     @classmethod
-    def of(cls, sparql: str) -> Prefixes:
+    def from_query(cls, sparql: str) -> TermFormatter:
         """Create a formatter with the prefixes that a query declares, in addition to the well-known ones."""
         prologue = Prologue()
         prologue.read(sparql)
         return cls(prologue.prefixes)
 
-    def short(self, term: Term) -> str:
+    def format(self, term: Term) -> str:
         """Return a term in SPARQL syntax, with prefixed names and escaped control characters."""
-        return escaped(self._format_term(term))
+        return escape_control_characters(self._format_term(term))
 
     def _format_term(self, term: Term) -> str:
         if isinstance(term, NamedNode):

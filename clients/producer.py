@@ -10,7 +10,7 @@ from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import AsyncClosing, Closing
 from triplewire.jsap.profile import Profile
 
-from .application import Application
+from .application import ProfileResolver
 from .settings import ClientSettings
 from .sparql import AsyncSparqlClient, SparqlClient
 
@@ -31,7 +31,7 @@ class _ProducerBase(Generic[ClientT]):
         authorization: Authorization | None = None,
         identity: str | None = None,
     ) -> None:
-        self._application = Application(profile)
+        self._application = ProfileResolver(profile)
         self._update_id = update_id
         options = self._application.client_options(settings, authorization, identity)
         self._sparql_client: ClientT = self._client_class(**options)
@@ -65,12 +65,12 @@ class Producer(_ProducerBase[SparqlClient], Closing):
             BrokerRefused: The broker refused the update.
             ConnectionLost: The broker is unreachable, or did not respond in time.
         """
-        request = self._application.update(self._update_id, {**(values or {}), **bindings})
+        request = self._application.build_update(self._update_id, {**(values or {}), **bindings})
         self._sparql_client.update(request.operation, request.method, endpoint=request.url)
 
     def update_many(self, rows: Iterable[Mapping[str, object]]) -> None:
         """Apply the update once for each row of values, atomically and in one request. Raises like `update`."""
-        request = self._application.updates(self._update_id, rows)
+        request = self._application.build_bulk_update(self._update_id, rows)
         self._sparql_client.update(request.operation, request.method, endpoint=request.url)
 
     def close(self) -> None:
@@ -85,12 +85,12 @@ class AsyncProducer(_ProducerBase[AsyncSparqlClient], AsyncClosing):
 
     async def update(self, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
         """Send the update, and wait until the broker has applied it. See `Producer.update`."""
-        request = self._application.update(self._update_id, {**(values or {}), **bindings})
+        request = self._application.build_update(self._update_id, {**(values or {}), **bindings})
         await self._sparql_client.update(request.operation, request.method, endpoint=request.url)
 
     async def update_many(self, rows: Iterable[Mapping[str, object]]) -> None:
         """Apply the update once for each row of values, atomically and in one request."""
-        request = self._application.updates(self._update_id, rows)
+        request = self._application.build_bulk_update(self._update_id, rows)
         await self._sparql_client.update(request.operation, request.method, endpoint=request.url)
 
     async def close(self) -> None:

@@ -22,7 +22,7 @@ from triplewire.broker.errors import ClientError
 from triplewire.broker.model import Notification, Query, Row, Term
 from triplewire.broker.sparql.texts import first_word
 from triplewire.clients.callbacks import CallbackOptions
-from triplewire.clients.client_credentials import tokens_for
+from triplewire.clients.client_credentials import resolve_authorization
 from triplewire.clients.protocol.addresses import subscribe_url
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import Closing
@@ -37,7 +37,7 @@ RdflibTerm: TypeAlias = rdflib.URIRef | rdflib.BNode | rdflib.Literal
 RdflibTriple: TypeAlias = tuple[RdflibTerm, RdflibTerm, RdflibTerm]
 OnChange: TypeAlias = Callable[[list[RdflibTriple], list[RdflibTriple]], object]
 
-_STRING = "http://www.w3.org/2001/XMLSchema#string"
+_XSD_STRING = "http://www.w3.org/2001/XMLSchema#string"
 _TRIPLE_VARIABLES = ("subject", "predicate", "object")
 
 
@@ -53,15 +53,15 @@ def term(given: Term) -> RdflibTerm:
         case BlankNode():
             return rdflib.BNode(given.value)
         case Literal():
-            return _literal(given)
+            return _convert_literal(given)
     raise ValueError(f"rdflib has no term like {given}")
 
 
-def _literal(literal: Literal) -> rdflib.Literal:
+def _convert_literal(literal: Literal) -> rdflib.Literal:
     if literal.language is not None:
         return rdflib.Literal(literal.value, lang=literal.language)
     # rdflib distinguishes a literal with the datatype xsd:string from the same literal without a datatype.
-    datatype = None if literal.datatype.value == _STRING else rdflib.URIRef(literal.datatype.value)
+    datatype = None if literal.datatype.value == _XSD_STRING else rdflib.URIRef(literal.datatype.value)
     return rdflib.Literal(literal.value, datatype=datatype, normalize=False)
 
 
@@ -125,16 +125,16 @@ class LiveGraph(Closing, rdflib.Graph):
         subscriber = Subscriber(
             subscribe_url(url),
             settings=settings,
-            authorization=tokens_for(url, identity, authorization, settings),
+            authorization=resolve_authorization(url, identity, authorization, settings),
         )
-        self._end = weakref.finalize(self, _end_subscription, subscriber, store)
+        self._finalizer = weakref.finalize(self, _end_subscription, subscriber, store)
         try:
             subscriber.subscribe(query, **store.callbacks())
         except ClientError:
-            self._end()
+            self._finalizer()
             raise
         if store.error is not None:
-            self._end()
+            self._finalizer()
             raise store.error
 
     @property
@@ -170,7 +170,7 @@ class LiveGraph(Closing, rdflib.Graph):
 
     def close(self, commit_pending_transaction: bool = False) -> None:  # noqa: ARG002 - rdflib's signature
         """End the subscription. The graph keeps its triples."""
-        self._end()
+        self._finalizer()
 
 
 def _end_subscription(subscriber: Subscriber, store: _LiveStore) -> None:
@@ -193,15 +193,15 @@ class _LiveStore(SimpleMemory):
         self.is_closed = False
         self._state_changed = threading.Condition(self.lock)
         self._on_change = on_change
-        self._all: set[RdflibTriple] = set()
-        self._by: tuple[dict[Any, set[RdflibTriple]], ...] = ({}, {}, {})
-        self._changes = 0
+        self._triples: set[RdflibTriple] = set()
+        self._indexes: tuple[dict[Any, set[RdflibTriple]], ...] = ({}, {}, {})
+        self._change_count = 0
         self._awaited_count = 0  # the changes that calls of `wait` have consumed
 
     def callbacks(self) -> CallbackOptions:
         """Return the subscription callbacks that update this store."""
         return {
-            "on_first_results": self._first,
+            "on_first_results": self._on_first_results,
             "on_notification": self._on_notification,
             "on_error": self.end,
             "on_unsubscribe": lambda _: self.end(),
@@ -210,10 +210,10 @@ class _LiveStore(SimpleMemory):
     def triples(self, triple_pattern: Any, context: Any = None) -> Iterator[Any]:  # noqa: ARG002 - rdflib's signature
         """Return a snapshot of the triples that match a pattern."""
         with self.lock:
-            candidates = self._all
+            candidates = self._triples
             for position, pattern_term in enumerate(triple_pattern):
                 if pattern_term is not None:
-                    candidates = min(candidates, self._by[position].get(pattern_term, set()), key=len)
+                    candidates = min(candidates, self._indexes[position].get(pattern_term, set()), key=len)
             matching = [
                 triple
                 for triple in candidates
@@ -225,7 +225,7 @@ class _LiveStore(SimpleMemory):
         return ((triple, iter(())) for triple in matching)
 
     def __len__(self, context: Any = None) -> int:
-        return len(self._all)
+        return len(self._triples)
 
     def add(self, *_: Any, **__: Any) -> NoReturn:
         """Raise `TypeError`, because a live graph only mirrors the broker."""
@@ -242,8 +242,10 @@ class _LiveStore(SimpleMemory):
         """
         with self._state_changed:
             target_count = self._awaited_count + changes
-            self._state_changed.wait_for(lambda: self._changes >= target_count or self.is_closed, timeout_s)
-            if self._changes >= target_count:
+            self._state_changed.wait_for(
+                lambda: self._change_count >= target_count or self.is_closed, timeout_s
+            )
+            if self._change_count >= target_count:
                 self._awaited_count = target_count
             elif self.is_closed:
                 raise ClientError(
@@ -251,7 +253,7 @@ class _LiveStore(SimpleMemory):
                 ) from self.error
             else:
                 raise TimeoutError(
-                    f"{self._changes - self._awaited_count} of {changes} changes arrived within {timeout_s:g} s"
+                    f"{self._change_count - self._awaited_count} of {changes} changes arrived within {timeout_s:g} s"
                 )
 
     def end(self, error: Exception | None = None) -> None:
@@ -261,7 +263,7 @@ class _LiveStore(SimpleMemory):
             self.is_closed = True
             self._state_changed.notify_all()
 
-    def _first(self, solutions: list[Solution]) -> None:
+    def _on_first_results(self, solutions: list[Solution]) -> None:
         self._apply_delta(
             (tuple(solution[variable] for variable in _TRIPLE_VARIABLES) for solution in solutions), ()
         )
@@ -270,7 +272,7 @@ class _LiveStore(SimpleMemory):
         delta = notification.delta
         self._apply_delta(delta.added, delta.removed)
         with self._state_changed:
-            self._changes += 1
+            self._change_count += 1
             self._state_changed.notify_all()
 
     def _apply_delta(self, added: Iterable[Row], removed: Iterable[Row]) -> None:
@@ -283,14 +285,14 @@ class _LiveStore(SimpleMemory):
             return
         with self.lock:
             for triple in removed_triples:
-                self._all.discard(triple)
-                for index, part in zip(self._by, triple, strict=True):
+                self._triples.discard(triple)
+                for index, part in zip(self._indexes, triple, strict=True):
                     index[part].discard(triple)
                     if not index[part]:
                         del index[part]
             for triple in added_triples:
-                self._all.add(triple)
-                for index, part in zip(self._by, triple, strict=True):
+                self._triples.add(triple)
+                for index, part in zip(self._indexes, triple, strict=True):
                     index.setdefault(part, set()).add(triple)
         if self._on_change is not None:
             self._on_change(added_triples, removed_triples)

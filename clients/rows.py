@@ -7,11 +7,11 @@ from typing import Any
 
 from triplewire.broker.model import Bindings
 from triplewire.broker.model import Row as Terms
-from triplewire.clients.protocol.flows import Answer
-from triplewire.jsap.forced_bindings import near
-from triplewire.jsap.values import value_of
+from triplewire.clients.protocol.flows import QueryResults
+from triplewire.jsap.forced_bindings import suggest_names
+from triplewire.jsap.values import to_python_value
 
-from .solutions import Solution, solution
+from .solutions import Solution, row_to_solution
 
 
 class Row(Mapping[str, Any]):
@@ -32,14 +32,14 @@ class Row(Mapping[str, Any]):
     @property
     def terms(self) -> Solution:
         """The RDF terms of the bound variables, exactly as the broker sent them."""
-        return solution(self._names, self._terms)
+        return row_to_solution(self._names, self._terms)
 
     def __getitem__(self, name: str) -> Any:
         try:
             term = self._terms[self._names.index(name)]
         except ValueError:
             raise KeyError(name) from None
-        return None if term is None else value_of(term)
+        return None if term is None else to_python_value(term)
 
     def __getattr__(self, name: str) -> Any:
         # `copy` and `pickle` look these names up before the slots are set.
@@ -48,7 +48,9 @@ class Row(Mapping[str, Any]):
         try:
             return self[name]
         except KeyError:
-            raise AttributeError(f"there is no ?{name} in the results{near(name, self._names)}") from None
+            raise AttributeError(
+                f"there is no ?{name} in the results{suggest_names(name, self._names)}"
+            ) from None
 
     def __iter__(self) -> Iterator[str]:
         return iter(self._names)
@@ -71,7 +73,7 @@ class Row(Mapping[str, Any]):
         return f"Row({', '.join(f'{name}={value!r}' for name, value in self.items())})"
 
 
-def rows_of(results: Answer) -> list[Row]:
+def results_to_rows(results: QueryResults) -> list[Row]:
     """Convert any query results to rows. Triples have `subject`, `predicate` and `object`, and ASK has `boolean`."""
     if isinstance(results, Bindings):
         return rows(results.vars, results.rows)

@@ -14,16 +14,16 @@ from triplewire.broker.model import Bindings, Row, Term
 Solution: TypeAlias = Mapping[str, Term]
 
 
-def solution(variables: tuple[str, ...], row: Row) -> Solution:
+def row_to_solution(variables: tuple[str, ...], row: Row) -> Solution:
     """Convert a row to a mapping, in the order of `variables`."""
     return {name: term for name, term in zip(variables, row, strict=True) if term is not None}
 
 
-def solutions(variables: tuple[str, ...], rows: Iterable[Row]) -> list[Solution]:
+def rows_to_solutions(variables: tuple[str, ...], rows: Iterable[Row]) -> list[Solution]:
     """Convert rows to mappings, keeping their order and their duplicates."""
-    return [solution(variables, row) for row in rows]
+    return [row_to_solution(variables, row) for row in rows]
 
 
 def solutions_of(bindings: Bindings) -> list[Solution]:
     """Convert the rows of query results to mappings from variable names to terms."""
-    return solutions(bindings.vars, bindings.rows)
+    return rows_to_solutions(bindings.vars, bindings.rows)

@@ -12,15 +12,15 @@ from pyoxigraph import Literal, Triple
 
 from triplewire.broker.errors import BrokerMisbehaved
 from triplewire.broker.model import Bindings, Query, Update
-from triplewire.clients.protocol.addresses import Addresses
+from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import AsyncClosing, Closing
-from triplewire.clients.protocol.exchange import AsyncHttpDriver, HttpDriver
-from triplewire.clients.protocol.flows import Answer, Method, SparqlFlows
-from triplewire.jsap.forced_bindings import bind, check_names
+from triplewire.clients.protocol.flows import Method, QueryResults, SparqlFlows
+from triplewire.clients.protocol.http_drivers import AsyncHttpDriver, HttpDriver
+from triplewire.jsap.forced_bindings import bind, check_variable_names
 from triplewire.jsap.terms import ForcedBinding
 
-from .rows import Row, rows_of
+from .rows import Row, results_to_rows
 from .settings import ClientSettings
 from .solutions import Solution, solutions_of
 
@@ -53,8 +53,8 @@ class SparqlClient(Closing):
         transport: httpx.BaseTransport | None = None,
     ) -> None:
         settings = settings or ClientSettings()
-        self._at = Addresses.of(url)
-        self._update_url = update_url or self._at.update
+        self._addresses = EndpointUrls.from_url(url)
+        self._update_url = update_url or self._addresses.update
         self._flows = SparqlFlows(settings, authorization)
         self._driver = HttpDriver(settings, transport=transport)
 
@@ -65,7 +65,7 @@ class SparqlClient(Closing):
         *,
         values: Values | None = None,
         endpoint: str | None = None,
-    ) -> Answer:
+    ) -> QueryResults:
         """Run a query of any form.
 
         Args:
@@ -84,12 +84,12 @@ class SparqlClient(Closing):
             ConnectionLost: The broker is unreachable, or did not respond in time.
         """
         return self._driver.run(
-            self._flows.query(endpoint or self._at.query, as_query(query, values), method)
+            self._flows.query(endpoint or self._addresses.query, as_query(query, values), method)
         )
 
     def rows(self, query: str | Query, values: Values | None = None) -> list[Row]:
         """Run a query, and return its results as rows with Python values. Raises like `query`."""
-        return rows_of(self.query(query, values=values))
+        return results_to_rows(self.query(query, values=values))
 
     def select(self, query: str | Query, values: Values | None = None) -> list[Solution]:
         """Run a SELECT query, and return each row as a mapping from variable names to terms. Raises like `query`."""
@@ -114,8 +114,8 @@ class SparqlClient(Closing):
         Yields:
             An iterator over the chunks of the response body, valid within the `with` block.
         """
-        reply = self._driver.run(self._flows.download(self._at.query, as_query(query), accept))
-        chunks = self._driver.chunks(reply)
+        reply = self._driver.run(self._flows.download(self._addresses.query, as_query(query), accept))
+        chunks = self._driver.iter_body(reply)
         try:
             yield chunks
         finally:
@@ -139,7 +139,7 @@ class SparqlClient(Closing):
 
     def add_to_graph(self, triples: bytes, graph: str | None = None) -> None:
         """Add N-Triples to a graph, or to the default graph, with the Graph Store Protocol. Raises like `query`."""
-        self._driver.run(self._flows.add_to_graph(self._at.graph_store, graph, triples))
+        self._driver.run(self._flows.add_to_graph(self._addresses.graph_store, graph, triples))
 
     def close(self) -> None:
         """Close the connections. The client cannot be used afterwards."""
@@ -159,8 +159,8 @@ class AsyncSparqlClient(AsyncClosing):
         transport: httpx.AsyncBaseTransport | None = None,
     ) -> None:
         settings = settings or ClientSettings()
-        self._at = Addresses.of(url)
-        self._update_url = update_url or self._at.update
+        self._addresses = EndpointUrls.from_url(url)
+        self._update_url = update_url or self._addresses.update
         self._flows = SparqlFlows(settings, authorization)
         self._driver = AsyncHttpDriver(settings, transport=transport)
 
@@ -171,15 +171,15 @@ class AsyncSparqlClient(AsyncClosing):
         *,
         values: Values | None = None,
         endpoint: str | None = None,
-    ) -> Answer:
+    ) -> QueryResults:
         """Run a query of any form. See `SparqlClient.query`."""
         return await self._driver.run(
-            self._flows.query(endpoint or self._at.query, as_query(query, values), method)
+            self._flows.query(endpoint or self._addresses.query, as_query(query, values), method)
         )
 
     async def rows(self, query: str | Query, values: Values | None = None) -> list[Row]:
         """Run a query, and return its results as rows with Python values."""
-        return rows_of(await self.query(query, values=values))
+        return results_to_rows(await self.query(query, values=values))
 
     async def select(self, query: str | Query, values: Values | None = None) -> list[Solution]:
         """Run a SELECT query, and return each row as a mapping from variable names to terms."""
@@ -196,8 +196,8 @@ class AsyncSparqlClient(AsyncClosing):
     @asynccontextmanager
     async def download(self, query: str | Query, accept: str) -> AsyncIterator[AsyncIterator[bytes]]:
         """Run a query, and stream its serialized results. See `SparqlClient.download`."""
-        reply = await self._driver.run(self._flows.download(self._at.query, as_query(query), accept))
-        chunks = self._driver.chunks(reply)
+        reply = await self._driver.run(self._flows.download(self._addresses.query, as_query(query), accept))
+        chunks = self._driver.iter_body(reply)
         try:
             yield chunks
         finally:
@@ -219,7 +219,7 @@ class AsyncSparqlClient(AsyncClosing):
 
     async def add_to_graph(self, triples: bytes, graph: str | None = None) -> None:
         """Add N-Triples to a graph, or to the default graph, with the Graph Store Protocol."""
-        await self._driver.run(self._flows.add_to_graph(self._at.graph_store, graph, triples))
+        await self._driver.run(self._flows.add_to_graph(self._addresses.graph_store, graph, triples))
 
     async def close(self) -> None:
         """Close the connections. The client cannot be used afterwards."""
@@ -229,35 +229,35 @@ class AsyncSparqlClient(AsyncClosing):
 def as_query(query: str | Query, values: Values | None = None) -> Query:
     """Return a `Query` with `values` bound to its variables. A query given as text has no dataset parameters."""
     operation = Query(query) if isinstance(query, str) else query
-    return replace(operation, sparql=_bound(operation.sparql, values)) if values else operation
+    return replace(operation, sparql=_bind_values(operation.sparql, values)) if values else operation
 
 
 def as_update(update: str | Update, values: Values | None = None) -> Update:
     """Return an `Update` with `values` bound to its variables. An update given as text has no dataset parameters."""
     operation = Update(update) if isinstance(update, str) else update
-    return replace(operation, sparql=_bound(operation.sparql, values)) if values else operation
+    return replace(operation, sparql=_bind_values(operation.sparql, values)) if values else operation
 
 
-def _bound(sparql: str, values: Values) -> str:
-    check_names(sparql, values)
+def _bind_values(sparql: str, values: Values) -> str:
+    check_variable_names(sparql, values)
     return bind(sparql, {name: ForcedBinding() for name in values}, values, {})
 
 
-def expect_bindings(results: Answer) -> Bindings:
+def expect_bindings(results: QueryResults) -> Bindings:
     """Return the results of a SELECT or ASK query. Raise `BrokerMisbehaved` for triples."""
     if isinstance(results, Bindings):
         return results
     raise BrokerMisbehaved("expected rows, but the results are triples")
 
 
-def expect_boolean(results: Answer) -> bool:
+def expect_boolean(results: QueryResults) -> bool:
     """Return the result of an ASK query. Raise `BrokerMisbehaved` for any other results."""
     if isinstance(results, Bindings) and results.vars == ("boolean",) and len(results.rows) == 1:
         return results.rows[0] == (Literal(True),)
     raise BrokerMisbehaved("expected true or false, but the results are not those of an ASK query")
 
 
-def expect_triples(results: Answer) -> list[Triple]:
+def expect_triples(results: QueryResults) -> list[Triple]:
     """Return the results of a CONSTRUCT or DESCRIBE query. Raise `BrokerMisbehaved` for rows."""
     if isinstance(results, list):
         return results

@@ -28,8 +28,8 @@ from triplewire.broker.errors import ConnectionLost
 from triplewire.broker.model import Query
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import Closing
-from triplewire.clients.protocol.connection import Callback
-from triplewire.clients.protocol.loop_thread import LOOP
+from triplewire.clients.protocol.loop_thread import SHARED_LOOP
+from triplewire.clients.protocol.session_runner import Callback
 
 from .async_subscriber import AsyncSubscriber
 from .callbacks import CallbackOptions, Callbacks
@@ -137,9 +137,9 @@ class Subscriber(Closing):
         """Close the connection, which ends all subscriptions. A running callback may finish first."""
         if self._async_subscriber.is_inherited:
             return  # the connection belongs to the parent process
-        if LOOP.is_current:
+        if SHARED_LOOP.is_current:
             # The garbage collector may run a finalizer on the loop's thread, which cannot wait for the loop.
-            LOOP.begin(_CallbackChannel().attach(self._async_subscriber.close()))
+            SHARED_LOOP.submit(_CallbackChannel().attach(self._async_subscriber.close()))
             return
         self._run_on_loop(self._async_subscriber.close())
         thread = self._async_subscriber.callback_thread
@@ -157,7 +157,7 @@ class Subscriber(Closing):
                 "this subscriber was opened before a fork; create a new one in the child process"
             )
         channel = _CallbackChannel()
-        future = LOOP.begin(channel.attach(coroutine))
+        future = SHARED_LOOP.submit(channel.attach(coroutine))
         future.add_done_callback(lambda _: channel.close())
         channel.serve(cancel_task=future.cancel)
         return future.result()

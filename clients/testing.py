@@ -98,8 +98,10 @@ async def _run_broker(settings: dict[str, object]) -> AsyncIterator[EmbeddedBrok
         "store.data=",
         "scheduler.reader_isolation=thread",
     )
-    async with app.running(config.load(path=None, overrides=[*test_defaults, *user_overrides])) as broker:
-        yield EmbeddedBroker(f"http://{broker.listening.http}")
+    async with app.serve_broker(
+        config.load(path=None, overrides=[*test_defaults, *user_overrides])
+    ) as broker:
+        yield EmbeddedBroker(f"http://{broker.addresses.http}")
 
 
 @pytest.fixture(name="triplewire")

@@ -9,10 +9,10 @@ import re
 
 from triplewire.broker.errors import Unauthorized
 
-_TOKEN = re.compile(r"[A-Za-z0-9._~+/-]+=*")
+_B64TOKEN = re.compile(r"[A-Za-z0-9._~+/-]+=*")
 
 
-def bearer_of(header: str | None) -> str | None:
+def parse_bearer_token(header: str | None) -> str | None:
     """Return the bearer token in an Authorization header, or None if the header is absent or uses another scheme.
 
     Raises:
@@ -22,7 +22,7 @@ def bearer_of(header: str | None) -> str | None:
     if scheme.lower() != "bearer":
         return None
     token = token.strip()
-    if _TOKEN.fullmatch(token) is None:
+    if _B64TOKEN.fullmatch(token) is None:
         raise Unauthorized(
             "the Authorization header must be Bearer and one token",
             code="invalid_request",

@@ -25,7 +25,7 @@ class LoginSettings(Protocol):
         """The PEM file of the certificate authorities to trust, or "" for those of the system."""
 
 
-def tokens_at(
+def create_token_source(
     server_url: str, config: LoginSettings, paths: PathsConfig, settings: ClientSettings | None = None
 ) -> TokenSource | None:
     """Create the source of this process's tokens for the broker at `server_url`, or return None if no identity is set."""

@@ -21,9 +21,14 @@ from triplewire.broker.errors import (
     StoreError,
     TooManyRequests,
 )
-from triplewire.broker.journal.feed import RECORDS_TYPE, SNAPSHOT_TYPE, SnapshotStream, beat_bytes
+from triplewire.broker.journal.feed import (
+    RECORDS_MEDIA_TYPE,
+    SNAPSHOT_MEDIA_TYPE,
+    SnapshotStream,
+    encode_heartbeat,
+)
 from triplewire.broker.journal.journal import Journal
-from triplewire.broker.journal.quad_lines import WRITER
+from triplewire.broker.journal.quad_lines import OXIGRAPH_VERSION
 from triplewire.broker.rights import Access, Scope
 from triplewire.broker.security.authority import Authority
 from triplewire.gates.http.request import HttpRequest
@@ -32,8 +37,8 @@ from triplewire.gates.http.response import HttpResponse
 log = logging.getLogger("triplewire.broker.replication")
 
 METHODS = ("GET", "OPTIONS")
-EPOCH = "Triplewire-Epoch"
-WRITER_FIELD = "Triplewire-Writer"
+EPOCH_HEADER = "Triplewire-Epoch"
+WRITER_HEADER = "Triplewire-Writer"
 _CHUNK_BYTES = 128 * 1024
 _MAX_TIMER_DELAY_S = (
     3600.0  # the system clock may be adjusted, so token expiry is checked at least this often
@@ -50,11 +55,11 @@ class JournalGate:
         self._loop = asyncio.get_running_loop()
         self._wakeups: set[asyncio.Event] = set()
         self._is_closing = False
-        self.followers = 0
+        self.follower_count = 0
         self._sent_sequences: dict[
             asyncio.Event, int
         ] = {}  # the last record sent to each follower, by its wakeup event
-        dataset.listen(lambda _: self._wake_followers_threadsafe())
+        dataset.add_listener(lambda _: self._wake_followers_threadsafe())
 
     def close(self) -> None:
         """End the streams of all followers, because the broker is shutting down."""
@@ -62,12 +67,12 @@ class JournalGate:
         self._wake_followers()
 
     @property
-    def behind(self) -> int:
+    def max_follower_lag(self) -> int:
         """The number of records that have not yet been sent to the slowest follower."""
-        persistence = self._dataset.kept
+        persistence = self._dataset.storage
         if persistence is None or not self._sent_sequences:
             return 0
-        return max(0, persistence.journal.settled_sequence - min(self._sent_sequences.values()))
+        return max(0, persistence.journal.committed_sequence - min(self._sent_sequences.values()))
 
     def _wake_followers_threadsafe(self) -> None:
         """Wake the followers' streams from the core thread."""
@@ -86,42 +91,42 @@ class JournalGate:
             Gone: The requested records are no longer retained, or belong to another history than the follower's.
             TooManyRequests: The limit journal.followers is reached.
         """
-        request.access.need(Scope.ADMIN)
+        request.access.require_scope(Scope.ADMIN)
         if request.method not in {"GET", "HEAD"}:
             raise MethodNotAllowed(f"{request.method} is not allowed for the journal", allow=METHODS)
-        persistence = self._dataset.kept
+        persistence = self._dataset.storage
         if persistence is None:
             raise NotFound("there is no journal to follow here: start with --data")
-        if self.followers >= self._config.followers:
-            raise TooManyRequests(f"{self.followers} brokers follow already (journal.followers)")
-        self.followers += 1
+        if self.follower_count >= self._config.followers:
+            raise TooManyRequests(f"{self.follower_count} brokers follow already (journal.followers)")
+        self.follower_count += 1
         try:
             if request.path.endswith("/snapshot"):
-                await self._send_snapshot(persistence.directory, persistence.epochs.current, response)
+                await self._send_snapshot(persistence.directory, persistence.epochs.current_id, response)
             else:
                 await self._serve_records(request, response, persistence.journal)
         finally:
-            self.followers -= 1
+            self.follower_count -= 1
 
     async def _send_snapshot(self, directory: Path, epoch: str, response: HttpResponse) -> None:
         stream = await asyncio.to_thread(SnapshotStream, directory, epoch)
         try:
-            await response.start(200, SNAPSHOT_TYPE, [("Cache-Control", "no-store")])
+            await response.start(200, SNAPSHOT_MEDIA_TYPE, [("Cache-Control", "no-store")])
             for chunk in stream.chunks():
-                await response.chunk(chunk)
+                await response.send_chunk(chunk)
             await response.end()
         finally:
             stream.close()
 
     async def _serve_records(self, request: HttpRequest, response: HttpResponse, journal: Journal) -> None:
         parameters = request.parameters()
-        epoch, after = parameters.one("epoch") or "", parameters.one("after") or ""
+        epoch, after = parameters.get_single("epoch") or "", parameters.get_single("after") or ""
         if not after.isascii() or not after.isdigit():
             raise MalformedRequest("after must be the number of a record")
         sequence = int(after)
-        persistence = self._dataset.kept
+        persistence = self._dataset.storage
         assert persistence is not None
-        if not persistence.epochs.holds(epoch, sequence) or sequence > journal.settled_sequence:
+        if not persistence.epochs.contains_record(epoch, sequence) or sequence > journal.committed_sequence:
             raise Gone(
                 f"record {sequence} of epoch {epoch:.32} is not one of this journal's: begin with a snapshot"
             )
@@ -129,18 +134,20 @@ class JournalGate:
             raise Gone(f"the journal begins with record {journal.first_sequence}: begin with a snapshot")
         await response.start(
             200,
-            RECORDS_TYPE,
+            RECORDS_MEDIA_TYPE,
             [
-                (EPOCH, persistence.epochs.current),
-                (WRITER_FIELD, WRITER),
+                (EPOCH_HEADER, persistence.epochs.current_id),
+                (WRITER_HEADER, OXIGRAPH_VERSION),
                 ("Cache-Control", "no-store"),
                 ("X-Accel-Buffering", "no"),
             ],
         )
         log.info("a follower connected at record %d", sequence)
-        send_task = asyncio.create_task(self._follow(response, journal, sequence))
-        disconnect_task = asyncio.create_task(request.gone())
-        expiry_task = asyncio.create_task(lapsed(self._authority, request.access, Scope.ADMIN))
+        send_task = asyncio.create_task(self._stream_records(response, journal, sequence))
+        disconnect_task = asyncio.create_task(request.wait_for_disconnect())
+        expiry_task = asyncio.create_task(
+            wait_until_unauthorized(self._authority, request.access, Scope.ADMIN)
+        )
         try:
             await asyncio.wait({send_task, disconnect_task, expiry_task}, return_when=asyncio.FIRST_COMPLETED)
             if send_task.done():
@@ -153,7 +160,7 @@ class JournalGate:
             await asyncio.gather(send_task, disconnect_task, expiry_task, return_exceptions=True)
             log.info("a follower disconnected")
 
-    async def _follow(self, response: HttpResponse, journal: Journal, after: int) -> None:
+    async def _stream_records(self, response: HttpResponse, journal: Journal, after: int) -> None:
         wakeup = asyncio.Event()
         self._wakeups.add(wakeup)
         self._sent_sequences[wakeup] = after
@@ -163,15 +170,15 @@ class JournalGate:
                 wakeup.clear()
                 parts: list[bytes] = []
                 size = 0
-                for _, data in reader.encoded():
+                for _, data in reader.encoded_records():
                     parts.append(data)
                     size += len(data)
                     if size >= _CHUNK_BYTES:
-                        await response.chunk(b"".join(parts))
+                        await response.send_chunk(b"".join(parts))
                         parts, size = [], 0
-                parts.append(beat_bytes(journal.settled_sequence))
-                await response.chunk(b"".join(parts))
-                self._sent_sequences[wakeup] = reader.next - 1
+                parts.append(encode_heartbeat(journal.committed_sequence))
+                await response.send_chunk(b"".join(parts))
+                self._sent_sequences[wakeup] = reader.next_sequence - 1
                 try:
                     async with asyncio.timeout(self._config.beat_s):
                         await wakeup.wait()
@@ -189,14 +196,14 @@ class JournalGate:
             del self._sent_sequences[wakeup]
 
 
-async def lapsed(authority: Authority, access: Access, scope: Scope) -> None:
+async def wait_until_unauthorized(authority: Authority, access: Access, scope: Scope) -> None:
     """Wait until the token of `access` expires, is revoked, or no longer grants `scope`."""
     changed = asyncio.Event()
     stop_listening = authority.listen(changed.set)
     try:
-        while (remaining_s := access.expires - time.time()) > 0:
+        while (remaining_s := access.expires_at - time.time()) > 0:
             changed.clear()
-            current_access = authority.still(access)
+            current_access = authority.revalidate(access)
             if current_access is None or scope not in current_access.scopes:
                 return
             try:

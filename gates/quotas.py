@@ -21,9 +21,9 @@ from typing import Literal, NamedTuple, Self, TypeAlias
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import TooManyRequests
-from triplewire.broker.security.sites import site_of
+from triplewire.broker.security.sites import rate_limit_key
 
-Opened: TypeAlias = Literal["queries", "subscriptions", "sockets"]
+QuotaResource: TypeAlias = Literal["queries", "subscriptions", "sockets"]
 
 # The limit applies separately to clients and to addresses.
 MAX_IDLE_ACCOUNTS = 100_000
@@ -38,16 +38,19 @@ class Quotas:
     """
 
     def __init__(
-        self, limits: LimitsConfig, now: Callable[[], float] = time.monotonic, known: int = MAX_IDLE_ACCOUNTS
+        self,
+        limits: LimitsConfig,
+        now: Callable[[], float] = time.monotonic,
+        max_idle_accounts: int = MAX_IDLE_ACCOUNTS,
     ) -> None:
-        clients = _AccountTable("this client", "client", _get_client_limits(limits), known)
-        addresses = _AccountTable("this address", "address", _get_address_limits(limits), known)
+        clients = _AccountTable("this client", "client", _get_client_limits(limits), max_idle_accounts)
+        addresses = _AccountTable("this address", "address", _get_address_limits(limits), max_idle_accounts)
         self._now = now
-        self._clients = clients if clients.limited else None
-        self._addresses = addresses if addresses.limited else None
-        self.limits_addresses = addresses.limited
+        self._clients = clients if clients.has_limits else None
+        self._addresses = addresses if addresses.has_limits else None
+        self.has_address_limits = addresses.has_limits
 
-    def request(self, client: str, address: str | None) -> None:
+    def count_request(self, client: str, address: str | None) -> None:
         """Count one HTTP request or WebSocket message.
 
         Raises:
@@ -57,16 +60,16 @@ class Quotas:
         if accounts:
             now = self._now()
             for table, account in accounts:
-                table.may_ask(account, now)
+                table.check_rates(account, now)
             for table, account in accounts:
-                table.asked(account, now)
+                table.charge_request(account, now)
 
-    def received(self, client: str, address: str | None, size: int) -> None:
+    def count_bytes(self, client: str, address: str | None, size: int) -> None:
         """Count the received bytes of a body or message. Any excess makes the next `count_request` fail."""
         for table, account in self._find_accounts(client, address):
-            table.sent(account, size, self._now())
+            table.charge_bytes(account, size, self._now())
 
-    def take(self, resource: Opened, client: str, address: str | None) -> None:
+    def acquire(self, resource: QuotaResource, client: str, address: str | None) -> None:
         """Count one more open `resource`, until `release` is called.
 
         Raises:
@@ -74,16 +77,16 @@ class Quotas:
         """
         accounts = self._find_accounts(client, address)
         for table, account in accounts:
-            table.may_open(account, resource)
+            table.check_can_acquire(account, resource)
         for table, account in accounts:
-            table.opened(account, resource)
+            table.acquire(account, resource)
 
-    def give(self, resource: Opened, client: str, address: str | None, count: int = 1) -> None:
+    def release(self, resource: QuotaResource, client: str, address: str | None, count: int = 1) -> None:
         """Release `count` resources that were acquired earlier."""
         for table, account in self._find_accounts(client, address):
-            table.closed(account, resource, count)
+            table.release(account, resource, count)
 
-    def holding(self, resource: Opened, client: str, address: str | None) -> QuotaLease:
+    def hold(self, resource: QuotaResource, client: str, address: str | None) -> QuotaLease:
         """Return a context manager that acquires a resource on entry and releases it on exit."""
         return QuotaLease(self, resource, client, address)
 
@@ -97,11 +100,14 @@ class Quotas:
             if addresses is None:
                 return ()
             assert address is not None
-            return ((addresses, addresses.account(site_of(address))),)
+            return ((addresses, addresses.get_or_create_account(rate_limit_key(address))),)
         if addresses is None:
-            return ((clients, clients.account(client)),)
+            return ((clients, clients.get_or_create_account(client)),)
         assert address is not None
-        return ((clients, clients.account(client)), (addresses, addresses.account(site_of(address))))
+        return (
+            (clients, clients.get_or_create_account(client)),
+            (addresses, addresses.get_or_create_account(rate_limit_key(address))),
+        )
 
 
 class QuotaLease:
@@ -109,61 +115,61 @@ class QuotaLease:
 
     __slots__ = ("_client_and_address", "_quotas", "_resource")
 
-    def __init__(self, quotas: Quotas, resource: Opened, client: str, address: str | None) -> None:
+    def __init__(self, quotas: Quotas, resource: QuotaResource, client: str, address: str | None) -> None:
         self._quotas = quotas
-        self._resource: Opened = resource
+        self._resource: QuotaResource = resource
         self._client_and_address = (client, address)
 
     def __enter__(self) -> Self:
-        self._quotas.take(self._resource, *self._client_and_address)
+        self._quotas.acquire(self._resource, *self._client_and_address)
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._quotas.give(self._resource, *self._client_and_address)
+        self._quotas.release(self._resource, *self._client_and_address)
 
 
-class Holdings:
+class ConnectionQuotaUsage:
     """The resources that one long-lived connection holds, possibly for several clients, and releases when it closes."""
 
     def __init__(self, quotas: Quotas, address: str | None) -> None:
         """Acquire a socket for the address. Raise TooManyRequests if the address has too many."""
         self._quotas = quotas
         self._address = address
-        self._taken: Counter[tuple[Opened, str, str | None]] = Counter()
-        self._take("sockets", "", address)
+        self._acquired_counts: Counter[tuple[QuotaResource, str, str | None]] = Counter()
+        self._acquire("sockets", "", address)
 
-    def message(self, client: str, size: int) -> None:
+    def count_message(self, client: str, size: int) -> None:
         """Count a message of `size` bytes. The first message of each client also acquires a socket for that client.
 
         Raises:
             TooManyRequests: A rate is exceeded, or the client has too many sockets.
         """
-        self._quotas.request(client, self._address)
-        self._quotas.received(client, self._address, size)
-        if client and not self._taken["sockets", client, None]:
-            self._take("sockets", client, None)
+        self._quotas.count_request(client, self._address)
+        self._quotas.count_bytes(client, self._address, size)
+        if client and not self._acquired_counts["sockets", client, None]:
+            self._acquire("sockets", client, None)
 
-    def subscribe(self, client: str) -> None:
+    def acquire_subscription(self, client: str) -> None:
         """Count one more subscription of a client. Raise TooManyRequests if it has too many."""
-        self._take("subscriptions", client, self._address)
+        self._acquire("subscriptions", client, self._address)
 
-    def unsubscribe(self, client: str) -> None:
+    def release_subscription(self, client: str) -> None:
         """Release one subscription of a client, if it has any."""
-        key: tuple[Opened, str, str | None] = ("subscriptions", client, self._address)
-        if self._taken[key]:
-            self._taken[key] -= 1
-            self._quotas.give(*key)
+        key: tuple[QuotaResource, str, str | None] = ("subscriptions", client, self._address)
+        if self._acquired_counts[key]:
+            self._acquired_counts[key] -= 1
+            self._quotas.release(*key)
 
     def close(self) -> None:
         """Release all resources of the connection."""
-        for key, count in self._taken.items():
+        for key, count in self._acquired_counts.items():
             if count:
-                self._quotas.give(*key, count)
-        self._taken.clear()
+                self._quotas.release(*key, count)
+        self._acquired_counts.clear()
 
-    def _take(self, resource: Opened, client: str, address: str | None) -> None:
-        self._quotas.take(resource, client, address)
-        self._taken[resource, client, address] += 1
+    def _acquire(self, resource: QuotaResource, client: str, address: str | None) -> None:
+        self._quotas.acquire(resource, client, address)
+        self._acquired_counts[resource, client, address] += 1
 
 
 class _AccountLimits(NamedTuple):
@@ -202,13 +208,21 @@ def _get_address_limits(limits: LimitsConfig) -> _AccountLimits:
 class _QuotaAccount:
     """The usage of one client or address: until when its rates are spent, and how many resources it has open."""
 
-    __slots__ = ("bytes", "key", "open", "queries", "requests", "sockets", "subscriptions")
+    __slots__ = (
+        "bytes_spent_until",
+        "key",
+        "open_resources",
+        "queries",
+        "requests_spent_until",
+        "sockets",
+        "subscriptions",
+    )
 
     def __init__(self, key: str) -> None:
         self.key = key
-        self.requests = self.bytes = -math.inf
+        self.requests_spent_until = self.bytes_spent_until = -math.inf
         self.queries = self.subscriptions = self.sockets = 0
-        self.open = 0
+        self.open_resources = 0
 
 
 class _AccountTable:
@@ -220,76 +234,76 @@ class _AccountTable:
         self._subject = subject
         self._setting_prefix = setting_prefix
         self._limits = limits
-        self._known = max_idle_accounts
+        self._max_idle_accounts = max_idle_accounts
         self._request_cost_s = 1 / limits.requests_s if limits.requests_s else 0.0
-        self._ahead = max(limits.burst - 1, 0) * self._request_cost_s + 1e-9  # tolerate rounding errors
-        self._idle: OrderedDict[str, _QuotaAccount] = OrderedDict()
-        self._busy: dict[str, _QuotaAccount] = {}
+        self._max_burst_s = max(limits.burst - 1, 0) * self._request_cost_s + 1e-9  # tolerate rounding errors
+        self._idle_accounts: OrderedDict[str, _QuotaAccount] = OrderedDict()
+        self._active_accounts: dict[str, _QuotaAccount] = {}
 
     @property
-    def limited(self) -> bool:
+    def has_limits(self) -> bool:
         return any(self._limits._replace(burst=0))
 
-    def account(self, key: str) -> _QuotaAccount:
-        account = self._busy.get(key)
+    def get_or_create_account(self, key: str) -> _QuotaAccount:
+        account = self._active_accounts.get(key)
         if account is not None:
             return account
-        account = self._idle.get(key)
+        account = self._idle_accounts.get(key)
         if account is not None:
-            self._idle.move_to_end(key)
+            self._idle_accounts.move_to_end(key)
             return account
-        account = self._idle[key] = _QuotaAccount(key)
+        account = self._idle_accounts[key] = _QuotaAccount(key)
         self._evict_idle_account()
         return account
 
-    def may_ask(self, account: _QuotaAccount, now: float) -> None:
-        if account.requests - now > self._ahead:
+    def check_rates(self, account: _QuotaAccount, now: float) -> None:
+        if account.requests_spent_until - now > self._max_burst_s:
             setting = self._format_setting_name("requests_s")
             violation = f"sends more than {self._limits.requests_s:g} requests a second ({setting})"
-            raise self._refused(violation, account.requests - now - self._ahead)
-        if account.bytes - now > _BYTE_BURST_S:
+            raise self._build_quota_error(violation, account.requests_spent_until - now - self._max_burst_s)
+        if account.bytes_spent_until - now > _BYTE_BURST_S:
             setting = self._format_setting_name("bytes_s")
             violation = f"has sent more than {self._limits.bytes_s:g} bytes a second ({setting})"
-            raise self._refused(violation, account.bytes - now - _BYTE_BURST_S)
+            raise self._build_quota_error(violation, account.bytes_spent_until - now - _BYTE_BURST_S)
 
-    def asked(self, account: _QuotaAccount, now: float) -> None:
+    def charge_request(self, account: _QuotaAccount, now: float) -> None:
         if self._request_cost_s:
-            account.requests = max(now, account.requests) + self._request_cost_s
+            account.requests_spent_until = max(now, account.requests_spent_until) + self._request_cost_s
 
-    def sent(self, account: _QuotaAccount, size: int, now: float) -> None:
+    def charge_bytes(self, account: _QuotaAccount, size: int, now: float) -> None:
         if self._limits.bytes_s:
-            account.bytes = max(account.bytes, now) + size / self._limits.bytes_s
+            account.bytes_spent_until = max(account.bytes_spent_until, now) + size / self._limits.bytes_s
 
-    def may_open(self, account: _QuotaAccount, resource: Opened) -> None:
+    def check_can_acquire(self, account: _QuotaAccount, resource: QuotaResource) -> None:
         limit = getattr(self._limits, resource)
         if limit and getattr(account, resource) >= limit:
-            raise self._refused(
+            raise self._build_quota_error(
                 f"has {limit} {resource} open, and may have no more ({self._format_setting_name(resource)})",
                 1,
             )
 
-    def opened(self, account: _QuotaAccount, resource: Opened) -> None:
+    def acquire(self, account: _QuotaAccount, resource: QuotaResource) -> None:
         setattr(account, resource, getattr(account, resource) + 1)
-        account.open += 1
-        if account.open == 1:
-            self._busy[account.key] = self._idle.pop(account.key)
+        account.open_resources += 1
+        if account.open_resources == 1:
+            self._active_accounts[account.key] = self._idle_accounts.pop(account.key)
 
-    def closed(self, account: _QuotaAccount, resource: Opened, count: int) -> None:
+    def release(self, account: _QuotaAccount, resource: QuotaResource, count: int) -> None:
         setattr(account, resource, getattr(account, resource) - count)
-        account.open -= count
+        account.open_resources -= count
         assert getattr(account, resource) >= 0, f"more {resource} were released than acquired"
-        if not account.open:
-            self._idle[account.key] = self._busy.pop(account.key)
+        if not account.open_resources:
+            self._idle_accounts[account.key] = self._active_accounts.pop(account.key)
             self._evict_idle_account()
 
     def _evict_idle_account(self) -> None:
-        if len(self._idle) > self._known:
-            self._idle.popitem(last=False)
+        if len(self._idle_accounts) > self._max_idle_accounts:
+            self._idle_accounts.popitem(last=False)
 
     def _format_setting_name(self, setting: str) -> str:
         return f"limits.{self._setting_prefix}_{setting}"
 
-    def _refused(self, violation: str, wait_s: float) -> TooManyRequests:
+    def _build_quota_error(self, violation: str, wait_s: float) -> TooManyRequests:
         error = TooManyRequests(f"{self._subject} {violation}")
         error.retry_after_s = max(1, math.ceil(wait_s))
         return error

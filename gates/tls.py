@@ -11,7 +11,7 @@ from triplewire.broker.errors import ConfigError
 log = logging.getLogger("triplewire.gates.tls")
 
 
-class Certificate:
+class ServerCertificate:
     """A reloadable certificate, whose `context` gives each new handshake the latest valid version."""
 
     def __init__(self, config: TlsConfig) -> None:
@@ -21,20 +21,20 @@ class Certificate:
             ConfigError: The files are not a certificate and its key.
         """
         self.config = config
-        self._newest = _create_context(config)
+        self._latest_context = _create_context(config)
         self.context = _create_context(config)
         # A context in use cannot replace its certificate and key atomically, but each handshake can switch to
         # another context. OpenSSL calls this callback even if the client sends no server name.
         self.context.sni_callback = self._select_latest_context
 
-    def reread(self) -> bool:
+    def reload(self) -> bool:
         """Load the files again for new connections, and return whether that succeeded.
 
         If the files are invalid, the error is logged and the previous certificate stays in use. Open connections
         are not affected.
         """
         try:
-            self._newest = _create_context(self.config)
+            self._latest_context = _create_context(self.config)
         except ConfigError as error:
             log.error("keeping the previous certificate: %s", error)  # noqa: TRY400 - a traceback adds nothing
             return False
@@ -47,7 +47,7 @@ class Certificate:
         name: str | None,  # noqa: ARG002 - all server names share one certificate
         context: ssl.SSLContext,  # noqa: ARG002 - required by the callback's signature
     ) -> None:
-        connection.context = self._newest
+        connection.context = self._latest_context
 
 
 def _create_context(config: TlsConfig) -> ssl.SSLContext:

@@ -16,12 +16,12 @@ from triplewire.broker.errors import ProfileError
 from triplewire.broker.sparql.lexer import tokens
 
 from . import entries as parts
-from .check_entries import Problem, entry_problems, error, place, warning
-from .documents import GRAPHS, MalformedProfile, load
-from .endpoints import FORMATS, HTTP, METHODS, SCHEMES, SE, port_number
+from .check_entries import Problem, check_entry, line_and_column, make_error, make_warning
+from .documents import GRAPH_MEMBERS, MalformedProfile, load_document
+from .endpoints import FORMATS, HTTP_PROTOCOL, METHODS, SCHEMES, SE_PROTOCOL, parse_port
 from .forced_bindings import did_you_mean
-from .shape import Members, at, flag, members, strings, text
-from .terms import checked, iri
+from .json_members import Members, get_boolean, get_object, get_string, get_strings, join_path
+from .terms import expand_iri, validate_iri
 
 # Each checker yields problems, and may raise ProfileError for a member of the wrong type, which `check` reports
 # too.
@@ -31,102 +31,117 @@ def check_member_names(parent: Members, known_names: Collection[str], path: str)
     """Warn about the members of a JSON object that are not in `known_names`."""
     for name in parent:
         if name not in known_names:
-            yield warning(at(path, name), f"unknown member{did_you_mean(name, known_names)}")
+            yield make_warning(join_path(path, name), f"unknown member{did_you_mean(name, known_names)}")
 
 
-def oauth_problems(document: Members) -> Iterator[Problem]:
+def check_oauth(document: Members) -> Iterator[Problem]:
     """Warn if OAuth is enabled without a token URL."""
-    oauth = parts.oauth(document)
+    oauth = parts.read_oauth(document)
     if oauth.enable and not oauth.token:
-        yield warning("oauth", "enabled, but no token URL is set")
+        yield make_warning("oauth", "enabled, but no token URL is set")
 
 
-def host_problems(document: Members) -> Iterator[Problem]:
+def check_host(document: Members) -> Iterator[Problem]:
     """Warn if the profile names no host to send operations to."""
-    hosts = (text(members(document, protocol), "host", protocol) for protocol in (HTTP, SE))
-    if not text(document, "host") and not all(hosts):
-        yield warning("host", "missing; operations can't be sent anywhere")
+    hosts = (
+        get_string(get_object(document, protocol), "host", protocol)
+        for protocol in (HTTP_PROTOCOL, SE_PROTOCOL)
+    )
+    if not get_string(document, "host") and not all(hosts):
+        yield make_warning("host", "missing; operations can't be sent anywhere")
 
 
-def namespace_problems(document: Members) -> Iterator[Problem]:
+def check_namespaces(document: Members) -> Iterator[Problem]:
     """Report the namespaces that are not valid IRIs."""
-    for prefix, namespace in parts.namespaces(document).items():
-        yield from _check_iri(namespace, at("namespaces", prefix))
+    for prefix, namespace in parts.read_namespaces(document).items():
+        yield from _check_iri(namespace, join_path("namespaces", prefix))
 
 
-def usable_namespaces(document: Members) -> dict[str, str]:
+def read_usable_namespaces(document: Members) -> dict[str, str]:
     """Read the namespaces, replacing invalid ones by placeholders so that each is reported once and not at every use."""
     declared = document.get("namespaces")
-    namespaces: dict[str, str] = dict(parts.KNOWN_NAMESPACES)
+    namespaces: dict[str, str] = dict(parts.BUILTIN_NAMESPACES)
     for prefix, namespace in declared.items() if isinstance(declared, dict) else ():
         is_valid = isinstance(namespace, str) and not any(_check_iri(namespace, ""))
         namespaces[prefix] = namespace if is_valid else f"urn:undeclared:{prefix}:"
     return namespaces
 
 
-def graph_problems(parent: Members, path: str) -> Iterator[Problem]:
+def check_graphs(parent: Members, path: str) -> Iterator[Problem]:
     """Report invalid IRIs and unknown members in the `graphs` of a profile or an entry."""
-    graphs, graphs_path = members(parent, "graphs", path), at(path, "graphs")
-    yield from check_member_names(graphs, GRAPHS, graphs_path)
-    for name in GRAPHS:
-        for graph in strings(graphs, name, graphs_path) or ():
-            yield from _check_iri(graph, at(graphs_path, name))
+    graphs, graphs_path = get_object(parent, "graphs", path), join_path(path, "graphs")
+    yield from check_member_names(graphs, GRAPH_MEMBERS, graphs_path)
+    for name in GRAPH_MEMBERS:
+        for graph in get_strings(graphs, name, graphs_path) or ():
+            yield from _check_iri(graph, join_path(graphs_path, name))
 
 
-def protocol_problems(parent: Members, path: str) -> Iterator[Problem]:
+def check_http_protocol(parent: Members, path: str) -> Iterator[Problem]:
     """Check the protocol, port, paths, methods and formats in the `sparql11protocol` of a profile or an entry."""
-    http, protocol_path = members(parent, HTTP, path), at(path, HTTP)
-    yield from _check_choice(http, "protocol", (*SCHEMES[HTTP], "jena_api", "jena-api"), protocol_path)
-    port_number(http.get("port"), protocol_path)
+    http, protocol_path = get_object(parent, HTTP_PROTOCOL, path), join_path(path, HTTP_PROTOCOL)
+    yield from _check_choice(
+        http, "protocol", (*SCHEMES[HTTP_PROTOCOL], "jena_api", "jena-api"), protocol_path
+    )
+    parse_port(http.get("port"), protocol_path)
     for operation in ("query", "update"):
-        settings = members(http, operation, protocol_path)
-        yield from _path(settings, at(protocol_path, operation))
-        yield from _check_choice(settings, "method", METHODS[operation], at(protocol_path, operation))
-        yield from _check_choice(settings, "format", FORMATS[operation], at(protocol_path, operation))
+        settings = get_object(http, operation, protocol_path)
+        yield from _check_url_path(settings, join_path(protocol_path, operation))
+        yield from _check_choice(settings, "method", METHODS[operation], join_path(protocol_path, operation))
+        yield from _check_choice(settings, "format", FORMATS[operation], join_path(protocol_path, operation))
 
 
-def subscription_problems(parent: Members, path: str) -> Iterator[Problem]:
+def check_se_protocol(parent: Members, path: str) -> Iterator[Problem]:
     """Check the schemes, ports and paths in the `sparql11seprotocol` of a profile or an entry."""
-    protocol, protocol_path = members(parent, SE, path), at(path, SE)
-    flag(protocol, "reconnect", protocol_path, default=True)
+    protocol, protocol_path = get_object(parent, SE_PROTOCOL, path), join_path(path, SE_PROTOCOL)
+    get_boolean(protocol, "reconnect", protocol_path, default=True)
     available, available_path = (
-        members(protocol, "availableProtocols", protocol_path),
-        at(protocol_path, "availableProtocols"),
+        get_object(protocol, "availableProtocols", protocol_path),
+        join_path(protocol_path, "availableProtocols"),
     )
     for name in available:
-        settings = members(available, name, available_path)
-        yield from _check_choice(settings, "scheme", SCHEMES[SE], at(available_path, name))
-        port_number(settings.get("port"), at(available_path, name))
-        yield from _path(settings, at(available_path, name))
+        settings = get_object(available, name, available_path)
+        yield from _check_choice(settings, "scheme", SCHEMES[SE_PROTOCOL], join_path(available_path, name))
+        parse_port(settings.get("port"), join_path(available_path, name))
+        yield from _check_url_path(settings, join_path(available_path, name))
     if available:
         yield from _check_choice(protocol, "protocol", available, protocol_path)
 
 
 def _check_choice(parent: Members, name: str, choices: Collection[str], path: str) -> Iterator[Problem]:
-    value = text(parent, name, path)
+    value = get_string(parent, name, path)
     if value is not None and value not in choices:
-        yield error(at(path, name), f"{value!r} is not one of {', '.join(choices)}")
+        yield make_error(join_path(path, name), f"{value!r} is not one of {', '.join(choices)}")
 
 
-def _path(parent: Members, path: str) -> Iterator[Problem]:
-    value = text(parent, "path", path)
+def _check_url_path(parent: Members, path: str) -> Iterator[Problem]:
+    value = get_string(parent, "path", path)
     if value is None:
         return
     if value != value.strip():
-        yield warning(at(path, "path"), f"{value!r} has surrounding whitespace, which is ignored")
+        yield make_warning(join_path(path, "path"), f"{value!r} has surrounding whitespace, which is ignored")
     if not value.strip().startswith("/"):
-        yield warning(at(path, "path"), f"{value!r} does not begin with /; one is added")
+        yield make_warning(join_path(path, "path"), f"{value!r} does not begin with /; one is added")
 
 
 def _check_iri(value: str, path: str) -> Iterator[Problem]:
     try:
-        checked(value)
+        validate_iri(value)
     except ValueError as problem:
-        yield error(path, str(problem))
+        yield make_error(path, str(problem))
 
 
-_PROFILE_MEMBERS = ("host", "oauth", HTTP, SE, "graphs", "namespaces", "extended", "updates", "queries")
-_ENTRY_MEMBERS = ("sparql", "forcedBindings", "graphs", HTTP, SE, "authentication", "host")
+_PROFILE_MEMBERS = (
+    "host",
+    "oauth",
+    HTTP_PROTOCOL,
+    SE_PROTOCOL,
+    "graphs",
+    "namespaces",
+    "extended",
+    "updates",
+    "queries",
+)
+_ENTRY_MEMBERS = ("sparql", "forcedBindings", "graphs", HTTP_PROTOCOL, SE_PROTOCOL, "authentication", "host")
 _BINDING_MEMBERS = ("type", "value", "datatype", "language")
 
 
@@ -140,76 +155,80 @@ def check(path: str | Path) -> list[Problem]:
         The problems in document order, or an empty list if the profile is valid.
     """
     try:
-        document = load(Path(path))
+        document = load_document(Path(path))
     except MalformedProfile as malformed:
-        return [error(malformed.path, malformed.reason, malformed.line, malformed.column)]
+        return [make_error(malformed.path, malformed.reason, malformed.line, malformed.column)]
     except ProfileError as problem:
-        return [error(problem.path, problem.description)]
-    return [*_profile(document), *_check_entries(document)]
+        return [make_error(problem.path, problem.description)]
+    return [*_check_top_level(document), *_check_entries(document)]
 
 
-def _profile(document: Members) -> Iterator[Problem]:
+def _check_top_level(document: Members) -> Iterator[Problem]:
     yield from check_member_names(document, _PROFILE_MEMBERS, "")
     if not document.get("updates") and not document.get("queries"):
-        yield warning("", "there are no updates and no queries")
-    yield from _catch_profile_error(host_problems(document))
-    yield from _catch_profile_error(oauth_problems(document))
-    yield from _catch_profile_error(protocol_problems(document, ""))
-    yield from _catch_profile_error(subscription_problems(document, ""))
-    yield from _catch_profile_error(graph_problems(document, ""))
-    yield from _catch_profile_error(namespace_problems(document))
+        yield make_warning("", "there are no updates and no queries")
+    yield from _catch_profile_error(check_host(document))
+    yield from _catch_profile_error(check_oauth(document))
+    yield from _catch_profile_error(check_http_protocol(document, ""))
+    yield from _catch_profile_error(check_se_protocol(document, ""))
+    yield from _catch_profile_error(check_graphs(document, ""))
+    yield from _catch_profile_error(check_namespaces(document))
 
 
 def _check_entries(document: Members) -> Iterator[Problem]:
-    namespaces = usable_namespaces(document)
+    namespaces = read_usable_namespaces(document)
     for kind in ("updates", "queries"):
         yield from _catch_profile_error(_check_section(document, kind, namespaces))
 
 
 def _check_section(document: Members, kind: str, namespaces: Mapping[str, str]) -> Iterator[Problem]:
-    profile_graphs = parts.Graphs()
+    profile_graphs = parts.ProfileGraphs()
     with suppress(ProfileError):  # `_check_top_level` reports this error
-        profile_graphs = parts.Graphs.of(document)
-    for name, value in members(document, kind).items():
+        profile_graphs = parts.ProfileGraphs.of(document)
+    for name, value in get_object(document, kind).items():
         yield from _catch_profile_error(_check_entry(value, kind, name, namespaces, profile_graphs))
 
 
 def _check_entry(
-    value: Members, kind: str, name: str, namespaces: Mapping[str, str], profile_graphs: parts.Graphs
+    value: Members, kind: str, name: str, namespaces: Mapping[str, str], profile_graphs: parts.ProfileGraphs
 ) -> Iterator[Problem]:
-    entry = parts.entry(name, value, at(kind, name))
+    entry = parts.read_entry(name, value, join_path(kind, name))
     yield from check_member_names(value, _ENTRY_MEMBERS, entry.path)
-    yield from protocol_problems(value, entry.path)
-    yield from subscription_problems(value, entry.path)
-    yield from graph_problems(value, entry.path)
-    for variable, binding in members(value, "forcedBindings").items():
+    yield from check_http_protocol(value, entry.path)
+    yield from check_se_protocol(value, entry.path)
+    yield from check_graphs(value, entry.path)
+    for variable, binding in get_object(value, "forcedBindings").items():
         binding_path = f"{entry.path}.forcedBindings.{variable}"
         yield from check_member_names(binding, _BINDING_MEMBERS, binding_path)
         if "type" not in binding:
-            yield warning(at(binding_path, "type"), "missing; assumed to be literal")
+            yield make_warning(join_path(binding_path, "type"), "missing; assumed to be literal")
     is_update = kind == "updates"
-    yield from entry_problems(entry, namespaces, is_update=is_update)
+    yield from check_entry(entry, namespaces, is_update=is_update)
     yield from _check_unreachable_graphs(entry, profile_graphs, namespaces, is_update=is_update)
     if is_update:
         yield from _check_dataset_conflict(entry, profile_graphs)
 
 
-def _check_dataset_conflict(entry: parts.Entry, profile_graphs: parts.Graphs) -> Iterator[Problem]:
+def _check_dataset_conflict(entry: parts.Entry, profile_graphs: parts.ProfileGraphs) -> Iterator[Problem]:
     # SPARQL 1.1 Protocol 2.2.3
     keyword = next((token for token in tokens(entry.sparql) if token.is_word("WITH", "USING")), None)
-    if keyword is not None and any(entry.graphs.of_update(profile_graphs)):
+    if keyword is not None and any(entry.graphs.update_dataset(profile_graphs)):
         reason = (
             f"{keyword.text} cannot be combined with using-graph-uri or using-named-graph-uri in `graphs`"
         )
-        yield error(at(entry.path, "sparql"), reason, *place(entry.sparql, keyword.start))
+        yield make_error(
+            join_path(entry.path, "sparql"), reason, *line_and_column(entry.sparql, keyword.start)
+        )
 
 
 def _check_unreachable_graphs(
-    entry: parts.Entry, profile_graphs: parts.Graphs, namespaces: Mapping[str, str], *, is_update: bool
+    entry: parts.Entry, profile_graphs: parts.ProfileGraphs, namespaces: Mapping[str, str], *, is_update: bool
 ) -> Iterator[Problem]:
     """Warn about GRAPH patterns that cannot match because `graphs` does not list their graph."""
     default, named = (
-        entry.graphs.of_update(profile_graphs) if is_update else entry.graphs.of_query(profile_graphs)
+        entry.graphs.update_dataset(profile_graphs)
+        if is_update
+        else entry.graphs.query_dataset(profile_graphs)
     )
     if not (default or named):
         return
@@ -220,10 +239,12 @@ def _check_unreachable_graphs(
         if not token.is_word("GRAPH") or name.kind not in {"iri", "pname"}:
             continue
         with suppress(ValueError):
-            graph = iri(name.text, namespaces)
+            graph = expand_iri(name.text, namespaces)
             if graph not in named:
                 reason = f"GRAPH {name.text} matches nothing: `graphs` does not list it"
-                yield warning(at(entry.path, "sparql"), reason, *place(entry.sparql, name.start))
+                yield make_warning(
+                    join_path(entry.path, "sparql"), reason, *line_and_column(entry.sparql, name.start)
+                )
 
 
 def _catch_profile_error(problems: Iterator[Problem]) -> Iterator[Problem]:
@@ -231,4 +252,4 @@ def _catch_profile_error(problems: Iterator[Problem]) -> Iterator[Problem]:
     try:
         yield from problems
     except ProfileError as problem:
-        yield error(problem.path, problem.description)
+        yield make_error(problem.path, problem.description)

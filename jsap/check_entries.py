@@ -20,12 +20,12 @@ from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.texts import first_word
 from triplewire.broker.sparql.validation import check_syntax
 
-from . import places, prologue
+from . import prologue, variable_scan
 from .entries import Entry
-from .forced_bindings import TextEdit, changes, did_you_mean
-from .lexical import INTEGERS, XSD, XSD_NAMES, lexical
-from .shape import at
-from .terms import TYPES, ForcedBinding, iri, term
+from .forced_bindings import TextEdit, compute_binding_edits, did_you_mean
+from .json_members import join_path
+from .lexical import INTEGER_DATATYPES, XSD, XSD_NAMES, to_lexical_form
+from .terms import BINDING_TYPES, ForcedBinding, expand_iri, format_term
 
 Severity: TypeAlias = Literal["error", "warning"]
 
@@ -35,7 +35,7 @@ _URI_SCHEMES = re.compile(
 )
 
 _SAMPLE_BY_DATATYPE = {
-    **dict.fromkeys(INTEGERS | {XSD + "decimal", XSD + "double", XSD + "float"}, "1"),
+    **dict.fromkeys(INTEGER_DATATYPES | {XSD + "decimal", XSD + "double", XSD + "float"}, "1"),
     XSD + "boolean": "true",
     XSD + "dateTime": "2000-01-01T00:00:00Z",
     XSD + "dateTimeStamp": "2000-01-01T00:00:00Z",
@@ -74,19 +74,19 @@ class Problem:
         return f"{self.severity}: {where}: {self.message}" if where else f"{self.severity}: {self.message}"
 
 
-def error(path: str, message: str, line: int | None = None, column: int | None = None) -> Problem:
+def make_error(path: str, message: str, line: int | None = None, column: int | None = None) -> Problem:
     """Create a problem that makes a part of the profile unusable."""
     return Problem(path, "error", message, line, column)
 
 
-def warning(path: str, message: str, line: int | None = None, column: int | None = None) -> Problem:
+def make_warning(path: str, message: str, line: int | None = None, column: int | None = None) -> Problem:
     """Create a problem for something that is suspicious but may be intended."""
     return Problem(path, "warning", message, line, column)
 
 
-def entry_problems(entry: Entry, namespaces: Mapping[str, str], *, is_update: bool) -> Iterator[Problem]:
+def check_entry(entry: Entry, namespaces: Mapping[str, str], *, is_update: bool) -> Iterator[Problem]:
     """Yield the problems in the forced bindings, prefixes and syntax of a query or update."""
-    variable_names = places.read(entry.sparql).names()
+    variable_names = variable_scan.scan_variables(entry.sparql).variable_names()
     binding_problems = [
         problem
         for name, declared in entry.forced_bindings.items()
@@ -95,7 +95,7 @@ def entry_problems(entry: Entry, namespaces: Mapping[str, str], *, is_update: bo
         )
     ]
     yield from binding_problems
-    undeclared = _find_undeclared_prefixes(entry.sparql, namespaces, at(entry.path, "sparql"))
+    undeclared = _find_undeclared_prefixes(entry.sparql, namespaces, join_path(entry.path, "sparql"))
     yield from undeclared.values()
     if not any(problem.severity == "error" for problem in binding_problems):
         # So that a missing prefix does not hide what else is wrong with the text.
@@ -111,20 +111,23 @@ def _check_binding(
     path: str,
 ) -> Iterator[Problem]:
     if not is_variable_name(name):
-        yield error(path, f"{name!r} is not the name of a variable")
+        yield make_error(path, f"{name!r} is not the name of a variable")
     elif name not in variable_names:
-        yield warning(path, f"?{name} does not occur in the text{did_you_mean(name, variable_names)}")
-    if binding.type not in TYPES:
-        yield error(at(path, "type"), f"{binding.type!r} is not a type; expected one of {', '.join(TYPES)}")
+        yield make_warning(path, f"?{name} does not occur in the text{did_you_mean(name, variable_names)}")
+    if binding.type not in BINDING_TYPES:
+        yield make_error(
+            join_path(path, "type"),
+            f"{binding.type!r} is not a type; expected one of {', '.join(BINDING_TYPES)}",
+        )
         return
     if binding.datatype is not None:
-        yield from _check_datatype(binding.datatype, namespaces, at(path, "datatype"))
+        yield from _check_datatype(binding.datatype, namespaces, join_path(path, "datatype"))
     yield from _check_default(name, binding, namespaces, path)
 
 
 def _check_datatype(datatype: str, namespaces: Mapping[str, str], path: str) -> Iterator[Problem]:
     try:
-        datatype_iri = iri(datatype, namespaces)
+        datatype_iri = expand_iri(datatype, namespaces)
     except ValueError:
         return  # `_check_default` reports the invalid datatype
     yield from _check_iri_prefix(datatype, namespaces, path)
@@ -134,7 +137,7 @@ def _check_datatype(datatype: str, namespaces: Mapping[str, str], path: str) -> 
             (xsd_name for xsd_name in XSD_NAMES if xsd_name.lower() == local_name.lower()), None
         )
         hint = f"; did you mean xsd:{suggestion}?" if suggestion else did_you_mean(local_name, XSD_NAMES)
-        yield warning(path, f"XSD has no datatype {local_name}{hint}")
+        yield make_warning(path, f"XSD has no datatype {local_name}{hint}")
 
 
 def _check_default(
@@ -144,22 +147,24 @@ def _check_default(
     values = value if isinstance(value, tuple) else (value,)
     for item in values:
         try:
-            term(item, binding, namespaces)
+            format_term(item, binding, namespaces)
         except ProfileError as problem:
-            yield error(at(path, "value"), problem.description)
+            yield make_error(join_path(path, "value"), problem.description)
             continue
         if isinstance(item, str) and binding.type == "uri" and not binding.is_required:
-            yield from _check_iri_prefix(item, namespaces, at(path, "value"))
+            yield from _check_iri_prefix(item, namespaces, join_path(path, "value"))
         if binding.type in {"literal", "typed-literal"} and binding.datatype:
-            yield from _check_lexical_form(item, iri(binding.datatype, namespaces), at(path, "value"))
+            yield from _check_lexical_form(
+                item, expand_iri(binding.datatype, namespaces), join_path(path, "value")
+            )
 
 
 def _check_lexical_form(value: object, datatype: str, path: str) -> Iterator[Problem]:
     if isinstance(value, Mapping):
         return
-    lexical_form = value if isinstance(value, str) else lexical(value, datatype)[0]
-    if not is_valid(lexical_form, datatype):
-        yield warning(path, f"{lexical_form!r} is not a value of {datatype.replace(XSD, 'xsd:')}")
+    lexical_form = value if isinstance(value, str) else to_lexical_form(value, datatype)[0]
+    if not is_valid_lexical_form(lexical_form, datatype):
+        yield make_warning(path, f"{lexical_form!r} is not a value of {datatype.replace(XSD, 'xsd:')}")
 
 
 def _check_iri_prefix(iri_text: str, namespaces: Mapping[str, str], path: str) -> Iterator[Problem]:
@@ -172,51 +177,53 @@ def _check_iri_prefix(iri_text: str, namespaces: Mapping[str, str], path: str) -
         and not _URI_SCHEMES.fullmatch(prefix)
         and not local_name.startswith("//")
     ):
-        yield warning(path, f"{prefix} is not a declared prefix; {iri_text!r} is treated as a full IRI")
+        yield make_warning(path, f"{prefix} is not a declared prefix; {iri_text!r} is treated as a full IRI")
 
 
 def _find_undeclared_prefixes(sparql: str, namespaces: Mapping[str, str], path: str) -> dict[str, Problem]:
-    declared_prefixes = namespaces.keys() | prologue.declared_anywhere(sparql)
+    declared_prefixes = namespaces.keys() | prologue.all_declared_prefixes(sparql)
     return {
-        prefix: error(
+        prefix: make_error(
             path,
             f"the prefix {prefix}: is not declared{did_you_mean(prefix, declared_prefixes)}",
-            *place(sparql, token.start),
+            *line_and_column(sparql, token.start),
         )
-        for prefix, token in prologue.used(sparql).items()
+        for prefix, token in prologue.used_prefixes(sparql).items()
         if prefix not in declared_prefixes
     }
 
 
 def _check_bound_syntax(entry: Entry, namespaces: Mapping[str, str], *, is_update: bool) -> Iterator[Problem]:
-    path, values = at(entry.path, "sparql"), sample_values(entry, namespaces)
+    path, values = join_path(entry.path, "sparql"), make_sample_values(entry, namespaces)
     try:
-        edits = changes(
+        edits = compute_binding_edits(
             entry.sparql, entry.forced_bindings, values, namespaces, path=f"{entry.path}.forcedBindings"
         )
         bound_sparql = splice(entry.sparql, edits)
-        prefixes = prologue.missing(bound_sparql, namespaces)
+        prefixes = prologue.missing_declarations(bound_sparql, namespaces)
     except ProfileError as problem:
-        yield error(problem.path, problem.description)
+        yield make_error(problem.path, problem.description)
         return
     if not first_word(bound_sparql):
-        yield error(path, f"there is no {'update' if is_update else 'query'} in it")
+        yield make_error(path, f"there is no {'update' if is_update else 'query'} in it")
         return
     find_fault, find_fault_as_other_kind = (
-        (update_fault, query_fault) if is_update else (query_fault, update_fault)
+        (find_update_fault, find_query_fault) if is_update else (find_query_fault, find_update_fault)
     )
     fault = find_fault(prefixes + bound_sparql)
     if fault is None:
         return
     if find_fault_as_other_kind(prefixes + bound_sparql) is None:
         actual_kind, correct_section = ("a query", "queries") if is_update else ("an update", "updates")
-        yield error(path, f"this is {actual_kind}; it belongs under {correct_section}")
+        yield make_error(path, f"this is {actual_kind}; it belongs under {correct_section}")
     elif fault.offset is None:
-        yield error(path, fault.reason)
+        yield make_error(path, fault.reason)
     else:
-        offset = source_offset(edits, fault.offset - len(prefixes))
-        yield error(
-            path, fault.reason + _describe_bound_variable(entry, offset), *place(entry.sparql, offset)
+        offset = to_source_offset(edits, fault.offset - len(prefixes))
+        yield make_error(
+            path,
+            fault.reason + _describe_bound_variable(entry, offset),
+            *line_and_column(entry.sparql, offset),
         )
 
 
@@ -229,7 +236,7 @@ def _describe_bound_variable(entry: Entry, offset: int) -> str:
     return f", a value of ?{name}" if name in entry.forced_bindings else ""
 
 
-def source_offset(edits: list[TextEdit], offset: int) -> int:
+def to_source_offset(edits: list[TextEdit], offset: int) -> int:
     """Map an offset in the edited text back to the offset in the original text."""
     growth = 0
     for start, end, replacement in edits:
@@ -241,7 +248,7 @@ def source_offset(edits: list[TextEdit], offset: int) -> int:
     return max(0, offset - growth)
 
 
-def sample_values(entry: Entry, namespaces: Mapping[str, str]) -> dict[str, object]:
+def make_sample_values(entry: Entry, namespaces: Mapping[str, str]) -> dict[str, object]:
     """Make a sample value for each forced binding that has no default."""
     return {
         name: _make_sample_value(name, binding, namespaces)
@@ -258,7 +265,7 @@ def _make_sample_value(name: str, binding: ForcedBinding, namespaces: Mapping[st
         case "bnode":
             return "_:sample"
     try:
-        datatype = iri(binding.datatype or "xsd:string", namespaces)
+        datatype = expand_iri(binding.datatype or "xsd:string", namespaces)
     except ValueError:
         datatype = ""  # `term` reports the invalid datatype
     return _SAMPLE_BY_DATATYPE.get(datatype, "sample")
@@ -271,12 +278,12 @@ class SyntaxFault(NamedTuple):
     offset: int | None
 
 
-def query_fault(text: str) -> SyntaxFault | None:
+def find_query_fault(text: str) -> SyntaxFault | None:
     """Return the syntax error or exceeded limit of a query, or None if the query is valid."""
     return _find_fault(text, update=False)
 
 
-def update_fault(text: str) -> SyntaxFault | None:
+def find_update_fault(text: str) -> SyntaxFault | None:
     """Return the syntax error or exceeded limit of an update, or None if the update is valid."""
     return _find_fault(text, update=True)
 
@@ -292,7 +299,7 @@ def _find_fault(text: str, *, update: bool) -> SyntaxFault | None:
     return None
 
 
-def is_valid(lexical: str, datatype: str) -> bool:
+def is_valid_lexical_form(lexical: str, datatype: str) -> bool:
     """Return whether Oxigraph can cast a lexical form to a datatype. Unknown datatypes accept every form."""
     escaped = "".join(f"\\U{ord(character):08X}" for character in lexical)
     try:
@@ -304,7 +311,7 @@ def is_valid(lexical: str, datatype: str) -> bool:
     return bool(can_cast)
 
 
-def place(text: str, offset: int) -> tuple[int, int]:
+def line_and_column(text: str, offset: int) -> tuple[int, int]:
     """Return the line and column of an offset in a text, counted from 1."""
     before = text[:offset]
     return before.count("\n") + 1, offset - (before.rfind("\n") + 1) + 1

@@ -18,14 +18,14 @@ from urllib.parse import unquote, urlsplit
 import yaml
 
 from triplewire.broker.errors import ProfileError
-from triplewire.broker.wire.marked_text import decoded, hint
+from triplewire.broker.wire.text_files import decode_text, explain_syntax_error
 
-from .shape import Members, members, name_of, strings, text
+from .json_members import Members, get_object, get_string, get_strings, json_type_name
 
 Document: TypeAlias = dict[str, Any]
 
 YAML_SUFFIXES = frozenset({".yaml", ".yml", ".ysap"})
-GRAPHS = ("default-graph-uri", "named-graph-uri", "using-graph-uri", "using-named-graph-uri")
+GRAPH_MEMBERS = ("default-graph-uri", "named-graph-uri", "using-graph-uri", "using-named-graph-uri")
 
 # Deeper than any realistic profile, and far below Python's recursion limit.
 _MAX_NESTING_DEPTH = 100
@@ -72,20 +72,20 @@ for _name, _pattern, _first in _JSON_SCALAR_RESOLVERS:
     )
 
 
-def read(path: Path) -> dict[str, Any]:
+def read_document(path: Path) -> dict[str, Any]:
     """Read and parse a JSON or YAML file, without resolving its includes.
 
     Raises:
         ProfileError: The file is unreadable, or does not contain a JSON or YAML object.
     """
     try:
-        content = decoded(path.read_bytes())
+        content = decode_text(path.read_bytes())
     except (OSError, UnicodeDecodeError, ValueError) as error:
         raise ProfileError("", f"{path} can't be read: {_describe_error(error)}") from error
-    return parse(content, name=str(path), is_yaml=path.suffix.lower() in YAML_SUFFIXES)
+    return parse_document(content, name=str(path), is_yaml=path.suffix.lower() in YAML_SUFFIXES)
 
 
-def parse(content: str, *, name: str = "the profile", is_yaml: bool = False) -> dict[str, Any]:
+def parse_document(content: str, *, name: str = "the profile", is_yaml: bool = False) -> dict[str, Any]:
     """Parse JSON or YAML text into a dictionary.
 
     Raises:
@@ -93,15 +93,15 @@ def parse(content: str, *, name: str = "the profile", is_yaml: bool = False) -> 
         ProfileError: The top-level value is not an object.
     """
     try:
-        document = plain(_parse_yaml(content, name) if is_yaml else _parse_json(content, name))
+        document = copy_as_json(_parse_yaml(content, name) if is_yaml else _parse_json(content, name))
     except RecursionError as error:
         raise ProfileError("", f"{name} is nested too deep") from error
     if not isinstance(document, dict):
-        raise ProfileError("", f"{name}: expected an object, not {name_of(document)}")
+        raise ProfileError("", f"{name}: expected an object, not {json_type_name(document)}")
     return document
 
 
-def plain(value: Any, depth: int = 0) -> Any:
+def copy_as_json(value: Any, depth: int = 0) -> Any:
     """Copy a value recursively into plain dicts and lists, converting keys to strings.
 
     Raises:
@@ -110,9 +110,9 @@ def plain(value: Any, depth: int = 0) -> Any:
     if depth > _MAX_NESTING_DEPTH:
         raise ProfileError("", f"the profile is nested more than {_MAX_NESTING_DEPTH} deep")
     if isinstance(value, Mapping):
-        return {str(key): plain(member, depth + 1) for key, member in value.items()}
+        return {str(key): copy_as_json(member, depth + 1) for key, member in value.items()}
     if isinstance(value, list | tuple):
-        return [plain(item, depth + 1) for item in value]
+        return [copy_as_json(item, depth + 1) for item in value]
     return value
 
 
@@ -120,7 +120,7 @@ def _parse_json(content: str, name: str) -> Any:
     try:
         return json.loads(content)
     except json.JSONDecodeError as error:
-        reason = f"{name} is not JSON: {error.msg}{hint(content, error.lineno, error.colno)}"
+        reason = f"{name} is not JSON: {error.msg}{explain_syntax_error(content, error.lineno, error.colno)}"
         raise MalformedProfile(reason, line=error.lineno, column=error.colno) from error
 
 
@@ -142,7 +142,7 @@ def _describe_error(error: Exception) -> str:
 # --- includes ---------------------------------------------------------------------------------------------------------
 
 
-def load(path: Path, include_chain: tuple[Path, ...] = ()) -> Document:
+def load_document(path: Path, include_chain: tuple[Path, ...] = ()) -> Document:
     """Load a profile file and merge the files that it includes. `include_chain` lists the files that led to this one.
 
     Raises:
@@ -156,19 +156,21 @@ def load(path: Path, include_chain: tuple[Path, ...] = ()) -> Document:
         raise ProfileError("include", f"{path} includes itself: {cycle}")
     if len(include_chain) > _MAX_INCLUDE_DEPTH:
         raise ProfileError("include", f"{path} is included more than {_MAX_INCLUDE_DEPTH} files deep")
-    return resolved(read(path), path.parent, (*include_chain, real_path))
+    return resolve_includes(read_document(path), path.parent, (*include_chain, real_path))
 
 
-def resolved(document: Members, folder: Path | None, include_chain: tuple[Path, ...] = ()) -> Document:
+def resolve_includes(
+    document: Members, folder: Path | None, include_chain: tuple[Path, ...] = ()
+) -> Document:
     """Upgrade a document to the current layout, and merge in the files that it includes, relative to `folder`."""
-    result = present(document)
+    result = upgrade_layout(document)
     for index, name in enumerate(result.pop("include", ())):
         included_path = _find_included_file(name, folder, f"include[{index}]")
-        result = merged(result, load(included_path, include_chain))
+        result = merge_documents(result, load_document(included_path, include_chain))
     return result
 
 
-def merged(parent: Members, child: Members) -> Document:
+def merge_documents(parent: Members, child: Members) -> Document:
     """Merge an included document (`child`) into the document that includes it (`parent`).
 
     The child takes precedence. Its scalars, and its entries and namespaces of the same name, replace the
@@ -178,11 +180,12 @@ def merged(parent: Members, child: Members) -> Document:
     return {**parent, **{name: _merge_member(name, parent, value) for name, value in child.items()}}
 
 
-def deeply(parent: Any, child: Any, *, append: bool = False) -> Any:
+def deep_merge(parent: Any, child: Any, *, append: bool = False) -> Any:
     """Merge two JSON values recursively, preferring `child`. With `append`, concatenate arrays instead of replacing them."""
     if isinstance(parent, dict) and isinstance(child, dict):
         common_members = {
-            name: deeply(parent[name], child[name], append=append) for name in parent.keys() & child.keys()
+            name: deep_merge(parent[name], child[name], append=append)
+            for name in parent.keys() & child.keys()
         }
         return {**parent, **child, **common_members}
     if append and isinstance(parent, list) and isinstance(child, list):
@@ -217,11 +220,11 @@ def _find_included_file(name: str, folder: Path | None, path: str) -> Path:
 def _merge_member(name: str, parent: Members, child: Any) -> Any:
     parent_value = parent.get(name)
     if name == "extended":
-        return child if parent_value is None else deeply(parent_value, child, append=True)
+        return child if parent_value is None else deep_merge(parent_value, child, append=True)
     if not isinstance(parent_value, dict):
         return child
     if not isinstance(child, dict):
-        raise ProfileError(name, f"an object in one file, {name_of(child)} in another")
+        raise ProfileError(name, f"an object in one file, {json_type_name(child)} in another")
     match name:
         case "updates" | "queries" | "namespaces":
             return {**parent_value, **child}
@@ -231,7 +234,7 @@ def _merge_member(name: str, parent: Members, child: Any) -> Any:
                 **{key: _merge_graph_lists(parent_value.get(key), value) for key, value in child.items()},
             }
         case _:
-            return deeply(parent_value, child)
+            return deep_merge(parent_value, child)
 
 
 def _merge_graph_lists(parent_graphs: Any, child_graphs: Any) -> Any:
@@ -243,7 +246,7 @@ def _merge_graph_lists(parent_graphs: Any, child_graphs: Any) -> Any:
 # --- legacy layouts ---
 
 
-def present(document: Members) -> Document:
+def upgrade_layout(document: Members) -> Document:
     """Convert a document from the layouts of older SEPA versions and other clients to the current JSAP layout.
 
     - Until March 2018, `parameters` contained `host`, `ports`, `paths`, `methods`, `formats` and `security`.
@@ -257,17 +260,17 @@ def present(document: Members) -> Document:
         ProfileError: A member that must be converted has the wrong type.
     """
     top_level = {name: value for name, value in document.items() if name != "parameters"}
-    upgraded = {**_convert_legacy_parameters(members(document, "parameters")), **top_level}
+    upgraded = {**_convert_legacy_parameters(get_object(document, "parameters")), **top_level}
     _move_legacy_security(upgraded)
     _normalize_includes(upgraded)
     _normalize_graphs(upgraded)
     for kind in ("updates", "queries"):
         if isinstance(upgraded.get(kind), dict):
-            upgraded[kind] = {name: _entry(entry) for name, entry in upgraded[kind].items()}
+            upgraded[kind] = {name: _upgrade_entry(entry) for name, entry in upgraded[kind].items()}
     return upgraded
 
 
-def _entry(entry: Any) -> Any:
+def _upgrade_entry(entry: Any) -> Any:
     """Convert a query or update to the current layout. Other values are returned unchanged, and reported later."""
     if not isinstance(entry, dict):
         return entry
@@ -284,7 +287,7 @@ def _normalize_graphs(parent: Document) -> None:
 
 def _normalize_graph_member(name: str, value: Any) -> tuple[str, Any]:
     normalized_name = name.strip().replace("_", "-")
-    if normalized_name not in GRAPHS:
+    if normalized_name not in GRAPH_MEMBERS:
         return name, value
     return normalized_name, [value] if isinstance(value, str) else value
 
@@ -292,7 +295,7 @@ def _normalize_graph_member(name: str, value: Any) -> tuple[str, Any]:
 def _normalize_includes(document: Document) -> None:
     includes: list[str] = []
     for name in ("include", "#include"):
-        includes += strings(document, name) or ()
+        includes += get_strings(document, name) or ()
         document.pop(name, None)
     if includes:
         document["include"] = includes
@@ -302,22 +305,25 @@ def _convert_legacy_parameters(parameters: Members) -> Document:
     """Convert the legacy `parameters` object to top-level members of the current layout."""
     if not parameters:
         return {}
-    ports, paths = members(parameters, "ports", "parameters"), members(parameters, "paths", "parameters")
+    ports, paths = (
+        get_object(parameters, "ports", "parameters"),
+        get_object(parameters, "paths", "parameters"),
+    )
     converted_names = ("ports", "paths", "methods", "formats", "security")
     document: Document = {name: value for name, value in parameters.items() if name not in converted_names}
     if any(name in parameters for name in converted_names):
         document.setdefault("sparql11protocol", _convert_legacy_http_protocol(parameters, ports, paths))
         document.setdefault("sparql11seprotocol", _convert_legacy_se_protocol(ports, paths))
         oauth = _convert_legacy_oauth(document.get("host"), ports.get("https"), paths)
-        security = dict(members(parameters, "security", "parameters"))
+        security = dict(get_object(parameters, "security", "parameters"))
         document.setdefault("oauth", {**oauth, **_drop_none_values(authentication=security or None)})
     return document
 
 
 def _convert_legacy_http_protocol(parameters: Members, ports: Members, paths: Members) -> Document:
     methods, formats = (
-        members(parameters, "methods", "parameters"),
-        members(parameters, "formats", "parameters"),
+        get_object(parameters, "methods", "parameters"),
+        get_object(parameters, "formats", "parameters"),
     )
     operations = {
         name: _drop_none_values(path=paths.get(name), method=methods.get(name), format=formats.get(name))
@@ -327,8 +333,8 @@ def _convert_legacy_http_protocol(parameters: Members, ports: Members, paths: Me
 
 
 def _convert_legacy_se_protocol(ports: Members, paths: Members) -> Document:
-    path = text(paths, "subscribe", "parameters.paths") or "/subscribe"
-    secure_prefix = text(paths, "securePath", "parameters.paths") or ""
+    path = get_string(paths, "subscribe", "parameters.paths") or "/subscribe"
+    secure_prefix = get_string(paths, "securePath", "parameters.paths") or ""
     return {
         "protocol": "ws",
         "availableProtocols": {
@@ -343,19 +349,19 @@ def _move_legacy_security(document: Document) -> None:
     protocol = document.get("sparql11seprotocol")
     if not isinstance(protocol, dict) or not protocol.get("security"):
         return
-    security = members(protocol, "security", "sparql11seprotocol")
+    security = get_object(protocol, "security", "sparql11seprotocol")
     new_protocol = dict(protocol)
     new_protocol.pop("security")
-    secure_prefix = text(security, "securePath", "sparql11seprotocol.security") or ""
-    available = dict(members(protocol, "availableProtocols", "sparql11seprotocol"))
-    wss = dict(members(available, "wss", "sparql11seprotocol.availableProtocols"))
+    secure_prefix = get_string(security, "securePath", "sparql11seprotocol.security") or ""
+    available = dict(get_object(protocol, "availableProtocols", "sparql11seprotocol"))
+    wss = dict(get_object(available, "wss", "sparql11seprotocol.availableProtocols"))
     path = wss.get("path", "/subscribe")
     if secure_prefix and isinstance(path, str) and not path.startswith(secure_prefix):
         available["wss"] = {**wss, "path": secure_prefix + path}
         new_protocol["availableProtocols"] = available
     document["sparql11seprotocol"] = new_protocol
     legacy_oauth = _convert_legacy_oauth(document.get("host"), security.get("port"), security)
-    document["oauth"] = {**legacy_oauth, "authentication": dict(security), **members(document, "oauth")}
+    document["oauth"] = {**legacy_oauth, "authentication": dict(security), **get_object(document, "oauth")}
 
 
 def _convert_legacy_oauth(host: Any, port: Any, paths: Members) -> Document:

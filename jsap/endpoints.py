@@ -10,10 +10,10 @@ from typing import Any
 
 from triplewire.broker.errors import ProfileError
 
-from .shape import Members, at, members, text
+from .json_members import Members, get_object, get_string, join_path
 
-HTTP, SE = "sparql11protocol", "sparql11seprotocol"
-SCHEMES = {HTTP: ("http", "https"), SE: ("ws", "wss")}
+HTTP_PROTOCOL, SE_PROTOCOL = "sparql11protocol", "sparql11seprotocol"
+SCHEMES = {HTTP_PROTOCOL: ("http", "https"), SE_PROTOCOL: ("ws", "wss")}
 METHODS = {"query": ("GET", "POST", "URL_ENCODED_POST"), "update": ("POST", "URL_ENCODED_POST")}
 FORMATS = {"query": ("JSON", "XML", "CSV"), "update": ("JSON", "HTML")}
 
@@ -35,41 +35,45 @@ class Endpoint:
     format: str = ""
 
 
-def http_endpoint(operation: str, protocol: Members, host: str | None) -> Endpoint:
+def build_http_endpoint(operation: str, protocol: Members, host: str | None) -> Endpoint:
     """Build the HTTP endpoint for an `operation`, which is "query" or "update".
 
     Raises:
         ProfileError: The host is missing, or a member is invalid.
     """
-    protocol_name = text(protocol, "protocol", HTTP)
+    protocol_name = get_string(protocol, "protocol", HTTP_PROTOCOL)
     # jena_api means SEPA's in-process engine; such a profile is served over HTTP here.
     scheme = "https" if protocol_name == "https" else "http"
-    settings = members(protocol, operation, HTTP)
-    path = text(settings, "path", at(HTTP, operation)) or "/sparql"
+    settings = get_object(protocol, operation, HTTP_PROTOCOL)
+    path = get_string(settings, "path", join_path(HTTP_PROTOCOL, operation)) or "/sparql"
     return Endpoint(
-        _build_url(scheme, host, protocol.get("port"), path, HTTP),
-        (text(settings, "method", at(HTTP, operation)) or "URL_ENCODED_POST").upper(),
-        (text(settings, "format", at(HTTP, operation)) or "JSON").upper(),
+        _build_url(scheme, host, protocol.get("port"), path, HTTP_PROTOCOL),
+        (get_string(settings, "method", join_path(HTTP_PROTOCOL, operation)) or "URL_ENCODED_POST").upper(),
+        (get_string(settings, "format", join_path(HTTP_PROTOCOL, operation)) or "JSON").upper(),
     )
 
 
-def subscribe_endpoint(protocol: Members, host: str | None) -> Endpoint:
+def build_subscribe_endpoint(protocol: Members, host: str | None) -> Endpoint:
     """Build the WebSocket endpoint for the protocol that the profile selects from `availableProtocols`.
 
     Raises:
         ProfileError: The host is missing, or the selected protocol is not available.
     """
-    name = text(protocol, "protocol", SE) or "ws"
-    available = members(protocol, "availableProtocols", SE)
-    if name not in available and name not in SCHEMES[SE]:
-        raise ProfileError(at(SE, "protocol"), f"{name!r} is not one of the availableProtocols")
-    path = at(SE, f"availableProtocols.{name}")
-    settings = members(available, name, at(SE, "availableProtocols"))
-    scheme = text(settings, "scheme", path) or (name if name in SCHEMES[SE] else "ws")
-    if scheme not in SCHEMES[SE]:
-        raise ProfileError(at(path, "scheme"), f"expected ws or wss, not {scheme!r}")
+    name = get_string(protocol, "protocol", SE_PROTOCOL) or "ws"
+    available = get_object(protocol, "availableProtocols", SE_PROTOCOL)
+    if name not in available and name not in SCHEMES[SE_PROTOCOL]:
+        raise ProfileError(
+            join_path(SE_PROTOCOL, "protocol"), f"{name!r} is not one of the availableProtocols"
+        )
+    path = join_path(SE_PROTOCOL, f"availableProtocols.{name}")
+    settings = get_object(available, name, join_path(SE_PROTOCOL, "availableProtocols"))
+    scheme = get_string(settings, "scheme", path) or (name if name in SCHEMES[SE_PROTOCOL] else "ws")
+    if scheme not in SCHEMES[SE_PROTOCOL]:
+        raise ProfileError(join_path(path, "scheme"), f"expected ws or wss, not {scheme!r}")
     return Endpoint(
-        _build_url(scheme, host, settings.get("port"), text(settings, "path", path) or "/subscribe", path)
+        _build_url(
+            scheme, host, settings.get("port"), get_string(settings, "path", path) or "/subscribe", path
+        )
     )
 
 
@@ -81,10 +85,10 @@ def _build_url(scheme: str, host: str | None, port: Any, path: str, member_path:
         raise ProfileError("host", f"{hostname!r} is not the name of a host")
     if ":" in hostname and not hostname.startswith("["):
         hostname = f"[{hostname}]"  # RFC 3986, 3.2.2: an IPv6 address
-    return f"{scheme}://{hostname}:{port_number(port, member_path) or _DEFAULT_PORTS[scheme]}/{path.strip().lstrip('/')}"
+    return f"{scheme}://{hostname}:{parse_port(port, member_path) or _DEFAULT_PORTS[scheme]}/{path.strip().lstrip('/')}"
 
 
-def port_number(port: Any, member_path: str) -> int | None:
+def parse_port(port: Any, member_path: str) -> int | None:
     """Convert the value of a `port` member to a port number. Return None if the value is None."""
     if port is None:
         return None
@@ -93,5 +97,5 @@ def port_number(port: Any, member_path: str) -> int | None:
     except (TypeError, ValueError):
         number = -1
     if isinstance(port, bool) or not 0 < number < 65536:
-        raise ProfileError(at(member_path, "port"), f"{port!r} is not a port")
+        raise ProfileError(join_path(member_path, "port"), f"{port!r} is not a port")
     return number

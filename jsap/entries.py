@@ -9,22 +9,31 @@ from typing import Any, TypeAlias
 
 from triplewire.broker.errors import ProfileError
 
-from .documents import GRAPHS
-from .endpoints import HTTP, SE
+from .documents import GRAPH_MEMBERS
+from .endpoints import HTTP_PROTOCOL, SE_PROTOCOL
+from .json_members import (
+    Members,
+    freeze_json,
+    get_boolean,
+    get_object,
+    get_string,
+    get_strings,
+    join_path,
+    json_type_name,
+)
 from .lexical import RDF, XSD
-from .shape import Members, at, flag, frozen, members, name_of, strings, text
 from .terms import ForcedBinding
 
 _OptionalGraphs: TypeAlias = tuple[str, ...] | None
 _EntryAndProfileGraphs: TypeAlias = tuple[_OptionalGraphs, _OptionalGraphs]
-Dataset: TypeAlias = tuple[tuple[str, ...], tuple[str, ...]]
+DefaultAndNamedGraphs: TypeAlias = tuple[tuple[str, ...], tuple[str, ...]]
 
 
 def _empty_members() -> Members:
     return MappingProxyType({})
 
 
-KNOWN_NAMESPACES = {
+BUILTIN_NAMESPACES = {
     "rdf": RDF,
     "rdfs": "http://www.w3.org/2000/01/rdf-schema#",
     "owl": "http://www.w3.org/2002/07/owl#",
@@ -33,7 +42,7 @@ KNOWN_NAMESPACES = {
 
 
 @dataclass(frozen=True, slots=True)
-class Graphs:
+class ProfileGraphs:
     """The `graphs` member of a profile or an entry. A list is None if it is unspecified, and () if it is explicitly empty."""
 
     default: tuple[str, ...] | None = None
@@ -42,21 +51,23 @@ class Graphs:
     using_named: tuple[str, ...] | None = None
 
     @classmethod
-    def of(cls, parent: Members, path: str = "") -> Graphs:
+    def of(cls, parent: Members, path: str = "") -> ProfileGraphs:
         """Read the `graphs` member of a profile or an entry."""
-        graphs = members(parent, "graphs", path)
-        return cls(*(strings(graphs, name, at(path, "graphs")) for name in GRAPHS))
+        graphs = get_object(parent, "graphs", path)
+        return cls(*(get_strings(graphs, name, join_path(path, "graphs")) for name in GRAPH_MEMBERS))
 
-    def of_query(self, profile_graphs: Graphs) -> Dataset:
+    def query_dataset(self, profile_graphs: ProfileGraphs) -> DefaultAndNamedGraphs:
         """Return the default and named graphs for an entry's query, falling back to `profile_graphs`."""
-        return _dataset((self.default, profile_graphs.default), (self.named, profile_graphs.named))
+        return _resolve_dataset((self.default, profile_graphs.default), (self.named, profile_graphs.named))
 
-    def of_update(self, profile_graphs: Graphs) -> Dataset:
+    def update_dataset(self, profile_graphs: ProfileGraphs) -> DefaultAndNamedGraphs:
         """Return the USING and USING NAMED graphs for an entry's update, falling back to `profile_graphs`."""
-        return _dataset((self.using, profile_graphs.using), (self.using_named, profile_graphs.using_named))
+        return _resolve_dataset(
+            (self.using, profile_graphs.using), (self.using_named, profile_graphs.using_named)
+        )
 
 
-def _dataset(default: _EntryAndProfileGraphs, named: _EntryAndProfileGraphs) -> Dataset:
+def _resolve_dataset(default: _EntryAndProfileGraphs, named: _EntryAndProfileGraphs) -> DefaultAndNamedGraphs:
     """Choose between an entry's graphs and the profile's. An entry's explicitly empty list overrides the profile.
 
     If no named graphs are specified, the default graphs are also the named graphs, as in SEPA.
@@ -88,7 +99,7 @@ class Entry:
     path: str
     sparql: str
     forced_bindings: Mapping[str, ForcedBinding]
-    graphs: Graphs
+    graphs: ProfileGraphs
     host: str | None
     protocol: Members
     se_protocol: Members
@@ -110,70 +121,75 @@ class OAuth:
     authentication: Members = field(default_factory=_empty_members, repr=False)
 
 
-def entries(document: Members, kind: str) -> Mapping[str, Entry]:
+def read_entries(document: Members, kind: str) -> Mapping[str, Entry]:
     """Read the `updates` or `queries` of a document into a mapping from ID to entry.
 
     Raises:
         ProfileError: An entry is malformed.
     """
-    section = members(document, kind)
-    return MappingProxyType({name: entry(name, value, f"{kind}.{name}") for name, value in section.items()})
+    section = get_object(document, kind)
+    return MappingProxyType(
+        {name: read_entry(name, value, f"{kind}.{name}") for name, value in section.items()}
+    )
 
 
-def entry(name: str, value: Any, path: str) -> Entry:
+def read_entry(name: str, value: Any, path: str) -> Entry:
     """Build a query or update entry from its JSON object."""
     if not isinstance(value, Mapping):
-        raise ProfileError(path, f"expected an object, not {name_of(value)}")
-    sparql = text(value, "sparql", path)
+        raise ProfileError(path, f"expected an object, not {json_type_name(value)}")
+    sparql = get_string(value, "sparql", path)
     if sparql is None:
-        raise ProfileError(at(path, "sparql"), "missing")
+        raise ProfileError(join_path(path, "sparql"), "missing")
     return Entry(
         id=name,
         path=path,
         sparql=sparql,
         forced_bindings=_read_forced_bindings(value, path),
-        graphs=Graphs.of(value, path),
-        host=text(value, "host", path),
-        protocol=frozen(members(value, HTTP, path)),
-        se_protocol=frozen(members(value, SE, path)),
-        authentication=frozen(members(value, "authentication", path)),
+        graphs=ProfileGraphs.of(value, path),
+        host=get_string(value, "host", path),
+        protocol=freeze_json(get_object(value, HTTP_PROTOCOL, path)),
+        se_protocol=freeze_json(get_object(value, SE_PROTOCOL, path)),
+        authentication=freeze_json(get_object(value, "authentication", path)),
     )
 
 
-def namespaces(document: Members) -> Mapping[str, str]:
+def read_namespaces(document: Members) -> Mapping[str, str]:
     """Return the built-in namespaces, extended and overridden by those of the profile."""
-    declared = members(document, "namespaces")
-    iri_by_prefix = {prefix: text(declared, prefix, "namespaces") for prefix in declared}
+    declared = get_object(document, "namespaces")
+    iri_by_prefix = {prefix: get_string(declared, prefix, "namespaces") for prefix in declared}
     return MappingProxyType(
-        {**KNOWN_NAMESPACES, **{prefix: iri for prefix, iri in iri_by_prefix.items() if iri is not None}}
+        {**BUILTIN_NAMESPACES, **{prefix: iri for prefix, iri in iri_by_prefix.items() if iri is not None}}
     )
 
 
-def oauth(document: Members) -> OAuth:
+def read_oauth(document: Members) -> OAuth:
     """Read the profile's OAuth settings, whose URLs are either top-level members or nested `endpoint` members."""
-    settings = members(document, "oauth")
-    registration = members(settings, "registration", "oauth")
-    authentication = members(settings, "authentication", "oauth")
+    settings = get_object(document, "oauth")
+    registration = get_object(settings, "registration", "oauth")
+    authentication = get_object(settings, "authentication", "oauth")
     return OAuth(
-        enable=flag(settings, "enable", "oauth", default=False),
-        provider=text(settings, "provider", "oauth") or "sepa",
-        register=text(registration, "endpoint", "oauth.registration") or text(settings, "register", "oauth"),
-        token=text(authentication, "endpoint", "oauth.authentication")
-        or text(settings, "tokenRequest", "oauth"),
-        ssl=text(settings, "ssl", "oauth"),
-        trust_all=flag(settings, "trustall", "oauth", default=False),
-        trust_material=frozen(members(settings, "loadTrustMaterial", "oauth")),
-        registration=frozen(registration),
-        authentication=frozen(authentication),
+        enable=get_boolean(settings, "enable", "oauth", default=False),
+        provider=get_string(settings, "provider", "oauth") or "sepa",
+        register=get_string(registration, "endpoint", "oauth.registration")
+        or get_string(settings, "register", "oauth"),
+        token=get_string(authentication, "endpoint", "oauth.authentication")
+        or get_string(settings, "tokenRequest", "oauth"),
+        ssl=get_string(settings, "ssl", "oauth"),
+        trust_all=get_boolean(settings, "trustall", "oauth", default=False),
+        trust_material=freeze_json(get_object(settings, "loadTrustMaterial", "oauth")),
+        registration=freeze_json(registration),
+        authentication=freeze_json(authentication),
     )
 
 
 def _read_forced_bindings(value: Members, path: str) -> Mapping[str, ForcedBinding]:
-    bindings_path = at(path, "forcedBindings")
-    bindings = members(value, "forcedBindings", path)
+    bindings_path = join_path(path, "forcedBindings")
+    bindings = get_object(value, "forcedBindings", path)
     return MappingProxyType(
         {
-            name: _read_forced_binding(members(bindings, name, bindings_path), at(bindings_path, name))
+            name: _read_forced_binding(
+                get_object(bindings, name, bindings_path), join_path(bindings_path, name)
+            )
             for name in bindings
         }
     )
@@ -181,8 +197,8 @@ def _read_forced_bindings(value: Members, path: str) -> Mapping[str, ForcedBindi
 
 def _read_forced_binding(value: Members, path: str) -> ForcedBinding:
     return ForcedBinding(
-        type=text(value, "type", path) or "literal",
-        value=frozen(value.get("value")),
-        datatype=text(value, "datatype", path) or None,
-        language=text(value, "language", path) or None,
+        type=get_string(value, "type", path) or "literal",
+        value=freeze_json(value.get("value")),
+        datatype=get_string(value, "datatype", path) or None,
+        language=get_string(value, "language", path) or None,
     )

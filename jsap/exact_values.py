@@ -13,7 +13,7 @@ from typing import Any, ClassVar, Self, SupportsIndex
 
 from pyoxigraph import Literal, NamedNode
 
-from .lexical import XSD, lexical
+from .lexical import XSD, to_lexical_form
 
 
 class ExactValue:
@@ -33,7 +33,7 @@ class ExactValue:
         """Return the lexical form and the datatype, as `to_lexical_form` does for other values."""
         if self.term is not None and (datatype is None or datatype in self.DATATYPES):
             return self.term.value, datatype or self.term.datatype.value
-        return lexical(self, datatype)
+        return to_lexical_form(self, datatype)
 
     @property
     def value(self) -> str:

@@ -26,10 +26,10 @@ from typing import TypeAlias
 from triplewire.broker.errors import ProfileError
 from triplewire.broker.sparql.lexer import splice
 
-from .lexical import INTEGERS
-from .places import Place, Reading, Scope, Use, read
-from .shape import at
-from .terms import ForcedBinding, term
+from .json_members import join_path
+from .lexical import INTEGER_DATATYPES
+from .terms import ForcedBinding, format_term
+from .variable_scan import VariableRole, VariableScan, VariableScope, VariableUse, scan_variables
 
 TextEdit: TypeAlias = tuple[int, int, str]  # start offset, end offset, replacement
 
@@ -65,18 +65,18 @@ def bind(
         ProfileError: A value is missing, does not fit its type, or belongs to no forced binding; or the text assigns
             the variable itself.
     """
-    return splice(sparql, changes(sparql, forced_bindings, values, namespaces, path=path))
+    return splice(sparql, compute_binding_edits(sparql, forced_bindings, values, namespaces, path=path))
 
 
-def check_names(sparql: str, values: Mapping[str, object]) -> None:
+def check_variable_names(sparql: str, values: Mapping[str, object]) -> None:
     """Raise ProfileError if a value names no variable of the text, instead of silently ignoring the value."""
-    variable_names = read(sparql).names()
+    variable_names = scan_variables(sparql).variable_names()
     for name in values:
         if name not in variable_names:
-            raise ProfileError(name, f"there is no ?{name} in the text{near(name, variable_names)}")
+            raise ProfileError(name, f"there is no ?{name} in the text{suggest_names(name, variable_names)}")
 
 
-def changes(
+def compute_binding_edits(
     sparql: str,
     forced_bindings: Mapping[str, ForcedBinding],
     values: Mapping[str, object],
@@ -85,24 +85,24 @@ def changes(
     path: str = "",
 ) -> list[TextEdit]:
     """Compute the text edits that `bind` applies, sorted by offset as `splice` requires."""
-    resolved_values = _values(forced_bindings, values, path)
+    resolved_values = _apply_defaults(forced_bindings, values, path)
     if not resolved_values:
         return []
     single_terms: dict[str, str] = {}
     term_lists: dict[str, list[str]] = {}
     for name, value in resolved_values.items():
-        binding, binding_path = forced_bindings[name], at(path, name)
+        binding, binding_path = forced_bindings[name], join_path(path, name)
         if isinstance(value, list | tuple):
-            term_lists[name] = [term(item, binding, namespaces, binding_path) for item in value]
+            term_lists[name] = [format_term(item, binding, namespaces, binding_path) for item in value]
         elif isinstance(value, set | frozenset):
-            term_lists[name] = sorted(term(item, binding, namespaces, binding_path) for item in value)
+            term_lists[name] = sorted(format_term(item, binding, namespaces, binding_path) for item in value)
         else:
-            single_terms[name] = term(value, binding, namespaces, binding_path)
-    scan = read(sparql)
+            single_terms[name] = format_term(value, binding, namespaces, binding_path)
+    scan = scan_variables(sparql)
     _reject_relative_iris(scan, single_terms, values, path)
     edits = [
-        *_SingleValueBinder(scan, single_terms, path).changes(),
-        *_MultiValueBinder(scan, term_lists, path).changes(),
+        *_SingleValueBinder(scan, single_terms, path).edits(),
+        *_MultiValueBinder(scan, term_lists, path).edits(),
     ]
     return sorted(edits, key=lambda edit: edit[:2])
 
@@ -113,7 +113,7 @@ def did_you_mean(name: str, candidates: Iterable[str]) -> str:
     return f"; did you mean {' or '.join(close_matches)}?" if close_matches else ""
 
 
-def near(name: str, candidates: Iterable[str]) -> str:
+def suggest_names(name: str, candidates: Iterable[str]) -> str:
     """Return a message suffix that suggests candidates similar to `name`, or else lists the candidates."""
     names = list(candidates)
     if hint := did_you_mean(name, names):
@@ -123,28 +123,29 @@ def near(name: str, candidates: Iterable[str]) -> str:
     return f"; there are {', '.join(sorted(names))}" if names else "; there are none"
 
 
-def _values(
+def _apply_defaults(
     forced_bindings: Mapping[str, ForcedBinding], values: Mapping[str, object], path: str
 ) -> dict[str, object]:
     """Return the value of each forced variable: the caller's value if there is one, otherwise the default."""
     for name in values:
         if name not in forced_bindings:
             raise ProfileError(
-                at(path, name), f"no forced binding is called {name!r}{near(name, forced_bindings)}"
+                join_path(path, name),
+                f"no forced binding is called {name!r}{suggest_names(name, forced_bindings)}",
             )
     resolved_values: dict[str, object] = {}
     for name, binding in forced_bindings.items():
         value = values.get(name)
         if value is None:
             if binding.is_required:
-                raise ProfileError(at(path, name), f"?{name} needs a value; it has no default")
+                raise ProfileError(join_path(path, name), f"?{name} needs a value; it has no default")
             value = binding.value
         resolved_values[name] = value
     return resolved_values
 
 
 def _reject_relative_iris(
-    scan: Reading, terms: Mapping[str, str], caller_values: Mapping[str, object], path: str
+    scan: VariableScan, terms: Mapping[str, str], caller_values: Mapping[str, object], path: str
 ) -> None:
     """Raise ProfileError if the caller gave a relative IRI, such as `room1`, and the text has no BASE to resolve it."""
     if any(token.is_word("BASE") for token in scan.tokens):
@@ -156,7 +157,8 @@ def _reject_relative_iris(
             and not _ABSOLUTE_IRI.match(term_text)
         ):
             raise ProfileError(
-                at(path, name), f"{term_text} is not an absolute IRI, and the text has no BASE to complete it"
+                join_path(path, name),
+                f"{term_text} is not an absolute IRI, and the text has no BASE to complete it",
             )
 
 
@@ -164,80 +166,85 @@ def _reject_relative_iris(
 class _SingleValueBinder:
     """Generator of the text edits for variables that have one value each."""
 
-    reading: Reading
+    scan: VariableScan
     terms: Mapping[str, str]
     path: str
 
-    def changes(self) -> Iterable[TextEdit]:
+    def edits(self) -> Iterable[TextEdit]:
         """Yield an edit for each use of a bound variable, in text order."""
-        for use in self.reading.uses:
+        for use in self.scan.uses:
             term_text = self.terms.get(use.name)
-            if term_text is not None and (term_text != "UNDEF" or use.place is Place.DATA):
-                yield self._change(use, term_text)
+            if term_text is not None and (term_text != "UNDEF" or use.role is VariableRole.DATA):
+                yield self._edit_for_use(use, term_text)
 
-    def _change(self, use: Use, term_text: str) -> TextEdit:
-        if use.place is Place.ASSIGNED:
+    def _edit_for_use(self, use: VariableUse, term_text: str) -> TextEdit:
+        if use.role is VariableRole.ASSIGNED:
             raise ProfileError(
-                at(self.path, use.name), f"?{use.name} can't be forced: the text assigns it by AS or VALUES"
+                join_path(self.path, use.name),
+                f"?{use.name} can't be forced: the text assigns it by AS or VALUES",
             )
-        if use.place is Place.COUNT:
-            return self._over(use.at, use.at, self._count(use, term_text))
+        if use.role is VariableRole.COUNT:
+            return self._replace_tokens(
+                use.token_index, use.token_index, self._format_limit_or_offset(use, term_text)
+            )
         if term_text.startswith("_:"):
             self._check_blank_node(use, term_text)
-        if use.place is Place.BOUND:
-            return self._over(use.at - 2, use.at + 1, "(true)")  # FILTER requires the parentheses
-        if use.place is Place.CONDITION:
-            return self._over(use.at, use.at, f"({term_text})")
-        if use.place is Place.PROJECTED:
-            return self._over(use.at, use.at, self._format_column(use, term_text))
-        return self._over(use.at, use.at, term_text)
+        if use.role is VariableRole.BOUND:
+            return self._replace_tokens(
+                use.token_index - 2, use.token_index + 1, "(true)"
+            )  # FILTER requires the parentheses
+        if use.role is VariableRole.CONDITION:
+            return self._replace_tokens(use.token_index, use.token_index, f"({term_text})")
+        if use.role is VariableRole.PROJECTED:
+            return self._replace_tokens(use.token_index, use.token_index, self._format_column(use, term_text))
+        return self._replace_tokens(use.token_index, use.token_index, term_text)
 
-    def _count(self, use: Use, term_text: str) -> str:
+    def _format_limit_or_offset(self, use: VariableUse, term_text: str) -> str:
         """Return the bare digits that LIMIT and OFFSET require; a string of digits is accepted too."""
         match = _INTEGER_LITERAL.fullmatch(term_text)
-        if match is None or (match[2] is not None and match[2] not in INTEGERS):
+        if match is None or (match[2] is not None and match[2] not in INTEGER_DATATYPES):
             raise ProfileError(
-                at(self.path, use.name),
+                join_path(self.path, use.name),
                 f"LIMIT and OFFSET take a non-negative xsd:integer, not {term_text:.100}",
             )
         return match[1]
 
-    def _check_blank_node(self, use: Use, term_text: str) -> None:
+    def _check_blank_node(self, use: VariableUse, term_text: str) -> None:
         """Reject a blank node outside of templates and data, because in a pattern it would match any term."""
-        binding_path = at(self.path, use.name)
-        if use.place in {Place.PROJECTED, Place.CONDITION}:
+        binding_path = join_path(self.path, use.name)
+        if use.role in {VariableRole.PROJECTED, VariableRole.CONDITION}:
             raise ProfileError(
-                binding_path, f"a blank node is not allowed {use.place.value} ({term_text} for ?{use.name})"
+                binding_path, f"a blank node is not allowed {use.role.value} ({term_text} for ?{use.name})"
             )
-        if not self.reading.makes_triples(use.at):
+        if not self.scan.is_in_template_or_data(use.token_index):
             raise ProfileError(
                 binding_path,
                 f"SPARQL can't name a blank node: {term_text} would match any term; give the node an IRI, or find it by "
                 "its properties",
             )
 
-    def _format_column(self, use: Use, term_text: str) -> str:
-        if use.scope == 0:
+    def _format_column(self, use: VariableUse, term_text: str) -> str:
+        if use.scope_index == 0:
             return f"({term_text} AS ?{use.name})"
         # The variable is replaced outside the subselect too, and an outer column may already have its name.
-        scope = self.reading.scopes[use.scope]
+        scope = self.scan.scopes[use.scope_index]
         if self._has_remaining_column(scope) or use.name != scope.projected[0]:
             return ""
         return f"({term_text} AS ?{self._unused_variable_name(use.name)})"
 
-    def _has_remaining_column(self, scope: Scope) -> bool:
+    def _has_remaining_column(self, scope: VariableScope) -> bool:
         return scope.projects_expressions or any(
             self.terms.get(name, "UNDEF") == "UNDEF" for name in scope.projected
         )
 
     def _unused_variable_name(self, name: str) -> str:
-        while name in self.reading.names():
+        while name in self.scan.variable_names():
             name += "_"
         return name
 
-    def _over(self, first: int, last: int, replacement: str) -> TextEdit:
+    def _replace_tokens(self, first: int, last: int, replacement: str) -> TextEdit:
         """Build the edit that replaces the tokens from `first` to `last`, adding spaces to separate adjacent tokens."""
-        tokens = self.reading.tokens
+        tokens = self.scan.tokens
         start, end = tokens[first].start, tokens[last].end
         touches_before = first > 0 and tokens[first - 1].end == start and tokens[first - 1].text not in "({,"
         touches_after = (
@@ -257,11 +264,11 @@ class _MultiValueBinder:
     keep both uses equal, and the binding is rejected.
     """
 
-    reading: Reading
+    scan: VariableScan
     terms: Mapping[str, list[str]]
     path: str
 
-    def changes(self) -> Iterator[TextEdit]:
+    def edits(self) -> Iterator[TextEdit]:
         """Yield the edits for all multi-valued variables, in no particular order.
 
         Raises:
@@ -270,84 +277,92 @@ class _MultiValueBinder:
         blocks: dict[int, str] = {}
         for name, terms in self.terms.items():
             if any(term.startswith("_:") for term in terms):
-                raise ProfileError(at(self.path, name), "a blank node can't be one of several values")
+                raise ProfileError(join_path(self.path, name), "a blank node can't be one of several values")
             yield from self._inline_values(name, " ".join(terms))
             yield from self._expand_lists(name, terms)
             for scope in self._scopes_needing_values(name):
                 blocks[scope] = blocks.get(scope, "") + f" VALUES ?{name} {{ {' '.join(terms)} }}"
         for scope, block in blocks.items():
-            yield from self._insert_values_block(self.reading.scopes[scope], block)
+            yield from self._insert_values_block(self.scan.scopes[scope], block)
 
     def _inline_values(self, name: str, terms: str) -> Iterator[TextEdit]:
         """Replace a variable by all its values where SPARQL allows a sequence of terms: in VALUES data and after DESCRIBE."""
-        for use in self.reading.uses:
-            if use.name == name and (use.place is Place.DATA or self._is_describe_without_where(use.scope)):
-                token = self.reading.tokens[use.at]
+        for use in self.scan.uses:
+            if use.name == name and (
+                use.role is VariableRole.DATA or self._is_describe_without_where(use.scope_index)
+            ):
+                token = self.scan.tokens[use.token_index]
                 yield token.start, token.end, terms
 
-    def _is_expanded(self, use: Use) -> bool:
+    def _is_expanded(self, use: VariableUse) -> bool:
         """Return whether all values of the variable replace this use, as members of the list of IN or NOT IN.
 
         A query that returns, groups or sorts by the variable asks which of the values matched.  There IN keeps the
         variable, and compares with one value in each row.
         """
-        if use.name not in self.terms or use.place not in {Place.IN_LIST, Place.NOT_IN_LIST}:
+        if use.name not in self.terms or use.role not in {VariableRole.IN_LIST, VariableRole.NOT_IN_LIST}:
             return False
-        return use.place is Place.NOT_IN_LIST or not any(
-            other.name == use.name and other.place in {Place.PROJECTED, Place.CONDITION}
-            for other in self.reading.uses
+        return use.role is VariableRole.NOT_IN_LIST or not any(
+            other.name == use.name and other.role in {VariableRole.PROJECTED, VariableRole.CONDITION}
+            for other in self.scan.uses
         )
 
     def _expand_lists(self, name: str, terms: list[str]) -> Iterator[TextEdit]:
         """Put the values into the lists of IN and NOT IN."""
-        tokens = self.reading.tokens
-        for use in self.reading.uses:
+        tokens = self.scan.tokens
+        for use in self.scan.uses:
             if use.name == name and self._is_expanded(use):
                 if "UNDEF" in terms:
-                    raise ProfileError(at(self.path, name), f"UNDEF is not allowed {use.place.value}")
-                yield tokens[use.at].start, tokens[use.at].end, ", ".join(terms) or _EMPTY_LIST_MEMBER
+                    raise ProfileError(join_path(self.path, name), f"UNDEF is not allowed {use.role.value}")
+                yield (
+                    tokens[use.token_index].start,
+                    tokens[use.token_index].end,
+                    ", ".join(terms) or _EMPTY_LIST_MEMBER,
+                )
 
     def _scopes_needing_values(self, name: str) -> list[int]:
         """Return the indexes of the scopes whose WHERE group needs the VALUES block."""
         uses = [
             use
-            for use in self.reading.uses
-            if use.name == name and use.place is not Place.DATA and not self._is_expanded(use)
+            for use in self.scan.uses
+            if use.name == name and use.role is not VariableRole.DATA and not self._is_expanded(use)
         ]
-        if any(use.place is Place.COUNT for use in uses):
-            raise ProfileError(at(self.path, name), "LIMIT and OFFSET take one value")
-        if any(use.place is Place.ASSIGNED for use in uses):
+        if any(use.role is VariableRole.COUNT for use in uses):
+            raise ProfileError(join_path(self.path, name), "LIMIT and OFFSET take one value")
+        if any(use.role is VariableRole.ASSIGNED for use in uses):
             raise ProfileError(
-                at(self.path, name), f"?{name} can't be forced: the text assigns it by AS or VALUES"
+                join_path(self.path, name), f"?{name} can't be forced: the text assigns it by AS or VALUES"
             )
-        scope_indexes = sorted({use.scope for use in uses if not self._is_describe_without_where(use.scope)})
-        scopes = [self.reading.scopes[index] for index in scope_indexes]
-        if not all(scope.form for scope in scopes):
-            raise ProfileError(at(self.path, name), "an update takes one value at a time")
+        scope_indexes = sorted(
+            {use.scope_index for use in uses if not self._is_describe_without_where(use.scope_index)}
+        )
+        scopes = [self.scan.scopes[index] for index in scope_indexes]
+        if not all(scope.query_form for scope in scopes):
+            raise ProfileError(join_path(self.path, name), "an update takes one value at a time")
         non_projecting_scopes = [
             scope for scope in scopes if scope.depth and not (scope.projects_all or name in scope.projected)
         ]
         if non_projecting_scopes and len(scopes) > 1:
             raise ProfileError(
-                at(self.path, name),
+                join_path(self.path, name),
                 f"?{name} is used in a subselect that does not return it: one value at a time",
             )
         return scope_indexes
 
     def _is_describe_without_where(self, index: int) -> bool:
-        scope = self.reading.scopes[index]
-        return scope.form == "DESCRIBE" and scope.opening is None
+        scope = self.scan.scopes[index]
+        return scope.query_form == "DESCRIBE" and scope.opening_brace is None
 
-    def _insert_values_block(self, scope: Scope, block: str) -> Iterator[TextEdit]:
-        tokens = self.reading.tokens
-        opening, closing = scope.opening, scope.closing
+    def _insert_values_block(self, scope: VariableScope, block: str) -> Iterator[TextEdit]:
+        tokens = self.scan.tokens
+        opening, closing = scope.opening_brace, scope.closing_brace
         if opening is None or closing is None:
             return  # unbalanced braces, which the parser reports later
         start, end = tokens[opening].end, tokens[closing].start
-        if scope.form == "CONSTRUCT" and scope.template is None:
+        if scope.query_form == "CONSTRUCT" and scope.template_brace is None:
             # CONSTRUCT WHERE { } takes triples only; VALUES may end every query.
             yield tokens[-1].end, tokens[-1].end, block
-        elif self.reading.word(opening + 1, "SELECT"):
+        elif self.scan.has_keyword_at(opening + 1, "SELECT"):
             yield start, start, f"{block} {{"
             yield end, end, "}"
         else:

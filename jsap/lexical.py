@@ -29,16 +29,16 @@ _NON_INTEGER_NAMES = """
     dayTimeDuration dateTimeStamp
 """
 XSD_NAMES = frozenset(_INTEGER_NAMES.split() + _NON_INTEGER_NAMES.split())
-INTEGERS = frozenset(XSD + name for name in _INTEGER_NAMES.split())
+INTEGER_DATATYPES = frozenset(XSD + name for name in _INTEGER_NAMES.split())
 _FLOAT_DATATYPES = frozenset({XSD + "double", XSD + "float"})
-_NUMBERS = INTEGERS | _FLOAT_DATATYPES | {XSD + "decimal"}
+_NUMERIC_DATATYPES = INTEGER_DATATYPES | _FLOAT_DATATYPES | {XSD + "decimal"}
 _DECIMAL_PLACES: Final = 18
 _DECIMAL_STEP: Final = Decimal(f"1e-{_DECIMAL_PLACES}")
 _MAX_DECIMAL: Final = Decimal(f"{2**127 - 1}e-{_DECIMAL_PLACES}")
 _ROUNDING_CONTEXT: Final = Context(
     prec=40, rounding=ROUND_HALF_EVEN
 )  # independent of the application's context
-_ZONE = r"(?:Z|[+-](?:0\d|1[0-3]):[0-5]\d|[+-]14:00)"
+_TIME_ZONE = r"(?:Z|[+-](?:0\d|1[0-3]):[0-5]\d|[+-]14:00)"
 _YEAR = r"-?(?:[1-9]\d{3,}|0\d{3})"
 _MONTH, _DAY = "(?:0[1-9]|1[0-2])", r"(?:0[1-9]|[12]\d|3[01])"
 _TIME = r"(?:(?:[01]\d|2[0-3]):[0-5]\d:[0-5]\d(?:\.\d+)?|24:00:00(?:\.0+)?)"
@@ -54,22 +54,22 @@ _PATTERN_BY_DATATYPE: Final = {
         "decimal": _NUMBER,
         "double": rf"{_NUMBER}(?:[eE][+-]?\d+)?|[+-]?INF|NaN",
         "float": rf"{_NUMBER}(?:[eE][+-]?\d+)?|[+-]?INF|NaN",
-        "dateTime": f"{_DATE}T{_TIME}{_ZONE}?",
-        "dateTimeStamp": f"{_DATE}T{_TIME}{_ZONE}",
-        "date": f"{_DATE}{_ZONE}?",
-        "time": f"{_TIME}{_ZONE}?",
-        "gYear": f"{_YEAR}{_ZONE}?",
-        "gYearMonth": f"{_YEAR}-{_MONTH}{_ZONE}?",
-        "gMonth": f"--{_MONTH}{_ZONE}?",
-        "gMonthDay": f"--{_MONTH}-{_DAY}{_ZONE}?",
-        "gDay": f"---{_DAY}{_ZONE}?",
+        "dateTime": f"{_DATE}T{_TIME}{_TIME_ZONE}?",
+        "dateTimeStamp": f"{_DATE}T{_TIME}{_TIME_ZONE}",
+        "date": f"{_DATE}{_TIME_ZONE}?",
+        "time": f"{_TIME}{_TIME_ZONE}?",
+        "gYear": f"{_YEAR}{_TIME_ZONE}?",
+        "gYearMonth": f"{_YEAR}-{_MONTH}{_TIME_ZONE}?",
+        "gMonth": f"--{_MONTH}{_TIME_ZONE}?",
+        "gMonthDay": f"--{_MONTH}-{_DAY}{_TIME_ZONE}?",
+        "gDay": f"---{_DAY}{_TIME_ZONE}?",
         "duration": f"-?P(?:{_DURATION_YEARS_MONTHS}(?:{_DURATION_DAYS})?(?:{_DURATION_TIME_PART})?|{_DURATION_DAYS}(?:{_DURATION_TIME_PART})?|{_DURATION_TIME_PART})",
         "dayTimeDuration": f"-?P(?:{_DURATION_DAYS}(?:{_DURATION_TIME_PART})?|{_DURATION_TIME_PART})",
         "yearMonthDuration": f"-?P{_DURATION_YEARS_MONTHS}",
         "hexBinary": "(?:[0-9a-fA-F]{2})*",
     }.items()
 }
-_PATTERN_BY_DATATYPE.update(dict.fromkeys(INTEGERS, re.compile(r"[+-]?\d+", re.ASCII)))
+_PATTERN_BY_DATATYPE.update(dict.fromkeys(INTEGER_DATATYPES, re.compile(r"[+-]?\d+", re.ASCII)))
 _DAY_OF_MONTH: Final = re.compile(r"-?(\d+)-(\d\d)-(\d\d)")
 _BITS_BY_INTEGER_NAME: Final = {"long": 64, "int": 32, "short": 16, "byte": 8}
 _INTEGER_RANGES: Final[dict[str, tuple[int | None, int | None]]] = {
@@ -82,7 +82,7 @@ _INTEGER_RANGES: Final[dict[str, tuple[int | None, int | None]]] = {
 }
 
 
-def lexical(value: object, datatype: str | None) -> tuple[str, str]:
+def to_lexical_form(value: object, datatype: str | None) -> tuple[str, str]:
     """Return the lexical form and the datatype of a Python value.
 
     The datatype is `datatype`, or the natural one for the value's type if that is None.  A decimal that Oxigraph cannot
@@ -94,11 +94,11 @@ def lexical(value: object, datatype: str | None) -> tuple[str, str]:
     """
     if datatype is None and isinstance(value, Decimal) and value.is_finite():
         # Not rounded: small numbers would lose their digits, and Oxigraph fails on products that need over 18 places.
-        return _format_number(value, XSD + ("decimal" if is_computable(value) else "double"))
+        return _format_number(value, XSD + ("decimal" if is_computable_decimal(value) else "double"))
     # bool is an int and datetime is a date: the order matters
-    for python_type, name, format_value in _NATURAL:
+    for python_type, name, format_value in _DEFAULT_DATATYPES:
         if isinstance(value, python_type):
-            if datatype in _NUMBERS:
+            if datatype in _NUMERIC_DATATYPES:
                 return _format_number(value, datatype)
             if datatype == XSD + "date" and isinstance(value, datetime):
                 return value.date().isoformat(), datatype
@@ -106,7 +106,7 @@ def lexical(value: object, datatype: str | None) -> tuple[str, str]:
     raise ValueError(f"a {type(value).__name__} cannot be bound to a variable")
 
 
-def is_computable(value: Decimal) -> bool:
+def is_computable_decimal(value: Decimal) -> bool:
     """Return whether Oxigraph can compute with a finite decimal as an xsd:decimal."""
     return value.copy_abs() <= _MAX_DECIMAL and _ROUNDING_CONTEXT.quantize(value, _DECIMAL_STEP) == value
 
@@ -120,9 +120,9 @@ def _format_number(value: Any, datatype: str) -> tuple[str, str]:
         if math.isinf(nearest) and isinstance(value, Decimal) and value.is_finite():
             raise ValueError(f"{value:.3e} is too large for {datatype}")
         return _format_float(nearest), datatype
-    if not math.isfinite(value) or (datatype in INTEGERS and value != int(value)):
+    if not math.isfinite(value) or (datatype in INTEGER_DATATYPES and value != int(value)):
         raise ValueError(f"{value!r} can't be written as {datatype}")
-    if datatype in INTEGERS:
+    if datatype in INTEGER_DATATYPES:
         return str(int(value)), datatype
     number = Decimal(repr(float(value))) if isinstance(value, float) else Decimal(value)
     if number.copy_abs() > _MAX_DECIMAL:
@@ -152,10 +152,10 @@ def _format_time(value: datetime | time) -> str:
 
 def _format_timedelta(value: timedelta) -> str:
     microseconds = (value.days * 86400 + value.seconds) * 10**6 + value.microseconds
-    return day_time_duration(microseconds * 1000 + getattr(value, "nanoseconds", 0))  # pandas has them
+    return format_day_time_duration(microseconds * 1000 + getattr(value, "nanoseconds", 0))  # pandas has them
 
 
-def day_time_duration(nanoseconds: int) -> str:
+def format_day_time_duration(nanoseconds: int) -> str:
     """Write a number of nanoseconds as an xsd:dayTimeDuration."""
     seconds, fraction = divmod(abs(nanoseconds), 10**9)
     days, seconds = divmod(seconds, 86400)
@@ -163,7 +163,7 @@ def day_time_duration(nanoseconds: int) -> str:
     return f"{'-' if nanoseconds < 0 else ''}P{days}DT{seconds}{decimals}S"
 
 
-_NATURAL: tuple[tuple[type, str, Callable[[Any], str]], ...] = (
+_DEFAULT_DATATYPES: tuple[tuple[type, str, Callable[[Any], str]], ...] = (
     (bool, "boolean", lambda value: str(value).lower()),
     (int, "integer", lambda value: str(int(value))),
     (float, "double", _format_float),
@@ -175,7 +175,7 @@ _NATURAL: tuple[tuple[type, str, Callable[[Any], str]], ...] = (
 )
 
 
-def form(text: str, datatype: str | None) -> str:
+def validate_lexical_form(text: str, datatype: str | None) -> str:
     """Validate a lexical form, and return it without surrounding whitespace. Text of an unknown datatype is unchanged.
 
     Raises:

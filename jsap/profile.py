@@ -21,11 +21,11 @@ from triplewire.broker.model import Query, Update
 
 from . import entries as parts
 from . import prologue
-from .documents import deeply, load, plain, resolved
-from .endpoints import HTTP, SE, Endpoint, http_endpoint, subscribe_endpoint
-from .entries import Entry, Graphs, OAuth
-from .forced_bindings import bind, near
-from .shape import Members, at, flag, frozen, members, text, thawed
+from .documents import copy_as_json, deep_merge, load_document, resolve_includes
+from .endpoints import HTTP_PROTOCOL, SE_PROTOCOL, Endpoint, build_http_endpoint, build_subscribe_endpoint
+from .entries import Entry, OAuth, ProfileGraphs
+from .forced_bindings import bind, suggest_names
+from .json_members import Members, freeze_json, get_boolean, get_object, get_string, join_path, thaw_json
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +46,7 @@ class Profile:
     updates: Mapping[str, Entry]
     queries: Mapping[str, Entry]
     namespaces: Mapping[str, str]
-    graphs: Graphs
+    graphs: ProfileGraphs
     oauth: OAuth
     reconnect: bool
     _protocol: Members = field(repr=False)
@@ -65,7 +65,7 @@ class Profile:
         Raises:
             ProfileError: A file is missing or malformed, or a member has the wrong type.
         """
-        return cls._from_document(load(_to_local_path(path)), overrides)
+        return cls._from_document(load_document(_to_local_path(path)), overrides)
 
     @classmethod
     def of(
@@ -86,12 +86,12 @@ class Profile:
             ProfileError: An included file is missing or malformed, or a member has the wrong type.
         """
         folder = None if base_dir is None else Path(base_dir)
-        return cls._from_document(resolved(plain(document), folder), overrides)
+        return cls._from_document(resolve_includes(copy_as_json(document), folder), overrides)
 
     @property
     def extended(self) -> Any:
         """A mutable copy of the profile's `extended` member, which holds application-specific data."""
-        return thawed(self._extended)
+        return thaw_json(self._extended)
 
     def update(
         self, update_id: str, values: Mapping[str, object] | None = None, /, **bindings: object
@@ -111,7 +111,7 @@ class Profile:
         """
         entry = self._get_entry("updates", update_id)
         sparql = self._bind_entry(entry, {**(values or {}), **bindings})
-        return Update(sparql, *entry.graphs.of_update(self.graphs))
+        return Update(sparql, *entry.graphs.update_dataset(self.graphs))
 
     def query(
         self, query_id: str, values: Mapping[str, object] | None = None, /, **bindings: object
@@ -131,15 +131,15 @@ class Profile:
         """
         entry = self._get_entry("queries", query_id)
         sparql = self._bind_entry(entry, {**(values or {}), **bindings})
-        return Query(sparql, *entry.graphs.of_query(self.graphs))
+        return Query(sparql, *entry.graphs.query_dataset(self.graphs))
 
     def query_endpoint(self, query_id: str) -> Endpoint:
         """Return the URL, HTTP method and result format for the query with this ID."""
-        return self._http("query", self._get_entry("queries", query_id))
+        return self._build_http_endpoint("query", self._get_entry("queries", query_id))
 
     def update_endpoint(self, update_id: str) -> Endpoint:
         """Return the URL, HTTP method and response format for the update with this ID."""
-        return self._http("update", self._get_entry("updates", update_id))
+        return self._build_http_endpoint("update", self._get_entry("updates", update_id))
 
     def query_url(self, query_id: str) -> str:
         """Return the HTTP URL for the query with this ID."""
@@ -152,26 +152,26 @@ class Profile:
     def subscribe_url(self, query_id: str) -> str:
         """Return the WebSocket URL for subscribing to the query with this ID."""
         entry = self._get_entry("queries", query_id)
-        return subscribe_endpoint(
-            *self._merge_protocol_settings(entry, SE, entry.se_protocol, self._se_protocol)
+        return build_subscribe_endpoint(
+            *self._merge_protocol_settings(entry, SE_PROTOCOL, entry.se_protocol, self._se_protocol)
         ).url
 
     @classmethod
     def _from_document(cls, document: Members, overrides: Mapping[str, object] | None) -> Profile:
         for path, value in (overrides or {}).items():
-            document = deeply(document, _nest_at_path(path, value))
-        se_protocol = members(document, SE)
+            document = deep_merge(document, _nest_at_path(path, value))
+        se_protocol = get_object(document, SE_PROTOCOL)
         return cls(
-            host=text(document, "host"),
-            updates=parts.entries(document, "updates"),
-            queries=parts.entries(document, "queries"),
-            namespaces=parts.namespaces(document),
-            graphs=parts.Graphs.of(document),
-            oauth=parts.oauth(document),
-            reconnect=flag(se_protocol, "reconnect", SE, default=True),
-            _protocol=frozen(members(document, HTTP)),
-            _se_protocol=frozen(se_protocol),
-            _extended=frozen(document.get("extended", {})),
+            host=get_string(document, "host"),
+            updates=parts.read_entries(document, "updates"),
+            queries=parts.read_entries(document, "queries"),
+            namespaces=parts.read_namespaces(document),
+            graphs=parts.ProfileGraphs.of(document),
+            oauth=parts.read_oauth(document),
+            reconnect=get_boolean(se_protocol, "reconnect", SE_PROTOCOL, default=True),
+            _protocol=freeze_json(get_object(document, HTTP_PROTOCOL)),
+            _se_protocol=freeze_json(se_protocol),
+            _extended=freeze_json(document.get("extended", {})),
         )
 
     def _bind_entry(self, entry: Entry, values: Mapping[str, object]) -> str:
@@ -180,19 +180,21 @@ class Profile:
             entry.forced_bindings,
             values,
             self.namespaces,
-            path=at(entry.path, "forcedBindings"),
+            path=join_path(entry.path, "forcedBindings"),
         )
-        return prologue.missing(entry.sparql, self.namespaces) + bound_sparql
+        return prologue.missing_declarations(entry.sparql, self.namespaces) + bound_sparql
 
     def _get_entry(self, kind: str, name: str) -> Entry:
         entries = self.updates if kind == "updates" else self.queries
         if name not in entries:
-            raise ProfileError(at(kind, name), f"there is no {name!r} among the {kind}{near(name, entries)}")
+            raise ProfileError(
+                join_path(kind, name), f"there is no {name!r} among the {kind}{suggest_names(name, entries)}"
+            )
         return entries[name]
 
-    def _http(self, operation: str, entry: Entry) -> Endpoint:
-        return http_endpoint(
-            operation, *self._merge_protocol_settings(entry, HTTP, entry.protocol, self._protocol)
+    def _build_http_endpoint(self, operation: str, entry: Entry) -> Endpoint:
+        return build_http_endpoint(
+            operation, *self._merge_protocol_settings(entry, HTTP_PROTOCOL, entry.protocol, self._protocol)
         )
 
     def _merge_protocol_settings(
@@ -200,12 +202,12 @@ class Profile:
     ) -> tuple[Members, str | None]:
         """Merge an entry's protocol settings over the profile's. Return the result and the most specific host."""
         host = (
-            text(entry_settings, "host", at(entry.path, name))
+            get_string(entry_settings, "host", join_path(entry.path, name))
             or entry.host
-            or text(profile_settings, "host", name)
+            or get_string(profile_settings, "host", name)
             or self.host
         )
-        return deeply(thawed(profile_settings), thawed(entry_settings)), host
+        return deep_merge(thaw_json(profile_settings), thaw_json(entry_settings)), host
 
 
 def _to_local_path(path: str | Path) -> Path:

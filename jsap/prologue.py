@@ -15,17 +15,17 @@ from triplewire.broker.errors import ProfileError
 from triplewire.broker.sparql.lexer import Token, tokens
 from triplewire.broker.sparql.prologue import read_declarations
 
-from .terms import checked
+from .terms import validate_iri
 
 
-def declared(text: str) -> frozenset[str]:
+def leading_prefixes(text: str) -> frozenset[str]:
     """Return the prefixes that are declared at the start of a text."""
     return frozenset(
         declaration.prefix for declaration in read_declarations(text) if declaration.prefix is not None
     )
 
 
-def declared_anywhere(text: str) -> frozenset[str]:
+def all_declared_prefixes(text: str) -> frozenset[str]:
     """Return the prefixes that a text declares, including those between the operations of an update."""
     return frozenset(
         token.text.removesuffix(":")
@@ -34,7 +34,7 @@ def declared_anywhere(text: str) -> frozenset[str]:
     )
 
 
-def used(text: str) -> dict[str, Token]:
+def used_prefixes(text: str) -> dict[str, Token]:
     """Map each prefix that a text uses or declares to the first token that has the prefix."""
     first_tokens: dict[str, Token] = {}
     for token in tokens(text):
@@ -43,7 +43,7 @@ def used(text: str) -> dict[str, Token]:
     return first_tokens
 
 
-def missing(text: str, namespaces: Mapping[str, str]) -> str:
+def missing_declarations(text: str, namespaces: Mapping[str, str]) -> str:
     """Build PREFIX declarations, on one line, for the namespaces that a text uses but does not declare.
 
     Raises:
@@ -59,11 +59,11 @@ def missing(text: str, namespaces: Mapping[str, str]) -> str:
 
 @lru_cache(maxsize=256)  # a profile has up to a few hundred texts, which are bound repeatedly
 def _undeclared_prefixes(text: str) -> frozenset[str]:
-    return frozenset(used(text).keys() - declared(text))
+    return frozenset(used_prefixes(text).keys() - leading_prefixes(text))
 
 
 def _validate_namespace(prefix: str, namespace: str) -> str:
     try:
-        return checked(namespace)
+        return validate_iri(namespace)
     except ValueError as error:
         raise ProfileError(f"namespaces.{prefix}", str(error)) from error

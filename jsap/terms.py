@@ -21,10 +21,10 @@ from triplewire.broker.errors import ProfileError
 from triplewire.broker.sparql.lexer import tokens
 
 from .exact_values import ExactValue
-from .lexical import RDF, XSD, form, is_computable, lexical
-from .values import Iri, Text, own
+from .lexical import RDF, XSD, is_computable_decimal, to_lexical_form, validate_lexical_form
+from .values import Iri, Text, convert_foreign_value
 
-TYPES = ("literal", "typed-literal", "uri", "bnode")
+BINDING_TYPES = ("literal", "typed-literal", "uri", "bnode")
 
 
 class _Undef(Enum):
@@ -59,7 +59,7 @@ class ForcedBinding:
         return self.value is None or (self.value == "" and self.type in {"uri", "bnode"})
 
 
-def term(value: object, binding: ForcedBinding, namespaces: Mapping[str, str], path: str = "") -> str:
+def format_term(value: object, binding: ForcedBinding, namespaces: Mapping[str, str], path: str = "") -> str:
     """Serialize a value as one SPARQL term, or as UNDEF.
 
     A string gets the type that `binding` declares. Other Python values, NumPy scalars, pyoxigraph and rdflib
@@ -71,41 +71,41 @@ def term(value: object, binding: ForcedBinding, namespaces: Mapping[str, str], p
             given `path`.
     """
     try:
-        return _term(own(value), binding, namespaces)
+        return _format_by_type(convert_foreign_value(value), binding, namespaces)
     except (ValueError, OverflowError) as error:
         raise ProfileError(path, str(error)) from error
 
 
-def iri(iri_text: str, namespaces: Mapping[str, str]) -> str:
+def expand_iri(iri_text: str, namespaces: Mapping[str, str]) -> str:
     """Convert `<iri>`, a prefixed name, or a bare absolute or relative IRI to an IRI without brackets.
 
     Raises:
         ValueError: The result is not a valid IRI.
     """
     if iri_text.startswith("<") and iri_text.endswith(">") and len(iri_text) > 1:
-        return checked(iri_text[1:-1])
+        return validate_iri(iri_text[1:-1])
     prefix, colon, local_name = iri_text.partition(":")
     # Real prefixed names do not continue with two slashes, so http://... stays an IRI even if a prefix is called
     # http.
     if colon and prefix in namespaces and not local_name.startswith("//"):
-        return checked(namespaces[prefix] + _PN_LOCAL_ESC.sub(r"\1", local_name))
-    return checked(iri_text)
+        return validate_iri(namespaces[prefix] + _PN_LOCAL_ESC.sub(r"\1", local_name))
+    return validate_iri(iri_text)
 
 
-def _term(value: object, binding: ForcedBinding, namespaces: Mapping[str, str]) -> str:
+def _format_by_type(value: object, binding: ForcedBinding, namespaces: Mapping[str, str]) -> str:
     match value:
         case _Undef():
             return "UNDEF"
         case NamedNode():
-            return f"<{checked(value.value)}>"
+            return f"<{validate_iri(value.value)}>"
         case BlankNode():
-            return _blank(value.value)
+            return _format_blank_node(value.value)
         case Literal():
             return _format_oxigraph_literal(value)
         case Iri():
-            return f"<{checked(str(value))}>"
+            return f"<{validate_iri(str(value))}>"
         case Text():
-            return _written(str(value), None, Literal("", language=value.language).language)
+            return _quote_literal(str(value), None, Literal("", language=value.language).language)
         case Mapping():
             return _format_json_term(value, binding, namespaces)
         case str():
@@ -120,24 +120,24 @@ def _format_string(value: str, binding: ForcedBinding, namespaces: Mapping[str, 
         case "literal" | "typed-literal" if _is_oversized_decimal(value, binding, namespaces):
             return _format_python_value(Decimal(value), binding, namespaces)
         case "literal" | "typed-literal":
-            return _literal(value, value, binding, namespaces)
+            return _format_declared_literal(value, value, binding, namespaces)
         case "uri" if value == "UNDEF":  # the convention of SEPA's Python client
             return "UNDEF"
         case "uri" if value:
-            return f"<{iri(value, namespaces)}>"
+            return f"<{expand_iri(value, namespaces)}>"
         case "uri":
             raise ValueError("expected an IRI, not an empty string")
         case "bnode":
-            return _blank(value)
-    raise ValueError(f"{binding.type!r} is not a type; expected one of {', '.join(TYPES)}")
+            return _format_blank_node(value)
+    raise ValueError(f"{binding.type!r} is not a type; expected one of {', '.join(BINDING_TYPES)}")
 
 
 def _is_oversized_decimal(text: str, binding: ForcedBinding, namespaces: Mapping[str, str]) -> bool:
     """Return whether the caller gave, as a string, an xsd:decimal that Oxigraph cannot compute with."""
     return (
-        _datatype(binding, namespaces) == XSD + "decimal"
+        _expand_datatype(binding, namespaces) == XSD + "decimal"
         and not _is_default(text, binding)
-        and not is_computable(Decimal(form(text, XSD + "decimal")))
+        and not is_computable_decimal(Decimal(validate_lexical_form(text, XSD + "decimal")))
     )
 
 
@@ -149,16 +149,18 @@ def _format_python_value(value: object, binding: ForcedBinding, namespaces: Mapp
     """Write a number, boolean, time or duration with the declared datatype, or else with its natural one."""
     if binding.type not in {"literal", "typed-literal"}:
         raise ValueError(f"expected a string for the type {binding.type}, not {value!r}")
-    datatype = _datatype(binding, namespaces)
-    text, datatype = value.lexical(datatype) if isinstance(value, ExactValue) else lexical(value, datatype)
-    return _literal(value, text, replace(binding, datatype=datatype), {})
+    datatype = _expand_datatype(binding, namespaces)
+    text, datatype = (
+        value.lexical(datatype) if isinstance(value, ExactValue) else to_lexical_form(value, datatype)
+    )
+    return _format_declared_literal(value, text, replace(binding, datatype=datatype), {})
 
 
 def _format_oxigraph_literal(value: Literal) -> str:
     language = value.language
     if language is not None and value.direction is not None:
         language = f"{language}--{value.direction}"
-    return _written(value.value, None if language else value.datatype.value, language)
+    return _quote_literal(value.value, None if language else value.datatype.value, language)
 
 
 def _format_json_term(
@@ -167,7 +169,7 @@ def _format_json_term(
     value = json_term.get("value")
     if value is None or isinstance(value, Mapping):
         raise ValueError('expected a member "value" with a string, number or boolean')
-    return _term(own(value), _override_binding(binding, json_term), namespaces)
+    return _format_by_type(convert_foreign_value(value), _override_binding(binding, json_term), namespaces)
 
 
 def _override_binding(binding: ForcedBinding, json_term: Mapping[Any, Any]) -> ForcedBinding:
@@ -184,23 +186,27 @@ def _override_binding(binding: ForcedBinding, json_term: Mapping[Any, Any]) -> F
     return replace(binding, type=term_type)
 
 
-def _datatype(binding: ForcedBinding, namespaces: Mapping[str, str]) -> str | None:
-    return iri(binding.datatype, namespaces) if binding.datatype else None
+def _expand_datatype(binding: ForcedBinding, namespaces: Mapping[str, str]) -> str | None:
+    return expand_iri(binding.datatype, namespaces) if binding.datatype else None
 
 
-def _literal(value: object, text: str, binding: ForcedBinding, namespaces: Mapping[str, str]) -> str:
-    datatype, language = _datatype(binding, namespaces), binding.language
+def _format_declared_literal(
+    value: object, text: str, binding: ForcedBinding, namespaces: Mapping[str, str]
+) -> str:
+    datatype, language = _expand_datatype(binding, namespaces), binding.language
     if language:
         if datatype not in {None, RDF + "langString"}:
             raise ValueError("a literal has a datatype or a language, not both")
-        return _written(text, None, Literal("", language=language).language)
+        return _quote_literal(text, None, Literal("", language=language).language)
     if datatype == RDF + "langString":
         raise ValueError("rdf:langString needs a language")
     # Only callers' values are validated. A default is used as written, and `check` warns if it is invalid.
-    return _written(text if _is_default(value, binding) else form(text, datatype), datatype, None)
+    return _quote_literal(
+        text if _is_default(value, binding) else validate_lexical_form(text, datatype), datatype, None
+    )
 
 
-def _written(text: str, datatype: str | None, language: str | None) -> str:
+def _quote_literal(text: str, datatype: str | None, language: str | None) -> str:
     text.encode()  # a lone surrogate raises UnicodeEncodeError, a ValueError
     quoted = '"' + _CHARACTER_TO_ESCAPE.sub(_escape_character, text) + '"'
     if language:
@@ -208,7 +214,7 @@ def _written(text: str, datatype: str | None, language: str | None) -> str:
     return quoted if datatype in {None, XSD + "string"} else f"{quoted}^^<{datatype}>"
 
 
-def _blank(label: str) -> str:
+def _format_blank_node(label: str) -> str:
     node = label if label.startswith("_:") else f"_:{label}"
     if [(token.kind, token.text) for token in tokens(node)] != [("bnode", node)]:
         raise ValueError(f"{label!r} is not the label of a blank node")
@@ -218,7 +224,7 @@ def _blank(label: str) -> str:
 
 
 @lru_cache(maxsize=1024)
-def checked(reference: str) -> str:
+def validate_iri(reference: str) -> str:
     """Return an absolute or relative IRI unchanged, after checking that Oxigraph accepts it in angle brackets.
 
     Raises:
@@ -232,7 +238,7 @@ def checked(reference: str) -> str:
     reference.encode()
     try:
         # A dummy query, because the reference may be relative and only the parser resolves relative IRIs.
-        _EMPTY.query(f"ASK {{ FILTER(<{reference}> = 1) }}", base_iri=_DUMMY_BASE_IRI)
+        _EMPTY_STORE.query(f"ASK {{ FILTER(<{reference}> = 1) }}", base_iri=_DUMMY_BASE_IRI)
     except SyntaxError as error:
         raise ValueError(f"{reference!r} is not an IRI") from error
     return reference
@@ -243,7 +249,7 @@ def _escape_character(match: re.Match[str]) -> str:
     return _SHORT_ESCAPES.get(character) or f"\\u{ord(character):04X}"
 
 
-_EMPTY = Store()
+_EMPTY_STORE = Store()
 _DUMMY_BASE_IRI = "http://localhost/"
 _FORBIDDEN_IRI_CHARACTER = re.compile(r'[<>"{}|^`\\\x00-\x20]')
 _PN_LOCAL_ESC = re.compile(r"\\([_~.\-!$&'()*+,;=/?#@%])")

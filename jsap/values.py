@@ -15,7 +15,13 @@ from typing import Any, Final, Self, TypeAlias
 from pyoxigraph import BlankNode, Literal, NamedNode, Triple
 
 from .exact_values import ExactDate, ExactDateTime, ExactDecimal, ExactDuration, ExactTime
-from .lexical import INTEGERS, XSD, day_time_duration, form, is_computable
+from .lexical import (
+    INTEGER_DATATYPES,
+    XSD,
+    format_day_time_duration,
+    is_computable_decimal,
+    validate_lexical_form,
+)
 
 
 class Iri(str):
@@ -64,7 +70,7 @@ Value: TypeAlias = (
 )
 
 
-def value_of(term: NamedNode | BlankNode | Literal | Triple) -> Value:
+def to_python_value(term: NamedNode | BlankNode | Literal | Triple) -> Value:
     """Convert a term to a Python value.
 
     Numbers, booleans, times and durations become Python's types, or subclasses that remember the literal where the type
@@ -81,16 +87,16 @@ def value_of(term: NamedNode | BlankNode | Literal | Triple) -> Value:
     datatype = term.datatype.value
     if datatype == _XSD_STRING:
         return term.value
-    reader = _READ.get(datatype)
+    reader = _READER_BY_DATATYPE.get(datatype)
     if reader is None:
         return term
     try:
-        return reader(form(term.value, datatype), term)
+        return reader(validate_lexical_form(term.value, datatype), term)
     except (ValueError, OverflowError):
         return term
 
 
-def own(value: object) -> object:
+def convert_foreign_value(value: object) -> object:
     """Convert an rdflib term to a pyoxigraph term, and a NumPy scalar to a Python value. Return other values unchanged.
 
     Neither library is imported for this.
@@ -136,17 +142,17 @@ def _convert_numpy_scalar(value: Any, numpy: Any) -> object:
 def _convert_numpy_nanoseconds(value: Any, numpy: Any) -> Value:
     """Convert a datetime64 or timedelta64 that has fractions of a microsecond."""
     if isinstance(value, numpy.datetime64):
-        return value_of(Literal(numpy.datetime_as_string(value), datatype=NamedNode(XSD + "dateTime")))
+        return to_python_value(Literal(numpy.datetime_as_string(value), datatype=NamedNode(XSD + "dateTime")))
     nanoseconds = value.astype("timedelta64[ns]")
     if nanoseconds != value:
         raise ValueError(f"{value} has fractions of a nanosecond")
-    text = day_time_duration(int(nanoseconds.astype("int64")))
-    return value_of(Literal(text, datatype=NamedNode(XSD + "dayTimeDuration")))
+    text = format_day_time_duration(int(nanoseconds.astype("int64")))
+    return to_python_value(Literal(text, datatype=NamedNode(XSD + "dayTimeDuration")))
 
 
 def _read_decimal(text: str, term: Literal) -> Decimal:
     number = Decimal(text)
-    return number if is_computable(number) else ExactDecimal(text).with_term(term)
+    return number if is_computable_decimal(number) else ExactDecimal(text).with_term(term)
 
 
 def _read_datetime(text: str, term: Literal) -> datetime:
@@ -166,7 +172,7 @@ def _read_time(text: str, term: Literal) -> time:
 
 
 def _read_date(text: str, term: Literal) -> date:
-    day = _ZONE.sub("", text)
+    day = _TIME_ZONE_SUFFIX.sub("", text)
     return date.fromisoformat(day) if day == text else ExactDate.fromisoformat(day).with_term(term)
 
 
@@ -185,12 +191,12 @@ def _read_duration(text: str, term: Literal) -> timedelta:
 
 
 _BELOW_MICROSECOND: Final = re.compile(r"\.\d{6}0*[1-9]")
-_ZONE: Final = re.compile(r"(?:Z|[+-]\d\d:\d\d)$")
+_TIME_ZONE_SUFFIX: Final = re.compile(r"(?:Z|[+-]\d\d:\d\d)$")
 _DAY_TIME_DURATION: Final = re.compile(r"(-?)P(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+)(?:\.(\d+))?S)?)?")
 _XSD_STRING: Final = XSD + "string"
 # Each reader takes a valid lexical form, and the literal that it belongs to.
-_READ: Final[dict[str, Callable[[str, Literal], Value]]] = {
-    **dict.fromkeys(INTEGERS, lambda text, _: int(text)),
+_READER_BY_DATATYPE: Final[dict[str, Callable[[str, Literal], Value]]] = {
+    **dict.fromkeys(INTEGER_DATATYPES, lambda text, _: int(text)),
     XSD + "decimal": _read_decimal,
     XSD + "double": lambda text, _: float(text),
     XSD + "float": lambda text, _: float(text),

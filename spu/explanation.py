@@ -7,19 +7,19 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from triplewire.broker.model import Query
-from triplewire.spu.analysis.analysis import Analysis
-from triplewire.spu.analysis.occurrence import Occurrence
-from triplewire.spu.analysis.timing import Timing
-from triplewire.spu.units.choice import chosen
+from triplewire.spu.analysis.analysis import QueryAnalysis
+from triplewire.spu.analysis.occurrence import PatternOccurrence
+from triplewire.spu.analysis.timing import TimeDependence
+from triplewire.spu.units.choice import choose_spu
 from triplewire.spu.units.unit import Spu
 
 EVERY_CHANGE = "every change"
 # The default interval between evaluations of a query whose next change with time cannot be predicted.
-EVERY_S = 10.0
+DEFAULT_POLL_INTERVAL_S = 10.0
 _DURATION_UNITS = ((86400, "d"), (3600, "h"), (60, "min"), (1, "s"))
 
 
-def explained(analysis: Analysis | None, unit: Spu | None) -> str:
+def describe_spu(analysis: QueryAnalysis | None, unit: Spu | None) -> str:
     """Describe in one line how an SPU evaluates its query. Without an SPU, describe full evaluation.
 
     `analysis` is the one from which the SPU was built, or None if queries are not analyzed.
@@ -29,18 +29,18 @@ def explained(analysis: Analysis | None, unit: Spu | None) -> str:
     return analysis.describe_full_evaluation() if unit is None else unit.describe(analysis)
 
 
-def by_time(timing: Timing | None, poll_interval_s: float) -> str:
+def describe_time_dependence(timing: TimeDependence | None, poll_interval_s: float) -> str:
     """Describe when time alone changes a query's results, as a suffix for its description. Return "" if it never does."""
     if timing is None:
         return ""
     events = [
         f"NOW() is ?{name}{_format_offset(offset_ns)}"
-        for name, offset_ns in sorted(timing.turnings)
+        for name, offset_ns in sorted(timing.thresholds)
         if timing.sources
     ]
-    events += [f"a new {part} begins" for part in sorted({period.part for period in timing.periods})]
+    events += [f"a new {part} begins" for part in sorted({period.unit for period in timing.periods})]
     text = f"; changes with time when {' or '.join(events)}" if events else ""
-    return text if timing.foreseen else f"{text}; evaluated every {poll_interval_s:g} s"
+    return text if timing.is_predictable else f"{text}; evaluated every {poll_interval_s:g} s"
 
 
 def _format_offset(offset_ns: int) -> str:
@@ -51,19 +51,21 @@ def _format_offset(offset_ns: int) -> str:
     return f" {'+' if offset_ns > 0 else '-'} {seconds / size:g} {name}"
 
 
-def explain(
-    analysis: Analysis, analyze_query: Callable[[Query], Analysis], poll_interval_s: float = EVERY_S
+def describe_evaluation(
+    analysis: QueryAnalysis,
+    analyze_query: Callable[[Query], QueryAnalysis],
+    poll_interval_s: float = DEFAULT_POLL_INTERVAL_S,
 ) -> str:
     """Describe in one line how the broker would evaluate a subscription to an analyzed query."""
-    choice = chosen(analysis, analyze_query, sys.maxsize)
-    time_suffix = by_time(analysis.timing, poll_interval_s)
+    choice = choose_spu(analysis, analyze_query, sys.maxsize)
+    time_suffix = describe_time_dependence(analysis.time_dependence, poll_interval_s)
     if choice is None:
-        return f"{explained(analysis, None)}{time_suffix}"
-    text = f"{explained(choice.analysis, choice.unit)}{time_suffix}"
-    parameterized = analysis.lifted if choice.key != analysis.query else None
+        return f"{describe_spu(analysis, None)}{time_suffix}"
+    text = f"{describe_spu(choice.analysis, choice.spu)}{time_suffix}"
+    parameterized = analysis.parameterized if choice.key != analysis.query else None
     if parameterized is None:
         return text
-    differences = [str(constant) for constant in parameterized.constants]
+    differences = [str(constant) for constant in parameterized.parameter_values]
     differences += [
         f"{variable} {operator} {number}" for variable, operator, number in parameterized.conditions
     ]
@@ -83,24 +85,30 @@ class QueryExplanation:
     touched_by: tuple[str, ...]
 
 
-def explanation(
-    query: Query, analyze_query: Callable[[Query], Analysis] | None, poll_interval_s: float = EVERY_S
+def explain_query(
+    query: Query,
+    analyze_query: Callable[[Query], QueryAnalysis] | None,
+    poll_interval_s: float = DEFAULT_POLL_INTERVAL_S,
 ) -> QueryExplanation:
     """Explain a query without subscribing to it. `analyze_query` is None if the broker does not analyze queries."""
     if analyze_query is None:
-        return QueryExplanation(explained(None, None), (EVERY_CHANGE,))
+        return QueryExplanation(describe_spu(None, None), (EVERY_CHANGE,))
     analysis = analyze_query(query)
-    patterns = [EVERY_CHANGE] if analysis.anything else map(_format_pattern, analysis.occurrences)
-    return QueryExplanation(explain(analysis, analyze_query, poll_interval_s), tuple(dict.fromkeys(patterns)))
+    patterns = (
+        [EVERY_CHANGE] if analysis.depends_on_everything else map(_format_pattern, analysis.occurrences)
+    )
+    return QueryExplanation(
+        describe_evaluation(analysis, analyze_query, poll_interval_s), tuple(dict.fromkeys(patterns))
+    )
 
 
-def _format_pattern(occurrence: Occurrence) -> str:
+def _format_pattern(occurrence: PatternOccurrence) -> str:
     if occurrence.graphs.named is None:
-        graphs_text = "in any graph" if occurrence.graphs.unnamed else "in any named graph"
+        graphs_text = "in any graph" if occurrence.graphs.includes_default else "in any named graph"
     else:
         names = [f"<{graph.value}>" for graph in sorted(occurrence.graphs.named, key=str)]
         graphs_text = "in " + " or ".join(
-            [*(["the default graph"] if occurrence.graphs.unnamed else []), *names]
+            [*(["the default graph"] if occurrence.graphs.includes_default else []), *names]
         )
     terms = (occurrence.subject, occurrence.predicate, occurrence.object)
     return " ".join([*("_" if term is None else str(term) for term in terms), graphs_text])

@@ -13,11 +13,11 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
-from .checks import check
+from .checks import check_config
 from .connectors import InputConfig, OutputConfig
-from .jpar import endpoint_settings, engine_settings
+from .jpar import read_endpoint_jpar, read_engine_jpar
 from .overlay import RelayConfig, TrackerConfig
-from .schema import build
+from .schema import build_section
 from .sections import (
     Config,
     FollowConfig,
@@ -37,7 +37,7 @@ from .sections import (
     TracingConfig,
     WebSocketConfig,
 )
-from .sources import from_environment, from_file, from_override, merged
+from .sources import from_environment, from_file, from_override, merge_layers
 
 __all__ = [
     "Config",
@@ -61,7 +61,7 @@ __all__ = [
     "TracingConfig",
     "TrackerConfig",
     "WebSocketConfig",
-    "build",
+    "build_section",
     "load",
 ]
 
@@ -81,13 +81,13 @@ def load(
     """
     layers: list[Mapping[str, Any]] = []
     if engine_jpar is not None:
-        layers.append(engine_settings(engine_jpar))
+        layers.append(read_engine_jpar(engine_jpar))
     if endpoint_jpar is not None:
-        layers.append(endpoint_settings(endpoint_jpar))
+        layers.append(read_endpoint_jpar(endpoint_jpar))
     if path is not None:
         layers.append(from_file(path))
     layers.append(from_environment(os.environ if environment is None else environment))
     layers.extend(from_override(override) for override in overrides)
-    config = build(Config, merged(layers, Config()))
-    check(config)
+    config = build_section(Config, merge_layers(layers, Config()))
+    check_config(config)
     return config

@@ -20,7 +20,7 @@ _WILDCARD_HOSTS = frozenset({"", "0.0.0.0", "::"})  # noqa: S104 - nothing is bo
 _KAFKA_TOPIC = re.compile(r"[A-Za-z0-9_.-]{1,200}")
 
 
-def check(config: Config) -> None:
+def check_config(config: Config) -> None:
     """Raise `ConfigError` if a setting is out of range or conflicts with another."""
     for name in (section.name for section in fields(config)):
         section = getattr(config, name)
@@ -57,7 +57,7 @@ def _check_shared_journal(config: Config) -> None:
         raise ConfigError(
             f"journal.topic must be up to 200 letters, digits, '_', '-' and '.', not {journal.topic!r:.80}"
         )
-    check_login("journal", TopicAddress.of_journal(journal.kafka, journal.topic), journal)
+    check_login("journal", TopicAddress.for_journal(journal.kafka, journal.topic), journal)
     host = config.tls.host if config.tls.certificate else config.http.host
     if host in _WILDCARD_HOSTS and not journal.url:
         raise ConfigError("journal.url must say where the other brokers reach this one")

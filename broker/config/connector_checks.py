@@ -9,8 +9,8 @@ from triplewire.broker.errors import ConfigError
 from .connectors import (
     INPUT_FORMATS,
     MAX_IN_FLIGHT,
-    MECHANISMS,
     MQTT_VERSIONS,
+    SASL_MECHANISMS,
     ConnectorConfig,
     InputConfig,
     OutputConfig,
@@ -123,14 +123,14 @@ def _parse_topic_url(path: str, url: str, schemes: tuple[str, ...]) -> TopicAddr
             f"{path}.url must begin with one of {', '.join(f'{scheme}://' for scheme in schemes)}"
         )
     try:
-        return TopicAddress.of(url)
+        return TopicAddress.parse(url)
     except ConfigError as error:
         raise ConfigError(f"{path}.url {error}") from error
 
 
 def check_login(path: str, address: TopicAddress, config: ServerLogin) -> None:
     """Raise `ConfigError` if the SASL mechanism is unknown, or only one of user and password is set."""
-    if config.sasl not in MECHANISMS:
-        raise ConfigError(f"{path}.sasl must be one of {', '.join(MECHANISMS)}, not {config.sasl!r:.80}")
+    if config.sasl not in SASL_MECHANISMS:
+        raise ConfigError(f"{path}.sasl must be one of {', '.join(SASL_MECHANISMS)}, not {config.sasl!r:.80}")
     if bool(address.user) != bool(config.secret):
         raise ConfigError(f"{path}: a user in the URL and the password file `secret` must be set together")

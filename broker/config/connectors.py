@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field
 
-MECHANISMS = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512")
+SASL_MECHANISMS = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512")
 MQTT_VERSIONS = ("auto", "5", "3.1.1")
 INPUT_FORMATS = ("json", "senml")
 # The messages in flight and the remembered ones together must stay below MQTT's 65,535 packet identifiers.

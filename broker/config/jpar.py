@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from triplewire.broker.errors import ConfigError
-from triplewire.broker.wire.marked_text import decoded
+from triplewire.broker.wire.text_files import decode_text
 
 log = logging.getLogger("triplewire.broker.jpar")
 
@@ -65,10 +65,10 @@ _MUST_BE_OFF = {
     "gates.security.tls": "tls.certificate and tls.key",
     "acl.enabled": "security.permissions, a file with the rights of each client",
 }
-_KEPT = "SEPA keeps its dataset in files, and this broker with --data DIR; `triplewire load` brings a dump into it"
+_PERSISTENCE_HINT = "SEPA keeps its dataset in files, and this broker with --data DIR; `triplewire load` brings a dump into it"
 
 
-def engine_settings(path: Path) -> dict[str, dict[str, Any]]:
+def read_engine_jpar(path: Path) -> dict[str, dict[str, Any]]:
     """Return the settings that an engine.jpar file describes.
 
     Raises:
@@ -90,13 +90,13 @@ def engine_settings(path: Path) -> dict[str, dict[str, Any]]:
                 log.warning("%s: %s is ignored: set %s", path, name, our_setting)
         elif name == "dsConfig.firstDS.mode":
             if value != "mem":
-                log.warning("%s: %s is ignored: %s", path, name, _KEPT)
+                log.warning("%s: %s is ignored: %s", path, name, _PERSISTENCE_HINT)
         elif name not in _IGNORED_SETTINGS and name != "dsConfig.firstDS.path":
             log.warning("%s: %s is ignored: there is no such setting here", path, name)
     return table
 
 
-def endpoint_settings(path: Path) -> dict[str, dict[str, Any]]:
+def read_endpoint_jpar(path: Path) -> dict[str, dict[str, Any]]:
     """Return the settings that an endpoint.jpar file describes. An in-memory endpoint means the embedded store.
 
     Raises:
@@ -109,7 +109,7 @@ def endpoint_settings(path: Path) -> dict[str, dict[str, Any]]:
     host = protocol.get("host") or document.get("host") or "in-memory"
     scheme = str(protocol.get("protocol", "jena-api")).lower()
     if host == "in-memory" or scheme.replace("_", "-") == "jena-api":
-        log.warning("%s: %s", path, _KEPT)
+        log.warning("%s: %s", path, _PERSISTENCE_HINT)
         return {}
     if scheme not in {"http", "https"}:
         raise ConfigError(f"{path}: sparql11protocol.protocol must be http or https, not {scheme}")
@@ -134,7 +134,7 @@ def endpoint_settings(path: Path) -> dict[str, dict[str, Any]]:
 
 def _read_jpar(path: Path) -> dict[str, Any]:
     try:
-        document = json.loads(decoded(path.read_bytes()))
+        document = json.loads(decode_text(path.read_bytes()))
     except (OSError, ValueError) as error:
         raise ConfigError(f"{path}: {error}") from error
     if isinstance(document, dict) and isinstance(document.get("parameters"), dict):

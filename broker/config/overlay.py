@@ -4,7 +4,7 @@ import re
 from dataclasses import dataclass
 from typing import Annotated
 
-from .schema import AT_LEAST_ONE, Bound, Count, between, one_of, url_of
+from .schema import AT_LEAST_ONE, Bound, PositiveInt, between, one_of, url_with_scheme
 
 _NODE_NAME = Bound(
     "be up to 64 letters, digits, '_', '-' and '.'",
@@ -25,26 +25,26 @@ class RelayConfig:
     node: Annotated[str, _NODE_NAME] = ""
     host: str = "127.0.0.1"
     port: int = 8002
-    links_at: Annotated[str, url_of("ws", "wss")] = ""
-    streams_at: Annotated[str, url_of("http", "https")] = ""
+    links_at: Annotated[str, url_with_scheme("ws", "wss")] = ""
+    streams_at: Annotated[str, url_with_scheme("http", "https")] = ""
     region: str = ""
     capacity: int = 10_000
-    links: Count = 1_000
+    links: PositiveInt = 1_000
     linger_s: float = 10.0
     parcel_s: float = 0.005
-    parcel_bytes: Count = 64 * 1024
+    parcel_bytes: PositiveInt = 64 * 1024
     kept_s: float = 60.0
     kept_bytes: int = 64 * 1024 * 1024
     backfill_s: float = 30.0
-    link_bytes: Count = 8 * 1024 * 1024
-    sink_parcels: Count = 1_000
+    link_bytes: PositiveInt = 8 * 1024 * 1024
+    sink_parcels: PositiveInt = 1_000
     sign_of_life_s: float = 10.0
     ping_s: float = 2.0
     silent_s: float = 6.0
     dial_s: Annotated[float, Bound("be more than 0", lambda seconds: seconds > 0)] = 5.0
     gap_tries: int = 5
-    chains: Count = 10_000
-    gaps: Count = 10_000
+    chains: PositiveInt = 10_000
+    gaps: PositiveInt = 10_000
     chain_idle_s: float = 600.0
     login: str = ""
     identity: str = ""
@@ -67,7 +67,7 @@ class TrackerConfig:
     # Two neighbors make a ring. A node sends every batch once per neighbor, hence the upper bound.
     degree: Annotated[int, between(2, 32)] = 4
     choice: Annotated[str, one_of("detour", "uniform")] = "detour"
-    sampled: Count = 32
+    sampled: PositiveInt = 32
     same_region_ms: float = 0.1
     other_region_ms: float = 70.0
     heartbeat_s: float = 3.0
@@ -84,15 +84,15 @@ class TrackerConfig:
     improve_s: float = 2.0
     improve_nodes: int = 256
     figures_s: float = 5.0
-    figures_sources: Count = 24
+    figures_sources: PositiveInt = 24
     hop_ms: float = 0.5
-    nodes: Count = 10_000
+    nodes: PositiveInt = 10_000
     client_nodes: int = 100
-    capacity: Count = 20_000
-    streams: Count = 1_000
+    capacity: PositiveInt = 20_000
+    streams: PositiveInt = 1_000
     client_streams: int = 250
-    node_streams: Count = 250
-    status_bytes: Count = 262_144
+    node_streams: PositiveInt = 250
+    status_bytes: PositiveInt = 262_144
     statuses_per_s: Annotated[float, AT_LEAST_ONE] = 10.0
     rejoin_s: float = 5.0
     registry: str = ""

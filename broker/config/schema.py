@@ -16,15 +16,15 @@ from triplewire.broker.errors import ConfigError
 
 T = TypeVar("T")
 
-_KINDS = {int: "a whole number", float: "a number", bool: "true or false", str: "a string"}
+_TYPE_DESCRIPTIONS = {int: "a whole number", float: "a number", bool: "true or false", str: "a string"}
 _BOOLEANS = {"true": True, "false": False}
 
 
 class Bound(NamedTuple):
     """A condition on a setting's value. `requirement` completes the error message "the setting must ..."."""
 
-    must: str
-    holds: Callable[[Any], bool]
+    requirement: str
+    is_satisfied: Callable[[Any], bool]
 
 
 def one_of(*choices: str) -> Bound:
@@ -37,16 +37,16 @@ def between(minimum: int, maximum: int) -> Bound:
     return Bound(f"be {minimum} to {maximum}", lambda number: minimum <= number <= maximum)
 
 
-def url_of(*schemes: str) -> Bound:
+def url_with_scheme(*schemes: str) -> Bound:
     """Return a bound that allows an empty string, or a URL with one of `schemes`."""
     prefixes = tuple(f"{scheme}://" for scheme in schemes)
     return Bound(f"start with {' or '.join(prefixes)}", lambda url: not url or url.startswith(prefixes))
 
 
 AT_LEAST_ONE = Bound("be at least 1", lambda number: number >= 1)
-Count = Annotated[int, AT_LEAST_ONE]
+PositiveInt = Annotated[int, AT_LEAST_ONE]
 UrlPath = Annotated[str, Bound("start with /", lambda path: path.startswith("/"))]
-HttpUrl = Annotated[str, url_of("http", "https")._replace(must="be an http or https URL")]
+HttpUrl = Annotated[str, url_with_scheme("http", "https")._replace(requirement="be an http or https URL")]
 
 
 def check_bounds(path: str, section: Any) -> None:
@@ -56,11 +56,11 @@ def check_bounds(path: str, section: Any) -> None:
         if isinstance(value, int | float) and value < 0:
             raise ConfigError(f"{name} must not be negative: {value}")
         for bound in getattr(setting.type, "__metadata__", ()):
-            if not bound.holds(value):
-                raise ConfigError(f"{name} must {bound.must}, not {value!r:.200}")
+            if not bound.is_satisfied(value):
+                raise ConfigError(f"{name} must {bound.requirement}, not {value!r:.200}")
 
 
-def build(cls: type[T], table: Any, path: str = "") -> T:
+def build_section(cls: type[T], table: Any, path: str = "") -> T:
     """Build the settings dataclass `cls` from a table. Strings from the environment or command line are converted.
 
     Raises:
@@ -104,7 +104,7 @@ def _convert(field_type: Any, value: Any, path: str) -> Any:
             else _convert_subsections(arguments[1], value, path)
         )
     if isinstance(field_type, type) and is_dataclass(field_type):
-        return build(field_type, value, path)
+        return build_section(field_type, value, path)
     return _convert_scalar(field_type, value, path)
 
 
@@ -114,7 +114,7 @@ def _convert_scalar(field_type: Any, value: Any, path: str) -> Any:
     if isinstance(value, str):
         with contextlib.suppress(KeyError, ValueError):
             return _BOOLEANS[value.strip().lower()] if field_type is bool else field_type(value.strip())
-    raise ConfigError(f"{path} must be {_KINDS[field_type]}, not {value!r:.200}")
+    raise ConfigError(f"{path} must be {_TYPE_DESCRIPTIONS[field_type]}, not {value!r:.200}")
 
 
 def _convert_strings(value: Any, path: str) -> tuple[str, ...]:
@@ -137,4 +137,4 @@ def _convert_string_table(value: Any, path: str) -> dict[str, str]:
 def _convert_subsections(section_type: Any, value: Any, path: str) -> dict[str, Any]:
     if not isinstance(value, dict):
         raise ConfigError(f"{path} must be a table of tables: [{path}.NAME]")
-    return {name: build(section_type, table, _join_path(path, name)) for name, table in value.items()}
+    return {name: build_section(section_type, table, _join_path(path, name)) for name, table in value.items()}

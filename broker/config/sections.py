@@ -5,7 +5,7 @@ from typing import Annotated
 
 from .connectors import InputConfig, OutputConfig, ServerLogin
 from .overlay import RelayConfig, TrackerConfig
-from .schema import Count, HttpUrl, UrlPath, between, one_of
+from .schema import HttpUrl, PositiveInt, UrlPath, between, one_of
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -137,11 +137,11 @@ class JournalConfig(ServerLogin):
 
     fsync: Annotated[str, one_of("always", "interval", "never")] = "interval"
     fsync_s: float = 1.0
-    segment_bytes: Count = 64 * 1024 * 1024
+    segment_bytes: PositiveInt = 64 * 1024 * 1024
     keep_bytes: int = 1024 * 1024 * 1024
     keep_s: float = 7 * 24 * 3600.0
-    snapshot_bytes: Count = 96 * 1024 * 1024
-    snapshots_kept: Count = 2
+    snapshot_bytes: PositiveInt = 96 * 1024 * 1024
+    snapshots_kept: PositiveInt = 2
     followers: int = 16
     beat_s: float = 1.0
     kafka: str = ""
@@ -159,7 +159,7 @@ class FollowConfig:
     ca: str = ""
     updates: Annotated[str, one_of("forward", "refuse")] = "forward"
     record_bytes: int = 1024 * 1024 * 1024
-    waiting: Count = 256
+    waiting: PositiveInt = 256
     silence_s: float = 15.0
     timeout_s: float = 30.0
 
@@ -169,7 +169,7 @@ class IdempotencyConfig:
     """Limits on the age and the number of the idempotency keys that the broker remembers."""
 
     keep_s: float = 24 * 3600.0
-    keys: Count = 100_000
+    keys: PositiveInt = 100_000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -194,10 +194,10 @@ class SparqlConfig:
 class SchedulerConfig:
     """Settings of the scheduler's queues, the reader processes and background evaluation."""
 
-    queue_size: Count = 1000
+    queue_size: PositiveInt = 1000
     timeout_s: float = 60.0
     bulk_wait_s: float = 5.0
-    readers: Count = 4
+    readers: PositiveInt = 4
     reader_queue_size: int = 1000
     reader_isolation: Annotated[str, one_of("process", "thread")] = "process"
     reader_idle_s: float = 30.0
@@ -215,19 +215,19 @@ class LimitsConfig:
     bodies_bytes: int = 512 * 1024 * 1024
     message_bytes: int = 4 * 1024 * 1024
     query_chars: int = 1024 * 1024
-    nesting: Count = 200
+    nesting: PositiveInt = 200
     operators: int = 1000
-    joins: Count = 64
+    joins: PositiveInt = 64
     query_s: float = 60.0
     update_s: float = 30.0
     query_bytes: int = 1024 * 1024 * 1024
     answer_bytes: int = 1024 * 1024 * 1024
     answer_rows: int = 10_000_000
     subscription_bytes: int = 256 * 1024 * 1024
-    sockets: Count = 10_000
+    sockets: PositiveInt = 10_000
     subscriptions: int = 1_000_000
     subscriptions_per_socket: int = 10_000
-    outbox_messages: Count = 1000
+    outbox_messages: PositiveInt = 1000
     outbox_bytes: int = 8 * 1024 * 1024
     outbox_composed_bytes: int = 64 * 1024 * 1024
     resume_s: float = 30.0
@@ -261,9 +261,9 @@ class StreamGateConfig:
     header_timeout_s: float = 30.0
     body_timeout_s: float = 60.0
     body_bytes: int = 16 * 1024 * 1024
-    item_bytes: Count = 4 * 1024 * 1024
-    consumers: Count = 100_000
-    unread_bytes: Count = 1024 * 1024
+    item_bytes: PositiveInt = 4 * 1024 * 1024
+    consumers: PositiveInt = 100_000
+    unread_bytes: PositiveInt = 1024 * 1024
     unread: Annotated[str, one_of("skip", "close")] = "skip"
     poll_s: float = 43_200.0
     heartbeat_s: float = 300.0
@@ -296,7 +296,7 @@ class StreamConfig:
     window_s: float = 0.0
     window_most_s: float = 1.0
     history_items: int = 0
-    history_bytes: Count = 16 * 1024 * 1024
+    history_bytes: PositiveInt = 16 * 1024 * 1024
     history_s: float = 0.0
     keep: bool = False
     level: Annotated[int, between(1, 9)] = 6  # zlib's compression level
@@ -317,7 +317,7 @@ class StreamConfig:
     ca: str = ""
 
     @property
-    def kept_items(self) -> int:
+    def max_history_events(self) -> int:
         """The size of the history in events. Overlays default to more, for consumers that switch to another relay."""
         return self.history_items or (
             _DEFAULT_OVERLAY_HISTORY_EVENTS if self.overlay else _DEFAULT_HISTORY_EVENTS
@@ -339,8 +339,8 @@ class TracingConfig:
     endpoint: HttpUrl = ""
     sample: Annotated[float, between(0, 1)] = 1.0
     service: str = "triplewire"
-    spans: Count = 100
-    waiting: Count = 4096
+    spans: PositiveInt = 100
+    waiting: PositiveInt = 4096
     interval_s: float = 2.0
     timeout_s: float = 10.0
 

@@ -7,11 +7,11 @@ from pathlib import Path
 from typing import Any, Final
 
 from triplewire.broker.errors import ConfigError
-from triplewire.broker.wire.marked_text import toml_of
+from triplewire.broker.wire.text_files import parse_toml
 
-_PREFIX = "TRIPLEWIRE_"
+_ENVIRONMENT_PREFIX = "TRIPLEWIRE_"
 # Maps the section and old name of a setting to its current name. The old names keep working.
-OLDER: Final = {
+RENAMED_SETTINGS: Final = {
     ("security", "plain"): "tokens_without_tls",
     ("security", "attempts"): "attempts_per_minute",
     ("stream", "silence_s"): "heartbeat_s",
@@ -21,7 +21,7 @@ OLDER: Final = {
 def from_file(path: Path) -> dict[str, Any]:
     """Return the settings in a TOML file, or raise `ConfigError`."""
     try:
-        return toml_of(path.read_bytes())
+        return parse_toml(path.read_bytes())
     except RecursionError:
         raise ConfigError(f"{path}: its values are nested too deep") from None
     except (OSError, ValueError) as error:
@@ -32,8 +32,8 @@ def from_environment(environment: Mapping[str, str]) -> dict[str, Any]:
     """Return the settings in variables of the form `TRIPLEWIRE_SECTION__KEY`, or raise `ConfigError`."""
     table: dict[str, Any] = {}
     for name, value in sorted(environment.items()):
-        section, separator, key = name.removeprefix(_PREFIX).lower().partition("__")
-        if name.startswith(_PREFIX) and separator:
+        section, separator, key = name.removeprefix(_ENVIRONMENT_PREFIX).lower().partition("__")
+        if name.startswith(_ENVIRONMENT_PREFIX) and separator:
             _set_nested(table, [section, *key.rsplit("__", 1)], value)
     return table
 
@@ -59,7 +59,7 @@ def _set_nested(table: dict[str, Any], path: list[str], value: str) -> None:
     table[key] = value
 
 
-def merged(layers: Iterable[Mapping[str, Any]], defaults: Any) -> dict[str, Any]:
+def merge_layers(layers: Iterable[Mapping[str, Any]], defaults: Any) -> dict[str, Any]:
     """Merge tables of settings, with later ones overriding earlier ones, and translate old setting names."""
     settings: dict[str, Any] = {}
     for layer in layers:
@@ -88,7 +88,7 @@ def _translate_old_names(layer: Mapping[str, Any], defaults: Any) -> dict[str, A
         ConfigError: Both names have different values, and neither is the default.
     """
     result = dict(layer)
-    for (section, old_name), name in OLDER.items():
+    for (section, old_name), name in RENAMED_SETTINGS.items():
         table = result.get(section)
         if not isinstance(table, dict) or old_name not in table:
             continue

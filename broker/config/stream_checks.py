@@ -11,7 +11,7 @@ from .connectors import OutputConfig
 from .schema import check_bounds
 from .sections import Config, StreamConfig
 
-_NAME = re.compile(r"[A-Za-z0-9_.-]+")
+_STREAM_NAME = re.compile(r"[A-Za-z0-9_.-]+")
 _ABSOLUTE_IRI = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:[^<>\"{}|^`\\\x00-\x20]*\Z")
 _RESERVED_NAMES = frozenset({".", "..", "streams", "secure"})
 # A stream of each kind needs at least one of these settings.
@@ -33,7 +33,7 @@ _SETTINGS_BY_KIND = {
 
 def is_stream_name(name: str) -> bool:
     """Return whether `name` is a valid stream name: safe in a URL, and none of the broker's own paths."""
-    return _NAME.fullmatch(name) is not None and name not in _RESERVED_NAMES
+    return _STREAM_NAME.fullmatch(name) is not None and name not in _RESERVED_NAMES
 
 
 def check_streams(config: Config) -> None:
@@ -45,7 +45,7 @@ def check_streams(config: Config) -> None:
         )
     for name, stream in config.streams.items():
         check_stream(name, stream)
-        check_among(name, stream, config, active_names)
+        check_stream_dependencies(name, stream, config, active_names)
         if stream.overlay and stream.store_graph and config.store.data and not stream.keep:
             # The store outlives the process, but the stream would forget which events of other relays it has
             # stored.
@@ -53,7 +53,9 @@ def check_streams(config: Config) -> None:
     _check_cycles(config.streams)
 
 
-def check_among(name: str, stream: StreamConfig, config: Config, others: Collection[str]) -> None:
+def check_stream_dependencies(
+    name: str, stream: StreamConfig, config: Config, others: Collection[str]
+) -> None:
     """Raise `ConfigError` if `stream` needs a stream that is not in `others`, or a setting that `config` lacks."""
     for other in stream.of:
         if other not in others:

@@ -16,10 +16,10 @@ _REDACTED_CREDENTIALS = "//***@"
 
 def as_toml(config: Config, defaults: Config) -> str:
     """Format all settings as TOML. A value that differs from its default gets a comment with that default."""
-    return "".join(f"{line}\n" for line in _table(config, defaults, "")).lstrip("\n")
+    return "".join(f"{line}\n" for line in _format_table(config, defaults, "")).lstrip("\n")
 
 
-def _table(settings: Any, defaults: Any, path: str) -> Iterator[str]:
+def _format_table(settings: Any, defaults: Any, path: str) -> Iterator[str]:
     subtables: list[tuple[str, Any, Any]] = []
     lines = []
     for name, value in _named_values(settings):
@@ -41,7 +41,7 @@ def _table(settings: Any, defaults: Any, path: str) -> Iterator[str]:
     if lines:
         yield from ("", f"[{path}]", *lines)
     for name, value, default in subtables:
-        yield from _table(value, default, f"{path}.{_format_key(name)}" if path else name)
+        yield from _format_table(value, default, f"{path}.{_format_key(name)}" if path else name)
 
 
 def _named_values(settings: Any) -> list[tuple[str, Any]]:

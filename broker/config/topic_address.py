@@ -30,7 +30,7 @@ class TopicAddress(NamedTuple):
     topic: str
 
     @classmethod
-    def of(cls, url: str) -> TopicAddress:
+    def parse(cls, url: str) -> TopicAddress:
         """Parse a topic URL.
 
         Raises:
@@ -56,7 +56,7 @@ class TopicAddress(NamedTuple):
         return cls(scheme, user, tuple(addresses), topic)
 
     @classmethod
-    def of_journal(cls, servers: str, topic: str) -> TopicAddress:
+    def for_journal(cls, servers: str, topic: str) -> TopicAddress:
         """Parse the settings `journal.kafka` and `journal.topic`. The scheme defaults to `kafka://`.
 
         Raises:
@@ -66,7 +66,7 @@ class TopicAddress(NamedTuple):
         if scheme not in {"", "kafka", "kafka+ssl"} or "/" in authority:
             raise ConfigError("journal.kafka must be like host:9092,other:9092 or kafka+ssl://user@host:9093")
         try:
-            return cls.of(f"{scheme or 'kafka'}://{authority}/{topic}")
+            return cls.parse(f"{scheme or 'kafka'}://{authority}/{topic}")
         except ConfigError as error:
             raise ConfigError(f"journal.kafka {error}") from error
 
@@ -81,7 +81,7 @@ class TopicAddress(NamedTuple):
         return self.scheme.startswith("mqtt")
 
     @property
-    def shown(self) -> str:
+    def display_url(self) -> str:
         """The URL without the user, for logs and status pages."""
         hosts = ",".join(f"{host}:{port}" for host, port in self.hosts)
         return f"{self.scheme}://{hosts}/{self.topic}"

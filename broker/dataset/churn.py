@@ -28,24 +28,24 @@ _MAX_DEAD_FRACTION = 0.5
 _SUBJECT_BUCKETS = 1 << 16
 
 
-class Churn:
+class ChurnTracker:
     """Counter of a store's live and dead quads, and of the time that lookups waste on the dead quads.
 
     Subjects are hashed into 65,536 buckets, so the memory is bounded. Only the core thread counts; there is no lock.
     """
 
     def __init__(self, live_quads: int) -> None:
-        self.live = live_quads
-        self.dead = 0
-        self.extra_s = 0.0
+        self.live_quads = live_quads
+        self.dead_quads = 0
+        self.wasted_s = 0.0
         self._dead_by_subject = array("I", bytes(4 * _SUBJECT_BUCKETS))
 
-    def count(self, delta: QuadDelta) -> None:
+    def record_delta(self, delta: QuadDelta) -> None:
         """Count the quads that a written delta inserted and deleted."""
-        self.live += len(delta.inserted) - len(delta.deleted)
+        self.live_quads += len(delta.inserted) - len(delta.deleted)
         if not delta.deleted:
             return
-        self.dead += len(delta.deleted)
+        self.dead_quads += len(delta.deleted)
         if self._has_too_many_dead_quads:  # a compaction is due anyway, so the subjects no longer matter
             return
         skipped_quads = 0
@@ -54,26 +54,26 @@ class Churn:
             bucket = hash(quad.subject) % _SUBJECT_BUCKETS
             skipped_quads += dead_by_subject[bucket]
             dead_by_subject[bucket] += 1
-        self.extra_s += skipped_quads * _SKIP_DEAD_QUAD_S * _LOOKUPS_PER_CHANGE
+        self.wasted_s += skipped_quads * _SKIP_DEAD_QUAD_S * _LOOKUPS_PER_CHANGE
 
-    def renewed(self, removed_quads: int) -> None:
+    def record_compaction(self, removed_quads: int) -> None:
         """Subtract the dead quads that a compaction removed. Quads that were deleted during it stay counted."""
-        self.dead = max(0, self.dead - removed_quads)
-        self.extra_s = 0.0
+        self.dead_quads = max(0, self.dead_quads - removed_quads)
+        self.wasted_s = 0.0
         self._dead_by_subject = array("I", bytes(4 * _SUBJECT_BUCKETS))
 
     @property
-    def rebuild_s(self) -> float:
+    def estimated_compaction_s(self) -> float:
         """The estimated processor time of a compaction, in seconds."""
-        return _COMPACTION_OVERHEAD_S + self.live * _COPY_LIVE_QUAD_S
+        return _COMPACTION_OVERHEAD_S + self.live_quads * _COPY_LIVE_QUAD_S
 
     @property
     def _has_too_many_dead_quads(self) -> bool:
-        return self.dead > _DEAD_QUAD_ALLOWANCE + self.live * _MAX_DEAD_FRACTION
+        return self.dead_quads > _DEAD_QUAD_ALLOWANCE + self.live_quads * _MAX_DEAD_FRACTION
 
     @property
-    def is_due(self) -> bool:
+    def is_compaction_due(self) -> bool:
         """Whether the store should be compacted."""
         return self._has_too_many_dead_quads or (
-            self.dead > _LOOKUPS_PER_CHANGE and self.extra_s > self.rebuild_s
+            self.dead_quads > _LOOKUPS_PER_CHANGE and self.wasted_s > self.estimated_compaction_s
         )

@@ -15,7 +15,11 @@ import pyoxigraph
 from pyoxigraph import BlankNode, NamedNode, RdfFormat
 
 from triplewire.broker.errors import StoreError
-from triplewire.broker.journal.quad_lines import by_blank_nodes, load_labeled, load_plain
+from triplewire.broker.journal.quad_lines import (
+    load_with_blank_nodes,
+    load_without_blank_nodes,
+    split_by_blank_nodes,
+)
 from triplewire.broker.model import QuadDelta
 
 from .delta_writer import write_delta
@@ -24,7 +28,7 @@ from .delta_writer import write_delta
 _LOAD_CHUNK_BYTES = 4 * 1024 * 1024
 
 
-def copy_of(store: pyoxigraph.Store, check_canceled: Callable[[], None]) -> pyoxigraph.Store:
+def copy_store(store: pyoxigraph.Store, check_canceled: Callable[[], None]) -> pyoxigraph.Store:
     """Copy a store into a new in-memory store. `check_canceled` is called between chunks, and raises to abort.
 
     Raises:
@@ -36,7 +40,7 @@ def copy_of(store: pyoxigraph.Store, check_canceled: Callable[[], None]) -> pyox
         return loader.finish(graphs)
 
 
-def copy_from(
+def load_dump(
     file: IO[bytes], graphs: Iterable[NamedNode | BlankNode], check_canceled: Callable[[], None]
 ) -> pyoxigraph.Store:
     """Load an N-Quads file into a new in-memory store, preserving blank node labels, and create the named `graphs`.
@@ -57,7 +61,7 @@ def _open_loader(check_canceled: Callable[[], None]) -> Iterator[_NQuadsLoader]:
         raise StoreError(f"the store could not be copied: {error!s:.300}") from error
 
 
-def bring_forward(store: pyoxigraph.Store, deltas: Iterable[QuadDelta]) -> int:
+def apply_deltas(store: pyoxigraph.Store, deltas: Iterable[QuadDelta]) -> int:
     """Apply deltas to a store that is not in use yet, and return the net change in its number of quads.
 
     Raises:
@@ -70,7 +74,7 @@ def bring_forward(store: pyoxigraph.Store, deltas: Iterable[QuadDelta]) -> int:
     return growth
 
 
-def difference(old: pyoxigraph.Store, new: pyoxigraph.Store) -> QuadDelta:
+def diff_stores(old: pyoxigraph.Store, new: pyoxigraph.Store) -> QuadDelta:
     """Return the delta that turns the store `old` into the store `new`."""
     inserted = frozenset(quad for quad in new if quad not in old)
     deleted = frozenset(quad for quad in old if quad not in new)
@@ -85,12 +89,12 @@ class _NQuadsLoader:
     def __init__(self, check_canceled: Callable[[], None]) -> None:
         self._store = pyoxigraph.Store()
         self._check_canceled = check_canceled
-        self._parts: list[bytes] = []
+        self._chunks: list[bytes] = []
         self._buffered_bytes = 0
 
     def write(self, data: bytes) -> int:
         """Buffer N-Quads bytes, and load the buffer when it is full."""
-        self._parts.append(data)
+        self._chunks.append(data)
         self._buffered_bytes += len(data)
         if self._buffered_bytes >= _LOAD_CHUNK_BYTES:
             self._load_complete_lines()
@@ -108,10 +112,10 @@ class _NQuadsLoader:
 
     def _load_complete_lines(self) -> None:
         self._check_canceled()
-        text = b"".join(self._parts)
+        text = b"".join(self._chunks)
         end = text.rfind(b"\n") + 1
         complete_lines, partial_line = text[:end], text[end:]
-        self._parts, self._buffered_bytes = [partial_line], len(partial_line)
-        plain, labeled = by_blank_nodes(complete_lines)
-        load_plain(self._store, plain)
-        load_labeled(self._store, labeled)
+        self._chunks, self._buffered_bytes = [partial_line], len(partial_line)
+        plain, labeled = split_by_blank_nodes(complete_lines)
+        load_without_blank_nodes(self._store, plain)
+        load_with_blank_nodes(self._store, labeled)

@@ -18,13 +18,13 @@ import pyoxigraph
 from pyoxigraph import RdfFormat
 
 from triplewire.broker.errors import StoreError
-from triplewire.broker.journal.snapshot_writer import Draft, write_draft
+from triplewire.broker.journal.snapshot_writer import SnapshotDraft, write_draft
 from triplewire.broker.model import QuadDelta
-from triplewire.broker.readers.forking import FILE, run_forked
+from triplewire.broker.readers.forking import INHERITED_FILE_FD, run_forked
 from triplewire.broker.runtime.threads import FairLock
 
-from .copying import copy_from, copy_of
-from .delta_writer import write_alone, write_delta
+from .copying import copy_store, load_dump
+from .delta_writer import write_delta, write_delta_exclusively
 
 _DUMP_BUFFER_BYTES = 1024 * 1024
 
@@ -62,7 +62,7 @@ class CurrentStore:
 
     def apply_delta(self, delta: QuadDelta) -> None:
         """Write a delta to the store atomically. The caller holds `write_lock`."""
-        (write_alone if self.has_forked_readers else write_delta)(self.require_store(), delta)
+        (write_delta_exclusively if self.has_forked_readers else write_delta)(self.require_store(), delta)
 
     def replace_store(self, store: pyoxigraph.Store | None) -> None:
         """Replace the store and notify the listeners. The caller holds both locks."""
@@ -75,13 +75,13 @@ class CurrentStore:
         if self.is_closing:
             raise StoreError("the broker is shutting down")
 
-    def write_snapshot_draft(self, directory: Path, store: pyoxigraph.Store, sequence: int) -> Draft:
+    def write_snapshot_draft(self, directory: Path, store: pyoxigraph.Store, sequence: int) -> SnapshotDraft:
         """Write the data files of a snapshot of `store`, without the manifest. Do not call this on the core thread."""
         if not self.has_forked_readers:
             return write_draft(directory, store, sequence)
         job = partial(_write_and_pickle_draft, directory, store, sequence)
         draft = pickle.loads(run_forked(self.store_lock, job, self.raise_if_closing))  # noqa: S301 - from our own fork
-        assert isinstance(draft, Draft)
+        assert isinstance(draft, SnapshotDraft)
         return draft
 
     def copy_live_quads(self, scratch_directory: Path | None) -> pyoxigraph.Store:
@@ -94,14 +94,14 @@ class CurrentStore:
             StoreError: The copy failed.
         """
         if not self.has_forked_readers:
-            return copy_of(self.require_store(), self.raise_if_closing)
+            return copy_store(self.require_store(), self.raise_if_closing)
         try:
             # The file has no name, so nothing is left behind if this process is killed.
             with tempfile.TemporaryFile(dir=scratch_directory) as file:
                 job = partial(_dump_to_inherited_file, self.require_store())
                 pickled_graphs = run_forked(self.store_lock, job, self.raise_if_closing, file.fileno())
                 file.seek(0)
-                return copy_from(file, pickle.loads(pickled_graphs), self.raise_if_closing)  # noqa: S301 - from our own fork
+                return load_dump(file, pickle.loads(pickled_graphs), self.raise_if_closing)  # noqa: S301 - from our own fork
         except (OSError, StoreError) as error:
             location = scratch_directory or os.environ.get("TMPDIR", "the directory for temporary files")
             raise StoreError(f"a copy of the store can't be written into {location}: {error}") from error
@@ -113,6 +113,6 @@ def _write_and_pickle_draft(directory: Path, store: pyoxigraph.Store, sequence: 
 
 def _dump_to_inherited_file(store: pyoxigraph.Store) -> bytes:
     """Dump the store as N-Quads in a fork. Return the pickled graph names, because the dump omits empty graphs."""
-    with os.fdopen(FILE, "wb", _DUMP_BUFFER_BYTES) as file:
+    with os.fdopen(INHERITED_FILE_FD, "wb", _DUMP_BUFFER_BYTES) as file:
         store.dump(file, format=RdfFormat.N_QUADS)
     return pickle.dumps(list(store.named_graphs()))

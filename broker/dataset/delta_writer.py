@@ -16,7 +16,7 @@ import pyoxigraph
 from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad
 
 from triplewire.broker.errors import StoreError
-from triplewire.broker.journal.quad_lines import graphs_of
+from triplewire.broker.journal.quad_lines import named_graphs_of
 from triplewire.broker.model import QuadDelta
 
 CustomFunctions: TypeAlias = dict[NamedNode, Callable[..., Any]]
@@ -25,18 +25,20 @@ _TERM_FUNCTION = NamedNode("urn:x-triplewire:term")
 _QUAD_POSITIONS = ("subject", "predicate", "object", "graph_name")
 _POSITION_FUNCTIONS = tuple(NamedNode(f"urn:x-triplewire:{position}") for position in _QUAD_POSITIONS)
 # Each variable adds a level to Oxigraph's plan: 16 are fast, and 5000 overflow its stack.
-_VARIABLES = 16
+_MAX_TERM_VARIABLES = 16
 _INSERT_BATCH_QUADS = 1000
 _MAX_QUADS_CLEARED_SINGLY = 100
 
 
-def with_implied(store: pyoxigraph.Store, delta: QuadDelta) -> QuadDelta:
+def with_implied_graphs(store: pyoxigraph.Store, delta: QuadDelta) -> QuadDelta:
     """Return the delta with the list of graphs that its inserted quads create, so that it can be undone completely."""
     has_graph = store.contains_named_graph
     new_graphs = [
-        graph for graph in graphs_of(delta.inserted) if isinstance(graph, NamedNode) and not has_graph(graph)
+        graph
+        for graph in named_graphs_of(delta.inserted)
+        if isinstance(graph, NamedNode) and not has_graph(graph)
     ]
-    return replace(delta, implied=frozenset(new_graphs)) if new_graphs else delta
+    return replace(delta, implied_graphs=frozenset(new_graphs)) if new_graphs else delta
 
 
 def write_delta(store: pyoxigraph.Store, delta: QuadDelta) -> None:
@@ -46,7 +48,7 @@ def write_delta(store: pyoxigraph.Store, delta: QuadDelta) -> None:
         StoreError: Oxigraph failed. Nothing has changed.
     """
     try:
-        if delta.deleted or delta.created or delta.dropped:
+        if delta.deleted or delta.created_graphs or delta.dropped_graphs:
             _write_as_sparql_update(store, delta)
         elif delta.inserted:
             store.extend(
@@ -56,13 +58,17 @@ def write_delta(store: pyoxigraph.Store, delta: QuadDelta) -> None:
         raise StoreError(f"the store could not be written: {error!s:.300}") from error
 
 
-def write_alone(store: pyoxigraph.Store, delta: QuadDelta) -> None:
+def write_delta_exclusively(store: pyoxigraph.Store, delta: QuadDelta) -> None:
     """Apply a delta to a store that has no concurrent readers. This avoids SPARQL text and one large transaction.
 
     Raises:
         StoreError: Oxigraph failed. Nothing has changed.
     """
-    if delta.created or delta.dropped or (delta.emptied and len(delta.deleted) > _MAX_QUADS_CLEARED_SINGLY):
+    if (
+        delta.created_graphs
+        or delta.dropped_graphs
+        or (delta.emptied_graphs and len(delta.deleted) > _MAX_QUADS_CLEARED_SINGLY)
+    ):
         write_delta(store, delta)
         return
     try:
@@ -77,7 +83,7 @@ def write_alone(store: pyoxigraph.Store, delta: QuadDelta) -> None:
     except (OSError, RuntimeError, ValueError, MemoryError) as error:
         for quad in delta.inserted:
             store.remove(quad)
-        for graph in delta.implied:
+        for graph in delta.implied_graphs:
             store.remove_graph(graph)
         for quad in delta.deleted:
             store.add(quad)
@@ -85,20 +91,20 @@ def write_alone(store: pyoxigraph.Store, delta: QuadDelta) -> None:
 
 
 def _write_as_sparql_update(store: pyoxigraph.Store, delta: QuadDelta) -> None:
-    if len(delta.deleted) == 1 and not (delta.inserted or delta.created or delta.dropped):
+    if len(delta.deleted) == 1 and not (delta.inserted or delta.created_graphs or delta.dropped_graphs):
         (quad,) = delta.deleted
         store.remove(quad)
         return
     clear_operations = [
         "CLEAR DEFAULT" if isinstance(graph, DefaultGraph) else f"CLEAR SILENT GRAPH {graph}"
-        for graph in delta.emptied
+        for graph in delta.emptied_graphs
     ]
     remaining = delta
     if clear_operations:
-        deleted = frozenset([quad for quad in delta.deleted if quad.graph_name not in delta.emptied])
+        deleted = frozenset([quad for quad in delta.deleted if quad.graph_name not in delta.emptied_graphs])
         remaining = replace(delta, deleted=deleted)
-    graph_operations = [f"DROP SILENT GRAPH {graph}" for graph in delta.dropped]
-    graph_operations += [f"CREATE SILENT GRAPH {graph}" for graph in delta.created]
+    graph_operations = [f"DROP SILENT GRAPH {graph}" for graph in delta.dropped_graphs]
+    graph_operations += [f"CREATE SILENT GRAPH {graph}" for graph in delta.created_graphs]
     quad_operations, functions = _build_quad_operations(remaining)
     try:
         store.update(
@@ -159,7 +165,7 @@ def _build_operation_with_variables(
             if not isinstance(term, NamedNode | Literal | DefaultGraph)
         )
     )
-    if len(terms) > _VARIABLES:
+    if len(terms) > _MAX_TERM_VARIABLES:
         return _build_operations_with_rows(deleted, inserted)
     variables: dict[object, str] = {term: f"?t{number}" for number, term in enumerate(terms)}
 

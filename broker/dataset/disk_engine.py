@@ -22,7 +22,7 @@ from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.model import QuadDelta
 
-from . import disk
+from . import store_files
 from .current_store import CurrentStore
 from .delta_writer import write_delta
 
@@ -78,10 +78,10 @@ class DiskEngine:
         if self._rejected_delta is not None:
             return
         self._rejected_delta = delta
-        position = disk.read_position(self._directory)
+        position = store_files.read_position(self._directory)
         if position is not None:
             self._sequence_before_failure = position.sequence
-        disk.remove_position(self._directory)
+        store_files.remove_position(self._directory)
         self._current.replace_store(self._discard_if_tainted(self._current.store))
 
     def _discard_if_tainted(self, store: pyoxigraph.Store | None) -> pyoxigraph.Store | None:
@@ -107,20 +107,20 @@ class DiskEngine:
             raise StoreError(self._reopen_failure)
         path = self._directory / "store"
         try:
-            disk.check_room(path)
+            store_files.check_free_space(path)
         except OSError as error:
             raise StoreError(f"the store can't be reopened: {error}") from error
-        position = disk.read_position(self._directory)
+        position = store_files.read_position(self._directory)
         replay_after = self._sequence_before_failure if position is None else position.sequence
         started_at = time.monotonic()
         store = self._current.store = None
         gc.collect()  # the files close when the last reference goes
         try:
-            store = disk.open_store(path)
+            store = store_files.open_store(path)
             with self._journal.read(replay_after) as reader:
-                disk.catch_up(store, reader)
+                store_files.replay_records(store, reader)
             if self._rejected_delta is not None:
-                write_delta(store, self._rejected_delta.undone())
+                write_delta(store, self._rejected_delta.inverse())
         except StoreError as error:
             self._reopen_failure = error.description
         else:
@@ -129,7 +129,7 @@ class DiskEngine:
             log.warning("reopened the store after a failure")
             return
         if store is None:  # otherwise the replay stopped midway, and the files hold an outdated state
-            self._current.store = self._discard_if_tainted(disk.open_for_reading(path))
+            self._current.store = self._discard_if_tainted(store_files.open_read_only(path))
         store = None  # closes the files
         self._next_reopen_at = time.monotonic() + _COOLDOWN_FACTOR * (time.monotonic() - started_at)
         raise StoreError(self._reopen_failure)
@@ -140,16 +140,16 @@ class DiskEngine:
         Raises:
             StoreError: The disk failed.
         """
-        sequence = self._journal.settled_sequence
+        sequence = self._journal.committed_sequence
         if sequence == self._flushed_sequence:
             return
         self._journal.sync()  # the store must not be ahead of the journal
         try:
             self._current.require_store().flush()
-            disk.write_position(self._directory, sequence)
+            store_files.write_position(self._directory, sequence)
         except OSError as error:
             self.needs_reopening = True
-            raise disk.failure("flushing the store failed", error) from error
+            raise store_files.make_store_error("flushing the store failed", error) from error
         self._flushed_sequence = sequence
 
     def compact(self) -> None:
@@ -162,9 +162,9 @@ class DiskEngine:
             self._current.require_store().optimize()
         except OSError as error:
             self.needs_reopening = True
-            raise disk.failure("compacting the store failed", error) from error
+            raise store_files.make_store_error("compacting the store failed", error) from error
 
     def record_clean_shutdown(self) -> None:
         """Mark the files as trustworthy for the next start, unless they may hold a rejected delta."""
         if self._rejected_delta is None:
-            disk.write_position(self._directory, self._flushed_sequence, ended_well=True)
+            store_files.write_position(self._directory, self._flushed_sequence, is_clean_shutdown=True)

@@ -26,7 +26,7 @@ class Epochs:
         self._entries = entries
 
     @classmethod
-    def begin(cls, directory: Path, last_sequence: int) -> Epochs:
+    def start_new(cls, directory: Path, last_sequence: int) -> Epochs:
         """Start a new epoch after record `last_sequence`, and store it durably.
 
         Raises:
@@ -39,11 +39,11 @@ class Epochs:
         return cls(entries)
 
     @property
-    def current(self) -> str:
+    def current_id(self) -> str:
         """The ID of the current epoch."""
         return self._entries[-1][0]
 
-    def holds(self, epoch: str, sequence: int) -> bool:
+    def contains_record(self, epoch: str, sequence: int) -> bool:
         """Return whether this journal still has record `sequence` of `epoch`, and all records before it."""
         epoch_ids = [name for name, _ in self._entries]
         if epoch not in epoch_ids:

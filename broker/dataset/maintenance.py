@@ -10,9 +10,9 @@ from dataclasses import dataclass
 from triplewire.broker.errors import StoreError
 from triplewire.broker.model import QuadDelta
 
-from .churn import Churn
+from .churn import ChurnTracker
 from .compaction import Compactor
-from .persistence import Persistence
+from .persistence import DurableWriter
 
 log = logging.getLogger("triplewire.broker.dataset")
 
@@ -32,20 +32,20 @@ class MaintenanceStats:
 
     snapshots: int = 0
     snapshot_s: float = 0.0
-    renewals: int = 0
-    renewal_s: float = 0.0
+    compactions: int = 0
+    compaction_s: float = 0.0
     swap_s: float = 0.0
     failures: int = 0
 
 
-class Maintenance:
+class DatasetMaintenance:
     """Scheduler of a dataset's background tasks. One thread, which is not the core thread, runs them.
 
     Attributes:
         problems: The reason for each task whose last run failed, by the task's name in the health report.
     """
 
-    def __init__(self, churn: Churn, compactor: Compactor, persistence: Persistence | None) -> None:
+    def __init__(self, churn: ChurnTracker, compactor: Compactor, persistence: DurableWriter | None) -> None:
         self._churn = churn
         self._compactor = compactor
         self._persistence = persistence
@@ -58,7 +58,7 @@ class Maintenance:
 
     def record_write(self, delta: QuadDelta) -> None:
         """Account for a delta that the core thread has just written."""
-        self._churn.count(delta)
+        self._churn.record_delta(delta)
         if len(delta.inserted) + len(delta.deleted) > _LARGE_DELTA_QUADS:
             self._retain_quads(delta)
         self._last_write_at = time.monotonic()
@@ -80,7 +80,7 @@ class Maintenance:
 
     def is_due(self) -> bool:
         """Return whether `run_due_tasks` may have work. This is cheaper than waking a thread; any thread may call it."""
-        if self._compactor.old_store is not None or self._quads_to_free or self._churn.is_due:
+        if self._compactor.old_store is not None or self._quads_to_free or self._churn.is_compaction_due:
             return True
         persistence, now = self._persistence, time.monotonic()
         return persistence is not None and (
@@ -97,12 +97,12 @@ class Maintenance:
         now = time.monotonic()
         if self._persistence is not None:
             self._run_due_disk_tasks(self._persistence, now)
-        if self._churn.is_due and now >= self._next_compaction_at:
+        if self._churn.is_compaction_due and now >= self._next_compaction_at:
             started_at = time.monotonic()
             succeeded = self._run_task("renewals", "compacting the store", self.compact)
             self._next_compaction_at = _end_of_cooldown(started_at, 0.0 if succeeded else _TASK_RETRY_S)
 
-    def _run_due_disk_tasks(self, persistence: Persistence, now: float) -> None:
+    def _run_due_disk_tasks(self, persistence: DurableWriter, now: float) -> None:
         storage = persistence.storage
         if persistence.has_write_failure and now >= self._next_recovery_at:
             persistence.restore_writes()
@@ -154,15 +154,15 @@ class Maintenance:
         Raises:
             StoreError: The compaction failed. The store's content is unchanged.
         """
-        started_at, dead_quads = time.monotonic(), self._churn.dead
+        started_at, dead_quads = time.monotonic(), self._churn.dead_quads
         if self._persistence is not None and self._persistence.disk_engine is not None:
             self._persistence.disk_engine.compact()
         else:
             self.stats.swap_s = self._compactor.compact()
-        self._churn.renewed(dead_quads)
-        self.stats.renewals += 1
-        self.stats.renewal_s = time.monotonic() - started_at
-        log.info("compacted the store in %.1f s: %d dead quads", self.stats.renewal_s, dead_quads)
+        self._churn.record_compaction(dead_quads)
+        self.stats.compactions += 1
+        self.stats.compaction_s = time.monotonic() - started_at
+        log.info("compacted the store in %.1f s: %d dead quads", self.stats.compaction_s, dead_quads)
 
 
 def _end_of_cooldown(started_at: float, min_pause_s: float) -> float:

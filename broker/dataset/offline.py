@@ -39,10 +39,10 @@ class OfflineLoad:
         self._directory = directory
         engine = engine or ("disk" if (directory / "store").is_dir() else "memory")
         self._dataset = open_dataset(StoreConfig(data=str(directory), engine=engine), JournalConfig())
-        assert self._dataset.kept is not None
-        journal = self._dataset.kept.journal
+        assert self._dataset.storage is not None
+        journal = self._dataset.storage.journal
         # A dataset without a history needs no records, only a snapshot.
-        self._is_initial_load = journal.last_sequence == 0 and not self._dataset.churn.live
+        self._is_initial_load = journal.last_sequence == 0 and not self._dataset.churn.live_quads
         self._needs_snapshot = False
 
     def load(self, source: IO[bytes], format_: RdfFormat, base_iri: str, graph: str | None) -> None:
@@ -61,9 +61,9 @@ class OfflineLoad:
             return
         with self._open_staging_store() as staging:
             staging.bulk_load(source, format_, base_iri=base_iri, to_graph=to_graph, lenient=False)
-            self._write(staging)
+            self._write_new_quads(staging)
 
-    def _write(self, staging: pyoxigraph.Store) -> None:
+    def _write_new_quads(self, staging: pyoxigraph.Store) -> None:
         store = self._dataset.store
         quads = staging.quads_for_pattern(None, None, None)
         while chunk := list(islice(quads, _QUADS_PER_RECORD)):
@@ -80,7 +80,7 @@ class OfflineLoad:
 
     @contextmanager
     def _open_staging_store(self) -> Iterator[pyoxigraph.Store]:
-        if not self._dataset.is_disk:
+        if not self._dataset.is_on_disk:
             yield pyoxigraph.Store()
             return
         path = self._directory / "loading"
@@ -96,6 +96,6 @@ class OfflineLoad:
     def __exit__(self, *_: object) -> None:
         try:
             if self._needs_snapshot:
-                self._dataset.snapshot()
+                self._dataset.write_snapshot()
         finally:
             self._dataset.close()

@@ -19,15 +19,15 @@ from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.reader import JournalReader
 from triplewire.broker.journal.recovery import recover
 from triplewire.broker.journal.snapshot import remove_snapshot, snapshot_sequences
-from triplewire.broker.journal.snapshot_writer import checkpoint, write_draft
+from triplewire.broker.journal.snapshot_writer import take_snapshot, write_draft
 
-from .churn import Churn
-from .copying import copy_of
+from .churn import ChurnTracker
+from .copying import copy_store
 from .dataset import Dataset
-from .disk import catch_up, open_store, read_position, remove_position, write_position
 from .epochs import Epochs
-from .outgoing import Outgoing
-from .persistence import Kept
+from .persistence import PersistentStorage
+from .shared_journal_queue import SharedJournalQueue
+from .store_files import open_store, read_position, remove_position, replay_records, write_position
 
 log = logging.getLogger("triplewire.broker.dataset")
 
@@ -40,9 +40,9 @@ def open_dataset(config: StoreConfig, journal_config: JournalConfig) -> Dataset:
         JournalDamaged: The stored data can't be trusted.
     """
     if journal_config.kafka:
-        return Dataset(pyoxigraph.Store(), Churn(0), outgoing=Outgoing())
+        return Dataset(pyoxigraph.Store(), ChurnTracker(0), shared_queue=SharedJournalQueue())
     if not config.data:
-        return Dataset(pyoxigraph.Store(), Churn(0))
+        return Dataset(pyoxigraph.Store(), ChurnTracker(0))
     directory = Path(config.data)
     started_at = time.perf_counter()
     journal = Journal.open(directory, journal_config)
@@ -53,7 +53,7 @@ def open_dataset(config: StoreConfig, journal_config: JournalConfig) -> Dataset:
             directory, journal, journal_config
         )
         quad_count = len(store)
-        epochs = Epochs.begin(directory, journal.last_sequence)
+        epochs = Epochs.start_new(directory, journal.last_sequence)
     except BaseException:
         journal.close()
         raise
@@ -68,7 +68,11 @@ def open_dataset(config: StoreConfig, journal_config: JournalConfig) -> Dataset:
         else "",
     )
     flush_s = config.flush_s if is_on_disk else None
-    return Dataset(store, Churn(quad_count), Kept(directory, journal, epochs, journal_config, flush_s))
+    return Dataset(
+        store,
+        ChurnTracker(quad_count),
+        PersistentStorage(directory, journal, epochs, journal_config, flush_s),
+    )
 
 
 def _remove_leftovers(directory: Path) -> None:
@@ -93,9 +97,9 @@ def _restore_memory_store(directory: Path, journal: Journal, config: JournalConf
     path = directory / "store"
     if not _has_history(directory, journal) and path.is_dir():
         log.info("store at %s has no journal; reading it into memory", path)
-        store = copy_of(open_store(path), lambda: None)
+        store = copy_store(open_store(path), lambda: None)
         if len(store):
-            checkpoint(journal, store, config, time.time())
+            take_snapshot(journal, store, config, time.time())
         return store
     store = pyoxigraph.Store()
     recover(directory, store)
@@ -109,7 +113,7 @@ def _restore_disk_store(directory: Path, journal: Journal, config: JournalConfig
         remove_position(directory)
         store = open_store(path)
         if next(store.quads_for_pattern(None, None, None), None) or next(store.named_graphs(), None):
-            checkpoint(journal, store, config, time.time())
+            take_snapshot(journal, store, config, time.time())
         write_position(directory, journal.last_sequence)
         return store
     if position is None or not path.is_dir() or position.sequence < journal.first_sequence - 1:
@@ -118,10 +122,10 @@ def _restore_disk_store(directory: Path, journal: Journal, config: JournalConfig
         return _restart_journal_from_store(directory, position.sequence, journal)
     store = open_store(path)
     with JournalReader(directory, position.sequence) as reader:
-        catch_up(store, reader)
+        replay_records(store, reader)
     if not position.is_trusted:
         # The machine lost power, so the store may have deltas that the journal lost. The store's content prevails.
-        checkpoint(journal, store, config, time.time())
+        take_snapshot(journal, store, config, time.time())
     return store
 
 
@@ -138,7 +142,7 @@ def _restart_journal_from_store(directory: Path, sequence: int, journal: Journal
     for snapshot_sequence in snapshot_sequences(directory):
         if snapshot_sequence != sequence:
             remove_snapshot(directory, snapshot_sequence)
-    journal.begin_after(sequence)
+    journal.restart_after(sequence)
     return store
 
 

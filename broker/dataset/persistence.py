@@ -15,7 +15,7 @@ from pathlib import Path
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.journal import Journal
-from triplewire.broker.journal.snapshot_writer import checkpoint
+from triplewire.broker.journal.snapshot_writer import take_snapshot
 from triplewire.broker.model import QuadDelta
 
 from .current_store import CurrentStore
@@ -33,7 +33,7 @@ _MAX_CLOCK_LAG_S = 5.0
 
 
 @dataclass(frozen=True, slots=True)
-class Kept:
+class PersistentStorage:
     """The data directory of a persistent dataset, with its journal.
 
     `flush_s` is the interval between flushes of an on-disk store, or None if the store is in memory.
@@ -53,10 +53,10 @@ class Kept:
             return None
 
 
-class Persistence:
+class DurableWriter:
     """Writer of a dataset's journal and snapshots, which also recovers them after a disk failure."""
 
-    def __init__(self, current: CurrentStore, storage: Kept) -> None:
+    def __init__(self, current: CurrentStore, storage: PersistentStorage) -> None:
         self._current = current
         self.storage = storage
         self._journal = storage.journal
@@ -82,7 +82,7 @@ class Persistence:
             except BaseException:  # includes a panic inside Oxigraph, which has rolled back
                 journal.undo_last()
                 raise
-            journal.settle()
+            journal.commit_last()
         except StoreError as error:
             self._write_failure = error.description
             raise
@@ -101,7 +101,7 @@ class Persistence:
             if self._journal.failure:
                 self._restart_journal()
             with self._current.store_lock, self._current.write_lock:
-                self._journal.try_room(_TRIAL_WRITE_BYTES)
+                self._journal.check_free_space(_TRIAL_WRITE_BYTES)
                 if self.disk_engine is not None and self.disk_engine.needs_reopening:
                     self.disk_engine.reopen()
         except StoreError as error:
@@ -113,7 +113,7 @@ class Persistence:
         """Write a snapshot and start a new segment, because a failed journal's content on disk is unknown."""
         current, journal = self._current, self._journal
         with current.store_lock:  # waits for the write in progress; the failed journal accepts no others
-            sequence = journal.settled_sequence
+            sequence = journal.committed_sequence
         draft = current.write_snapshot_draft(self.storage.directory, current.require_store(), sequence)
         try:
             draft.publish(sequence, max(int(time.time() * 1000), journal.last_time_ms))
@@ -121,7 +121,7 @@ class Persistence:
             draft.discard()
             raise
         with current.write_lock:
-            journal.go_on()
+            journal.resume_after_failure()
         log.warning("the journal continues after a snapshot of record %d", sequence)
 
     def flush_store(self) -> None:
@@ -133,7 +133,7 @@ class Persistence:
         """Write a snapshot, delete the journal segments that it makes obsolete, and return its sequence number."""
         self.flush_store()  # the store's files must have every record that the journal is about to delete
         current, config = self._current, self.storage.config
-        snapshot = checkpoint(
+        snapshot = take_snapshot(
             self._journal, current.require_store(), config, time.time(), current.write_snapshot_draft
         )
         return snapshot.manifest.sequence

@@ -28,15 +28,15 @@ from triplewire.broker.model import (
     CoreMessage,
     Failure,
     Notification,
+    OffloadedWork,
     QuadDelta,
     Query,
-    Subscribe,
+    SubscribeRequest,
     SubscriberId,
     Subscription,
-    Task,
 )
 from triplewire.broker.runtime.backoff import Backoff
-from triplewire.spu.cases import ONLY_INSTANCE, Case
+from triplewire.spu.instances import ONLY_INSTANCE, TemplateInstance
 from triplewire.spu.units.naive import NaiveSpu
 
 from .background_tasks import (
@@ -47,7 +47,7 @@ from .background_tasks import (
     TakeSnapshot,
 )
 from .query_group import BackgroundGroup, QueryGroup
-from .subscriptions import Subscriptions
+from .subscriptions import SubscriptionRegistry
 
 log = logging.getLogger("triplewire.broker.core")
 
@@ -71,35 +71,35 @@ class BackgroundEvaluation:
     """
 
     def __init__(
-        self, store: SnapshotStore, subscriptions: Subscriptions, timeout_s: float, at_once: int
+        self, store: SnapshotStore, subscriptions: SubscriptionRegistry, timeout_s: float, max_concurrent: int
     ) -> None:
         self._store = store
         self._subscriptions = subscriptions
         self._timeout_s = timeout_s
-        self._max_concurrent = at_once
-        self._backlog: deque[Subscribe | BackgroundGroup] = deque()
+        self._max_concurrent = max_concurrent
+        self._backlog: deque[SubscribeRequest | BackgroundGroup] = deque()
         # The running tasks, each with the function that handles its results; and the same tasks by kind.
-        self._result_handlers: dict[Task, Callable[[], None]] = {}
+        self._result_handlers: dict[OffloadedWork, Callable[[], None]] = {}
         self._initial_tasks: set[InitialResultsTask] = set()
         self._full_tasks: set[FullEvaluationTask] = set()
         # These three are keyed by spuid.
-        self._pending_subscribes: dict[str, Subscribe] = {}  # requests that have no response yet
+        self._pending_subscribes: dict[str, SubscribeRequest] = {}  # requests that have no response yet
         self._loading_tasks: dict[
             str, InitialResultsTask
         ] = {}  # for subscriptions whose changes are deferred
         self._delivered_results: dict[str, NaiveSpu] = {}  # for subscriptions that are returning to the core
         self._core_retry_backoffs: dict[Query, Backoff] = {}
         # Output since the last call of `collect_results`.
-        self._new_tasks: list[Task] = []
+        self._new_tasks: list[OffloadedWork] = []
         self._new_tasks_by_snapshot: dict[tuple[bool, int], FullEvaluationTask] = {}
-        self._responses: list[tuple[Subscribe, Notification | BrokerError]] = []
+        self._responses: list[tuple[SubscribeRequest, Notification | BrokerError]] = []
         self._messages: list[tuple[SubscriberId, CoreMessage]] = []
 
     def collect_results(self) -> BackgroundResults | None:
         """Start as much of the backlog as possible, and return the new messages, responses and tasks, if any."""
         while self._backlog and len(self._result_handlers) < self._max_concurrent:
             entry = self._backlog.popleft()
-            if isinstance(entry, Subscribe):
+            if isinstance(entry, SubscribeRequest):
                 self._start_subscribe(entry)
             elif entry.instances:
                 self._start_full_evaluation([entry], self._take_current_snapshot)
@@ -109,25 +109,27 @@ class BackgroundEvaluation:
         self._messages, self._responses, self._new_tasks, self._new_tasks_by_snapshot = [], [], [], {}
         return results
 
-    def finish_task(self, task: Task) -> None:
+    def finish_task(self, task: OffloadedWork) -> None:
         """Turn the results or the error of a finished task into messages."""
         self._result_handlers.pop(task)()
 
     def _take_current_snapshot(self, check: Callable[[], None]) -> DatasetSnapshot:
-        self._store.now = self._subscriptions.timetable.clock()
+        self._store.now_ns = self._subscriptions.timetable.clock()
         return self._store.copy(check)
 
     # --- subscribing and unsubscribing --------------------------------------------------------------------------
 
-    def subscribe(self, request: Subscribe) -> None:
+    def subscribe(self, request: SubscribeRequest) -> None:
         """Accept a subscribe whose initial results are slow, or are already being loaded for another subscriber."""
         self._backlog.append(request)
 
-    def _start_subscribe(self, request: Subscribe) -> None:
+    def _start_subscribe(self, request: SubscribeRequest) -> None:
         resume, query = request.resume, request.query
         try:
-            self._subscriptions.check_room(request.subscriber, resume.spuid if resume is not None else None)
-            group, instance = self._subscriptions.unit_of(query)
+            self._subscriptions.check_capacity(
+                request.subscriber, resume.spuid if resume is not None else None
+            )
+            group, instance = self._subscriptions.find_or_create_group(query)
             task = self._find_or_start_initial_task(group, instance, query)
         except BrokerError as error:
             self._responses.append((request, error))
@@ -142,22 +144,26 @@ class BackgroundEvaluation:
         self._pending_subscribes[subscription.spuid] = request
         # The replaced subscription ends last, because it may be the only other user of the instance being loaded.
         if resume is not None:
-            self._subscriptions.end_one(resume.spuid)
+            self._subscriptions.end_if_exists(resume.spuid)
             self.cancel_unneeded_tasks()
 
     def remove_subscriber(self, subscriber: SubscriberId) -> None:
         """Fail the waiting subscribes of a closed connection, and cancel the tasks that only it needed."""
         for entry in list(self._backlog):
-            if isinstance(entry, Subscribe) and entry.subscriber == subscriber:
+            if isinstance(entry, SubscribeRequest) and entry.subscriber == subscriber:
                 self._backlog.remove(entry)
                 self._responses.append((entry, _connection_closed_error()))
         self.cancel_unneeded_tasks()
 
     def cancel_unneeded_tasks(self) -> None:
         """Forget the subscriptions that have ended, and cancel the tasks that no subscription needs any longer."""
-        for spuid in [spuid for spuid in self._pending_subscribes if not self._subscriptions.has(spuid)]:
+        for spuid in [
+            spuid for spuid in self._pending_subscribes if not self._subscriptions.has_subscription(spuid)
+        ]:
             self._respond(spuid, _connection_closed_error())
-        for spuid in [spuid for spuid in self._loading_tasks if not self._subscriptions.has(spuid)]:
+        for spuid in [
+            spuid for spuid in self._loading_tasks if not self._subscriptions.has_subscription(spuid)
+        ]:
             del self._loading_tasks[spuid]
             self._delivered_results.pop(spuid, None)
         for initial_task in self._initial_tasks:
@@ -184,7 +190,7 @@ class BackgroundEvaluation:
         """Whether any subscription is waiting for an `InitialResultsTask`, so that `defer_change` can apply."""
         return bool(self._loading_tasks)
 
-    def is_loading_instance(self, group: QueryGroup, instance: Case) -> bool:
+    def is_loading_instance(self, group: QueryGroup, instance: TemplateInstance) -> bool:
         """Check whether a task is loading a template instance. Until it ends, the SPU cannot provide those results."""
         return self._find_initial_task(group, instance) is not None
 
@@ -196,28 +202,28 @@ class BackgroundEvaluation:
         task.defer_change(change)
         return True
 
-    def _find_initial_task(self, group: QueryGroup, instance: Case) -> InitialResultsTask | None:
+    def _find_initial_task(self, group: QueryGroup, instance: TemplateInstance) -> InitialResultsTask | None:
         for task in self._initial_tasks:
-            if task.is_for(group.unit, instance) and self._is_awaited(task):
+            if task.is_for(group.spu, instance) and self._is_awaited(task):
                 return task
         return None
 
     def _find_or_start_initial_task(
-        self, group: QueryGroup, instance: Case, query: Query
+        self, group: QueryGroup, instance: TemplateInstance, query: Query
     ) -> InitialResultsTask | None:
         """Return a task that loads an instance, or None if the SPU cannot compute changes before it has the results."""
-        if not group.unit.can_begin:
+        if not group.spu.can_load_in_background:
             return None
         task = self._find_initial_task(group, instance)
         if task is None:
-            clock = group.passing
+            clock = group.clock
             if clock is not None:
-                self._store.now = clock.now
-                if clock.has_read and instance in group.instances:
+                self._store.now_ns = clock.now_ns
+                if clock.has_timestamps and instance in group.instances:
                     clock = (
                         None  # the timestamps are known, so time keeps passing for the existing subscribers
                     )
-            task = InitialResultsTask(query, group.unit, instance, clock, self._store.copy, self._timeout_s)
+            task = InitialResultsTask(query, group.spu, instance, clock, self._store.copy, self._timeout_s)
             self._initial_tasks.add(task)
             self._result_handlers[task] = partial(self._finish_initial_task, task)
             self._new_tasks.append(task)
@@ -254,14 +260,14 @@ class BackgroundEvaluation:
         except BrokerError as error:
             for subscription in subscriptions:
                 self._send_failure(subscription, error)
-                self._subscriptions.end_one(subscription.spuid)
+                self._subscriptions.end_if_exists(subscription.spuid)
             return
         for subscription in subscriptions:
             if subscription.spuid in self._pending_subscribes:
                 self._send_initial_results(subscription, results)
             else:  # the subscription is returning to the core, and only needs the difference
                 del self._loading_tasks[subscription.spuid]
-                delivered = self._delivered_results.pop(subscription.spuid).first(self._store)
+                delivered = self._delivered_results.pop(subscription.spuid).current_results(self._store)
                 self._notify(
                     [subscription], BindingsDelta.between(delivered.vars, delivered.bag(), results.added)
                 )
@@ -275,10 +281,10 @@ class BackgroundEvaluation:
         results can no longer be reconstructed, the subscriptions end. The caller invalidates the returned groups once
         the dataset has changed.
         """
-        subscriptions, stored_results = group.subscriptions, group.unit.stored_results
+        subscriptions, stored_results = group.subscriptions, group.spu.stored_results
         spu = None if stored_results is None else NaiveSpu(subscriptions[0].query, stored_results)
         new_groups = self._move_to_background(subscriptions, spu)
-        groups_without_results = [new for new in new_groups if new.unit.stored_results is None]
+        groups_without_results = [new for new in new_groups if new.spu.stored_results is None]
         if groups_without_results:
             self._reconstruct_results(groups_without_results, undo)
         # The other groups can be behind the dataset already, so they need an evaluation even if the write fails.
@@ -316,7 +322,7 @@ class BackgroundEvaluation:
 
         The snapshot must be taken now, even if all evaluator threads are busy, and each snapshot occupies a process.
         """
-        snapshot_key = undo is None, self._store.now
+        snapshot_key = undo is None, self._store.now_ns
         waiting_count = len(self._result_handlers) - self._max_concurrent
         if waiting_count >= _MAX_UNSHARED_SNAPSHOTS and snapshot_key in self._new_tasks_by_snapshot:
             self._new_tasks_by_snapshot[snapshot_key].add_groups(groups)
@@ -364,7 +370,7 @@ class BackgroundEvaluation:
             # A later subscriber must not receive results that are older than its request.
             is_recent_enough = group.is_current or subscription.spuid in task.spuids_at_snapshot
             if subscription.spuid in pending and is_recent_enough:
-                results = results or BindingsDelta.first(group.unit.first(self._store))
+                results = results or BindingsDelta.first(group.spu.current_results(self._store))
                 self._send_initial_results(subscription, results)
         if not group.is_current:
             group.request_evaluation()
@@ -374,7 +380,9 @@ class BackgroundEvaluation:
     def _return_to_core(self, group: BackgroundGroup) -> None:
         """Move the subscriptions of an up-to-date background group to an ordinary group, if the core can evaluate it."""
         try:
-            core_group, instance = self._subscriptions.unit_of(group.query, include_background=False)
+            core_group, instance = self._subscriptions.find_or_create_group(
+                group.query, include_background=False
+            )
             task = self._find_or_start_initial_task(core_group, instance, group.query)
             results = core_group.initial_results(group.query, instance, self._store) if task is None else None
         except BrokerError:
@@ -384,10 +392,10 @@ class BackgroundEvaluation:
         for subscription in subscriptions:
             self._subscriptions.move(subscription, core_group, instance)
             if task is not None:
-                self._delivered_results[subscription.spuid] = group.unit
+                self._delivered_results[subscription.spuid] = group.spu
                 self._wait_for_task(subscription, task)
         if results is not None:
-            delivered = group.unit.first(self._store)
+            delivered = group.spu.current_results(self._store)
             self._notify(subscriptions, BindingsDelta.between(delivered.vars, delivered.bag(), results.bag()))
 
     def _postpone_core_retry(self, group: BackgroundGroup) -> None:
@@ -424,12 +432,12 @@ class BackgroundEvaluation:
     def _send_failure(self, subscription: Subscription, error: BrokerError) -> None:
         # At shutdown an established subscription gets no error, so that its client reconnects and subscribes again.
         if not self.fail_pending_subscribe(subscription, error) and not isinstance(error, ShuttingDown):
-            self._messages.append((subscription.subscriber, Failure.of(subscription, error)))
+            self._messages.append((subscription.subscriber, Failure.for_subscription(subscription, error)))
 
     def _fail_group(self, group: BackgroundGroup, error: BrokerError) -> None:
         for subscription in group.subscriptions:
             self._send_failure(subscription, error)
-        self._subscriptions.end(group)
+        self._subscriptions.end_group(group)
 
 
 def _overloaded_error() -> BrokerError:

@@ -1,7 +1,7 @@
 """Evaluations that run in the background, each on a snapshot of the dataset.
 
 The core thread creates a task, which takes the snapshot. An evaluator thread calls `run`. The task then returns to the core
-thread in a `Done` request, and `background.py` turns its results into messages.
+thread in a `TaskDone` request, and `background.py` turns its results into messages.
 """
 
 from __future__ import annotations
@@ -11,25 +11,31 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Sequence
 from typing import Any, Protocol, TypeAlias
 
-from triplewire.broker.composition import Composition
-from triplewire.broker.errors import BrokerError, DeadlineExceeded, EngineError, ShuttingDown, without_frames
-from triplewire.broker.model import BindingsDelta, Dataset, QuadDelta, Query, Subscription, Term
+from triplewire.broker.coalescing import CoalescedDelta
+from triplewire.broker.errors import (
+    BrokerError,
+    DeadlineExceeded,
+    EngineError,
+    ShuttingDown,
+    strip_tracebacks,
+)
+from triplewire.broker.model import BindingsDelta, DatasetView, QuadDelta, Query, Subscription, Term
 from triplewire.broker.sparql.lexer import tokens
-from triplewire.spu.cases import Case
-from triplewire.spu.passing import ClockDependence
+from triplewire.spu.instances import TemplateInstance
+from triplewire.spu.query_clock import QueryClock
 from triplewire.spu.units.unit import Spu
 
 from .query_group import BackgroundGroup
 
 
-class DatasetSnapshot(Dataset, Protocol):
+class DatasetSnapshot(DatasetView, Protocol):
     """The dataset as of one point in time, or a remote store's best approximation, for use on another thread."""
 
     def close(self) -> None:
         """Release the snapshot."""
 
 
-class SnapshotStore(Dataset, Protocol):
+class SnapshotStore(DatasetView, Protocol):
     """A store that can provide snapshots for background evaluation."""
 
     def copy(self, check: Callable[[], None], undo: QuadDelta | None = None) -> DatasetSnapshot:
@@ -63,7 +69,7 @@ class BackgroundTask(ABC):
         try:
             self._evaluate(self._snapshot)
         except BrokerError as error:
-            self.error = without_frames(error)
+            self.error = strip_tracebacks(error)
         except BaseException as error:  # noqa: BLE001 - a panic in Oxigraph must not end the thread
             self.error = EngineError(f"internal error: {type(error).__name__}")
         finally:
@@ -101,8 +107,8 @@ class InitialResultsTask(BackgroundTask):
         self,
         query: Query,
         spu: Spu,
-        instance: Case,
-        clock: ClockDependence | None,
+        instance: TemplateInstance,
+        clock: QueryClock | None,
         take_snapshot: TakeSnapshot,
         timeout_s: float,
     ) -> None:
@@ -111,20 +117,20 @@ class InitialResultsTask(BackgroundTask):
         self._clock = clock
         self._timestamps: Collection[Term] = ()
         if clock is not None:
-            clock.stop()
+            clock.pause()
         self.subscriptions: list[Subscription] = []
         self._spu = spu
         self._instance = instance
         self._loaded_state: Any = None
-        self._deferred_changes: Composition | None = None
+        self._deferred_changes: CoalescedDelta | None = None
         self._last_change: BindingsDelta | None = None
 
     def _evaluate(self, snapshot: DatasetSnapshot) -> None:
         self._loaded_state = self._spu.load(self._query, self._instance, snapshot)
         if self._clock is not None:
-            self._timestamps = self._clock.read(self._query, snapshot)
+            self._timestamps = self._clock.read_timestamps(self._query, snapshot)
 
-    def is_for(self, spu: Spu, instance: Case) -> bool:
+    def is_for(self, spu: Spu, instance: TemplateInstance) -> bool:
         """Check whether the task evaluates this template instance of this SPU."""
         return self._spu is spu and self._instance == instance
 
@@ -134,16 +140,16 @@ class InitialResultsTask(BackgroundTask):
             return
         self._last_change = change
         if self._deferred_changes is None:
-            self._deferred_changes = Composition(change.vars)
+            self._deferred_changes = CoalescedDelta(change.vars)
         self._deferred_changes.add(change)
 
-    def current_results(self, dataset: Dataset) -> BindingsDelta:
+    def current_results(self, dataset: DatasetView) -> BindingsDelta:
         """Bring the loaded results up to date on the core thread, and return them as added rows. Raises BrokerError."""
         if self._clock is not None:
-            dataset.now = self._clock.now
-            self._clock.know(self._timestamps, dataset.now)
-        results = BindingsDelta.first(self._spu.take(self._instance, self._loaded_state, dataset))
-        if self._deferred_changes is None or self._spu.keeps_answers:
+            dataset.now_ns = self._clock.now_ns
+            self._clock.add_timestamps(self._timestamps, dataset.now_ns)
+        results = BindingsDelta.first(self._spu.install(self._instance, self._loaded_state, dataset))
+        if self._deferred_changes is None or self._spu.keeps_results:
             return results
         return BindingsDelta(
             results.vars, self._deferred_changes.delta().apply(results.added), results.removed
@@ -152,7 +158,7 @@ class InitialResultsTask(BackgroundTask):
     def resume_clock(self) -> None:
         """Let time pass again for the SPU, after the results were delivered or discarded."""
         if self._clock is not None:
-            self._clock.start()
+            self._clock.resume()
 
 
 class FullEvaluationTask(BackgroundTask):
@@ -189,18 +195,18 @@ class FullEvaluationTask(BackgroundTask):
         for group in self.groups:
             self._restart_timeout()
             self.current_group, self._query = group, group.query
-            if group.unit.stored_results is None:
-                group.unit.first(snapshot)
+            if group.spu.stored_results is None:
+                group.spu.current_results(snapshot)
             else:
-                self.changes[group] = group.unit.after(None, snapshot)
-            if group.passing is not None and not group.passing.has_read:
-                self._timestamps[group] = group.passing.read(group.query, snapshot)
+                self.changes[group] = group.spu.reevaluate(None, snapshot)
+            if group.clock is not None and not group.clock.has_timestamps:
+                self._timestamps[group] = group.clock.read_timestamps(group.query, snapshot)
             self.evaluated_groups.add(group)
 
     def store_timestamps(self, group: BackgroundGroup) -> None:
         """Give a group's clock the timestamps that the task has read for it, if any. Call this on the core thread."""
-        if group.passing is not None and group in self._timestamps:
-            group.passing.know(self._timestamps[group], self._snapshot.now)
+        if group.clock is not None and group in self._timestamps:
+            group.clock.add_timestamps(self._timestamps[group], self._snapshot.now_ns)
 
 
 def _suggest_speedup(query: Query) -> str:

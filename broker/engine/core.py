@@ -11,7 +11,7 @@ Only then does the next request start; the SEPA paper calls this point the end o
 changed and only the sender gets an error. If an SPU fails, its own subscriptions end with an error and the others continue.
 If an SPU exceeds the core's time budget, its subscriptions move to background evaluation (`background.py`).
 
-The core sends nothing itself. It returns an `Outcome`, which the write queue delivers.
+The core sends nothing itself. It returns an `CoreOutcome`, which the write queue delivers.
 """
 
 from __future__ import annotations
@@ -28,51 +28,51 @@ from triplewire.broker.errors import (
     AlreadyApplied,
     BrokerError,
     EngineError,
+    EvaluationFailed,
     OverBudget,
-    StillWriting,
-    UnitFailed,
+    WritePending,
 )
 from triplewire.broker.model import (
     Bindings,
     BindingsDelta,
-    Candidates,
+    ClockTick,
     CoreMessage,
-    Done,
+    CoreOutcome,
+    CoreRequest,
     Failure,
     GraphWrite,
-    Leave,
     Notification,
-    Outcome,
+    OffloadedWork,
+    PossibleChanges,
     QuadDelta,
     Query,
-    Replay,
-    Request,
+    ReplayRequest,
     Resumed,
-    Subscribe,
+    SubscribeRequest,
     SubscriberId,
-    Task,
-    Tick,
-    Unsubscribe,
+    SubscriberLeft,
+    TaskDone,
     Unsubscribed,
+    UnsubscribeRequest,
     Update,
-    Updated,
+    UpdateResult,
 )
 from triplewire.broker.store.protocol import Store
 from triplewire.broker.telemetry import metrics
-from triplewire.broker.telemetry.tracing import Attribute, Course
-from triplewire.spu.cases import Case
-from triplewire.spu.passing import ClockDependence
+from triplewire.broker.telemetry.tracing import SpanAttribute, Trace
+from triplewire.spu.instances import TemplateInstance
+from triplewire.spu.query_clock import QueryClock
 
 from .background import BackgroundEvaluation
 from .inline import InlinePolicy
 from .query_group import QueryGroup
-from .subscriptions import Subscriptions
+from .subscriptions import SubscriptionRegistry
 
 log = logging.getLogger("triplewire.broker.core")
 
 _Messages: TypeAlias = list[tuple[SubscriberId, CoreMessage]]
 # A write of the store. It takes the callback for step 2, and returns whether it created a graph.
-_StoreWrite: TypeAlias = Callable[[Callable[[QuadDelta | Candidates | None], None]], bool]
+_StoreWrite: TypeAlias = Callable[[Callable[[QuadDelta | PossibleChanges | None], None]], bool]
 
 # Maximum duration of one tick. Groups that are still due afterwards wait behind other requests.
 _MAX_TICK_S = 0.02
@@ -96,25 +96,28 @@ class Core:
     """
 
     def __init__(
-        self, store: Store, subscriptions: Subscriptions, background: BackgroundEvaluation | None = None
+        self,
+        store: Store,
+        subscriptions: SubscriptionRegistry,
+        background: BackgroundEvaluation | None = None,
     ) -> None:
         self._store = store
-        self._store_lock = store.quiet
+        self._store_lock = store.store_lock
         self._subscriptions = subscriptions
         self._timetable = subscriptions.timetable
         self._background = background
         self._inline_policy = InlinePolicy(store, self._apply_inline)
         self._remote_writes: dict[object, _StoreWrite] = {}  # how to finish each slow write, by its future
         # The trace and the start time of the current request.
-        self._trace: Course | None = None
+        self._trace: Trace | None = None
         self._now_ns = 0
 
     @property
-    def next_tick(self) -> int | None:
-        """The time at which the core needs its next `Tick`, in nanoseconds since 1970. Any thread may read it."""
-        return self._timetable.next
+    def next_tick_ns(self) -> int | None:
+        """The time at which the core needs its next `ClockTick`, in nanoseconds since 1970. Any thread may read it."""
+        return self._timetable.next_due_ns
 
-    def handle(self, request: Request, trace: Course | None = None) -> Outcome:
+    def handle(self, request: CoreRequest, trace: Trace | None = None) -> CoreOutcome:
         """Execute one request and return its outcome. A write records its steps in `trace`.
 
         Raises:
@@ -124,44 +127,44 @@ class Core:
             self._trace, self._now_ns = trace, self._timetable.clock()
             return self._add_background_results(self._dispatch(request))
 
-    def at_once(self, update: Update) -> Outcome | None:
+    def try_update_inline(self, update: Update) -> CoreOutcome | None:
         """Execute an update like `handle` if it is known to be short (`inline.py`). Otherwise return None."""
         return self._inline_policy.try_update(update)
 
-    def _apply_inline(self, update: Update, policy: InlinePolicy) -> Outcome:
+    def _apply_inline(self, update: Update, policy: InlinePolicy) -> CoreOutcome:
         self._trace, self._now_ns = None, self._timetable.clock()
         return self._add_background_results(self._write(partial(self._apply_update, update), policy))
 
-    def _add_background_results(self, outcome: Outcome) -> Outcome:
+    def _add_background_results(self, outcome: CoreOutcome) -> CoreOutcome:
         results = None if self._background is None else self._background.collect_results()
-        return outcome if results is None else replace(outcome, aside=results)
+        return outcome if results is None else replace(outcome, background=results)
 
-    def _dispatch(self, request: Request) -> Outcome:
+    def _dispatch(self, request: CoreRequest) -> CoreOutcome:
         match request:
             case Update():
                 return self._write(partial(self._apply_update, request))
             case GraphWrite():
                 return self._write(partial(self._store.write_graph, request))
-            case Replay():
+            case ReplayRequest():
                 return self._write(partial(self._apply_replay, request))
-            case Subscribe():
+            case SubscribeRequest():
                 return self._subscribe(request)
-            case Unsubscribe():
+            case UnsubscribeRequest():
                 return self._unsubscribe(request)
-            case Leave():
+            case SubscriberLeft():
                 return self._remove_subscriber(request)
-            case Done():
+            case TaskDone():
                 return self._finish_task(request.task)
-            case Tick():
+            case ClockTick():
                 return self._tick(request)
 
-    def _finish_task(self, task: Task | Future[bool]) -> Outcome:
+    def _finish_task(self, task: OffloadedWork | Future[bool]) -> CoreOutcome:
         """Continue after a slow remote write or a background evaluation has ended."""
         if isinstance(task, Future):
             return self._write(self._remote_writes.pop(task))
         assert self._background is not None, "only background evaluation creates tasks"
         self._background.finish_task(task)
-        return Outcome()
+        return CoreOutcome()
 
     # --- writes -------------------------------------------------------------------------------------------------
 
@@ -169,27 +172,27 @@ class Core:
         self._store.apply(update, before_write)
         return False
 
-    def _apply_replay(self, change: Replay, before_write: Callable[..., None]) -> bool:
+    def _apply_replay(self, change: ReplayRequest, before_write: Callable[..., None]) -> bool:
         self._store.replay(change, before_write)
         return False
 
-    def _write(self, store_write: _StoreWrite, inline: InlinePolicy | None = None) -> Outcome:
+    def _write(self, store_write: _StoreWrite, inline: InlinePolicy | None = None) -> CoreOutcome:
         """Run a write of the store, and compute the notifications that it causes."""
         prepared = _PreparedWrite(None, {})
         try:
             created_graph = store_write(partial(self._prepare_groups, prepared, inline))
-        except StillWriting as remote_write:
-            self._remote_writes[remote_write.writing] = remote_write.finish
-            return Outcome(writing=remote_write.writing)
+        except WritePending as remote_write:
+            self._remote_writes[remote_write.future] = remote_write.finish
+            return CoreOutcome(pending_write=remote_write.future)
         except AlreadyApplied as receipt:
             sequence = None if self._store.sequence is None else receipt.sequence
             no_delta = QuadDelta(frozenset(), frozenset())
-            return Outcome(
-                Updated(0, receipt.created, no_delta, sequence, replayed=True, graph=receipt.graph)
+            return CoreOutcome(
+                UpdateResult(0, receipt.created, no_delta, sequence, replayed=True, graph=receipt.graph)
             )
         delta, trace = prepared.delta, self._trace
         if trace is not None:
-            trace.done("commit", **_delta_attributes(delta))
+            trace.end_span("commit", **_delta_attributes(delta))
         messages: _Messages = []
         for group, error in prepared.groups.items():
             group_messages = (
@@ -198,28 +201,31 @@ class Core:
             messages += group_messages
             if trace is not None:
                 strategy, form = group.kind
-                trace.done("unit", followed=strategy, form=form, messages=len(group_messages))
+                trace.end_span("unit", followed=strategy, form=form, messages=len(group_messages))
         sequence = None
         if delta:
-            metrics.INSERTED.inc(len(delta.inserted))
-            metrics.DELETED.inc(len(delta.deleted))
+            metrics.QUADS_INSERTED.inc(len(delta.inserted))
+            metrics.QUADS_DELETED.inc(len(delta.deleted))
             sequence = self._store.sequence
-        return Outcome(Updated(len(messages), created_graph, delta, sequence), tuple(messages))
+        return CoreOutcome(UpdateResult(len(messages), created_graph, delta, sequence), tuple(messages))
 
     def _prepare_groups(
-        self, prepared: _PreparedWrite, inline: InlinePolicy | None, change: QuadDelta | Candidates | None
+        self,
+        prepared: _PreparedWrite,
+        inline: InlinePolicy | None,
+        change: QuadDelta | PossibleChanges | None,
     ) -> None:
         """Let the SPUs that a change can affect read the old state. The store calls this just before it writes."""
         trace = self._trace
         if trace is not None:
-            trace.done("plan")
-        delta = prepared.delta = None if isinstance(change, Candidates) else change
-        affected_groups = self._subscriptions.touched(change)
+            trace.end_span("plan")
+        delta = prepared.delta = None if isinstance(change, PossibleChanges) else change
+        affected_groups = self._subscriptions.find_affected_groups(change)
         if inline is not None:
             inline.check_affected_groups(affected_groups)
         for group in affected_groups:
-            if group.passing is not None:
-                group.passing.go_on(self._now_ns)
+            if group.clock is not None:
+                group.clock.advance_unless_due(self._now_ns)
             error = self._prepare_group(group, delta)
             if isinstance(error, OverBudget) and self._background is not None:
                 prepared.groups.update(dict.fromkeys(self._background.take_over(group)))
@@ -228,7 +234,7 @@ class Core:
         if inline is not None:
             inline.check_prepared_groups(prepared.groups.values())
         if trace is not None:
-            trace.done("look", units=len(prepared.groups))
+            trace.end_span("look", units=len(prepared.groups))
 
     def _prepare_group(self, group: QueryGroup, delta: QuadDelta | None) -> Exception | None:
         """Let one group read the old state, and return its error. The error only counts if the write succeeds."""
@@ -283,7 +289,7 @@ class Core:
     def _fail_group(self, group: QueryGroup, error: Exception) -> _Messages:
         """End all subscriptions of a group, and return the failure messages for their subscribers."""
         client_error = (
-            error if isinstance(error, BrokerError) else UnitFailed("the subscription's query failed")
+            error if isinstance(error, BrokerError) else EvaluationFailed("the subscription's query failed")
         )
         subscriptions = group.subscriptions
         if isinstance(client_error, EngineError):
@@ -291,83 +297,92 @@ class Core:
                 "%d subscriptions ended: %s", len(subscriptions), client_error.description, exc_info=error
             )
         messages: _Messages = [
-            (subscription.subscriber, Failure.of(subscription, client_error))
+            (subscription.subscriber, Failure.for_subscription(subscription, client_error))
             for subscription in subscriptions
             if self._background is None
             or not self._background.fail_pending_subscribe(subscription, client_error)
         ]
-        self._subscriptions.end(group)
+        self._subscriptions.end_group(group)
         return messages
 
     # --- the passing of time ------------------------------------------------------------------------------------
 
-    def _tick(self, request: Tick) -> Outcome:
+    def _tick(self, request: ClockTick) -> CoreOutcome:
         """Compute the changes that time alone has caused, for as many due groups as fit into one tick."""
-        if request.set_back:
-            self._subscriptions.set_back(self._now_ns)
+        if request.clock_moved_back:
+            self._subscriptions.handle_clock_setback(self._now_ns)
         messages: _Messages = []
         deadline = time.perf_counter() + _MAX_TICK_S
-        while time.perf_counter() < deadline and (group := self._timetable.due(self._now_ns)) is not None:
-            assert group.passing is not None, "only groups that depend on the clock are scheduled"
-            due_at = group.passing.next
+        while (
+            time.perf_counter() < deadline
+            and (group := self._timetable.pop_due_group(self._now_ns)) is not None
+        ):
+            assert group.clock is not None, "only groups that depend on the clock are scheduled"
+            due_at = group.clock.next_deadline_ns
             if due_at is not None and due_at <= self._now_ns:
                 try:
-                    messages += self._advance_group(group, group.passing)
+                    messages += self._advance_group(group, group.clock)
                 except Exception as error:  # noqa: BLE001 - a failing SPU must not affect other groups
                     messages += self._fail_group(group, error)
-            group.passing.planned(anew=True)
-        return Outcome(messages=tuple(messages))
+            group.clock.reschedule(force=True)
+        return CoreOutcome(messages=tuple(messages))
 
-    def _advance_group(self, group: QueryGroup, clock: ClockDependence) -> _Messages:
+    def _advance_group(self, group: QueryGroup, clock: QueryClock) -> _Messages:
         """Move a group to the current time, as if the quads whose timestamps are due were written again."""
-        delta = clock.take(self._now_ns, self._store)
+        delta = clock.pop_due_quads(self._now_ns, self._store)
         if delta is not None and not delta:  # the due timestamps have been replaced in the meantime
-            clock.arrive(self._now_ns)
+            clock.set_time(self._now_ns)
             return []
-        previous_ns = clock.now
+        previous_ns = clock.now_ns
         try:
             group.before_write(delta, self._store)
-            clock.arrive(self._now_ns)
-            if not clock.has_read or self._now_ns < previous_ns:
+            clock.set_time(self._now_ns)
+            if not clock.has_timestamps or self._now_ns < previous_ns:
                 group.reload_timestamps(self._store)
             return self._build_notifications(group, delta)
         except OverBudget:
             if self._background is None:
                 raise
-            self._store.now = previous_ns  # the time of the results that the subscribers have
+            self._store.now_ns = previous_ns  # the time of the results that the subscribers have
             for background_group in self._background.take_over(group):
                 background_group.invalidate()
             return []
 
     # --- subscriptions ------------------------------------------------------------------------------------------
 
-    def _subscribe(self, request: Subscribe) -> Outcome:
+    def _subscribe(self, request: SubscribeRequest) -> CoreOutcome:
         """Start or resume a subscription. The outcome has no message if the initial results will come later."""
         resume = request.resume
-        self._subscriptions.check_room(request.subscriber, resume.spuid if resume is not None else None)
-        if resume is not None and resume.sequence is not None and self._subscriptions.take_over(request):
+        self._subscriptions.check_capacity(request.subscriber, resume.spuid if resume is not None else None)
+        if (
+            resume is not None
+            and resume.sequence is not None
+            and self._subscriptions.transfer_to_new_connection(request)
+        ):
             resumed = Resumed(resume.spuid, request.alias, resume.sequence)
-            return Outcome(messages=((request.subscriber, resumed),))
-        group, instance = self._subscriptions.unit_of(request.query)
+            return CoreOutcome(messages=((request.subscriber, resumed),))
+        group, instance = self._subscriptions.find_or_create_group(request.query)
         results = self._try_initial_results(group, request.query, instance)
         if results is None:
             assert self._background is not None
             self._background.subscribe(request)
-            return Outcome()
+            return CoreOutcome()
         initial_delta = BindingsDelta.first(results)
         subscription = self._subscriptions.add(group, instance, request)
         # The replaced subscription ends last. If it ended first, the SPU could drop the state that it has just loaded.
         if resume is not None:
-            self._subscriptions.end_one(resume.spuid)
+            self._subscriptions.end_if_exists(resume.spuid)
             if self._background is not None:
                 self._background.cancel_unneeded_tasks()
-        metrics.FIRST_ROWS.inc(initial_delta.added.total())
+        metrics.INITIAL_ROWS.inc(initial_delta.added.total())
         notification = Notification(
             subscription.spuid, subscription.alias, subscription.sequence, initial_delta
         )
-        return Outcome(messages=((request.subscriber, notification),))
+        return CoreOutcome(messages=((request.subscriber, notification),))
 
-    def _try_initial_results(self, group: QueryGroup, query: Query, instance: Case) -> Bindings | None:
+    def _try_initial_results(
+        self, group: QueryGroup, query: Query, instance: TemplateInstance
+    ) -> Bindings | None:
         """Return the current results of a query, or None if they must be evaluated in the background."""
         if self._background is not None and self._background.is_loading_instance(group, instance):
             return None
@@ -378,19 +393,19 @@ class Core:
                 raise
             return None
 
-    def _unsubscribe(self, request: Unsubscribe) -> Outcome:
-        self._subscriptions.remove(request.spuid, request.subscriber)
+    def _unsubscribe(self, request: UnsubscribeRequest) -> CoreOutcome:
+        self._subscriptions.unsubscribe(request.spuid, request.subscriber)
         if self._background is not None:
             self._background.cancel_unneeded_tasks()
-        return Outcome(messages=((request.subscriber, Unsubscribed(request.spuid)),))
+        return CoreOutcome(messages=((request.subscriber, Unsubscribed(request.spuid)),))
 
-    def _remove_subscriber(self, request: Leave) -> Outcome:
-        self._subscriptions.leave(request.subscriber, request.keep)
+    def _remove_subscriber(self, request: SubscriberLeft) -> CoreOutcome:
+        self._subscriptions.remove_subscriber(request.subscriber, request.resumable_spuids)
         if self._background is not None:
             self._background.remove_subscriber(request.subscriber)
-        return Outcome()
+        return CoreOutcome()
 
 
-def _delta_attributes(delta: QuadDelta | None) -> dict[str, Attribute]:
+def _delta_attributes(delta: QuadDelta | None) -> dict[str, SpanAttribute]:
     """Return the size of a delta as attributes of a trace span."""
     return {} if delta is None else {"inserted": len(delta.inserted), "deleted": len(delta.deleted)}

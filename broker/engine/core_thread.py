@@ -29,16 +29,25 @@ from triplewire.broker.errors import (
     EngineError,
     Overloaded,
     StoreError,
-    without_frames,
+    strip_tracebacks,
 )
-from triplewire.broker.model import Done, Leave, Outcome, Replay, Request, SubscriberId, Tick, Updated
-from triplewire.broker.runtime.threads import Workers
+from triplewire.broker.model import (
+    ClockTick,
+    CoreOutcome,
+    CoreRequest,
+    ReplayRequest,
+    SubscriberId,
+    SubscriberLeft,
+    TaskDone,
+    UpdateResult,
+)
+from triplewire.broker.runtime.threads import WorkerThreads
 from triplewire.broker.store.protocol import Store
 from triplewire.broker.telemetry import metrics
-from triplewire.broker.telemetry.tracing import Course
+from triplewire.broker.telemetry.tracing import Trace
 
-from .answer import call_on
 from .core import Core
+from .result_stream import call_on_loop
 
 log = logging.getLogger("triplewire.broker.scheduler")
 
@@ -46,7 +55,7 @@ _RequestT = TypeVar("_RequestT")
 _ResultT = TypeVar("_ResultT")
 
 # The broker makes these requests itself, and its state would be inconsistent if one were dropped.
-_REQUESTS_WITHOUT_TIMEOUT = (Leave, Replay, Done, Tick)
+_REQUESTS_WITHOUT_TIMEOUT = (SubscriberLeft, ReplayRequest, TaskDone, ClockTick)
 _THREAD_EXIT_TIMEOUT_S = 1.0
 
 
@@ -54,10 +63,10 @@ _THREAD_EXIT_TIMEOUT_S = 1.0
 class CoreJob:
     """A request for the core, with the future through which its sender receives the result."""
 
-    request: Request
-    future: asyncio.Future[Updated | None]
+    request: CoreRequest
+    future: asyncio.Future[UpdateResult | None]
     admitted_at: float
-    trace: Course | None = None
+    trace: Trace | None = None
     resumes_from: SubscriberId | None = None  # the lost connection whose subscription the request resumes
     sync_error: BrokerError | None = None  # fails the sender; subscribers are notified regardless
 
@@ -78,17 +87,21 @@ class CoreThread:
         self._config = config
         self._on_finished = on_finished
         self._loop = asyncio.get_running_loop()
-        self._thread = Workers(1, "core")
-        self._sync_thread = Workers(1, "sync") if store.answers_when_synced else None
+        self._thread = WorkerThreads(1, "core")
+        self._sync_thread = WorkerThreads(1, "sync") if store.requires_sync_before_response else None
         # Both count ordinary jobs. The event loop writes the first, and the core thread the second.
         self._submitted_count = self._started_count = 0
         self._bulk_jobs: deque[CoreJob] = deque()
-        self._unsynced_jobs: deque[tuple[CoreJob, Outcome | BrokerError]] = deque()
-        self.finished_jobs: deque[tuple[CoreJob, Outcome | BrokerError]] = deque()
+        self._unsynced_jobs: deque[tuple[CoreJob, CoreOutcome | BrokerError]] = deque()
+        self.finished_jobs: deque[tuple[CoreJob, CoreOutcome | BrokerError]] = deque()
         self._is_wakeup_pending = False
         self._busy_since: float | None = None
-        self.wait_seconds = metrics.seconds("core_wait_seconds", "Time that a request waits for the core")
-        self.work_seconds = metrics.seconds("core_work_seconds", "Time that the core spends on a request")
+        self.wait_seconds = metrics.duration_histogram(
+            "core_wait_seconds", "Time that a request waits for the core"
+        )
+        self.work_seconds = metrics.duration_histogram(
+            "core_work_seconds", "Time that the core spends on a request"
+        )
 
     def submit(self, job: CoreJob, *, bulk: bool) -> None:
         """Hand a job from the event loop to the core thread."""
@@ -141,10 +154,10 @@ class CoreThread:
             self._unsynced_jobs.append((job, outcome))
             self._sync_thread.submit(self._sync_jobs)
 
-    def _execute(self, job: CoreJob, waited_s: float) -> Outcome | BrokerError:
+    def _execute(self, job: CoreJob, waited_s: float) -> CoreOutcome | BrokerError:
         """Pass a job's request to the core, unless it has timed out in the queue."""
         if job.trace is not None:
-            job.trace.done("wait")
+            job.trace.end_span("wait")
         timeout_s = self._config.timeout_s
         if waited_s > timeout_s and not isinstance(job.request, _REQUESTS_WITHOUT_TIMEOUT):
             return DeadlineExceeded(f"the request waited more than {timeout_s} s (scheduler.timeout_s)")
@@ -163,9 +176,9 @@ class CoreThread:
         for _ in range(job_count):
             job, outcome = self._unsynced_jobs.popleft()
             if job.trace is not None:
-                job.trace.done("sync")
-            is_write = isinstance(outcome, Outcome) and outcome.reply is not None
-            if is_write and not isinstance(job.request, Replay):
+                job.trace.end_span("sync")
+            is_write = isinstance(outcome, CoreOutcome) and outcome.reply is not None
+            if is_write and not isinstance(job.request, ReplayRequest):
                 job.sync_error = sync_error
             self.finished_jobs.append((job, outcome))
         self._wake_event_loop()
@@ -175,12 +188,12 @@ class CoreThread:
         try:
             self._store.sync()
         except Overloaded as error:  # another broker became the writer, and the writes here are rolled back
-            return without_frames(error)
+            return strip_tracebacks(error)
         except Exception as error:  # the senders must get a response, and later jobs must still be synced
             log.log(
                 logging.ERROR, "cannot sync the store: %s", error, exc_info=not isinstance(error, StoreError)
             )
-            return without_frames(
+            return strip_tracebacks(
                 StoreError(f"the update was applied, but may not survive a loss of power: {error}")
             )
         return None
@@ -191,7 +204,7 @@ class CoreThread:
         """Schedule a call of `on_finished`, unless one is already pending."""
         if not self._is_wakeup_pending:
             self._is_wakeup_pending = True
-            call_on(self._loop, self._on_wakeup)
+            call_on_loop(self._loop, self._on_wakeup)
 
     def _on_wakeup(self) -> None:
         # Reset the flag first. Otherwise a job that finishes during the delivery could be left in the deque.
@@ -208,7 +221,7 @@ def call_core(handle: Callable[[_RequestT], _ResultT], request: _RequestT) -> _R
             # A store error, such as a full disk, repeats with every request and needs no traceback.
             is_bug = not isinstance(error, StoreError)
             log.log(logging.ERROR, "%s request failed: %s", type(request).__name__, error, exc_info=is_bug)
-        return without_frames(error)
+        return strip_tracebacks(error)
     except MemoryError:
         log.error("%s request failed: out of memory", type(request).__name__)  # noqa: TRY400 - the traceback is arbitrary
         return StoreError("there is not enough memory; the request was not carried out")

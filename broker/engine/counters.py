@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 
 @dataclass(slots=True)
-class Statistics:
+class SchedulerStatistics:
     """Numbers of requests and notifications since the broker started."""
 
     updates: int = 0

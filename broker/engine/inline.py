@@ -9,23 +9,23 @@ is abandoned before anything changes if one of these conditions fails:
 1. The store is in memory and has no journal, because a disk can stall.
 2. The text is short, and updates of the same shape were not abandoned recently.
 3. No other thread holds the store's lock.
-4. The planner needs nothing that could be slow. In inline mode the store raises `NotAtOnce` instead of starting such work.
+4. The planner needs nothing that could be slow. In inline mode the store raises `CannotRunInline` instead of starting such work.
 5. The update affects few query groups.
-6. The SPUs need no evaluation that could be slow before the write. Again the store raises `NotAtOnce`.
+6. The SPUs need no evaluation that could be slow before the write. Again the store raises `CannotRunInline`.
 
 After the last check inline mode ends, and the update runs to completion as it would on the core thread. An abandoned
 update takes the general path from the beginning.
 
-This is the only module of the engine that switches the store's inline mode or handles `NotAtOnce`.
+This is the only module of the engine that switches the store's inline mode or handles `CannotRunInline`.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sized
 
-from triplewire.broker.errors import NotAtOnce
-from triplewire.broker.model import Outcome, Update
-from triplewire.broker.sparql.budget import Rests, form_of
+from triplewire.broker.errors import CannotRunInline
+from triplewire.broker.model import CoreOutcome, Update
+from triplewire.broker.sparql.budget import Cooldowns, query_fingerprint
 from triplewire.broker.store.protocol import Store
 
 _MAX_INLINE_UPDATE_CHARS = 4096
@@ -35,44 +35,44 @@ _MAX_INLINE_QUERY_GROUPS = 4
 class InlinePolicy:
     """The rules that decide whether an update may run on the event loop."""
 
-    def __init__(self, store: Store, apply_update: Callable[[Update, InlinePolicy], Outcome]) -> None:
+    def __init__(self, store: Store, apply_update: Callable[[Update, InlinePolicy], CoreOutcome]) -> None:
         """Create the policy. `apply_update` runs with the store's lock held, and must call both checks before it writes."""
         self._store = store
-        self._store_lock = store.quiet
+        self._store_lock = store.store_lock
         self._apply_update = apply_update
-        self._store_supports_inline = store.hurry(hurried=False)
+        self._store_supports_inline = store.set_inline_mode(enabled=False)
         # An abandoned attempt wastes its planning, so shapes that were abandoned are skipped for a while.
-        self._cooldowns = Rests()
+        self._cooldowns = Cooldowns()
 
-    def try_update(self, update: Update) -> Outcome | None:
+    def try_update(self, update: Update) -> CoreOutcome | None:
         """Apply an update on the calling thread. Return None, with nothing changed, if the update could be slow."""
         text, cooldowns = update.sparql, self._cooldowns
         if not self._store_supports_inline or len(text) > _MAX_INLINE_UPDATE_CHARS:
             return None
-        shape = form_of(text) if cooldowns else None
-        if (shape is not None and cooldowns.rests(shape)) or not self._store_lock.acquire(timeout=0):
+        shape = query_fingerprint(text) if cooldowns else None
+        if (shape is not None and cooldowns.should_skip(shape)) or not self._store_lock.acquire(timeout=0):
             return None
         try:
-            self._store.hurry(hurried=True)
+            self._store.set_inline_mode(enabled=True)
             outcome = self._apply_update(update, self)
-        except NotAtOnce:  # the update may well be short, if an evaluation has just not been timed yet
-            cooldowns.begin(form_of(text), certain=False)
+        except CannotRunInline:  # the update may well be short, if an evaluation has just not been timed yet
+            cooldowns.start(query_fingerprint(text), certain=False)
             return None
         finally:
-            self._store.hurry(hurried=False)
+            self._store.set_inline_mode(enabled=False)
             self._store_lock.release()
         if shape is not None:
-            cooldowns.end(shape)
+            cooldowns.clear(shape)
         return outcome
 
     def check_affected_groups(self, groups: Sized) -> None:
         """Abandon the attempt if the update affects too many query groups."""
         if len(groups) > _MAX_INLINE_QUERY_GROUPS:
-            raise NotAtOnce
+            raise CannotRunInline
 
     def check_prepared_groups(self, errors: Iterable[Exception | None]) -> None:
         """Abandon the attempt if the store refused an SPU's evaluation. Otherwise end inline mode for the write."""
         for error in errors:
-            if isinstance(error, NotAtOnce):
+            if isinstance(error, CannotRunInline):
                 raise error
-        self._store.hurry(hurried=False)
+        self._store.set_inline_mode(enabled=False)

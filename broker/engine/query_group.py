@@ -12,13 +12,13 @@ from dataclasses import dataclass, field
 from typing import TypeAlias
 
 from triplewire.broker.errors import OverBudget
-from triplewire.broker.model import Bindings, BindingsDelta, Dataset, QuadDelta, Query, Subscription
-from triplewire.spu.analysis.analysis import Analysis
-from triplewire.spu.cases import Case
-from triplewire.spu.explanation import explained
-from triplewire.spu.passing import ClockDependence
+from triplewire.broker.model import Bindings, BindingsDelta, DatasetView, QuadDelta, Query, Subscription
+from triplewire.spu.analysis.analysis import QueryAnalysis
+from triplewire.spu.explanation import describe_spu
+from triplewire.spu.instances import TemplateInstance
+from triplewire.spu.query_clock import QueryClock
 from triplewire.spu.units.naive import NaiveSpu
-from triplewire.spu.units.unit import Spu, Strategy
+from triplewire.spu.units.unit import EvaluationStrategy, Spu
 
 # Each change of results, with the subscriptions that it applies to.
 GroupChanges: TypeAlias = list[tuple[BindingsDelta, Collection[Subscription]]]
@@ -39,63 +39,63 @@ class QueryGroup:
     """
 
     key: Hashable
-    unit: Spu
-    analysis: Analysis | None = None
+    spu: Spu
+    analysis: QueryAnalysis | None = None
     creation_order: int = 0
-    passing: ClockDependence | None = None
-    instances: dict[Case, Subscription | dict[str, Subscription]] = field(default_factory=dict)
+    clock: QueryClock | None = None
+    instances: dict[TemplateInstance, Subscription | dict[str, Subscription]] = field(default_factory=dict)
 
     # --- evaluation ---------------------------------------------------------------------------------------------
 
-    def initial_results(self, query: Query, instance: Case, dataset: Dataset) -> Bindings:
+    def initial_results(self, query: Query, instance: TemplateInstance, dataset: DatasetView) -> Bindings:
         """Return the current results of one of the group's queries. Raises BrokerError."""
-        if self.passing is not None:
-            dataset.now = self.passing.now
-            if instance not in self.instances or not self.passing.has_read:
-                self.passing.look_up(query, dataset)
-        return self.unit.initial_results(query, instance, dataset)
+        if self.clock is not None:
+            dataset.now_ns = self.clock.now_ns
+            if instance not in self.instances or not self.clock.has_timestamps:
+                self.clock.load_timestamps(query, dataset)
+        return self.spu.initial_results(query, instance, dataset)
 
-    def before_write(self, delta: QuadDelta | None, dataset: Dataset) -> None:
+    def before_write(self, delta: QuadDelta | None, dataset: DatasetView) -> None:
         """Let the SPU read the dataset before a delta is written. Raises BrokerError."""
-        if self.passing is not None:
-            dataset.now = self.passing.now
-        self.unit.before(delta, dataset)
+        if self.clock is not None:
+            dataset.now_ns = self.clock.now_ns
+        self.spu.before_write(delta, dataset)
 
-    def after_write(self, delta: QuadDelta | None, dataset: Dataset) -> GroupChanges:
+    def after_write(self, delta: QuadDelta | None, dataset: DatasetView) -> GroupChanges:
         """Return the changes of results that a write has caused, each with its subscriptions. Raises BrokerError."""
-        if self.passing is not None:
-            dataset.now = self.passing.now
+        if self.clock is not None:
+            dataset.now_ns = self.clock.now_ns
         changes: GroupChanges = []
-        for instance, change in self.unit.after_write(delta, dataset).items():
+        for instance, change in self.spu.after_write(delta, dataset).items():
             changes.append((change, self._subscriptions_of(instance)))
-        if self.passing is not None and delta is not None:
-            self.passing.wrote(delta, dataset)
+        if self.clock is not None and delta is not None:
+            self.clock.apply_delta(delta, dataset)
         return changes
 
-    def reload_timestamps(self, dataset: Dataset) -> None:
+    def reload_timestamps(self, dataset: DatasetView) -> None:
         """Read the stored timestamps that the group's query compares with NOW(). Raises BrokerError."""
-        if self.passing is not None and self.analysis is not None:
-            dataset.now = self.passing.now
-            self.passing.look_up(self.analysis.query, dataset)
+        if self.clock is not None and self.analysis is not None:
+            dataset.now_ns = self.clock.now_ns
+            self.clock.load_timestamps(self.analysis.query, dataset)
 
     # --- subscriptions ------------------------------------------------------------------------------------------
 
-    def instance_for(self, analysis: Analysis) -> Case:
+    def instance_for(self, analysis: QueryAnalysis) -> TemplateInstance:
         """Return the template instance that represents an analyzed query in this group."""
-        return self.unit.case_of(analysis, shared=self.key != analysis.query)
+        return self.spu.instance_for(analysis, shared=self.key != analysis.query)
 
-    def add_subscription(self, subscription: Subscription, instance: Case) -> None:
+    def add_subscription(self, subscription: Subscription, instance: TemplateInstance) -> None:
         """Add a subscription, and register its template instance with the SPU if the instance is new."""
         entry = self.instances.get(instance)
         if entry is None:
             self.instances[instance] = subscription
-            self.unit.join(instance)
+            self.spu.add_instance(instance)
         elif isinstance(entry, dict):
             entry[subscription.spuid] = subscription
         else:
             self.instances[instance] = {entry.spuid: entry, subscription.spuid: subscription}
 
-    def remove_subscription(self, spuid: str, instance: Case) -> None:
+    def remove_subscription(self, spuid: str, instance: TemplateInstance) -> None:
         """Remove a subscription, and remove its template instance from the SPU if no other subscription uses it."""
         entry = self.instances[instance]
         if isinstance(entry, dict):
@@ -103,9 +103,9 @@ class QueryGroup:
             if entry:
                 return
         del self.instances[instance]
-        self.unit.leave(instance)
+        self.spu.remove_instance(instance)
 
-    def get_subscription(self, spuid: str, instance: Case) -> Subscription:
+    def get_subscription(self, spuid: str, instance: TemplateInstance) -> Subscription:
         """Return the subscription with this ID, which must be in the group."""
         entry = self.instances[instance]
         return entry[spuid] if isinstance(entry, dict) else entry
@@ -117,16 +117,16 @@ class QueryGroup:
             subscription for instance in self.instances for subscription in self._subscriptions_of(instance)
         ]
 
-    def _subscriptions_of(self, instance: Case) -> Collection[Subscription]:
+    def _subscriptions_of(self, instance: TemplateInstance) -> Collection[Subscription]:
         entry = self.instances[instance]
         return entry.values() if isinstance(entry, dict) else (entry,)
 
     # --- monitoring ---------------------------------------------------------------------------------------------
 
     @property
-    def strategy(self) -> Strategy:
+    def strategy(self) -> EvaluationStrategy:
         """The way in which the group's results are kept up to date."""
-        return self.unit.strategy
+        return self.spu.strategy
 
     @property
     def kind(self) -> tuple[str, str]:
@@ -136,7 +136,7 @@ class QueryGroup:
 
     def describe(self) -> str:
         """Describe in one line how the group's results are kept up to date."""
-        return explained(self.analysis, self.unit)
+        return describe_spu(self.analysis, self.spu)
 
     @property
     def example_query(self) -> Query | None:
@@ -160,7 +160,7 @@ class BackgroundGroup(QueryGroup):
         retry_core_at: The monotonic time after which the core tries to evaluate the query again.
     """
 
-    unit: NaiveSpu
+    spu: NaiveSpu
 
     def __init__(self, query: Query, spu: NaiveSpu, schedule: Callable[[BackgroundGroup], None]) -> None:
         """Create a group that calls `schedule` when it needs an evaluation."""
@@ -182,27 +182,27 @@ class BackgroundGroup(QueryGroup):
         self.is_current = False
         self.request_evaluation()
 
-    def initial_results(self, query: Query, instance: Case, dataset: Dataset) -> Bindings:  # noqa: ARG002 - overrides
+    def initial_results(self, query: Query, instance: TemplateInstance, dataset: DatasetView) -> Bindings:  # noqa: ARG002 - overrides
         """Raise OverBudget, so that the new subscription waits for a background evaluation."""
         raise OverBudget("the query is evaluated in the background")
 
-    def before_write(self, delta: QuadDelta | None, dataset: Dataset) -> None:
+    def before_write(self, delta: QuadDelta | None, dataset: DatasetView) -> None:
         """Do nothing, because the SPU already holds the old results."""
 
-    def after_write(self, delta: QuadDelta | None, dataset: Dataset) -> GroupChanges:
+    def after_write(self, delta: QuadDelta | None, dataset: DatasetView) -> GroupChanges:
         """Schedule an evaluation and return no changes. The subscribers are notified when the evaluation ends."""
         self.invalidate()
-        if self.passing is not None and delta is not None:
-            self.passing.wrote(delta, dataset)
+        if self.clock is not None and delta is not None:
+            self.clock.apply_delta(delta, dataset)
         return []
 
-    def reload_timestamps(self, dataset: Dataset) -> None:
+    def reload_timestamps(self, dataset: DatasetView) -> None:
         """Do nothing, because the next background evaluation reads the timestamps."""
 
     @property
-    def strategy(self) -> Strategy:
+    def strategy(self) -> EvaluationStrategy:
         """The strategy of all background groups."""
-        return Strategy.BACKGROUND
+        return EvaluationStrategy.BACKGROUND
 
     def describe(self) -> str:
         """Describe background evaluation in one line."""

@@ -15,13 +15,13 @@ from collections.abc import Callable
 from triplewire.broker.config import LimitsConfig, SchedulerConfig
 from triplewire.broker.errors import TooManyRequests
 from triplewire.broker.model import Bindings, Query
-from triplewire.broker.readers.question import Choose
-from triplewire.broker.runtime.threads import Workers
+from triplewire.broker.readers.query import FormatChooser
+from triplewire.broker.runtime.threads import WorkerThreads
 from triplewire.broker.store.protocol import Store
 from triplewire.broker.telemetry import metrics
 
-from .answer import Answer
-from .counters import Statistics
+from .counters import SchedulerStatistics
+from .result_stream import ResultStream
 
 
 class QueryPool:
@@ -32,14 +32,14 @@ class QueryPool:
     """
 
     def __init__(
-        self, store: Store, config: SchedulerConfig, limits: LimitsConfig, statistics: Statistics
+        self, store: Store, config: SchedulerConfig, limits: LimitsConfig, statistics: SchedulerStatistics
     ) -> None:
         self._store = store
         self._config = config
         self._limits = limits
         self._statistics = statistics
-        self._reader_threads = Workers(config.readers, "reader")
-        self._pending_streams: set[Answer] = set()
+        self._reader_threads = WorkerThreads(config.readers, "reader")
+        self._pending_streams: set[ResultStream] = set()
         self.drained = asyncio.Event()
         self.drained.set()
 
@@ -48,23 +48,23 @@ class QueryPool:
         """The number of queries that are running or waiting for a reader thread."""
         return len(self._pending_streams)
 
-    async def query(self, query: Query, choose_format: Choose, *, compress: bool) -> Answer:
+    async def query(self, query: Query, choose_format: FormatChooser, *, compress: bool) -> ResultStream:
         """Evaluate a query on a reader thread, and return its result stream once the first bytes are ready."""
-        stream = Answer(
+        stream = ResultStream(
             self._limits.query_s,
-            wait_s=self._config.timeout_s,
-            limit_bytes=self._limits.answer_bytes,
+            queue_timeout_s=self._config.timeout_s,
+            max_bytes=self._limits.answer_bytes,
             compress=compress,
         )
-        self._submit(stream, lambda: self._store.answer(query, choose_format, stream.sink))
+        self._submit(stream, lambda: self._store.write_results(query, choose_format, stream.sink))
         self._statistics.queries += 1
-        await stream.started()
+        await stream.wait_started()
         return stream
 
     def query_inline(self, query: Query) -> Bindings | None:
         """Evaluate a simple lookup query without a thread. Return None for other queries, or if the store is busy."""
         started_at = time.monotonic()
-        results = self._store.look_up(query)
+        results = self._store.answer_by_lookup(query)
         if results is not None:
             self._statistics.queries += 1
             metrics.QUERY_SECONDS.observe(time.monotonic() - started_at)
@@ -73,9 +73,9 @@ class QueryPool:
     async def has_graph(self, graph: str) -> bool:
         """Check on a reader thread whether a named graph exists."""
         results: list[bool] = []
-        stream = Answer(self._limits.query_s, wait_s=self._config.timeout_s)
+        stream = ResultStream(self._limits.query_s, queue_timeout_s=self._config.timeout_s)
         self._submit(stream, lambda: results.append(self._store.has_graph(graph, stream.sink.check)))
-        await stream.finished()
+        await stream.wait_finished()
         return results[0]
 
     def stop(self) -> None:
@@ -84,7 +84,7 @@ class QueryPool:
             stream.close()
         self._reader_threads.stop()
 
-    def _submit(self, stream: Answer, evaluate: Callable[[], None]) -> None:
+    def _submit(self, stream: ResultStream, evaluate: Callable[[], None]) -> None:
         """Queue `evaluate` for a reader thread, or raise TooManyRequests if the pool is full."""
         if self.pending_count >= self._config.readers + self._config.reader_queue_size:
             self._statistics.refused += 1
@@ -94,10 +94,10 @@ class QueryPool:
         self._pending_streams.add(stream)
         self.drained.clear()
         started_at = time.monotonic()
-        stream.when_done(lambda: self._on_query_done(stream, started_at))
+        stream.set_done_callback(lambda: self._on_query_done(stream, started_at))
         self._reader_threads.submit(lambda: stream.run(evaluate))
 
-    def _on_query_done(self, stream: Answer, started_at: float) -> None:
+    def _on_query_done(self, stream: ResultStream, started_at: float) -> None:
         metrics.QUERY_SECONDS.observe(time.monotonic() - started_at)
         self._pending_streams.discard(stream)
         if not self._pending_streams:

@@ -28,25 +28,25 @@ from triplewire.broker.config import LimitsConfig, SchedulerConfig
 from triplewire.broker.errors import ShuttingDown
 from triplewire.broker.model import (
     Bindings,
-    Leave,
+    CoreRequest,
     Query,
-    Replay,
-    Request,
-    Resume,
-    Subscribe,
+    ReplayRequest,
+    ResumePoint,
+    SubscribeRequest,
     SubscriberId,
+    SubscriberLeft,
     Update,
-    Updated,
+    UpdateResult,
 )
-from triplewire.broker.readers.question import Choose
+from triplewire.broker.readers.query import FormatChooser
 from triplewire.broker.store.protocol import Store
-from triplewire.broker.telemetry.tracing import COURSE
+from triplewire.broker.telemetry.tracing import CURRENT_TRACE
 
-from .answer import Answer
 from .core import Core
 from .core_thread import call_core
-from .counters import Statistics
+from .counters import SchedulerStatistics
 from .query_pool import QueryPool
+from .result_stream import ResultStream
 from .resumable import LostConnections, SendQueue
 from .send_queues import SendQueues
 from .write_queue import WriteQueue
@@ -70,19 +70,19 @@ class Scheduler:
 
     def __init__(self, core: Core, store: Store, config: SchedulerConfig, limits: LimitsConfig) -> None:
         self._core = core
-        self.statistics = Statistics()
-        self.away = LostConnections(limits, asyncio.get_running_loop(), self._end_subscriber)
-        self._inboxes = SendQueues(limits.sockets, self.away)
-        self._writes = WriteQueue(core, store, config, self._inboxes, self.statistics)
+        self.statistics = SchedulerStatistics()
+        self.lost_connections = LostConnections(limits, asyncio.get_running_loop(), self._end_subscriber)
+        self._send_queues = SendQueues(limits.sockets, self.lost_connections)
+        self._writes = WriteQueue(core, store, config, self._send_queues, self.statistics)
         self._queries = QueryPool(store, config, limits, self.statistics)
-        self.waited = self._writes.core_thread.wait_seconds
-        self.worked = self._writes.core_thread.work_seconds
-        self.answered = self._writes.update_seconds
+        self.wait_seconds = self._writes.core_thread.wait_seconds
+        self.work_seconds = self._writes.core_thread.work_seconds
+        self.update_seconds = self._writes.update_seconds
         self._is_closing = False
 
     # --- updates and subscriptions ------------------------------------------------------------------------------
 
-    async def submit(self, request: Request, *, bulk: bool = False) -> Updated | None:
+    async def submit(self, request: CoreRequest, *, bulk: bool = False) -> UpdateResult | None:
         """Queue a request for the core and wait for its result.
 
         Cancelling the call does not cancel the request: subscribers are notified regardless.
@@ -101,15 +101,15 @@ class Scheduler:
         """
         self._check_open()
         self._writes.check_capacity(request)
-        if isinstance(request, Subscribe) and request.resume is not None:
+        if isinstance(request, SubscribeRequest) and request.resume is not None:
             return await self._resume(request, request.resume)
         if isinstance(request, Update) and not bulk:
-            result = self.at_once(request)
+            result = self.try_update_inline(request)
             if result is not None:
                 return result
         return await self._writes.enqueue(request, bulk=bulk)
 
-    def queue(self, update: Update) -> asyncio.Future[Updated | None]:
+    def enqueue_update(self, update: Update) -> asyncio.Future[UpdateResult | None]:
         """Queue an update and return the future of its result, for callers that do not run in a task.
 
         The call and the future raise the same errors as `submit`.
@@ -118,7 +118,7 @@ class Scheduler:
         self._writes.check_capacity(update)
         return self._writes.enqueue(update)
 
-    def at_once(self, update: Update) -> Updated | None:
+    def try_update_inline(self, update: Update) -> UpdateResult | None:
         """Apply an update on the event loop, if the core is idle and the update is known to be short (`inline.py`).
 
         Returns:
@@ -127,19 +127,19 @@ class Scheduler:
         Raises:
             BrokerError: The core rejected the update.
         """
-        if not self._writes.is_core_idle or self._is_closing or COURSE.get() is not None:
+        if not self._writes.is_core_idle or self._is_closing or CURRENT_TRACE.get() is not None:
             return None
         started_at = time.monotonic()
-        outcome = call_core(self._core.at_once, update)
+        outcome = call_core(self._core.try_update_inline, update)
         return None if outcome is None else self._writes.deliver_inline(outcome, started_at)
 
-    def replay(self, change: Replay) -> asyncio.Future[Updated | None]:
+    def replay(self, change: ReplayRequest) -> asyncio.Future[UpdateResult | None]:
         """Queue a change replicated from another broker, without a timeout. The caller limits how many are pending."""
         return self._writes.enqueue(change)
 
     # --- subscribers --------------------------------------------------------------------------------------------
 
-    def join(self, send_queue: SendQueue) -> SubscriberId:
+    def add_subscriber(self, send_queue: SendQueue) -> SubscriberId:
         """Register a connection's send queue and return its new subscriber ID.
 
         Raises:
@@ -147,42 +147,44 @@ class Scheduler:
             ShuttingDown: The broker is shutting down.
         """
         self._check_open()
-        return self._inboxes.add(send_queue)
+        return self._send_queues.add(send_queue)
 
-    def leave(self, subscriber: SubscriberId, *, lost: bool = False) -> None:
+    def remove_subscriber(self, subscriber: SubscriberId, *, lost: bool = False) -> None:
         """Stop sending to a closed connection, and queue the end of its subscriptions even if the queue is full.
 
         If the connection was `lost`, its resumable subscriptions continue for `limits.resume_s`.
         """
-        send_queue = self._inboxes.remove(subscriber)
+        send_queue = self._send_queues.remove(subscriber)
         if send_queue is None or self._writes.is_stopped:
             return
-        resumable_spuids = send_queue.lose() if lost and not self._is_closing else frozenset()
+        resumable_spuids = send_queue.mark_lost() if lost and not self._is_closing else frozenset()
         if resumable_spuids:
-            self.away.wait_for(subscriber, send_queue, resumable_spuids)
+            self.lost_connections.retain(subscriber, send_queue, resumable_spuids)
         else:
-            self.away.forget(subscriber)
-        self._writes.enqueue(Leave(subscriber, resumable_spuids))
+            self.lost_connections.remove_subscriber(subscriber)
+        self._writes.enqueue(SubscriberLeft(subscriber, resumable_spuids))
 
     def _end_subscriber(self, subscriber: SubscriberId) -> None:
-        self._writes.enqueue(Leave(subscriber))
+        self._writes.enqueue(SubscriberLeft(subscriber))
 
-    def _resume(self, request: Subscribe, resume: Resume) -> asyncio.Future[Updated | None]:
+    def _resume(self, request: SubscribeRequest, resume: ResumePoint) -> asyncio.Future[UpdateResult | None]:
         """Queue the subscribe of a client that has reconnected, possibly before its old connection was seen to fail."""
-        old_subscriber = self.away.owner(resume.spuid, request.client)
+        old_subscriber = self.lost_connections.find_owner(resume.spuid, request.client)
         if old_subscriber is None or resume.sequence is None:
             return self._writes.enqueue(replace(request, resume=None))
         if old_subscriber != request.subscriber:
-            self.leave(old_subscriber, lost=True)
-            send_queue = self.away.inbox(old_subscriber)
-            if send_queue is not None and send_queue.reaches(resume.spuid, resume.sequence):
+            self.remove_subscriber(old_subscriber, lost=True)
+            send_queue = self.lost_connections.get_send_queue(old_subscriber)
+            if send_queue is not None and send_queue.can_replay_from(resume.spuid, resume.sequence):
                 return self._writes.enqueue(request, resumes_from=old_subscriber)
         # The missed changes are unknown, so a new subscription replaces the old one.
-        return self._writes.enqueue(replace(request, resume=Resume(resume.spuid, None)))
+        return self._writes.enqueue(replace(request, resume=ResumePoint(resume.spuid, None)))
 
     # --- queries ------------------------------------------------------------------------------------------------
 
-    async def query(self, query: Query, choose_format: Choose, *, compress: bool = False) -> Answer:
+    async def query(
+        self, query: Query, choose_format: FormatChooser, *, compress: bool = False
+    ) -> ResultStream:
         """Start a query and return its result stream once the first bytes are ready. The caller closes the stream.
 
         Args:
@@ -197,7 +199,7 @@ class Scheduler:
         self._check_open()
         return await self._queries.query(query, choose_format, compress=compress)
 
-    def look_up(self, query: Query) -> Bindings | None:
+    def try_query_inline(self, query: Query) -> Bindings | None:
         """Evaluate a simple lookup query on the event loop. Return None for other queries, or if the store is busy."""
         return None if self._is_closing else self._queries.query_inline(query)
 
@@ -209,30 +211,30 @@ class Scheduler:
     # --- status and shutdown ------------------------------------------------------------------------------------
 
     @property
-    def waiting(self) -> int:
+    def pending_request_count(self) -> int:
         """The number of admitted requests that have no response yet, not counting queries."""
         return self._writes.pending_count
 
     @property
-    def is_crowded(self) -> bool:
+    def is_half_full(self) -> bool:
         """Whether the write queue is at least half full."""
         return self._writes.is_half_full
 
     @property
-    def reading(self) -> int:
+    def pending_query_count(self) -> int:
         """The number of queries that are running or waiting for a reader thread."""
         return self._queries.pending_count
 
     @property
-    def subscribers(self) -> int:
+    def subscriber_count(self) -> int:
         """The number of open connections that can hold subscriptions."""
-        return len(self._inboxes)
+        return len(self._send_queues)
 
-    def busy_s(self) -> float:
+    def core_busy_seconds(self) -> float:
         """Return the seconds that the core thread has spent on its current request, or 0 if it is idle."""
         return self._writes.core_thread.busy_seconds()
 
-    def unanswered_s(self) -> float:
+    def stalled_seconds(self) -> float:
         """Return the seconds for which requests have waited for the core without any of them completing."""
         return self._writes.stalled_seconds()
 
@@ -250,8 +252,10 @@ class Scheduler:
                 await self._writes.drained.wait()
         except TimeoutError:
             log.warning(
-                "shutting down with %d requests and %d queries unfinished", self.waiting, self.reading
+                "shutting down with %d requests and %d queries unfinished",
+                self.pending_request_count,
+                self.pending_query_count,
             )
         self._queries.stop()
-        self._inboxes.close()
+        self._send_queues.close()
         await self._writes.stop()

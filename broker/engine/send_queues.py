@@ -6,8 +6,8 @@ import logging
 from collections.abc import Sequence
 
 from triplewire.broker.errors import TooManyRequests
-from triplewire.broker.model import CoreMessage, Notification, Resumed, Subscribe, SubscriberId
-from triplewire.broker.telemetry.tracing import Course
+from triplewire.broker.model import CoreMessage, Notification, Resumed, SubscribeRequest, SubscriberId
+from triplewire.broker.telemetry.tracing import Trace
 
 from .resumable import LostConnections, SendQueue
 
@@ -27,28 +27,28 @@ class SendQueues:
     def __init__(self, max_connections: int, lost_connections: LostConnections) -> None:
         self._max_connections = max_connections
         self.lost_connections = lost_connections
-        self._open: dict[SubscriberId, SendQueue] = {}
+        self._open_queues: dict[SubscriberId, SendQueue] = {}
         self._last_subscriber_id = 0
 
     def __len__(self) -> int:
-        return len(self._open)
+        return len(self._open_queues)
 
     def add(self, send_queue: SendQueue) -> SubscriberId:
         """Register a send queue under a new subscriber ID, or raise TooManyRequests if `limits.sockets` is reached."""
-        if len(self._open) >= self._max_connections:
-            raise TooManyRequests(f"there are {len(self._open)} connections (limits.sockets)")
+        if len(self._open_queues) >= self._max_connections:
+            raise TooManyRequests(f"there are {len(self._open_queues)} connections (limits.sockets)")
         self._last_subscriber_id += 1
-        self._open[self._last_subscriber_id] = send_queue
+        self._open_queues[self._last_subscriber_id] = send_queue
         return self._last_subscriber_id
 
     def remove(self, subscriber: SubscriberId) -> SendQueue | None:
         """Unregister a subscriber and return its send queue, or None if it was not registered."""
-        return self._open.pop(subscriber, None)
+        return self._open_queues.pop(subscriber, None)
 
-    def put_all(self, messages: Sequence[tuple[SubscriberId, CoreMessage]], trace: Course | None) -> None:
+    def put_all(self, messages: Sequence[tuple[SubscriberId, CoreMessage]], trace: Trace | None) -> None:
         """Queue the messages that one request produced, and send them immediately if they are few."""
         if trace is not None:
-            trace.go_on()
+            trace.resume()
         for subscriber, message in messages:
             self.put(subscriber, message)
             if trace is not None:
@@ -59,49 +59,49 @@ class SendQueues:
 
     def put(self, subscriber: SubscriberId, message: CoreMessage) -> None:
         """Queue a message for an open or lost connection. Drop the message if the subscriber has left."""
-        send_queue = self._open.get(subscriber)
+        send_queue = self._open_queues.get(subscriber)
         if send_queue is None:
-            send_queue = self.lost_connections.inbox(subscriber)
+            send_queue = self.lost_connections.get_send_queue(subscriber)
         if send_queue is None or isinstance(message, Resumed):
             return
         try:
             send_queue.put(message)
             if not isinstance(message, Notification) and message.spuid is not None:
-                self.lost_connections.ended(message.spuid)
+                self.lost_connections.remove_subscription(message.spuid)
         except Exception:
             log.exception("cannot queue a message for subscriber %d", subscriber)
 
-    def put_subscribe_response(self, request: Subscribe, response: CoreMessage) -> bool:
+    def put_subscribe_response(self, request: SubscribeRequest, response: CoreMessage) -> bool:
         """Queue the initial results of a subscription, or the changes that a resumed subscription missed.
 
         Returns:
             False if the missed changes are no longer known, so that the subscription must start again.
         """
         if isinstance(response, Resumed):
-            missed_delta = self.lost_connections.hand_over(response.spuid, response.sequence)
+            missed_delta = self.lost_connections.pop_missed_changes(response.spuid, response.sequence)
             if missed_delta is None:
                 return False
             response = Notification(response.spuid, response.alias, response.sequence + 1, missed_delta)
         elif request.resume is not None:
-            self.lost_connections.ended(request.resume.spuid)
+            self.lost_connections.remove_subscription(request.resume.spuid)
         if request.resumable and isinstance(response, Notification):
             self._start_resumable(request, response)
         else:
             self.put(request.subscriber, response)
         return True
 
-    def _start_resumable(self, request: Subscribe, response: Notification) -> None:
-        send_queue = self._open.get(request.subscriber)
+    def _start_resumable(self, request: SubscribeRequest, response: Notification) -> None:
+        send_queue = self._open_queues.get(request.subscriber)
         if send_queue is None:
             return
         try:
-            send_queue.begin(response)
-            self.lost_connections.own(response.spuid, request.subscriber, request.client)
+            send_queue.start_resumable(response)
+            self.lost_connections.set_owner(response.spuid, request.subscriber, request.client)
         except Exception:
             log.exception("cannot queue a message for subscriber %d", request.subscriber)
 
     def _flush(self, subscriber: SubscriberId) -> None:
-        send_queue = self._open.get(subscriber)
+        send_queue = self._open_queues.get(subscriber)
         try:
             if send_queue is not None:
                 send_queue.flush()
@@ -111,14 +111,14 @@ class SendQueues:
     def close(self) -> None:
         """Drop the lost connections, and tell each open send queue that no more messages will come."""
         self.lost_connections.close()
-        for send_queue in list(self._open.values()):
+        for send_queue in list(self._open_queues.values()):
             send_queue.finish()
 
 
-def _trace_message(trace: Course, message: CoreMessage) -> None:
+def _trace_message(trace: Trace, message: CoreMessage) -> None:
     """Record a span for a message that was just queued, or dropped because its connection has closed."""
     if isinstance(message, Notification):
         row_counts = {"added": message.delta.added.total(), "removed": message.delta.removed.total()}
-        trace.done("notification", spuid=message.spuid, sequence=message.sequence, **row_counts)
+        trace.end_span("notification", spuid=message.spuid, sequence=message.sequence, **row_counts)
     else:
-        trace.done("message", kind=type(message).__name__)
+        trace.end_span("message", kind=type(message).__name__)

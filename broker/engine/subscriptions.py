@@ -21,19 +21,26 @@ from uuid import uuid4
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import TooManyRequests, UnknownSubscription
-from triplewire.broker.model import Candidates, QuadDelta, Query, Subscribe, SubscriberId, Subscription
-from triplewire.broker.runtime.gc import Heap
+from triplewire.broker.model import (
+    PossibleChanges,
+    QuadDelta,
+    Query,
+    SubscribeRequest,
+    SubscriberId,
+    Subscription,
+)
+from triplewire.broker.runtime.gc import HeapFreezer
 from triplewire.broker.sparql.guard import check_query
-from triplewire.broker.sparql.now import written
-from triplewire.spu.analysis.analysis import Analysis
-from triplewire.spu.analysis.timing import Timing
-from triplewire.spu.cases import ONLY_INSTANCE, Case
-from triplewire.spu.explanation import by_time
-from triplewire.spu.passing import ClockDependence
-from triplewire.spu.units.choice import chosen, shared_key
+from triplewire.broker.sparql.now import format_now_literal
+from triplewire.spu.analysis.analysis import QueryAnalysis
+from triplewire.spu.analysis.timing import TimeDependence
+from triplewire.spu.explanation import describe_time_dependence
+from triplewire.spu.instances import ONLY_INSTANCE, TemplateInstance
+from triplewire.spu.query_clock import QueryClock
+from triplewire.spu.query_index import QueryIndex
+from triplewire.spu.units.choice import choose_spu, sharing_key
 from triplewire.spu.units.naive import NaiveSpu
 from triplewire.spu.units.unit import Spu
-from triplewire.spu.watching import Watching
 
 from .query_group import BackgroundGroup, QueryGroup
 from .timetable import Timetable
@@ -41,7 +48,7 @@ from .timetable import Timetable
 _BY_CREATION_ORDER = attrgetter("creation_order")
 
 
-class Subscriptions:
+class SubscriptionRegistry:
     """Registry of all subscriptions of the broker and their query groups. The core owns it.
 
     Args:
@@ -55,46 +62,48 @@ class Subscriptions:
     def __init__(
         self,
         limits: LimitsConfig,
-        unit: Callable[[Query], Spu] = NaiveSpu,
-        analyse: Callable[[Query], Analysis] | None = None,
+        create_full_spu: Callable[[Query], Spu] = NaiveSpu,
+        analyze: Callable[[Query], QueryAnalysis] | None = None,
         *,
-        exact: bool = True,
+        has_exact_deltas: bool = True,
         timetable: Timetable | None = None,
     ) -> None:
         self._limits = limits
-        self._create_full_spu = unit
-        self._analyze = analyse
-        self._has_exact_deltas = exact
+        self._create_full_spu = create_full_spu
+        self._analyze = analyze
+        self._has_exact_deltas = has_exact_deltas
         self.timetable = timetable or Timetable()
-        self._query_index: Watching[QueryGroup] = Watching()
+        self._query_index: QueryIndex[QueryGroup] = QueryIndex()
         self._creation_counter = count(1)
         self._groups: dict[Hashable, QueryGroup] = {}
-        self._groups_by_spuid: dict[str, tuple[QueryGroup, Case]] = {}
+        self._groups_by_spuid: dict[str, tuple[QueryGroup, TemplateInstance]] = {}
         self._spuids_by_subscriber: dict[SubscriberId, set[str]] = {}
         # A query can have several background groups. New subscribers join the latest.
         self._background_groups: dict[Query, BackgroundGroup] = {}
-        self._gc_tuner = Heap()
+        self._gc_tuner = HeapFreezer()
         self._subscription_counts: Counter[tuple[str, str]] = Counter()  # by `QueryGroup.kind`
         self._group_counts: Counter[tuple[str, str]] = Counter()
 
     def __len__(self) -> int:
         return len(self._groups_by_spuid)
 
-    def has(self, spuid: str) -> bool:
+    def has_subscription(self, spuid: str) -> bool:
         """Check whether a subscription with this ID exists."""
         return spuid in self._groups_by_spuid
 
     # --- query groups -------------------------------------------------------------------------------------------
 
-    def touched(self, delta: QuadDelta | Candidates | None) -> list[QueryGroup]:
+    def find_affected_groups(self, delta: QuadDelta | PossibleChanges | None) -> list[QueryGroup]:
         """Return the groups whose results a write can affect, oldest first. An unknown delta (None) affects all."""
         if not self._groups or (delta is not None and not delta):
             return []
         if delta is None or self._analyze is None:
             return list(self._groups.values())
-        return sorted(self._query_index.touched(delta), key=_BY_CREATION_ORDER)
+        return sorted(self._query_index.find_affected(delta), key=_BY_CREATION_ORDER)
 
-    def unit_of(self, query: Query, *, include_background: bool = True) -> tuple[QueryGroup, Case]:
+    def find_or_create_group(
+        self, query: Query, *, include_background: bool = True
+    ) -> tuple[QueryGroup, TemplateInstance]:
         """Return the group that can serve a query, creating it if necessary, and the query's template instance in it.
 
         A background group of the query takes precedence, unless `include_background` is false.
@@ -113,11 +122,11 @@ class Subscriptions:
             instance = ONLY_INSTANCE
         else:
             analysis = self._analyze(query)
-            shared_group = self._groups.get(shared_key(analysis)) if self._has_exact_deltas else None
+            shared_group = self._groups.get(sharing_key(analysis)) if self._has_exact_deltas else None
             group = shared_group or self._groups.get(query) or self._create_group(analysis)
             instance = group.instance_for(analysis)
-        if group.passing is not None:
-            group.passing.go_on(self.timetable.clock())
+        if group.clock is not None:
+            group.clock.advance_unless_due(self.timetable.clock())
         return group, instance
 
     def background_group(self, query: Query) -> BackgroundGroup | None:
@@ -129,57 +138,61 @@ class Subscriptions:
         group.analysis = None if self._analyze is None else self._analyze(group.query)
         self._set_up_group(group)
         self._background_groups[group.query] = group
-        if group.passing is not None:  # a period such as the hour can end before the next write
-            group.passing.go_on(self.timetable.clock())
+        if group.clock is not None:  # a period such as the hour can end before the next write
+            group.clock.advance_unless_due(self.timetable.clock())
 
-    def set_back(self, now_ns: int) -> None:
+    def handle_clock_setback(self, now_ns: int) -> None:
         """Reschedule the groups whose results are from the future, after the system clock was set back."""
         for group in list(self._groups.values()):
-            if group.passing is not None and group.passing.now > now_ns:
-                group.passing.begin_again(now_ns)
+            if group.clock is not None and group.clock.now_ns > now_ns:
+                group.clock.reset_after_setback(now_ns)
 
-    def _create_group(self, analysis: Analysis) -> QueryGroup:
+    def _create_group(self, analysis: QueryAnalysis) -> QueryGroup:
         """Create a group with the cheapest SPU that is exact for an analyzed query."""
         assert self._analyze is not None
-        choice = chosen(analysis, self._analyze, self._limits.answer_rows) if self._has_exact_deltas else None
+        choice = (
+            choose_spu(analysis, self._analyze, self._limits.answer_rows) if self._has_exact_deltas else None
+        )
         if choice is None:
             return self._set_up_group(
                 QueryGroup(analysis.query, self._create_full_spu(analysis.query), analysis)
             )
-        return self._set_up_group(QueryGroup(choice.key, choice.unit, choice.analysis))
+        return self._set_up_group(QueryGroup(choice.key, choice.spu, choice.analysis))
 
     def _set_up_group(self, group: QueryGroup) -> QueryGroup:
         """Number a new group, and give it a clock if its query uses NOW()."""
         group.creation_order = next(self._creation_counter)
-        timing = None if group.analysis is None else group.analysis.timing
+        timing = None if group.analysis is None else group.analysis.time_dependence
         if timing is not None:
             assert self._analyze is not None
             if not self._has_exact_deltas:  # without deltas, the stored timestamps cannot be tracked
-                timing = Timing(periods=timing.periods, foreseen=timing.foreseen and not timing.sources)
+                timing = TimeDependence(
+                    periods=timing.periods, is_predictable=timing.is_predictable and not timing.sources
+                )
             schedule = partial(self._schedule_group, group)
-            group.passing = ClockDependence(timing, self._analyze, self.timetable.every_s, schedule)
+            group.clock = QueryClock(timing, self._analyze, self.timetable.poll_interval_s, schedule)
         return group
 
     def _schedule_group(self, group: QueryGroup, due_at_ns: int) -> None:
         if group.instances:  # an empty group is scheduled when it gets its first subscription
-            self.timetable.plan(group, due_at_ns)
+            self.timetable.schedule(group, due_at_ns)
 
     # --- starting and moving subscriptions ----------------------------------------------------------------------
 
-    def check_room(self, subscriber: SubscriberId, replaced_spuid: str | None = None) -> None:
+    def check_capacity(self, subscriber: SubscriberId, replaced_spuid: str | None = None) -> None:
         """Raise TooManyRequests if one more subscription would exceed the broker's or the connection's limit.
 
         The subscription `replaced_spuid` is about to end, and does not count toward the broker's limit.
         """
         if len(self) - (replaced_spuid in self._groups_by_spuid) >= self._limits.subscriptions:
             raise TooManyRequests(f"the broker holds {len(self)} subscriptions (limits.subscriptions)")
-        if self.held_by(subscriber) >= self._limits.subscriptions_per_socket:
+        if self.count_for_subscriber(subscriber) >= self._limits.subscriptions_per_socket:
             raise TooManyRequests(
                 f"this connection holds {self._limits.subscriptions_per_socket} subscriptions "
                 "(limits.subscriptions_per_socket)"
             )
 
-    def add(self, group: QueryGroup, instance: Case, request: Subscribe) -> Subscription:
+    def add(self, group: QueryGroup, instance: TemplateInstance, request: SubscribeRequest) -> Subscription:
         """Create a subscription with a new random ID, and add it to a group."""
         spuid = f"sepa://subscription/{uuid4()}"
         subscription = Subscription(
@@ -187,19 +200,19 @@ class Subscriptions:
         )
         self._add_to_group(subscription, group, instance)
         self._spuids_by_subscriber.setdefault(request.subscriber, set()).add(spuid)
-        self._gc_tuner.hold(len(self))
+        self._gc_tuner.adjust(len(self))
         return subscription
 
-    def move(self, subscription: Subscription, group: QueryGroup, instance: Case) -> None:
+    def move(self, subscription: Subscription, group: QueryGroup, instance: TemplateInstance) -> None:
         """Move a subscription to another group."""
         self._remove_from_group(subscription.spuid)
         self._add_to_group(subscription, group, instance)
 
-    def take_over(self, request: Subscribe) -> bool:
+    def transfer_to_new_connection(self, request: SubscribeRequest) -> bool:
         """Transfer a resumed subscription to its client's new connection. Return False if no subscription matches."""
         assert request.resume is not None
         spuid = request.resume.spuid
-        if not self.has(spuid) or request.resume.sequence is None:
+        if not self.has_subscription(spuid) or request.resume.sequence is None:
             return False
         subscription = self._get_subscription(spuid)
         if subscription.query != request.query or subscription.client != request.client:
@@ -213,7 +226,9 @@ class Subscriptions:
         group, instance = self._groups_by_spuid[spuid]
         return group.get_subscription(spuid, instance)
 
-    def _add_to_group(self, subscription: Subscription, group: QueryGroup, instance: Case) -> None:
+    def _add_to_group(
+        self, subscription: Subscription, group: QueryGroup, instance: TemplateInstance
+    ) -> None:
         is_new_group = group.key not in self._groups
         if is_new_group:
             self._groups[group.key] = group
@@ -221,14 +236,14 @@ class Subscriptions:
             if group.analysis is not None:
                 self._query_index.add(group, group.analysis)
         group.add_subscription(subscription, instance)
-        if is_new_group and group.passing is not None:
-            group.passing.planned(anew=True)
+        if is_new_group and group.clock is not None:
+            group.clock.reschedule(force=True)
         self._subscription_counts[group.kind] += 1
         self._groups_by_spuid[subscription.spuid] = group, instance
 
     # --- ending subscriptions -----------------------------------------------------------------------------------
 
-    def remove(self, spuid: str, subscriber: SubscriberId) -> None:
+    def unsubscribe(self, spuid: str, subscriber: SubscriberId) -> None:
         """End a subscription at the request of its subscriber.
 
         Raises:
@@ -238,20 +253,22 @@ class Subscriptions:
             raise UnknownSubscription(f"there is no subscription {spuid:.200} on this connection")
         self._end_subscription(spuid, subscriber)
 
-    def end_one(self, spuid: str) -> None:
+    def end_if_exists(self, spuid: str) -> None:
         """End a subscription if it exists, regardless of its subscriber."""
-        if self.has(spuid):
+        if self.has_subscription(spuid):
             self._end_subscription(spuid, self._get_subscription(spuid).subscriber)
 
-    def leave(self, subscriber: SubscriberId, retained_spuids: frozenset[str] = frozenset()) -> int:
+    def remove_subscriber(
+        self, subscriber: SubscriberId, retained_spuids: frozenset[str] = frozenset()
+    ) -> int:
         """End all subscriptions of a subscriber except `retained_spuids`, and return how many ended."""
         spuids = self._spuids_by_subscriber.get(subscriber, set()) - retained_spuids
         for spuid in spuids:
             self._end_subscription(spuid, subscriber)
-        self._gc_tuner.hold(len(self))
+        self._gc_tuner.adjust(len(self))
         return len(spuids)
 
-    def end(self, group: QueryGroup) -> None:
+    def end_group(self, group: QueryGroup) -> None:
         """End all subscriptions of a group."""
         for subscription in group.subscriptions:
             self._end_subscription(subscription.spuid, subscription.subscriber)
@@ -270,7 +287,7 @@ class Subscriptions:
             return
         del self._groups[group.key]
         self._group_counts[group.kind] -= 1
-        self.timetable.forget(group)
+        self.timetable.unschedule(group)
         if self._background_groups.get(query) is group:
             del self._background_groups[query]
         if group.analysis is not None:
@@ -285,15 +302,15 @@ class Subscriptions:
     # --- monitoring, from any thread ----------------------------------------------------------------------------
 
     @property
-    def units(self) -> int:
+    def group_count(self) -> int:
         """The number of query groups."""
         return len(self._groups)
 
-    def held_by(self, subscriber: SubscriberId) -> int:
+    def count_for_subscriber(self, subscriber: SubscriberId) -> int:
         """Return the number of subscriptions that a subscriber has."""
         return len(self._spuids_by_subscriber.get(subscriber, ()))
 
-    def kinds(self) -> list[dict[str, Any]]:
+    def count_by_kind(self) -> list[dict[str, Any]]:
         """Return the numbers of subscriptions and groups for each combination of strategy and query form."""
         group_counts = self._group_counts.copy()
         return [
@@ -306,7 +323,7 @@ class Subscriptions:
             for (strategy, form), total in self._subscription_counts.copy().items()
         ]
 
-    def told(self, limit: int) -> list[dict[str, Any]]:
+    def describe_largest_groups(self, limit: int) -> list[dict[str, Any]]:
         """Describe the `limit` groups with the most template instances: an example query, its evaluation, and that count."""
         largest_groups = nlargest(limit, tuple(self._groups.values()), key=lambda group: len(group.instances))
         return [
@@ -320,8 +337,8 @@ class Subscriptions:
         ]
 
     def _describe_evaluation(self, group: QueryGroup) -> str:
-        if group.passing is None:
+        if group.clock is None:
             return group.describe()
-        due_at_ns = group.passing.first
-        next_change = "" if due_at_ns is None else f", next at {written(due_at_ns)[1:20]}Z"
-        return f"{group.describe()}{by_time(group.passing.timing, self.timetable.every_s)}{next_change}"
+        due_at_ns = group.clock.scheduled_for_ns
+        next_change = "" if due_at_ns is None else f", next at {format_now_literal(due_at_ns)[1:20]}Z"
+        return f"{group.describe()}{describe_time_dependence(group.clock.time_dependence, self.timetable.poll_interval_s)}{next_change}"

@@ -10,9 +10,9 @@ Messages are delivered even if the sender has stopped waiting.
 Two kinds of jobs leave the core thread without a result, and are *parked* so that other jobs can proceed:
 
 - A subscribe whose initial results are evaluated in the background. They arrive with the outcome of a later job.
-- A write that a remote endpoint is slow to execute. When the write ends, a `Done` job completes it.
+- A write that a remote endpoint is slow to execute. When the write ends, a `TaskDone` job completes it.
 
-The queue also feeds the core with its own jobs: a `Done` for each finished background task, and a `Tick` when time alone
+The queue also feeds the core with its own jobs: a `TaskDone` for each finished background task, and a `ClockTick` when time alone
 can have changed results.
 """
 
@@ -29,26 +29,26 @@ from triplewire.broker.errors import BrokerError, TooManyRequests
 from triplewire.broker.model import (
     BackgroundResults,
     CoreMessage,
-    Done,
-    Outcome,
-    Request,
-    Resume,
-    Subscribe,
+    CoreOutcome,
+    CoreRequest,
+    OffloadedWork,
+    ResumePoint,
+    SubscribeRequest,
     SubscriberId,
-    Task,
-    Updated,
+    TaskDone,
+    UpdateResult,
 )
-from triplewire.broker.runtime.threads import Workers
+from triplewire.broker.runtime.threads import WorkerThreads
 from triplewire.broker.store.protocol import Store
 from triplewire.broker.telemetry import metrics
-from triplewire.broker.telemetry.tracing import COURSE
+from triplewire.broker.telemetry.tracing import CURRENT_TRACE
 
-from .alarm import Alarm
-from .answer import call_on
 from .core import Core
 from .core_thread import CoreJob, CoreThread
-from .counters import Statistics
+from .counters import SchedulerStatistics
+from .result_stream import call_on_loop
 from .send_queues import SendQueues
+from .tick_timer import TickTimer
 
 
 class WriteQueue:
@@ -65,16 +65,16 @@ class WriteQueue:
         store: Store,
         config: SchedulerConfig,
         send_queues: SendQueues,
-        statistics: Statistics,
+        statistics: SchedulerStatistics,
     ) -> None:
         self._max_pending = config.queue_size
         self._send_queues = send_queues
         self._statistics = statistics
         self._loop = asyncio.get_running_loop()
         self.core_thread = CoreThread(core, store, config, self._deliver_finished_jobs)
-        self._tick_timer = Alarm(self._loop, lambda: core.next_tick, self.enqueue)
-        self._evaluator_threads = Workers(config.evaluators, "evaluator")
-        self._background_tasks: set[Task] = set()
+        self._tick_timer = TickTimer(self._loop, lambda: core.next_tick_ns, self.enqueue)
+        self._evaluator_threads = WorkerThreads(config.evaluators, "evaluator")
+        self._background_tasks: set[OffloadedWork] = set()
         self._parked_subscribes: dict[int, CoreJob] = {}  # by the id() of the request
         self._parked_writes: dict[object, CoreJob] = {}  # by the future of the remote write
         self.pending_count = 0
@@ -82,33 +82,33 @@ class WriteQueue:
         self.drained = asyncio.Event()
         self.drained.set()
         self._is_draining = self.is_stopped = False
-        self.update_seconds = metrics.seconds(
+        self.update_seconds = metrics.duration_histogram(
             "update_seconds", "Time from an update's admission to its response"
         )
 
     # --- admission ----------------------------------------------------------------------------------------------
 
-    def check_capacity(self, request: Request) -> None:
+    def check_capacity(self, request: CoreRequest) -> None:
         """Raise TooManyRequests if the queue has no room for a client's request."""
         pending_count = self.pending_count
-        if not isinstance(request, Subscribe):  # slow subscribes must not lock out publishers
+        if not isinstance(request, SubscribeRequest):  # slow subscribes must not lock out publishers
             pending_count -= len(self._parked_subscribes)
         if pending_count >= self._max_pending:
             self._statistics.refused += 1
             raise TooManyRequests(f"Too many pending requests: {pending_count} (scheduler.queue_size)")
 
     def enqueue(
-        self, request: Request, *, bulk: bool = False, resumes_from: SubscriberId | None = None
-    ) -> asyncio.Future[Updated | None]:
+        self, request: CoreRequest, *, bulk: bool = False, resumes_from: SubscriberId | None = None
+    ) -> asyncio.Future[UpdateResult | None]:
         """Queue a request without checking the capacity, and return the future of its result.
 
         The lost connection `resumes_from` does not expire while the request waits.
         """
-        trace = COURSE.get()
+        trace = CURRENT_TRACE.get()
         if trace is not None:
-            trace.go_on()
+            trace.resume()
         if resumes_from is not None:
-            self._send_queues.lost_connections.hold(resumes_from)
+            self._send_queues.lost_connections.pin(resumes_from)
         job = CoreJob(request, self._loop.create_future(), time.monotonic(), trace, resumes_from)
         self._start_job(job, bulk=bulk)
         return job.future
@@ -133,34 +133,34 @@ class WriteQueue:
         finished_jobs = self.core_thread.finished_jobs
         while finished_jobs:
             job, outcome = finished_jobs.popleft()
-            if isinstance(job.request, Done) and job.request.task in self._parked_writes:
+            if isinstance(job.request, TaskDone) and job.request.task in self._parked_writes:
                 self._end_job()
                 job = self._parked_writes.pop(job.request.task)  # the outcome belongs to the parked write
             if job.resumes_from is not None:
-                self._send_queues.lost_connections.release(job.resumes_from)
+                self._send_queues.lost_connections.unpin(job.resumes_from)
                 job.resumes_from = None
             if isinstance(outcome, BrokerError):
                 self._end_job()
                 self._fail_sender(job, outcome)
             else:
                 self._deliver_or_park(job, outcome)
-        self._tick_timer.set()
+        self._tick_timer.reschedule()
 
-    def _deliver_or_park(self, job: CoreJob, outcome: Outcome) -> None:
-        if outcome.writing is not None:
-            self._parked_writes[outcome.writing] = job
-            outcome.writing.add_done_callback(partial(call_on, self._loop, self._enqueue_done))
-        elif not isinstance(job.request, Subscribe):
+    def _deliver_or_park(self, job: CoreJob, outcome: CoreOutcome) -> None:
+        if outcome.pending_write is not None:
+            self._parked_writes[outcome.pending_write] = job
+            outcome.pending_write.add_done_callback(partial(call_on_loop, self._loop, self._enqueue_done))
+        elif not isinstance(job.request, SubscribeRequest):
             self._complete_job(job, outcome)
         elif outcome.messages:
             ((_, response),) = outcome.messages
             self._complete_subscribe(job, job.request, response)
         else:
             self._parked_subscribes[id(job.request)] = job
-        if outcome.aside is not None:
-            self._deliver_background_results(outcome.aside)
+        if outcome.background is not None:
+            self._deliver_background_results(outcome.background)
 
-    def _complete_job(self, job: CoreJob, outcome: Outcome) -> None:
+    def _complete_job(self, job: CoreJob, outcome: CoreOutcome) -> None:
         """Put an outcome's messages into the send queues, and then give the sender its result."""
         self._end_job()
         self._send_queues.put_all(outcome.messages, job.trace)
@@ -173,7 +173,7 @@ class WriteQueue:
         elif not job.future.cancelled():
             job.future.set_result(outcome.reply)
 
-    def _complete_subscribe(self, job: CoreJob, request: Subscribe, response: CoreMessage) -> None:
+    def _complete_subscribe(self, job: CoreJob, request: SubscribeRequest, response: CoreMessage) -> None:
         """Send the response to a subscribe, or queue the request again if its subscription cannot be resumed."""
         self._end_job()
         if self._send_queues.put_subscribe_response(request, response):
@@ -183,7 +183,7 @@ class WriteQueue:
                 job.future.set_result(None)
         else:
             assert request.resume is not None, "only resuming can fail"
-            job.request = replace(request, resume=Resume(request.resume.spuid, None))
+            job.request = replace(request, resume=ResumePoint(request.resume.spuid, None))
             self._start_job(job)
 
     def _fail_sender(self, job: CoreJob, error: BrokerError) -> None:
@@ -192,7 +192,7 @@ class WriteQueue:
             job.future.set_exception(error)
             job.future.exception()  # prevents asyncio's warning if the sender has disconnected
 
-    def deliver_inline(self, outcome: Outcome | BrokerError, started_at: float) -> Updated:
+    def deliver_inline(self, outcome: CoreOutcome | BrokerError, started_at: float) -> UpdateResult:
         """Deliver the outcome of an update that bypassed the queue, and return its result or raise its error."""
         duration_s = time.monotonic() - started_at
         self.core_thread.wait_seconds.observe(0.0)
@@ -205,9 +205,9 @@ class WriteQueue:
             self._statistics.notifications += len(outcome.messages)
         self._statistics.updates += 1
         self.update_seconds.observe(duration_s)
-        if outcome.aside is not None:
-            self._deliver_background_results(outcome.aside)
-        self._tick_timer.set()
+        if outcome.background is not None:
+            self._deliver_background_results(outcome.background)
+        self._tick_timer.reschedule()
         assert outcome.reply is not None, "the embedded store completes every write before it returns"
         return outcome.reply
 
@@ -216,7 +216,7 @@ class WriteQueue:
     def _deliver_background_results(self, results: BackgroundResults) -> None:
         """Complete parked subscribes, deliver notifications from the background, and start new background tasks."""
         # Initial results must precede the notifications of the same subscription.
-        for request, response in results.answers:
+        for request, response in results.subscribe_replies:
             job = self._parked_subscribes.pop(id(request))
             if isinstance(response, BrokerError):
                 self._end_job()
@@ -226,24 +226,24 @@ class WriteQueue:
         for subscriber, message in results.messages:
             self._send_queues.put(subscriber, message)
         self._statistics.notifications += len(results.messages)
-        for task in results.work:
+        for task in results.tasks:
             self._background_tasks.add(task)
             self._evaluator_threads.submit(partial(self._run_background_task, task))
 
-    def _run_background_task(self, task: Task) -> None:
+    def _run_background_task(self, task: OffloadedWork) -> None:
         """Run a task on an evaluator thread, and report its end to the event loop."""
         if self._is_draining:
             task.abandon()
         task.run()
-        call_on(self._loop, self._on_background_task_done, task)
+        call_on_loop(self._loop, self._on_background_task_done, task)
 
-    def _on_background_task_done(self, task: Task) -> None:
+    def _on_background_task_done(self, task: OffloadedWork) -> None:
         self._background_tasks.discard(task)
         self._enqueue_done(task)
 
-    def _enqueue_done(self, task: Task | Future[bool]) -> None:
+    def _enqueue_done(self, task: OffloadedWork | Future[bool]) -> None:
         if not self.is_stopped:
-            self.enqueue(Done(task))
+            self.enqueue(TaskDone(task))
 
     # --- status and shutdown ------------------------------------------------------------------------------------
 

@@ -12,11 +12,11 @@ from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.runtime.files import atomic_writer, sync_tree, write_synced
 
 from .inspection import verify
-from .moment import Moment, doubt
+from .point_in_time import PointInTime, find_clock_anomaly
 from .receipts import CHECKPOINT_NAME, read_checkpoint_sequence
-from .recovery import past
-from .segment import FOLDER, first_sequences, segment_path
-from .snapshot import FOLDER as SNAPSHOTS
+from .recovery import rebuild_dataset
+from .segment import SEGMENTS_FOLDER, list_segment_starts, segment_path
+from .snapshot import SNAPSHOTS_FOLDER as SNAPSHOTS
 from .snapshot import Snapshot, snapshot_path, snapshot_sequences
 
 _MAX_COPY_ATTEMPTS = 5
@@ -42,7 +42,7 @@ def back_up(directory: Path, out: Path) -> BackupResult:
     """
     if out.exists() and any(out.iterdir()):
         raise StoreError(f"{out} already exists and is not empty")
-    if not snapshot_sequences(directory) and not first_sequences(directory):
+    if not snapshot_sequences(directory) and not list_segment_starts(directory):
         raise StoreError(f"{directory} has neither a journal nor snapshots")
     for _ in range(_MAX_COPY_ATTEMPTS):
         try:
@@ -57,7 +57,7 @@ def back_up(directory: Path, out: Path) -> BackupResult:
     report = verify(out)
     if report.problems:
         raise JournalDamaged(str(out), 0, f"an intact copy; {report.problems[0]}")
-    last_sequences = [segment.last for segment in report.segments] + [
+    last_sequences = [segment.last_sequence for segment in report.segments] + [
         entry.sequence for entry in report.snapshots
     ]
     size = sum(entry.size for entry in report.segments) + sum(entry.size for entry in report.snapshots)
@@ -65,13 +65,13 @@ def back_up(directory: Path, out: Path) -> BackupResult:
 
 
 def _copy_data_directory(directory: Path, out: Path) -> None:
-    (out / FOLDER).mkdir(parents=True)
+    (out / SEGMENTS_FOLDER).mkdir(parents=True)
     (out / SNAPSHOTS).mkdir()
     _copy_receipts(directory, out)
     base_sequence = 0
     for sequence in reversed(snapshot_sequences(directory)):
         try:
-            Snapshot.checked(directory, sequence)
+            Snapshot.open_verified(directory, sequence)
         except JournalDamaged:
             continue
         shutil.copytree(snapshot_path(directory, sequence), snapshot_path(out, sequence))
@@ -80,7 +80,7 @@ def _copy_data_directory(directory: Path, out: Path) -> None:
     checkpoint = read_checkpoint_sequence(out)
     if checkpoint is not None:  # later receipts are in the records
         base_sequence = min(base_sequence, checkpoint)
-    segment_starts = first_sequences(directory)
+    segment_starts = list_segment_starts(directory)
     for first, next_first in zip_longest(segment_starts, segment_starts[1:]):
         if next_first is None or next_first - 1 > base_sequence:
             shutil.copyfile(segment_path(directory, first), segment_path(out, first))
@@ -95,7 +95,7 @@ def _copy_receipts(directory: Path, out: Path) -> None:
 
 
 @dataclass(frozen=True, slots=True)
-class Restored:
+class RestoreResult:
     """Result of a restore: the restored sequence number and the number of quads written.
 
     `clock_warning` explains why the requested time may have selected the wrong record; normally it is empty.
@@ -103,10 +103,10 @@ class Restored:
 
     sequence: int
     quads: int
-    doubt: str = ""
+    clock_warning: str = ""
 
 
-def restore(directory: Path, out: Path, at: Moment | None = None) -> Restored:
+def restore(directory: Path, out: Path, at: PointInTime | None = None) -> RestoreResult:
     """Write the dataset at a sequence number or time (by default the latest) to the N-Quads file `out`, atomically.
 
     N-Quads cannot represent empty graphs, so they are omitted.
@@ -115,15 +115,17 @@ def restore(directory: Path, out: Path, at: Moment | None = None) -> Restored:
         JournalDamaged: The stored data is damaged.
         StoreError: That state is no longer retained, or `out` cannot be written.
     """
-    state = past(directory, at)
+    state = rebuild_dataset(directory, at)
     quad_count = 0
     try:
         with atomic_writer(out, sync=False) as file:
-            for text in state.texts():
+            for text in state.nquads_chunks():
                 file.write(text)
                 quad_count += text.count(b"\n")
     except OSError as error:
         raise StoreError(f"{out} can't be written: {error.strerror}") from error
-    return Restored(
-        state.sequence, quad_count, doubt(directory, state.sequence) if isinstance(at, datetime) else ""
+    return RestoreResult(
+        state.sequence,
+        quad_count,
+        find_clock_anomaly(directory, state.sequence) if isinstance(at, datetime) else "",
     )

@@ -24,30 +24,37 @@ import pyoxigraph
 
 from triplewire.broker.errors import JournalDamaged, StoreError
 
-from .quad_lines import WRITER, by_blank_nodes, load_labeled, load_plain, read_graph, rewritten
-from .record import HEADER, MAGIC, Frame, Record, decode
-from .segment import first_sequences
-from .snapshot import GZIP, Snapshot, snapshot_sequences
+from .quad_lines import (
+    OXIGRAPH_VERSION,
+    load_with_blank_nodes,
+    load_without_blank_nodes,
+    normalize_lines,
+    parse_graph_name,
+    split_by_blank_nodes,
+)
+from .record import RECORD_HEADER, RECORD_MAGIC, JournalRecord, RecordFrame, decode_record
+from .segment import list_segment_starts
+from .snapshot import GZIP_WBITS, Snapshot, snapshot_sequences
 
-RECORDS_TYPE = "application/vnd.triplewire.journal"
-SNAPSHOT_TYPE = "application/vnd.triplewire.snapshot"
+RECORDS_MEDIA_TYPE = "application/vnd.triplewire.journal"
+SNAPSHOT_MEDIA_TYPE = "application/vnd.triplewire.snapshot"
 HEARTBEAT_BYTES = 24
 _HEARTBEAT_MAGIC = b"TWJb"
 _HEARTBEAT_STRUCT = struct.Struct("<4sQQ")
-_CHUNK = 256 * 1024
+_READ_CHUNK_BYTES = 256 * 1024
 
 
-class Beat(NamedTuple):
+class JournalHeartbeat(NamedTuple):
     """Heartbeat with the leader's last committed sequence number and its current time."""
 
     sequence: int
     time_ms: int
 
 
-Item: TypeAlias = Frame | Beat
+FeedMessage: TypeAlias = RecordFrame | JournalHeartbeat
 
 
-def beat_bytes(sequence: int) -> bytes:
+def encode_heartbeat(sequence: int) -> bytes:
     """Encode a heartbeat with `sequence` and the current time."""
     body = _HEARTBEAT_STRUCT.pack(_HEARTBEAT_MAGIC, sequence, int(time.time() * 1000))
     return body + zlib.crc32(body).to_bytes(4, "little")
@@ -61,14 +68,14 @@ class FeedParser:
         self._max_record_bytes = max_record_bytes
         self._buffer = bytearray()
 
-    def feed(self, data: bytes) -> list[Item]:
+    def feed(self, data: bytes) -> list[FeedMessage]:
         """Add received bytes, and return the records and heartbeats that are now complete.
 
         Raises:
             ValueError: The bytes are neither a valid record nor a valid heartbeat.
         """
         self._buffer += data
-        messages: list[Item] = []
+        messages: list[FeedMessage] = []
         offset = 0
         while (parsed := self._parse_message(offset)) is not None:
             message, size = parsed
@@ -77,60 +84,60 @@ class FeedParser:
         del self._buffer[:offset]
         return messages
 
-    def _parse_message(self, offset: int) -> tuple[Item, int] | None:
+    def _parse_message(self, offset: int) -> tuple[FeedMessage, int] | None:
         data = self._buffer
         magic = bytes(data[offset : offset + 4])
-        if len(magic) < len(MAGIC):
+        if len(magic) < len(RECORD_MAGIC):
             return None
         if magic == _HEARTBEAT_MAGIC:
             return self._parse_heartbeat(offset)
-        if magic != MAGIC:
+        if magic != RECORD_MAGIC:
             raise ValueError(f"neither a record nor a heartbeat: {magic!r}")
-        if len(data) - offset < HEADER.size:
+        if len(data) - offset < RECORD_HEADER.size:
             return None
-        _, flags, length, payload_crc, sequence, time_ms, header_crc = HEADER.unpack_from(data, offset)
+        _, flags, length, payload_crc, sequence, time_ms, header_crc = RECORD_HEADER.unpack_from(data, offset)
         if (
-            zlib.crc32(data[offset : offset + HEADER.size - 4]) != header_crc
+            zlib.crc32(data[offset : offset + RECORD_HEADER.size - 4]) != header_crc
             or length > self._max_record_bytes
         ):
             raise ValueError("corrupt record header")
-        end = offset + HEADER.size + length
+        end = offset + RECORD_HEADER.size + length
         if len(data) < end:
             return None
-        payload = bytes(data[offset + HEADER.size : end])
+        payload = bytes(data[offset + RECORD_HEADER.size : end])
         if zlib.crc32(payload) != payload_crc:
             raise ValueError(f"record {sequence} is corrupt")
-        return Frame(sequence, time_ms, flags, payload), end - offset
+        return RecordFrame(sequence, time_ms, flags, payload), end - offset
 
-    def _parse_heartbeat(self, offset: int) -> tuple[Item, int] | None:
+    def _parse_heartbeat(self, offset: int) -> tuple[FeedMessage, int] | None:
         raw = bytes(self._buffer[offset : offset + HEARTBEAT_BYTES])
         if len(raw) < HEARTBEAT_BYTES:
             return None
         if zlib.crc32(raw[:-4]) != int.from_bytes(raw[-4:], "little"):
             raise ValueError("corrupt heartbeat")
         _, sequence, time_ms = _HEARTBEAT_STRUCT.unpack(raw[:-4])
-        return Beat(sequence, time_ms), HEARTBEAT_BYTES
+        return JournalHeartbeat(sequence, time_ms), HEARTBEAT_BYTES
 
 
-def record_of(frame: Frame, oxigraph_version: str) -> Record:
+def decode_normalized(frame: RecordFrame, oxigraph_version: str) -> JournalRecord:
     """Decode the record in a frame, and normalize its N-Quads if another version of Oxigraph wrote them.
 
     Raises:
         ValueError, SyntaxError: The frame does not hold a valid record.
     """
-    record = decode(frame)
-    return record if oxigraph_version == WRITER else record.rewritten()
+    record = decode_record(frame)
+    return record if oxigraph_version == OXIGRAPH_VERSION else record.normalized()
 
 
 @dataclass(frozen=True, slots=True)
-class SnapshotHead:
+class SnapshotHeader:
     """JSON header of a streamed snapshot. Sequence 0 without quads is the empty dataset before record 1."""
 
     epoch: str
     sequence: int
     graphs: tuple[str, ...]
     quads: int
-    writer: str = WRITER
+    writer: str = OXIGRAPH_VERSION
 
 
 class SnapshotStream:
@@ -144,9 +151,9 @@ class SnapshotStream:
         """
         self._exit_stack = ExitStack()
         self._files: list[IO[bytes]] = []
-        self.head = self._open(directory, epoch)
+        self.header = self._open_newest_snapshot(directory, epoch)
 
-    def _open(self, directory: Path, epoch: str) -> SnapshotHead:
+    def _open_newest_snapshot(self, directory: Path, epoch: str) -> SnapshotHeader:
         for sequence in reversed(snapshot_sequences(directory)):
             try:
                 snapshot = Snapshot.open(directory, sequence)
@@ -158,16 +165,16 @@ class SnapshotStream:
                 self._exit_stack.close()
                 continue
             manifest = snapshot.manifest
-            return SnapshotHead(epoch, sequence, manifest.graphs, manifest.quads, manifest.writer)
-        if first_sequences(directory)[:1] in ([], [1]):
-            return SnapshotHead(epoch, 0, (), 0)
+            return SnapshotHeader(epoch, sequence, manifest.graphs, manifest.quads, manifest.writer)
+        if list_segment_starts(directory)[:1] in ([], [1]):
+            return SnapshotHeader(epoch, 0, (), 0)
         raise StoreError("there is no intact snapshot to start from")
 
     def chunks(self) -> Iterator[bytes]:
         """Yield the snapshot in its wire format: the header, then the parts."""
-        yield gzip.compress(json.dumps(asdict(self.head)).encode() + b"\n", mtime=0)
+        yield gzip.compress(json.dumps(asdict(self.header)).encode() + b"\n", mtime=0)
         for file in self._files:
-            while chunk := file.read(_CHUNK):
+            while chunk := file.read(_READ_CHUNK_BYTES):
                 yield chunk
 
     def close(self) -> None:
@@ -175,7 +182,7 @@ class SnapshotStream:
         self._exit_stack.close()
 
 
-def load_snapshot(file: IO[bytes], store: pyoxigraph.Store) -> SnapshotHead:
+def load_snapshot(file: IO[bytes], store: pyoxigraph.Store) -> SnapshotHeader:
     """Load the bytes of a `SnapshotStream` into an empty store, and return the snapshot's header.
 
     Raises:
@@ -185,30 +192,30 @@ def load_snapshot(file: IO[bytes], store: pyoxigraph.Store) -> SnapshotHead:
     members = _read_gzip_members(file)
     try:
         content = json.loads(next(members))
-        header = SnapshotHead(**{**content, "graphs": tuple(content["graphs"])})
+        header = SnapshotHeader(**{**content, "graphs": tuple(content["graphs"])})
         quad_count = 0
         for text in members:
-            lines = text if header.writer == WRITER else rewritten(text)
+            lines = text if header.writer == OXIGRAPH_VERSION else normalize_lines(text)
             quad_count += lines.count(b"\n")
-            plain, labeled = by_blank_nodes(lines)
-            load_plain(store, plain)
-            load_labeled(store, labeled)
+            plain, labeled = split_by_blank_nodes(lines)
+            load_without_blank_nodes(store, plain)
+            load_with_blank_nodes(store, labeled)
     except (zlib.error, KeyError, TypeError, StopIteration) as error:
         raise ValueError(f"not a snapshot: {error!r}") from error
     if quad_count != header.quads:
         raise ValueError(f"the snapshot has {quad_count} quads instead of {header.quads}")
     for graph in header.graphs:
-        store.add_graph(read_graph(graph))
+        store.add_graph(parse_graph_name(graph))
     return header
 
 
 def _read_gzip_members(file: IO[bytes]) -> Iterator[bytes]:
     pending = b""
-    while pending or (pending := file.read(_CHUNK)):
-        decompressor = zlib.decompressobj(wbits=GZIP)
+    while pending or (pending := file.read(_READ_CHUNK_BYTES)):
+        decompressor = zlib.decompressobj(wbits=GZIP_WBITS)
         parts = []
         while not decompressor.eof:
-            if not pending and not (pending := file.read(_CHUNK)):
+            if not pending and not (pending := file.read(_READ_CHUNK_BYTES)):
                 raise ValueError("the snapshot is truncated")
             parts.append(decompressor.decompress(pending))
             pending = decompressor.unused_data

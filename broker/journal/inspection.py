@@ -10,8 +10,8 @@ from pathlib import Path
 from triplewire.broker.errors import JournalDamaged
 
 from .reader import JournalReader
-from .record import Record
-from .segment import FOLDER, SegmentReader, first_sequences, segment_path
+from .record import JournalRecord
+from .segment import SEGMENTS_FOLDER, SegmentReader, list_segment_starts, segment_path
 from .snapshot import Snapshot, snapshot_path, snapshot_sequences
 
 
@@ -23,8 +23,8 @@ class SegmentReport:
     """
 
     path: Path
-    first: int
-    last: int
+    first_sequence: int
+    last_sequence: int
     size: int
     torn_bytes: int
     problem: str
@@ -59,18 +59,18 @@ class VerificationReport:
 
 def verify(directory: Path) -> VerificationReport:
     """Check every byte of all segments and snapshots, continuing past damaged files."""
-    segment_starts = first_sequences(directory)
+    segment_starts = list_segment_starts(directory)
     segments = []
     expected_first: int | None = None
     for index, first in enumerate(segment_starts):
         report = _verify_segment(directory, first, expected_first, is_last=index == len(segment_starts) - 1)
         segments.append(report)
-        expected_first = None if report.problem else report.last + 1
+        expected_first = None if report.problem else report.last_sequence + 1
     snapshots = [_verify_snapshot(directory, sequence) for sequence in snapshot_sequences(directory)]
     return VerificationReport(tuple(segments), tuple(snapshots))
 
 
-def dump(directory: Path, after: int = 0, up_to: int | None = None) -> Iterator[Record]:
+def dump(directory: Path, after: int = 0, up_to: int | None = None) -> Iterator[JournalRecord]:
     """Yield the records with `after < sequence <= up_to`, oldest first.
 
     Raises:
@@ -93,18 +93,18 @@ def _verify_segment(
         with closing(SegmentReader(path)) as reader:
             for frame in reader.frames():
                 last_sequence = frame.sequence
-            torn_bytes = reader.finish(last=is_last)
+            torn_bytes = reader.check_tail(is_last=is_last)
     except JournalDamaged as error:
         problem = str(error)
     if not problem and expected_first not in {None, first}:
         expectation = f"a segment that begins with record {expected_first}, not {first}"
-        problem = str(JournalDamaged(str(directory / FOLDER), 0, expectation))
+        problem = str(JournalDamaged(str(directory / SEGMENTS_FOLDER), 0, expectation))
     return SegmentReport(path, first, last_sequence, path.stat().st_size, torn_bytes, problem)
 
 
 def _verify_snapshot(directory: Path, sequence: int) -> SnapshotReport:
     try:
-        snapshot = Snapshot.checked(directory, sequence)
+        snapshot = Snapshot.open_verified(directory, sequence)
     except JournalDamaged as error:
         return SnapshotReport(snapshot_path(directory, sequence), sequence, 0, 0, str(error))
     return SnapshotReport(snapshot.path, sequence, snapshot.manifest.quads, snapshot.size, "")

@@ -18,16 +18,16 @@ from pathlib import Path
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.model import QuadDelta
-from triplewire.broker.runtime.clock import since_boot
+from triplewire.broker.runtime.clock import seconds_since_boot
 from triplewire.broker.runtime.files import sync_folder
 from triplewire.broker.telemetry import metrics
 
 from .reader import JournalReader
 from .receipts import read_checkpoint_sequence
-from .record import Record, encode
-from .repair import set_aside
-from .segment import FOLDER
-from .segments import Segments
+from .record import JournalRecord, encode_record
+from .repair import set_aside_segments
+from .segment import SEGMENTS_FOLDER
+from .segments import SegmentFiles
 from .snapshot import snapshot_sequences
 
 log = logging.getLogger("triplewire.broker.journal")
@@ -45,13 +45,13 @@ class Journal:
         self.directory = directory
         self._config = config
         self._lock = lock
-        self._segments = Segments(directory, config)
-        end = self._segments.find_end()
+        self._segments = SegmentFiles(directory, config)
+        end = self._segments.open_at_end()
         snapshots = snapshot_sequences(directory)
         self.torn_bytes = end.torn_bytes
         # If the segments were deleted but the snapshots were not, do not reuse the snapshots' sequence numbers.
-        self._last = self._committed_sequence = max([end.sequence, *snapshots])
-        if self._last > end.sequence:
+        self._last_sequence = self._committed_sequence = max([end.sequence, *snapshots])
+        if self._last_sequence > end.sequence:
             self._segments.close()
         self._uncommitted_bytes = 0
         self._clock = _RecordClock(end.time_ms)
@@ -60,7 +60,7 @@ class Journal:
         self._fully_synced_at = 0.0  # time.monotonic() when all appended records were last durable
         snapshot_sequence = snapshots[-1] if snapshots else 0
         self._bytes_at_last_snapshot = (
-            -self._segments.size_after(snapshot_sequence) if snapshot_sequence < self._last else 0
+            -self._segments.size_after(snapshot_sequence) if snapshot_sequence < self._last_sequence else 0
         )
 
     @classmethod
@@ -73,7 +73,7 @@ class Journal:
         """
         lock = DirectoryLock(directory)
         try:
-            (directory / FOLDER).mkdir(exist_ok=True)
+            (directory / SEGMENTS_FOLDER).mkdir(exist_ok=True)
             sync_folder(directory)
             return cls(directory, config, lock)
         except OSError as error:
@@ -85,16 +85,16 @@ class Journal:
             lock.release()
             raise
 
-    def begin_after(self, sequence: int) -> None:
+    def restart_after(self, sequence: int) -> None:
         """Set all segments aside, and start an empty journal after the snapshot with number `sequence`.
 
         Raises:
             OSError: A segment cannot be renamed.
         """
-        self._segments.abandon()
-        set_aside(self.directory)
-        self._segments = Segments(self.directory, self._config)
-        self._last = self._committed_sequence = sequence
+        self._segments.close_without_sync()
+        set_aside_segments(self.directory)
+        self._segments = SegmentFiles(self.directory, self._config)
+        self._last_sequence = self._committed_sequence = sequence
         self._uncommitted_bytes = 0
         self._appended_records = self._appended_bytes = self._synced_bytes = 0
         self._bytes_at_last_snapshot = 0
@@ -102,10 +102,10 @@ class Journal:
     @property
     def last_sequence(self) -> int:
         """Sequence number of the last appended record, or 0 if there has never been a record."""
-        return self._last
+        return self._last_sequence
 
     @property
-    def settled_sequence(self) -> int:
+    def committed_sequence(self) -> int:
         """Sequence number of the last record that has also been applied to the store."""
         return self._committed_sequence
 
@@ -117,8 +117,8 @@ class Journal:
     @property
     def first_sequence(self) -> int:
         """Sequence number of the oldest retained record, or of the next record if the journal is empty."""
-        first = self._segments.first
-        return self._last + 1 if first is None else first
+        first = self._segments.first_sequence
+        return self._last_sequence + 1 if first is None else first
 
     def append(self, delta: QuadDelta, client: str, now: float) -> int:
         """Append a record for `delta` and return its sequence number. `now` is in seconds since the epoch.
@@ -132,24 +132,24 @@ class Journal:
             MalformedRequest: A term cannot be written as N-Quads. The journal is unchanged.
             StoreError: The write failed. The journal is unchanged, and the next append may succeed.
         """
-        sequence = self._last + 1
+        sequence = self._last_sequence + 1
         now_ms, last_ms = int(now * 1000), self._clock.last_ms
-        is_clock_corrected = now_ms < last_ms and self._clock.is_ahead(
-            now_ms, self._segments.stored()[0].time_ms
+        is_clock_corrected = now_ms < last_ms and self._clock.was_clock_ahead(
+            now_ms, self._segments.list_segments()[0].time_ms
         )
         time_ms = now_ms if is_clock_corrected else max(now_ms, last_ms)
-        data = encode(Record.of(delta, sequence, time_ms, client))
+        data = encode_record(JournalRecord.from_delta(delta, sequence, time_ms, client))
         try:
-            self._segments.append(data, sequence, time_ms, anew=is_clock_corrected)
+            self._segments.append(data, sequence, time_ms, new_segment=is_clock_corrected)
         except StoreError:
             metrics.APPEND_FAILED.inc()
             raise
         if self._appended_bytes == self._synced_bytes:
             self._fully_synced_at = time.monotonic()
-        self._committed_sequence = self._last
-        self._last = sequence
+        self._committed_sequence = self._last_sequence
+        self._last_sequence = sequence
         self._uncommitted_bytes = len(data)
-        self._clock.take(time_ms, now_ms)
+        self._clock.note_timestamp(time_ms, now_ms)
         if is_clock_corrected:
             log.warning(
                 "the clock was ahead by %.0f s until record %d", (last_ms - now_ms) / 1000, sequence - 1
@@ -158,33 +158,33 @@ class Journal:
         self._appended_bytes += len(data)
         return sequence
 
-    def try_room(self, size: int) -> None:
+    def check_free_space(self, size: int) -> None:
         """Check that a record of `size` bytes could be appended. The caller must prevent concurrent appends.
 
         Raises:
             StoreError: Such a record cannot be written.
         """
-        self._segments.try_room(size)
+        self._segments.check_free_space(size)
 
     @property
     def failure(self) -> str:
         """The error that blocks appending until `resume_after_failure` is called, or an empty string."""
         return self._segments.failure
 
-    def go_on(self) -> None:
+    def resume_after_failure(self) -> None:
         """Allow appending again after a `failure`. A snapshot must already hold every committed record.
 
         Raises:
             StoreError: The disk still fails.
         """
-        self._segments.go_on(self._committed_sequence + 1, self._clock.last_ms)
-        self._last = self._committed_sequence
+        self._segments.resume_after_failure(self._committed_sequence + 1, self._clock.last_ms)
+        self._last_sequence = self._committed_sequence
         self._uncommitted_bytes = 0
         self._synced_bytes = self._appended_bytes
 
-    def settle(self) -> None:
+    def commit_last(self) -> None:
         """Mark the last appended record as applied to the store, which makes the record visible to readers."""
-        self._committed_sequence = self._last
+        self._committed_sequence = self._last_sequence
         self._uncommitted_bytes = 0
 
     def undo_last(self) -> None:
@@ -194,8 +194,8 @@ class Journal:
             StoreError: The record cannot be removed. Appending then fails until `resume_after_failure` is called.
         """
         assert self._uncommitted_bytes, "a committed record cannot be undone"
-        self._segments.cut(self._uncommitted_bytes)
-        self._last -= 1
+        self._segments.undo_append(self._uncommitted_bytes)
+        self._last_sequence -= 1
         self._appended_records -= 1
         self._appended_bytes -= self._uncommitted_bytes
         self._synced_bytes = min(self._synced_bytes, self._appended_bytes)
@@ -229,7 +229,7 @@ class Journal:
 
     def read(self, after: int = 0) -> JournalReader:
         """Return a reader of the committed records after sequence number `after`, usable from any thread."""
-        return JournalReader(self.directory, after, settled=lambda: self._committed_sequence)
+        return JournalReader(self.directory, after, get_committed=lambda: self._committed_sequence)
 
     def is_snapshot_due(self) -> bool:
         """Return whether enough bytes were appended since the last snapshot to require a new snapshot."""
@@ -240,19 +240,19 @@ class Journal:
         """Number of bytes appended since the journal was opened."""
         return self._appended_bytes
 
-    def snapshot_made(self, appended_bytes: int) -> None:
+    def mark_snapshot_taken(self, appended_bytes: int) -> None:
         """Record that a snapshot covers the first `appended_bytes` bytes appended since the journal was opened."""
         self._bytes_at_last_snapshot = appended_bytes
 
-    def retain(self, now: float) -> int:
+    def apply_retention(self, now: float) -> int:
         """Delete segments beyond the age or size limit that every snapshot covers, and return their number."""
-        return self._segments.retain(self._last_obsolete_sequence(), int(now * 1000))
+        return self._segments.apply_retention(self._last_obsolete_sequence(), int(now * 1000))
 
     def statistics(self) -> JournalStatistics:
         """Return the journal's current sequence numbers, sizes and counters."""
         return JournalStatistics(
             first_sequence=self.first_sequence,
-            last_sequence=self._last,
+            last_sequence=self._last_sequence,
             segments=self._segments.count,
             size=self._segments.size,
             appended_records=self._appended_records,
@@ -341,7 +341,7 @@ class _RecordClock:
         self._boot_offset_ms: int | None = None
         self._offset_before_jump_ms: int | None = None
 
-    def is_ahead(self, now_ms: int, first_ms: int) -> bool:
+    def was_clock_ahead(self, now_ms: int, first_ms: int) -> bool:
         """Return whether the last record's timestamp was too late, and `now_ms` is correct.
 
         `first_ms` is the timestamp of the oldest retained record.
@@ -355,7 +355,7 @@ class _RecordClock:
         )
         return is_jump_reverted or (behind_ms > _MAX_CLOCK_SETBACK_MS and now_ms >= first_ms)
 
-    def take(self, time_ms: int, now_ms: int) -> None:
+    def note_timestamp(self, time_ms: int, now_ms: int) -> None:
         """Remember that a record was stamped `time_ms` while the system clock showed `now_ms`."""
         offset_ms = self._offset_from_boot(now_ms)
         if self._boot_offset_ms is not None and offset_ms - self._boot_offset_ms > _MIN_CLOCK_JUMP_MS:
@@ -370,4 +370,4 @@ class _RecordClock:
 
 def since_boot_ms() -> int:
     """Return the milliseconds since boot, which changes of the system clock do not affect."""
-    return int(since_boot() * 1000)
+    return int(seconds_since_boot() * 1000)

@@ -15,17 +15,17 @@ from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad, RdfFormat
 
 from triplewire.broker.errors import MalformedRequest
 
-WRITER = pyoxigraph.__version__
-_AT_ONCE = 10_000
+OXIGRAPH_VERSION = pyoxigraph.__version__
+_SERIALIZE_BATCH_QUADS = 10_000
 # Matches a line whose terms can be counted without a parser. The group captures the graph name.
-_IRI = rb'<[^<>"\\\x00-\x20]*+>'
+_IRI_PATTERN = rb'<[^<>"\\\x00-\x20]*+>'
 _SIMPLE_LINE_PATTERN = re.compile(
-    rb'^%b %b (?:%b|"[^<>"\\\r\n]*+"(?:\^\^%b)?+)( %b)?+ \.$' % ((_IRI,) * 5), re.MULTILINE
+    rb'^%b %b (?:%b|"[^<>"\\\r\n]*+"(?:\^\^%b)?+)( %b)?+ \.$' % ((_IRI_PATTERN,) * 5), re.MULTILINE
 )
 _MAX_REGEX_CHECK_BYTES = 2048
 
 
-def lines(quads: Collection[Quad]) -> bytes:
+def serialize_quads(quads: Collection[Quad]) -> bytes:
     """Serialize `quads` as N-Quads, preserving blank node labels.
 
     The output is verified. A lenient parser can let in an IRI that contains `>`, and its line would read back as a
@@ -34,9 +34,9 @@ def lines(quads: Collection[Quad]) -> bytes:
     Raises:
         MalformedRequest: A term does not survive the round trip.
     """
-    if len(quads) > _AT_ONCE:
+    if len(quads) > _SERIALIZE_BATCH_QUADS:
         remaining = iter(quads)
-        return b"".join(iter(lambda: lines(list(islice(remaining, _AT_ONCE))), b""))
+        return b"".join(iter(lambda: serialize_quads(list(islice(remaining, _SERIALIZE_BATCH_QUADS))), b""))
     if not quads:
         return b""
     quad_list = list(quads)
@@ -44,7 +44,7 @@ def lines(quads: Collection[Quad]) -> bytes:
     assert text is not None
     try:
         round_trips = text.count(b"\n") == len(quad_list) and (
-            _passes_regex_check(text, quad_list) or list(read_lines(text)) == quad_list
+            _passes_regex_check(text, quad_list) or list(parse_quads(text)) == quad_list
         )
     except SyntaxError:
         round_trips = False
@@ -64,7 +64,7 @@ def _passes_regex_check(text: bytes, quads: list[Quad]) -> bool:
     ]
 
 
-def read_lines(text: bytes) -> Iterator[Quad]:
+def parse_quads(text: bytes) -> Iterator[Quad]:
     """Parse N-Quads text into quads.
 
     Raises:
@@ -74,12 +74,12 @@ def read_lines(text: bytes) -> Iterator[Quad]:
     return pyoxigraph.parse(text, format=RdfFormat.N_QUADS, lenient=True)
 
 
-def rewritten(text: bytes) -> bytes:
+def normalize_lines(text: bytes) -> bytes:
     """Serialize N-Quads from another version of Oxigraph again, as the installed version writes them."""
-    return pyoxigraph.serialize(read_lines(text), format=RdfFormat.N_QUADS) or b""
+    return pyoxigraph.serialize(parse_quads(text), format=RdfFormat.N_QUADS) or b""
 
 
-def by_blank_nodes(text: bytes) -> tuple[bytes, bytes]:
+def split_by_blank_nodes(text: bytes) -> tuple[bytes, bytes]:
     """Split N-Quads into the lines without blank nodes and the lines that may have some (`_:` may be in a literal)."""
     if b"_:" not in text:
         return text, b""
@@ -90,24 +90,24 @@ def by_blank_nodes(text: bytes) -> tuple[bytes, bytes]:
     return b"\n".join(plain), b"\n".join([*labeled, b""])
 
 
-def load_plain(store: pyoxigraph.Store, text: bytes) -> None:
+def load_without_blank_nodes(store: pyoxigraph.Store, text: bytes) -> None:
     """Add N-Quads without blank nodes to `store`, using Oxigraph's fast loader, which would relabel blank nodes."""
     if text:
         store.load(text, format=RdfFormat.N_QUADS, lenient=True)
 
 
-def load_labeled(store: pyoxigraph.Store, text: bytes) -> None:
+def load_with_blank_nodes(store: pyoxigraph.Store, text: bytes) -> None:
     """Add N-Quads to `store`, preserving blank node labels."""
     if text:
-        store.extend(read_lines(text))
+        store.extend(parse_quads(text))
 
 
-def graph_text(graph: NamedNode | BlankNode) -> str:
+def format_graph_name(graph: NamedNode | BlankNode) -> str:
     """Format a graph name as a string that `parse_graph_name` accepts."""
     return f"_:{graph.value}" if isinstance(graph, BlankNode) else graph.value
 
 
-def read_graph(text: str) -> NamedNode | BlankNode:
+def parse_graph_name(text: str) -> NamedNode | BlankNode:
     """Parse a graph name: an IRI, or a blank node label that starts with `_:`.
 
     Raises:
@@ -116,7 +116,7 @@ def read_graph(text: str) -> NamedNode | BlankNode:
     return BlankNode(text[2:]) if text.startswith("_:") else NamedNode(text)
 
 
-def graphs_of(quads: Iterable[Quad]) -> set[NamedNode | BlankNode]:
+def named_graphs_of(quads: Iterable[Quad]) -> set[NamedNode | BlankNode]:
     """Return the named graphs in which `quads` occur."""
     graph_names = {quad.graph_name for quad in quads}
     return {graph for graph in graph_names if isinstance(graph, NamedNode | BlankNode)}

@@ -9,9 +9,9 @@ from typing import Self
 
 from triplewire.broker.errors import JournalDamaged, StoreError
 
-from .quad_lines import WRITER
-from .record import Frame, Record, decode, encode, frame_bytes
-from .segment import EVERY, FOLDER, SegmentReader, first_sequences, segment_path
+from .quad_lines import OXIGRAPH_VERSION
+from .record import JournalRecord, RecordFrame, decode_record, encode_frame, encode_record
+from .segment import MAX_SEQUENCE, SEGMENTS_FOLDER, SegmentReader, list_segment_starts, segment_path
 
 
 class JournalReader:
@@ -26,19 +26,21 @@ class JournalReader:
             Later records may still be undone, and are not read.
     """
 
-    def __init__(self, directory: Path, after: int = 0, *, settled: Callable[[], int] | None = None) -> None:
+    def __init__(
+        self, directory: Path, after: int = 0, *, get_committed: Callable[[], int] | None = None
+    ) -> None:
         self._directory = directory
         self._last_read_sequence = after
-        self._get_committed_sequence = settled
+        self._get_committed_sequence = get_committed
         self._segment: SegmentReader | None = None
         self.torn_bytes = 0
 
     @property
-    def next(self) -> int:
+    def next_sequence(self) -> int:
         """Sequence number of the next record to read."""
         return self._last_read_sequence + 1
 
-    def __iter__(self) -> Iterator[Record]:
+    def __iter__(self) -> Iterator[JournalRecord]:
         """Yield the records that are currently available.
 
         Raises:
@@ -47,17 +49,19 @@ class JournalReader:
         """
         for frame in self.frames():
             try:
-                record = decode(frame) if self._is_current_version() else decode(frame).rewritten()
+                record = (
+                    decode_record(frame) if self._is_current_version() else decode_record(frame).normalized()
+                )
             except (ValueError, SyntaxError) as error:
-                raise self.damaged(f"N-Quads before it: {error}") from error
+                raise self.damage_error(f"N-Quads before it: {error}") from error
             yield record
 
-    def frames(self) -> Iterator[Frame]:
+    def frames(self) -> Iterator[RecordFrame]:
         """Yield the available records as frames, with checksums verified but payloads not decoded."""
         while True:
-            limit = EVERY if self._get_committed_sequence is None else self._get_committed_sequence()
+            limit = MAX_SEQUENCE if self._get_committed_sequence is None else self._get_committed_sequence()
             # List the segments before reading: a segment that has a successor is complete.
-            segment_starts = first_sequences(self._directory)
+            segment_starts = list_segment_starts(self._directory)
             if self._last_read_sequence >= limit or not segment_starts:
                 return
             segment = self._segment or self._open_first_segment(segment_starts)
@@ -65,28 +69,34 @@ class JournalReader:
                 if frame.sequence > self._last_read_sequence:
                     self._last_read_sequence = frame.sequence
                     yield frame
-            index = bisect_right(segment_starts, segment.first)
+            index = bisect_right(segment_starts, segment.first_sequence)
             next_first = segment_starts[index] if index < len(segment_starts) else None
             if self._last_read_sequence >= limit:
                 return
             if next_first is None:
-                self.torn_bytes = segment.finish(last=True) if self._get_committed_sequence is None else 0
+                self.torn_bytes = (
+                    segment.check_tail(is_last=True) if self._get_committed_sequence is None else 0
+                )
                 return
-            segment.finish(last=False)
-            self._follow(segment, next_first, is_retained=segment.first in segment_starts)
+            segment.check_tail(is_last=False)
+            self._advance_to_next_segment(
+                segment, next_first, is_retained=segment.first_sequence in segment_starts
+            )
 
-    def encoded(self) -> Iterator[tuple[int, bytes]]:
+    def encoded_records(self) -> Iterator[tuple[int, bytes]]:
         """Yield the sequence number and bytes of each record, normalized for the installed version of Oxigraph."""
         for frame in self.frames():
             yield (
                 frame.sequence,
-                frame_bytes(*frame) if self._is_current_version() else encode(decode(frame).rewritten()),
+                encode_frame(*frame)
+                if self._is_current_version()
+                else encode_record(decode_record(frame).normalized()),
             )
 
-    def damaged(self, expected: str) -> JournalDamaged:
+    def damage_error(self, expected: str) -> JournalDamaged:
         """Build a `JournalDamaged` error for the reader's current file and offset."""
         if self._segment is None:
-            return JournalDamaged(str(self._directory / FOLDER), 0, expected)
+            return JournalDamaged(str(self._directory / SEGMENTS_FOLDER), 0, expected)
         return JournalDamaged(str(self._segment.path), self._segment.offset, expected)
 
     def close(self) -> None:
@@ -106,29 +116,29 @@ class JournalReader:
         segment = self._segment
         assert segment is not None
         assert segment.header is not None
-        return segment.header.writer == WRITER
+        return segment.header.oxigraph_version == OXIGRAPH_VERSION
 
     def _open_first_segment(self, segment_starts: list[int]) -> SegmentReader:
-        index = bisect_right(segment_starts, self.next)
+        index = bisect_right(segment_starts, self.next_sequence)
         if index == 0:
             raise StoreError(
-                f"the journal begins with record {segment_starts[0]}; record {self.next} is not kept"
+                f"the journal begins with record {segment_starts[0]}; record {self.next_sequence} is not kept"
             )
-        self._segment = self._open(segment_starts[index - 1])
+        self._segment = self._open_segment(segment_starts[index - 1])
         return self._segment
 
-    def _follow(self, segment: SegmentReader, next_first: int, *, is_retained: bool) -> None:
-        if next_first != segment.next:
+    def _advance_to_next_segment(self, segment: SegmentReader, next_first: int, *, is_retained: bool) -> None:
+        if next_first != segment.next_sequence:
             if not is_retained:
-                raise StoreError(f"record {segment.next} is not kept any more; it was read too late")
-            path = str(self._directory / FOLDER)
+                raise StoreError(f"record {segment.next_sequence} is not kept any more; it was read too late")
+            path = str(self._directory / SEGMENTS_FOLDER)
             raise JournalDamaged(
-                path, 0, f"a segment that begins with record {segment.next}, not {next_first}"
+                path, 0, f"a segment that begins with record {segment.next_sequence}, not {next_first}"
             )
         segment.close()
-        self._segment = self._open(next_first)
+        self._segment = self._open_segment(next_first)
 
-    def _open(self, first: int) -> SegmentReader:
+    def _open_segment(self, first: int) -> SegmentReader:
         path = segment_path(self._directory, first)
         try:
             return SegmentReader(path)

@@ -19,10 +19,17 @@ from typing import NamedTuple
 
 from triplewire.broker.model import QuadDelta
 
-from .quad_lines import graph_text, graphs_of, lines, read_graph, read_lines, rewritten
+from .quad_lines import (
+    format_graph_name,
+    named_graphs_of,
+    normalize_lines,
+    parse_graph_name,
+    parse_quads,
+    serialize_quads,
+)
 
-MAGIC = b"TWJr"
-HEADER = struct.Struct("<4sIIIQQI")
+RECORD_MAGIC = b"TWJr"
+RECORD_HEADER = struct.Struct("<4sIIIQQI")
 _HEADER_WITHOUT_CRC = struct.Struct("<4sIIIQQ")
 _FIELD_LENGTHS = struct.Struct("<IIII")
 _FLAG_DEFLATED = 1
@@ -31,7 +38,7 @@ _PAYLOAD_TERMINATOR = b"\n"
 RECEIPT_SEPARATOR = "\x1f"
 
 
-class Frame(NamedTuple):
+class RecordFrame(NamedTuple):
     """An undecoded record from a segment, whose checksums have been verified."""
 
     sequence: int
@@ -40,7 +47,7 @@ class Frame(NamedTuple):
     payload: bytes
 
 
-class Record(NamedTuple):
+class JournalRecord(NamedTuple):
     """One change to the dataset: its client, its timestamp, and the inserted and deleted quads as N-Quads.
 
     `graphs` lists the named graphs that the change created or inserted quads into. `receipt` has the details of a
@@ -53,7 +60,7 @@ class Record(NamedTuple):
     inserted: bytes
     deleted: bytes
     graphs: tuple[str, ...]
-    dropped: tuple[str, ...]
+    dropped_graphs: tuple[str, ...]
     receipt: str = ""
 
     @property
@@ -62,45 +69,45 @@ class Record(NamedTuple):
         return f"{self.receipt}{RECEIPT_SEPARATOR}{self.client}" if self.receipt else self.client
 
     @classmethod
-    def of(cls, delta: QuadDelta, sequence: int, time_ms: int, origin: str) -> Record:
+    def from_delta(cls, delta: QuadDelta, sequence: int, time_ms: int, origin: str) -> JournalRecord:
         """Create the record for `delta`.
 
         Raises:
             MalformedRequest: A term cannot be written as N-Quads.
         """
-        existing_graphs = graphs_of(delta.inserted)
-        if delta.created:
-            existing_graphs |= delta.created
+        existing_graphs = named_graphs_of(delta.inserted)
+        if delta.created_graphs:
+            existing_graphs |= delta.created_graphs
         receipt, client = split_origin(origin)
         return cls(
             sequence,
             time_ms,
             client,
-            lines(delta.inserted),
-            lines(delta.deleted),
-            tuple(map(graph_text, existing_graphs)),
-            tuple(map(graph_text, delta.dropped)),
+            serialize_quads(delta.inserted),
+            serialize_quads(delta.deleted),
+            tuple(map(format_graph_name, existing_graphs)),
+            tuple(map(format_graph_name, delta.dropped_graphs)),
             receipt,
         )
 
-    def rewritten(self) -> Record:
+    def normalized(self) -> JournalRecord:
         """Return a copy with the N-Quads as the installed version of Oxigraph writes them.
 
         Raises:
             SyntaxError: The record's quads are not valid N-Quads.
         """
-        return self._replace(inserted=rewritten(self.inserted), deleted=rewritten(self.deleted))
+        return self._replace(inserted=normalize_lines(self.inserted), deleted=normalize_lines(self.deleted))
 
     def delta(self) -> QuadDelta:
         """Parse the record into a `QuadDelta`."""
-        inserted = frozenset(read_lines(self.inserted))
-        implied_graphs = graphs_of(inserted)
-        created = frozenset(map(read_graph, self.graphs)) - implied_graphs
+        inserted = frozenset(parse_quads(self.inserted))
+        implied_graphs = named_graphs_of(inserted)
+        created = frozenset(map(parse_graph_name, self.graphs)) - implied_graphs
         return QuadDelta(
             inserted,
-            frozenset(read_lines(self.deleted)),
+            frozenset(parse_quads(self.deleted)),
             created,  # type: ignore[arg-type]  # only graphs with quads can be named by blank nodes
-            frozenset(map(read_graph, self.dropped)),  # type: ignore[arg-type]  # same reason as for `created`
+            frozenset(map(parse_graph_name, self.dropped_graphs)),  # type: ignore[arg-type]  # same reason as for `created`
         )
 
 
@@ -110,26 +117,28 @@ def split_origin(origin: str) -> tuple[str, str]:
     return (receipt, client) if separator else ("", origin)
 
 
-def encode(record: Record) -> bytes:
+def encode_record(record: JournalRecord) -> bytes:
     """Encode a record as the bytes that a segment stores."""
     origin = record.origin.encode("utf-8", "replace")
     graphs = "\n".join(record.graphs).encode()
-    dropped = "\n".join(record.dropped).encode()
+    dropped = "\n".join(record.dropped_graphs).encode()
     lengths = _FIELD_LENGTHS.pack(len(origin), len(graphs), len(dropped), len(record.deleted))
     body = b"".join((lengths, origin, graphs, dropped, record.deleted, record.inserted))
     flags = 0
     if len(body) > _MIN_DEFLATE_BYTES and len(deflated := zlib.compress(body, 1)) < len(body):
         body, flags = deflated, _FLAG_DEFLATED
-    return frame_bytes(record.sequence, record.time_ms, flags, body + _PAYLOAD_TERMINATOR)
+    return encode_frame(record.sequence, record.time_ms, flags, body + _PAYLOAD_TERMINATOR)
 
 
-def frame_bytes(sequence: int, time_ms: int, flags: int, payload: bytes) -> bytes:
+def encode_frame(sequence: int, time_ms: int, flags: int, payload: bytes) -> bytes:
     """Encode the fields of a `RecordFrame` as the bytes that a segment stores."""
-    header = _HEADER_WITHOUT_CRC.pack(MAGIC, flags, len(payload), zlib.crc32(payload), sequence, time_ms)
+    header = _HEADER_WITHOUT_CRC.pack(
+        RECORD_MAGIC, flags, len(payload), zlib.crc32(payload), sequence, time_ms
+    )
     return b"".join((header, zlib.crc32(header).to_bytes(4, "little"), payload))
 
 
-def origin_of(frame: Frame) -> str:
+def read_origin(frame: RecordFrame) -> str:
     """Return the origin of the record in a frame without decoding its quads.
 
     Raises:
@@ -146,7 +155,7 @@ def origin_of(frame: Frame) -> str:
     return body[_FIELD_LENGTHS.size : _FIELD_LENGTHS.size + length].decode()
 
 
-def decode(frame: Frame) -> Record:
+def decode_record(frame: RecordFrame) -> JournalRecord:
     """Decode the record in a frame.
 
     Raises:
@@ -166,7 +175,7 @@ def decode(frame: Frame) -> Record:
     deleted_start = dropped_start + dropped_length
     inserted_start = deleted_start + deleted_length
     receipt, client = split_origin(body[_FIELD_LENGTHS.size : graphs_start].decode())
-    return Record(
+    return JournalRecord(
         frame.sequence,
         frame.time_ms,
         client,

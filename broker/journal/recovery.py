@@ -25,12 +25,17 @@ import pyoxigraph
 
 from triplewire.broker.errors import JournalDamaged, StoreError
 
-from .moment import Moment, sequence_at
-from .quad_lines import by_blank_nodes, load_labeled, load_plain, read_graph
+from .point_in_time import PointInTime, sequence_at
+from .quad_lines import (
+    load_with_blank_nodes,
+    load_without_blank_nodes,
+    parse_graph_name,
+    split_by_blank_nodes,
+)
 from .reader import JournalReader
-from .record import Record
-from .segment import first_sequences
-from .snapshot import FOLDER, Snapshot, snapshot_sequences
+from .record import JournalRecord
+from .segment import list_segment_starts
+from .snapshot import SNAPSHOTS_FOLDER, Snapshot, snapshot_sequences
 
 log = logging.getLogger("triplewire.broker.journal.past")
 
@@ -44,48 +49,48 @@ class NetChange:
     """
 
     def __init__(self) -> None:
-        self.lines: dict[bytes, bool] = {}
-        self.graphs: dict[str, bool] = {}
+        self.line_presence: dict[bytes, bool] = {}
+        self.graph_presence: dict[str, bool] = {}
 
-    def redo(self, record: Record) -> None:
+    def redo(self, record: JournalRecord) -> None:
         """Apply a record, overriding the effect of earlier records."""
-        lines = self.lines
+        lines = self.line_presence
         for line in record.deleted.split(b"\n"):
             lines[line] = False
         for line in record.inserted.split(b"\n"):
             lines[line] = True
         lines.pop(b"", None)
-        for graph in record.dropped:
-            self.graphs[graph] = False
+        for graph in record.dropped_graphs:
+            self.graph_presence[graph] = False
         for graph in record.graphs:
-            self.graphs[graph] = True
+            self.graph_presence[graph] = True
 
-    def undo(self, record: Record) -> None:
+    def undo(self, record: JournalRecord) -> None:
         """Revert a record after the target sequence number, for the quads and graphs that are still undecided.
 
         It is unknown whether a graph existed, empty, before its first quad was inserted, so such a graph is kept.
         """
         for line in record.deleted.split(b"\n"):
-            self.lines.setdefault(line, True)
+            self.line_presence.setdefault(line, True)
         for line in record.inserted.split(b"\n"):
-            self.lines.setdefault(line, False)
-        self.lines.pop(b"", None)
+            self.line_presence.setdefault(line, False)
+        self.line_presence.pop(b"", None)
         delta = record.delta()
-        for graph in delta.dropped:
-            self.graphs.setdefault(graph.value, True)
-        for graph in delta.created:
-            self.graphs.setdefault(graph.value, False)
+        for graph in delta.dropped_graphs:
+            self.graph_presence.setdefault(graph.value, True)
+        for graph in delta.created_graphs:
+            self.graph_presence.setdefault(graph.value, False)
 
-    def without_named(self, text: bytes) -> bytes:
+    def remove_mentioned_lines(self, text: bytes) -> bytes:
         """Return N-Quads `text` without the quads that any of the records mentioned."""
-        if not self.lines:
+        if not self.line_presence:
             return text
-        remaining_lines = [line for line in text.split(b"\n") if line not in self.lines]
+        remaining_lines = [line for line in text.split(b"\n") if line not in self.line_presence]
         return b"\n".join(remaining_lines)
 
-    def there(self) -> list[bytes]:
+    def present_lines(self) -> list[bytes]:
         """Return the N-Quads lines that are present after all records."""
-        return [line for line, is_present in self.lines.items() if is_present]
+        return [line for line, is_present in self.line_presence.items() if is_present]
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,26 +101,26 @@ class RebuiltDataset:
     """
 
     sequence: int
-    records: int
+    record_count: int
     torn_bytes: int
     graphs: tuple[str, ...]
     snapshot: Snapshot | None
-    net: NetChange
+    net_change: NetChange
 
-    def texts(self) -> Iterator[bytes]:
+    def nquads_chunks(self) -> Iterator[bytes]:
         """Yield the dataset as chunks of N-Quads, each quad exactly once.
 
         Raises:
             JournalDamaged: The snapshot is damaged.
         """
         if self.snapshot is not None:
-            yield from map(self.net.without_named, self.snapshot.texts())
-        present_lines = self.net.there()
+            yield from map(self.net_change.remove_mentioned_lines, self.snapshot.nquads_chunks())
+        present_lines = self.net_change.present_lines()
         for start in range(0, len(present_lines), _LINES_PER_CHUNK):
             yield b"\n".join([*present_lines[start : start + _LINES_PER_CHUNK], b""])
 
 
-def past(directory: Path, up_to: Moment | None = None) -> RebuiltDataset:
+def rebuild_dataset(directory: Path, up_to: PointInTime | None = None) -> RebuiltDataset:
     """Reconstruct the dataset at a sequence number or time, or the latest dataset if `up_to` is None.
 
     This only reads, and takes no lock. A damaged snapshot is skipped with a warning, in favor of an older snapshot.
@@ -142,7 +147,7 @@ def past(directory: Path, up_to: Moment | None = None) -> RebuiltDataset:
             last_sequence = record.sequence
         _check_records_complete(reader, last_sequence, target, until)
         torn_bytes = reader.torn_bytes
-    graphs = dict.fromkeys(snapshot.manifest.graphs if snapshot else (), True) | net_change.graphs
+    graphs = dict.fromkeys(snapshot.manifest.graphs if snapshot else (), True) | net_change.graph_presence
     named_graphs = tuple(graph for graph, is_present in graphs.items() if is_present)
     return RebuiltDataset(
         last_sequence if target is None else target,
@@ -161,7 +166,7 @@ def _check_records_complete(
     if target is not None and last_sequence == target < until:
         raise StoreError(f"there is no journal that leads back to record {target}")
     if last_sequence < until:
-        raise reader.damaged(f"record {until}, which a snapshot may hold")
+        raise reader.damage_error(f"record {until}, which a snapshot may hold")
     if target is not None and last_sequence < target:
         raise StoreError(f"the journal ends with record {last_sequence}; record {target} does not exist yet")
 
@@ -176,16 +181,16 @@ def _choose_base_snapshot(directory: Path, target: int | None) -> Snapshot | Non
     count = len(sequences) if target is None else bisect_right(sequences, target)
     for sequence in [*reversed(sequences[:count]), *sequences[count:]]:
         try:
-            return Snapshot.checked(directory, sequence)
+            return Snapshot.open_verified(directory, sequence)
         except JournalDamaged as error:
             log.warning("skipping snapshot %d: %s", sequence, error)
-    segment_starts = first_sequences(directory)
+    segment_starts = list_segment_starts(directory)
     if 0 not in sequences and (not sequences or segment_starts[:1] == [1]):
         return None
     reason = (
         f"the journal begins with record {segment_starts[0]}" if segment_starts else "there is no journal"
     )
-    raise JournalDamaged(str(directory / FOLDER), 0, f"an intact snapshot: {reason}")
+    raise JournalDamaged(str(directory / SNAPSHOTS_FOLDER), 0, f"an intact snapshot: {reason}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -199,7 +204,7 @@ class RecoveryResult:
     torn_bytes: int
 
 
-def recover(directory: Path, store: pyoxigraph.Store, up_to: Moment | None = None) -> RecoveryResult:
+def recover(directory: Path, store: pyoxigraph.Store, up_to: PointInTime | None = None) -> RecoveryResult:
     """Fill the empty `store` from the newest intact snapshot and the records after it.
 
     `up_to` is a sequence number or a timezone-aware time; by default all records are applied. No file is modified; a
@@ -210,19 +215,19 @@ def recover(directory: Path, store: pyoxigraph.Store, up_to: Moment | None = Non
         StoreError: That state is no longer retained, or the store failed.
     """
     started_at = time.perf_counter()
-    state = past(directory, up_to)
+    state = rebuild_dataset(directory, up_to)
     try:
-        for plain, labeled in _prefetch(map(by_blank_nodes, state.texts())):
-            load_plain(store, plain)
-            load_labeled(store, labeled)
+        for plain, labeled in _prefetch(map(split_by_blank_nodes, state.nquads_chunks())):
+            load_without_blank_nodes(store, plain)
+            load_with_blank_nodes(store, labeled)
         for graph in state.graphs:
-            store.add_graph(read_graph(graph))
+            store.add_graph(parse_graph_name(graph))
     except (SyntaxError, ValueError, OSError) as error:
         raise StoreError(f"the store could not be filled from the journal: {error}") from error
     return RecoveryResult(
         sequence=state.sequence,
         snapshot=state.snapshot.manifest.sequence if state.snapshot is not None else None,
-        records=state.records,
+        records=state.record_count,
         seconds=time.perf_counter() - started_at,
         torn_bytes=state.torn_bytes,
     )

@@ -12,7 +12,7 @@ from pathlib import Path
 from triplewire.broker.errors import JournalDamaged
 from triplewire.broker.runtime.files import sync_folder, write_synced
 
-from .segment import FOLDER, HEADER_BYTES, SegmentReader, first_sequences, segment_path
+from .segment import SEGMENT_HEADER_BYTES, SEGMENTS_FOLDER, SegmentReader, list_segment_starts, segment_path
 from .snapshot import Snapshot, snapshot_path, snapshot_sequences
 
 
@@ -34,33 +34,35 @@ def repair(directory: Path) -> RepairResult:
     unusable_snapshots: list[int] = []
     for sequence in reversed(sequences):
         try:
-            until = Snapshot.checked(directory, sequence).manifest.until
+            until = Snapshot.open_verified(directory, sequence).manifest.until
         except JournalDamaged:
             unusable_snapshots.append(sequence)
             continue
         scan = _DamageScan(directory, sequence)
-        if scan.last >= until:
-            return RepairResult(tuple(_set_aside_snapshots(directory, unusable_snapshots) + scan.cut()))
+        if scan.last_intact_sequence >= until:
+            return RepairResult(
+                tuple(_set_aside_snapshots(directory, unusable_snapshots) + scan.set_aside_damage())
+            )
         unusable_snapshots.append(sequence)
-    segment_starts = first_sequences(directory)
+    segment_starts = list_segment_starts(directory)
     if segment_starts[:1] not in ([], [1]) or (sequences and not segment_starts):
         reason = (
             f"the journal begins with record {segment_starts[0]}" if segment_starts else "there is no journal"
         )
-        raise JournalDamaged(str(directory / FOLDER), 0, f"an intact snapshot: {reason}")
+        raise JournalDamaged(str(directory / SEGMENTS_FOLDER), 0, f"an intact snapshot: {reason}")
     scan = _DamageScan(directory, 0)
-    return RepairResult(tuple(_set_aside_snapshots(directory, unusable_snapshots) + scan.cut()))
+    return RepairResult(tuple(_set_aside_snapshots(directory, unusable_snapshots) + scan.set_aside_damage()))
 
 
 class _DamageScan:
     """Scan of the records after a snapshot, up to the first damage."""
 
     def __init__(self, directory: Path, snapshot_sequence: int) -> None:
-        self.last = snapshot_sequence
+        self.last_intact_sequence = snapshot_sequence
         self._directory = directory
         self._first_damage: tuple[int, JournalDamaged] | None = None
         self._later_segments: list[int] = []
-        segment_starts = first_sequences(directory)
+        segment_starts = list_segment_starts(directory)
         expected_first: int | None = None
         for index, first in enumerate(segment_starts):
             next_first = segment_starts[index + 1] if index + 1 < len(segment_starts) else None
@@ -71,14 +73,14 @@ class _DamageScan:
                 self._first_damage = (first, problem)
                 self._later_segments = segment_starts[index + 1 :]
                 return
-            expected_first = self.last + 1
+            expected_first = self.last_intact_sequence + 1
 
     def _scan_segment(
         self, first: int, expected_first: int | None, *, is_last: bool
     ) -> JournalDamaged | None:
         path = segment_path(self._directory, first)
-        if first > self.last + 1 or expected_first not in {None, first}:
-            return JournalDamaged(str(path), 0, f"record {self.last + 1}")
+        if first > self.last_intact_sequence + 1 or expected_first not in {None, first}:
+            return JournalDamaged(str(path), 0, f"record {self.last_intact_sequence + 1}")
         try:
             reader = SegmentReader(path)
         except JournalDamaged as error:
@@ -86,15 +88,15 @@ class _DamageScan:
         try:
             for _ in reader.frames():
                 pass
-            reader.finish(last=is_last)
+            reader.check_tail(is_last=is_last)
         except JournalDamaged as error:
             return JournalDamaged(error.path, reader.offset, error.expected)
         finally:
-            self.last = max(self.last, reader.next - 1)
+            self.last_intact_sequence = max(self.last_intact_sequence, reader.next_sequence - 1)
             reader.close()
         return None
 
-    def cut(self) -> list[str]:
+    def set_aside_damage(self) -> list[str]:
         """Set aside the damaged record and everything after it, and return messages that describe the actions."""
         if self._first_damage is None:
             return []
@@ -103,7 +105,7 @@ class _DamageScan:
             str(problem),
             *_split_damaged_segment(self._directory, first, problem.offset, self._later_segments),
         ]
-        return [*findings, f"the dataset is what it was after record {self.last}"]
+        return [*findings, f"the dataset is what it was after record {self.last_intact_sequence}"]
 
 
 def _set_aside_snapshots(directory: Path, sequences: list[int]) -> list[str]:
@@ -111,20 +113,20 @@ def _set_aside_snapshots(directory: Path, sequences: list[int]) -> list[str]:
     return [f"snapshot {path.name} is damaged, or depends on damaged records" for path in paths]
 
 
-def set_aside(directory: Path) -> None:
+def set_aside_segments(directory: Path) -> None:
     """Rename all segments to `.aside` files, because another source of the dataset supersedes them.
 
     Raises:
         OSError: A file cannot be renamed.
     """
-    for first in first_sequences(directory):
+    for first in list_segment_starts(directory):
         _rename_aside(segment_path(directory, first))
 
 
 def _split_damaged_segment(directory: Path, first: int, offset: int, later_segments: list[int]) -> list[str]:
     path = segment_path(directory, first)
     intact_copy = None
-    if offset > HEADER_BYTES:
+    if offset > SEGMENT_HEADER_BYTES:
         intact_copy = path.with_name(f"{path.name}.kept")
         with path.open("rb") as source:
             write_synced(intact_copy, source.read(offset))
@@ -136,7 +138,7 @@ def _split_damaged_segment(directory: Path, first: int, offset: int, later_segme
         f"{_rename_aside(segment_path(directory, sequence)).name} followed the damage"
         for sequence in later_segments
     ]
-    sync_folder(directory / FOLDER)
+    sync_folder(directory / SEGMENTS_FOLDER)
     return findings
 
 

@@ -26,44 +26,46 @@ from typing import NamedTuple
 from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.runtime.files import sync_folder
 
-from .quad_lines import WRITER
-from .record import HEADER, MAGIC, Frame
+from .quad_lines import OXIGRAPH_VERSION
+from .record import RECORD_HEADER, RECORD_MAGIC, RecordFrame
 
-FOLDER = "journal"
-EVERY = sys.maxsize
+SEGMENTS_FOLDER = "journal"
+MAX_SEQUENCE = sys.maxsize
 _FILE_SIGNATURE = b"TWJ\r\n\x1a\n\0"  # like PNG's, it reveals a copy that converted line endings
 _FORMAT_VERSION = 1
 _FILE_HEADER = struct.Struct("<8sIQQ16sI")
-HEADER_BYTES = _FILE_HEADER.size
+SEGMENT_HEADER_BYTES = _FILE_HEADER.size
 _SEGMENT_NAME_PATTERN = re.compile(r"(\d{20})\.twj")
-_CHUNK = 1024 * 1024
+_READ_CHUNK_BYTES = 1024 * 1024
 
 
 class SegmentHeader(NamedTuple):
     """Header of a segment: the sequence number and time of its first record, and the Oxigraph version that wrote it."""
 
-    first: int
+    first_sequence: int
     time_ms: int
-    writer: str
+    oxigraph_version: str
 
 
 def segment_path(directory: Path, first: int) -> Path:
     """Return the path of the segment that starts with record `first`, in the data directory `directory`."""
-    return directory / FOLDER / f"{first:020}.twj"
+    return directory / SEGMENTS_FOLDER / f"{first:020}.twj"
 
 
-def first_sequences(directory: Path) -> list[int]:
+def list_segment_starts(directory: Path) -> list[int]:
     """Return the first sequence number of every segment, in ascending order, from the file names."""
     try:
-        names = [path.name for path in (directory / FOLDER).iterdir()]
+        names = [path.name for path in (directory / SEGMENTS_FOLDER).iterdir()]
     except FileNotFoundError:
         return []
     return sorted(int(match[1]) for name in names if (match := _SEGMENT_NAME_PATTERN.fullmatch(name)))
 
 
-def file_header(first: int, time_ms: int) -> bytes:
+def encode_segment_header(first: int, time_ms: int) -> bytes:
     """Encode the header of a new segment."""
-    body = _FILE_HEADER.pack(_FILE_SIGNATURE, _FORMAT_VERSION, first, time_ms, WRITER.encode()[:16], 0)[:-4]
+    body = _FILE_HEADER.pack(
+        _FILE_SIGNATURE, _FORMAT_VERSION, first, time_ms, OXIGRAPH_VERSION.encode()[:16], 0
+    )[:-4]
     return body + zlib.crc32(body).to_bytes(4, "little")
 
 
@@ -74,13 +76,13 @@ def read_header(path: Path) -> SegmentHeader | None:
         JournalDamaged: The header is invalid, or belongs to another segment.
     """
     with path.open("rb") as file:
-        data = file.read(HEADER_BYTES)
+        data = file.read(SEGMENT_HEADER_BYTES)
     written = data.rstrip(b"\0")
-    if (len(data) < HEADER_BYTES or not written) and written[: len(_FILE_SIGNATURE)] == _FILE_SIGNATURE[
-        : len(written)
-    ]:
+    if (len(data) < SEGMENT_HEADER_BYTES or not written) and written[
+        : len(_FILE_SIGNATURE)
+    ] == _FILE_SIGNATURE[: len(written)]:
         return None
-    if len(data) < HEADER_BYTES or not data.startswith(_FILE_SIGNATURE):
+    if len(data) < SEGMENT_HEADER_BYTES or not data.startswith(_FILE_SIGNATURE):
         raise JournalDamaged(str(path), 0, "the beginning of a segment")
     _, version, first, time_ms, oxigraph_version, crc = _FILE_HEADER.unpack(data)
     if zlib.crc32(data[:-4]) != crc:
@@ -101,40 +103,42 @@ class SegmentReader:
     def __init__(self, path: Path) -> None:
         self.path = path
         self.header = read_header(path)
-        self.first = int(path.stem)
-        self.next = self.first
-        self.offset = HEADER_BYTES if self.header is not None else 0
+        self.first_sequence = int(path.stem)
+        self.next_sequence = self.first_sequence
+        self.offset = SEGMENT_HEADER_BYTES if self.header is not None else 0
         self._fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
 
-    def frames(self, limit: int = EVERY) -> Iterator[Frame]:
+    def frames(self, limit: int = MAX_SEQUENCE) -> Iterator[RecordFrame]:
         """Yield the complete records up to sequence number `limit`, without inspecting later bytes.
 
         Raises:
             JournalDamaged: The data is neither a record nor a torn tail.
         """
-        read_size = _CHUNK if self.header is not None else 0
-        while read_size and self.next <= limit:
+        read_size = _READ_CHUNK_BYTES if self.header is not None else 0
+        while read_size and self.next_sequence <= limit:
             data = os.pread(self._fd, read_size, self.offset)
             start_offset = self.offset
             may_continue = yield from self._parse_frames(data, limit)
             # If a record is larger than the chunk, read the entire record next time.
             next_record_bytes = _declared_record_size(data, self.offset - start_offset)
-            read_size = max(_CHUNK, next_record_bytes) if may_continue and len(data) == read_size else 0
+            read_size = (
+                max(_READ_CHUNK_BYTES, next_record_bytes) if may_continue and len(data) == read_size else 0
+            )
 
-    def _parse_frames(self, data: bytes, limit: int) -> Generator[Frame, None, bool]:
+    def _parse_frames(self, data: bytes, limit: int) -> Generator[RecordFrame, None, bool]:
         """Yield the frames in `data`, and return whether more frames may follow."""
         unpack, crc32, header_bytes = (
-            HEADER.unpack_from,
+            RECORD_HEADER.unpack_from,
             zlib.crc32,
-            HEADER.size,
+            RECORD_HEADER.size,
         )  # locals, since recovery reads millions
         position, last_header_start = 0, len(data) - header_bytes
-        while position <= last_header_start and self.next <= limit:
+        while position <= last_header_start and self.next_sequence <= limit:
             magic, flags, length, payload_crc, sequence, time_ms, header_crc = unpack(data, position)
             payload_start = position + header_bytes
-            if magic != MAGIC or crc32(data[position : payload_start - 4]) != header_crc:
+            if magic != RECORD_MAGIC or crc32(data[position : payload_start - 4]) != header_crc:
                 self._require_torn_tail(
-                    "the beginning of a record" if magic != MAGIC else "a header with its checksum"
+                    "the beginning of a record" if magic != RECORD_MAGIC else "a header with its checksum"
                 )
                 return False
             end = payload_start + length
@@ -144,25 +148,25 @@ class SegmentReader:
             if crc32(payload) != payload_crc:
                 self._require_torn_tail("a record with its checksum")
                 return False
-            if sequence != self.next:
-                raise self._damage_error(f"record {self.next}, not {sequence}")
+            if sequence != self.next_sequence:
+                raise self._damage_error(f"record {self.next_sequence}, not {sequence}")
             self.offset += end - position
-            self.next += 1
+            self.next_sequence += 1
             position = end
-            yield Frame(sequence, time_ms, flags, payload)
+            yield RecordFrame(sequence, time_ms, flags, payload)
         return True
 
-    def finish(self, *, last: bool) -> int:
+    def check_tail(self, *, is_last: bool) -> int:
         """Check the bytes after the last record that was read, and return the size of the torn tail.
 
         Raises:
             JournalDamaged: Bytes remain that are not a torn tail, or that are not in the last segment.
         """
         tail_bytes = os.fstat(self._fd).st_size - self.offset
-        if not last and self.header is None:
+        if not is_last and self.header is None:
             raise self._damage_error("a segment's header: later segments follow")
-        if tail_bytes and not last:
-            raise self._damage_error(f"record {self.next} in full: later segments follow")
+        if tail_bytes and not is_last:
+            raise self._damage_error(f"record {self.next_sequence} in full: later segments follow")
         if tail_bytes:
             self._require_torn_tail("the beginning of a record")
         return tail_bytes
@@ -178,11 +182,11 @@ class SegmentReader:
         tail = os.pread(self._fd, os.fstat(self._fd).st_size, self.offset)
         written = tail.rstrip(b"\0")
         if self.header is None:
-            is_torn = len(written) < HEADER_BYTES  # `read_header` has already checked the signature
+            is_torn = len(written) < SEGMENT_HEADER_BYTES  # `read_header` has already checked the signature
         else:
             is_torn = (
                 len(written) < _declared_record_size(tail, 0)
-                and written[: len(MAGIC)] == MAGIC[: len(written)]
+                and written[: len(RECORD_MAGIC)] == RECORD_MAGIC[: len(written)]
             )
         if not is_torn:
             raise self._damage_error(expected)
@@ -193,10 +197,10 @@ class SegmentReader:
 
 def _declared_record_size(data: bytes, offset: int) -> int:
     """Return the size that the record at `offset` declares, or the header size if its header is incomplete or invalid."""
-    header = data[offset : offset + HEADER.size]
-    if len(header) < HEADER.size or zlib.crc32(header[:-4]) != int.from_bytes(header[-4:], "little"):
-        return HEADER.size
-    return HEADER.size + int(HEADER.unpack(header)[2])
+    header = data[offset : offset + RECORD_HEADER.size]
+    if len(header) < RECORD_HEADER.size or zlib.crc32(header[:-4]) != int.from_bytes(header[-4:], "little"):
+        return RECORD_HEADER.size
+    return RECORD_HEADER.size + int(RECORD_HEADER.unpack(header)[2])
 
 
 class SegmentWriter:
@@ -207,7 +211,7 @@ class SegmentWriter:
 
     def __init__(self, path: Path, first: int, fd: int, size: int) -> None:
         self.path = path
-        self.first = first
+        self.first_sequence = first
         self.size = size
         self._fd = fd
         self._has_trailing_garbage = False
@@ -227,7 +231,7 @@ class SegmentWriter:
             raise _write_error(path, error) from error
         writer = cls(path, first, fd, 0)
         try:
-            writer.append(file_header(first, time_ms))
+            writer.append(encode_segment_header(first, time_ms))
             os.fsync(fd)
             sync_folder(path.parent)
         except (StoreError, OSError) as error:
@@ -250,7 +254,7 @@ class SegmentWriter:
         writer = cls(path, first, fd, size)
         if os.fstat(fd).st_size != size:
             try:
-                writer.cut(size)
+                writer.truncate_durably(size)
             except StoreError:
                 writer.close()
                 raise
@@ -274,7 +278,7 @@ class SegmentWriter:
             raise _write_error(self.path, error) from error
         self.size += len(data)
 
-    def take_back(self, byte_count: int) -> None:
+    def discard_tail(self, byte_count: int) -> None:
         """Remove the last `byte_count` bytes of the segment, without syncing.
 
         Raises:
@@ -284,13 +288,13 @@ class SegmentWriter:
         self._has_trailing_garbage = True
         self._truncate(self.size)
 
-    def cut(self, size: int) -> None:
+    def truncate_durably(self, size: int) -> None:
         """Truncate the segment to `size` bytes, and sync it.
 
         Raises:
             StoreError: The disk failed.
         """
-        self.take_back(self.size - size)
+        self.discard_tail(self.size - size)
         try:
             os.fsync(self._fd)
         except OSError as error:

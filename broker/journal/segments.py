@@ -15,14 +15,14 @@ from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.runtime.files import sync_folder
 from triplewire.broker.telemetry import metrics
 
-from .quad_lines import WRITER
+from .quad_lines import OXIGRAPH_VERSION
 from .segment import (
-    EVERY,
-    FOLDER,
-    HEADER_BYTES,
+    MAX_SEQUENCE,
+    SEGMENT_HEADER_BYTES,
+    SEGMENTS_FOLDER,
     SegmentReader,
     SegmentWriter,
-    first_sequences,
+    list_segment_starts,
     read_header,
     segment_path,
 )
@@ -31,12 +31,12 @@ from .segment import (
 class StoredSegment(NamedTuple):
     """A segment on disk: the sequence number and time of its first record, and its size in bytes."""
 
-    first: int
+    first_sequence: int
     time_ms: int
     size: int
 
 
-def dispensable(
+def count_deletable_segments(
     segments: Sequence[StoredSegment], covered_sequence: int, config: JournalConfig, now_ms: int
 ) -> int:
     """Return how many of the oldest segments may be deleted. The newest segment is always kept.
@@ -48,7 +48,7 @@ def dispensable(
     oldest_ms = now_ms - config.keep_s * 1000
     count = 0
     for segment, next_segment in pairwise(segments):
-        if next_segment.first - 1 > covered_sequence or not (
+        if next_segment.first_sequence - 1 > covered_sequence or not (
             total_bytes > config.keep_bytes or next_segment.time_ms < oldest_ms
         ):
             break
@@ -58,7 +58,7 @@ def dispensable(
 
 
 @dataclass(frozen=True, slots=True)
-class End:
+class JournalEnd:
     """End of the journal: the number and time of the last record, and the size of the torn tail that was truncated."""
 
     sequence: int
@@ -66,7 +66,7 @@ class End:
     torn_bytes: int
 
 
-class Segments:
+class SegmentFiles:
     """The segment files of a journal, of which the last is open for appending.
 
     Only the writer's thread may call `append` and `undo_append`. Other methods may be called from any thread.
@@ -80,20 +80,20 @@ class Segments:
         self._writer: SegmentWriter | None = None
         self._failure = ""
 
-    def find_end(self) -> End:
+    def open_at_end(self) -> JournalEnd:
         """Read the last segment to its end, truncate a torn tail, and prepare for appending.
 
         Raises:
             JournalDamaged: The last segment is damaged.
             StoreError, OSError: The segment cannot be read or written.
         """
-        segment_starts = first_sequences(self._directory)
+        segment_starts = list_segment_starts(self._directory)
         headerless_bytes = self._remove_if_headerless(segment_starts[-1]) if segment_starts else None
         if headerless_bytes is not None:
             segment_starts.pop()
         self._stored_segments = [self._stat_segment(first) for first in segment_starts]
         if not segment_starts:
-            return End(0, 0, headerless_bytes or 0)
+            return JournalEnd(0, 0, headerless_bytes or 0)
         with closing(SegmentReader(segment_path(self._directory, segment_starts[-1]))) as reader:
             return self._read_last_segment(reader, headerless_bytes)
 
@@ -102,7 +102,7 @@ class Segments:
         with closing(SegmentReader(segment_path(self._directory, first))) as reader:
             if reader.header is not None:
                 return None
-            torn_bytes = reader.finish(last=True)
+            torn_bytes = reader.check_tail(is_last=True)
         reader.path.unlink()
         sync_folder(reader.path.parent)
         return torn_bytes
@@ -114,28 +114,28 @@ class Segments:
             raise JournalDamaged(str(path), 0, "a segment's header: later segments follow")
         return StoredSegment(first, header.time_ms, path.stat().st_size)
 
-    def _read_last_segment(self, reader: SegmentReader, headerless_bytes: int | None) -> End:
+    def _read_last_segment(self, reader: SegmentReader, headerless_bytes: int | None) -> JournalEnd:
         time_ms = self._stored_segments[-1].time_ms
         for frame in reader.frames():
             time_ms = frame.time_ms
         # A new segment starts only after the previous segment was synced, so that segment cannot be torn.
-        torn_bytes = reader.finish(last=headerless_bytes is None)
+        torn_bytes = reader.check_tail(is_last=headerless_bytes is None)
         self._stored_segments[-1] = StoredSegment(
-            reader.first, self._stored_segments[-1].time_ms, reader.offset
+            reader.first_sequence, self._stored_segments[-1].time_ms, reader.offset
         )
         assert reader.header is not None
         # A segment has lines of only one Oxigraph version. After an upgrade, the next record starts a new segment.
-        if reader.header.writer == WRITER:
-            self._writer = SegmentWriter.reopen(reader.path, reader.first, reader.offset)
+        if reader.header.oxigraph_version == OXIGRAPH_VERSION:
+            self._writer = SegmentWriter.reopen(reader.path, reader.first_sequence, reader.offset)
         elif torn_bytes:
-            SegmentWriter.reopen(reader.path, reader.first, reader.offset).close()
-        return End(reader.next - 1, time_ms, torn_bytes + (headerless_bytes or 0))
+            SegmentWriter.reopen(reader.path, reader.first_sequence, reader.offset).close()
+        return JournalEnd(reader.next_sequence - 1, time_ms, torn_bytes + (headerless_bytes or 0))
 
     @property
-    def first(self) -> int | None:
+    def first_sequence(self) -> int | None:
         """Sequence number of the oldest retained record, or None if there are no segments."""
         with self._segments_lock:
-            return self._stored_segments[0].first if self._stored_segments else None
+            return self._stored_segments[0].first_sequence if self._stored_segments else None
 
     @property
     def count(self) -> int:
@@ -146,15 +146,15 @@ class Segments:
     @property
     def size(self) -> int:
         """Total size of all segments in bytes."""
-        return sum(segment.size for segment in self.stored())
+        return sum(segment.size for segment in self.list_segments())
 
     def size_after(self, sequence: int) -> int:
         """Return the total size of the segments that may contain records after `sequence`."""
-        stored = self.stored()
-        ends = [segment.first - 1 for segment in stored[1:]] + [EVERY]
+        stored = self.list_segments()
+        ends = [segment.first_sequence - 1 for segment in stored[1:]] + [MAX_SEQUENCE]
         return sum(segment.size for segment, end in zip(stored, ends, strict=False) if end > sequence)
 
-    def stored(self) -> list[StoredSegment]:
+    def list_segments(self) -> list[StoredSegment]:
         """Return all segments with their current sizes, oldest first."""
         with self._segments_lock:
             stored = list(self._stored_segments)
@@ -162,7 +162,7 @@ class Segments:
                 stored[-1] = stored[-1]._replace(size=self._writer.size)
             return stored
 
-    def append(self, data: bytes, sequence: int, time_ms: int, *, anew: bool = False) -> None:
+    def append(self, data: bytes, sequence: int, time_ms: int, *, new_segment: bool = False) -> None:
         """Append one encoded record, starting a new segment if the current segment is full or `new_segment` is set.
 
         Raises:
@@ -172,12 +172,13 @@ class Segments:
             raise StoreError(self._failure)
         writer = self._writer
         if writer is None or (
-            writer.size > HEADER_BYTES and (anew or writer.size + len(data) > self._config.segment_bytes)
+            writer.size > SEGMENT_HEADER_BYTES
+            and (new_segment or writer.size + len(data) > self._config.segment_bytes)
         ):
             writer = self._start_segment(sequence, time_ms)
         writer.append(data)
 
-    def try_room(self, size: int) -> None:
+    def check_free_space(self, size: int) -> None:
         """Check that `size` bytes could be appended. This must not run concurrently with `append`.
 
         Raises:
@@ -188,9 +189,9 @@ class Segments:
         if self._writer is not None:
             # Zeros after the last record count as a torn tail, so a crash here is harmless.
             self._writer.append(bytes(size))
-            self._writer.take_back(size)
+            self._writer.discard_tail(size)
 
-    def cut(self, byte_count: int) -> None:
+    def undo_append(self, byte_count: int) -> None:
         """Durably remove the last `byte_count` bytes of the current segment.
 
         Raises:
@@ -198,7 +199,7 @@ class Segments:
         """
         assert self._writer is not None
         try:
-            self._writer.cut(self._writer.size - byte_count)
+            self._writer.truncate_durably(self._writer.size - byte_count)
         except StoreError as error:
             self._failure = f"the journal holds a change that is not in the store: {error.description}"
             raise
@@ -224,21 +225,23 @@ class Segments:
             self._failure = f"the journal can't be made safe: {error.strerror}"
             raise StoreError(self._failure) from error
 
-    def go_on(self, sequence: int, time_ms: int) -> None:
+    def resume_after_failure(self, sequence: int, time_ms: int) -> None:
         """Start a new segment after a failure. A snapshot must already hold every record before `sequence`.
 
         Raises:
             StoreError: The disk still fails.
         """
         if self._writer is not None:
-            self._writer.take_back(0)
-            self.abandon()
+            self._writer.discard_tail(0)
+            self.close_without_sync()
         self._start_segment(sequence, time_ms)
         self._failure = ""
 
-    def retain(self, covered_sequence: int, now_ms: int) -> int:
+    def apply_retention(self, covered_sequence: int, now_ms: int) -> int:
         """Delete the segments up to `covered_sequence` that exceed the retention limits, and return their number."""
-        return self._delete_oldest(dispensable(self.stored(), covered_sequence, self._config, now_ms))
+        return self._delete_oldest(
+            count_deletable_segments(self.list_segments(), covered_sequence, self._config, now_ms)
+        )
 
     @property
     def failure(self) -> str:
@@ -255,9 +258,9 @@ class Segments:
             if not self._failure:
                 self.sync()
         finally:
-            self.abandon()
+            self.close_without_sync()
 
-    def abandon(self) -> None:
+    def close_without_sync(self) -> None:
         """Close the current segment without syncing it."""
         with self._segments_lock:
             if self._writer is not None:
@@ -272,7 +275,7 @@ class Segments:
         writer = SegmentWriter.create(self._directory, sequence, time_ms)
         with self._segments_lock:
             if (
-                self._stored_segments and self._stored_segments[-1].first == sequence
+                self._stored_segments and self._stored_segments[-1].first_sequence == sequence
             ):  # an empty segment from another Oxigraph version
                 self._stored_segments.pop()
             elif previous is not None:
@@ -287,7 +290,7 @@ class Segments:
         with self._segments_lock:
             dropped, self._stored_segments[:count] = self._stored_segments[:count], []
         for segment in dropped:
-            segment_path(self._directory, segment.first).unlink(missing_ok=True)
+            segment_path(self._directory, segment.first_sequence).unlink(missing_ok=True)
         if dropped:
-            sync_folder(self._directory / FOLDER)
+            sync_folder(self._directory / SEGMENTS_FOLDER)
         return len(dropped)

@@ -19,17 +19,17 @@ from typing import Any
 
 from triplewire.broker.errors import JournalDamaged
 
-from .quad_lines import WRITER, rewritten
+from .quad_lines import OXIGRAPH_VERSION, normalize_lines
 
-FOLDER = "snapshots"
-MANIFEST = "manifest.json"
+SNAPSHOTS_FOLDER = "snapshots"
+MANIFEST_NAME = "manifest.json"
 _FORMAT_VERSION = 1
 _SNAPSHOT_NAME_PATTERN = re.compile(r"\d{20}")
-GZIP = 31  # zlib's window bits for gzip's header and trailer
+GZIP_WBITS = 31  # zlib's window bits for gzip's header and trailer
 
 
 @dataclass(frozen=True, slots=True)
-class Part:
+class SnapshotPart:
     """Manifest entry for one file of a snapshot. The checksum covers the compressed bytes."""
 
     name: str
@@ -39,7 +39,7 @@ class Part:
 
 
 @dataclass(frozen=True, slots=True)
-class Manifest:
+class SnapshotManifest:
     """Description of a snapshot's contents, stored as JSON. `graphs` lists all named graphs, including empty graphs."""
 
     sequence: int
@@ -47,8 +47,8 @@ class Manifest:
     time_ms: int
     quads: int
     graphs: tuple[str, ...]
-    parts: tuple[Part, ...]
-    writer: str = WRITER
+    parts: tuple[SnapshotPart, ...]
+    writer: str = OXIGRAPH_VERSION
 
     def encode(self) -> bytes:
         """Encode the manifest as JSON, with a checksum of its content."""
@@ -56,7 +56,7 @@ class Manifest:
         return json.dumps({"content": content, "sha256": _checksum(content)}, indent=1).encode()
 
     @classmethod
-    def decode(cls, data: bytes) -> Manifest:
+    def decode(cls, data: bytes) -> SnapshotManifest:
         """Decode and verify a manifest.
 
         Raises:
@@ -69,7 +69,7 @@ class Manifest:
                 raise ValueError("its checksum is wrong")
             if content.pop("format") != _FORMAT_VERSION:
                 raise ValueError(f"its format is not {_FORMAT_VERSION}")
-            parts = tuple(Part(**part) for part in content.pop("parts"))
+            parts = tuple(SnapshotPart(**part) for part in content.pop("parts"))
             return cls(parts=parts, graphs=tuple(content.pop("graphs")), **content)
         except (KeyError, TypeError) as error:
             raise ValueError(f"invalid manifest: {error!r}") from error
@@ -84,7 +84,7 @@ class Snapshot:
     """A snapshot on disk whose manifest has been read."""
 
     path: Path
-    manifest: Manifest
+    manifest: SnapshotManifest
 
     @classmethod
     def open(cls, directory: Path, sequence: int) -> Snapshot:
@@ -95,24 +95,24 @@ class Snapshot:
         """
         path = snapshot_path(directory, sequence)
         try:
-            manifest = Manifest.decode((path / MANIFEST).read_bytes())
+            manifest = SnapshotManifest.decode((path / MANIFEST_NAME).read_bytes())
         except (OSError, ValueError) as error:
-            raise JournalDamaged(str(path / MANIFEST), 0, f"a manifest ({error})") from error
+            raise JournalDamaged(str(path / MANIFEST_NAME), 0, f"a manifest ({error})") from error
         if manifest.sequence != sequence:
             raise JournalDamaged(
-                str(path / MANIFEST), 0, f"the sequence number of the folder's name, {sequence}"
+                str(path / MANIFEST_NAME), 0, f"the sequence number of the folder's name, {sequence}"
             )
         return cls(path, manifest)
 
     @classmethod
-    def checked(cls, directory: Path, sequence: int) -> Snapshot:
+    def open_verified(cls, directory: Path, sequence: int) -> Snapshot:
         """Open the snapshot with number `sequence`, and verify all its parts.
 
         Raises:
             JournalDamaged: The manifest or a part is missing or damaged.
         """
         snapshot = cls.open(directory, sequence)
-        snapshot.check()
+        snapshot.verify_parts()
         return snapshot
 
     @property
@@ -120,7 +120,7 @@ class Snapshot:
         """Total size of the snapshot's parts in bytes."""
         return sum(part.size for part in self.manifest.parts)
 
-    def check(self) -> None:
+    def verify_parts(self) -> None:
         """Read every part of the snapshot and verify its checksum.
 
         Raises:
@@ -129,17 +129,17 @@ class Snapshot:
         for part in self.manifest.parts:
             self._read_part(part)
 
-    def texts(self) -> Iterator[bytes]:
+    def nquads_chunks(self) -> Iterator[bytes]:
         """Yield the snapshot's quads as N-Quads, one part at a time.
 
         Raises:
             JournalDamaged: A part is missing or damaged.
         """
         for part in self.manifest.parts:
-            text = zlib.decompress(self._read_part(part), GZIP)
-            yield text if self.manifest.writer == WRITER else rewritten(text)
+            text = zlib.decompress(self._read_part(part), GZIP_WBITS)
+            yield text if self.manifest.writer == OXIGRAPH_VERSION else normalize_lines(text)
 
-    def _read_part(self, part: Part) -> bytes:
+    def _read_part(self, part: SnapshotPart) -> bytes:
         path = self.path / part.name
         try:
             data = path.read_bytes()
@@ -152,13 +152,13 @@ class Snapshot:
 
 def snapshot_path(directory: Path, sequence: int) -> Path:
     """Return the folder of the snapshot with number `sequence`."""
-    return directory / FOLDER / f"{sequence:020}"
+    return directory / SNAPSHOTS_FOLDER / f"{sequence:020}"
 
 
 def snapshot_sequences(directory: Path) -> list[int]:
     """Return the sequence numbers of all snapshots, including damaged snapshots, in ascending order."""
     try:
-        names = [path.name for path in (directory / FOLDER).iterdir()]
+        names = [path.name for path in (directory / SNAPSHOTS_FOLDER).iterdir()]
     except FileNotFoundError:
         return []
     return sorted(int(name) for name in names if _SNAPSHOT_NAME_PATTERN.fullmatch(name))
@@ -167,5 +167,5 @@ def snapshot_sequences(directory: Path) -> list[int]:
 def remove_snapshot(directory: Path, sequence: int) -> None:
     """Delete a snapshot, starting with its manifest so that a partly deleted snapshot never looks intact."""
     path = snapshot_path(directory, sequence)
-    (path / MANIFEST).unlink(missing_ok=True)
+    (path / MANIFEST_NAME).unlink(missing_ok=True)
     shutil.rmtree(path, ignore_errors=True)

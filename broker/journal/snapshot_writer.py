@@ -18,14 +18,14 @@ from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.runtime.files import sync_folder, write_synced
 
 from .journal import Journal
-from .quad_lines import graph_text
+from .quad_lines import format_graph_name
 from .snapshot import (
-    FOLDER,
-    GZIP,
-    MANIFEST,
-    Manifest,
-    Part,
+    GZIP_WBITS,
+    MANIFEST_NAME,
+    SNAPSHOTS_FOLDER,
     Snapshot,
+    SnapshotManifest,
+    SnapshotPart,
     remove_snapshot,
     snapshot_path,
     snapshot_sequences,
@@ -35,18 +35,18 @@ from .snapshot import (
 _PART_BYTES = 16 * 1024 * 1024
 # Oxigraph writes 8 KiB at a time. Processing each such write in Python would hold up the other threads.
 _BLOCK_BYTES = 1024 * 1024
-_SETTLE_S = 60.0
+_COMMIT_TIMEOUT_S = 60.0
 
 
 @dataclass(frozen=True, slots=True)
-class Draft:
+class SnapshotDraft:
     """A snapshot whose parts are written, but which readers ignore because it has no manifest yet."""
 
     directory: Path
     path: Path
     sequence: int
     graphs: tuple[str, ...]
-    parts: tuple[Part, ...]
+    parts: tuple[SnapshotPart, ...]
 
     def publish(self, until: int, time_ms: int) -> Snapshot:
         """Write the manifest and move the draft to its final name, replacing a snapshot with the same number.
@@ -54,7 +54,7 @@ class Draft:
         Raises:
             StoreError: The snapshot cannot be written.
         """
-        manifest = Manifest(
+        manifest = SnapshotManifest(
             sequence=self.sequence,
             until=until,
             time_ms=time_ms,
@@ -64,7 +64,7 @@ class Draft:
         )
         path = snapshot_path(self.directory, self.sequence)
         try:
-            write_synced(self.path / MANIFEST, manifest.encode())
+            write_synced(self.path / MANIFEST_NAME, manifest.encode())
             sync_folder(self.path)
             remove_snapshot(self.directory, self.sequence)
             self.path.rename(path)
@@ -78,48 +78,48 @@ class Draft:
         shutil.rmtree(self.path, ignore_errors=True)
 
 
-def write_draft(directory: Path, store: pyoxigraph.Store, sequence: int) -> Draft:
+def write_draft(directory: Path, store: pyoxigraph.Store, sequence: int) -> SnapshotDraft:
     """Write all quads and graphs of `store`, which holds every record up to `sequence`, as a snapshot draft.
 
     Raises:
         StoreError: The draft cannot be written. No files are left behind.
     """
-    folder = directory / FOLDER
+    folder = directory / SNAPSHOTS_FOLDER
     path = folder / f"{sequence:020}.draft"
     try:
         folder.mkdir(parents=True, exist_ok=True)
         for stale_draft in folder.glob("*.draft"):
             shutil.rmtree(stale_draft)
         path.mkdir()
-        graphs = tuple(sorted(graph_text(graph) for graph in store.named_graphs()))
+        graphs = tuple(sorted(format_graph_name(graph) for graph in store.named_graphs()))
         part_writer = _PartWriter(path)
         store.dump(part_writer, format=RdfFormat.N_QUADS)  # type: ignore[arg-type]  # Oxigraph needs only write() and flush()
         part_writer.close()
     except OSError as error:
         shutil.rmtree(path, ignore_errors=True)
         raise _write_error(path, error) from error
-    return Draft(directory, path, sequence, graphs, tuple(part_writer.written))
+    return SnapshotDraft(directory, path, sequence, graphs, tuple(part_writer.written_parts))
 
 
 class _PartWriter:
     """File-like object that splits Oxigraph's dump at line ends into gzipped snapshot parts."""
 
     def __init__(self, folder: Path) -> None:
-        self.written: list[Part] = []
+        self.written_parts: list[SnapshotPart] = []
         self._folder = folder
         self._blocks: list[bytes] = []
         self._block_bytes = 0
         self._compressed_chunks: list[bytes] = []
         self._text_bytes = 0
         self._quad_count = 0
-        self._compressor = zlib.compressobj(1, zlib.DEFLATED, GZIP)
+        self._compressor = zlib.compressobj(1, zlib.DEFLATED, GZIP_WBITS)
 
     def write(self, data: bytes) -> int:
         """Buffer `data`, and compress the buffer once it holds a full block."""
         self._blocks.append(data)
         self._block_bytes += len(data)
         if self._block_bytes >= _BLOCK_BYTES:
-            self._take()
+            self._compress_buffer()
         return len(data)
 
     def flush(self) -> None:
@@ -127,11 +127,11 @@ class _PartWriter:
 
     def close(self) -> None:
         """Write the remaining data as the last part."""
-        self._take()
+        self._compress_buffer()
         if self._text_bytes:
             self._write_part()
 
-    def _take(self) -> None:
+    def _compress_buffer(self) -> None:
         text = b"".join(self._blocks)
         is_full = self._text_bytes + len(text) >= _PART_BYTES
         end = text.rfind(b"\n") + 1 if is_full else 0
@@ -147,24 +147,26 @@ class _PartWriter:
     def _write_part(self) -> None:
         self._compressed_chunks.append(self._compressor.flush())
         data = b"".join(self._compressed_chunks)
-        name = f"part-{len(self.written):05}.nq.gz"
+        name = f"part-{len(self.written_parts):05}.nq.gz"
         write_synced(self._folder / name, data)
-        self.written.append(Part(name, len(data), hashlib.sha256(data).hexdigest(), self._quad_count))
+        self.written_parts.append(
+            SnapshotPart(name, len(data), hashlib.sha256(data).hexdigest(), self._quad_count)
+        )
         self._compressed_chunks.clear()
         self._text_bytes = self._quad_count = 0
-        self._compressor = zlib.compressobj(1, zlib.DEFLATED, GZIP)
+        self._compressor = zlib.compressobj(1, zlib.DEFLATED, GZIP_WBITS)
 
 
 def _write_error(path: Path, error: OSError) -> StoreError:
     return StoreError(f"a snapshot can't be written: {error} ({path})")
 
 
-def checkpoint(
+def take_snapshot(
     journal: Journal,
     store: pyoxigraph.Store,
     config: JournalConfig,
     now: float,
-    create_draft: Callable[[Path, pyoxigraph.Store, int], Draft] = write_draft,
+    create_draft: Callable[[Path, pyoxigraph.Store, int], SnapshotDraft] = write_draft,
 ) -> Snapshot:
     """Write a snapshot, then delete the oldest snapshots and the segments that are no longer needed.
 
@@ -175,20 +177,20 @@ def checkpoint(
         StoreError: The snapshot cannot be written. The existing snapshots and segments are unchanged.
     """
     appended_bytes = journal.appended_bytes
-    sequence = journal.settled_sequence
+    sequence = journal.committed_sequence
     try:
-        snapshot = Snapshot.checked(journal.directory, sequence)
+        snapshot = Snapshot.open_verified(journal.directory, sequence)
     except JournalDamaged:  # no intact snapshot with this number exists yet
         snapshot = None
     snapshot = snapshot or _publish_draft(journal, create_draft(journal.directory, store, sequence), now)
     for old_sequence in snapshot_sequences(journal.directory)[: -max(config.snapshots_kept, 1)]:
         remove_snapshot(journal.directory, old_sequence)
-    journal.snapshot_made(appended_bytes)
-    journal.retain(now)
+    journal.mark_snapshot_taken(appended_bytes)
+    journal.apply_retention(now)
     return snapshot
 
 
-def _publish_draft(journal: Journal, draft: Draft, now: float) -> Snapshot:
+def _publish_draft(journal: Journal, draft: SnapshotDraft, now: float) -> Snapshot:
     try:
         until = _await_last_included_sequence(journal)
         journal.sync()  # every record that the snapshot may contain must be durable in the journal
@@ -201,11 +203,11 @@ def _publish_draft(journal: Journal, draft: Draft, now: float) -> Snapshot:
 def _await_last_included_sequence(journal: Journal) -> int:
     """Return the last record that a finished draft may contain, waiting until that record is committed or undone."""
     until = journal.last_sequence
-    deadline = time.monotonic() + _SETTLE_S
-    while journal.settled_sequence < until <= journal.last_sequence:
+    deadline = time.monotonic() + _COMMIT_TIMEOUT_S
+    while journal.committed_sequence < until <= journal.last_sequence:
         if time.monotonic() > deadline:
             raise StoreError(
-                f"record {until} of the journal was not committed within {_SETTLE_S:.0f} s; no snapshot is made"
+                f"record {until} of the journal was not committed within {_COMMIT_TIMEOUT_S:.0f} s; no snapshot is made"
             )
         time.sleep(0.001)
-    return min(until, journal.settled_sequence)
+    return min(until, journal.committed_sequence)

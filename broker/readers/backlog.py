@@ -13,11 +13,17 @@ from collections.abc import Sequence
 import pyoxigraph
 from pyoxigraph import BlankNode, NamedNode, Quad
 
-from triplewire.broker.journal.quad_lines import graph_text, graphs_of, lines, read_graph, read_lines
+from triplewire.broker.journal.quad_lines import (
+    format_graph_name,
+    named_graphs_of,
+    parse_graph_name,
+    parse_quads,
+    serialize_quads,
+)
 from triplewire.broker.model import QuadDelta
 
 
-class Backlog:
+class DeltaBacklog:
     """The deltas that one reader process has not received. It is not thread-safe; the pool's lock guards it."""
 
     def __init__(self, max_quads: int | None) -> None:
@@ -36,16 +42,16 @@ class Backlog:
         # Each delta counts too, so that deltas without quads can't pile up without bound.
         if self._quad_count + len(self._deltas) <= self._max_quads:
             return True
-        self.take()
+        self.drain()
         return False
 
-    def take(self) -> list[QuadDelta]:
+    def drain(self) -> list[QuadDelta]:
         """Remove and return all deltas, oldest first."""
         deltas, self._deltas, self._quad_count = self._deltas, [], 0
         return deltas
 
 
-def encode_change(deltas: Sequence[QuadDelta]) -> bytes:
+def encode_deltas(deltas: Sequence[QuadDelta]) -> bytes:
     """Merge consecutive deltas into one and serialize it, preserving the labels of blank nodes.
 
     Raises:
@@ -54,31 +60,31 @@ def encode_change(deltas: Sequence[QuadDelta]) -> bytes:
     quads: dict[Quad, bool] = {}
     graphs: dict[NamedNode | BlankNode, bool] = {}
     for delta in deltas:
-        graphs.update(dict.fromkeys(delta.dropped, False))
-        graphs.update(dict.fromkeys(delta.created, True))
+        graphs.update(dict.fromkeys(delta.dropped_graphs, False))
+        graphs.update(dict.fromkeys(delta.created_graphs, True))
         quads.update(dict.fromkeys(delta.deleted, False))
         quads.update(dict.fromkeys(delta.inserted, True))
         if len(deltas) > 1:
             # A graph is created by its first quad, and remains if a later delta deletes that quad.
-            graphs.update(dict.fromkeys(graphs_of(delta.inserted), True))
+            graphs.update(dict.fromkeys(named_graphs_of(delta.inserted), True))
     return pickle.dumps(
         (
-            [graph_text(graph) for graph, exists in graphs.items() if not exists],
-            [graph_text(graph) for graph, exists in graphs.items() if exists],
-            lines([quad for quad, exists in quads.items() if not exists]),
-            lines([quad for quad, exists in quads.items() if exists]),
+            [format_graph_name(graph) for graph, exists in graphs.items() if not exists],
+            [format_graph_name(graph) for graph, exists in graphs.items() if exists],
+            serialize_quads([quad for quad, exists in quads.items() if not exists]),
+            serialize_quads([quad for quad, exists in quads.items() if exists]),
         )
     )
 
 
-def write_change(store: pyoxigraph.Store, encoded: bytes) -> None:
+def apply_encoded_deltas(store: pyoxigraph.Store, encoded: bytes) -> None:
     """Apply the output of `encode_deltas` to a store that no other thread uses."""
     dropped, created, deleted, inserted = pickle.loads(encoded)  # noqa: S301 - sent by the broker itself
-    for quad in read_lines(deleted):
+    for quad in parse_quads(deleted):
         store.remove(quad)
     for graph in dropped:
-        store.remove_graph(read_graph(graph))
+        store.remove_graph(parse_graph_name(graph))
     for graph in created:
-        store.add_graph(read_graph(graph))
+        store.add_graph(parse_graph_name(graph))
     if inserted:
-        store.extend(read_lines(inserted))
+        store.extend(parse_quads(inserted))

@@ -15,10 +15,10 @@ import pyoxigraph
 
 from triplewire.broker.runtime.threads import STACK_BYTES
 
-from .child import Child
-from .forking import alone
-from .memory import MemoryLimit
-from .wire import Channel
+from .child import ReaderLoop
+from .forking import isolate_child
+from .memory import AddressSpaceLimit
+from .wire import FrameChannel
 
 # RocksDB writes a new file at most every few seconds, and opening takes 10 ms.
 _MAX_OPEN_ATTEMPTS = 5
@@ -50,7 +50,7 @@ def _read_manifest_version(path: Path) -> tuple[str, int]:
 
 def main(socket_fd: str, parent_pid: str, memory_bytes: str, private_path: str, shared_path: str) -> None:
     """Evaluate queries until the broker disconnects. Use the files in `private_path` if possible, else the broker's."""
-    channel = Channel(alone(int(socket_fd), int(parent_pid)))
+    channel = FrameChannel(isolate_child(int(socket_fd), int(parent_pid)))
     gc.disable()
 
     def open_best_store() -> pyoxigraph.Store:
@@ -59,7 +59,7 @@ def main(socket_fd: str, parent_pid: str, memory_bytes: str, private_path: str, 
                 return pyoxigraph.Store(private_path)
         return open_shared_store(Path(shared_path))
 
-    loop = Child(channel, open_best_store, MemoryLimit(int(memory_bytes)), _MAX_OPEN_ATTEMPTS)
+    loop = ReaderLoop(channel, open_best_store, AddressSpaceLimit(int(memory_bytes)), _MAX_OPEN_ATTEMPTS)
     threading.stack_size(STACK_BYTES)  # as on the broker's own threads
     thread = threading.Thread(target=loop.serve)
     thread.start()

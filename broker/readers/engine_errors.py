@@ -9,13 +9,13 @@ from triplewire.broker.errors import RequestError, StoreError, TermTooLong
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.validation import explain_refusal
 
-from .question import Question
+from .query import ValidatedQuery
 
 _MAX_MESSAGE_CHARS = 300
 
 
 @contextmanager
-def engine_errors(
+def translate_engine_errors(
     sparql: str, base_iri: str | None, prefixes: Mapping[str, str], *, update: bool = False
 ) -> Iterator[None]:
     """Translate what Oxigraph raises while it works on the client's text `sparql`.
@@ -46,9 +46,9 @@ def engine_errors(
         ) from error
 
 
-def engine_errors_of(query: Question) -> AbstractContextManager[None]:
+def translate_query_errors(query: ValidatedQuery) -> AbstractContextManager[None]:
     """Translate what Oxigraph raises while it evaluates a query."""
-    return engine_errors(query.source or query.text, query.base_iri, query.prefixes)
+    return translate_engine_errors(query.client_text or query.text, query.base_iri, query.prefixes)
 
 
 def _shorten_message(text: str) -> str:

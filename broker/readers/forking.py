@@ -25,15 +25,15 @@ from triplewire.broker.errors import StoreError
 from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.runtime.threads import FairLock
 
-from .question import Check
-from .wire import END, ERROR, POLL_S, Channel, ChannelClosed
+from .query import CancelCheck
+from .wire import END, ERROR, POLL_INTERVAL_S, ChannelClosed, FrameChannel
 
 _PR_SET_PDEATHSIG = 1
 _IGNORED_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 _ALL_SIGNALS = tuple(signal.valid_signals())
 _CHILD_NICENESS = 10  # updates and notifications come before queries
 _NULL_DEVICE = "/dev/null"
-FILE = 4
+INHERITED_FILE_FD = 4
 # Resolved at import, because after a fork the dynamic loader's lock may be held forever.
 _prctl = getattr(ctypes.CDLL(None), "prctl", None)
 _FORK_LOCK = threading.Lock()
@@ -43,7 +43,7 @@ _KILL_WAIT_S = 1.0
 _EXIT_STATUS_WAIT_S = 10.0
 
 
-class Process(Protocol):
+class ChildProcess(Protocol):
     """A child process, such as a `subprocess.Popen` or a `ForkedProcess`."""
 
     pid: int
@@ -55,7 +55,7 @@ class Process(Protocol):
         """Kill the process, unless it has exited."""
 
 
-class Copy:
+class ForkedProcess:
     """A handle of a child process that `os.fork` created."""
 
     def __init__(self, pid: int) -> None:
@@ -88,7 +88,7 @@ class Copy:
         return self._exit_status
 
 
-def ended(process: Process, timeout_s: float = _EXIT_STATUS_WAIT_S) -> int | None:
+def wait_for_exit(process: ChildProcess, timeout_s: float = _EXIT_STATUS_WAIT_S) -> int | None:
     """Wait for a dying process and return its exit status, or None on timeout. Freeing much memory can take long."""
     deadline = time.monotonic() + timeout_s
     backoff = Backoff(0.0002, 0.01, jitter=False)
@@ -98,9 +98,9 @@ def ended(process: Process, timeout_s: float = _EXIT_STATUS_WAIT_S) -> int | Non
 
 
 @contextlib.contextmanager
-def held(lock: FairLock, check_canceled: Check) -> Iterator[None]:
+def acquire_cancelably(lock: FairLock, check_canceled: CancelCheck) -> Iterator[None]:
     """Hold a lock for the block. While waiting for the lock, call `check_canceled`, which raises to give up."""
-    while not lock.acquire(timeout=POLL_S):
+    while not lock.acquire(timeout=POLL_INTERVAL_S):
         check_canceled()
     try:
         yield
@@ -108,7 +108,9 @@ def held(lock: FairLock, check_canceled: Check) -> Iterator[None]:
         lock.release()
 
 
-def fork(child_main: Callable[[Channel], object], file_fd: int | None = None) -> tuple[Copy, socket.socket]:
+def fork_child(
+    child_main: Callable[[FrameChannel], object], file_fd: int | None = None
+) -> tuple[ForkedProcess, socket.socket]:
     """Fork a child that runs `child_main` and exits. Return the child and a socket to it. The caller holds the store lock.
 
     The calling thread must outlive the child, because the kernel kills the child when that thread ends. Of
@@ -131,7 +133,7 @@ def fork(child_main: Callable[[Channel], object], file_fd: int | None = None) ->
     if pid == 0:
         _run_child(parent_pid, parent_socket.detach(), child_socket.detach(), child_main, file_fd)
     child_socket.close()
-    return Copy(pid), parent_socket
+    return ForkedProcess(pid), parent_socket
 
 
 def _fork_without_gc() -> int:
@@ -156,20 +158,20 @@ def _run_child(
     parent_pid: int,
     parent_fd: int,
     child_fd: int,
-    child_main: Callable[[Channel], object],
+    child_main: Callable[[FrameChannel], object],
     file_fd: int | None,
 ) -> NoReturn:
     """Run `child_main` in the child and exit. This never returns, because the callers on the stack belong to the parent."""
     try:
         os.close(parent_fd)
-        child_main(Channel(alone(child_fd, parent_pid, file_fd)))
+        child_main(FrameChannel(isolate_child(child_fd, parent_pid, file_fd)))
     except BaseException:  # noqa: BLE001, S110 - the child has no way left to report an error
         pass
     finally:
         os._exit(1)
 
 
-def alone(socket_fd: int, parent_pid: int, file_fd: int | None = None) -> socket.socket:
+def isolate_child(socket_fd: int, parent_pid: int, file_fd: int | None = None) -> socket.socket:
     """Detach a child from the parent's files and signals, and return its socket. `file_fd` becomes `INHERITED_FILE_FD`.
 
     The child ignores the signals that a terminal or service manager sends to the whole process group. The
@@ -186,15 +188,16 @@ def alone(socket_fd: int, parent_pid: int, file_fd: int | None = None) -> socket
     if file_fd is not None:
         # Move both descriptors out of the way first, because each may have the number that the other is to get.
         socket_fd, file_fd = (
-            fcntl.fcntl(descriptor, fcntl.F_DUPFD, FILE + 1) for descriptor in (socket_fd, file_fd)
+            fcntl.fcntl(descriptor, fcntl.F_DUPFD, INHERITED_FILE_FD + 1)
+            for descriptor in (socket_fd, file_fd)
         )
-        os.dup2(file_fd, FILE, inheritable=False)
+        os.dup2(file_fd, INHERITED_FILE_FD, inheritable=False)
     new_socket_fd = os.dup2(socket_fd, 3, inheritable=False) if socket_fd != 3 else socket_fd
     # Oxigraph writes to stderr when it panics. The broker's output must not get that.
     null_fd = os.open(_NULL_DEVICE, os.O_RDWR)
     for standard_fd in range(3):
         os.dup2(null_fd, standard_fd)
-    os.closerange(4 if file_fd is None else FILE + 1, _get_max_descriptor())
+    os.closerange(4 if file_fd is None else INHERITED_FILE_FD + 1, _get_max_descriptor())
     _disable_core_dumps()
     _volunteer_for_oom_kill()
     return socket.socket(fileno=new_socket_fd)
@@ -235,7 +238,7 @@ def _volunteer_for_oom_kill() -> None:
 
 
 def run_forked(
-    store_lock: FairLock, job: Callable[[], bytes], check_canceled: Check, file_fd: int | None = None
+    store_lock: FairLock, job: Callable[[], bytes], check_canceled: CancelCheck, file_fd: int | None = None
 ) -> bytes:
     """Run `job` in a fork that is made with the store lock held, and return the job's result.
 
@@ -246,31 +249,33 @@ def run_forked(
         StoreError: The fork failed or died, or `job` raised an exception, whose message this error carries.
     """
 
-    def child_main(channel: Channel) -> None:
+    def child_main(channel: FrameChannel) -> None:
         try:
             frame = (END, job())
         except BaseException as error:  # noqa: BLE001 - every exception is reported to the parent
             frame = (ERROR, f"{type(error).__name__}: {error}".encode(errors="backslashreplace"))
         channel.send(frame)
 
-    with held(store_lock, check_canceled):
-        process, parent_socket = fork(child_main, file_fd)
-    parent_socket.settimeout(POLL_S)
-    channel = Channel(parent_socket)
+    with acquire_cancelably(store_lock, check_canceled):
+        process, parent_socket = fork_child(child_main, file_fd)
+    parent_socket.settimeout(POLL_INTERVAL_S)
+    channel = FrameChannel(parent_socket)
     try:
         kind, payload = channel.receive(check_canceled)
     except ChannelClosed:
-        raise StoreError(f"a process for work on the store died ({how(ended(process))})") from None
+        raise StoreError(
+            f"a process for work on the store died ({describe_exit_status(wait_for_exit(process))})"
+        ) from None
     finally:
         channel.close()
         process.kill()
-        ended(process, _KILL_WAIT_S)
+        wait_for_exit(process, _KILL_WAIT_S)
     if kind == ERROR:
         raise StoreError(payload.decode())
     return payload
 
 
-def how(status: int | None) -> str:
+def describe_exit_status(status: int | None) -> str:
     """Describe a process's exit status for an error message."""
     if status is None:
         return "it does not end"

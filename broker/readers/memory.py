@@ -18,29 +18,29 @@ from pathlib import Path
 
 from triplewire.broker.errors import Overloaded
 
-from .question import Check
+from .query import CancelCheck
 
 _PAGE_BYTES = resource.getpagesize()
-_FIRST_S, _AGAIN_S = 0.1, 0.1
+_FIRST_CHECK_DELAY_S, _MIN_CHECK_INTERVAL_S = 0.1, 0.1
 # Measuring a large process is slow, so the next check waits this many times as long as the last one took.
 _CHECK_COOLDOWN_FACTOR = 20
 
 
-class MemoryLimit:
+class AddressSpaceLimit:
     """A limit that lets this process grow by `allowed_bytes` beyond what its store needs. 0 means no limit.
 
     The store's own memory does not count against a query, so the store grows only while the limit is suspended.
     """
 
     def __init__(self, allowed_bytes: int) -> None:
-        self._allowed = allowed_bytes
+        self._allowed_bytes = allowed_bytes
         self._store_bytes = 0
         self._statm_fd = -1
 
     @contextlib.contextmanager
-    def lifted(self) -> Iterator[None]:
+    def suspended(self) -> Iterator[None]:
         """Suspend the limit for the block, and do not count the memory that the block allocates."""
-        if not self._allowed:
+        if not self._allowed_bytes:
             yield
             return
         _, hard = resource.getrlimit(resource.RLIMIT_AS)
@@ -53,7 +53,7 @@ class MemoryLimit:
             self._store_bytes += size_after - size_before
             # If the system does not report the size, set no limit instead of one that is too small for anything.
             if size_after:
-                limit_bytes = max(size_after, self._store_bytes + self._allowed)
+                limit_bytes = max(size_after, self._store_bytes + self._allowed_bytes)
                 soft = limit_bytes if hard == resource.RLIM_INFINITY else min(limit_bytes, hard)
                 resource.setrlimit(resource.RLIMIT_AS, (soft, hard))
 
@@ -66,21 +66,21 @@ class MemoryLimit:
             return 0
 
 
-class Usage:
+class MemoryMonitor:
     """A thread-safe record of the memory that each reader process used at its last measurement."""
 
     def __init__(self, bytes_per_process: int, process_count: int) -> None:
         """Allow an average of `bytes_per_process` for `process_count` processes. 0 means no limit."""
-        self._each = bytes_per_process
+        self._bytes_per_process = bytes_per_process
         self._max_total_bytes = bytes_per_process * process_count
         self._bytes_by_pid: dict[int, int] = {}
         self._lock = threading.Lock()
 
-    def watched(self, pid: int, check_canceled: Check) -> Check:
+    def add_memory_check(self, pid: int, check_canceled: CancelCheck) -> CancelCheck:
         """Wrap a cancellation check so that it also raises `Overloaded` if the process must free memory for others."""
-        if not self._each:
+        if not self._bytes_per_process:
             return check_canceled
-        next_check_at = time.monotonic() + _FIRST_S
+        next_check_at = time.monotonic() + _FIRST_CHECK_DELAY_S
 
         def check_canceled_and_memory() -> None:
             nonlocal next_check_at
@@ -89,17 +89,17 @@ class Usage:
             if started_at >= next_check_at:
                 self._check_process(pid)
                 now = time.monotonic()
-                next_check_at = now + max(_AGAIN_S, _CHECK_COOLDOWN_FACTOR * (now - started_at))
+                next_check_at = now + max(_MIN_CHECK_INTERVAL_S, _CHECK_COOLDOWN_FACTOR * (now - started_at))
 
         return check_canceled_and_memory
 
     def _check_process(self, pid: int) -> None:
-        used_bytes = private_bytes(pid)
+        used_bytes = measure_private_bytes(pid)
         with self._lock:
             self._bytes_by_pid[pid] = used_bytes
             total_bytes = sum(self._bytes_by_pid.values())
             if (
-                used_bytes > self._each
+                used_bytes > self._bytes_per_process
                 and total_bytes > self._max_total_bytes
                 and len(self._bytes_by_pid) > 1
             ):
@@ -108,11 +108,11 @@ class Usage:
                     " (limits.query_bytes): try it again later"
                 )
 
-    def is_large(self, pid: int) -> bool:
+    def is_oversized(self, pid: int) -> bool:
         """Return whether a process holds more memory than one query may use, and so should not be reused."""
-        return bool(self._each) and estimate_private_bytes(pid) > self._each
+        return bool(self._bytes_per_process) and estimate_private_bytes(pid) > self._bytes_per_process
 
-    def forget(self, pid: int) -> None:
+    def remove_process(self, pid: int) -> None:
         """Stop counting the memory of a process that has ended."""
         with self._lock:
             self._bytes_by_pid.pop(pid, None)
@@ -127,7 +127,7 @@ def estimate_private_bytes(pid: int) -> int:
     return int(fields[7]) * _PAGE_BYTES  # the number of minor page faults
 
 
-def private_bytes(pid: int) -> int:
+def measure_private_bytes(pid: int) -> int:
     """Return the memory that a process shares with no other process, or 0 if the system does not report it."""
     try:
         lines = [line.split() for line in Path(f"/proc/{pid}/smaps_rollup").read_text("ascii").splitlines()]

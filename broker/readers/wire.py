@@ -30,15 +30,15 @@ import socket
 import struct
 from typing import TypeAlias
 
-from .question import Check
+from .query import CancelCheck
 
 Frame: TypeAlias = tuple[int, bytes]
 
-QUESTION, FORMAT, FORGET, CHANGES, REOPEN, REHEARSAL = range(1, 7)
-FORM, LIKELY, DATA, END, ERROR, MEMORY, PANIC, FULL = range(11, 19)
+QUERY, FORMAT, CANCEL, DELTAS, REOPEN, DRY_RUN = range(1, 7)
+UNEXPECTED_FORM, EXPECTED_FORM, DATA, END, ERROR, OUT_OF_MEMORY, PANIC, DISK_FULL = range(11, 19)
 
 # How often a waiting thread checks whether its query was canceled.
-POLL_S = 0.05
+POLL_INTERVAL_S = 0.05
 _FRAME_HEADER = struct.Struct("<BI")
 _RECEIVE_BYTES = 256 * 1024
 
@@ -47,14 +47,14 @@ class ChannelClosed(Exception):
     """Raised when the process at the other end of a channel has closed it or exited."""
 
 
-class Channel:
+class FrameChannel:
     """One end of a socket that carries frames. One thread at a time may use it."""
 
     def __init__(self, connection: socket.socket) -> None:
-        self._end = connection
+        self._socket = connection
         self._receive_buffer = bytearray()
 
-    def send(self, *frames: Frame, check: Check | None = None) -> None:
+    def send(self, *frames: Frame, check_canceled: CancelCheck | None = None) -> None:
         """Send frames in one write. Call `check_canceled` whenever the socket times out.
 
         Raises:
@@ -66,14 +66,14 @@ class Channel:
         unsent = memoryview(b"".join(parts))
         while unsent:
             try:
-                unsent = unsent[self._end.send(unsent) :]
+                unsent = unsent[self._socket.send(unsent) :]
             except TimeoutError:
-                if check is not None:
-                    check()
+                if check_canceled is not None:
+                    check_canceled()
             except OSError as error:
                 raise ChannelClosed from error
 
-    def receive(self, check_canceled: Check | None = None) -> Frame:
+    def receive(self, check_canceled: CancelCheck | None = None) -> Frame:
         """Return the next frame. Call `check_canceled` whenever the socket times out.
 
         Raises:
@@ -94,11 +94,11 @@ class Channel:
 
     def close(self) -> None:
         """Close the socket."""
-        self._end.close()
+        self._socket.close()
 
-    def _fill_buffer(self, check_canceled: Check | None) -> None:
+    def _fill_buffer(self, check_canceled: CancelCheck | None) -> None:
         try:
-            data = self._end.recv(_RECEIVE_BYTES)
+            data = self._socket.recv(_RECEIVE_BYTES)
         except TimeoutError:
             if check_canceled is not None:
                 check_canceled()

@@ -14,22 +14,28 @@ import httpx
 
 from triplewire.broker.config import StoreConfig
 from triplewire.broker.config.toml import without_password
-from triplewire.broker.errors import EndpointAway, EndpointError, MalformedRequest, RequestError, StoreError
+from triplewire.broker.errors import (
+    EndpointError,
+    EndpointUnavailable,
+    MalformedRequest,
+    RequestError,
+    StoreError,
+)
 
 log = logging.getLogger("triplewire.broker.endpoint")
 
-_LOOK_S = 1.0  # between probes of an unavailable endpoint
+_PROBE_INTERVAL_S = 1.0  # between probes of an unavailable endpoint
 # If the endpoint asks for a retry, the request is retried within this time.
-_AGAIN_S = 5.0
-_SILENT_S = 5.0  # Virtuoso never answers a query that is posted as application/sparql-query
-_LATER = frozenset({429, 500, 502, 503, 504})
+_MAX_RETRY_WINDOW_S = 5.0
+_METHOD_PROBE_TIMEOUT_S = 5.0  # Virtuoso never answers a query that is posted as application/sparql-query
+_TEMPORARY_STATUS_CODES = frozenset({429, 500, 502, 503, 504})
 # Errors of Amazon Neptune and Virtuoso after which nothing was applied, and an immediate retry can succeed.
 _TRANSACTION_CONFLICT = re.compile(r"ConcurrentModificationException|Virtuoso 40001")
 _MAX_ROWS_HEADER = "x-sparql-maxrows"
 _BEARER_PREFIX = "bearer "
 
 
-class Connection:
+class EndpointConnection:
     """A thread-safe HTTP client for the query and update URLs of one SPARQL endpoint."""
 
     def __init__(self, config: StoreConfig) -> None:
@@ -38,19 +44,19 @@ class Connection:
         self._credentials = (
             _FileCredentials(config.endpoint_credentials) if config.endpoint_credentials else httpx.Auth()
         )
-        self._query_url, self._query_auth = self._place(config.query_endpoint)
-        self._update_url, self._update_auth = self._place(config.update_endpoint)
+        self._query_url, self._query_auth = self._parse_endpoint_url(config.query_endpoint)
+        self._update_url, self._update_auth = self._parse_endpoint_url(config.update_endpoint)
         pool = httpx.Limits(
             max_connections=config.endpoint_connections, max_keepalive_connections=config.endpoint_connections
         )
         self._http = httpx.Client(timeout=config.endpoint_timeout_s, limits=pool)
-        self.method = config.query_method
+        self.query_method = config.query_method
         self._is_method_confirmed = config.query_method != "POST"  # whether that method is known to work
-        self.trouble = ""  # why the last request got no response
-        self.look_at = 0.0  # when to check whether the endpoint is available
-        self.program = ""  # from the Server header
+        self.last_error = ""  # why the last request got no response
+        self.next_probe_at = 0.0  # when to check whether the endpoint is available
+        self.server_name = ""  # from the Server header
 
-    def query(
+    def send_query(
         self,
         text: str,
         dataset_parameters: list[tuple[str, str]],
@@ -67,43 +73,43 @@ class Connection:
             EndpointError: The endpoint rejects the query for another reason, or returns only partial results.
         """
         request = self._build_request(
-            self._query_url, self.method, ("query", text), dataset_parameters, accept
+            self._query_url, self.query_method, ("query", text), dataset_parameters, accept
         )
         if timeout_s is not None:
             request.extensions["timeout"] = httpx.Timeout(timeout_s).as_dict()
-        return self._send(request, self._query_auth, once=timeout_s is not None)
+        return self._send_with_retries(request, self._query_auth, once=timeout_s is not None)
 
-    def find_method(self, text: str, accept: str) -> None:
+    def detect_query_method(self, text: str, accept: str) -> None:
         """Probe the endpoint, and switch to form-encoded queries if it responds to those but not to a direct POST."""
         if self._is_method_confirmed:
             return
         try:
-            self.query(text, [], accept, _SILENT_S).close()
-        except EndpointAway:
-            self.method = "URL_ENCODED_POST"
+            self.send_query(text, [], accept, _METHOD_PROBE_TIMEOUT_S).close()
+        except EndpointUnavailable:
+            self.query_method = "URL_ENCODED_POST"
             try:
-                self.query(text, [], accept, _SILENT_S).close()
+                self.send_query(text, [], accept, _METHOD_PROBE_TIMEOUT_S).close()
             except EndpointError:
-                self.method = "POST"
+                self.query_method = "POST"
                 return
             log.warning(
                 "the endpoint answers only form-encoded queries: set store.query_method to URL_ENCODED_POST"
             )
         self._is_method_confirmed = True
 
-    def update(self, text: str, dataset_parameters: list[tuple[str, str]]) -> None:
+    def send_update(self, text: str, dataset_parameters: list[tuple[str, str]]) -> None:
         """Send an update and wait for its response. This raises the same exceptions as `send_query`."""
         method, operation = self._config.update_method, ("update", text)
         request = self._build_request(
             self._update_url, method, operation, dataset_parameters, "application/json, */*;q=0.5"
         )
-        self._send(request, self._update_auth, once=False).close()
+        self._send_with_retries(request, self._update_auth, once=False).close()
 
     def close(self) -> None:
         """Close all HTTP connections."""
         self._http.close()
 
-    def _place(self, text: str) -> tuple[httpx.URL, httpx.Auth]:
+    def _parse_endpoint_url(self, text: str) -> tuple[httpx.URL, httpx.Auth]:
         """Split an endpoint's URL into its authentication and a URL without credentials, which is safe to log.
 
         Parsing a URL is slow, so it is done only once.
@@ -144,12 +150,12 @@ class Connection:
             form.setdefault(key, []).append(value)
         return self._http.build_request("POST", url, data=form, headers=headers)
 
-    def _send(self, request: httpx.Request, auth: httpx.Auth, *, once: bool) -> httpx.Response:
-        deadline = time.monotonic() + _AGAIN_S
+    def _send_with_retries(self, request: httpx.Request, auth: httpx.Auth, *, once: bool) -> httpx.Response:
+        deadline = time.monotonic() + _MAX_RETRY_WINDOW_S
         while True:
             try:
                 return self._send_once(request, auth, once=once)
-            except EndpointAway as error:
+            except EndpointUnavailable as error:
                 if once or error.retry_after_s is None or time.monotonic() + error.retry_after_s > deadline:
                     raise
                 time.sleep(error.retry_after_s)
@@ -157,31 +163,33 @@ class Connection:
     def _send_once(self, request: httpx.Request, auth: httpx.Auth, *, once: bool) -> httpx.Response:
         try:
             response = self._http.send(request, auth=auth, stream=True)
-            self.program = response.headers.get("server", self.program)
+            self.server_name = response.headers.get("server", self.server_name)
             if not response.is_server_error:
-                self.trouble, self.look_at = "", math.inf
+                self.last_error, self.next_probe_at = "", math.inf
             if response.is_success:
-                return _whole(response)
+                return _reject_partial_results(response)
             body = response.read().decode("utf-8", "replace").strip()
         except httpx.HTTPError as error:
-            unreachable = EndpointAway(f"the SPARQL endpoint can't be reached: {error!r}")
+            unreachable = EndpointUnavailable(f"the SPARQL endpoint can't be reached: {error!r}")
             # A request with a short timeout proves nothing about the endpoint's health.
             raise unreachable if once else self._record_outage(unreachable) from error
         if response.status_code == httpx.codes.BAD_REQUEST:
             raise RequestError(f"Parsing failed: {body:.500}", code="parsing failed")
         failure = f"the SPARQL endpoint answered {response.status_code}: {body:.500}"
-        if response.status_code not in _LATER:
+        if response.status_code not in _TEMPORARY_STATUS_CODES:
             raise EndpointError(failure)
-        temporary_error = EndpointAway(failure, there=True, retry_after_s=_retry_after_s(response, body))
+        temporary_error = EndpointUnavailable(
+            failure, is_reachable=True, retry_after_s=_parse_retry_delay(response, body)
+        )
         raise self._record_outage(temporary_error) if response.is_server_error else temporary_error
 
-    def _record_outage(self, error: EndpointAway) -> EndpointAway:
-        self.trouble = error.description
-        self.look_at = time.monotonic() + _LOOK_S
+    def _record_outage(self, error: EndpointUnavailable) -> EndpointUnavailable:
+        self.last_error = error.description
+        self.next_probe_at = time.monotonic() + _PROBE_INTERVAL_S
         return error
 
 
-def _whole(response: httpx.Response) -> httpx.Response:
+def _reject_partial_results(response: httpx.Response) -> httpx.Response:
     """Return the response, unless its status or a header shows that Virtuoso's limits have truncated the results."""
     max_rows = response.headers.get(_MAX_ROWS_HEADER)
     if max_rows is None and response.status_code != httpx.codes.PARTIAL_CONTENT:
@@ -195,7 +203,7 @@ def _whole(response: httpx.Response) -> httpx.Response:
     raise EndpointError(f"the SPARQL endpoint answered with a part of the results only ({reason})")
 
 
-def _retry_after_s(response: httpx.Response, body: str) -> float | None:
+def _parse_retry_delay(response: httpx.Response, body: str) -> float | None:
     """Return the seconds to wait before a retry, or None if the endpoint does not ask for one. The default is one second."""
     retry_after = response.headers.get("retry-after")
     if retry_after is not None:
@@ -213,7 +221,7 @@ def _add_query_parameters(url: httpx.URL, parameters: list[tuple[str, str]]) -> 
 class _FileCredentials(httpx.Auth):
     """An httpx authentication that reads the broker's credentials from a file, and uses the scheme that the endpoint asks for.
 
-    The file holds `name:password` for Basic or Digest (RFC 7617, RFC 7616), or `Bearer` and a token (RFC
+    The file holds `name:password` for Basic or Digest (RFC 7617, RFC 7616), or `SessionTokenState` and a token (RFC
     6750). A password is sent only after the endpoint has asked for one. The file is read again whenever the
     endpoint rejects the credentials.
     """
@@ -226,8 +234,8 @@ class _FileCredentials(httpx.Auth):
 
     def auth_flow(self, request: httpx.Request) -> Generator[httpx.Request, httpx.Response, None]:
         """Send the request, and after status 401 retry it with the current credentials and the requested scheme."""
-        auth = self._negotiated_auth or _bearer(self._credentials)
-        response = yield from _answered(auth, request)
+        auth = self._negotiated_auth or _make_bearer_auth(self._credentials)
+        response = yield from _run_auth_flow(auth, request)
         if response.status_code != httpx.codes.UNAUTHORIZED:
             return
         credentials = self._read_credentials()
@@ -235,7 +243,7 @@ class _FileCredentials(httpx.Auth):
             return
         self._credentials = credentials
         challenges = response.headers.get("www-authenticate", "")
-        self._negotiated_auth = _bearer(credentials) or _make_password_auth(credentials, challenges)
+        self._negotiated_auth = _make_bearer_auth(credentials) or _make_password_auth(credentials, challenges)
         request.headers.pop("authorization", None)
         yield from self._negotiated_auth.auth_flow(request)
 
@@ -244,12 +252,12 @@ class _FileCredentials(httpx.Auth):
             credentials = self._path.read_text(encoding="utf-8").strip()
         except (OSError, UnicodeDecodeError) as error:
             raise StoreError(f"store.endpoint_credentials can't be read: {error}") from error
-        if ":" not in credentials and _bearer(credentials) is None:
+        if ":" not in credentials and _make_bearer_auth(credentials) is None:
             raise StoreError(f"{self._path} must have name:password, or Bearer and a token")
         return credentials
 
 
-def _answered(
+def _run_auth_flow(
     auth: httpx.Auth | None, request: httpx.Request
 ) -> Generator[httpx.Request, httpx.Response, httpx.Response]:
     """Run the flow of an authentication for a request, and return the final response."""
@@ -265,7 +273,7 @@ def _answered(
             return response
 
 
-def _bearer(credentials: str) -> httpx.Auth | None:
+def _make_bearer_auth(credentials: str) -> httpx.Auth | None:
     return (
         _StaticHeaderAuth(f"Bearer {credentials[len(_BEARER_PREFIX) :].strip()}")
         if credentials.lower().startswith(_BEARER_PREFIX)
@@ -284,9 +292,9 @@ class _StaticHeaderAuth(httpx.Auth):
     """An httpx authentication that sends a fixed Authorization header."""
 
     def __init__(self, value: str) -> None:
-        self._value = value
+        self._header_value = value
 
     def auth_flow(self, request: httpx.Request) -> Generator[httpx.Request, httpx.Response, None]:
         """Add the Authorization header to the request."""
-        request.headers["Authorization"] = self._value
+        request.headers["Authorization"] = self._header_value
         yield request

@@ -25,7 +25,7 @@ from pyoxigraph import DefaultGraph, RdfFormat
 from triplewire.broker.config import LimitsConfig, SparqlConfig, StoreConfig
 from triplewire.broker.errors import (
     BrokerError,
-    EndpointAway,
+    EndpointUnavailable,
     Forbidden,
     GraphNotFound,
     MalformedRequest,
@@ -36,34 +36,34 @@ from triplewire.broker.errors import (
 )
 from triplewire.broker.model import (
     Bindings,
-    Candidates,
-    Given,
     GraphEdit,
     GraphWrite,
-    Match,
+    PossibleChanges,
     QuadDelta,
+    QuadMatcher,
     Query,
     QueryForm,
-    Replay,
+    ReplayRequest,
     Update,
+    VariableValues,
 )
-from triplewire.broker.readers.question import Check, Choose
-from triplewire.broker.rights import ALL, Rights
+from triplewire.broker.readers.query import CancelCheck, FormatChooser
+from triplewire.broker.rights import ALL_RIGHTS, Rights
 from triplewire.broker.runtime.threads import FairLock
 from triplewire.broker.sparql.guard import check_query, check_update
 from triplewire.broker.sparql.lexer import tokens
-from triplewire.broker.sparql.network_access import allow_remote
+from triplewire.broker.sparql.network_access import restrict_remote_access
 from triplewire.broker.sparql.parser import parse_query, parse_update
-from triplewire.broker.sparql.prologue import declarations
+from triplewire.broker.sparql.prologue import format_prefix_declarations
 from triplewire.broker.sparql.texts import iris_of, is_update, query_form
 from triplewire.broker.sparql.tree import Constant, ModifyUpdate
-from triplewire.broker.store.protocol import Before, CheckedSink, ignore_change, no_deadline
-from triplewire.broker.update.possible_changes import NOTHING, CandidateReader, Foreseen
+from triplewire.broker.store.protocol import BeforeWrite, CancelableSink, ignore_change, no_deadline
+from triplewire.broker.update.possible_changes import NO_CHANGES, ChangePrediction, ChangePredictor
 from triplewire.broker.update.validation import parse_absolute_iri
 
-from .answers import accepted, is_true, read, write, write_truth
-from .connection import Connection
-from .patience import PatientDataset, Writes
+from .background import EndpointWriter, RetryingDataset
+from .connection import EndpointConnection
+from .responses import build_accept_header, forward_results, is_ask_true, read_bindings, write_ask_result
 
 log = logging.getLogger("triplewire.broker.endpoint")
 
@@ -93,49 +93,49 @@ class EndpointStore:
         self._limits = limits
         self._core_wait_s = wait_s
         # One line, so that the line numbers in the endpoint's errors remain those of the sender's text.
-        self._prologue = f"BASE <{sparql.base_iri}> {declarations(sparql.prefixes)} "
-        self.quiet = FairLock()
-        self.answers_when_synced = False
-        self.now = 0  # the endpoint uses its own clock
-        self._connection = Connection(config)
-        self._predictor = CandidateReader(
-            sparql.prefixes, sparql.base_iri, graphs_apart=config.endpoint_graphs_apart
+        self._prologue = f"BASE <{sparql.base_iri}> {format_prefix_declarations(sparql.prefixes)} "
+        self.store_lock = FairLock()
+        self.requires_sync_before_response = False
+        self.now_ns = 0  # the endpoint uses its own clock
+        self._connection = EndpointConnection(config)
+        self._predictor = ChangePredictor(
+            sparql.prefixes, sparql.base_iri, is_default_graph_separate=config.endpoint_graphs_apart
         )
         max_writes = max(1, config.endpoint_connections // 2)  # the other connections are for queries
-        self._writer = Writes(max_writes, wait_s, self._failed)
+        self._writer = EndpointWriter(max_writes, wait_s, self._remember_failed_write)
         # What failed updates may have changed all the same, or None if that is unknown.
-        self._changes_of_failed_writes: Candidates | None = NOTHING
-        self._find_affected_queries: Callable[[Candidates], Sized] | None = None
+        self._changes_of_failed_writes: PossibleChanges | None = NO_CHANGES
+        self._find_affected_queries: Callable[[PossibleChanges], Sized] | None = None
         self._keeps_blank_nodes: bool | None = None
 
     @property
-    def trouble(self) -> str:
+    def last_error(self) -> str:
         """The reason why the last request got no response, or an empty string."""
-        return self._connection.trouble
+        return self._connection.last_error
 
     def health(self) -> dict[str, Any]:
         """Return the `endpoint` section of the health report."""
         connection = self._connection
-        details = {"program": connection.program, "query_method": connection.method}
+        details = {"program": connection.server_name, "query_method": connection.query_method}
         return {"endpoint": {**details, "keeps_blank_nodes": self._keeps_blank_nodes}}
 
-    def routed_by(self, find_affected_queries: Callable[[Candidates], Sized]) -> None:
+    def set_affected_query_finder(self, find_affected_queries: Callable[[PossibleChanges], Sized]) -> None:
         """Set the function that lists the queries that changes affect. If they are many, a prediction is narrowed by a query."""
         self._find_affected_queries = find_affected_queries
 
     @property
-    def match(self) -> Match:
+    def match(self) -> QuadMatcher:
         """Unsupported attribute: an endpoint evaluates only queries, not quad patterns."""
         raise AssertionError("an endpoint evaluates only queries")
 
-    def hurry(self, *, hurried: bool) -> bool:  # noqa: ARG002 - required by the interface
+    def set_inline_mode(self, *, enabled: bool) -> bool:  # noqa: ARG002 - required by the interface
         """Return False, because a request over the network can never run on the event loop."""
         return False
 
     def evaluate(
         self,
         query: Query,
-        given: Sequence[Given] | None = None,
+        given: Sequence[VariableValues] | None = None,
         as_values: bool = False,  # noqa: ARG002 - required by the interface
     ) -> Bindings:
         """Evaluate a query at the endpoint, and return its rows. Substitutions are not supported.
@@ -148,49 +148,53 @@ class EndpointStore:
         started_at = time.monotonic()
         try:
             return self._fetch_bindings(query, self._core_wait_s)
-        except EndpointAway as error:
+        except EndpointUnavailable as error:
             if self._core_wait_s is None or time.monotonic() < started_at + self._core_wait_s:
                 raise
             raise OverBudget("the SPARQL endpoint takes too long") from error
 
-    def copy(self, check_canceled: Check, undo: QuadDelta | None = None) -> PatientDataset:
+    def copy(self, check_canceled: CancelCheck, undo: QuadDelta | None = None) -> RetryingDataset:
         """Return a view of the endpoint for background evaluation. `check_canceled` raises to stop its retries.
 
         An endpoint can't show an earlier state. Its SPUs keep their last results, so they never pass `undo`.
         """
         assert undo is None, "the SPUs of an endpoint keep their last results"
-        return PatientDataset(self._fetch_bindings, check_canceled)
+        return RetryingDataset(self._fetch_bindings, check_canceled)
 
     def _fetch_bindings(self, query: Query, timeout_s: float | None = None) -> Bindings:
-        form = self._form(query)
-        response = self._connection.query(*self._asked(query), accepted(form), timeout_s)
-        return read(response, form, self._limits, timeout_s)
+        form = self._validate_query(query)
+        response = self._connection.send_query(
+            *self._prepare_query(query), build_accept_header(form), timeout_s
+        )
+        return read_bindings(response, form, self._limits, timeout_s)
 
-    def look_up(self, query: Query) -> Bindings | None:  # noqa: ARG002 - required by the interface
+    def answer_by_lookup(self, query: Query) -> Bindings | None:  # noqa: ARG002 - required by the interface
         """Return None, because a remote store has no local index to look quads up in."""
         return None
 
-    def answer(self, query: Query, choose_format: Choose, sink: CheckedSink) -> None:
+    def write_results(self, query: Query, choose_format: FormatChooser, sink: CancelableSink) -> None:
         """Evaluate a query at the endpoint, and stream its results into `sink`. Exceptions of the sink propagate.
 
         Raises:
             RequestError, EndpointError: The query failed.
         """
-        form = self._form(query)
+        form = self._validate_query(query)
         format_ = choose_format(form)
         if form is QueryForm.ASK:
             ask_result = self._fetch_bindings(query)
             sink.start(form, format_)
-            write_truth(ask_result, format_, sink)
+            write_ask_result(ask_result, format_, sink)
             return
-        response = self._connection.query(*self._asked(query), accepted(form, format_))
+        response = self._connection.send_query(
+            *self._prepare_query(query), build_accept_header(form, format_)
+        )
         try:
             sink.start(form, format_)
-            write(response, form, format_, sink)
+            forward_results(response, form, format_, sink)
         finally:
             response.close()
 
-    def apply(self, update: Update, before_write: Before = ignore_change) -> None:
+    def apply(self, update: Update, before_write: BeforeWrite = ignore_change) -> None:
         """Send an update to the endpoint. The update is atomic only if the endpoint makes it so.
 
         Raises:
@@ -204,14 +208,14 @@ class EndpointStore:
         dataset_parameters += [
             ("using-named-graph-uri", parse_absolute_iri(graph).value) for graph in update.using_named_graphs
         ]
-        text = allow_remote(update.sparql, self._sparql_config)
+        text = restrict_remote_access(update.sparql, self._sparql_config)
         if not is_update(text):
             raise MalformedRequest("an update is expected here", code="parsing failed")
         dataset_parameters = dataset_parameters or self._default_dataset_parameters(text)
         possible_changes = self._predict_changes(text, update) if self._config.endpoint_routing else None
-        self._write(possible_changes, before_write, partial(self._send_update, text, dataset_parameters))
+        self._run_write(possible_changes, before_write, partial(self._send_update, text, dataset_parameters))
 
-    def write_graph(self, write: GraphWrite, before_write: Before = ignore_change) -> bool:
+    def write_graph(self, write: GraphWrite, before_write: BeforeWrite = ignore_change) -> bool:
         """Send a Graph Store write to the endpoint as an update, and return whether it created its graph.
 
         Raises:
@@ -220,85 +224,85 @@ class EndpointStore:
         _require_all_rights(write.rights)
         if write.graph is not None:
             parse_absolute_iri(write.graph)  # raises if the name is invalid
-        is_predictable = self._config.endpoint_routing and not write.whole
-        possible_changes = self._predictor.graph(write) if is_predictable else None
-        return self._write(possible_changes, before_write, partial(self._send_graph_write, write))
+        is_predictable = self._config.endpoint_routing and not write.is_whole_dataset
+        possible_changes = self._predictor.predict_graph_write(write) if is_predictable else None
+        return self._run_write(possible_changes, before_write, partial(self._send_graph_write, write))
 
     def _send_graph_write(self, write: GraphWrite) -> bool:
-        graph_exists = write.whole or write.graph is None or self.has_graph(write.graph)
-        text = graph_update(write, there=graph_exists)
+        graph_exists = write.is_whole_dataset or write.graph is None or self.has_graph(write.graph)
+        text = translate_graph_write(write, graph_exists=graph_exists)
         self._send_update(text, self._default_dataset_parameters(text))
         return not graph_exists
 
     def _send_update(self, text: str, dataset_parameters: list[tuple[str, str]]) -> bool:
         """Send an update. Return False for "created a graph", which is unknown."""
-        self._connection.update(self._prologue + text, dataset_parameters)
+        self._connection.send_update(self._prologue + text, dataset_parameters)
         return False
 
-    def _predict_changes(self, text: str, update: Update) -> Candidates | None:
-        prediction = self._predictor.update(text)
+    def _predict_changes(self, text: str, update: Update) -> PossibleChanges | None:
+        prediction = self._predictor.predict_update(text)
         if prediction is None:
             return None
-        if prediction.first is not None and self._affects_many_queries(prediction.candidates):
+        if prediction.first_operation is not None and self._affects_many_queries(prediction.possible_changes):
             return self._narrow_prediction(prediction, update)
-        return prediction.candidates
+        return prediction.possible_changes
 
-    def _affects_many_queries(self, possible_changes: Candidates) -> bool:
+    def _affects_many_queries(self, possible_changes: PossibleChanges) -> bool:
         """Return whether changes affect so many subscriptions that a query to narrow them down is worthwhile."""
         if self._find_affected_queries is None or not self._config.endpoint_solutions:
             return False
         return len(self._find_affected_queries(possible_changes)) > self._config.endpoint_evaluations
 
-    def _narrow_prediction(self, prediction: Foreseen, update: Update) -> Candidates:
+    def _narrow_prediction(self, prediction: ChangePrediction, update: Update) -> PossibleChanges:
         max_solutions = self._config.endpoint_solutions
-        query = self._predictor.question(prediction, update, max_solutions + 1)
+        query = self._predictor.build_solutions_query(prediction, update, max_solutions + 1)
         if query is None:
-            return prediction.candidates
+            return prediction.possible_changes
         try:
             results = self.evaluate(query)
         except BrokerError:  # the update itself will report the error
-            return prediction.candidates
+            return prediction.possible_changes
         return (
-            prediction.candidates
+            prediction.possible_changes
             if len(results.rows) > max_solutions
-            else self._predictor.narrowed(prediction, results)
+            else self._predictor.narrow_prediction(prediction, results)
         )
 
-    def _write(
-        self, possible_changes: Candidates | None, before_write: Before, send: Callable[[], bool]
+    def _run_write(
+        self, possible_changes: PossibleChanges | None, before_write: BeforeWrite, send: Callable[[], bool]
     ) -> bool:
         all_changes = _merge_changes(possible_changes, self._changes_of_failed_writes)
         before_write(all_changes)
-        self._changes_of_failed_writes = NOTHING
-        return self._writer.carry_out(send, all_changes)
+        self._changes_of_failed_writes = NO_CHANGES
+        return self._writer.run_write(send, all_changes)
 
-    def _failed(self, possible_changes: Candidates | None) -> None:
+    def _remember_failed_write(self, possible_changes: PossibleChanges | None) -> None:
         merged = _merge_changes(possible_changes, self._changes_of_failed_writes)
         is_small = merged is not None and len(merged.patterns) <= self._config.endpoint_unsettled
         self._changes_of_failed_writes = merged if is_small else None
 
-    def has_graph(self, graph: str, check_canceled: Check = no_deadline) -> bool:  # noqa: ARG002 - the HTTP client has its own timeout
+    def has_graph(self, graph: str, check_canceled: CancelCheck = no_deadline) -> bool:  # noqa: ARG002 - the HTTP client has its own timeout
         """Return whether the endpoint has a named graph. An empty graph counts if the endpoint keeps empty graphs."""
         name = parse_absolute_iri(graph).value
         empty_graph_pattern = f"GRAPH <{name}> {{}} FILTER NOT EXISTS {{ GRAPH <{_NONEXISTENT_GRAPH}> {{}} }}"
         nonempty_graph_pattern = f"GRAPH <{name}> {{ ?s ?p ?o }}"
         try:
-            return is_true(
+            return is_ask_true(
                 self._fetch_bindings(
                     Query(f"ASK {{ {{ {nonempty_graph_pattern} }} UNION {{ {empty_graph_pattern} }} }}")
                 )
             )
-        except EndpointAway as error:
+        except EndpointUnavailable as error:
             if "answered 500" not in error.description:  # Blazegraph's response to a GRAPH without patterns
                 raise
-        return is_true(self._fetch_bindings(Query(f"ASK {{ {nonempty_graph_pattern} }}")))
+        return is_ask_true(self._fetch_bindings(Query(f"ASK {{ {nonempty_graph_pattern} }}")))
 
     @property
     def sequence(self) -> int | None:
         """Always None, because an endpoint has no journal."""
         return None
 
-    def replay(self, change: Replay, before_write: Before = ignore_change) -> None:  # noqa: ARG002 - required by the interface
+    def replay(self, change: ReplayRequest, before_write: BeforeWrite = ignore_change) -> None:  # noqa: ARG002 - required by the interface
         """Raise `UnsupportedOperation`, because a broker with a remote store can't follow a journal."""
         raise UnsupportedOperation(f"record {change.sequence} can't be replayed into an endpoint")
 
@@ -309,10 +313,10 @@ class EndpointStore:
         """Return False, because there is nothing to sync."""
         return False
 
-    def keep(self) -> None:
+    def maintain(self) -> None:
         """Probe the endpoint, at the start and while it is unavailable, and detect its peculiarities."""
         with suppress(BrokerError):
-            self._connection.find_method("ASK {}", accepted(QueryForm.ASK))
+            self._connection.detect_query_method("ASK {}", build_accept_header(QueryForm.ASK))
             self._fetch_bindings(Query("ASK {}"))
             if self._keeps_blank_nodes is None:
                 self._detect_blank_node_stability()
@@ -332,16 +336,16 @@ class EndpointStore:
                 "update (Fuseki: set arq:outputGraphBNodeLabels to true)"
             )
 
-    def is_keep_due(self) -> bool:
+    def is_maintenance_due(self) -> bool:
         """Return whether the endpoint is due for a probe."""
-        return time.monotonic() >= self._connection.look_at
+        return time.monotonic() >= self._connection.next_probe_at
 
     def close(self) -> None:
         """Stop the write threads, and close the HTTP connections."""
         self._writer.close()
         self._connection.close()
 
-    def _form(self, query: Query) -> QueryForm:
+    def _validate_query(self, query: Query) -> QueryForm:
         check_query(query.sparql, self._limits)
         form = query_form(query.sparql)
         if form is None:
@@ -349,9 +353,9 @@ class EndpointStore:
             raise MalformedRequest(f"a query is expected here{hint}", code="parsing failed")
         return form
 
-    def _asked(self, query: Query) -> tuple[str, list[tuple[str, str]]]:
+    def _prepare_query(self, query: Query) -> tuple[str, list[tuple[str, str]]]:
         """Return the text and the dataset parameters to send to the endpoint for a query."""
-        if query.readable is not None:
+        if query.readable_graphs is not None:
             raise _make_graph_rights_error()
         dataset_parameters = [
             ("default-graph-uri", parse_absolute_iri(graph).value) for graph in query.default_graphs
@@ -359,7 +363,7 @@ class EndpointStore:
         dataset_parameters += [
             ("named-graph-uri", parse_absolute_iri(graph).value) for graph in query.named_graphs
         ]
-        text = allow_remote(query.sparql, self._sparql_config)
+        text = restrict_remote_access(query.sparql, self._sparql_config)
         return self._prologue + text, dataset_parameters or self._default_dataset_parameters(text)
 
     def _default_dataset_parameters(self, text: str) -> list[tuple[str, str]]:
@@ -367,12 +371,12 @@ class EndpointStore:
         return build_default_dataset_parameters(self._prologue + text, graph) if graph else []
 
 
-def _merge_changes(first: Candidates | None, second: Candidates | None) -> Candidates | None:
+def _merge_changes(first: PossibleChanges | None, second: PossibleChanges | None) -> PossibleChanges | None:
     return None if first is None or second is None else first | second
 
 
 def _require_all_rights(rights: Rights) -> None:
-    if rights != ALL:
+    if rights != ALL_RIGHTS:
         raise _make_graph_rights_error()
 
 
@@ -380,13 +384,13 @@ def _make_graph_rights_error() -> Forbidden:
     return Forbidden("rights on single graphs can't be enforced at a remote endpoint")
 
 
-def graph_update(write: GraphWrite, *, there: bool) -> str:
+def translate_graph_write(write: GraphWrite, *, graph_exists: bool) -> str:
     """Translate a Graph Store write into a SPARQL update (SPARQL 1.1 Graph Store HTTP Protocol, 5.3 to 5.5).
 
     Raises:
         GraphNotFound: The graph to delete does not exist.
     """
-    if write.whole:
+    if write.is_whole_dataset:
         drop, create, data = (
             "DROP SILENT ALL",
             "",
@@ -399,7 +403,7 @@ def graph_update(write: GraphWrite, *, there: bool) -> str:
         drop, create = f"DROP SILENT {graph_clause}", f"CREATE SILENT {graph_clause} ;"
         data = f"INSERT DATA {{ {graph_clause} {{ {write.triples} }} }}"
     if write.edit is GraphEdit.DROP:
-        if not there:
+        if not graph_exists:
             raise GraphNotFound(f"there is no graph <{write.graph}>")
         return drop
     return f"{drop} ; {create} {data}" if write.edit is GraphEdit.REPLACE else f"{create} {data}"

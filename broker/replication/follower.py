@@ -23,19 +23,25 @@ import httpx
 import pyoxigraph
 
 from triplewire.broker.config import FollowConfig, PathsConfig
-from triplewire.broker.dataset.copying import bring_forward, difference
+from triplewire.broker.dataset.copying import apply_deltas, diff_stores
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import BrokerError, BrokerRefused, ClientError, StoreError
-from triplewire.broker.journal.feed import Beat, FeedParser, SnapshotHead, load_snapshot, record_of
-from triplewire.broker.journal.quad_lines import WRITER
-from triplewire.broker.journal.record import Frame
-from triplewire.broker.model import Replay, Updated
+from triplewire.broker.journal.feed import (
+    FeedParser,
+    JournalHeartbeat,
+    SnapshotHeader,
+    decode_normalized,
+    load_snapshot,
+)
+from triplewire.broker.journal.quad_lines import OXIGRAPH_VERSION
+from triplewire.broker.journal.record import RecordFrame
+from triplewire.broker.model import ReplayRequest, UpdateResult
 from triplewire.broker.runtime.backoff import Backoff
-from triplewire.gates.journal_feed import EPOCH, WRITER_FIELD
+from triplewire.gates.journal_feed import EPOCH_HEADER, WRITER_HEADER
 
-from .forwarder import Arrivals
-from .leader import leader_auth, leader_client
+from .forwarder import AppliedRecords
+from .leader import create_leader_auth, create_leader_client
 
 log = logging.getLogger("triplewire.broker.replication")
 
@@ -47,7 +53,7 @@ _MAX_HEARTBEAT_GAP_S = 3.0  # the leader sends heartbeats more often than this
 
 
 @dataclass(slots=True)
-class Following:
+class ReplicationState:
     """Progress of replication. The `*_ms` times are by the leader's clock, in milliseconds since the epoch."""
 
     connected: bool = False
@@ -55,20 +61,20 @@ class Following:
     time_ms: int = 0
     leader_sequence: int = 0
     leader_time_ms: int = 0
-    heard_at: float = 0.0
-    snapshots: int = 0
-    connections: int = 0
+    last_received_at: float = 0.0
+    snapshot_count: int = 0
+    connection_count: int = 0
 
     @property
     def lag_s(self) -> float:
         """Replication lag in seconds: 0 if all announced records are applied and the leader was heard from recently."""
-        silence_s = time.monotonic() - self.heard_at
+        silence_s = time.monotonic() - self.last_received_at
         behind_ms = self.leader_time_ms - self.time_ms if self.sequence < self.leader_sequence else 0
         return max(0.0, behind_ms / 1000) + (
             silence_s if silence_s > _MAX_HEARTBEAT_GAP_S or not self.connected else 0.0
         )
 
-    def told(self, leader: str) -> dict[str, Any]:
+    def to_health_report(self, leader: str) -> dict[str, Any]:
         """Return the replication state as it appears in `/health`."""
         return {
             "leader": leader,
@@ -76,8 +82,8 @@ class Following:
             "sequence": self.sequence,
             "leader_sequence": self.leader_sequence,
             "lag_s": round(self.lag_s, 3),
-            "snapshots": self.snapshots,
-            "connections": self.connections,
+            "snapshots": self.snapshot_count,
+            "connections": self.connection_count,
         }
 
 
@@ -86,7 +92,7 @@ class _FetchedDataset:
     """A copy of the leader's dataset at one sequence number."""
 
     store: pyoxigraph.Store
-    quads: int
+    quad_count: int
     sequence: int
     epoch: str
 
@@ -107,17 +113,19 @@ class Follower:
     """Client that applies a leader's changes through the local scheduler. Create it on the event loop."""
 
     def __init__(self, config: FollowConfig, paths: PathsConfig, dataset: Dataset) -> None:
-        self.state = Following()
-        self.trouble = ""  # why replication last failed
+        self.state = ReplicationState()
+        self.last_error = ""  # why replication last failed
         self._config = config
         self._journal_url = f"{config.url.rstrip('/')}{paths.journal}"
         self._dataset = dataset
         self._epoch = ""
-        self.auth = leader_auth(config, paths)
-        self._http = leader_client(config, httpx.Timeout(config.timeout_s, read=config.silence_s), self.auth)
-        self.arrivals = Arrivals()
+        self.auth = create_leader_auth(config, paths)
+        self._http = create_leader_client(
+            config, httpx.Timeout(config.timeout_s, read=config.silence_s), self.auth
+        )
+        self.applied_records = AppliedRecords()
 
-    async def begin(self) -> None:
+    async def load_initial_dataset(self) -> None:
         """Fill the dataset from the leader's snapshot, waiting for the leader if needed. Call this before serving.
 
         Raises:
@@ -131,53 +139,55 @@ class Follower:
             except LeaderRefused as error:
                 raise StoreError(f"{self._journal_url} can't be followed: {error}") from error
             except (LeaderUnavailable, ResyncRequired) as error:
-                self._failed(f"waiting for the leader: {error}")
+                self._report_error(f"waiting for the leader: {error}")
             await asyncio.sleep(backoff.next_s())
-        self._dataset.adopt(fetched.store, fetched.quads, fetched.sequence)
-        self._at(fetched)
-        log.info("%s: started with %d quads at record %d", self._config.url, fetched.quads, fetched.sequence)
+        self._dataset.install_store(fetched.store, fetched.quad_count, fetched.sequence)
+        self._reset_position(fetched)
+        log.info(
+            "%s: started with %d quads at record %d", self._config.url, fetched.quad_count, fetched.sequence
+        )
 
     async def run(self, scheduler: Scheduler) -> None:
         """Replicate the leader's changes until canceled, reconnecting after errors."""
         backoff = Backoff(max_s=MAX_RETRY_DELAY_S)
         while True:
-            last_received_at = self.state.heard_at
+            last_received_at = self.state.last_received_at
             try:
-                await self._follow(scheduler)
+                await self._replicate_or_resync(scheduler)
                 continue
             except (LeaderUnavailable, ResyncRequired, BrokerError, OSError) as error:
-                self._failed(str(error))
+                self._report_error(str(error))
             except Exception as error:  # a bug must not stop replication silently
-                self.trouble = repr(error)
+                self.last_error = repr(error)
                 log.exception("%s can't be followed", self._config.url)
             finally:
                 self.state.connected = False
-            if self.state.heard_at != last_received_at:
+            if self.state.last_received_at != last_received_at:
                 backoff.reset()
             await asyncio.sleep(backoff.next_s())
 
-    def _failed(self, message: str) -> None:
-        if message != self.trouble:
+    def _report_error(self, message: str) -> None:
+        if message != self.last_error:
             log.warning("%s: %s", self._config.url, message)
-        self.trouble = message
+        self.last_error = message
 
-    async def _follow(self, scheduler: Scheduler) -> None:
+    async def _replicate_or_resync(self, scheduler: Scheduler) -> None:
         """Replicate until the connection ends, or resynchronize from a snapshot if the leader lacks the next record."""
         try:
             await self._replicate(scheduler)
         except ResyncRequired as reason:
-            self._failed(str(reason))
+            self._report_error(str(reason))
             await self._resync(scheduler)
 
     async def _replicate(self, scheduler: Scheduler) -> None:
         async with self._open_record_feed(self._epoch, self.state.sequence) as response:
-            self._epoch = response.headers.get(EPOCH, "")
+            self._epoch = response.headers.get(EPOCH_HEADER, "")
             self.state.connected = True
-            self.state.connections += 1
-            if self.trouble:
+            self.state.connection_count += 1
+            if self.last_error:
                 log.info("%s: replication resumed after record %d", self._config.url, self.state.sequence)
-                self.trouble = ""
-            await self._take(response, scheduler)
+                self.last_error = ""
+            await self._apply_feed(response, scheduler)
         raise LeaderUnavailable("the leader ended the connection")
 
     @contextlib.asynccontextmanager
@@ -196,19 +206,21 @@ class Follower:
         except (ValueError, SyntaxError) as error:
             raise LeaderUnavailable(f"invalid data from the leader: {error}") from error
 
-    async def _take(self, response: httpx.Response, scheduler: Scheduler) -> None:
+    async def _apply_feed(self, response: httpx.Response, scheduler: Scheduler) -> None:
         parser = FeedParser(self._config.record_bytes)
-        oxigraph_version = response.headers.get(WRITER_FIELD, WRITER)
-        pending: deque[tuple[Frame, asyncio.Future[Updated | None]]] = deque()
+        oxigraph_version = response.headers.get(WRITER_HEADER, OXIGRAPH_VERSION)
+        pending: deque[tuple[RecordFrame, asyncio.Future[UpdateResult | None]]] = deque()
         try:
             async for data in response.aiter_raw():
-                self.state.heard_at = time.monotonic()
+                self.state.last_received_at = time.monotonic()
                 for message in parser.feed(data):
-                    if isinstance(message, Beat):
+                    if isinstance(message, JournalHeartbeat):
                         self.state.leader_sequence = max(self.state.leader_sequence, message.sequence)
                         self.state.leader_time_ms = message.time_ms
                         continue
-                    change = Replay(record_of(message, oxigraph_version).delta(), message.sequence)
+                    change = ReplayRequest(
+                        decode_normalized(message, oxigraph_version).delta(), message.sequence
+                    )
                     self.state.leader_sequence = max(self.state.leader_sequence, message.sequence)
                     self.state.leader_time_ms = max(self.state.leader_time_ms, message.time_ms)
                     pending.append((message, scheduler.replay(change)))
@@ -223,7 +235,7 @@ class Follower:
                     self._mark_applied(frame.sequence, frame.time_ms, future.result())
 
     async def _await_pending(
-        self, pending: deque[tuple[Frame, asyncio.Future[Updated | None]]], max_remaining: int
+        self, pending: deque[tuple[RecordFrame, asyncio.Future[UpdateResult | None]]], max_remaining: int
     ) -> None:
         while len(pending) > max_remaining:
             frame, future = pending[0]
@@ -231,15 +243,15 @@ class Follower:
             pending.popleft()
             self._mark_applied(frame.sequence, frame.time_ms, result)
 
-    def _mark_applied(self, sequence: int, time_ms: int, result: Updated | None) -> None:
+    def _mark_applied(self, sequence: int, time_ms: int, result: UpdateResult | None) -> None:
         self.state.sequence, self.state.time_ms = sequence, time_ms
-        self.arrivals.came(sequence, result)
+        self.applied_records.mark_applied(sequence, result)
 
     async def _resync(self, scheduler: Scheduler) -> None:
         fetched = await self._fetch_dataset()
-        delta = await asyncio.to_thread(difference, self._dataset.store, fetched.store)
-        await scheduler.replay(Replay(delta, fetched.sequence, leap=True))
-        self._at(fetched)
+        delta = await asyncio.to_thread(diff_stores, self._dataset.store, fetched.store)
+        await scheduler.replay(ReplayRequest(delta, fetched.sequence, skips_records=True))
+        self._reset_position(fetched)
         log.info(
             "%s: resynchronized to record %d, +%d -%d quads",
             self._config.url,
@@ -248,12 +260,12 @@ class Follower:
             len(delta.deleted),
         )
 
-    def _at(self, fetched: _FetchedDataset) -> None:
+    def _reset_position(self, fetched: _FetchedDataset) -> None:
         self._epoch = fetched.epoch
-        self.state.snapshots += 1
+        self.state.snapshot_count += 1
         self.state.sequence = self.state.leader_sequence = fetched.sequence
-        self.state.heard_at = time.monotonic()
-        self.arrivals.leapt(fetched.sequence)
+        self.state.last_received_at = time.monotonic()
+        self.applied_records.skip_to(fetched.sequence)
 
     async def _fetch_dataset(self) -> _FetchedDataset:
         """Fetch the leader's current dataset: a snapshot, with the later records applied to it."""
@@ -261,19 +273,19 @@ class Follower:
         fetched = _FetchedDataset(store, header.quads, header.sequence, header.epoch)
         async with self._open_record_feed(header.epoch, header.sequence) as response:
             parser = FeedParser(self._config.record_bytes)
-            oxigraph_version = response.headers.get(WRITER_FIELD, WRITER)
+            oxigraph_version = response.headers.get(WRITER_HEADER, OXIGRAPH_VERSION)
             async for data in response.aiter_raw():
                 messages = parser.feed(data)
-                frames = [message for message in messages if not isinstance(message, Beat)]
-                deltas = [record_of(frame, oxigraph_version).delta() for frame in frames]
-                fetched.quads += await asyncio.to_thread(bring_forward, store, deltas)
+                frames = [message for message in messages if not isinstance(message, JournalHeartbeat)]
+                deltas = [decode_normalized(frame, oxigraph_version).delta() for frame in frames]
+                fetched.quad_count += await asyncio.to_thread(apply_deltas, store, deltas)
                 if frames:
                     fetched.sequence = frames[-1].sequence
                 if len(frames) < len(messages):  # the first heartbeat follows the last existing record
                     return fetched
         raise LeaderUnavailable("the leader ended the connection")
 
-    async def _download_snapshot(self) -> tuple[SnapshotHead, pyoxigraph.Store]:
+    async def _download_snapshot(self) -> tuple[SnapshotHeader, pyoxigraph.Store]:
         with tempfile.SpooledTemporaryFile(max_size=_MAX_IN_MEMORY_SNAPSHOT_BYTES) as file:
             try:
                 async with self._http.stream("GET", f"{self._journal_url}/snapshot") as response:
@@ -300,10 +312,10 @@ class Follower:
 
     def health(self) -> dict[str, Any]:
         """Return the replication state for `/health`."""
-        return self.state.told(self._config.url)
+        return self.state.to_health_report(self._config.url)
 
 
-def _load_into_new_store(file: IO[bytes]) -> tuple[SnapshotHead, pyoxigraph.Store]:
+def _load_into_new_store(file: IO[bytes]) -> tuple[SnapshotHeader, pyoxigraph.Store]:
     store = pyoxigraph.Store()
     return load_snapshot(file, store), store
 

@@ -19,41 +19,41 @@ from triplewire.broker.errors import (
     RequestError,
     UnsupportedOperation,
 )
-from triplewire.broker.model import GraphEdit, GraphWrite, QuadDelta, Request, Update, Updated
-from triplewire.broker.rights import ALL
-from triplewire.broker.telemetry.tracing import COURSE, parent_headers
+from triplewire.broker.model import CoreRequest, GraphEdit, GraphWrite, QuadDelta, Update, UpdateResult
+from triplewire.broker.rights import ALL_RIGHTS
+from triplewire.broker.telemetry.tracing import CURRENT_TRACE, parent_headers
 from triplewire.clients.protocol.delivery import confirms_update
 from triplewire.gates.bearer_auth import BearerAuth
-from triplewire.gates.http.response import REPLAYED, SEQUENCE
-from triplewire.gates.sparql.idempotency import forwarding_headers
+from triplewire.gates.http.response import REPLAYED_HEADER, SEQUENCE_HEADER
+from triplewire.gates.sparql.idempotency import build_forwarding_headers
 from triplewire.gates.sparql.update import SPARQL_UPDATE
 
-from .leader import leader_client
+from .leader import create_leader_client
 
 _MAX_CACHED_RESULTS = 1000
 
 
-class Arrivals:
+class AppliedRecords:
     """Tracker of the records applied locally, with which a request can wait for its record. For one event loop."""
 
     def __init__(self) -> None:
         self._last_sequence = 0
-        self._results_by_sequence: dict[int, Updated | None] = {}
-        self._order: deque[int] = deque()
-        self._waiters: dict[int, asyncio.Future[Updated | None]] = {}
+        self._results_by_sequence: dict[int, UpdateResult | None] = {}
+        self._eviction_order: deque[int] = deque()
+        self._waiters: dict[int, asyncio.Future[UpdateResult | None]] = {}
 
-    def came(self, sequence: int, result: Updated | None) -> None:
+    def mark_applied(self, sequence: int, result: UpdateResult | None) -> None:
         """Store the result of the record that was just applied, and wake the requests that wait for that record."""
         self._last_sequence = sequence
         self._results_by_sequence[sequence] = result
-        self._order.append(sequence)
-        if len(self._order) > _MAX_CACHED_RESULTS:
-            self._results_by_sequence.pop(self._order.popleft(), None)
+        self._eviction_order.append(sequence)
+        if len(self._eviction_order) > _MAX_CACHED_RESULTS:
+            self._results_by_sequence.pop(self._eviction_order.popleft(), None)
         future = self._waiters.pop(sequence, None)
         if future is not None and not future.done():
             future.set_result(result)
 
-    def leapt(self, sequence: int) -> None:
+    def skip_to(self, sequence: int) -> None:
         """Move the position to record `sequence`, and wake all requests that wait for a record up to that position."""
         self._last_sequence = sequence
         for awaited_sequence in [
@@ -63,7 +63,7 @@ class Arrivals:
             if not future.done():
                 future.set_result(None)
 
-    async def wait(self, sequence: int, timeout_s: float) -> Updated | None:
+    async def wait(self, sequence: int, timeout_s: float) -> UpdateResult | None:
         """Wait until record `sequence` is applied, and return its result, or None if the result is no longer known.
 
         Raises:
@@ -76,26 +76,30 @@ class Arrivals:
             return await asyncio.shield(future)
 
 
-class Forwarder:
+class UpdateForwarder:
     """Replacement for the scheduler that sends writes to the leader, and raises the leader's errors locally."""
 
     def __init__(
-        self, config: FollowConfig, paths: PathsConfig, auth: BearerAuth | None, applied_records: Arrivals
+        self,
+        config: FollowConfig,
+        paths: PathsConfig,
+        auth: BearerAuth | None,
+        applied_records: AppliedRecords,
     ) -> None:
         self._config = config
         self._applied_records = applied_records
         self._paths = paths
-        self.lead(config.url)
-        self._http = leader_client(config, httpx.Timeout(config.timeout_s), auth)
+        self.set_leader(config.url)
+        self._http = create_leader_client(config, httpx.Timeout(config.timeout_s), auth)
 
-    def lead(self, url: str, *, shared: bool = False) -> None:
+    def set_leader(self, url: str, *, shared: bool = False) -> None:
         """Set the leader's URL. With a `shared` journal, use the routes on which the writer does not forward again."""
         base, paths = url.rstrip("/"), self._paths
         self._leader_url = url
         self._update_url = f"{base}{paths.journal}/update" if shared else f"{base}{paths.update}"
         self._graph_store_url = f"{base}{paths.journal}/graphs" if shared else f"{base}{paths.graph_store}"
 
-    async def submit(self, request: Request, *, bulk: bool = False) -> Updated | None:
+    async def submit(self, request: CoreRequest, *, bulk: bool = False) -> UpdateResult | None:
         """Send a write to the leader, and wait until its change has been replicated to this broker.
 
         Raises:
@@ -108,36 +112,38 @@ class Forwarder:
                 f"this broker follows {self._leader_url}: updates go there (follow.updates)"
             )
         assert isinstance(request, Update | GraphWrite)
-        if request.rights != ALL:
+        if request.rights != ALL_RIGHTS:
             raise Forbidden(
                 f"this broker follows {self._leader_url}, which alone can authorize a client with rights to only some "
                 "graphs: send the update there"
             )
-        headers = parent_headers() | forwarding_headers(request) | ({"Priority": "u=6"} if bulk else {})
+        headers = parent_headers() | build_forwarding_headers(request) | ({"Priority": "u=6"} if bulk else {})
         try:
             response = await self._send_request(request, headers)
         except (httpx.HTTPError, AttributeError) as error:  # anyio raises AttributeError on an early close
             raise EndpointError(f"the leader can't be reached: {error!r:.200}") from error
         except ClientError as error:
             raise EndpointError(f"there is no token for the leader: {error}") from error
-        trace = COURSE.get()
+        trace = CURRENT_TRACE.get()
         if trace is not None:
-            trace.done("leader", status=response.status_code)
+            trace.end_span("leader", status=response.status_code)
         if not _is_confirmation(request, response):
             raise _error_from_response(response)
         created = response.status_code == 201
-        sequence = response.headers.get(SEQUENCE)
+        sequence = response.headers.get(SEQUENCE_HEADER)
         local_result = None if sequence is None else await self._wait_for_record(int(sequence))
-        if REPLAYED in response.headers:
+        if REPLAYED_HEADER in response.headers:
             empty_delta = QuadDelta(frozenset(), frozenset())
-            return Updated(0, created, empty_delta, replayed=True, graph=response.headers.get("Location", ""))
+            return UpdateResult(
+                0, created, empty_delta, replayed=True, graph=response.headers.get("Location", "")
+            )
         return (
-            Updated(0, created)
+            UpdateResult(0, created)
             if local_result is None
-            else Updated(local_result.notified, created, local_result.delta)
+            else UpdateResult(local_result.notified_count, created, local_result.delta)
         )
 
-    async def _wait_for_record(self, sequence: int) -> Updated | None:
+    async def _wait_for_record(self, sequence: int) -> UpdateResult | None:
         try:
             return await self._applied_records.wait(sequence, self._config.timeout_s)
         except TimeoutError:
@@ -161,11 +167,13 @@ class Forwarder:
 
     async def _send_graph_write(self, write: GraphWrite, headers: dict[str, str]) -> httpx.Response:
         parameters = {"default": ""} if write.graph is None else {"graph": write.graph}
-        if write.whole:
+        if write.is_whole_dataset:
             parameters = {}
         content = None if write.edit is GraphEdit.DROP else write.triples.encode()
         if content is not None:
-            headers |= {"Content-Type": "application/n-quads" if write.whole else "application/n-triples"}
+            headers |= {
+                "Content-Type": "application/n-quads" if write.is_whole_dataset else "application/n-triples"
+            }
         return await self._http.request(
             write.edit.value, self._graph_store_url, params=parameters, content=content, headers=headers
         )

@@ -8,19 +8,21 @@ from triplewire.broker.config import FollowConfig, PathsConfig
 from triplewire.broker.runtime.tls import client_context
 from triplewire.clients.settings import ClientSettings
 from triplewire.gates.bearer_auth import BearerAuth
-from triplewire.gates.identity import tokens_at
+from triplewire.gates.identity import create_token_source
 
 # Few, because the follower has a retry loop of its own.
 _TOKEN_REQUEST_RETRIES = 1
 
 
-def leader_auth(config: FollowConfig, paths: PathsConfig) -> BearerAuth | None:
+def create_leader_auth(config: FollowConfig, paths: PathsConfig) -> BearerAuth | None:
     """Create the authentication for `follow.identity` at the leader, or return None if no identity is set."""
-    tokens = tokens_at(config.url, config, paths, _client_settings(config))
+    tokens = create_token_source(config.url, config, paths, _client_settings(config))
     return BearerAuth(tokens) if tokens is not None else None
 
 
-def leader_client(config: FollowConfig, timeout: httpx.Timeout, auth: BearerAuth | None) -> httpx.AsyncClient:
+def create_leader_client(
+    config: FollowConfig, timeout: httpx.Timeout, auth: BearerAuth | None
+) -> httpx.AsyncClient:
     """Create an HTTP client for the leader that trusts the certificate authority in `follow.ca`."""
     return httpx.AsyncClient(timeout=timeout, verify=client_context(config.ca), auth=auth)
 

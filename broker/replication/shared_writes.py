@@ -14,7 +14,7 @@ import httpx
 from aiokafka import AIOKafkaConsumer
 from aiokafka.coordinator.protocol import ConsumerProtocolMemberAssignment, ConsumerProtocolMemberMetadata
 
-from triplewire.broker.dataset.outgoing import Outgoing
+from triplewire.broker.dataset.shared_journal_queue import SharedJournalQueue
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import (
     BrokerError,
@@ -24,22 +24,22 @@ from triplewire.broker.errors import (
     Overloaded,
     ShuttingDown,
 )
-from triplewire.broker.model import GraphWrite, Request, Update, Updated
-from triplewire.broker.runtime.kafka import consumer_ended
+from triplewire.broker.model import CoreRequest, GraphWrite, Update, UpdateResult
+from triplewire.broker.runtime.kafka import close_consumer
 
-from .forwarder import Forwarder
-from .topic import Topic
+from .forwarder import UpdateForwarder
+from .topic import JournalTopicClient
 
 # The minimum that Kafka allows by default.
 _SESSION_TIMEOUT_MS = 6000
 _HEARTBEAT_INTERVAL_MS = 500
 _UNLIMITED_POLL_INTERVAL_MS = 10**12
-_AGAIN_S = 0.1
+_WRITER_POLL_INTERVAL_S = 0.1
 # Error codes with which the writer reports that it did not apply an update.
 _NOT_APPLIED_CODES = frozenset({"not_the_writer", "shutting_down"})
 
 
-class Election:
+class WriterElection:
     """This broker's membership in the election of the writer, implemented as an aiokafka partition assignor.
 
     All brokers join one consumer group, and the broker that is assigned the journal's only partition is
@@ -52,11 +52,11 @@ class Election:
 
     name = "triplewire"
 
-    def __init__(self, topic: Topic, url: str) -> None:
+    def __init__(self, topic: JournalTopicClient, url: str) -> None:
         self.url = url
-        self.writer = ""
-        self.is_won = False
-        self.changed = asyncio.Event()  # replaced by a new event for each writer
+        self.writer_url = ""
+        self.is_elected = False
+        self.writer_changed = asyncio.Event()  # replaced by a new event for each writer
         self._term = 0  # number of elections so far
         self._topic = topic
         self._group_consumer: Any = None
@@ -69,7 +69,7 @@ class Election:
         """
         consumer = AIOKafkaConsumer(
             self._topic.name,
-            **self._topic.connection,
+            **self._topic.connection_options,
             group_id=self._topic.name,
             partition_assignment_strategy=(self,),
             session_timeout_ms=_SESSION_TIMEOUT_MS,
@@ -88,11 +88,11 @@ class Election:
         """Leave the consumer group, so that the other brokers can elect a writer immediately."""
         consumer, self._group_consumer = self._group_consumer, None
         if consumer is not None:
-            await consumer_ended(consumer)
+            await close_consumer(consumer)
 
     def metadata(self, topics: Iterable[str]) -> Any:
         """Return this broker's URL, term and role as its member metadata. Called by aiokafka."""
-        candidacy = {"url": self.url, "term": self._term, "writes": self.is_won}
+        candidacy = {"url": self.url, "term": self._term, "writes": self.is_elected}
         return ConsumerProtocolMemberMetadata(0, sorted(topics), json.dumps(candidacy).encode())
 
     def assign(self, _: object, members: Mapping[str, Any]) -> dict[str, Any]:
@@ -115,14 +115,14 @@ class Election:
         """Store the result of an election. Called by aiokafka."""
         result = json.loads(assignment.user_data)
         self._term = result["term"]
-        self.is_won = bool(assignment.assignment)
-        if result["writer"] != self.writer:
-            self.writer = result["writer"]
-            self.changed.set()
-            self.changed = asyncio.Event()
+        self.is_elected = bool(assignment.assignment)
+        if result["writer"] != self.writer_url:
+            self.writer_url = result["writer"]
+            self.writer_changed.set()
+            self.writer_changed = asyncio.Event()
 
 
-class SharedWrites:
+class SharedWriteRouter:
     """`WriteExecutor` that applies updates locally if this broker is the writer, and forwards them otherwise.
 
     An update is retried if there is no writer or the writer is lost. Its idempotency key ensures it is applied once.
@@ -131,21 +131,21 @@ class SharedWrites:
     def __init__(
         self,
         scheduler: Scheduler,
-        journal_queue: Outgoing,
-        forwarder: Forwarder,
+        journal_queue: SharedJournalQueue,
+        forwarder: UpdateForwarder,
         timeout_s: float,
         wait_until_caught_up: Callable[[float], Awaitable[None]],
     ) -> None:
         """Create the router. `wait_until_caught_up` waits until the writer's changes have been applied locally."""
-        self.election: Election | None = None
+        self.election: WriterElection | None = None
         self._scheduler = scheduler
         self._journal_queue = journal_queue
         self._forwarder = forwarder
         self._timeout_s = timeout_s
         self._wait_until_caught_up = wait_until_caught_up
-        self._lanes: list[_KeySequence] = []
+        self._idle_key_sequences: list[_KeySequence] = []
 
-    async def submit(self, request: Request, *, bulk: bool = False) -> Updated | None:
+    async def submit(self, request: CoreRequest, *, bulk: bool = False) -> UpdateResult | None:
         """Submit a write to the current writer, waiting for an election if there is no writer.
 
         Raises:
@@ -154,15 +154,15 @@ class SharedWrites:
         """
         if not isinstance(request, Update | GraphWrite) or request.key:
             return await self._submit_with_retries(request, bulk=bulk)
-        key_sequence = self._lanes.pop() if self._lanes else _KeySequence()
+        key_sequence = self._idle_key_sequences.pop() if self._idle_key_sequences else _KeySequence()
         try:
-            result = await self._submit_with_retries(replace(request, key=key_sequence.next()), bulk=bulk)
+            result = await self._submit_with_retries(replace(request, key=key_sequence.next_key()), bulk=bulk)
             # The client sent its request only once, however often this broker retried.
             return result and replace(result, replayed=False)
         finally:
-            self._lanes.append(key_sequence)
+            self._idle_key_sequences.append(key_sequence)
 
-    async def _submit_with_retries(self, request: Request, *, bulk: bool) -> Updated | None:
+    async def _submit_with_retries(self, request: CoreRequest, *, bulk: bool) -> UpdateResult | None:
         deadline, is_first_attempt = time.monotonic() + self._timeout_s, True
         while True:
             try:
@@ -170,28 +170,28 @@ class SharedWrites:
             except ShuttingDown:
                 raise
             except (Overloaded, EndpointError) as error:
-                if not may_be_sent_again(request, error):
+                if not is_safe_to_retry(request, error):
                     raise
                 if time.monotonic() > deadline:
                     raise NotTheWriter(f"no broker writes at this moment: {error.description}") from error
             else:
                 if (
-                    not is_first_attempt and not self._journal_queue.is_open
+                    not is_first_attempt and not self._journal_queue.is_writer
                 ):  # an earlier attempt may have been applied
                     await self._wait_until_caught_up(self._timeout_s)
                 return result
             is_first_attempt = False
-            await asyncio.sleep(_AGAIN_S)
+            await asyncio.sleep(_WRITER_POLL_INTERVAL_S)
 
-    async def _submit_once(self, request: Request, *, bulk: bool) -> Updated | None:
-        if self._journal_queue.is_open:
+    async def _submit_once(self, request: CoreRequest, *, bulk: bool) -> UpdateResult | None:
+        if self._journal_queue.is_writer:
             return await self._scheduler.submit(request, bulk=bulk)
         election = self.election
-        if election is None or election.is_won or not election.writer:
+        if election is None or election.is_elected or not election.writer_url:
             raise NotTheWriter("a writer is being elected")
-        self._forwarder.lead(election.writer, shared=True)
+        self._forwarder.set_leader(election.writer_url, shared=True)
         forward_task = asyncio.create_task(self._forwarder.submit(request, bulk=bulk))
-        writer_changed_task = asyncio.create_task(election.changed.wait())
+        writer_changed_task = asyncio.create_task(election.writer_changed.wait())
         try:
             await asyncio.wait({forward_task, writer_changed_task}, return_when=asyncio.FIRST_COMPLETED)
             if forward_task.done():
@@ -213,12 +213,12 @@ class _KeySequence:
         self._key_prefix = secrets.token_hex(8)
         self._last_number = 0
 
-    def next(self) -> str:
+    def next_key(self) -> str:
         self._last_number += 1
         return f"{self._key_prefix}:{self._last_number}"
 
 
-def may_be_sent_again(request: Request, error: BrokerError) -> bool:
+def is_safe_to_retry(request: CoreRequest, error: BrokerError) -> bool:
     """Return whether a retry is safe: the request was not applied, or it has an idempotency key."""
     if error.code in _NOT_APPLIED_CODES or isinstance(
         error.__cause__, httpx.ConnectError | httpx.ConnectTimeout

@@ -22,18 +22,18 @@ from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
 from aiokafka.errors import KafkaError, TopicAlreadyExistsError, for_code
 
 from triplewire.broker.dataset.dataset import Dataset
-from triplewire.broker.dataset.outgoing import MOST_BYTES
+from triplewire.broker.dataset.shared_journal_queue import MAX_RECORD_BYTES
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.feed import SnapshotStream, load_snapshot
-from triplewire.broker.journal.quad_lines import WRITER
+from triplewire.broker.journal.quad_lines import OXIGRAPH_VERSION
 from triplewire.broker.journal.receipts import decode_receipts, encode_receipts, receipts_from_counters
 from triplewire.broker.model import Receipt
-from triplewire.broker.runtime.kafka import consumer_ended, producer_ended
-from triplewire.clients.kafka.journal import Head, JournalTopics, batches
+from triplewire.broker.runtime.kafka import close_consumer, close_producer
+from triplewire.clients.kafka.journal import JournalTopics, KafkaSnapshotManifest, read_message_batches
 
 # Leaves room for the message's overhead besides the record.
-_MAX_MESSAGE_BYTES = MOST_BYTES + 64 * 1024
-_OXIGRAPH_VERSION_HEADERS = [("writer", WRITER.encode())]
+_MAX_MESSAGE_BYTES = MAX_RECORD_BYTES + 64 * 1024
+_OXIGRAPH_VERSION_HEADERS = [("writer", OXIGRAPH_VERSION.encode())]
 _REQUIRED_RETENTION_SETTINGS = {"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}
 _MAX_BATCH_BYTES = 512 * 1024
 _TRANSACTION_TIMEOUT_MS = 30_000
@@ -41,14 +41,14 @@ _MAX_RECORDS_PER_READ = 1000
 _MAX_IN_MEMORY_SNAPSHOT_BYTES = 16 * 1024 * 1024
 
 
-class Topic:
+class JournalTopicClient:
     """This broker's consumer and producer for the journal's Kafka topic. For one event loop."""
 
     def __init__(self, topics: JournalTopics) -> None:
-        self.server = topics.address.shown
-        self.name: str = topics.records.topic
-        self.partition = topics.records
-        self.connection = topics.connection
+        self.server = topics.address.display_url
+        self.name: str = topics.records_partition.topic
+        self.partition = topics.records_partition
+        self.connection_options = topics.client_options
         self._topics = topics
         self._consumer: Any = None
         self._producer: Any = None
@@ -60,22 +60,22 @@ class Topic:
             KafkaError: Kafka is unavailable.
             StoreError: The topic's retention settings would lose data.
         """
-        await _ensure_topic(self.connection, self.name, partitions=1)
-        consumer = await self._topics.reader()
+        await _ensure_topic(self.connection_options, self.name, partitions=1)
+        consumer = await self._topics.open_consumer()
         consumer.assign([self.partition])
         self._consumer = consumer
 
-    async def first(self) -> int:
+    async def first_offset(self) -> int:
         """Return the offset of the oldest retained message."""
         offsets = await self._consumer.beginning_offsets([self.partition])
         return int(offsets[self.partition])
 
-    async def end(self) -> int:
+    async def end_offset(self) -> int:
         """Return the offset after the last committed message."""
         offsets = await self._consumer.end_offsets([self.partition])
         return int(offsets[self.partition])
 
-    async def since(self, time_ms: int) -> int | None:
+    async def offset_for_time(self, time_ms: int) -> int | None:
         """Return the offset of the first record at or after `time_ms`, or None if there is no such record."""
         offsets = await self._consumer.offsets_for_times({self.partition: time_ms})
         return None if offsets[self.partition] is None else int(offsets[self.partition].offset)
@@ -84,7 +84,7 @@ class Topic:
         """Return the offset that the consumer reads next."""
         return int(await self._consumer.position(self.partition))
 
-    def go_to(self, offset: int) -> None:
+    def seek(self, offset: int) -> None:
         """Make the consumer continue reading at `offset`."""
         self._consumer.seek(self.partition, offset)
 
@@ -99,7 +99,7 @@ class Topic:
         )
         return list(messages.get(self.partition, ()))
 
-    async def begin_writing(self) -> None:
+    async def start_writing(self) -> None:
         """Start the transactional producer, which fences the previous writer.
 
         Raises:
@@ -107,7 +107,7 @@ class Topic:
         """
         await self.stop_writing()
         producer = AIOKafkaProducer(
-            **self.connection,
+            **self.connection_options,
             transactional_id=self.name,
             transaction_timeout_ms=_TRANSACTION_TIMEOUT_MS,
             max_batch_size=_MAX_BATCH_BYTES,
@@ -116,7 +116,7 @@ class Topic:
         try:
             await producer.start()
         except BaseException:
-            await producer_ended(producer)
+            await close_producer(producer)
             raise
         self._producer = producer
 
@@ -150,22 +150,22 @@ class Topic:
         """Stop the producer, if it is running."""
         producer, self._producer = self._producer, None
         if producer is not None:
-            await producer_ended(producer)
+            await close_producer(producer)
 
-    async def forget_before(self, offset: int) -> None:
+    async def delete_before(self, offset: int) -> None:
         """Delete the records before `offset` from the topic.
 
         Raises:
             KafkaError: Kafka is unavailable or refuses.
         """
-        await _delete_records(self.connection, self.partition, offset)
+        await _delete_records(self.connection_options, self.partition, offset)
 
     async def close(self) -> None:
         """Close the producer and the consumer."""
         await self.stop_writing()
         consumer, self._consumer = self._consumer, None
         if consumer is not None:
-            await consumer_ended(consumer)
+            await close_consumer(consumer)
 
 
 class TopicSnapshots:
@@ -177,37 +177,37 @@ class TopicSnapshots:
 
     def __init__(self, topics: JournalTopics) -> None:
         self._topics = topics
-        self.heads = topics.heads
+        self.manifest_partition = topics.manifests_partition
 
-    async def newest(self) -> tuple[Head | None, pyoxigraph.Store, list[Receipt]]:
+    async def load_newest(self) -> tuple[KafkaSnapshotManifest | None, pyoxigraph.Store, list[Receipt]]:
         """Load the newest snapshot and its receipts. Without a snapshot, the store is empty.
 
         Raises:
             KafkaError: Kafka is unavailable, or a newer snapshot replaced this snapshot during the read.
         """
-        await _ensure_topic(self._topics.connection, self.heads.topic, partitions=2)
+        await _ensure_topic(self._topics.client_options, self.manifest_partition.topic, partitions=2)
         store = pyoxigraph.Store()
         receipts: list[Receipt] = []
-        consumer = await self._topics.reader()
+        consumer = await self._topics.open_consumer()
         try:
-            manifest = await self._topics.newest(consumer)
+            manifest = await self._topics.read_latest_manifest(consumer)
             if manifest is not None:
                 receipts = await self._read_receipts(consumer, manifest)
                 with tempfile.SpooledTemporaryFile(max_size=_MAX_IN_MEMORY_SNAPSHOT_BYTES) as file:
-                    async for chunk in self._topics.chunks(consumer, manifest):
+                    async for chunk in self._topics.read_snapshot_chunks(consumer, manifest):
                         file.write(chunk)
                     file.seek(0)
                     await asyncio.to_thread(load_snapshot, file, store)
         except (ValueError, TypeError, SyntaxError, OSError) as error:
             raise KafkaError(f"the newest snapshot is incomplete: {error}") from error
         finally:
-            await consumer_ended(consumer)
+            await close_consumer(consumer)
         return manifest, store, receipts
 
-    async def _read_receipts(self, consumer: Any, manifest: Head) -> list[Receipt]:
+    async def _read_receipts(self, consumer: Any, manifest: KafkaSnapshotManifest) -> list[Receipt]:
         receipts = receipts_from_counters(manifest.known)
         async with aclosing(
-            batches(consumer, self._topics.parts, manifest.first, manifest.end)
+            read_message_batches(consumer, self._topics.chunks_partition, manifest.first, manifest.end)
         ) as message_batches:
             async for messages in message_batches:
                 for message in messages:
@@ -217,7 +217,9 @@ class TopicSnapshots:
                         receipts += decode_receipts(message.value)
         return receipts
 
-    async def write(self, dataset: Dataset, sequence: int, offset: int, receipts: list[Receipt]) -> Head:
+    async def write(
+        self, dataset: Dataset, sequence: int, offset: int, receipts: list[Receipt]
+    ) -> KafkaSnapshotManifest:
         """Write a snapshot of `dataset`, and return its manifest for the caller to commit.
 
         The topic must already have all records up to `sequence`.
@@ -228,33 +230,37 @@ class TopicSnapshots:
         name = secrets.token_hex(8)
         with tempfile.TemporaryDirectory(prefix="triplewire-") as folder:
             directory = Path(folder)
-            draft = await asyncio.to_thread(dataset.draft, directory)
+            draft = await asyncio.to_thread(dataset.write_snapshot_draft, directory)
             await asyncio.to_thread(draft.publish, dataset.sequence, int(time.time() * 1000))
             stream = SnapshotStream(directory, "")
             try:
                 async with AIOKafkaProducer(
-                    **self._topics.connection, enable_idempotence=True, max_request_size=_MAX_MESSAGE_BYTES
+                    **self._topics.client_options,
+                    enable_idempotence=True,
+                    max_request_size=_MAX_MESSAGE_BYTES,
                 ) as producer:
                     messages = chain(
                         ((line, _receipts_key(name)) for line in encode_receipts(receipts)),
                         ((chunk, name.encode()) for chunk in stream.chunks()),
                     )
                     offsets = [
-                        (await producer.send_and_wait(self._topics.parts.topic, value, key, 0)).offset
+                        (
+                            await producer.send_and_wait(self._topics.chunks_partition.topic, value, key, 0)
+                        ).offset
                         for value, key in messages
                     ]
             finally:
                 stream.close()
-        return Head(name, offsets[0], offsets[-1] + 1, sequence, offset, {})
+        return KafkaSnapshotManifest(name, offsets[0], offsets[-1] + 1, sequence, offset, {})
 
-    async def forget_others(self, manifest: Head, offset: int) -> None:
+    async def delete_older(self, manifest: KafkaSnapshotManifest, offset: int) -> None:
         """Delete the snapshots before the snapshot whose `manifest` is at `offset`.
 
         Raises:
             KafkaError: Kafka is unavailable or refuses.
         """
-        await _delete_records(self._topics.connection, self.heads, offset)
-        await _delete_records(self._topics.connection, self._topics.parts, manifest.first)
+        await _delete_records(self._topics.client_options, self.manifest_partition, offset)
+        await _delete_records(self._topics.client_options, self._topics.chunks_partition, manifest.first)
 
 
 def _receipts_key(snapshot_name: str) -> bytes:

@@ -5,35 +5,35 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
-_STEP_S = 5.0
+_MIN_JUMP_S = 5.0
 # A clock that has not jumped again for this long is assumed to be right.
 _ACCEPT_JUMP_AFTER_S = 600.0
 
 
-def since_boot() -> float:
+def seconds_since_boot() -> float:
     """Return a monotonic time that includes the periods of suspension, on systems that count them."""
     return time.clock_gettime(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
 
 
-class Clock:
+class ClockJumpDetector:
     """A detector for jumps of the system clock, which would silently falsify journal times and token lifetimes."""
 
     def __init__(
-        self, wall: Callable[[], float] = time.time, steady: Callable[[], float] = since_boot
+        self, wall: Callable[[], float] = time.time, steady: Callable[[], float] = seconds_since_boot
     ) -> None:
         self._wall_clock, self._monotonic_clock = wall, steady
-        self._known = self._last = wall() - steady()
+        self._accepted_offset = self._last_offset = wall() - steady()
         self._jumped_at = 0.0
 
-    def trouble(self) -> str:
+    def describe_jump(self) -> str:
         """Describe a recent jump of the system clock, or return an empty string if there was none."""
         now = self._monotonic_clock()
         offset = self._wall_clock() - now
-        if abs(offset - self._last) > _STEP_S:
-            self._last, self._jumped_at = offset, now
+        if abs(offset - self._last_offset) > _MIN_JUMP_S:
+            self._last_offset, self._jumped_at = offset, now
         if now - self._jumped_at > _ACCEPT_JUMP_AFTER_S:
-            self._known = offset
-        jump_s = offset - self._known
-        if abs(jump_s) <= _STEP_S:
+            self._accepted_offset = offset
+        jump_s = offset - self._accepted_offset
+        if abs(jump_s) <= _MIN_JUMP_S:
             return ""
         return f"it was set {'forward' if jump_s > 0 else 'back'} by {abs(jump_s):.0f} s"

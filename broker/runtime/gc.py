@@ -21,14 +21,14 @@ _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3
 _LARGE_BLOCK_BYTES = 128 * 1024
 
 
-class Heap:
+class HeapFreezer:
     """A policy that freezes the heap as the number of subscriptions grows, and unfreezes it when that number halves."""
 
     def __init__(self, step: int = _SUBSCRIPTIONS_PER_FREEZE) -> None:
         self._subscriptions_per_freeze = step
         self._subscriptions_at_freeze = 0
 
-    def hold(self, subscriptions: int) -> None:
+    def adjust(self, subscriptions: int) -> None:
         """Freeze or unfreeze the heap for the current number of subscriptions."""
         if subscriptions >= self._subscriptions_at_freeze + self._subscriptions_per_freeze:
             gc.collect()
@@ -39,14 +39,14 @@ class Heap:
             self._subscriptions_at_freeze = 0
 
 
-def settle() -> None:
+def tune_garbage_collector() -> None:
     """Freeze the objects of start-up, and collect less often: updates create many short-lived objects without cycles."""
     gc.collect()
     gc.freeze()
     gc.set_threshold(*_GC_THRESHOLDS)
 
 
-def give_back() -> None:
+def tune_allocator() -> None:
     """Make glibc return large freed blocks to the system. Do nothing with other C libraries.
 
     Query results, stream histories and the buffers of slow clients are such blocks. Between small,

@@ -12,7 +12,7 @@ from aiokafka.errors import KafkaConnectionError, KafkaError
 from triplewire.broker.config.connectors import ServerLogin
 from triplewire.broker.config.topic_address import TopicAddress
 
-from .server_login import password_of, tls_of
+from .server_login import load_tls_context, read_password
 
 # aiokafka logs every step, and logs an unreachable cluster every second.
 logging.getLogger("aiokafka").setLevel(logging.CRITICAL)
@@ -20,7 +20,7 @@ _CLOSE_TIMEOUT_S = 2.0
 _MAX_CANCEL_ATTEMPTS = 10
 
 
-def connection_of(
+def client_options(
     path: str, config: ServerLogin, address: TopicAddress, timeout_s: float = 120.0
 ) -> dict[str, Any]:
     """Return the keyword arguments that all aiokafka clients take.
@@ -41,18 +41,18 @@ def connection_of(
         "request_timeout_ms": max(1000, int(timeout_s * 1000 / 3)),
     }
     if address.is_tls:
-        options["ssl_context"] = tls_of(path, config)
+        options["ssl_context"] = load_tls_context(path, config)
     if address.user:
         options |= {
             "sasl_mechanism": config.sasl,
             "sasl_plain_username": address.user,
-            "sasl_plain_password": password_of(path, config),
+            "sasl_plain_password": read_password(path, config),
         }
     sasl_prefix = "SASL_" if address.user else ""
     return {**options, "security_protocol": f"{sasl_prefix}{'SSL' if address.is_tls else 'PLAINTEXT'}"}
 
 
-def reason_of(error: BaseException) -> str:
+def describe_error(error: BaseException) -> str:
     """Describe a Kafka failure for operators."""
     if isinstance(error, TimeoutError):
         return "no response in time"
@@ -61,15 +61,15 @@ def reason_of(error: BaseException) -> str:
     return f"{error!r:.200}"
 
 
-async def consumer_ended(consumer: Any) -> None:
+async def close_consumer(consumer: Any) -> None:
     """Close an aiokafka consumer, ignoring errors."""
-    await within(_CLOSE_TIMEOUT_S, consumer.stop())
+    await close_quietly(_CLOSE_TIMEOUT_S, consumer.stop())
     for part in (consumer._fetcher, consumer._client):  # noqa: SLF001 - `stop` closes these last, and may time out before
         if part is not None:
-            await within(_CLOSE_TIMEOUT_S, part.close())
+            await close_quietly(_CLOSE_TIMEOUT_S, part.close())
 
 
-async def producer_ended(producer: Any) -> None:
+async def close_producer(producer: Any) -> None:
     """Close an aiokafka producer without waiting for unsent messages, ignoring errors.
 
     `producer.stop()` would wait until Kafka is reachable again. A cancelled sender task waits for its pending
@@ -82,10 +82,10 @@ async def producer_ended(producer: Any) -> None:
         if sender is not None and not sender.done():
             sender.cancel()
             await asyncio.wait({sender}, timeout=_CLOSE_TIMEOUT_S / _MAX_CANCEL_ATTEMPTS)
-    await within(_CLOSE_TIMEOUT_S, producer.client.close())
+    await close_quietly(_CLOSE_TIMEOUT_S, producer.client.close())
 
 
-async def within(timeout_s: float, closing: Awaitable[object]) -> None:
+async def close_quietly(timeout_s: float, closing: Awaitable[object]) -> None:
     """Await the closing of a client for at most `timeout_s`, ignoring Kafka and network errors."""
     task = asyncio.current_task()
     assert task is not None

@@ -11,7 +11,7 @@ from triplewire.broker.errors import ClientError, ConfigError
 from .tls import client_context
 
 
-def password_of(path: str, config: ServerLogin) -> str | None:
+def read_password(path: str, config: ServerLogin) -> str | None:
     """Return the first line of the file `config.secret`, or None if no file is set.
 
     Raises:
@@ -25,7 +25,7 @@ def password_of(path: str, config: ServerLogin) -> str | None:
         raise ConfigError(f"{path}.secret = {config.secret!r}: {error}") from error
 
 
-def tls_of(path: str, config: ServerLogin) -> ssl.SSLContext:
+def load_tls_context(path: str, config: ServerLogin) -> ssl.SSLContext:
     """Return a TLS context that trusts the certificate authorities in `config.ca`, or else those of the system.
 
     Raises:

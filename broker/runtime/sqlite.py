@@ -6,7 +6,7 @@ import sqlite3
 import weakref
 
 
-def exclusive(path: str, owner: object) -> sqlite3.Connection:
+def connect_exclusively(path: str, owner: object) -> sqlite3.Connection:
     """Open an exclusive connection in autocommit mode, which is closed at the latest when `owner` is collected.
 
     Raises:

@@ -22,41 +22,41 @@ class FairLock:
     """
 
     def __init__(self) -> None:
-        self._next = threading.Lock()
-        self._held = threading.Lock()
+        self._turnstile = threading.Lock()
+        self._lock = threading.Lock()
 
     def acquire(self, timeout: float = -1) -> bool:
         """Acquire the lock, waiting at most `timeout` seconds unless that is negative. Return whether it was acquired."""
         if not timeout:
-            return not self._next.locked() and self._held.acquire(blocking=False)
+            return not self._turnstile.locked() and self._lock.acquire(blocking=False)
         started_at = time.monotonic()
-        if not self._next.acquire(timeout=timeout):
+        if not self._turnstile.acquire(timeout=timeout):
             return False
         try:
             remaining_s = -1.0 if timeout < 0 else max(0.0, timeout - (time.monotonic() - started_at))
-            return self._held.acquire(timeout=remaining_s)
+            return self._lock.acquire(timeout=remaining_s)
         finally:
-            self._next.release()
+            self._turnstile.release()
 
     def release(self) -> None:
         """Release the lock."""
-        self._held.release()
+        self._lock.release()
 
     def locked(self) -> bool:
         """Return whether a thread holds the lock."""
-        return self._held.locked()
+        return self._lock.locked()
 
     def __enter__(self) -> Self:
-        self._next.acquire()
-        self._held.acquire()
-        self._next.release()
+        self._turnstile.acquire()
+        self._lock.acquire()
+        self._turnstile.release()
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._held.release()
+        self._lock.release()
 
 
-class Workers:
+class WorkerThreads:
     """A pool of threads with deep stacks that run work in order of arrival. The caller must bound the queue.
 
     The threads are daemons, so that a query that cannot be interrupted does not keep the process alive.

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Protocol
 
-from triplewire.broker.rights import OPEN, Access
+from triplewire.broker.rights import OPEN_ACCESS, Access
 
 
-class Judge(Protocol):
+class Authenticator(Protocol):
     """Interface for turning a bearer token into an `Access`. Event loop only."""
 
-    def known(self, token: str) -> Access | None:
+    def cached_access(self, token: str) -> Access | None:
         """Return the access of a token that was verified earlier and is still valid, or None. Costs one lookup."""
 
     async def access(self, token: str | None) -> Access:
@@ -26,25 +26,25 @@ class Judge(Protocol):
         """Register a callback for revocations and permission changes, and return a function that unregisters it."""
 
 
-class Authority(Judge, Protocol):
+class Authority(Authenticator, Protocol):
     """Authenticator that can also revalidate an access that it granted earlier."""
 
-    def still(self, access: Access) -> Access | None:
+    def revalidate(self, access: Access) -> Access | None:
         """Return `access` with its current scopes and rights, or None if its token has expired or was revoked."""
 
 
-async def access_of(authenticator: Judge, token: str | None) -> Access:
+async def authenticate(authenticator: Authenticator, token: str | None) -> Access:
     """Return the access of a token, from the cache if possible and by verifying the token otherwise.
 
     Raises:
         Unauthorized: The token is missing, invalid, expired or revoked.
         Overloaded: The token cannot be verified at the moment.
     """
-    cached = authenticator.known(token) if token is not None else None
+    cached = authenticator.cached_access(token) if token is not None else None
     return cached if cached is not None else await authenticator.access(token)
 
 
-class Revocations(Protocol):
+class RevocationList(Protocol):
     """Interface for checking whether a token was revoked before its expiry."""
 
     def is_revoked(self, client_id: str, jti: str, issued_at: float) -> bool:
@@ -54,15 +54,15 @@ class Revocations(Protocol):
 class OpenAuthority:
     """Authority of a broker without authentication, which grants full access to every client."""
 
-    def known(self, token: str) -> Access | None:  # noqa: ARG002 - clients may send tokens anyway
+    def cached_access(self, token: str) -> Access | None:  # noqa: ARG002 - clients may send tokens anyway
         """Return full access for any token."""
-        return OPEN
+        return OPEN_ACCESS
 
     async def access(self, token: str | None) -> Access:  # noqa: ARG002 - clients may send tokens anyway
         """Return full access, with or without a token."""
-        return OPEN
+        return OPEN_ACCESS
 
-    def still(self, access: Access) -> Access | None:
+    def revalidate(self, access: Access) -> Access | None:
         """Return `access` unchanged, because open access never expires."""
         return access
 

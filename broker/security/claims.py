@@ -9,13 +9,13 @@ from typing import Any
 
 from triplewire.broker.rights import Scope
 
-from .jws import refused
+from .jws import invalid_token_error
 
 _SCOPES_BY_NAME = {scope.value: scope for scope in Scope}
 
 
 @dataclass(frozen=True, slots=True)
-class Claims:
+class TokenClaims:
     """The verified claims of an access token. `issued_at` and `expires` are in seconds since the epoch.
 
     `scopes` is None if the token names none of the broker's scopes. `expires` includes the leeway for its issuer.
@@ -31,19 +31,19 @@ class Claims:
     groups: tuple[str, ...] = ()
 
 
-def text(claims: Mapping[str, Any], name: str) -> str:
+def require_string_claim(claims: Mapping[str, Any], name: str) -> str:
     """Return the claim `name`, or raise `Unauthorized` if it is not a non-empty string."""
     value = claims.get(name)
     if not isinstance(value, str) or not value:
-        raise refused(f"the token's claim {name} must be a string")
+        raise invalid_token_error(f"the token's claim {name} must be a string")
     return value
 
 
-def moment(claims: Mapping[str, Any], name: str) -> float:
+def require_time_claim(claims: Mapping[str, Any], name: str) -> float:
     """Return the claim `name`, or raise `Unauthorized` if it is not a NumericDate (RFC 7519, 2)."""
     value = claims.get(name)
     if isinstance(value, bool) or not isinstance(value, int | float) or not math.isfinite(_to_float(value)):
-        raise refused(f"the token's claim {name} must be a number of seconds")
+        raise invalid_token_error(f"the token's claim {name} must be a number of seconds")
     return float(value)
 
 
@@ -60,16 +60,16 @@ def check_times(claims: Mapping[str, Any], now: float, leeway: float = 0.0) -> f
     Raises:
         Unauthorized: The token has expired, is not yet valid, or has an invalid time claim.
     """
-    expires = moment(claims, "exp") + leeway
+    expires = require_time_claim(claims, "exp") + leeway
     if expires <= now:  # RFC 7519, 4.1.4: expired "on or after" that time
-        raise refused("the token has expired")
-    if "nbf" in claims and moment(claims, "nbf") > now + leeway:
-        raise refused("the token is not yet valid")
-    if "iat" in claims and moment(claims, "iat") > now + leeway:
-        raise refused("the token was issued in the future")
+        raise invalid_token_error("the token has expired")
+    if "nbf" in claims and require_time_claim(claims, "nbf") > now + leeway:
+        raise invalid_token_error("the token is not yet valid")
+    if "iat" in claims and require_time_claim(claims, "iat") > now + leeway:
+        raise invalid_token_error("the token was issued in the future")
     return expires
 
 
-def named_scopes(names: str) -> frozenset[Scope]:
+def parse_scopes(names: str) -> frozenset[Scope]:
     """Parse a space-separated scope list (RFC 6749, 3.3), ignoring scopes that the broker does not define."""
     return frozenset(_SCOPES_BY_NAME[name] for name in names.split() if name in _SCOPES_BY_NAME)

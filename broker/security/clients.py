@@ -18,7 +18,7 @@ from threading import Lock
 
 from triplewire.broker.errors import ConfigError, EngineError, NotFound, Overloaded, Unauthorized
 
-NAME = "clients.db"
+DATABASE_NAME = "clients.db"
 _SCHEMA_VERSION = 1
 _SCHEMA = """
 CREATE TABLE clients (
@@ -32,14 +32,14 @@ PRAGMA user_version = 1;
 """
 _SELECT_CLIENTS = "SELECT client_id, identity, secret_hash, registered_at, revoked_at FROM clients"
 # Beyond this many revoked tokens, revoking a token revokes all tokens of its client, which takes only one entry.
-_TOKENS = 100_000
+_MAX_REVOKED_TOKENS = 100_000
 _PURGE_INTERVAL_S = 60.0
 # Covers tokens that were issued with a longer lifetime, before the setting was changed.
 _MIN_REVOCATION_RETENTION_S = 30 * 24 * 3600.0
 
 
 @dataclass(frozen=True, slots=True)
-class Client:
+class RegisteredClient:
     """A registered OAuth client. Times are in seconds since the epoch."""
 
     client_id: str
@@ -49,7 +49,7 @@ class Client:
     revoked_at: float | None = None
 
 
-class Clients:
+class ClientDatabase:
     """Thread-safe database of registered clients and revocations.
 
     All methods except `is_revoked` block on the disk, and must not run on the event loop.
@@ -59,9 +59,9 @@ class Clients:
         self,
         directory: Path,
         *,
-        most: int = 100_000,
-        longest_s: float = 3600.0,
-        lock_s: float = 5.0,
+        max_clients: int = 100_000,
+        max_token_lifetime_s: float = 3600.0,
+        lock_timeout_s: float = 5.0,
         now: Callable[[], float] = time.time,
     ) -> None:
         """Open or create the database in `directory`, waiting up to `lock_timeout_s` for another broker to release it.
@@ -69,22 +69,22 @@ class Clients:
         Raises:
             ConfigError: The file cannot be opened, has a newer schema, or is in use by another broker.
         """
-        self._max_clients = most
-        self._revocation_retention_s = max(longest_s, _MIN_REVOCATION_RETENTION_S)
+        self._max_clients = max_clients
+        self._revocation_retention_s = max(max_token_lifetime_s, _MIN_REVOCATION_RETENTION_S)
         self._now = now
         self._lock = Lock()
-        self._path = directory / NAME
+        self._path = directory / DATABASE_NAME
         try:
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
             # SQLite gives its auxiliary files the same mode.
             os.close(os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600))
             self._path.chmod(0o600)
-            self._database = _open_database(self._path, lock_s)
+            self._database = _open_database(self._path, lock_timeout_s)
         except (OSError, sqlite3.Error) as error:
             raise ConfigError(f"security.directory: {self._path} can't be used: {error}") from error
         self._revoked_clients: set[str] = set()
-        self._tokens: dict[str, float] = {}
-        self._before: dict[str, tuple[float, float]] = {}
+        self._revoked_tokens: dict[str, float] = {}
+        self._revoked_before: dict[str, tuple[float, float]] = {}
         self._next_purge_at = 0.0
         try:
             self._load_revocations()
@@ -95,9 +95,9 @@ class Clients:
     def _load_revocations(self) -> None:
         rows = self._database.execute("SELECT client_id FROM clients WHERE revoked_at IS NOT NULL")
         self._revoked_clients = {client_id for (client_id,) in rows}
-        self._tokens = dict(self._database.execute("SELECT jti, expires FROM revoked_tokens"))
+        self._revoked_tokens = dict(self._database.execute("SELECT jti, expires FROM revoked_tokens"))
         rows = self._database.execute("SELECT client_id, before, expires FROM revoked_before")
-        self._before = {client_id: (before, expires) for client_id, before, expires in rows}
+        self._revoked_before = {client_id: (before, expires) for client_id, before, expires in rows}
 
     def close(self) -> None:
         """Close the database and release its lock."""
@@ -106,27 +106,29 @@ class Clients:
 
     def is_revoked(self, client_id: str, jti: str, issued_at: float) -> bool:
         """Return whether a token or its client was revoked, using only three lookups in memory."""
-        if client_id in self._revoked_clients or jti in self._tokens:
+        if client_id in self._revoked_clients or jti in self._revoked_tokens:
             return True
-        cutoff = self._before.get(client_id)
+        cutoff = self._revoked_before.get(client_id)
         return cutoff is not None and issued_at <= cutoff[0]
 
-    def find(self, client_id: str) -> Client | None:
+    def find(self, client_id: str) -> RegisteredClient | None:
         """Return the client with this ID, or None if it is not registered or was revoked."""
         with self._lock:
             client = _select_client(self._database, client_id)
         return client if client is not None and client.revoked_at is None else None
 
-    def check(self, identity: str, *, again: bool = False) -> None:
+    def check_can_register(self, identity: str, *, allow_reregistration: bool = False) -> None:
         """Check that `add` would accept `identity`, before the caller spends time on hashing a secret.
 
         Raises:
             Unauthorized: The identity is already registered, or was revoked.
         """
         with self._lock:
-            _check_may_register(_select_client(self._database, identity), allow_reregistration=again)
+            _check_may_register(
+                _select_client(self._database, identity), allow_reregistration=allow_reregistration
+            )
 
-    def add(self, identity: str, secret_hash: str, *, again: bool = False) -> None:
+    def add(self, identity: str, secret_hash: str, *, allow_reregistration: bool = False) -> None:
         """Register `identity`, which becomes the client ID. With `allow_reregistration`, replace an existing secret.
 
         Raises:
@@ -135,7 +137,7 @@ class Clients:
         """
         with self._transaction() as database:
             existing_client = _select_client(database, identity)
-            _check_may_register(existing_client, allow_reregistration=again)
+            _check_may_register(existing_client, allow_reregistration=allow_reregistration)
             if existing_client is None:
                 self._check_capacity(database)
             database.execute(
@@ -151,13 +153,13 @@ class Clients:
                 code="storing_credentials",
             )
 
-    def page(self, after: str = "", limit: int = 1000) -> list[Client]:
+    def list_clients(self, after: str = "", limit: int = 1000) -> list[RegisteredClient]:
         """Return up to `limit` clients with IDs greater than `after`, in order, including revoked clients."""
         with self._lock:
             rows = self._database.execute(
                 f"{_SELECT_CLIENTS} WHERE client_id > ? ORDER BY client_id LIMIT ?", (after, limit)
             ).fetchall()
-        return [Client(*row) for row in rows]
+        return [RegisteredClient(*row) for row in rows]
 
     def revoke(self, client_id: str, *, readmit: bool = False) -> None:
         """Revoke a client's secret and all its tokens. The identity may register again only if `readmit` is set.
@@ -177,7 +179,7 @@ class Clients:
             if not cursor.rowcount:
                 raise NotFound("no client of that id is registered here")
             self._store_revoked_before(database, client_id, now)
-        self._before[client_id] = (now, now + self._revocation_retention_s)
+        self._revoked_before[client_id] = (now, now + self._revocation_retention_s)
         if readmit:
             self._revoked_clients.discard(client_id)
         else:
@@ -186,20 +188,20 @@ class Clients:
     def revoke_token(self, client_id: str, jti: str, expires: float) -> None:
         """Revoke one token of a client. The revocation is retained until the token `expires`."""
         now = self._now()
-        if expires <= now or jti in self._tokens:
+        if expires <= now or jti in self._revoked_tokens:
             return
         with self._transaction() as database:
             if now >= self._next_purge_at:
                 self._purge_expired(database, now)
-            revoke_individually = len(self._tokens) < _TOKENS
+            revoke_individually = len(self._revoked_tokens) < _MAX_REVOKED_TOKENS
             if revoke_individually:
                 database.execute("INSERT OR REPLACE INTO revoked_tokens VALUES (?, ?)", (jti, expires))
             else:
                 self._store_revoked_before(database, client_id, now)
         if revoke_individually:
-            self._tokens[jti] = expires
+            self._revoked_tokens[jti] = expires
         else:
-            self._before[client_id] = (now, now + self._revocation_retention_s)
+            self._revoked_before[client_id] = (now, now + self._revocation_retention_s)
 
     def _store_revoked_before(self, database: sqlite3.Connection, client_id: str, now: float) -> None:
         database.execute(
@@ -213,8 +215,12 @@ class Clients:
         database.execute("DELETE FROM revoked_before WHERE expires <= ?", (now,))
         self._next_purge_at = now + _PURGE_INTERVAL_S
         # Build new dicts, because `is_revoked` may be reading the old dicts on another thread.
-        self._tokens = {jti: expires for jti, expires in self._tokens.items() if expires > now}
-        self._before = {client: entry for client, entry in self._before.items() if entry[1] > now}
+        self._revoked_tokens = {
+            jti: expires for jti, expires in self._revoked_tokens.items() if expires > now
+        }
+        self._revoked_before = {
+            client: entry for client, entry in self._revoked_before.items() if entry[1] > now
+        }
 
     @contextmanager
     def _transaction(self) -> Iterator[sqlite3.Connection]:
@@ -258,11 +264,11 @@ def _check_version(path: Path, version: int) -> None:
         )
 
 
-def _select_client(database: sqlite3.Connection, client_id: str) -> Client | None:
+def _select_client(database: sqlite3.Connection, client_id: str) -> RegisteredClient | None:
     row = database.execute(f"{_SELECT_CLIENTS} WHERE client_id = ?", (client_id,)).fetchone()
-    return None if row is None else Client(*row)
+    return None if row is None else RegisteredClient(*row)
 
 
-def _check_may_register(existing_client: Client | None, *, allow_reregistration: bool) -> None:
+def _check_may_register(existing_client: RegisteredClient | None, *, allow_reregistration: bool) -> None:
     if existing_client is not None and (existing_client.revoked_at is not None or not allow_reregistration):
         raise Unauthorized("the identity may not register", code="not_authorized_identity")

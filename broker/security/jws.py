@@ -20,14 +20,14 @@ from triplewire.broker.errors import Unauthorized
 
 from .keys import PublicKey
 
-MOST_CHARS = 8192  # HTTP servers rarely accept larger headers
+MAX_TOKEN_CHARS = 8192  # HTTP servers rarely accept larger headers
 _COMPACT_JWS_PATTERN = re.compile(r"([A-Za-z0-9_-]+)\.([A-Za-z0-9_-]+)\.[A-Za-z0-9_-]+")
 # RFC 9068, 2.1 specifies at+jwt. Many providers write JWT, or omit the type.
-ACCESS_TOKEN = frozenset({"at+jwt", "application/at+jwt"})
+ACCESS_TOKEN_TYPES = frozenset({"at+jwt", "application/at+jwt"})
 _JWS_VERIFIER = PyJWS(options={"verify_signature": True, "enforce_minimum_key_length": True})
 
 
-def refused(description: str) -> Unauthorized:
+def invalid_token_error(description: str) -> Unauthorized:
     """Build the error for an invalid token (RFC 6750, 3.1). `description` must not contain any part of the token."""
     return _unauthorized(description, "invalid_grant")
 
@@ -57,8 +57,8 @@ class Jws:
         Raises:
             Unauthorized: The token is too long or malformed (`invalid_request`), or has critical extensions.
         """
-        if len(token) > MOST_CHARS:
-            raise malformed_token_error(f"the token has more than {MOST_CHARS} characters")
+        if len(token) > MAX_TOKEN_CHARS:
+            raise malformed_token_error(f"the token has more than {MAX_TOKEN_CHARS} characters")
         if (parts := _COMPACT_JWS_PATTERN.fullmatch(token)) is None:
             raise malformed_token_error("the token is not a signed JSON Web Token")
         jws = cls(token, _decode_json_object(parts[1], "header"), _decode_json_object(parts[2], "payload"))
@@ -66,7 +66,7 @@ class Jws:
             raise malformed_token_error("the token's header needs alg, and alg and kid must be strings")
         # RFC 7515, 4.1.11: unsupported critical extensions must be rejected, and none are supported.
         if "crit" in jws.header:
-            raise refused("the token's header has critical extensions")
+            raise invalid_token_error("the token's header has critical extensions")
         return jws
 
     @property
@@ -86,11 +86,11 @@ class Jws:
             Unauthorized: The header names an algorithm other than `algorithm`, or the signature is wrong.
         """
         if self.algorithm != algorithm:
-            raise refused("the token is not signed by its key's algorithm")
+            raise invalid_token_error("the token is not signed by its key's algorithm")
         try:
             _JWS_VERIFIER.decode(self.token, key, algorithms=[algorithm])
         except PyJWTError as error:
-            raise refused("the token's signature is wrong") from error
+            raise invalid_token_error("the token's signature is wrong") from error
 
 
 def _decode_json_object(segment: str, name: str) -> dict[str, Any]:

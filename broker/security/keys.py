@@ -48,10 +48,10 @@ _RSA_BITS = 2048  # the minimum of RFC 7518, 3.3
 _PUBLIC_JWK_MEMBERS = {"RSA": ("e", "kty", "n"), "EC": ("crv", "kty", "x", "y")}
 _log = logging.getLogger("triplewire.broker.security")
 
-_MOST = 16  # so that repeated rotation cannot fill the disk or bloat the JWK Set
+_MAX_ACTIVE_KEYS = 16  # so that repeated rotation cannot fill the disk or bloat the JWK Set
 _MIN_RELOAD_INTERVAL_S = 1.0  # unknown key IDs cause a reload of the folder at most this often
 _ROTATION_RETRY_S = 60.0  # delay after a new key could not be written
-_NAME = re.compile(r"([0-9]{1,15})-([A-Za-z0-9_-]{43})\.pem")
+_KEY_FILE_PATTERN = re.compile(r"([0-9]{1,15})-([A-Za-z0-9_-]{43})\.pem")
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +65,7 @@ class SigningKey:
     public: PublicKey = field(repr=False)
 
     @classmethod
-    def make(cls, algorithm: str, created: float) -> SigningKey:
+    def generate(cls, algorithm: str, created: float) -> SigningKey:
         """Generate a key for RS256 or ES256. An RSA key takes about a tenth of a second."""
         if algorithm == "ES256":
             return cls._from_private_key(ec.generate_private_key(ec.SECP256R1()), created)
@@ -115,7 +115,7 @@ def _thumbprint(public: PublicKey) -> str:
     return base64url_encode(hashlib.sha256(text.encode("ascii")).digest()).decode("ascii")
 
 
-class Keys:
+class SigningKeyStore:
     """The signing keys in `directory`/keys, with automatic rotation. `now` returns seconds since the epoch."""
 
     def __init__(self, directory: Path, config: SecurityConfig, now: Callable[[], float] = time.time) -> None:
@@ -173,8 +173,10 @@ class Keys:
         with self._lock_folder():
             self._reload_keys()
             self._delete_expired_keys()
-            if len(self._keys) >= _MOST:
-                raise TooManyRequests(f"{_MOST} keys are still in use: wait until tokens have expired")
+            if len(self._keys) >= _MAX_ACTIVE_KEYS:
+                raise TooManyRequests(
+                    f"{_MAX_ACTIVE_KEYS} keys are still in use: wait until tokens have expired"
+                )
             return self._create_key()
 
     def jwks(self) -> dict[str, list[dict[str, str]]]:
@@ -182,7 +184,7 @@ class Keys:
         self._delete_expired_keys()
         return {"keys": [key.jwk() for key in reversed(self._keys)]}
 
-    def for_sepa(self) -> dict[str, str]:
+    def sepa_jwk(self) -> dict[str, str]:
         """Return the current public key as in SEPA's registration response: kty, kid, and e and n or crv, x and y."""
         return {name: value for name, value in self.current.jwk().items() if name not in {"use", "alg"}}
 
@@ -201,7 +203,7 @@ class Keys:
                 self._reload_keys()
                 self._delete_expired_keys()
                 if (
-                    self._keys[-1].kid == expired_key.kid and len(self._keys) < _MOST
+                    self._keys[-1].kid == expired_key.kid and len(self._keys) < _MAX_ACTIVE_KEYS
                 ):  # unless another broker did
                     self._create_key()
         except (OSError, ConfigError):
@@ -213,10 +215,10 @@ class Keys:
         loaded_keys = {key.kid: key for key in self._keys}
         keys = []
         for path in self._folder.iterdir():
-            if (name := _NAME.fullmatch(path.name)) is None:
+            if (name := _KEY_FILE_PATTERN.fullmatch(path.name)) is None:
                 continue
             try:
-                keys.append(loaded_keys.get(name[2]) or _load(path, int(name[1]) / 1000))
+                keys.append(loaded_keys.get(name[2]) or _load_key(path, int(name[1]) / 1000))
             except FileNotFoundError:  # another broker has just deleted it
                 continue
         if keys or not self._keys:  # keep signing if the folder was emptied
@@ -226,8 +228,8 @@ class Keys:
         created = math.floor(self._now() * 1000)
         if self._keys:  # the new key must sort last, even if the clock went back
             created = max(created, round(self._keys[-1].created * 1000) + 1)
-        key = SigningKey.make(self._config.algorithm, created / 1000)
-        write_atomically(self._folder / _name(key), key.pem(), private=True)
+        key = SigningKey.generate(self._config.algorithm, created / 1000)
+        write_atomically(self._folder / _key_file_name(key), key.pem(), private=True)
         self._keys = (*self._keys, key)
         _log.info("created a new signing key: %s, %s", key.kid, key.algorithm)
         return key
@@ -244,7 +246,7 @@ class Keys:
 
     def _delete_key_file(self, key: SigningKey) -> None:
         try:
-            (self._folder / _name(key)).unlink(missing_ok=True)
+            (self._folder / _key_file_name(key)).unlink(missing_ok=True)
         except OSError:
             _log.exception("cannot delete the expired signing key %s", key.kid)
 
@@ -260,7 +262,7 @@ class Keys:
                 os.close(fd)
 
 
-def _name(key: SigningKey) -> str:
+def _key_file_name(key: SigningKey) -> str:
     return f"{round(key.created * 1000)}-{key.kid}.pem"
 
 
@@ -276,7 +278,7 @@ def _restrict_mode(path: Path, mode: int) -> None:
         _log.warning("%s was open to others; its permissions are now restricted", path)
 
 
-def _load(path: Path, created: float) -> SigningKey:
+def _load_key(path: Path, created: float) -> SigningKey:
     _restrict_mode(path, 0o600)
     try:
         return SigningKey.from_pem(path.read_bytes(), created)

@@ -16,15 +16,15 @@ from typing import Any, TypeAlias
 from pyoxigraph import NamedNode
 
 from triplewire.broker.errors import ConfigError
-from triplewire.broker.rights import ALL, DEFAULT, NONE, Graphs, Rights, Scope, Streams
-from triplewire.broker.wire.marked_text import toml_of
+from triplewire.broker.rights import ALL_RIGHTS, DEFAULT_GRAPH, NO_RIGHTS, GraphSet, Rights, Scope, StreamSet
+from triplewire.broker.wire.text_files import parse_toml
 
 _log = logging.getLogger("triplewire.broker.security")
 
 ScopesAndRights: TypeAlias = tuple[frozenset[Scope], Rights]
 
-_NO_PERMISSIONS: ScopesAndRights = (frozenset(), NONE)
-_PERMISSIONS_WITHOUT_FILE: ScopesAndRights = (frozenset(Scope) - {Scope.ADMIN}, ALL)
+_NO_PERMISSIONS: ScopesAndRights = (frozenset(), NO_RIGHTS)
+_PERMISSIONS_WITHOUT_FILE: ScopesAndRights = (frozenset(Scope) - {Scope.ADMIN}, ALL_RIGHTS)
 _SCOPES_BY_NAME = {scope.value: scope for scope in Scope}
 _PERMISSION_KEYS = ("scopes", "read", "append", "write", "publish", "follow")
 _MAX_CACHED_UNIONS = 10_000  # the cache lets clients with the same groups share one union
@@ -32,9 +32,9 @@ _MAX_CACHED_UNIONS = 10_000  # the cache lets clients with the same groups share
 
 @dataclass(frozen=True, slots=True)
 class _ClientEntry:
-    own: ScopesAndRights
+    own_permissions: ScopesAndRights
     groups: frozenset[str]
-    provider: bool
+    is_provider_client: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +44,7 @@ class _PermissionTable:
     default: ScopesAndRights = _PERMISSIONS_WITHOUT_FILE
     groups: Mapping[str, ScopesAndRights] = field(default_factory=dict)
     clients: Mapping[str, _ClientEntry] = field(default_factory=dict)
-    unions: dict[tuple[str | None, frozenset[str]], ScopesAndRights] = field(default_factory=dict)
+    cached_unions: dict[tuple[str | None, frozenset[str]], ScopesAndRights] = field(default_factory=dict)
 
 
 class Permissions:
@@ -57,21 +57,23 @@ class Permissions:
             ConfigError: The file is unreadable or invalid. The message names the offending key.
         """
         self._path = path
-        self._table = _PermissionTable() if path is None else _read(path)
+        self._table = _PermissionTable() if path is None else _load_file(path)
 
-    def reread(self) -> bool:
+    def reload(self) -> bool:
         """Reload the file and return whether that succeeded. On an error, log it and keep the old permissions."""
         if self._path is None:
             return True
         try:
-            self._table = _read(self._path)
+            self._table = _load_file(self._path)
         except ConfigError as error:
             _log.error("the permissions stay as they were: %s", error)
             return False
         _log.info("loaded the permissions of %d clients from %s", len(self._table.clients), self._path)
         return True
 
-    def of(self, client_id: str, groups: Iterable[str] = (), *, provider: bool = False) -> ScopesAndRights:
+    def for_client(
+        self, client_id: str, groups: Iterable[str] = (), *, provider: bool = False
+    ) -> ScopesAndRights:
         """Return the scopes and rights of a client.
 
         Args:
@@ -82,24 +84,24 @@ class Permissions:
         """
         table = self._table
         client = table.clients.get(client_id)
-        if client is not None and client.provider and not provider:
+        if client is not None and client.is_provider_client and not provider:
             client = None
         client_groups = table.groups.keys() & (frozenset(groups) | (client.groups if client else frozenset()))
         if client is None and not client_groups:
             return table.default
         key = (client_id if client else None, frozenset(client_groups))
-        if (union := table.unions.get(key)) is None:
-            own_permissions = client.own if client else _NO_PERMISSIONS
+        if (union := table.cached_unions.get(key)) is None:
+            own_permissions = client.own_permissions if client else _NO_PERMISSIONS
             union = _union([own_permissions, *(table.groups[name] for name in sorted(client_groups))])
-            if len(table.unions) >= _MAX_CACHED_UNIONS:
-                table.unions.clear()
-            table.unions[key] = union
+            if len(table.cached_unions) >= _MAX_CACHED_UNIONS:
+                table.cached_unions.clear()
+            table.cached_unions[key] = union
         return union
 
-    def lists(self, identity: str) -> bool:
+    def is_listed(self, identity: str) -> bool:
         """Return whether the file has an entry for `identity` that lets it register with this broker."""
         client = self._table.clients.get(identity)
-        return client is not None and not client.provider
+        return client is not None and not client.is_provider_client
 
 
 def _union(parts: list[ScopesAndRights]) -> ScopesAndRights:
@@ -109,9 +111,9 @@ def _union(parts: list[ScopesAndRights]) -> ScopesAndRights:
     return scopes, rights
 
 
-def _read(path: Path) -> _PermissionTable:
+def _load_file(path: Path) -> _PermissionTable:
     try:
-        document = toml_of(path.read_bytes())
+        document = parse_toml(path.read_bytes())
     except (OSError, ValueError) as error:
         raise ConfigError(f"{path}: {error}") from error
     try:
@@ -126,7 +128,9 @@ def _parse_document(document: dict[str, Any]) -> _PermissionTable:
         name: _parse_permissions(table, f"groups.{name}", _PERMISSION_KEYS)
         for name, table in _section_tables(document, "groups")
     }
-    clients = {name: _client(table, name, groups) for name, table in _section_tables(document, "clients")}
+    clients = {
+        name: _parse_client(table, name, groups) for name, table in _section_tables(document, "clients")
+    }
     default = document.get("default", {})
     return _PermissionTable(_parse_permissions(default, "default", _PERMISSION_KEYS), groups, clients)
 
@@ -140,10 +144,10 @@ def _section_tables(document: dict[str, Any], section: str) -> Iterable[tuple[st
     return tables.items()
 
 
-def _client(table: Any, name: str, groups: Mapping[str, ScopesAndRights]) -> _ClientEntry:
+def _parse_client(table: Any, name: str, groups: Mapping[str, ScopesAndRights]) -> _ClientEntry:
     path = f"clients.{name}"
     own_permissions = _parse_permissions(table, path, (*_PERMISSION_KEYS, "groups", "provider"))
-    client_groups = _texts(table, "groups", path)
+    client_groups = _parse_string_list(table, "groups", path)
     for group in client_groups:
         if group not in groups:
             raise ConfigError(f"{path}.groups: there is no [groups.{group}]")
@@ -157,7 +161,7 @@ def _parse_permissions(table: Any, path: str, keys: Collection[str]) -> ScopesAn
     if not isinstance(table, dict):
         raise ConfigError(f"{path} must be a table: [{path}]")
     _check_keys(table, path, keys)
-    scopes = _texts(table, "scopes", path)
+    scopes = _parse_string_list(table, "scopes", path)
     for scope in scopes:
         if scope not in _SCOPES_BY_NAME:
             raise ConfigError(
@@ -167,8 +171,8 @@ def _parse_permissions(table: Any, path: str, keys: Collection[str]) -> ScopesAn
         _parse_graphs(table, "read", path),
         _parse_graphs(table, "append", path),
         _parse_graphs(table, "write", path),
-        _streams(table, "publish", path, has_scope=Scope.PUBLISH.value in scopes),
-        _streams(table, "follow", path, has_scope=Scope.SUBSCRIBE.value in scopes),
+        _parse_streams(table, "publish", path, has_scope=Scope.PUBLISH.value in scopes),
+        _parse_streams(table, "follow", path, has_scope=Scope.SUBSCRIBE.value in scopes),
     )
     return frozenset(_SCOPES_BY_NAME[scope] for scope in scopes), rights
 
@@ -180,15 +184,15 @@ def _check_keys(table: dict[str, Any], path: str, keys: Collection[str]) -> None
             raise ConfigError(f"{where} is not known here; there are {', '.join(sorted(keys))}")
 
 
-def _texts(table: dict[str, Any], key: str, path: str) -> list[str]:
+def _parse_string_list(table: dict[str, Any], key: str, path: str) -> list[str]:
     value = table.get(key, [])
     if not isinstance(value, list) or not all(isinstance(part, str) for part in value):
         raise ConfigError(f"{path}.{key} must be a list of strings, not {value!r}")
     return value
 
 
-def _parse_graphs(table: dict[str, Any], key: str, path: str) -> Graphs:
-    names = _texts(table, key, path)
+def _parse_graphs(table: dict[str, Any], key: str, path: str) -> GraphSet:
+    names = _parse_string_list(table, key, path)
     if "*" in names:
         if len(names) > 1:
             raise ConfigError(f'{path}.{key}: "*" means all graphs, and must be the only entry')
@@ -196,14 +200,14 @@ def _parse_graphs(table: dict[str, Any], key: str, path: str) -> Graphs:
     return frozenset(_parse_graph_name(name, f"{path}.{key}") for name in names)
 
 
-def _streams(table: dict[str, Any], key: str, path: str, *, has_scope: bool) -> Streams:
+def _parse_streams(table: dict[str, Any], key: str, path: str, *, has_scope: bool) -> StreamSet:
     """Parse a list of stream names, in which None means all streams.
 
     A missing list means all streams only if the entry grants the scope. Otherwise the entry would widen any union.
     """
     if key not in table:
         return None if has_scope else frozenset()
-    names = _texts(table, key, path)
+    names = _parse_string_list(table, key, path)
     if "*" in names:
         if len(names) > 1:
             raise ConfigError(f'{path}.{key}: "*" means all streams, and must be the only entry')
@@ -213,7 +217,7 @@ def _streams(table: dict[str, Any], key: str, path: str, *, has_scope: bool) -> 
 
 def _parse_graph_name(name: str, path: str) -> str:
     if name == "default":
-        return DEFAULT
+        return DEFAULT_GRAPH
     try:
         return NamedNode(name).value
     except ValueError as error:

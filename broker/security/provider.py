@@ -19,13 +19,13 @@ from triplewire.broker.config import SecurityConfig
 from triplewire.broker.errors import ConfigError, Overloaded
 from triplewire.broker.rights import Scope
 
-from .claims import Claims, check_times, moment, named_scopes, text
-from .jws import ACCESS_TOKEN, Jws, refused
+from .claims import TokenClaims, check_times, parse_scopes, require_string_claim, require_time_claim
+from .jws import ACCESS_TOKEN_TYPES, Jws, invalid_token_error
 
 _log = logging.getLogger("triplewire.broker.security")
 
 # RFC 9068, 4 requires at+jwt, but most providers write JWT or omit the type. This still excludes logout tokens.
-_ACCEPTED_TOKEN_TYPES = ACCESS_TOKEN | {"jwt", ""}
+_ACCEPTED_TOKEN_TYPES = ACCESS_TOKEN_TYPES | {"jwt", ""}
 # Values of Keycloak's `typ` claim. Its header has JWT for all kinds of token.
 _NON_ACCESS_TOKEN_TYPES = frozenset({"ID", "Refresh", "Offline"})
 _CLIENT_CLAIMS = ("client_id", "azp", "sub")  # RFC 9068, 2.2; OpenID Connect Core, 2
@@ -36,7 +36,7 @@ _MAX_PROVIDER_KEYS = 100
 _MIN_FETCH_INTERVAL_S = 5.0
 _STALE_KEYS_GRACE_S = 3600.0  # how long the keys of an unreachable provider stay in use
 _LOOPBACK_HOSTS = frozenset({"localhost", "127.0.0.1", "::1"})
-_OPENID = "/.well-known/openid-configuration"
+_OPENID_METADATA_PATH = "/.well-known/openid-configuration"
 _OAUTH_METADATA_PATH = "/.well-known/oauth-authorization-server"
 _KEY_TYPE_BY_ALGORITHM = {
     "RS256": "RSA",
@@ -53,7 +53,7 @@ _KEY_TYPE_BY_ALGORITHM = {
 _CURVE_BY_ALGORITHM = {"ES256": "P-256", "ES384": "P-384", "ES512": "P-521", "EdDSA": "Ed25519"}
 
 
-class Provider:
+class IdentityProvider:
     """Verifier for the tokens of the identity provider in `security.provider`."""
 
     def __init__(
@@ -70,7 +70,7 @@ class Provider:
         self._keys = keys or ProviderKeys(config)
         self._audience = config.provider_audience or config.audience
 
-    async def judge(self, jws: Jws) -> Claims:
+    async def verify_jws(self, jws: Jws) -> TokenClaims:
         """Verify that the provider issued the token for this broker and that it is still valid, and return its claims.
 
         Raises:
@@ -78,48 +78,50 @@ class Provider:
             Overloaded: The token's key is unknown, and the provider is unreachable.
         """
         if str(jws.header.get("typ", "")).lower() not in _ACCEPTED_TOKEN_TYPES:
-            raise refused("the token is not an access token")
+            raise invalid_token_error("the token is not an access token")
         if jws.algorithm not in self._config.provider_algorithms:
-            raise refused("the token is signed by an algorithm that is not accepted from the provider")
+            raise invalid_token_error(
+                "the token is signed by an algorithm that is not accepted from the provider"
+            )
         self._validate_claims(jws.claims)  # reject most invalid tokens before fetching a key
         key = await self._keys.find(jws.kid, jws.algorithm)
         if key is None:
-            raise refused("the token's key is not one of the provider's")
+            raise invalid_token_error("the token's key is not one of the provider's")
         jws.verify(key.key, jws.algorithm)
         return self._validate_claims(jws.claims)
 
-    def _validate_claims(self, claims: dict[str, Any]) -> Claims:
-        if text(claims, "iss") != self.issuer:
-            raise refused("the token is another issuer's")
+    def _validate_claims(self, claims: dict[str, Any]) -> TokenClaims:
+        if require_string_claim(claims, "iss") != self.issuer:
+            raise invalid_token_error("the token is another issuer's")
         if claims.get("token_use", "access") != "access" or claims.get("typ") in _NON_ACCESS_TOKEN_TYPES:
-            raise refused("the token is not an access token")
+            raise invalid_token_error("the token is not an access token")
         # Amazon Cognito's access tokens have no audience, and name the client that they were issued to instead.
         audiences = claims.get("client_id") if _is_cognito(claims) else claims.get("aud")
         if audiences != self._audience and not (isinstance(audiences, list) and self._audience in audiences):
-            raise refused("the token is for another audience")
+            raise invalid_token_error("the token is for another audience")
         expires = check_times(claims, self._now(), self._config.provider_leeway_s)
-        return Claims(
+        return TokenClaims(
             self.issuer,
-            self._client(claims),
+            self._extract_client_id(claims),
             _extract_scopes(claims),
-            text(claims, "jti") if "jti" in claims else "",
-            moment(claims, "iat") if "iat" in claims else 0.0,
+            require_string_claim(claims, "jti") if "jti" in claims else "",
+            require_time_claim(claims, "iat") if "iat" in claims else 0.0,
             expires,
-            self._groups(claims),
+            self._extract_groups(claims),
         )
 
-    def _client(self, claims: Mapping[str, Any]) -> str:
+    def _extract_client_id(self, claims: Mapping[str, Any]) -> str:
         if self._config.provider_client_claim:
             name = _find_claim(claims, self._config.provider_client_claim)
             if not isinstance(name, str) or not name:
-                raise refused("the token lacks the claim that names the client")
+                raise invalid_token_error("the token lacks the claim that names the client")
             return name
         for claim in _CLIENT_CLAIMS:
             if claim in claims:
-                return text(claims, claim)
-        raise refused("the token names no client: it has neither client_id nor azp nor sub")
+                return require_string_claim(claims, claim)
+        raise invalid_token_error("the token names no client: it has neither client_id nor azp nor sub")
 
-    def _groups(self, claims: Mapping[str, Any]) -> tuple[str, ...]:
+    def _extract_groups(self, claims: Mapping[str, Any]) -> tuple[str, ...]:
         groups = _find_claim(claims, self._config.provider_groups_claim)
         return () if groups is None else _parse_name_list(groups, "the claim of groups")
 
@@ -145,7 +147,7 @@ def _parse_name_list(value: Any, claim_description: str) -> tuple[str, ...]:
         return tuple(value.split())
     if isinstance(value, list) and all(isinstance(part, str) for part in value):
         return tuple(value)
-    raise refused(f"{claim_description} in the token is not a list of strings")
+    raise invalid_token_error(f"{claim_description} in the token is not a list of strings")
 
 
 def _extract_scopes(claims: Mapping[str, Any]) -> frozenset[Scope] | None:
@@ -156,7 +158,7 @@ def _extract_scopes(claims: Mapping[str, Any]) -> frozenset[Scope] | None:
         if claim in claims
         for name in _parse_name_list(claims[claim], "the claim of scopes")
     ]
-    return named_scopes(" ".join(names)) or None
+    return parse_scopes(" ".join(names)) or None
 
 
 class _InvalidProviderResponse(Exception):
@@ -197,8 +199,8 @@ class ProviderKeys:
             config.provider_ca
         )  # created once, since that takes longer than a fetch
         self._keys: list[dict[str, Any]] = []
-        self._fetched = self._last_attempt_at = self._last_refetch_at = -math.inf
-        self._fetching: asyncio.Task[None] | None = None
+        self._last_success_at = self._last_attempt_at = self._last_refetch_at = -math.inf
+        self._fetch_task: asyncio.Task[None] | None = None
 
     async def find(self, kid: str | None, algorithm: str) -> PyJWK | None:
         """Return the key with ID `kid` for `algorithm`. Without `kid`, return the only key for that algorithm.
@@ -207,14 +209,14 @@ class ProviderKeys:
             Overloaded: The key is unknown, and the provider is unreachable.
         """
         key = self._find_cached(kid, algorithm)
-        age = self._now() - self._fetched
+        age = self._now() - self._last_success_at
         if key is not None and age <= self._config.provider_cache_s + _STALE_KEYS_GRACE_S:
             if age > self._config.provider_cache_s:
                 self._start_fetch()
             return key
         if (fetch_task := self._start_fetch(for_unknown_key=True)) is not None:
             await asyncio.shield(fetch_task)  # other requests wait for the same fetch
-        if self._fetched < self._last_attempt_at:
+        if self._last_success_at < self._last_attempt_at:
             raise Overloaded("the identity provider that issued this token can't be reached")
         return self._find_cached(kid, algorithm)
 
@@ -237,9 +239,9 @@ class ProviderKeys:
 
         An unknown key may be newer than a recent fetch, so it gets one extra fetch. Invented key IDs get no more.
         """
-        if self._fetching is not None:
-            return self._fetching
-        may_be_new_key = for_unknown_key and self._fetched == self._last_attempt_at
+        if self._fetch_task is not None:
+            return self._fetch_task
+        may_be_new_key = for_unknown_key and self._last_success_at == self._last_attempt_at
         if (
             self._now() - (self._last_refetch_at if may_be_new_key else self._last_attempt_at)
             < _MIN_FETCH_INTERVAL_S
@@ -247,8 +249,8 @@ class ProviderKeys:
             return None
         if self._keys:
             self._last_refetch_at = self._now()
-        self._fetching = asyncio.get_running_loop().create_task(self._refresh())
-        return self._fetching
+        self._fetch_task = asyncio.get_running_loop().create_task(self._refresh())
+        return self._fetch_task
 
     async def _refresh(self) -> None:
         """Fetch the keys into the cache. On failure, log the error and keep the old keys."""
@@ -263,15 +265,15 @@ class ProviderKeys:
             self._last_attempt_at = self._now()
         else:
             self._keys = keys
-            self._fetched = self._last_attempt_at = started_at
+            self._last_success_at = self._last_attempt_at = started_at
         finally:
-            self._fetching = None
+            self._fetch_task = None
 
     async def _download_keys(self) -> list[dict[str, Any]]:
         # Use a new client for each fetch, since a connection would not survive the minutes between fetches.
         async with httpx.AsyncClient(verify=self._tls, timeout=self._config.provider_timeout_s) as http:
             url = self._config.provider_jwks or await self._discover_jwks_url(http)
-            keys = (await _document(http, url)).get("keys")
+            keys = (await _fetch_json(http, url)).get("keys")
         if not isinstance(keys, list) or not all(isinstance(key, dict) for key in keys):
             raise _InvalidProviderResponse(f"{url} is not a JWK Set")
         if len(keys) > _MAX_PROVIDER_KEYS:
@@ -280,9 +282,9 @@ class ProviderKeys:
 
     async def _discover_jwks_url(self, http: httpx.AsyncClient) -> str:
         issuer = self._config.provider
-        metadata_urls = _places(issuer)
+        metadata_urls = _metadata_urls(issuer)
         for metadata_url in metadata_urls:
-            document = await _document(http, metadata_url, optional=metadata_url != metadata_urls[-1])
+            document = await _fetch_json(http, metadata_url, optional=metadata_url != metadata_urls[-1])
             if document:
                 break
         if document.get("issuer") != issuer:  # OpenID Connect Discovery 1.0, 4.3: must be identical
@@ -293,15 +295,17 @@ class ProviderKeys:
         return url
 
 
-def _places(issuer: str) -> list[str]:
+def _metadata_urls(issuer: str) -> list[str]:
     """Return the candidate URLs of an issuer's metadata (OpenID Connect Discovery 1.0, 4; RFC 8414, 3.1)."""
     base_url = issuer.rstrip("/")
     parts = urlsplit(base_url)
     rfc8414_url = parts._replace(path=_OAUTH_METADATA_PATH + parts.path).geturl()
-    return list(dict.fromkeys((base_url + _OPENID, rfc8414_url, base_url + _OAUTH_METADATA_PATH)))
+    return list(
+        dict.fromkeys((base_url + _OPENID_METADATA_PATH, rfc8414_url, base_url + _OAUTH_METADATA_PATH))
+    )
 
 
-async def _document(http: httpx.AsyncClient, url: str, *, optional: bool = False) -> dict[str, Any]:
+async def _fetch_json(http: httpx.AsyncClient, url: str, *, optional: bool = False) -> dict[str, Any]:
     """Fetch a JSON object. If `optional` is set, return an empty object for status 404.
 
     Raises:

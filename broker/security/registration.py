@@ -17,10 +17,10 @@ from .permissions import Permissions
 # SEPA's test client. Its secret equals its name, and is public.
 TEST_IDENTITY = "SEPATest"
 _TEST_TOKEN_LIFETIME_S = 5.0
-IDENTITY_CHARS = 256
+MAX_IDENTITY_CHARS = 256
 
 
-class Registration:
+class RegistrationPolicy:
     """Rules for registering clients, and for the scopes and lifetime of their tokens.
 
     The policy has no state apart from the permissions, which may be reloaded while it is in use.
@@ -36,7 +36,7 @@ class Registration:
         self._allows_test_identity = config.test_identity
         self._token_lifetime_s = config.token_s
         self._permissions = permissions
-        self.again = config.reregistration
+        self.allows_reregistration = config.reregistration
         try:
             self._pattern = re.compile(config.identity_pattern)
         except re.error as error:
@@ -44,7 +44,7 @@ class Registration:
                 f"security.identity_pattern {config.identity_pattern!r} is not a regular expression: {error}"
             ) from error
 
-    def admit(self, identity: str, *, local: bool) -> None:
+    def check_identity(self, identity: str, *, local: bool) -> None:
         """Check that the policy lets `identity` register, regardless of whether it is registered already.
 
         The first caller to register an identity gets it, so an administrator may register only from this
@@ -54,13 +54,15 @@ class Registration:
             RequestError: The name is invalid (`invalid_client_metadata`, RFC 7591, 3.2.2).
             Unauthorized: The identity may not register (`not_authorized_identity`).
         """
-        if not identity or len(identity) > IDENTITY_CHARS or not identity.isprintable():
+        if not identity or len(identity) > MAX_IDENTITY_CHARS or not identity.isprintable():
             raise RequestError(
-                f"client_identity must be 1 to {IDENTITY_CHARS} characters that can be printed",
+                f"client_identity must be 1 to {MAX_IDENTITY_CHARS} characters that can be printed",
                 code="invalid_client_metadata",
             )
-        allowed = self._policy_allows(identity) and (local or Scope.ADMIN not in self.scopes(identity))
-        if not self.is_test(identity) and not allowed:
+        allowed = self._policy_allows(identity) and (
+            local or Scope.ADMIN not in self.allowed_scopes(identity)
+        )
+        if not self.is_test_client(identity) and not allowed:
             raise Unauthorized("the identity may not register", code="not_authorized_identity")
 
     def _policy_allows(self, identity: str) -> bool:
@@ -70,27 +72,27 @@ class Registration:
             case "pattern":
                 return self._pattern.fullmatch(identity) is not None
             case "listed":
-                return self._permissions.lists(identity)
+                return self._permissions.is_listed(identity)
             case _:
                 return False
 
-    def is_test(self, client_id: str) -> bool:
+    def is_test_client(self, client_id: str) -> bool:
         """Return whether `client_id` is SEPA's public test client, and that client is enabled."""
         return self._allows_test_identity and client_id == TEST_IDENTITY
 
-    def knows_test(self, secret: str) -> bool:
+    def is_test_secret(self, secret: str) -> bool:
         """Return whether `secret` is the secret of SEPA's test client."""
         return hmac.compare_digest(secret.encode("utf-8", "surrogatepass"), TEST_IDENTITY.encode())
 
-    def life_s(self, client_id: str) -> float:
+    def token_lifetime_s(self, client_id: str) -> float:
         """Return the lifetime of the client's tokens in seconds."""
         return (
             min(_TEST_TOKEN_LIFETIME_S, self._token_lifetime_s)
-            if self.is_test(client_id)
+            if self.is_test_client(client_id)
             else self._token_lifetime_s
         )
 
-    def scopes(self, client_id: str) -> frozenset[Scope]:
+    def allowed_scopes(self, client_id: str) -> frozenset[Scope]:
         """Return the scopes that the client's tokens may have. The test client never gets the admin scope."""
-        scopes, _ = self._permissions.of(client_id)
-        return scopes - {Scope.ADMIN} if self.is_test(client_id) else scopes
+        scopes, _ = self._permissions.for_client(client_id)
+        return scopes - {Scope.ADMIN} if self.is_test_client(client_id) else scopes

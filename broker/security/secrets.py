@@ -21,7 +21,7 @@ from argon2.exceptions import Argon2Error, InvalidHashError
 
 from triplewire.broker.errors import ConfigError, TooManyRequests
 
-from .sites import site_of
+from .sites import rate_limit_key
 
 _SECRET_BYTES = 32
 _DEFAULT_CACHE_SIZE = 10_000
@@ -32,10 +32,10 @@ FAILURE_WINDOW_S = 60.0
 _MAX_TRACKED_ADDRESSES = 10_000
 
 
-class Secrets:
+class SecretHasher:
     """Thread-safe generator, hasher and verifier of client secrets. Keep `hash` and `matches` off the event loop."""
 
-    def __init__(self, memory_kib: int, rounds: int, remembered: int = _DEFAULT_CACHE_SIZE) -> None:
+    def __init__(self, memory_kib: int, rounds: int, cache_size: int = _DEFAULT_CACHE_SIZE) -> None:
         """Set the Argon2 cost of one verification, and the number of clients whose verified secret is cached.
 
         Raises:
@@ -48,14 +48,14 @@ class Secrets:
         if not 1 <= rounds <= _MAX_HASH_ROUNDS:
             raise ConfigError(f"security.secret_rounds must be 1 to {_MAX_HASH_ROUNDS}, not {rounds}")
         self._argon2 = PasswordHasher(time_cost=rounds, memory_cost=memory_kib, parallelism=1)
-        self._dummy_hash = self._argon2.hash(self.new())
-        self._key = secrets.token_bytes(32)
-        self._remembered: OrderedDict[str, bytes] = OrderedDict()
-        self._cache_size = remembered
+        self._dummy_hash = self._argon2.hash(self.generate_secret())
+        self._hmac_key = secrets.token_bytes(32)
+        self._verified_digests: OrderedDict[str, bytes] = OrderedDict()
+        self._cache_size = cache_size
         self._lock = Lock()
 
     @staticmethod
-    def new() -> str:
+    def generate_secret() -> str:
         """Generate a random 256-bit secret without `:`, `%` and `+`, which Basic authentication or forms could garble."""
         return secrets.token_urlsafe(_SECRET_BYTES)
 
@@ -73,31 +73,33 @@ class Secrets:
             return False
         return is_match and hashed is not None
 
-    def recall(self, client_id: str, hashed: str, secret: str) -> bool:
+    def matches_cached(self, client_id: str, hashed: str, secret: str) -> bool:
         """Return whether the cache shows that `secret` matches the hash. This takes about a microsecond."""
-        cached_digest = self._remembered.get(client_id)
+        cached_digest = self._verified_digests.get(client_id)
         return cached_digest is not None and hmac.compare_digest(cached_digest, self._digest(hashed, secret))
 
-    def remember(self, client_id: str, hashed: str, secret: str) -> None:
+    def cache_match(self, client_id: str, hashed: str, secret: str) -> None:
         """Cache that `secret` matches the hash, evicting the oldest entry if the cache is full."""
         with self._lock:
-            self._remembered[client_id] = self._digest(hashed, secret)
-            self._remembered.move_to_end(client_id)
-            while len(self._remembered) > self._cache_size:
-                self._remembered.popitem(last=False)
+            self._verified_digests[client_id] = self._digest(hashed, secret)
+            self._verified_digests.move_to_end(client_id)
+            while len(self._verified_digests) > self._cache_size:
+                self._verified_digests.popitem(last=False)
 
-    def forget(self, client_id: str) -> None:
+    def evict(self, client_id: str) -> None:
         """Remove a client's entry from the cache of verified secrets."""
         with self._lock:
-            self._remembered.pop(client_id, None)
+            self._verified_digests.pop(client_id, None)
 
     def _digest(self, hashed: str, secret: str) -> bytes:
         # Include the hash, so that an entry cannot outlive it: a verification may finish after the client got a new
         # secret.
-        return hmac.new(self._key, f"{hashed}\0{secret}".encode("utf-8", "surrogatepass"), sha256).digest()
+        return hmac.new(
+            self._hmac_key, f"{hashed}\0{secret}".encode("utf-8", "surrogatepass"), sha256
+        ).digest()
 
 
-class Attempts:
+class FailedAttemptLimiter:
     """Limit on the failed logins and registrations of each address in a minute. Event loop only."""
 
     def __init__(self, limit: int, now: Callable[[], float] = time.monotonic) -> None:
@@ -116,7 +118,7 @@ class Attempts:
         Raises:
             TooManyRequests: The address has failed too often. `retry_after_s` says when to retry.
         """
-        failures = self._failures.get(site_of(address))
+        failures = self._failures.get(rate_limit_key(address))
         if failures is None or len(failures) < self._limit:
             return
         wait_s = failures[0] + FAILURE_WINDOW_S - self._now()
@@ -128,11 +130,11 @@ class Attempts:
             error.retry_after_s = math.ceil(wait_s)
             raise error
 
-    def failed(self, address: str) -> None:
+    def record_failure(self, address: str) -> None:
         """Count a failed attempt of `address`, evicting the least recent address if too many are tracked."""
         if not self._limit:
             return
-        site = site_of(address)
+        site = rate_limit_key(address)
         failures = self._failures.setdefault(site, deque(maxlen=self._limit))
         failures.append(self._now())
         self._failures.move_to_end(site)

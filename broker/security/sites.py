@@ -9,7 +9,7 @@ _IPV6_SITE_PREFIX_BITS = 64  # the prefix that an ISP assigns to one customer (R
 
 
 @lru_cache(maxsize=4096)
-def site_of(address: str) -> str:
+def rate_limit_key(address: str) -> str:
     """Return the key under which an IP address is rate limited.
 
     An IPv6 address maps to its /64 prefix, which one host controls, and an IPv4-mapped address to its IPv4 address.

@@ -17,39 +17,41 @@ from triplewire.broker.errors import RequestError
 from triplewire.broker.rights import Scope
 from triplewire.broker.telemetry import metrics
 
-from .authority import Revocations
-from .claims import Claims, check_times, moment, named_scopes, text
-from .jws import ACCESS_TOKEN, Jws, refused
-from .keys import Keys
-from .registration import Registration
+from .authority import RevocationList
+from .claims import TokenClaims, check_times, parse_scopes, require_string_claim, require_time_claim
+from .jws import ACCESS_TOKEN_TYPES, Jws, invalid_token_error
+from .keys import SigningKeyStore
+from .registration import RegistrationPolicy
 
 
 @dataclass(frozen=True, slots=True)
-class Issued:
+class IssuedToken:
     """A newly issued access token. `expires` is in seconds since the epoch."""
 
     token: str = field(repr=False)
     jti: str
     expires: float
-    life_s: float
+    lifetime_s: float
     scopes: frozenset[Scope]
 
 
-class Tokens:
+class TokenIssuer:
     """Issuer and verifier of this broker's tokens. `issuer` is the broker's URL, and `audience` the `aud` claim."""
 
-    def __init__(self, keys: Keys, issuer: str, audience: str, now: Callable[[], float] = time.time) -> None:
+    def __init__(
+        self, keys: SigningKeyStore, issuer: str, audience: str, now: Callable[[], float] = time.time
+    ) -> None:
         self.issuer = issuer
         self._keys = keys
         self._audience = audience
         self._now = now
 
-    def issue(self, client_id: str, scopes: frozenset[Scope], life_s: float) -> Issued:
+    def issue(self, client_id: str, scopes: frozenset[Scope], lifetime_s: float) -> IssuedToken:
         """Issue a signed token for a client. A token that outlives `security.token_s` may outlive its signing key."""
         # Use fractions of a second, which RFC 7519, 2 allows. Whole seconds would shorten a 5 s token by up to a
         # fifth, and leave open whether a token was issued before a revocation in the same second.
         now = math.floor(self._now() * 1000) / 1000
-        expires = round(now + life_s, 3)
+        expires = round(now + lifetime_s, 3)
         jti = secrets.token_urlsafe(16)
         claims = {
             "iss": self.issuer,
@@ -66,54 +68,62 @@ class Tokens:
         token = jwt.encode(
             claims, key.private, algorithm=key.algorithm, headers={"kid": key.kid, "typ": "at+jwt"}
         )
-        return Issued(token, jti, expires, life_s, scopes)
+        return IssuedToken(token, jti, expires, lifetime_s, scopes)
 
-    def check(self, token: str) -> Claims:
+    def verify(self, token: str) -> TokenClaims:
         """Verify that this broker issued the token for itself and that it is still valid, and return its claims.
 
         Raises:
             Unauthorized: The token is malformed (`invalid_request`) or invalid (`invalid_grant`).
         """
-        return self.judge(Jws.parse(token))
+        return self.verify_jws(Jws.parse(token))
 
-    def judge(self, jws: Jws) -> Claims:
+    def verify_jws(self, jws: Jws) -> TokenClaims:
         """Verify a token that is already parsed, as `verify` does, and return its claims."""
-        if jws.header.get("typ") not in ACCESS_TOKEN:  # RFC 9068, 4
-            raise refused("the token is not an access token")
+        if jws.header.get("typ") not in ACCESS_TOKEN_TYPES:  # RFC 9068, 4
+            raise invalid_token_error("the token is not an access token")
         key = self._keys.find(jws.kid or "")
         if key is None:
-            raise refused("the token's key is not known, or not any more")
+            raise invalid_token_error("the token's key is not known, or not any more")
         jws.verify(key.public, key.algorithm)
         return self._validate_claims(jws.claims)
 
-    def _validate_claims(self, claims: dict[str, Any]) -> Claims:
-        if text(claims, "iss") != self.issuer:
-            raise refused("the token is another issuer's")
-        if text(claims, "aud") != self._audience:
-            raise refused("the token is for another audience")
+    def _validate_claims(self, claims: dict[str, Any]) -> TokenClaims:
+        if require_string_claim(claims, "iss") != self.issuer:
+            raise invalid_token_error("the token is another issuer's")
+        if require_string_claim(claims, "aud") != self._audience:
+            raise invalid_token_error("the token is for another audience")
         expires = check_times(claims, self._now())
-        client = text(claims, "client_id")
-        if text(claims, "sub") != client:  # RFC 9068, 2.2: equal if no user is involved
-            raise refused("the token's claims sub and client_id differ")
-        if moment(claims, "nbf") < moment(claims, "iat") or moment(claims, "iat") > expires:
-            raise refused("the token's times contradict each other")
+        client = require_string_claim(claims, "client_id")
+        if require_string_claim(claims, "sub") != client:  # RFC 9068, 2.2: equal if no user is involved
+            raise invalid_token_error("the token's claims sub and client_id differ")
+        if (
+            require_time_claim(claims, "nbf") < require_time_claim(claims, "iat")
+            or require_time_claim(claims, "iat") > expires
+        ):
+            raise invalid_token_error("the token's times contradict each other")
         scope = claims.get("scope")
         if not isinstance(scope, str):
-            raise refused("the token's claim scope must be a string")
-        return Claims(
-            self.issuer, client, named_scopes(scope), text(claims, "jti"), moment(claims, "iat"), expires
+            raise invalid_token_error("the token's claim scope must be a string")
+        return TokenClaims(
+            self.issuer,
+            client,
+            parse_scopes(scope),
+            require_string_claim(claims, "jti"),
+            require_time_claim(claims, "iat"),
+            expires,
         )
 
 
 @dataclass(frozen=True, slots=True)
-class Grant:
+class TokenGrantResult:
     """A granted token and its remaining lifetime in whole seconds (RFC 6749, 5.1)."""
 
-    issued: Issued
+    issued: IssuedToken
     expires_in: int
 
 
-class Grants:
+class TokenGranter:
     """Granter of tokens to authenticated clients, with a policy for clients whose previous token is still valid.
 
     Use it from one thread at a time. The previous tokens are forgotten at a restart.
@@ -122,9 +132,9 @@ class Grants:
     def __init__(
         self,
         config: SecurityConfig,
-        registration: Registration,
-        tokens: Tokens,
-        revocations: Revocations,
+        registration: RegistrationPolicy,
+        tokens: TokenIssuer,
+        revocations: RevocationList,
         now: Callable[[], float] = time.time,
     ) -> None:
         """Read the settings `token_while_valid` and `tokens_known`. `now` returns seconds since the epoch."""
@@ -134,20 +144,20 @@ class Grants:
         self._tokens = tokens
         self._revocations = revocations
         self._now = now
-        self._last: OrderedDict[str, Issued] = OrderedDict()
+        self._last_token_by_client: OrderedDict[str, IssuedToken] = OrderedDict()
 
-    def grant(self, client_id: str, requested_scopes: frozenset[Scope] | None = None) -> Grant:
+    def grant(self, client_id: str, requested_scopes: frozenset[Scope] | None = None) -> TokenGrantResult:
         """Grant a token with those requested scopes that the client may have, by default all its scopes.
 
         Raises:
             RequestError: No requested scope is allowed (`invalid_scope`), or the client still has a valid
                 token (`invalid_grant`).
         """
-        permitted = self._registration.scopes(client_id)
+        permitted = self._registration.allowed_scopes(client_id)
         scopes = permitted if requested_scopes is None else permitted & requested_scopes
         if not scopes:
             raise RequestError("the client may have none of these scopes", code="invalid_scope")
-        last_token = None if self._policy_while_valid == "new" else self._valid(client_id)
+        last_token = None if self._policy_while_valid == "new" else self._find_valid_token(client_id)
         if last_token is not None:
             if self._policy_while_valid == "refuse":
                 raise RequestError(
@@ -155,28 +165,28 @@ class Grants:
                     code="invalid_grant",
                 )
             if last_token.scopes == scopes:
-                return Grant(last_token, int(last_token.expires - self._now()))
-        return self._new(client_id, scopes)
+                return TokenGrantResult(last_token, int(last_token.expires - self._now()))
+        return self._issue_new_token(client_id, scopes)
 
-    def _new(self, client_id: str, scopes: frozenset[Scope]) -> Grant:
-        lifetime_s = self._registration.life_s(client_id)
+    def _issue_new_token(self, client_id: str, scopes: frozenset[Scope]) -> TokenGrantResult:
+        lifetime_s = self._registration.token_lifetime_s(client_id)
         issued = self._tokens.issue(client_id, scopes, lifetime_s)
-        metrics.ISSUED.inc()
+        metrics.TOKENS_ISSUED.inc()
         if self._policy_while_valid != "new":
-            self._last[client_id] = issued
-            self._last.move_to_end(client_id)
-            while len(self._last) > self._max_tracked_clients:
-                self._last.popitem(last=False)
-        return Grant(issued, int(lifetime_s))
+            self._last_token_by_client[client_id] = issued
+            self._last_token_by_client.move_to_end(client_id)
+            while len(self._last_token_by_client) > self._max_tracked_clients:
+                self._last_token_by_client.popitem(last=False)
+        return TokenGrantResult(issued, int(lifetime_s))
 
-    def _valid(self, client_id: str) -> Issued | None:
+    def _find_valid_token(self, client_id: str) -> IssuedToken | None:
         """Return the client's previous token if it is valid for at least another second, or else None."""
-        last_token = self._last.get(client_id)
+        last_token = self._last_token_by_client.get(client_id)
         if last_token is None:
             return None
-        issued_at = last_token.expires - last_token.life_s
+        issued_at = last_token.expires - last_token.lifetime_s
         revoked = self._revocations.is_revoked(client_id, last_token.jti, issued_at)
         if not revoked and last_token.expires - self._now() >= 1:
             return last_token
-        del self._last[client_id]
+        del self._last_token_by_client[client_id]
         return None

@@ -16,18 +16,18 @@ from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.opening import open_dataset
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.repair import repair as repair_journal
-from triplewire.broker.readers.pool import ReaderProcesses
-from triplewire.broker.readers.sources import ForkedStore, OpenedStore
+from triplewire.broker.readers.launchers import DiskLauncher, ForkLauncher
+from triplewire.broker.readers.pool import ReaderPool
 from triplewire.broker.store.embedded import EmbeddedStore
-from triplewire.broker.store.evaluators import Evaluators
+from triplewire.broker.store.evaluator import BudgetedEvaluator
 from triplewire.broker.store.protocol import Store
-from triplewire.gates.tls import Certificate
+from triplewire.gates.tls import ServerCertificate
 from triplewire.gates.websocket.server import WebSocketGate
 
 from . import programs
-from .ports import Listening, http_ports, websocket_ports
-from .status import announcement
-from .wiring import Broker, admission
+from .ports import ListeningAddresses, open_http_ports, open_websocket_ports
+from .status import format_banner
+from .wiring import Broker, open_access_control
 
 if TYPE_CHECKING:
     from triplewire.broker.remote_store.store import EndpointStore
@@ -58,42 +58,42 @@ def open_store(config: Config) -> EmbeddedStore | EndpointStore:
     if readers is not None:
         # One process is for the core. Background evaluations reserve their own.
         pool = _create_reader_processes(dataset, 1, scheduler, limits)
-        evaluators = Evaluators(dataset, pool, limits, scheduler.evaluation_s)
+        evaluators = BudgetedEvaluator(dataset, pool, limits, scheduler.evaluation_s)
     return EmbeddedStore(dataset, config.sparql, limits, readers, evaluators, idempotency=config.idempotency)
 
 
-def open_readers(dataset: Dataset, config: SchedulerConfig, limits: LimitsConfig) -> ReaderProcesses | None:
+def open_readers(dataset: Dataset, config: SchedulerConfig, limits: LimitsConfig) -> ReaderPool | None:
     """Create the reader processes for a dataset, or return None if the settings run queries in threads."""
     if config.reader_isolation != "process":
         return None
-    dataset.is_copied = not dataset.is_disk
+    dataset.has_forked_readers = not dataset.is_on_disk
     return _create_reader_processes(dataset, config.readers, config, limits)
 
 
 def _create_reader_processes(
     dataset: Dataset, count: int, config: SchedulerConfig, limits: LimitsConfig
-) -> ReaderProcesses:
-    source: ForkedStore | OpenedStore = ForkedStore(dataset.quiet, lambda: dataset.store)
-    if dataset.is_disk:
-        assert dataset.kept is not None
-        source = OpenedStore(dataset.kept.directory / "store", dataset.quiet, lambda: dataset.store)
-    processes = ReaderProcesses(
+) -> ReaderPool:
+    source: ForkLauncher | DiskLauncher = ForkLauncher(dataset.store_lock, lambda: dataset.store)
+    if dataset.is_on_disk:
+        assert dataset.storage is not None
+        source = DiskLauncher(dataset.storage.directory / "store", dataset.store_lock, lambda: dataset.store)
+    processes = ReaderPool(
         source, count, limits.query_bytes, config.reader_idle_s, config.reader_pending_quads
     )
-    dataset.listen(processes.told, processes.renewed)
+    dataset.add_listener(processes.record_write, processes.retire_all)
     return processes
 
 
 @dataclass(frozen=True, slots=True)
-class Running:
+class RunningServer:
     """A broker that is serving: its addresses, and the function that reloads its certificate and permissions."""
 
-    listening: Listening
-    reread: Callable[[], None]
+    addresses: ListeningAddresses
+    reload: Callable[[], None]
 
 
 @contextlib.asynccontextmanager
-async def running(config: Config) -> AsyncIterator[Running]:
+async def serve_broker(config: Config) -> AsyncIterator[RunningServer]:
     """Run a broker for the duration of the block. Then finish the accepted requests, flush the store, and close it.
 
     Raises:
@@ -101,9 +101,9 @@ async def running(config: Config) -> AsyncIterator[Running]:
         StoreError: The store cannot be opened.
         OSError: A port cannot be opened.
     """
-    tls = Certificate(config.tls) if config.tls.certificate else None
+    tls = ServerCertificate(config.tls) if config.tls.certificate else None
     with contextlib.ExitStack() as stack:
-        access_control = stack.enter_context(admission(config))
+        access_control = stack.enter_context(open_access_control(config))
         store = open_store(config)
         stack.callback(store.close)
         broker = Broker(config, store, access_control)
@@ -120,30 +120,32 @@ async def running(config: Config) -> AsyncIterator[Running]:
 
         def reload() -> None:
             if tls is not None:
-                tls.reread()
-            access_control.reread()
+                tls.reload()
+            access_control.reload()
 
         async with (
-            broker.following(),  # first, so that no port opens before the dataset is loaded
-            websocket_ports(config, websocket_gate, tls) as websockets,
-            broker.streams.served(tls) as stream_addresses,
-            http_ports(config, broker.router(), websockets, tls, broker.quotas) as http_addresses,
+            broker.follow_leader(),  # first, so that no port opens before the dataset is loaded
+            open_websocket_ports(config, websocket_gate, tls) as websockets,
+            broker.streams.serve(tls) as stream_addresses,
+            open_http_ports(config, broker.create_router(), websockets, tls, broker.quotas) as http_addresses,
         ):
             addresses = replace(http_addresses, **stream_addresses._asdict())
             if broker.replica is not None:
                 own_url = f"https://{addresses.https}" if addresses.https else f"http://{addresses.http}"
-                broker.replica.join(config.journal.url or own_url)
+                broker.replica.join_election(config.journal.url or own_url)
             async with (
                 broker.watch.running(),
-                background(store, config.journal.fsync_s, broker.status.well.problems),
+                run_periodic_tasks(store, config.journal.fsync_s, broker.status.health_monitor.problems),
                 broker.connectors.running(),
             ):
-                yield Running(addresses, reload)
+                yield RunningServer(addresses, reload)
             await broker.close()
 
 
 @contextlib.asynccontextmanager
-async def background(store: Store, fsync_s: float, check_health: Callable[[], object]) -> AsyncIterator[None]:
+async def run_periodic_tasks(
+    store: Store, fsync_s: float, check_health: Callable[[], object]
+) -> AsyncIterator[None]:
     """Periodically sync and maintain `store`, and call `check_health` on the event loop, for the duration of the block.
 
     Every write becomes durable within `fsync_s`.
@@ -154,7 +156,7 @@ async def background(store: Store, fsync_s: float, check_health: Callable[[], ob
         # Half the interval, because a write that arrives as one sync starts must wait for the next.
         asyncio.create_task(_repeat_periodically(fsync_s / 2, store.sync, store.is_sync_due, pool)),
         asyncio.create_task(
-            _repeat_periodically(_MAINTENANCE_INTERVAL_S, store.keep, store.is_keep_due, pool)
+            _repeat_periodically(_MAINTENANCE_INTERVAL_S, store.maintain, store.is_maintenance_due, pool)
         ),
         asyncio.create_task(_repeat_periodically(_HEALTH_CHECK_INTERVAL_S, check_health)),
     ]
@@ -198,8 +200,8 @@ def run(config: Config, *, repair: bool = False) -> None:
         JournalDamaged: The stored data is damaged, and `repair` is false.
         OSError: A port cannot be opened.
     """
-    programs.prepare(config.log)
+    programs.prepare_process(config.log)
     if repair and config.store.data:
         for finding in repair_journal(Path(config.store.data)).findings:
             log.warning("repair: %s", finding)
-    programs.run(running(config), lambda broker: announcement(config, broker.listening))
+    programs.run(serve_broker(config), lambda broker: format_banner(config, broker.addresses))

@@ -10,25 +10,25 @@ from pathlib import Path
 from fastapi import APIRouter
 
 from triplewire.broker.config import Config
-from triplewire.broker.security.clients import Clients
-from triplewire.broker.security.guarded import Guarded
-from triplewire.broker.security.keys import Keys
+from triplewire.broker.security.clients import ClientDatabase
+from triplewire.broker.security.keys import SigningKeyStore
 from triplewire.broker.security.permissions import Permissions
-from triplewire.broker.security.provider import Provider
-from triplewire.broker.security.registration import Registration
-from triplewire.broker.security.secrets import Attempts, Secrets
-from triplewire.broker.security.tokens import Grants, Tokens
-from triplewire.gates.oauth.routes import oauth_routes
-from triplewire.gates.oauth.server import AuthorizationServer, Parts
+from triplewire.broker.security.provider import IdentityProvider
+from triplewire.broker.security.registration import RegistrationPolicy
+from triplewire.broker.security.secrets import FailedAttemptLimiter, SecretHasher
+from triplewire.broker.security.token_authority import TokenAuthority
+from triplewire.broker.security.tokens import TokenGranter, TokenIssuer
+from triplewire.gates.oauth.routes import create_oauth_routes
+from triplewire.gates.oauth.server import AuthorizationComponents, AuthorizationServer
 
-from .wiring import Admission
+from .wiring import AccessControl
 
 # Paths with this prefix serve metadata to clients that have no token yet (RFC 8615).
-_WELL_KNOWN = "/.well-known/"
+_WELL_KNOWN_PREFIX = "/.well-known/"
 
 
 @contextlib.contextmanager
-def authorization(config: Config) -> Iterator[Admission]:
+def open_authorization(config: Config) -> Iterator[AccessControl]:
     """Set up the access control of a broker with security enabled, for the duration of the block.
 
     Raises:
@@ -45,36 +45,42 @@ def authorization(config: Config) -> Iterator[Admission]:
 
 def _build_access_control(
     config: Config, directory: Path, stack: contextlib.ExitStack, *, issues_tokens: bool
-) -> Admission:
+) -> AccessControl:
     security = config.security
     permissions = Permissions(Path(security.permissions) if security.permissions else None)
-    clients = Clients(directory, longest_s=security.token_s, most=security.clients)
+    clients = ClientDatabase(directory, max_token_lifetime_s=security.token_s, max_clients=security.clients)
     stack.callback(clients.close)
-    keys = Keys(directory, security)
-    tokens = Tokens(keys, security.issuer or f"https://localhost:{config.tls.https_port}", security.audience)
-    provider = Provider(security) if security.provider else None
-    authority = Guarded(tokens, permissions, clients, provider, most=security.tokens_known)
+    keys = SigningKeyStore(directory, security)
+    tokens = TokenIssuer(
+        keys, security.issuer or f"https://localhost:{config.tls.https_port}", security.audience
+    )
+    provider = IdentityProvider(security) if security.provider else None
+    authority = TokenAuthority(
+        tokens, permissions, clients, provider, max_cached_tokens=security.tokens_known
+    )
     if not issues_tokens:
-        return Admission(authority, reread=authority.reread)
-    registration = Registration(security, permissions)
+        return AccessControl(authority, reload=authority.reload_permissions)
+    registration = RegistrationPolicy(security, permissions)
     server = AuthorizationServer(
-        Parts(
+        AuthorizationComponents(
             clients=clients,
-            secrets=Secrets(security.secret_kib, security.secret_rounds),
+            secrets=SecretHasher(security.secret_kib, security.secret_rounds),
             registration=registration,
-            attempts=Attempts(security.attempts_per_minute),
-            grants=Grants(security, registration, tokens, clients),
+            attempts=FailedAttemptLimiter(security.attempts_per_minute),
+            grants=TokenGranter(security, registration, tokens, clients),
             tokens=tokens,
             keys=keys,
-            changed=authority.changed,
+            on_revocation=authority.notify_changed,
             issuer=tokens.issuer,
-            longest_s=security.token_s,
+            max_token_lifetime_s=security.token_s,
             body_timeout_s=config.http.body_timeout_s,
         )
     )
     stack.callback(server.close)
-    routes = oauth_routes(server, config.paths)
-    return Admission(authority, (routes,), _collect_open_paths(config, routes), authority.reread)
+    routes = create_oauth_routes(server, config.paths)
+    return AccessControl(
+        authority, (routes,), _collect_open_paths(config, routes), authority.reload_permissions
+    )
 
 
 def _collect_open_paths(config: Config, routes: APIRouter) -> frozenset[str]:
@@ -83,5 +89,5 @@ def _collect_open_paths(config: Config, routes: APIRouter) -> frozenset[str]:
     endpoint_paths = {paths.register, paths.token, paths.revoke, paths.keys}
     return frozenset(
         endpoint_paths
-        | {path for route in routes.routes if _WELL_KNOWN in (path := getattr(route, "path", ""))}
+        | {path for route in routes.routes if _WELL_KNOWN_PREFIX in (path := getattr(route, "path", ""))}
     )

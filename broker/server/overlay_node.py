@@ -9,16 +9,16 @@ from typing import Any, NamedTuple
 from triplewire.broker.config import Config
 from triplewire.broker.errors import BrokerError, ClientError, ConfigError
 from triplewire.broker.rights import Access, Scope
-from triplewire.broker.security.authority import Authority, access_of
+from triplewire.broker.security.authority import Authority, authenticate
 from triplewire.broker.telemetry import metrics
-from triplewire.gates.bearer import bearer_of
-from triplewire.gates.identity import tokens_at
-from triplewire.gates.tls import Certificate
+from triplewire.gates.bearer import parse_bearer_token
+from triplewire.gates.identity import create_token_source
+from triplewire.gates.tls import ServerCertificate
 
 _JSON_TYPE = "application/json"
 
 
-class StreamPlaces(NamedTuple):
+class StreamAddresses(NamedTuple):
     """The addresses of the stream ports as host:port, and the URL of the link port. Each is "" if the port is not open."""
 
     stream: str
@@ -35,29 +35,29 @@ class OverlayNode:
     def __init__(
         self,
         config: Config,
-        tls: Certificate | None,
+        tls: ServerCertificate | None,
         authority: Authority,
         get_health: Callable[[], dict[str, Any]],
     ) -> None:
         """Create the node. Raise ConfigError if relay.ca is not a file of certificates."""
         # Imported here, so that a process without trackers does not load the relay code.
-        from triplewire.gates.relay.node.node import Node  # noqa: PLC0415
-        from triplewire.gates.web.metrics import Metrics  # noqa: PLC0415
+        from triplewire.gates.relay.node.node import RelayNode  # noqa: PLC0415
+        from triplewire.gates.web.metrics import BrokerMetrics  # noqa: PLC0415
 
         self._authority = authority
         self._get_health = get_health
-        self._metrics = Metrics(get_health, metrics.ALL)
+        self._metrics = BrokerMetrics(get_health, metrics.ALL_METRICS)
         try:
-            self.node = Node(
+            self.node = RelayNode(
                 config.relay,
                 tls=tls.context if tls is not None else None,
-                tokens=tokens_at(config.relay.login, config.relay, config.paths),
-                pages={"/health": self._serve_health, "/metrics": self._figures},
+                tokens=create_token_source(config.relay.login, config.relay, config.paths),
+                pages={"/health": self._serve_health, "/metrics": self._serve_metrics},
             )
         except ClientError as error:
             raise ConfigError(f"relay.ca: {error}") from error
 
-    async def begin(self, streams_url: str) -> str:
+    async def start(self, streams_url: str) -> str:
         """Open the link port, register `streams_url` with the trackers, and return the URL of the link port.
 
         Raises:
@@ -78,16 +78,16 @@ class OverlayNode:
         )
         return _JSON_TYPE, json.dumps(visible_health).encode()
 
-    async def _figures(self, authorization: str | None) -> tuple[str, bytes]:
+    async def _serve_metrics(self, authorization: str | None) -> tuple[str, bytes]:
         """Return the /metrics page for Prometheus.
 
         Raises:
             Unauthorized, Forbidden: The client is not an administrator.
         """
         access = await self._authenticate(authorization)
-        access.need(Scope.ADMIN)
-        body, media_type = self._metrics.page("")
+        access.require_scope(Scope.ADMIN)
+        body, media_type = self._metrics.render("")
         return media_type, body
 
     async def _authenticate(self, authorization: str | None) -> Access:
-        return await access_of(self._authority, bearer_of(authorization))
+        return await authenticate(self._authority, parse_bearer_token(authorization))

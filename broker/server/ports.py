@@ -18,24 +18,24 @@ import uvicorn
 from websockets.asyncio.server import Server
 
 from triplewire.broker.config import Config
+from triplewire.gates.http.body_budget import SharedBodyBudget
 from triplewire.gates.http.connection import ConnectionLimits, HttpConnection, HttpServer
 from triplewire.gates.http.fast_path import FastPath, FastPathConnection
-from triplewire.gates.http.forwarded import Forwarded
-from triplewire.gates.http.held_bodies import Bodies
-from triplewire.gates.http.prepared import Quick
+from triplewire.gates.http.forwarded import ProxyHeadersMiddleware
+from triplewire.gates.http.prepared import FastPathApplication
 from triplewire.gates.http.router import Router
 from triplewire.gates.quotas import Quotas
-from triplewire.gates.stream.port.protocol import Connection
+from triplewire.gates.stream.port.protocol import StreamPortConnection
 from triplewire.gates.stream.port.server import StreamServer
-from triplewire.gates.stream.workers.workers import Workers
-from triplewire.gates.tls import Certificate
-from triplewire.gates.websocket.server import WebSocketGate, listen, upgraded
+from triplewire.gates.stream.workers.workers import StreamWorkerPool
+from triplewire.gates.tls import ServerCertificate
+from triplewire.gates.websocket.server import WebSocketGate, create_upgraded_connection, listen
 
 _LISTEN_BACKLOG = 1024
 
 
 @dataclass(frozen=True, slots=True)
-class Listening:
+class ListeningAddresses:
     """The addresses of a running broker's ports as host:port, or "" for a port that is not open.
 
     `links` is the URL at which other nodes of the overlay connect.
@@ -51,8 +51,8 @@ class Listening:
 
 
 @contextlib.asynccontextmanager
-async def websocket_ports(
-    config: Config, gate: WebSocketGate, tls: Certificate | None
+async def open_websocket_ports(
+    config: Config, gate: WebSocketGate, tls: ServerCertificate | None
 ) -> AsyncIterator[list[Server]]:
     """Open the WebSocket port, and the secure WebSocket port if `tls` is given, for the duration of the block.
 
@@ -77,9 +77,9 @@ async def _close_websocket_server(server: Server, timeout_s: float) -> None:
 
 
 @contextlib.asynccontextmanager
-async def http_ports(
-    config: Config, router: Router, websockets: list[Server], tls: Certificate | None, quotas: Quotas
-) -> AsyncIterator[Listening]:
+async def open_http_ports(
+    config: Config, router: Router, websockets: list[Server], tls: ServerCertificate | None, quotas: Quotas
+) -> AsyncIterator[ListeningAddresses]:
     """Open the HTTP port, and the HTTPS port if `tls` is given, and yield the addresses of the HTTP and WebSocket ports.
 
     Raises:
@@ -87,10 +87,10 @@ async def http_ports(
     """
 
     def create_websocket(**_: Any) -> Any:
-        return upgraded(websockets[0], config.websocket, config.limits.message_bytes)
+        return create_upgraded_connection(websockets[0], config.websocket, config.limits.message_bytes)
 
     trusted_proxies = config.http.trusted_proxies
-    application = Forwarded(router, trusted_proxies) if trusted_proxies else router
+    application = ProxyHeadersMiddleware(router, trusted_proxies) if trusted_proxies else router
     with contextlib.ExitStack() as stack:
         plain_socket = stack.enter_context(_bind_socket(config.http.host, config.http.port))
         tls_socket = (
@@ -98,12 +98,14 @@ async def http_ports(
         )
         settings = _build_uvicorn_config(config, application, quotas, application, create_websocket)
         async with _create_http_server(settings, tls, tls_socket).running([plain_socket]):
-            yield _listening(config, [plain_socket, *([tls_socket] if tls_socket else [])], websockets)
+            yield _collect_addresses(
+                config, [plain_socket, *([tls_socket] if tls_socket else [])], websockets
+            )
 
 
 @contextlib.asynccontextmanager
-async def tracker_port(
-    config: Config, application: Callable[..., Any], tls: Certificate | None, quotas: Quotas
+async def open_tracker_port(
+    config: Config, application: Callable[..., Any], tls: ServerCertificate | None, quotas: Quotas
 ) -> AsyncIterator[str]:
     """Open the port of a tracker, with TLS if `tls` is given, and yield its URL.
 
@@ -118,7 +120,7 @@ async def tracker_port(
 
 
 def _create_http_server(
-    settings: uvicorn.Config, tls: Certificate | None, tls_socket: socket.socket | None
+    settings: uvicorn.Config, tls: ServerCertificate | None, tls_socket: socket.socket | None
 ) -> HttpServer:
     if tls is None or tls_socket is None:
         return HttpServer(settings)
@@ -131,11 +133,11 @@ def _build_uvicorn_config(
     config: Config,
     application: Callable[..., Any],
     quotas: Quotas,
-    fast_path_app: Quick | None = None,
+    fast_path_app: FastPathApplication | None = None,
     create_websocket: Any = "none",
 ) -> uvicorn.Config:
     """Build uvicorn's settings. `fast_path_app` enables the fast path, and `create_websocket` handles upgrades."""
-    body_budget = Bodies(config.limits.bodies_bytes)
+    body_budget = SharedBodyBudget(config.limits.bodies_bytes)
     limits = ConnectionLimits(config.http.header_timeout_s, config.limits.sockets, body_budget, quotas)
     create_connection: Any = (
         partial(HttpConnection, limits)
@@ -157,8 +159,8 @@ def _build_uvicorn_config(
 
 
 @contextlib.asynccontextmanager
-async def stream_ports(
-    config: Config, server: StreamServer, workers: Workers | None, tls: Certificate | None
+async def open_stream_ports(
+    config: Config, server: StreamServer, workers: StreamWorkerPool | None, tls: ServerCertificate | None
 ) -> AsyncIterator[tuple[str, str]]:
     """Open the stream port, and its TLS port if `tls` is given, and yield their addresses ("" without TLS).
 
@@ -173,7 +175,7 @@ async def stream_ports(
         if tls is not None:
             tls_socket = stack.enter_context(_bind_socket(tls.config.host, tls.config.stream_port))
             tls_address = _format_socket_address(tls.config.host, tls_socket)
-            listener = await _listen_with_tls(lambda: Connection(server), tls_socket, tls)
+            listener = await _listen_with_tls(lambda: StreamPortConnection(server), tls_socket, tls)
             stack.callback(listener.close)
         if workers is None:
             stack.push_async_callback(server.close)
@@ -183,11 +185,11 @@ async def stream_ports(
             ports = await workers.start()
             stack.push_async_callback(server.close)
             await server.start(sockets=[])
-        yield _at(config.stream.host, ports[0]), tls_address
+        yield _format_host_and_port(config.stream.host, ports[0]), tls_address
 
 
 async def _listen_with_tls(
-    create_connection: Callable[[], asyncio.Protocol], listener: socket.socket, tls: Certificate
+    create_connection: Callable[[], asyncio.Protocol], listener: socket.socket, tls: ServerCertificate
 ) -> asyncio.Server:
     """Accept TLS connections on a bound socket, with a timeout for the handshake."""
     return await asyncio.get_running_loop().create_server(
@@ -204,17 +206,19 @@ def _bind_socket(host: str, port: int) -> socket.socket:
     return socket.create_server((host, port), backlog=_LISTEN_BACKLOG, family=family)
 
 
-def _listening(config: Config, http_sockets: list[socket.socket], websockets: list[Server]) -> Listening:
+def _collect_addresses(
+    config: Config, http_sockets: list[socket.socket], websockets: list[Server]
+) -> ListeningAddresses:
     addresses = [_format_socket_address(config.http.host, http_sockets[0])]
     addresses.append(_format_socket_address(config.websocket.host, websockets[0].sockets[0]))
     addresses += [_format_socket_address(config.tls.host, tls_socket) for tls_socket in http_sockets[1:]]
     addresses += [_format_socket_address(config.tls.host, server.sockets[0]) for server in websockets[1:]]
-    return Listening(*addresses)
+    return ListeningAddresses(*addresses)
 
 
 def _format_socket_address(host: str, listener: socket.socket) -> str:
-    return _at(host, listener.getsockname()[1])
+    return _format_host_and_port(host, listener.getsockname()[1])
 
 
-def _at(host: str, port: int) -> str:
+def _format_host_and_port(host: str, port: int) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

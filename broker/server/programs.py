@@ -13,7 +13,7 @@ from contextlib import AbstractAsyncContextManager
 from typing import Any, Protocol, TypeVar
 
 from triplewire.broker.config import LogConfig
-from triplewire.broker.runtime.gc import give_back, settle
+from triplewire.broker.runtime.gc import tune_allocator, tune_garbage_collector
 from triplewire.broker.telemetry.logs import configure
 
 log = logging.getLogger("triplewire.broker.programs")
@@ -24,18 +24,18 @@ _VERBOSE_LOGGERS = ("uvicorn", "httpx", "httpcore", "urllib3")
 _GIL_SWITCH_INTERVAL_S = 0.0005
 
 
-class Running(Protocol):
+class RunningProgram(Protocol):
     """A server program that has started."""
 
     @property
-    def reread(self) -> Callable[[], None]:
+    def reload(self) -> Callable[[], None]:
         """The function that reloads the program's certificate and permissions."""
 
 
-_Program = TypeVar("_Program", bound=Running)
+_Program = TypeVar("_Program", bound=RunningProgram)
 
 
-def prepare(log: LogConfig) -> None:
+def prepare_process(log: LogConfig) -> None:
     """Configure logging, raise the limit on open files to its maximum, and shorten the GIL's switch interval."""
     configure(log.level, log.format)
     for name in _VERBOSE_LOGGERS:
@@ -53,15 +53,15 @@ def run(
 
     When the program is ready, the lines from `format_banner` are printed to standard output.
     """
-    give_back()
+    tune_allocator()
     with (
         asyncio.Runner(loop_factory=_get_loop_factory()) as runner,
         contextlib.suppress(asyncio.CancelledError),
     ):
-        runner.run(_serve(program, format_banner))
+        runner.run(_run_until_stopped(program, format_banner))
 
 
-async def _serve(
+async def _run_until_stopped(
     program: AbstractAsyncContextManager[_Program], format_banner: Callable[[_Program], Iterable[str]]
 ) -> None:
     loop, stop, main_task = asyncio.get_running_loop(), asyncio.Event(), asyncio.current_task()
@@ -78,8 +78,8 @@ async def _serve(
     cancel_task = asyncio.create_task(cancel_startup_on_signal())
     async with program as running:  # if the start fails, the runner cancels `cancel_task`
         cancel_task.cancel()
-        settle()
-        loop.add_signal_handler(signal.SIGHUP, running.reread)
+        tune_garbage_collector()
+        loop.add_signal_handler(signal.SIGHUP, running.reload)
         for line in format_banner(running):
             print(line, flush=True)  # noqa: T201 - other programs read these lines
         await stop.wait()

@@ -16,24 +16,30 @@ from triplewire.broker.config import Config
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.security.authority import Authority
 from triplewire.gates.quotas import Quotas
-from triplewire.gates.relay.replication import OverlayFeed, replicated
-from triplewire.gates.relay.tracker.access import judging
-from triplewire.gates.stream.stream import Stream, folder_of, open_stream, silence_of, totals
-from triplewire.gates.tls import Certificate
+from triplewire.gates.relay.replication import OverlayFeed, replicate_stream
+from triplewire.gates.relay.tracker.access import create_tracker_security
+from triplewire.gates.stream.stream import (
+    Stream,
+    configured_heartbeat_s,
+    ensure_stream_folder,
+    open_stream,
+    sum_stream_counts,
+)
+from triplewire.gates.tls import ServerCertificate
 
 from . import programs
-from .overlay_node import OverlayNode, StreamPlaces
+from .overlay_node import OverlayNode, StreamAddresses
 from .stream_port import StreamPort
 
-_STREAMS_TOLD = 8
+_MAX_STREAMS_IN_BANNER = 8
 
 
-class Relay:
+class RelayServer:
     """A relay: the streams that have `overlay` set, their overlay node and their port. Create it on the event loop."""
 
-    def __init__(self, config: Config, tls: Certificate | None, authority: Authority) -> None:
+    def __init__(self, config: Config, tls: ServerCertificate | None, authority: Authority) -> None:
         """Create the node and the port. Raise ConfigError if the settings are invalid."""
-        check(config)
+        check_relay_config(config)
         self._config = config
         self._tls = tls
         self._started_at = time.time()
@@ -43,17 +49,17 @@ class Relay:
         self._port = StreamPort(config, self._feeds, authority, Quotas(config.limits))
 
     @property
-    def names(self) -> list[str]:
+    def stream_names(self) -> list[str]:
         """The names of the relayed streams."""
         return [name for name, stream in self._config.streams.items() if stream.overlay]
 
     @property
-    def node(self) -> str:
+    def node_name(self) -> str:
         """The name of this relay in the overlay."""
         return self._overlay.node.node
 
     @contextlib.asynccontextmanager
-    async def served(self) -> AsyncIterator[StreamPlaces]:
+    async def serve(self) -> AsyncIterator[StreamAddresses]:
         """Open the streams and ports, and yield their addresses.
 
         When the block ends, published events are still forwarded, and consumers move to other relays.
@@ -64,23 +70,27 @@ class Relay:
             EngineError: A worker process exited during its start.
         """
         try:
-            self._open()
-            async with self._port.served(self._tls) as (plain_address, tls_address):
-                links_url = await self._overlay.begin(self._port.reached)
-                yield StreamPlaces(plain_address, tls_address, links_url)
-                self._port.refuse()
-                await self._end()
+            self._open_streams()
+            async with self._port.serve(self._tls) as (plain_address, tls_address):
+                links_url = await self._overlay.start(self._port.public_url)
+                yield StreamAddresses(plain_address, tls_address, links_url)
+                self._port.stop_accepting()
+                await self._close_streams()
         finally:
-            await self._end()
+            await self._close_streams()
 
     def health(self) -> dict[str, Any]:
         """Return the status and counters of the relay, for /health."""
         streams = {
-            **totals(self._streams.values()),
-            "not_kept": sum(bool(stream.history.trouble) for stream in self._streams.values()),
+            **sum_stream_counts(self._streams.values()),
+            "not_kept": sum(bool(stream.history.last_error) for stream in self._streams.values()),
             "of": {
-                name: {"followers": feed.followers, "not_carried": feed.behind, **asdict(feed.counts)}
-                | ({"not_kept": history_error} if (history_error := feed.history.trouble) else {})
+                name: {
+                    "followers": feed.consumer_count,
+                    "not_carried": feed.unsent_count,
+                    **asdict(feed.counts),
+                }
+                | ({"not_kept": history_error} if (history_error := feed.history.last_error) else {})
                 for name, feed in self._feeds.items()
             },
         }
@@ -93,23 +103,28 @@ class Relay:
             "relay": relay,
         }
 
-    def _open(self) -> None:
+    def _open_streams(self) -> None:
         loop = asyncio.get_running_loop()
-        for name in self.names:
+        for name in self.stream_names:
             config = self._config.streams[name]
-            folder, heartbeat_s = folder_of(self._config, config), silence_of(self._config, config)
-            stream = open_stream(name, config, loop, folder=folder, silence_s=heartbeat_s)
+            folder, heartbeat_s = (
+                ensure_stream_folder(self._config, config),
+                configured_heartbeat_s(self._config, config),
+            )
+            stream = open_stream(name, config, loop, folder=folder, heartbeat_after_s=heartbeat_s)
             self._streams[name] = stream
-            self._feeds[name] = replicated(stream, stream, self._overlay.node, self._config.relay, folder)
+            self._feeds[name] = replicate_stream(
+                stream, stream, self._overlay.node, self._config.relay, folder
+            )
 
-    async def _end(self) -> None:
+    async def _close_streams(self) -> None:
         await asyncio.gather(*(feed.close() for feed in self._feeds.values()))
         await self._overlay.node.close()
         for stream in self._streams.values():
             stream.close()
 
 
-def check(config: Config) -> None:
+def check_relay_config(config: Config) -> None:
     """Raise ConfigError if there is no tracker or no stream to relay, or if a stream would need a store."""
     if not config.relay.trackers:
         raise ConfigError("relay.trackers: a relay needs at least one tracker (--tracker URL)")
@@ -122,17 +137,17 @@ def check(config: Config) -> None:
 
 
 @dataclass(frozen=True, slots=True)
-class Running:
+class RunningRelayServer:
     """A relay that is serving: its addresses, name and streams, and the function that reloads its files."""
 
-    places: StreamPlaces
-    node: str
-    streams: list[str]
-    reread: Callable[[], None]
+    addresses: StreamAddresses
+    node_name: str
+    stream_names: list[str]
+    reload: Callable[[], None]
 
 
 @contextlib.asynccontextmanager
-async def running(config: Config) -> AsyncIterator[Running]:
+async def serve_relay(config: Config) -> AsyncIterator[RunningRelayServer]:
     """Run a relay for the duration of the block.
 
     Raises:
@@ -141,29 +156,29 @@ async def running(config: Config) -> AsyncIterator[Running]:
         OSError: A port cannot be opened.
         EngineError: A worker process exited during its start.
     """
-    tls = Certificate(config.tls) if config.tls.certificate else None
-    access_control = judging(config.security)
+    tls = ServerCertificate(config.tls) if config.tls.certificate else None
+    access_control = create_tracker_security(config.security)
 
     def reload() -> None:
         if tls is not None:
-            tls.reread()
+            tls.reload()
         access_control.reread()
 
-    relay = Relay(config, tls, access_control.authority)
-    async with relay.served() as addresses:
-        yield Running(addresses, relay.node, relay.names, reload)
+    relay = RelayServer(config, tls, access_control.authority)
+    async with relay.serve() as addresses:
+        yield RunningRelayServer(addresses, relay.node_name, relay.stream_names, reload)
 
 
-def announcement(config: Config, relay: Running) -> list[str]:
+def format_banner(config: Config, relay: RunningRelayServer) -> list[str]:
     """Return the lines to print at the start: one for each URL, then `ready`."""
-    names = relay.streams[:_STREAMS_TOLD]
-    if len(relay.streams) > _STREAMS_TOLD:
-        names.append(f"and {len(relay.streams) - _STREAMS_TOLD} more")
-    addresses = relay.places
+    names = relay.stream_names[:_MAX_STREAMS_IN_BANNER]
+    if len(relay.stream_names) > _MAX_STREAMS_IN_BANNER:
+        names.append(f"and {len(relay.stream_names) - _MAX_STREAMS_IN_BANNER} more")
+    addresses = relay.addresses
     tls_suffix = f" and https://{addresses.stream_tls}/" if addresses.stream_tls else ""
     return [
         f"streams    http://{addresses.stream}/{tls_suffix}   ({', '.join(names)})",
-        f"links      {addresses.links}   (the node {relay.node})",
+        f"links      {addresses.links}   (the node {relay.node_name})",
         f"trackers   {', '.join(config.relay.trackers)}",
         "ready",
     ]
@@ -171,5 +186,5 @@ def announcement(config: Config, relay: Running) -> list[str]:
 
 def run(config: Config) -> None:
     """Set up the process and run a relay until it is stopped. The errors are those of `serve_relay`."""
-    programs.prepare(config.log)
-    programs.run(running(config), lambda relay: announcement(config, relay))
+    programs.prepare_process(config.log)
+    programs.run(serve_relay(config), lambda relay: format_banner(config, relay))

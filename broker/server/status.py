@@ -8,24 +8,24 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from triplewire.broker.config import Config
 from triplewire.broker.engine.scheduler import Scheduler
-from triplewire.broker.engine.subscriptions import Subscriptions
-from triplewire.broker.runtime.clock import Clock
+from triplewire.broker.engine.subscriptions import SubscriptionRegistry
+from triplewire.broker.runtime.clock import ClockJumpDetector
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.telemetry import metrics
-from triplewire.broker.telemetry.health import Health, files
+from triplewire.broker.telemetry.health import HealthMonitor, check_file_descriptors
 from triplewire.gates.connectors.connectors import Connectors
 from triplewire.gates.journal_feed import JournalGate
 
-from .ports import Listening
-from .streams import Streams
+from .ports import ListeningAddresses
+from .streams import BrokerStreams
 
 if TYPE_CHECKING:
     from triplewire.broker.remote_store.store import EndpointStore
     from triplewire.broker.replication.follower import Follower
-    from triplewire.broker.replication.replica import Replica
-    from triplewire.gates.web.metrics import Metrics
+    from triplewire.broker.replication.replica import KafkaReplica
+    from triplewire.gates.web.metrics import BrokerMetrics
 
-_STREAMS_TOLD = 8
+_MAX_STREAMS_IN_BANNER = 8
 _URL_CREDENTIALS = re.compile(r"//[^/?#]*@")
 _MAX_HEALTHY_LAG_S = 5.0  # a follower that lags further behind its leader is reported as a problem
 
@@ -36,38 +36,38 @@ class BrokerParts(Protocol):
     config: Config
     store: EmbeddedStore | EndpointStore
     scheduler: Scheduler
-    subscriptions: Subscriptions
-    streams: Streams
+    subscriptions: SubscriptionRegistry
+    streams: BrokerStreams
     connectors: Connectors
     journal: JournalGate | None
-    follower: Follower | Replica | None
+    follower: Follower | KafkaReplica | None
 
 
-class Status:
+class BrokerStatus:
     """The collector of health information and metrics from the parts of a broker."""
 
     def __init__(self, broker: BrokerParts) -> None:
         self._broker = broker
         self._started_at = time.time()
-        self._clock = Clock()
-        self.well = Health(self._find_problems)
+        self._clock = ClockJumpDetector()
+        self.health_monitor = HealthMonitor(self._find_problems)
 
     def health(self) -> dict[str, Any]:
         """Return the status and counters of the broker, for /health."""
         broker = self._broker
         scheduler, statistics = broker.scheduler, broker.scheduler.statistics
         health: dict[str, Any] = {
-            **self.well.told(),
+            **self.health_monitor.report(),
             "uptime_s": round(time.time() - self._started_at, 1),
-            "subscriptions": len(broker.subscriptions) - scheduler.away.subscriptions,
-            "away": scheduler.away.subscriptions,
-            "units": broker.subscriptions.units,
-            "kinds": broker.subscriptions.kinds(),
-            "sockets": scheduler.subscribers,
-            "waiting": scheduler.waiting,
+            "subscriptions": len(broker.subscriptions) - scheduler.lost_connections.subscription_count,
+            "away": scheduler.lost_connections.subscription_count,
+            "units": broker.subscriptions.group_count,
+            "kinds": broker.subscriptions.count_by_kind(),
+            "sockets": scheduler.subscriber_count,
+            "waiting": scheduler.pending_request_count,
             "queue_size": broker.config.scheduler.queue_size,
-            "reading": scheduler.reading,
-            "busy_s": round(scheduler.busy_s(), 3),
+            "reading": scheduler.pending_query_count,
+            "busy_s": round(scheduler.core_busy_seconds(), 3),
             "updates": statistics.updates,
             "queries": statistics.queries,
             "subscribes": statistics.subscribes,
@@ -77,45 +77,54 @@ class Status:
         }
         health |= broker.store.health() | broker.connectors.health()
         if broker.journal is not None and "journal" in health:
-            health["journal"]["followers"] = broker.journal.followers
-            health["journal"]["followers_behind"] = broker.journal.behind
+            health["journal"]["followers"] = broker.journal.follower_count
+            health["journal"]["followers_behind"] = broker.journal.max_follower_lag
         if broker.follower is not None:
             health["following"] = broker.follower.health()
         health["streams"] = broker.streams.health()
-        if (relay_health := broker.streams.relaying()) is not None:
+        if (relay_health := broker.streams.relay_health()) is not None:
             health["relay"] = relay_health
         return health
 
-    def metrics(self) -> Metrics:
+    def create_metrics(self) -> BrokerMetrics:
         """Create the Prometheus metrics: the counters of `health`, and histograms of durations."""
-        from triplewire.gates.web.metrics import Metrics  # noqa: PLC0415 - the Prometheus client is slow to import
+        from triplewire.gates.web.metrics import BrokerMetrics  # noqa: PLC0415 - the Prometheus client is slow to import
 
         scheduler = self._broker.scheduler
-        return Metrics(self.health, (scheduler.waited, scheduler.worked, scheduler.answered, *metrics.ALL))
+        return BrokerMetrics(
+            self.health,
+            (scheduler.wait_seconds, scheduler.work_seconds, scheduler.update_seconds, *metrics.ALL_METRICS),
+        )
 
     def _find_problems(self) -> dict[str, str]:
         """Return a description of the current problem of each part that has one."""
         broker = self._broker
         scheduler, timeout_s = broker.scheduler, broker.config.scheduler.timeout_s
-        problems = {"clock": self._clock.trouble(), "files": files(), "streams": broker.streams.trouble()}
+        problems = {
+            "clock": self._clock.describe_jump(),
+            "files": check_file_descriptors(),
+            "streams": broker.streams.describe_problem(),
+        }
         if isinstance(broker.store, EmbeddedStore):
             problems |= broker.store.dataset.problems()
-            problems["queries"] = broker.store.readers.trouble if broker.store.readers is not None else ""
+            problems["queries"] = (
+                broker.store.reader_pool.last_start_error if broker.store.reader_pool is not None else ""
+            )
         else:
-            problems["endpoint"] = broker.store.trouble
-        if scheduler.busy_s() > timeout_s:
-            problems["core"] = f"one request has occupied the core for {scheduler.busy_s():.0f} s"
-        elif scheduler.unanswered_s() > timeout_s:
-            problems["core"] = f"nothing has been answered for {scheduler.unanswered_s():.0f} s"
+            problems["endpoint"] = broker.store.last_error
+        if scheduler.core_busy_seconds() > timeout_s:
+            problems["core"] = f"one request has occupied the core for {scheduler.core_busy_seconds():.0f} s"
+        elif scheduler.stalled_seconds() > timeout_s:
+            problems["core"] = f"nothing has been answered for {scheduler.stalled_seconds():.0f} s"
         if broker.follower is not None and (lag_s := broker.follower.state.lag_s) > _MAX_HEALTHY_LAG_S:
-            problems["leader"] = f"the local data is {lag_s:.0f} s old: {broker.follower.trouble}"
-        if (relay_health := broker.streams.relaying()) is not None:
+            problems["leader"] = f"the local data is {lag_s:.0f} s old: {broker.follower.last_error}"
+        if (relay_health := broker.streams.relay_health()) is not None:
             problems["trackers"] = relay_health["tracker_trouble"]
         problems |= broker.connectors.problems()
         return {part: reason for part, reason in problems.items() if reason}
 
 
-def announcement(config: Config, addresses: Listening) -> list[str]:
+def format_banner(config: Config, addresses: ListeningAddresses) -> list[str]:
     """Return the lines to print at the start: one for each URL, one for the location of the data, then `ready`."""
     paths, http = config.paths, addresses.http
     lines = [
@@ -126,8 +135,8 @@ def announcement(config: Config, addresses: Listening) -> list[str]:
     if addresses.https:
         lines.append(f"tls        https://{addresses.https}/ and wss://{addresses.wss}{paths.subscribe}")
     names = [name for name, stream in config.streams.items() if stream.kind != "none"]
-    if len(names) > _STREAMS_TOLD:
-        names[_STREAMS_TOLD:] = [f"and {len(names) - _STREAMS_TOLD} more"]
+    if len(names) > _MAX_STREAMS_IN_BANNER:
+        names[_MAX_STREAMS_IN_BANNER:] = [f"and {len(names) - _MAX_STREAMS_IN_BANNER} more"]
     tls_suffix = f" and https://{addresses.stream_tls}/" if addresses.stream_tls else ""
     lines.append(
         f"streams    http://{addresses.stream}/{tls_suffix}   ({', '.join(names) or 'there are none'})"

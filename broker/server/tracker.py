@@ -11,27 +11,29 @@ from pathlib import Path
 from triplewire.broker.config import Config
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.relay.protocol.tickets import TrackerKey
-from triplewire.gates.relay.tracker.access import TrackerAccess, judging
-from triplewire.gates.relay.tracker.app import Tracker
-from triplewire.gates.relay.tracker.registry import Registry
-from triplewire.gates.relay.tracker.routes import page_routes
-from triplewire.gates.relay.tracker.tracking import Tracking
-from triplewire.gates.tls import Certificate
+from triplewire.gates.relay.tracker.access import TrackerAccess, create_tracker_security
+from triplewire.gates.relay.tracker.app import TrackerApp
+from triplewire.gates.relay.tracker.registry import StreamRegistry
+from triplewire.gates.relay.tracker.routes import build_page_router
+from triplewire.gates.relay.tracker.state import TrackerState
+from triplewire.gates.tls import ServerCertificate
 
 from . import programs
-from .ports import tracker_port
+from .ports import open_tracker_port
 
 
 @dataclass(frozen=True, slots=True)
-class Running:
+class RunningTrackerServer:
     """A tracker that is serving: its base URL, and the function that reloads its certificate and permissions."""
 
     url: str
-    reread: Callable[[], None]
+    reload: Callable[[], None]
 
 
 @contextlib.asynccontextmanager
-async def running(config: Config, *, clock: Callable[[], float] = time.monotonic) -> AsyncIterator[Running]:
+async def serve_tracker(
+    config: Config, *, clock: Callable[[], float] = time.monotonic
+) -> AsyncIterator[RunningTrackerServer]:
     """Run a tracker for the duration of the block.
 
     Raises:
@@ -39,42 +41,42 @@ async def running(config: Config, *, clock: Callable[[], float] = time.monotonic
         OSError: The port cannot be opened.
     """
     settings = config.tracker
-    tls = Certificate(config.tls) if config.tls.certificate else None
-    access_control = judging(config.security)
-    registry = Registry(settings, config.paths)
+    tls = ServerCertificate(config.tls) if config.tls.certificate else None
+    access_control = create_tracker_security(config.security)
+    registry = StreamRegistry(settings, config.paths)
     access = TrackerAccess(access_control.authority, registry)
-    key = TrackerKey.open(Path(settings.data) if settings.data else None)
+    key = TrackerKey.load_or_create(Path(settings.data) if settings.data else None)
     quotas = Quotas(config.limits, clock)
 
     def reload() -> None:
         if tls is not None:
-            tls.reread()
+            tls.reload()
         access_control.reread()
 
-    async with registry.followed():
+    async with registry.subscribed():
         # The initial period, in which nodes only report their existing links, starts now that they can connect.
-        tracking = Tracking(settings, key, now=clock(), judge=access, degree=registry.degree)
-        tracker = Tracker(
+        tracking = TrackerState(settings, key, now=clock(), policy=access, get_degree=registry.get_degree)
+        tracker = TrackerApp(
             config,
             tracking,
             key=key,
             access=access,
             registry=registry,
             quotas=quotas,
-            routers=(page_routes(),),
+            routers=(build_page_router(),),
             clock=clock,
         )
         async with (
             tracker.running(),
-            tracker_port(config, tracker.app, tls, quotas) as url,
+            open_tracker_port(config, tracker.app, tls, quotas) as url,
         ):
             try:
-                yield Running(url, reload)
+                yield RunningTrackerServer(url, reload)
             finally:
                 tracker.close()
 
 
-def announcement(config: Config, url: str) -> list[str]:
+def format_banner(config: Config, url: str) -> list[str]:
     """Return the lines to print at the start: the tracker's URL, the location of its key, then `ready`."""
     data_directory = config.tracker.data
     key_location = (
@@ -95,5 +97,5 @@ def run(config: Config) -> None:
         ConfigError: A setting is invalid.
         OSError: The port cannot be opened.
     """
-    programs.prepare(config.log)
-    programs.run(running(config), lambda tracker: announcement(config, tracker.url))
+    programs.prepare_process(config.log)
+    programs.run(serve_tracker(config), lambda tracker: format_banner(config, tracker.url))

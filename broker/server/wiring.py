@@ -13,7 +13,7 @@ from triplewire.broker.config import Config, TracingConfig
 from triplewire.broker.engine.background import BackgroundEvaluation
 from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.scheduler import Scheduler
-from triplewire.broker.engine.subscriptions import Subscriptions
+from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.engine.timetable import Timetable
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.model import Query
@@ -24,28 +24,28 @@ from triplewire.gates import journal_feed
 from triplewire.gates.connectors.connectors import Connectors
 from triplewire.gates.http import echo
 from triplewire.gates.http.asgi import AsgiApplication
-from triplewire.gates.http.router import Deferred, Gate, Router, TracedGate
+from triplewire.gates.http.router import Gate, LazyApplication, Router, TracedGate
 from triplewire.gates.journal_feed import JournalGate
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.sparql import endpoint, explain, graph_store, query, update
 from triplewire.gates.sse import gate as sse
-from triplewire.gates.web.assets import open_paths
-from triplewire.gates.web.watch import Watch
-from triplewire.spu.analysis.analysis import Analysis, analyse
-from triplewire.spu.analysis.foreign import analyse_foreign
+from triplewire.gates.web.assets import public_paths
+from triplewire.gates.web.monitor import OperationsMonitor
+from triplewire.spu.analysis.analysis import QueryAnalysis, analyze_query
+from triplewire.spu.analysis.remote import analyze_remote
 
-from .explaining import Explaining
-from .status import Status
-from .streams import Streams
+from .query_explainer import QueryExplainer
+from .status import BrokerStatus
+from .streams import BrokerStreams
 
 if TYPE_CHECKING:
     from fastapi import APIRouter
 
     from triplewire.broker.remote_store.store import EndpointStore
     from triplewire.broker.replication.follower import Follower
-    from triplewire.broker.replication.forwarder import Forwarder
-    from triplewire.broker.replication.replica import Replica
-    from triplewire.broker.replication.shared_writes import SharedWrites
+    from triplewire.broker.replication.forwarder import UpdateForwarder
+    from triplewire.broker.replication.replica import KafkaReplica
+    from triplewire.broker.replication.shared_writes import SharedWriteRouter
     from triplewire.broker.telemetry.trace_export import Tracer
 
 
@@ -54,7 +54,7 @@ _MAX_ENDPOINT_OUTAGE_S = 600.0  # subscriptions survive a shorter outage of a re
 
 
 @dataclass(frozen=True, slots=True)
-class Admission:
+class AccessControl:
     """The security components of a broker. The defaults allow everything.
 
     Attributes:
@@ -67,22 +67,22 @@ class Admission:
     authority: Authority = field(default_factory=OpenAuthority)
     routes: tuple[APIRouter, ...] = ()
     open_paths: frozenset[str] = frozenset()
-    reread: Callable[[], bool] = lambda: True
+    reload: Callable[[], bool] = lambda: True
 
 
 @contextlib.contextmanager
-def admission(config: Config) -> Iterator[Admission]:
+def open_access_control(config: Config) -> Iterator[AccessControl]:
     """Set up the access control that the [security] settings specify, for the duration of the block.
 
     Raises:
         ConfigError: The settings are invalid.
     """
     if not config.security.enabled:
-        yield Admission()
+        yield AccessControl()
         return
-    from .authorization import authorization  # noqa: PLC0415 - needed only if security is enabled
+    from .authorization import open_authorization  # noqa: PLC0415 - needed only if security is enabled
 
-    with authorization(config) as access_control:
+    with open_authorization(config) as access_control:
         yield access_control
 
 
@@ -90,68 +90,74 @@ class Broker:
     """All parts of one broker, connected to each other. Create it on the event loop."""
 
     def __init__(
-        self, config: Config, store: EmbeddedStore | EndpointStore, access_control: Admission
+        self, config: Config, store: EmbeddedStore | EndpointStore, access_control: AccessControl
     ) -> None:
         self.config = config
         self.store = store
-        self.admission = access_control
+        self.access_control = access_control
         self.quotas = Quotas(config.limits)
-        timetable = Timetable(every_s=config.scheduler.revisit_s)
+        timetable = Timetable(poll_interval_s=config.scheduler.revisit_s)
         background, max_concurrent = None, config.scheduler.evaluators
         if isinstance(store, EmbeddedStore):
-            self.subscriptions = Subscriptions(
-                config.limits, analyse=self._choose_analyzer(), timetable=timetable
+            self.subscriptions = SubscriptionRegistry(
+                config.limits, analyze=self._choose_analyzer(), timetable=timetable
             )
-            if store.evaluators is not None:
+            if store.evaluator is not None:
                 background = BackgroundEvaluation(
                     store, self.subscriptions, config.limits.query_s, max_concurrent
                 )
         else:
-            from triplewire.broker.remote_store.patience import PatientSpu  # noqa: PLC0415 - avoids loading an HTTP client
+            from triplewire.broker.remote_store.background import EndpointSpu  # noqa: PLC0415 - avoids loading an HTTP client
 
-            self.subscriptions = Subscriptions(
-                config.limits, PatientSpu, self._choose_analyzer(), exact=False, timetable=timetable
+            self.subscriptions = SubscriptionRegistry(
+                config.limits,
+                EndpointSpu,
+                self._choose_analyzer(),
+                has_exact_deltas=False,
+                timetable=timetable,
             )
-            store.routed_by(self.subscriptions.touched)
+            store.set_affected_query_finder(self.subscriptions.find_affected_groups)
             background = BackgroundEvaluation(
                 store, self.subscriptions, _MAX_ENDPOINT_OUTAGE_S, max_concurrent
             )
         core = Core(store, self.subscriptions, background)
         self.scheduler = Scheduler(core, store, config.scheduler, config.limits)
-        self.status = Status(self)
-        self.watch = Watch(self.status.metrics)
-        self.tracing = _create_tracer(config.tracing)
+        self.status = BrokerStatus(self)
+        self.watch = OperationsMonitor(self.status.create_metrics)
+        self.tracer = _create_tracer(config.tracing)
         self.journal: JournalGate | None = None
-        self.follower: Follower | Replica | None = None
-        self.forwarder: Forwarder | SharedWrites
-        self.replica: Replica | None = None  # set if brokers share a journal in Kafka
+        self.follower: Follower | KafkaReplica | None = None
+        self.forwarder: UpdateForwarder | SharedWriteRouter
+        self.replica: KafkaReplica | None = None  # set if brokers share a journal in Kafka
         if config.follow.url and isinstance(store, EmbeddedStore):
             from triplewire.broker.replication.follower import Follower  # noqa: PLC0415 - needed only by followers
-            from triplewire.broker.replication.forwarder import Forwarder  # noqa: PLC0415 - needed only by followers
+            from triplewire.broker.replication.forwarder import UpdateForwarder  # noqa: PLC0415 - needed only by followers
 
             self.follower = Follower(config.follow, config.paths, store.dataset)
-            self.forwarder = Forwarder(
-                config.follow, config.paths, self.follower.auth, self.follower.arrivals
+            self.forwarder = UpdateForwarder(
+                config.follow, config.paths, self.follower.auth, self.follower.applied_records
             )
         if config.journal.kafka and isinstance(store, EmbeddedStore):
             self.follower = self.replica = _create_replica(config, store, self.scheduler)
             self.forwarder = self.replica.writes
-        self.streams = Streams(config, self.scheduler, self.writes, access_control.authority, self.quotas)
-        self.connectors = Connectors(config, self.scheduler, self.writes)
+        self.streams = BrokerStreams(
+            config, self.scheduler, self.write_executor, access_control.authority, self.quotas
+        )
+        self.connectors = Connectors(config, self.scheduler, self.write_executor)
 
-    def _choose_analyzer(self) -> Callable[[Query], Analysis] | None:
+    def _choose_analyzer(self) -> Callable[[Query], QueryAnalysis] | None:
         """Return the function that analyzes queries, or None if every query must be evaluated after each update."""
         sparql, store = self.config.sparql, self.config.store
         if isinstance(self.store, EmbeddedStore):
-            analyze = partial(analyse, union_default_graph=sparql.union_default_graph)
+            analyze = partial(analyze_query, union_default_graph=sparql.union_default_graph)
         elif store.endpoint_routing:
-            analyze = partial(analyse_foreign, graphs_apart=store.endpoint_graphs_apart)
+            analyze = partial(analyze_remote, separate_graphs=store.endpoint_graphs_apart)
         else:
             return None
         return partial(analyze, base_iri=sparql.base_iri, prefixes=sparql.prefixes)
 
     @property
-    def writes(self) -> update.Writes:
+    def write_executor(self) -> update.WriteExecutor:
         """The component that applies writes: the local scheduler, or the forwarder to another broker."""
         return self.scheduler if self.follower is None else self.forwarder
 
@@ -161,24 +167,28 @@ class Broker:
         if self.journal is not None:
             self.journal.close()
         await self.scheduler.close()
-        if self.tracing is not None:
-            await asyncio.to_thread(self.tracing.close)
+        if self.tracer is not None:
+            await asyncio.to_thread(self.tracer.close)
 
-    def router(self) -> Router:
+    def create_router(self) -> Router:
         """Create the ASGI application of the HTTP port."""
         config, paths = self.config, self.config.paths
-        access_control, authority = self.admission, self.admission.authority
+        access_control, authority = self.access_control, self.access_control.authority
         # The stream directory is not only for administrators, and checks the client's rights itself.
-        unprotected_paths = open_paths() | access_control.open_paths | {Streams.PATH}
-        pages = Deferred(self._create_web_application)
+        unprotected_paths = public_paths() | access_control.open_paths | {BrokerStreams.DIRECTORY_PATH}
+        pages = LazyApplication(self._create_web_application)
         router = Router(config.http, config.limits, authority, pages, unprotected_paths, self.quotas)
         query_gate = query.QueryGate(self.scheduler, config.limits)
-        update_gate = update.UpdateGate(self.writes)
+        update_gate = update.UpdateGate(self.write_executor)
         union_default_graph = config.sparql.union_default_graph
         graph_store_gate = graph_store.GraphStoreGate(
-            self.scheduler, self.writes, query_gate, paths.graph_store, union=union_default_graph
+            self.scheduler,
+            self.write_executor,
+            query_gate,
+            paths.graph_store,
+            union_default_graph=union_default_graph,
         )
-        events_gate = sse.EventGate(
+        events_gate = sse.ServerSentEventsGate(
             self.scheduler, config.limits, authority, config.http.event_ping_s, self.watch.connections
         )
         # A scope of None means that the gate checks the scope of each operation.
@@ -199,7 +209,7 @@ class Broker:
                 self.scheduler, self.scheduler, query_gate, local_graphs_path
             )
             router.add(local_graphs_path, local_graph_store_gate, graph_store.METHODS, Scope.ADMIN)
-        explainer = Explaining(config, self.scheduler, self._choose_analyzer())
+        explainer = QueryExplainer(config, self.scheduler, self._choose_analyzer())
         router.add(explain.PATH, explain.ExplainGate(explainer.explain), explain.METHODS, Scope.SUBSCRIBE)
         router.add(echo.PATH, echo.EchoGate(), echo.METHODS, None)
         router.add(paths.query, query_gate, query.METHODS, Scope.QUERY)
@@ -212,23 +222,23 @@ class Broker:
 
     def _create_web_application(self) -> AsgiApplication:
         """Create the FastAPI application. This happens at its first request, because it would double the startup time."""
-        from triplewire.gates.web.pages import application, operation_routes  # noqa: PLC0415 - FastAPI is slow to import
+        from triplewire.gates.web.app import create_application, operation_routes  # noqa: PLC0415 - FastAPI is slow to import
 
-        operations = operation_routes(self.watch, self.subscriptions.held_by)
-        return application(
+        operations = operation_routes(self.watch, self.subscriptions.count_for_subscriber)
+        return create_application(
             self.config.paths,
             self.status.health,
-            self.status.metrics(),
-            units=partial(self.subscriptions.told, _MAX_LISTED_QUERIES),
-            streams=self.streams.origin,
-            routers=(*self.admission.routes, self.streams.routes(), operations),
+            self.status.create_metrics(),
+            units=partial(self.subscriptions.describe_largest_groups, _MAX_LISTED_QUERIES),
+            streams=self.streams.get_origin,
+            routers=(*self.access_control.routes, self.streams.create_routes(), operations),
         )
 
     def _wrap_with_tracing(self, gate: Gate) -> Gate:
-        return gate if self.tracing is None else TracedGate(gate, self.tracing)
+        return gate if self.tracer is None else TracedGate(gate, self.tracer)
 
     @contextlib.asynccontextmanager
-    async def following(self) -> AsyncIterator[None]:
+    async def follow_leader(self) -> AsyncIterator[None]:
         """Load the leader's dataset, then replicate its updates for the duration of the block. Do nothing without a leader.
 
         Raises:
@@ -238,7 +248,7 @@ class Broker:
             yield
             return
         try:
-            await self.follower.begin()
+            await self.follower.load_initial_dataset()
             task = asyncio.create_task(self.follower.run(self.scheduler))
             try:
                 yield
@@ -250,14 +260,14 @@ class Broker:
             await self.follower.close()
 
 
-def _create_replica(config: Config, store: EmbeddedStore, scheduler: Scheduler) -> Replica:
+def _create_replica(config: Config, store: EmbeddedStore, scheduler: Scheduler) -> KafkaReplica:
     try:
-        from triplewire.broker.replication.replica import Replica  # noqa: PLC0415 - needs the optional Kafka client
+        from triplewire.broker.replication.replica import KafkaReplica  # noqa: PLC0415 - needs the optional Kafka client
     except ModuleNotFoundError as error:
         raise ConfigError(
             f"journal.kafka needs a client of Kafka ({error.name} is missing): pip install 'triplewire[kafka]'"
         ) from error
-    return Replica(config, store, scheduler)
+    return KafkaReplica(config, store, scheduler)
 
 
 def _create_tracer(config: TracingConfig) -> Tracer | None:

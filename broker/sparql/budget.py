@@ -16,7 +16,7 @@ from collections.abc import Callable, Hashable
 from typing import NamedTuple
 
 from .shapes import split_unchecked
-from .sorting import sorts
+from .sorting import may_have_order_by
 
 # A join over this many solutions takes a few milliseconds.
 _LOG_MAX_JOIN_STEPS = math.log(30_000)
@@ -32,10 +32,10 @@ _PREFIXED_NAME = re.compile(r"[\w.-]*+:[\w.:%-]*+")
 
 class _QueryTiming(NamedTuple):
     seconds: float
-    until: float  # the count of written quads at which the timing becomes stale
+    valid_until_quads: float  # the count of written quads at which the timing becomes stale
 
 
-class Budget:
+class EvaluationBudget:
     """A record of recent query durations that predicts which queries are fast enough for the core thread. Not thread-safe."""
 
     def __init__(self, seconds: float) -> None:
@@ -45,7 +45,7 @@ class Budget:
         self._timings: dict[Hashable, _QueryTiming] = {}
         self._possibly_slow: set[Hashable] = set()
 
-    def wrote(self, quads: int) -> None:
+    def record_write(self, quads: int) -> None:
         """Count written quads, which make earlier timings stale."""
         self._written_quads += quads
 
@@ -54,17 +54,17 @@ class Budget:
 
         `key_count` is the number of rows that the query is restricted to, or None if it is unrestricted.
         """
-        if sorts(sparql):  # even a fast sort can abort the process
+        if may_have_order_by(sparql):  # even a fast sort can abort the process
             return False
         timing = self._timings.get((fingerprint, key_count is None))
-        if timing is not None and self._written_quads <= timing.until:
+        if timing is not None and self._written_quads <= timing.valid_until_quads:
             return timing.seconds * (key_count or 1) <= self.seconds * _FAST_FRACTION
         return (
             quad_count <= 1
             or sum(map(sparql.count, "{.;,/*+[")) * math.log(quad_count) <= _LOG_MAX_JOIN_STEPS
         )
 
-    def clock(self, fingerprint: Hashable) -> Callable[[], float]:
+    def choose_clock(self, fingerprint: Hashable) -> Callable[[], float]:
         """Return the clock with which to time a query on the core thread.
 
         Wall-clock time overestimates on a busy machine. But reading the thread's CPU time costs as much as a
@@ -73,7 +73,7 @@ class Budget:
         """
         return time.thread_time if fingerprint in self._possibly_slow else time.perf_counter
 
-    def saw(
+    def record_duration(
         self,
         fingerprint: Hashable,
         key_count: int | None,
@@ -97,36 +97,38 @@ class Budget:
         )
 
 
-class Rests:
+class Cooldowns:
     """The fingerprints of texts that recently exceeded the budget. Each is skipped a number of times before the next attempt."""
 
     _MAX_FINGERPRINTS, _SKIPS_PER_COOLDOWN = 500, 50
 
     def __init__(self) -> None:
-        self._left: dict[Hashable, int] = {}
+        self._remaining_skips: dict[Hashable, int] = {}
 
     def __bool__(self) -> bool:
-        return bool(self._left)
+        return bool(self._remaining_skips)
 
-    def rests(self, fingerprint: Hashable) -> bool:
+    def should_skip(self, fingerprint: Hashable) -> bool:
         """Return whether the fingerprint is in its cooldown, and count this call as one skipped attempt."""
-        remaining = self._left.get(fingerprint, 0)
+        remaining = self._remaining_skips.get(fingerprint, 0)
         if remaining:
-            self._left[fingerprint] = remaining - 1
+            self._remaining_skips[fingerprint] = remaining - 1
         return remaining > 0
 
-    def begin(self, fingerprint: Hashable, *, certain: bool = True) -> None:
+    def start(self, fingerprint: Hashable, *, certain: bool = True) -> None:
         """Start the cooldown of a fingerprint. Unless `certain` is set, it starts only at the second consecutive call."""
-        if len(self._left) >= self._MAX_FINGERPRINTS:
-            self._left.clear()
-        self._left[fingerprint] = self._SKIPS_PER_COOLDOWN if certain or fingerprint in self._left else 0
+        if len(self._remaining_skips) >= self._MAX_FINGERPRINTS:
+            self._remaining_skips.clear()
+        self._remaining_skips[fingerprint] = (
+            self._SKIPS_PER_COOLDOWN if certain or fingerprint in self._remaining_skips else 0
+        )
 
-    def end(self, fingerprint: Hashable) -> None:
+    def clear(self, fingerprint: Hashable) -> None:
         """End the cooldown of a fingerprint after a fast evaluation."""
-        self._left.pop(fingerprint, None)
+        self._remaining_skips.pop(fingerprint, None)
 
 
-def form_of(sparql: str) -> str:
+def query_fingerprint(sparql: str) -> str:
     """Return a key that is equal for queries that differ only in constants. For a long query, return the start of its text."""
     split = split_unchecked(sparql)
-    return sparql[:_MAX_FINGERPRINT_CHARS] if split is None else _PREFIXED_NAME.sub(":", split[0].between)
+    return sparql[:_MAX_FINGERPRINT_CHARS] if split is None else _PREFIXED_NAME.sub(":", split[0].skeleton)

@@ -21,7 +21,7 @@ _MAX_INLINED_CHARS = 20_000  # columns that each use the one before twice would 
 def star_columns(parsed: Parsed[Select]) -> list[str]:
     """List the variables that `*` stands for in the outermost query, in order of first appearance."""
     in_scope = variables_in_scope(parsed.root.where)
-    return [name for name in parsed.variable_names(parsed.root.head[1]) if name in in_scope]
+    return [name for name in parsed.variable_names(parsed.root.head_span[1]) if name in in_scope]
 
 
 def spell_out_star(parsed: Parsed[Select], rewriter: Rewriter) -> None:
@@ -32,11 +32,11 @@ def spell_out_star(parsed: Parsed[Select], rewriter: Rewriter) -> None:
     select = parsed.root
     if (
         select.form == "SELECT"
-        and select.star is not None
+        and select.star_span is not None
         and not select.is_aggregate
         and (names := star_columns(parsed))
     ):
-        rewriter.replace(*select.star, " ".join(f"?{name}" for name in names))
+        rewriter.replace(*select.star_span, " ".join(f"?{name}" for name in names))
 
 
 class ColumnInliner:
@@ -56,7 +56,7 @@ class ColumnInliner:
         for node in walk(parsed.root, services=False):
             if isinstance(node, Select) and node.is_aggregate:
                 earlier: dict[str, Expression] = {}
-                for item in node.items:
+                for item in node.columns:
                     if item.expression is not None:
                         self._find_uses(item.expression, earlier)
                         earlier[item.variable] = item.expression
@@ -81,7 +81,11 @@ class ColumnInliner:
             return
         name, definition = self._column_uses[expression]
         text = f"( {self._rewriter.spelling(definition.start, definition.end)} )"
-        if definition.functions & VOLATILE_FUNCTIONS or definition.groups or len(text) > _MAX_INLINED_CHARS:
+        if (
+            definition.functions & VOLATILE_FUNCTIONS
+            or definition.exists_groups
+            or len(text) > _MAX_INLINED_CHARS
+        ):
             reason = (
                 f"this column cannot use ?{name} in a query with aggregates; compute ?{name} in a subquery: "
                 f"SELECT … {{ {{ SELECT (… AS ?{name}) WHERE {{ … }} GROUP BY … }} }}"

@@ -56,64 +56,66 @@ class ExpressionParser(TripleParser, ABC):
     """The parser layer that reads expressions, by precedence climbing."""
 
     @abstractmethod
-    def group(self) -> Group:
+    def read_group(self) -> Group:
         """Read a group graph pattern, for EXISTS."""
 
-    def expression(self, min_precedence: int = 0) -> Expression:
+    def read_expression(self, min_precedence: int = 0) -> Expression:
         """Read an expression whose operators bind at least as tightly as `min_precedence`."""
         left = self._read_unary() if self._at_unary_operator() else self._read_primary()
-        while (precedence := _PRECEDENCE.get(self.key, -1)) >= min_precedence:
-            if self.key in {"IN", "NOT"}:
+        while (precedence := _PRECEDENCE.get(self.lookahead, -1)) >= min_precedence:
+            if self.lookahead in {"IN", "NOT"}:
                 name = "NOT IN" if self.accept("NOT") else "IN"
                 self.expect("IN")
                 left = Call(name, (left, *self._read_arguments()), start=left.start, end=self.previous.end)
                 continue
             operators: list[str] = []
             operands = [left]
-            while _PRECEDENCE.get(self.key) == precedence:
+            while _PRECEDENCE.get(self.lookahead) == precedence:
                 if operators and precedence == _COMPARISON_PRECEDENCE:
-                    self.refuse(self.token.start, "comparisons cannot be chained; join them with &&")
-                operators.append(self.take().text)
-                operands.append(self.expression(precedence + 1))
+                    self.raise_syntax_error(
+                        self.token.start, "comparisons cannot be chained; join them with &&"
+                    )
+                operators.append(self.consume().text)
+                operands.append(self.read_expression(precedence + 1))
             left = Operation(tuple(operators), tuple(operands), start=left.start, end=self.previous.end)
         return left
 
-    def constraint(self) -> Expression:
+    def read_constraint(self) -> Expression:
         """Read the operand of FILTER, HAVING or ORDER BY: an expression in brackets, a call, or EXISTS."""
         start = self.token.start
-        if self.key not in CONSTRAINT_STARTS:
-            self.fail("an expression in round brackets")
+        if self.lookahead not in CONSTRAINT_STARTS:
+            self.raise_expected("an expression in round brackets")
         expression = self._read_primary()
         if isinstance(expression, Term) and self.previous.text != ")":
-            self.refuse(start, "expected an expression in round brackets")
+            self.raise_syntax_error(start, "expected an expression in round brackets")
         return expression
 
-    def variable_expression(self) -> Variable:
+    def read_variable_expression(self) -> Variable:
         """Read a variable as an expression."""
         token = self.token
-        return Variable(self.variable(), start=token.start, end=token.end)
+        return Variable(self.read_variable(), start=token.start, end=token.end)
 
     def _read_unary(self) -> Unary:
-        operator = self.take()
+        operator = self.consume()
         is_nested = operator.text == "!" and self._at_unary_operator()
         operand = self._read_unary() if is_nested else self._read_primary()
         return Unary(operator.text, operand, start=operator.start, end=operand.end)
 
     def _at_unary_operator(self) -> bool:
-        return self.key in {"!", "+", "-"} and not self.at_signed_number()
+        return self.lookahead in {"!", "+", "-"} and not self.at_signed_number()
 
     def _read_primary(self) -> Expression:
         # This is one function because each level of nesting in the text costs a stack frame for each function involved.
-        key, first = self.key, self.token
+        key, first = self.lookahead, self.token
         expression: Expression
         if key == "variable":
-            expression = Variable(self.variable())
+            expression = Variable(self.read_variable())
         elif self.accept("("):
-            expression = self.expression()
+            expression = self.read_expression()
             self.expect(")", "an operator or )")
         elif key in IRI_STARTS:
-            iri = self.iri()
-            expression = Call(iri.text, self._read_arguments()) if self.key == "(" else Term(iri)
+            iri = self.read_iri()
+            expression = Call(iri.text, self._read_arguments()) if self.lookahead == "(" else Term(iri)
         elif key in _ARITY:
             self._read_function_name()
             # Oxigraph refuses a space after CONCAT and COALESCE.
@@ -121,36 +123,36 @@ class ExpressionParser(TripleParser, ABC):
         elif key in {"EXISTS", "NOT"}:
             self.accept("NOT")
             self.expect("EXISTS", "EXISTS after NOT; to negate an expression, use !")
-            expression = Exists(self.group())
+            expression = Exists(self.read_group())
         else:
             expression = self._read_other_primary()
         expression.start, expression.end = first.start, self.previous.end
         return expression
 
     def _read_other_primary(self) -> Expression:
-        if self.key in LITERAL_STARTS:
-            return Term(self.literal())
-        if self.key in AGGREGATES:
+        if self.lookahead in LITERAL_STARTS:
+            return Term(self.read_literal())
+        if self.lookahead in AGGREGATES:
             return self._read_aggregate()
-        if self.key == "<<(":
+        if self.lookahead == "<<(":
             return self._read_triple_expression()
-        return self.fail(_EXPECTED_EXPRESSION)
+        return self.raise_expected(_EXPECTED_EXPRESSION)
 
     def _read_function_name(self) -> None:
-        self.take()
-        if self.key != "(":
+        self.consume()
+        if self.lookahead != "(":
             self.token = self.previous  # probably a bare word, such as `day`
-            self.fail(_EXPECTED_EXPRESSION)
+            self.raise_expected(_EXPECTED_EXPRESSION)
 
     def _read_arguments(self, *, joined_to_name: bool = False) -> tuple[Expression, ...]:
         self.expect("(")
         if joined_to_name:
-            self.merge_pieces(2)
+            self.merge_spellings(2)
         if self.accept(")"):
             return ()
-        arguments = [self.expression()]
+        arguments = [self.read_expression()]
         while self.accept(","):
-            arguments.append(self.expression())
+            arguments.append(self.read_expression())
         self.expect(")", "an operator, a comma or )")
         return tuple(arguments)
 
@@ -162,19 +164,19 @@ class ExpressionParser(TripleParser, ABC):
                 if min_arguments == max_arguments
                 else f"{min_arguments} or {max_arguments}"
             )
-            self.refuse(
+            self.raise_syntax_error(
                 start, f"{name} takes {count} argument{'s' * (max_arguments != 1)}, not {len(arguments)}"
             )
         if name == "BOUND" and not isinstance(arguments[0], Variable):
-            self.refuse(start, "BOUND takes a variable")
+            self.raise_syntax_error(start, "BOUND takes a variable")
         return Call(name, arguments)
 
     def _read_aggregate(self) -> Call:
-        name = self.key
+        name = self.lookahead
         self._read_function_name()
-        self.take()
+        self.consume()
         distinct = self.accept("DISTINCT")
-        arguments = () if name == "COUNT" and self.accept("*") else (self.expression(),)
+        arguments = () if name == "COUNT" and self.accept("*") else (self.read_expression(),)
         if name == "GROUP_CONCAT" and self.accept(";"):
             self.expect("SEPARATOR")
             self.expect("=")
@@ -184,14 +186,14 @@ class ExpressionParser(TripleParser, ABC):
 
     def _read_triple_expression(self) -> Call:
         self.features.add(Feature.TRIPLE_TERM)
-        self.take()
+        self.consume()
         parts: list[Expression] = []
         for _ in range(3):
             token = self.token
             if self.accept("a"):
                 part: Expression = Term(Constant(TermKind.IRI, RDF_TYPE))
             else:
-                part = Term(self.iri()) if self.key in IRI_STARTS else self._read_primary()
+                part = Term(self.read_iri()) if self.lookahead in IRI_STARTS else self._read_primary()
             part.start, part.end = token.start, self.previous.end
             parts.append(part)
         self.expect(")>>")

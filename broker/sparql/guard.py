@@ -17,8 +17,8 @@ from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import QueryTooComplex, RequestTooLarge, UnsupportedOperation
 
 from .lexer import tokens
-from .long_texts import mentions, occurrences
-from .shapes import Shape, shape
+from .long_texts import contains_any, count_occurrences
+from .shapes import Shape, split_shape
 
 _MAX_UNCHECKED_BRACES = 8
 _MAX_UNCHECKED_CHARS = 1000
@@ -41,7 +41,7 @@ _MIN_JOINS_FOR_COST_LIMIT = 32  # a lower limits.joins restricts each scope, not
 _MAX_COPIED_FILTER_TOKENS = (
     1_000_000  # filter tokens times the UNION branches that they are copied to: about 1 s
 )
-JENA_MARKS = ("x-arq:", "/ARQ/")  # each IRI below contains one of these
+JENA_IRI_MARKERS = ("x-arq:", "/ARQ/")  # each IRI below contains one of these
 _JENA_IRI_ADVICE = {
     "urn:x-arq:UnionGraph": "sparql.union_default_graph has queries without GRAPH see all graphs",
     "urn:x-arq:DefaultGraph": "the default graph is that of patterns outside of GRAPH",
@@ -61,7 +61,7 @@ def check_query(sparql: str, limits: LimitsConfig) -> None:
         raise RequestTooLarge(
             f"the query has {len(sparql)} characters; at most {limits.query_chars} are read (limits.query_chars)"
         )
-    _check(sparql, limits)
+    _check_complexity(sparql, limits)
 
 
 def check_update(sparql: str, limits: LimitsConfig) -> None:
@@ -70,12 +70,12 @@ def check_update(sparql: str, limits: LimitsConfig) -> None:
     Raises:
         QueryTooComplex: The update exceeds the limits on nesting, operators or joins.
     """
-    if not mentions(sparql, "WHERE") and occurrences(sparql, "(", "[", "{", "<<") <= limits.nesting:
+    if not contains_any(sparql, "WHERE") and count_occurrences(sparql, "(", "[", "{", "<<") <= limits.nesting:
         return  # only data, which is harmless unless it is deeply nested
-    _check(sparql, limits)
+    _check_complexity(sparql, limits)
 
 
-def _check(sparql: str, limits: LimitsConfig) -> None:
+def _check_complexity(sparql: str, limits: LimitsConfig) -> None:
     # Counting characters is cheap, and proves that many short texts cannot exceed any limit.
     if (
         len(sparql) <= min(_MAX_UNCHECKED_CHARS, limits.operators)
@@ -84,9 +84,9 @@ def _check(sparql: str, limits: LimitsConfig) -> None:
         and not ("(" in sparql or "|" in sparql or "~" in sparql or "<<" in sparql)
     ):
         return
-    shaped = shape(sparql)
+    shaped = split_shape(sparql)
     if shaped is None:
-        Counter(limits).count(sparql)
+        ComplexityMeter(limits).measure(sparql)
     else:
         _check_shape(shaped[0], limits)
 
@@ -94,26 +94,26 @@ def _check(sparql: str, limits: LimitsConfig) -> None:
 @lru_cache(maxsize=512)  # applications send the same few texts again and again, with other constants
 def _check_shape(shape: Shape, limits: LimitsConfig) -> None:
     """Check the limits for all texts of a shape."""
-    Counter(limits).count(shape.example())
+    ComplexityMeter(limits).measure(shape.example())
 
 
 @dataclass(slots=True)
 class _JoinScope:
     """Size counters for a set of patterns that the planner reorders together. All but `joins` include nested OPTIONALs."""
 
-    selects: int = 0  # number of enclosing sub-SELECTs
-    optional: bool = False
+    select_depth: int = 0  # number of enclosing sub-SELECTs
+    is_optional: bool = False
     joins: int = 0
     weight: int = 0  # joins plus OPTIONALs, which the planner turns into joins if it can
     nodes: int = 0  # patterns and operators, including those of nested scopes
     terms: int = 0  # values of VALUES and the cost of path steps, including those of nested scopes
 
-    def cost(self) -> int:
+    def planning_cost(self) -> int:
         """Estimate the planner's work for this scope. For k plain patterns, it is the fourth power of k."""
         if not self.weight:
             return 0
         joins, terms = self.weight**2 * self.nodes**2, self.weight**2 * (self.weight + 16) * self.terms // 16
-        return (joins + terms + 64) << self.selects
+        return (joins + terms + 64) << self.select_depth
 
 
 @dataclass(slots=True)
@@ -122,14 +122,14 @@ class _OpenBracket:
 
     kind: str
     scope: _JoinScope
-    data: bool = False  # a DATA block, a template, the rows of VALUES: nothing is joined
-    expression: bool = False  # a FILTER's, BIND's or function's brackets: no triples
-    copied: bool = False  # an expression, or a pattern in its EXISTS
-    closures: int = 0  # the deepest nesting of `*` or `+` in a path inside the bracket
+    is_data: bool = False  # a DATA block, a template, the rows of VALUES: nothing is joined
+    is_expression: bool = False  # a FILTER's, BIND's or function's brackets: no triples
+    is_copied_to_unions: bool = False  # an expression, or a pattern in its EXISTS
+    closure_depth: int = 0  # the deepest nesting of `*` or `+` in a path inside the bracket
 
 
 @dataclass(slots=True)
-class Counter:
+class ComplexityMeter:
     """An estimator of the cost of parsing and planning a text, in one pass over its tokens that stops at the first exceeded limit.
 
     A *scope* is the set of patterns that the planner reorders together: a group with its plain groups and
@@ -145,79 +145,90 @@ class Counter:
     """
 
     limits: LimitsConfig
-    operators: int = 0
-    copied: int = 0
-    unions: int = 0
-    cost: int = 0
-    stack: list[_OpenBracket] = field(default_factory=lambda: [_OpenBracket("", _JoinScope())])
-    own: str = ""  # the keyword that makes the next group a new scope
-    data: bool = False  # the next group holds data
+    operator_count: int = 0
+    copied_tokens: int = 0
+    union_count: int = 0
+    planning_cost: int = 0
+    open_brackets: list[_OpenBracket] = field(default_factory=lambda: [_OpenBracket("", _JoinScope())])
+    scope_keyword: str = ""  # the keyword that makes the next group a new scope
+    next_group_is_data: bool = False  # the next group holds data
     clause: str = ""  # in SELECT, GROUP BY, HAVING or ORDER BY: round brackets are expressions
-    constraint: bool = False  # FILTER or BIND has been read: the next round bracket is an expression
-    closures: int = 0  # in the bracket that was closed last
-    steps: int = 0  # of the present path
-    branching: bool = False  # the present path has brackets or alternatives
-    last: str = ""
+    expects_constraint: bool = False  # FILTER or BIND has been read: the next round bracket is an expression
+    last_closure_depth: int = 0  # in the bracket that was closed last
+    path_steps: int = 0  # of the present path
+    path_branches: bool = False  # the present path has brackets or alternatives
+    last_text: str = ""
     last_kind: str = ""
-    declaring: bool = False  # PREFIX has been read: a name and an IRI follow
+    in_prefix_declaration: bool = False  # PREFIX has been read: a name and an IRI follow
 
-    def count(self, sparql: str) -> None:
+    def measure(self, sparql: str) -> None:
         """Scan the tokens of a text and check its complexity against the limits.
 
         Raises:
             QueryTooComplex: The text exceeds the limits on nesting, operators or joins.
         """
         for kind, text, _, _ in tokens(sparql):
-            self.copied += self.stack[-1].copied
+            self.copied_tokens += self.open_brackets[-1].is_copied_to_unions
             if kind == "symbol":
                 self._visit_symbol(text)
             elif kind == "word":
                 self._visit_keyword(text.upper())
             else:
                 self._visit_term(kind)
-            self.last, self.last_kind = text, kind
+            self.last_text, self.last_kind = text, kind
         self._finish_operation()
 
     def _visit_symbol(self, symbol: str) -> None:
         if symbol in _OPENERS:
-            self._open(symbol)
+            self._open_bracket(symbol)
         elif symbol in _CLOSERS:
             self._close_bracket(symbol)
         elif symbol in _SEPARATORS:
             self._finish_path()
-            if symbol == ";" and len(self.stack) == 1:
+            if symbol == ";" and len(self.open_brackets) == 1:
                 self._finish_operation()
             else:
                 self._count_joins(1)
-        elif symbol in _OPERATORS and not (top := self.stack[-1]).data:
+        elif symbol in _OPERATORS and not (top := self.open_brackets[-1]).is_data:
             self._count_operator()
-            if not top.expression:
-                self._path(symbol)
+            if not top.is_expression:
+                self._visit_path_operator(symbol)
 
-    def _open(self, symbol: str) -> None:
-        outer = self.stack[-1]
-        bracket = _OpenBracket(symbol, outer.scope, outer.data, copied=outer.copied)
+    def _open_bracket(self, symbol: str) -> None:
+        outer = self.open_brackets[-1]
+        bracket = _OpenBracket(
+            symbol, outer.scope, outer.is_data, is_copied_to_unions=outer.is_copied_to_unions
+        )
         if symbol == "{":
-            bracket.data = outer.data or self.data
-            bracket.copied = outer.copied or self.own == "EXISTS"
-            if self.own:
-                bracket.scope = _JoinScope(outer.scope.selects, optional=self.own == "OPTIONAL")
-            self.own, self.clause, self.data, self.constraint = "", "", False, False
+            bracket.is_data = outer.is_data or self.next_group_is_data
+            bracket.is_copied_to_unions = outer.is_copied_to_unions or self.scope_keyword == "EXISTS"
+            if self.scope_keyword:
+                bracket.scope = _JoinScope(
+                    outer.scope.select_depth, is_optional=self.scope_keyword == "OPTIONAL"
+                )
+            self.scope_keyword, self.clause, self.next_group_is_data, self.expects_constraint = (
+                "",
+                "",
+                False,
+                False,
+            )
         elif symbol == "(":
             # After the predicate `a`, a parenthesis opens a list and not arguments.
-            is_call = self.last_kind == "word" and self.last.upper() not in _TERM_WORDS
-            bracket.expression = bool(outer.expression or self.clause or self.constraint or is_call)
-            bracket.copied = outer.copied or bracket.expression
-            if self.clause not in {"", "SELECT"} and not outer.expression:
+            is_call = self.last_kind == "word" and self.last_text.upper() not in _TERM_WORDS
+            bracket.is_expression = bool(
+                outer.is_expression or self.clause or self.expects_constraint or is_call
+            )
+            bracket.is_copied_to_unions = outer.is_copied_to_unions or bracket.is_expression
+            if self.clause not in {"", "SELECT"} and not outer.is_expression:
                 self._count_operator()
-            self.branching = self.branching or not bracket.expression
-            self.constraint = False
+            self.path_branches = self.path_branches or not bracket.is_expression
+            self.expects_constraint = False
         if symbol != "(":
             self._finish_path()
-        self.stack.append(bracket)
-        if not bracket.expression and not outer.expression:
+        self.open_brackets.append(bracket)
+        if not bracket.is_expression and not outer.is_expression:
             self._count_joins(_JOINS_PER_LIST_ELEMENT if outer.kind == "(" or symbol in {"{|", "<<"} else 1)
-        if len(self.stack) > self.limits.nesting:
+        if len(self.open_brackets) > self.limits.nesting:
             raise QueryTooComplex(
                 f"brackets are nested more than {self.limits.nesting} deep (limits.nesting)"
             )
@@ -227,102 +238,110 @@ class Counter:
             self._finish_path()
         if symbol == "}":
             self.clause = ""
-        if len(self.stack) == 1:
+        if len(self.open_brackets) == 1:
             return
-        closed, outer = self.stack.pop(), self.stack[-1]
-        self.closures = closed.closures
-        outer.closures = max(outer.closures, closed.closures)
+        closed, outer = self.open_brackets.pop(), self.open_brackets[-1]
+        self.last_closure_depth = closed.closure_depth
+        outer.closure_depth = max(outer.closure_depth, closed.closure_depth)
         if closed.scope is not outer.scope:
             self._finish_scope(closed.scope, outer.scope)
 
     def _finish_scope(self, scope: _JoinScope, outer: _JoinScope) -> None:
         outer.nodes += scope.nodes
         outer.terms += scope.terms
-        if scope.optional:
+        if scope.is_optional:
             outer.weight += scope.weight + 1
         else:
             self._add_planning_cost(scope)
 
     def _visit_keyword(self, word: str) -> None:
-        self.declaring = word == "PREFIX"
+        self.in_prefix_declaration = word == "PREFIX"
         if word in _OPERATOR_WORDS:
             self._count_operator()
-            self.stack[-1].scope.nodes += 1
+            self.open_brackets[-1].scope.nodes += 1
         if word in _SCOPE_KEYWORDS:
-            self.own = word
+            self.scope_keyword = word
         if word in _CLAUSE_KEYWORDS:
             self.clause = word
-        if word == "SELECT" and len(self.stack) > 1:
-            self.stack[-1].scope = _JoinScope(self.stack[-1].scope.selects + 1)
+        if word == "SELECT" and len(self.open_brackets) > 1:
+            self.open_brackets[-1].scope = _JoinScope(self.open_brackets[-1].scope.select_depth + 1)
         elif word in {"FILTER", "BIND"}:
-            self.constraint = True
+            self.expects_constraint = True
         elif word in _DATA_WORDS:
-            self.data = True
+            self.next_group_is_data = True
         elif word == "WHERE":  # DELETE WHERE and CONSTRUCT WHERE are patterns
-            self.data, self.clause = False, ""
+            self.next_group_is_data, self.clause = False, ""
         elif word in _TERM_WORDS:
             self._visit_term("word")
         if word in {"VALUES", "SERVICE"}:
             self._count_joins(1)
-        self.unions += word == "UNION"
+        self.union_count += word == "UNION"
 
     def _visit_term(self, kind: str) -> None:
-        top = self.stack[-1]
-        if top.data:
+        top = self.open_brackets[-1]
+        if top.is_data:
             top.scope.terms += 1
         elif top.kind == "(":
-            if self.last not in _PATH_OPERATORS:
+            if self.last_text not in _PATH_OPERATORS:
                 self._count_joins(_JOINS_PER_LIST_ELEMENT)
         elif top.kind == "{":
-            if self.last in {"}", ")"}:  # triples after a FILTER or an OPTIONAL need no dot before them
+            if self.last_text in {"}", ")"}:  # triples after a FILTER or an OPTIONAL need no dot before them
                 self._count_joins(1)
-        elif kind in _IRI_TOKEN_KINDS and self.last_kind in _IRI_TOKEN_KINDS and len(self.stack) == 1:
-            if not self.declaring:
+        elif kind in _IRI_TOKEN_KINDS and self.last_kind in _IRI_TOKEN_KINDS and len(self.open_brackets) == 1:
+            if not self.in_prefix_declaration:
                 self._count_operator()  # DESCRIBE <a> <b>: one join each
-            self.declaring = False
+            self.in_prefix_declaration = False
 
-    def _path(self, symbol: str) -> None:
+    def _visit_path_operator(self, symbol: str) -> None:
         if symbol == "/":
-            self.steps += 1
+            self.path_steps += 1
             self._count_joins(1)
         elif symbol == "|":
-            self.branching = True
+            self.path_branches = True
         elif symbol in {"*", "+"}:
-            top = self.stack[-1]
-            level = self.closures + 1 if self.last == ")" else 1
-            top.closures = max(top.closures, level)
+            top = self.open_brackets[-1]
+            level = self.last_closure_depth + 1 if self.last_text == ")" else 1
+            top.closure_depth = max(top.closure_depth, level)
             if level > _MAX_CLOSURE_DEPTH:
                 raise QueryTooComplex(f"the * and + of a path are nested more than {_MAX_CLOSURE_DEPTH} deep")
 
     def _finish_path(self) -> None:
-        if self.branching and self.steps:
-            self.stack[-1].scope.terms += 8 << min(self.steps, 64)
-        self.steps, self.branching = 0, False
+        if self.path_branches and self.path_steps:
+            self.open_brackets[-1].scope.terms += 8 << min(self.path_steps, 64)
+        self.path_steps, self.path_branches = 0, False
 
     def _finish_operation(self) -> None:
         self._finish_path()
-        if self.copied * (self.unions + 1) > _MAX_COPIED_FILTER_TOKENS:
+        if self.copied_tokens * (self.union_count + 1) > _MAX_COPIED_FILTER_TOKENS:
             raise QueryTooComplex("a filter is too large to be copied into every branch of UNION")
-        self._add_planning_cost(self.stack[0].scope)
-        self.operators, self.copied, self.unions, self.stack = 0, 0, 0, [_OpenBracket("", _JoinScope())]
+        self._add_planning_cost(self.open_brackets[0].scope)
+        self.operator_count, self.copied_tokens, self.union_count, self.open_brackets = (
+            0,
+            0,
+            0,
+            [_OpenBracket("", _JoinScope())],
+        )
 
     def _add_planning_cost(self, scope: _JoinScope) -> None:
-        self.cost += scope.cost()
-        if self.cost > _MAX_PLANNING_COST_FACTOR * max(self.limits.joins, _MIN_JOINS_FOR_COST_LIMIT) ** 4:
+        self.planning_cost += scope.planning_cost()
+        if (
+            self.planning_cost
+            > _MAX_PLANNING_COST_FACTOR * max(self.limits.joins, _MIN_JOINS_FOR_COST_LIMIT) ** 4
+        ):
             raise QueryTooComplex(
                 "planning it would take too long: too many joins in or around each other (limits.joins)"
             )
 
     def _count_operator(self) -> None:
-        self.operators += 1
-        if self.operators > self.limits.operators:
+        self.operator_count += 1
+        if self.operator_count > self.limits.operators:
             raise QueryTooComplex(
                 f"one query or operation has more than {self.limits.operators} operators (limits.operators)"
             )
 
     def _count_joins(self, count: int) -> None:
-        top = self.stack[-1]
-        if top.data or top.expression:
+        top = self.open_brackets[-1]
+        if top.is_data or top.is_expression:
             return
         scope = top.scope
         scope.joins += count
@@ -334,12 +353,12 @@ class Counter:
             )
 
 
-def check_jena(sparql: str) -> None:
+def reject_jena_extensions(sparql: str) -> None:
     """Raise UnsupportedOperation if a text uses the special graphs or property functions of Apache Jena.
 
     Oxigraph treats these as ordinary IRIs, so the results would silently be empty.
     """
-    if not occurrences(sparql, *JENA_MARKS):
+    if not count_occurrences(sparql, *JENA_IRI_MARKERS):
         return
     for name, advice in _JENA_IRI_ADVICE.items():
         if f"<{name}" in sparql:

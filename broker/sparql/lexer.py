@@ -18,7 +18,7 @@ import re
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from .long_texts import joined, sliced
+from .long_texts import join_in_chunks, slice_in_chunks
 
 _PN_BASE = (
     "A-Za-z\u00c0-\u00d6\u00d8-\u00f6\u00f8-\u02ff\u0370-\u037d\u037f-\u1fff\u200c-\u200d\u2070-\u218f"
@@ -203,7 +203,7 @@ def _scan_string(text: str, start: int) -> Token:
                 end = match.end()
             if text.startswith(quotes, end):
                 end += len(quotes)
-                return Token("string", sliced(text, start, end), start, end)
+                return Token("string", slice_in_chunks(text, start, end), start, end)
     return Token("other", text[start:], start, len(text))
 
 
@@ -217,7 +217,7 @@ def splice(text: str, changes: list[tuple[int, int, str]]) -> str:
     parts: list[str] = []
     position = 0
     for start, end, replacement in changes:
-        parts += (sliced(text, position, start), replacement)
+        parts += (slice_in_chunks(text, position, start), replacement)
         position = end
-    parts.append(sliced(text, position, len(text)))
-    return joined(parts)
+    parts.append(slice_in_chunks(text, position, len(text)))
+    return join_in_chunks(parts)

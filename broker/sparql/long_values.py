@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from . import placeholders
 from .lexer import CONSTANT_TERM, tokens
-from .long_texts import PIECE, mentions
+from .long_texts import CHUNK_CHARS, contains_any
 from .prologue import end_of_declarations
 
 _MIN_SPLIT_CHARS = 256 * 1024  # shorter texts are parsed unchanged
@@ -35,14 +35,14 @@ class LongValues(NamedTuple):
     """The rows that were cut out of a large VALUES block, and the placeholder row that replaces them in the text."""
 
     rows: str
-    mark: str
+    placeholder: str
 
-    def parts(self, where: str) -> Iterator[str]:
+    def batched_patterns(self, where: str) -> Iterator[str]:
         """Yield the WHERE pattern once for each batch of rows. Yield it once, unchanged, if it lacks the placeholder."""
-        if self.mark not in where:
+        if self.placeholder not in where:
             yield where
             return
-        before, _, after = where.partition(self.mark)
+        before, _, after = where.partition(self.placeholder)
         start, count = 0, 0
         for row in _SINGLE_ROW.finditer(self.rows):
             count += 1
@@ -53,15 +53,17 @@ class LongValues(NamedTuple):
             yield f"{before}{self.rows[start:]}{after}"
 
 
-def without_rows(sparql: str) -> tuple[str, LongValues] | None:
+def extract_long_values(sparql: str) -> tuple[str, LongValues] | None:
     """Replace the rows of an update's large VALUES block by a placeholder row.
 
     Returns:
         The shortened text and the extracted rows, or None if the update must be evaluated unchanged.
     """
-    if len(sparql) < _MIN_SPLIT_CHARS or not mentions(sparql, "WHERE"):
+    if len(sparql) < _MIN_SPLIT_CHARS or not contains_any(sparql, "WHERE"):
         return None
-    start, end = next((span for span in _rows(sparql) if span[1] - span[0] > _MIN_SPLIT_CHARS // 2), (0, 0))
+    start, end = next(
+        (span for span in _find_row_spans(sparql) if span[1] - span[0] > _MIN_SPLIT_CHARS // 2), (0, 0)
+    )
     if not end:
         return None
     first_row = _SINGLE_ROW.match(sparql, start)
@@ -73,11 +75,13 @@ def without_rows(sparql: str) -> tuple[str, LongValues] | None:
     return (text, LongValues(sparql[start:end], placeholder)) if _can_evaluate_in_batches(text) else None
 
 
-def _rows(sparql: str) -> Iterator[tuple[int, int]]:
+def _find_row_spans(sparql: str) -> Iterator[tuple[int, int]]:
     """Yield the start and end offsets of the rows of each VALUES block, scanning in chunks so that other threads can run."""
     end = 0
-    for offset in range(0, len(sparql), PIECE):
-        for keyword in _VALUES_KEYWORD.finditer(sparql, max(offset, end), offset + PIECE + len("VALUES") - 1):
+    for offset in range(0, len(sparql), CHUNK_CHARS):
+        for keyword in _VALUES_KEYWORD.finditer(
+            sparql, max(offset, end), offset + CHUNK_CHARS + len("VALUES") - 1
+        ):
             if keyword.start() >= end and (header := _VALUES_HEADER.match(sparql, keyword.end())):
                 end = header.end()
                 while rows := _SEVERAL_ROWS.match(sparql, end):

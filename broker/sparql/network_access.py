@@ -15,7 +15,7 @@ from triplewire.broker.errors import UnsupportedOperation
 
 from .diagnosis import refuse_file_name
 from .lexer import Token, splice, tokens
-from .long_texts import mentions
+from .long_texts import contains_any
 from .prologue import has_scheme
 
 # Oxigraph reads `SERVICEex:a {` and `LOADex:a` as a keyword and a name, where the standard reads one name.
@@ -23,7 +23,7 @@ _GLUED_SERVICE = re.compile(r"(?:[^:]*[.0-9])?(?:A|TRUE|FALSE){0,4}SERVICE(?:SIL
 _GLUED_LOAD = re.compile(r"LOAD(?:SILENT)?.*:", re.IGNORECASE)
 
 
-def allow_remote(sparql: str, config: SparqlConfig) -> str:
+def restrict_remote_access(sparql: str, config: SparqlConfig) -> str:
     """Check that SERVICE and LOAD name only allowed hosts, and return the text to execute.
 
     `LOAD SILENT` from a forbidden host counts as a silent failure, and is replaced by an empty operation.
@@ -31,7 +31,7 @@ def allow_remote(sparql: str, config: SparqlConfig) -> str:
     Raises:
         UnsupportedOperation: SERVICE or LOAD names a host that is not in the settings.
     """
-    if not mentions(sparql, "SERVICE", "LOAD"):
+    if not contains_any(sparql, "SERVICE", "LOAD"):
         return sparql
     refuse_file_name(sparql)  # such as load_rooms.ru
     all_tokens = list(tokens(sparql))

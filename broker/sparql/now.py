@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
-def written(timestamp_ns: int) -> str:
+def format_now_literal(timestamp_ns: int) -> str:
     """Format nanoseconds since 1970 as an xsd:dateTime literal."""
     seconds, nanoseconds = divmod(timestamp_ns, 10**9)
     text = (_EPOCH + timedelta(seconds=seconds)).strftime("%Y-%m-%dT%H:%M:%S")

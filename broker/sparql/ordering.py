@@ -20,7 +20,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
-from .join_order import Position, path_score, pattern_score
+from .join_order import TermBinding, path_score, pattern_score
 from .parser import Parsed, Rewriter, unused_names
 from .tree import (
     Bind,
@@ -46,7 +46,7 @@ from .tree import (
     Union,
     Values,
     Variable,
-    is_counted,
+    has_binding_dependent_count,
     is_sequence,
     needs_quad,
     variables_of,
@@ -71,7 +71,7 @@ def order_exists_patterns(parsed: Parsed[Select], rewriter: Rewriter) -> None:
     _reorder_joins(parsed, rewriter, None)
 
 
-def restrictable(parsed: Parsed[Select], given: Collection[str]) -> RestrictableQuery | None:
+def make_restrictable(parsed: Parsed[Select], given: Collection[str]) -> RestrictableQuery | None:
     """Rewrite a query for evaluation with values for the `given` variables. Return None if it must stay as it is."""
     select, rewriter = parsed.root, Rewriter(parsed)
     assigned = _reorder_joins(parsed, rewriter, frozenset(given)) if select.where_end else None
@@ -90,12 +90,12 @@ def _reorder_joins(
         return None
     planner = _JoinPlanner(parsed)
     try:
-        planner.select(parsed.root, given)
+        planner.plan_select(parsed.root, given)
     except (_ReusedBlankNodeError, RecursionError):
         return None
     for change in planner.changes:
         rewriter.replace(*change)
-    return planner.assigned
+    return planner.values_variables
 
 
 class _ReusedBlankNodeError(Exception):
@@ -119,15 +119,15 @@ class _Pattern(NamedTuple):
         if not is_sequence(self.path):
             return path_score(subject, object_)
         predicate = (
-            _position(self.path.predicate, bound) if isinstance(self.path, Link) else Position.CONSTANT
+            _position(self.path.predicate, bound) if isinstance(self.path, Link) else TermBinding.CONSTANT
         )
         return pattern_score(subject, predicate, object_)
 
 
-def _position(node: Node, bound: set[str]) -> Position:
+def _position(node: Node, bound: set[str]) -> TermBinding:
     if not isinstance(node, str):
-        return Position.CONSTANT
-    return Position.BOUND if node in bound else Position.FREE
+        return TermBinding.CONSTANT
+    return TermBinding.BOUND if node in bound else TermBinding.FREE
 
 
 class _JoinPlanner:
@@ -138,7 +138,7 @@ class _JoinPlanner:
 
     def __init__(self, parsed: Parsed[Select]) -> None:
         self.changes: list[tuple[int, int, str]] = []
-        self.assigned: set[str] = set()  # by VALUES
+        self.values_variables: set[str] = set()  # by VALUES
         self._parsed = parsed
         self._unused_names = unused_names("blank", parsed.variable_names())
         self._variable_of_blank: dict[str, str] = {}
@@ -146,14 +146,14 @@ class _JoinPlanner:
         self._in_variable_graph = False  # inside `GRAPH ?g`
         self._in_select_star = False  # where each new variable would become a column
 
-    def select(self, select: Select, given: frozenset[str] | None) -> set[str]:
+    def plan_select(self, select: Select, given: frozenset[str] | None) -> set[str]:
         """Plan a query or a subquery, and return the variables that it binds."""
-        outer, self._in_select_star = self._in_select_star, select.star is not None
+        outer, self._in_select_star = self._in_select_star, select.star_span is not None
         bound = self._plan_group(select.where, given)
         self._in_select_star = outer
         for expression in select.expressions:
             self._plan_expression(expression, bound)
-        return {item.variable for item in select.items} or bound
+        return {item.variable for item in select.columns} or bound
 
     def _plan_group(self, group: Group, given: frozenset[str] | None, *, exists: bool = False) -> set[str]:
         bound = set(given or ())
@@ -167,7 +167,7 @@ class _JoinPlanner:
             elif not isinstance(element, Filter):
                 bound |= self._plan_triple_run(run, given, bound, exists=exists)
                 run = []
-                bound |= self._element(element, given, bound, exists=exists)
+                bound |= self._plan_element(element, given, bound, exists=exists)
         bound |= self._plan_triple_run(run, given, bound, exists=exists)
         for element in elements:
             if isinstance(element, Filter):
@@ -188,10 +188,10 @@ class _JoinPlanner:
         return elements
 
     def _plan_expression(self, expression: Expression, bound: set[str]) -> None:
-        for group in expression.groups:
+        for group in expression.exists_groups:
             self._plan_group(group, frozenset(bound), exists=True)
 
-    def _element(
+    def _plan_element(
         self, element: Element, given: frozenset[str] | None, bound: set[str], *, exists: bool
     ) -> set[str]:
         match element:
@@ -211,13 +211,15 @@ class _JoinPlanner:
                 self._in_variable_graph = outer
                 return bound_inside
             case SubSelect(select):
-                plain_columns = {item.variable for item in select.items if item.expression is None}
-                return self.select(select, given if given is None or select.star else given & plain_columns)
+                plain_columns = {item.variable for item in select.columns if item.expression is None}
+                return self.plan_select(
+                    select, given if given is None or select.star_span else given & plain_columns
+                )
             case Bind(expression, variable):
                 self._plan_expression(expression, bound)
                 return {variable}
             case Values(names, certain):
-                self.assigned |= names
+                self.values_variables |= names
                 return set(certain)
         return set()
 
@@ -271,7 +273,7 @@ def _may_be_reordered(patterns: Sequence[_Pattern], bound_elsewhere: set[str], *
         isinstance(pattern.subject, TripleTerm)
         or isinstance(pattern.object, TripleTerm)
         or (not needs_quad(pattern.path) and pattern.names & bound_elsewhere - nodes)
-        or (not exists and is_counted(pattern.path))
+        or (not exists and has_binding_dependent_count(pattern.path))
         for pattern in patterns
     )
 
@@ -326,7 +328,7 @@ def _is_negation(
     for element in optional.group.elements:
         if isinstance(element, Triples) and all(needs_quad(path) for _, path, _ in element.items):
             bound_inside.update(*map(variables_of, element.items))
-        elif isinstance(element, Filter) and not element.expression.groups:
+        elif isinstance(element, Filter) and not element.expression.exists_groups:
             mentioned |= element.expression.variables
         else:
             return False

@@ -43,8 +43,8 @@ class Parsed(Generic[_Root_co]):
     variables: list[Token]  # every occurrence, in order, except in the templates of updates
     graph_names: list[str | Constant]  # each variable and IRI that follows GRAPH, once
     features: set[Feature]
-    starts: list[int]
-    pieces: list[str]
+    token_starts: list[int]
+    token_spellings: list[str]
 
     def variable_names(self, start: int = 0, end: int | None = None) -> list[str]:
         """List the variables between two offsets, in order of first appearance."""
@@ -73,19 +73,19 @@ def parse_query(
         SparqlSyntaxError: The text is not a query.
         QueryTooComplex: It is nested too deeply for the parser, or too long with its names written in full.
     """
-    return _parse(text, defaults, slots, UpdateParser.query)
+    return _parse(text, defaults, slots, UpdateParser.read_query)
 
 
 def parse_update(
     text: str, defaults: Prologue | None = None, slots: Mapping[int, int] | None = None
 ) -> Parsed[list[UpdateOperation]]:
     """Parse an update request. The arguments and errors are those of `parse_query`."""
-    return _parse(text, defaults, slots, UpdateParser.update)
+    return _parse(text, defaults, slots, UpdateParser.read_update)
 
 
 def parse_pattern(text: str) -> Parsed[Group]:
     """Parse a group graph pattern in normal spelling, such as the WHERE clause of an update."""
-    return _parse(text, None, None, UpdateParser.group)
+    return _parse(text, None, None, UpdateParser.read_group)
 
 
 def parse_roots(text: str, defaults: Prologue | None = None, *, update: bool) -> list[Select | Group]:
@@ -119,8 +119,8 @@ def _parse(
             parser.variables,
             graph_names,
             parser.features,
-            parser.starts,
-            parser.pieces,
+            parser.token_starts,
+            parser.token_spellings,
         )
 
     refuse_file_name(text)
@@ -143,8 +143,8 @@ class Rewriter:
     """
 
     def __init__(self, parsed: Parsed[object]) -> None:
-        self._starts = parsed.starts
-        self._pieces = list(parsed.pieces)
+        self._starts = parsed.token_starts
+        self._pieces = list(parsed.token_spellings)
         self._base_declaration = parsed.prologue.base_declaration
 
     def spelling(self, start: int, end: int) -> str:

@@ -145,6 +145,6 @@ def _shared_prologue(base_iri: str | None, prefixes: tuple[tuple[str, str], ...]
     return Prologue(base_iri, dict(prefixes))
 
 
-def declarations(prefixes: Mapping[str, str]) -> str:
+def format_prefix_declarations(prefixes: Mapping[str, str]) -> str:
     """Write PREFIX declarations, on one line."""
     return " ".join(f"PREFIX {name}: <{iri}>" for name, iri in prefixes.items())

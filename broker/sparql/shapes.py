@@ -54,17 +54,17 @@ class Shape(NamedTuple):
     """
 
     declarations: str
-    between: str
-    kinds: tuple[str, ...]
+    skeleton: str
+    constant_kinds: tuple[str, ...]
 
     @classmethod
     def without_constants(cls, text: str) -> Shape:
         """Make a shape that treats the whole text as fixed, so that no other text shares the shape."""
         return cls(text, "", ())
 
-    def filled(self, constants: Iterable[str]) -> str:
+    def fill(self, constants: Iterable[str]) -> str:
         """Build the text of this shape with the given constants, one for each of `constant_kinds`."""
-        fragments = iter(self.between.split("\0"))
+        fragments = iter(self.skeleton.split("\0"))
         parts = [self.declarations, next(fragments)]
         for constant, part in zip(constants, fragments, strict=True):
             parts += (constant, part)
@@ -72,12 +72,14 @@ class Shape(NamedTuple):
 
     def example(self) -> str:
         """Build a text of this shape, which can be parsed in place of all others."""
-        return self.filled(_EXAMPLE_BY_KIND.get(kind, kind) for kind in self.kinds)
+        return self.fill(_EXAMPLE_BY_KIND.get(kind, kind) for kind in self.constant_kinds)
 
-    def holes(self) -> Iterator[tuple[int, int, int]]:
+    def constant_spans(self) -> Iterator[tuple[int, int, int]]:
         """Yield the start, the end and the number of each constant in the example."""
         start = len(self.declarations)
-        for number, (part, kind) in enumerate(zip(self.between.split("\0"), self.kinds, strict=False)):
+        for number, (part, kind) in enumerate(
+            zip(self.skeleton.split("\0"), self.constant_kinds, strict=False)
+        ):
             start += len(part)
             end = start + len(_EXAMPLE_BY_KIND.get(kind, kind))
             yield start, end, number
@@ -85,21 +87,25 @@ class Shape(NamedTuple):
 
     def slots(self) -> dict[int, int]:
         """Map the offset of each IRI, string and number in the example to the constant's number."""
-        return {start: number for start, _, number in self.holes() if self.kinds[number][0] not in "#^"}
+        return {
+            start: number
+            for start, _, number in self.constant_spans()
+            if self.constant_kinds[number][0] not in "#^"
+        }
 
 
-def shape(text: str, prologue: Prologue | None = None) -> tuple[Shape, tuple[str, ...]] | None:
+def split_shape(text: str, prologue: Prologue | None = None) -> tuple[Shape, tuple[str, ...]] | None:
     """Split a text into its shape and its constants. Return None if it is long or not fully recognized.
 
     With the shared `prologue` of default prefixes, prefixed names are written in full first, and so become constants.
     """
     split = split_unchecked(text)
-    if split is not None and prologue is not None and ":" in split[0].between:
+    if split is not None and prologue is not None and ":" in split[0].skeleton:
         draft, constants = split
-        skeleton = _expand_names(draft.between, draft.declarations, prologue)
+        skeleton = _expand_names(draft.skeleton, draft.declarations, prologue)
         if skeleton is None:
             return None
-        split = split_unchecked(Shape(draft.declarations, skeleton, draft.kinds).filled(constants))
+        split = split_unchecked(Shape(draft.declarations, skeleton, draft.constant_kinds).fill(constants))
     return split if split is not None and _agrees_with_lexer(split[0]) else None
 
 
@@ -127,7 +133,11 @@ def _split_constants(text: str) -> tuple[Shape, tuple[str, ...]] | None:
 @lru_cache(maxsize=2048)
 def _agrees_with_lexer(candidate: Shape) -> bool:
     """Check that each constant is a whole token, and that none is a datatype or part of a declaration."""
-    ends = {start: end for start, end, number in candidate.holes() if candidate.kinds[number] != "#"}
+    ends = {
+        start: end
+        for start, end, number in candidate.constant_spans()
+        if candidate.constant_kinds[number] != "#"
+    }
     example = candidate.example()
     previous = ""
     expected_end = None

@@ -19,12 +19,12 @@ _VALUE_KIND_EXPRESSION = (
 )
 
 
-def sorts(translated: str) -> bool:
+def may_have_order_by(translated: str) -> bool:
     """Check whether a text in normal spelling may have an ORDER BY."""
     return "ORDER BY" in translated
 
 
-def by_kind_first(translated: str) -> str:
+def sort_by_kind_first(translated: str) -> str:
     """Put another sort key before each key of ORDER BY, so that only values of one kind are compared."""
     roots = parse_roots(translated, update=is_update(translated))
     keys = [key for root in roots for node in walk(root) if isinstance(node, Select) for key in node.order]

@@ -41,13 +41,15 @@ class TermParser:
         """Start at the first token after the declarations. `slots` are those of `Shape.slots`."""
         self.text = text
         self.prologue = defaults.copy()
-        self.starts: list[int] = []  # the offset of each token that was taken
-        self.pieces: list[str] = []  # its normal spelling; empty if it was merged into an earlier piece
+        self.token_starts: list[int] = []  # the offset of each token that was taken
+        self.token_spellings: list[
+            str
+        ] = []  # its normal spelling; empty if it was merged into an earlier piece
         self.variables: list[Token] = []  # every occurrence, outside the quad blocks of updates
         self.graph_names: dict[str, str | Constant] = {}  # what follows the keyword GRAPH
         self.features: set[Feature] = set()
         self.previous = self.token = Token("end", "", 0, 0)
-        self.key = "end"  # of `token`: a keyword in upper case, a symbol, or else the token's kind
+        self.lookahead = "end"  # of `token`: a keyword in upper case, a symbol, or else the token's kind
         self._slots = slots
         self._undeclared_prefix_policy = undeclared
         self._remaining_growth_chars = _MAX_GROWTH * len(text) + _FREE_GROWTH_CHARS
@@ -62,17 +64,17 @@ class TermParser:
         if self._undeclared_prefix_policy is not UndeclaredPrefix.KEEP:
             self._check_declared_iris()
         self.seek(self.prologue.read(self.text, self.token.start))
-        if self.key in {"PREFIX", "BASE", "VERSION"}:
+        if self.lookahead in {"PREFIX", "BASE", "VERSION"}:
             form = {"PREFIX": "PREFIX name: <IRI>", "BASE": "BASE <IRI>", "VERSION": 'VERSION "1.2"'}[
-                self.key
+                self.lookahead
             ]
-            self.refuse(self.token.start, f"this declaration is malformed; write {form}")
+            self.raise_syntax_error(self.token.start, f"this declaration is malformed; write {form}")
 
     def _check_declared_iris(self) -> None:
         # Oxigraph does not see these. After an invalid BASE, relative IRIs would silently get the default base.
         for declaration in read_declarations(self.text, self.token.start):
             if declaration.iri is not None and not is_iri_reference(declaration.iri):
-                self.refuse(declaration.end - len(declaration.iri), "this IRI is not valid")
+                self.raise_syntax_error(declaration.end - len(declaration.iri), "this IRI is not valid")
 
     def seek(self, offset: int) -> None:
         """Continue with the token at `offset`, which must lie outside any expression."""
@@ -84,9 +86,9 @@ class TermParser:
         token = token or Token("end", "", len(self.text), len(self.text))
         kind = token.kind
         if kind == "symbol":
-            self.key = token.text
+            self.lookahead = token.text
         elif kind == "word":
-            self.key = "a" if token.text == "a" else token.text.upper()
+            self.lookahead = "a" if token.text == "a" else token.text.upper()
         elif (
             kind == "pname"
             and self._undeclared_prefix_policy is UndeclaredPrefix.SPLIT
@@ -95,7 +97,7 @@ class TermParser:
             self._advance()
             return
         else:
-            self.key = kind
+            self.lookahead = kind
         self.token = token
 
     def _split_name(self, token: Token) -> bool:
@@ -117,65 +119,65 @@ class TermParser:
                 return True
         return False
 
-    def take(self) -> Token:
+    def consume(self) -> Token:
         """Consume the current token, and return it."""
         token = self.previous = self.token
-        self.starts.append(token.start)
+        self.token_starts.append(token.start)
         if self._slots and token.start in self._slots:
-            self.pieces.append(placeholders.for_constant(token.kind, self._slots[token.start]))
+            self.token_spellings.append(placeholders.for_constant(token.kind, self._slots[token.start]))
         elif self._slots and token.kind == "number" and token.start - 1 in self._slots:
-            self.pieces.append("")  # the placeholder of the minus sign stands for the whole number
+            self.token_spellings.append("")  # the placeholder of the minus sign stands for the whole number
         else:
-            self.pieces.append(self.key if token.kind == "word" else token.text)
+            self.token_spellings.append(self.lookahead if token.kind == "word" else token.text)
         self._advance()
         return token
 
     def accept(self, key: str) -> bool:
         """Consume the current token if it is this keyword or symbol."""
-        if self.key != key:
+        if self.lookahead != key:
             return False
-        self.take()
+        self.consume()
         return True
 
     def expect(self, key: str, expected: str = "") -> Token:
         """Consume this keyword or symbol, or fail. `expected` describes all that could come here."""
-        if self.key != key:
-            self.fail(expected or key)
-        return self.take()
+        if self.lookahead != key:
+            self.raise_expected(expected or key)
+        return self.consume()
 
-    def merge_pieces(self, count: int) -> str:
+    def merge_spellings(self, count: int) -> str:
         """Join the spellings of the last `count` tokens without spaces, and return the result."""
-        merged = "".join(self.pieces[-count:])
-        self.pieces[-count:] = [merged, *[""] * (count - 1)]
+        merged = "".join(self.token_spellings[-count:])
+        self.token_spellings[-count:] = [merged, *[""] * (count - 1)]
         return merged
 
     def spelling_since(self, index: int) -> str:
         """Return the normal spelling of the consumed tokens from `index` on."""
-        return " ".join(filter(None, self.pieces[index:]))
+        return " ".join(filter(None, self.token_spellings[index:]))
 
-    def fail(self, expected: str) -> NoReturn:
+    def raise_expected(self, expected: str) -> NoReturn:
         """Raise SparqlSyntaxError for the current token."""
         raise diagnosis.unexpected_token(self.text, self.token, expected)
 
-    def refuse(self, offset: int, reason: str) -> NoReturn:
+    def raise_syntax_error(self, offset: int, reason: str) -> NoReturn:
         """Raise SparqlSyntaxError for a mistake that the parser has identified."""
         raise diagnosis.syntax_error(self.text, offset, reason)
 
     # --- terms ------------------------------------------------------------------------------------------------------
 
-    def variable(self) -> str:
+    def read_variable(self) -> str:
         """Read a variable, and return its name."""
         token = self.expect("variable", "a variable")
         self.variables.append(token)
         name = token.text[1:]
-        self.pieces[-1] = f"?{name}"
+        self.token_spellings[-1] = f"?{name}"
         return name
 
-    def iri(self) -> Constant:
+    def read_iri(self) -> Constant:
         """Read an IRI or a prefixed name."""
-        if self.key not in IRI_STARTS:
-            self.fail("an IRI")
-        token = self.take()
+        if self.lookahead not in IRI_STARTS:
+            self.raise_expected("an IRI")
+        token = self.consume()
         slot = self._slots.get(token.start)
         if slot is None:
             iri = (
@@ -183,56 +185,56 @@ class TermParser:
             )
             if iri is None and self._undeclared_prefix_policy is not UndeclaredPrefix.KEEP:
                 raise diagnosis.undeclared_prefix(self.text, token)
-            self.pieces[-1] = iri or token.text
-            self._remaining_growth_chars -= len(self.pieces[-1])
+            self.token_spellings[-1] = iri or token.text
+            self._remaining_growth_chars -= len(self.token_spellings[-1])
             if self._remaining_growth_chars < 0:
                 raise QueryTooComplex("the text is too long when its prefixed names are written in full")
-        return Constant(TermKind.IRI, self.pieces[-1], token.start, token.end, slot)
+        return Constant(TermKind.IRI, self.token_spellings[-1], token.start, token.end, slot)
 
-    def graph_name(self) -> str | Constant:
+    def read_graph_name(self) -> str | Constant:
         """Read the variable or the IRI after GRAPH."""
-        if self.key != "variable" and self.key not in IRI_STARTS:
-            self.fail("a variable or an IRI")
-        name = self.variable() if self.key == "variable" else self.iri()
+        if self.lookahead != "variable" and self.lookahead not in IRI_STARTS:
+            self.raise_expected("a variable or an IRI")
+        name = self.read_variable() if self.lookahead == "variable" else self.read_iri()
         self.graph_names[name if isinstance(name, str) else name.text] = name
         return name
 
     def at_signed_number(self) -> bool:
         """Check whether the current token is a sign that belongs to the number after it."""
-        return self.key in {"+", "-"} and _NUMBER_START.match(self.text, self.token.end) is not None
+        return self.lookahead in {"+", "-"} and _NUMBER_START.match(self.text, self.token.end) is not None
 
-    def literal(self) -> Constant:
+    def read_literal(self) -> Constant:
         """Read a string, a number or a boolean."""
         start, slot = self.token.start, self._slots.get(self.token.start)
-        if self.key == "string":
-            self.take()
+        if self.lookahead == "string":
+            self.consume()
             suffix = self._read_string_suffix()
             return Constant(
                 TermKind.STRING,
-                self.merge_pieces(len(suffix) + 1),
+                self.merge_spellings(len(suffix) + 1),
                 start,
                 self.previous.end,
                 slot,
                 "".join(suffix),
             )
-        if self.key in {"TRUE", "FALSE"}:
-            self.take()
-            self.pieces[-1] = self.pieces[-1].lower()  # Oxigraph refuses upper case
-            return Constant(TermKind.BOOLEAN, self.pieces[-1], start, self.previous.end)
+        if self.lookahead in {"TRUE", "FALSE"}:
+            self.consume()
+            self.token_spellings[-1] = self.token_spellings[-1].lower()  # Oxigraph refuses upper case
+            return Constant(TermKind.BOOLEAN, self.token_spellings[-1], start, self.previous.end)
         if self.at_signed_number():
-            self.take()
-            self.take()
-            text = self.merge_pieces(2)
+            self.consume()
+            self.consume()
+            text = self.merge_spellings(2)
             if text.startswith("+"):  # Oxigraph reads `:p +5` as the path `:p+` and 5
                 datatype = "double" if "e" in text.lower() else "decimal" if "." in text else "integer"
-                text = self.pieces[-2] = f'"{text}"^^<{XSD}{datatype}>'
+                text = self.token_spellings[-2] = f'"{text}"^^<{XSD}{datatype}>'
         else:
             self.expect("number", "a variable, an IRI or a literal")
-            text = self.pieces[-1]
+            text = self.token_spellings[-1]
         return Constant(TermKind.NUMBER, text, start, self.previous.end, slot)
 
     def _read_string_suffix(self) -> list[str]:
         """Read a language tag or a datatype, and return its pieces."""
-        if self.key == "lang":
-            return [self.take().text]
-        return ["^^", self.iri().text] if self.accept("^^") else []
+        if self.lookahead == "lang":
+            return [self.consume().text]
+        return ["^^", self.read_iri().text] if self.accept("^^") else []

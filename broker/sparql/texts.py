@@ -38,7 +38,7 @@ def query_form(sparql: str) -> QueryForm | None:
         return None
 
 
-def own_dataset(sparql: str, defaults: Prologue) -> tuple[tuple[str, ...], tuple[str, ...]]:
+def read_dataset_clauses(sparql: str, defaults: Prologue) -> tuple[tuple[str, ...], tuple[str, ...]]:
     """Return the graphs that a query names with FROM and with FROM NAMED (SPARQL 1.1 Query, 13.2).
 
     Raises:
@@ -55,11 +55,11 @@ def iris_of(constants: Iterable[Constant]) -> tuple[str, ...]:
     iris = []
     for constant in constants:
         with suppress(SyntaxError):
-            iris.append(named_node_of(constant.text).value)
+            iris.append(parse_named_node(constant.text).value)
     return tuple(iris)
 
 
-def named_node_of(iri: str) -> NamedNode:
+def parse_named_node(iri: str) -> NamedNode:
     """Read an absolute IRI in angle brackets, which may have escapes.
 
     Raises:

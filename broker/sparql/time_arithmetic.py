@@ -60,16 +60,16 @@ class SumRewriter:
     def __init__(self, rewriter: Rewriter) -> None:
         self._rewriter = rewriter
         self._types: dict[Expression, _StaticType] = {}
-        self._copies: dict[Expression, int] = {}
+        self._copy_counts: dict[Expression, int] = {}
 
     def visit(self, expression: Expression) -> None:
         """Rewrite the expression if it is a sum that may involve a time."""
-        copies = max((self._copies[child] for child in expression.children), default=1)
+        copies = max((self._copy_counts[child] for child in expression.children), default=1)
         if isinstance(expression, Exists) or (
             isinstance(expression, Call) and expression.name in VOLATILE_FUNCTIONS
         ):
             copies = _MAX_COPIES  # a copy would repeat blank node labels, or have another value
-        self._copies[expression] = copies
+        self._copy_counts[expression] = copies
         self._types[expression] = self._infer_type(expression)
         if (
             isinstance(expression, Operation)
@@ -83,7 +83,7 @@ class SumRewriter:
             _Operand(
                 self._rewriter.spelling(operand.start, operand.end),
                 self._types[operand],
-                self._copies[operand],
+                self._copy_counts[operand],
             )
             for operand in sum_.operands
         ]
@@ -91,15 +91,15 @@ class SumRewriter:
         for operator, operand in zip(sum_.operators, operands[1:], strict=True):
             result = _add(result, operand) if operator == "+" else _subtract(result, operand)
         text, copies = result.text, result.copies
-        if self._copies[sum_] < _MAX_COPIES and all(
+        if self._copy_counts[sum_] < _MAX_COPIES and all(
             operand.type is _StaticType.UNKNOWN for operand in operands
         ):
             # Numbers keep their own sum: negation differs for the smallest integer and for zero.
             original = self._rewriter.spelling(sum_.start, sum_.end)
             text = f"IF( ISNUMERIC( {operands[0].text} ) , {original} , {text} )"
-            copies += 2 * self._copies[sum_]
+            copies += 2 * self._copy_counts[sum_]
         self._rewriter.replace(sum_.start, sum_.end, f"( {text} )")
-        self._copies[sum_] = copies
+        self._copy_counts[sum_] = copies
 
     def _infer_type(self, expression: Expression) -> _StaticType:
         types = [self._types[child] for child in expression.children]

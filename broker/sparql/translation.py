@@ -17,11 +17,11 @@ from triplewire.broker.errors import SparqlSyntaxError
 
 from . import placeholders
 from .columns import ColumnInliner, spell_out_star
-from .now import written
+from .now import format_now_literal
 from .ordering import order_exists_patterns
 from .parser import Parsed, Rewriter, parse_query
 from .prologue import Prologue
-from .shapes import Shape, shape
+from .shapes import Shape, split_shape
 from .time_arithmetic import SumRewriter
 from .tree import Call, Expression, Select, walk
 
@@ -49,7 +49,7 @@ class TranslatedQuery:
         """
         text = self.template
         if _NOW_PLACEHOLDER in text:
-            text = text.replace(_NOW_PLACEHOLDER, written(now) if now else "NOW()")
+            text = text.replace(_NOW_PLACEHOLDER, format_now_literal(now) if now else "NOW()")
         return text.replace(_VALUES_PLACEHOLDER, values)
 
 
@@ -60,7 +60,7 @@ def translate_query(sparql: str, defaults: Prologue) -> TranslatedQuery:
         SparqlSyntaxError: The text is not a query.
         QueryTooComplex: See `parse_query`.
     """
-    shaped = shape(sparql, defaults)
+    shaped = split_shape(sparql, defaults)
     parts = None if shaped is None else _translate_shape(shaped[0], defaults)
     if shaped is None or parts is None:
         return TranslatedQuery(_translate(parse_query(sparql, defaults)))

@@ -101,7 +101,7 @@ class Closure:
     """One of the paths `path*`, `path+` and `path?`."""
 
     path: Path
-    zero: bool
+    allows_zero_length: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,15 +142,15 @@ def needs_quad(path: Path) -> bool:
     return True
 
 
-def is_counted(path: Path) -> bool:
+def has_binding_dependent_count(path: Path) -> bool:
     """Check whether Oxigraph yields a path's pair of ends once if both are bound, but once for each route otherwise."""
     match path:
         case Negated():
             return True
         case Inverse(inner):
-            return is_counted(inner)
+            return has_binding_dependent_count(inner)
         case Sequence(parts):
-            return any(map(is_counted, parts))
+            return any(map(has_binding_dependent_count, parts))
     return False
 
 
@@ -186,26 +186,26 @@ class Expression:
         """The operands or arguments."""
         return ()
 
-    def parts(self) -> Iterator[Expression]:
+    def subexpressions(self) -> Iterator[Expression]:
         """Yield all subexpressions and then the expression itself, without entering the pattern of an EXISTS."""
         for child in self.children:
-            yield from child.parts()
+            yield from child.subexpressions()
         yield self
 
     @property
     def variables(self) -> set[str]:
         """The names of the expression's variables, outside EXISTS."""
-        return {part.name for part in self.parts() if isinstance(part, Variable)}
+        return {part.name for part in self.subexpressions() if isinstance(part, Variable)}
 
     @property
     def functions(self) -> set[str]:
         """The names of the functions and aggregates that the expression calls, outside EXISTS."""
-        return {part.name for part in self.parts() if isinstance(part, Call)}
+        return {part.name for part in self.subexpressions() if isinstance(part, Call)}
 
     @property
-    def groups(self) -> list[Group]:
+    def exists_groups(self) -> list[Group]:
         """The patterns of the expression's EXISTS and NOT EXISTS."""
-        return [part.group for part in self.parts() if isinstance(part, Exists)]
+        return [part.group for part in self.subexpressions() if isinstance(part, Exists)]
 
     def conjuncts(self) -> Iterator[Expression]:
         """Yield the operands of `&&`, however they are bracketed; or the expression itself."""
@@ -372,7 +372,7 @@ class Values:
     """A VALUES block: its variables, and those that have a value in every row."""
 
     variables: frozenset[str]
-    certain: frozenset[str]
+    always_bound: frozenset[str]
 
 
 @dataclass(slots=True)
@@ -400,7 +400,7 @@ class Group:
 
 
 @dataclass(slots=True)
-class Item:
+class Column:
     """A column of SELECT or a named key of GROUP BY: a variable, or `(expression AS ?variable)`."""
 
     variable: str
@@ -425,27 +425,27 @@ class Select:
     form: str = "SELECT"
     distinct: bool = False
     reduced: bool = False
-    star: tuple[int, int] | None = None
-    items: list[Item] = field(default_factory=list)
-    head: tuple[int, int] = (0, 0)  # the first keyword, and CONSTRUCT's template
+    star_span: tuple[int, int] | None = None
+    columns: list[Column] = field(default_factory=list)
+    head_span: tuple[int, int] = (0, 0)  # the first keyword, and CONSTRUCT's template
     template: Group | None = None  # of CONSTRUCT; for CONSTRUCT WHERE it is the pattern
-    described: list[str | Constant] = field(default_factory=list)
+    describe_targets: list[str | Constant] = field(default_factory=list)
     default_graphs: list[Constant] = field(default_factory=list)
     named_graphs: list[Constant] = field(default_factory=list)
     where: Group = field(default_factory=Group)  # a trailing VALUES is joined with the WHERE clause here
     where_open: int = 0  # after the `{` of the WHERE clause
     where_end: int = 0  # after its `}`; 0 for a DESCRIBE that has none
-    group_by: list[Item | Expression] = field(default_factory=list)
+    group_by: list[Column | Expression] = field(default_factory=list)
     group_end: int = 0
     having: list[Expression] = field(default_factory=list)
     order: list[SortKey] = field(default_factory=list)
     order_span: tuple[int, int] | None = None
     limit: Constant | None = None
     offset: Constant | None = None
-    values_after: bool = False
+    has_trailing_values: bool = False
 
     @property
-    def grouped(self) -> bool:
+    def has_group_by(self) -> bool:
         """Whether the query has GROUP BY."""
         return bool(self.group_by)
 
@@ -455,7 +455,7 @@ class Select:
         return self.template is not None and self.template.end == self.where_end
 
     @property
-    def sliced(self) -> bool:
+    def has_limit_or_offset(self) -> bool:
         """Whether the query has LIMIT or OFFSET."""
         return self.limit is not None or self.offset is not None
 
@@ -463,7 +463,7 @@ class Select:
     def expressions(self) -> list[Expression]:
         """The expressions outside the WHERE clause."""
         keys = [key if isinstance(key, Expression) else key.expression for key in self.group_by]
-        columns = [item.expression for item in self.items]
+        columns = [item.expression for item in self.columns]
         candidates = [*columns, *keys, *self.having, *(key.expression for key in self.order)]
         return [expression for expression in candidates if expression is not None]
 
@@ -475,17 +475,17 @@ class Select:
     @property
     def is_aggregate(self) -> bool:
         """Whether the query's rows are groups of solutions."""
-        return bool(self.grouped or self.having or self.functions & AGGREGATES)
+        return bool(self.has_group_by or self.having or self.functions & AGGREGATES)
 
     @property
-    def named(self) -> list[Item]:
+    def named_columns(self) -> list[Column]:
         """The query's columns, and the keys of GROUP BY that have a name."""
-        return [*self.items, *(key for key in self.group_by if isinstance(key, Item))]
+        return [*self.columns, *(key for key in self.group_by if isinstance(key, Column))]
 
     @property
     def group_keys(self) -> tuple[str, ...]:
         """The plain variables of GROUP BY."""
-        return tuple(key.variable for key in self.group_by if isinstance(key, Item) and not key.expression)
+        return tuple(key.variable for key in self.group_by if isinstance(key, Column) and not key.expression)
 
 
 # --- updates ----------------------------------------------------------------------------------------------------------
@@ -587,7 +587,9 @@ def variables_in_scope(node: TreeNode) -> set[str]:
         case InGraph(str(name), group):
             return {name} | variables_in_scope(group)
         case Select():
-            return variables_in_scope(node.where) if node.star else {item.variable for item in node.items}
+            return (
+                variables_in_scope(node.where) if node.star_span else {item.variable for item in node.columns}
+            )
         case Filter() | Minus():
             return set()
     return set().union(*map(variables_in_scope, children_of(node)))

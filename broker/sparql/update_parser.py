@@ -32,9 +32,9 @@ class _OpenBlock:
     """The state of the quad block that is being read."""
 
     clause: str  # INSERT DATA, DELETE DATA, INSERT or DELETE
-    first_piece: int
+    first_token_index: int
     chunks: list[str] = field(default_factory=list)
-    labels: set[str] = field(default_factory=set)
+    blank_node_labels: set[str] = field(default_factory=set)
 
 
 class UpdateParser(QueryParser):
@@ -43,38 +43,40 @@ class UpdateParser(QueryParser):
     _block: _OpenBlock | None = None
     _earlier_labels: set[str]  # of blank nodes in the request's INSERT DATA operations so far
 
-    def update(self) -> list[UpdateOperation]:
+    def read_update(self) -> list[UpdateOperation]:
         """Read a whole request. Declarations may stand between its operations."""
         operations: list[UpdateOperation] = []
         self._earlier_labels = set()
-        if self.accept(";") and self.key != "end":  # Oxigraph accepts a request that is only a semicolon
-            self.refuse(self.previous.start, "there is no operation before this ;")
-        while self.key != "end":
+        if (
+            self.accept(";") and self.lookahead != "end"
+        ):  # Oxigraph accepts a request that is only a semicolon
+            self.raise_syntax_error(self.previous.start, "there is no operation before this ;")
+        while self.lookahead != "end":
             operations.append(self._read_operation())
-            if self.key != "end":
+            if self.lookahead != "end":
                 self.expect(";", "; between operations, or the end of the update")
                 self.read_prologue()
         return operations
 
     def _read_operation(self) -> UpdateOperation:
-        keyword, start = self.key, self.token.start
+        keyword, start = self.lookahead, self.token.start
         if keyword in QUERY_KEYWORDS:
-            self.refuse(start, "this is a query, where an update is expected")
+            self.raise_syntax_error(start, "this is a query, where an update is expected")
         if keyword not in UPDATE_KEYWORDS:
-            self.fail("an update, such as INSERT DATA or DELETE WHERE")
-        self.take()
+            self.raise_expected("an update, such as INSERT DATA or DELETE WHERE")
+        self.consume()
         if keyword == "WITH":
-            graph = self.iri()
-            keyword, start = self.key, self.token.start
+            graph = self.read_iri()
+            keyword, start = self.lookahead, self.token.start
             if not (self.accept("DELETE") or self.accept("INSERT")):
-                self.fail("DELETE or INSERT")
+                self.raise_expected("DELETE or INSERT")
             return self._read_modify(keyword, start, graph)
         if keyword not in {"INSERT", "DELETE"}:
             return self._read_graph_update(keyword)
         if self.accept("DATA"):
             return DataUpdate(keyword == "INSERT", self._read_quad_block(f"{keyword} DATA"))
-        if self.key not in {"{", "WHERE"}:
-            self.fail("DATA or a template in braces")
+        if self.lookahead not in {"{", "WHERE"}:
+            self.raise_expected("DATA or a template in braces")
         return self._read_modify(keyword, start, None)
 
     def _read_modify(self, keyword: str, start: int, with_graph: Constant | None) -> ModifyUpdate:
@@ -83,24 +85,26 @@ class UpdateParser(QueryParser):
             pattern_start = self.token.start
             template = self._read_quad_block("DELETE")
             self.seek(pattern_start)  # the template is also the pattern
-            return ModifyUpdate(template, None, self.group(), base, with_graph)
+            return ModifyUpdate(template, None, self.read_group(), base, with_graph)
         delete = self._read_quad_block("DELETE") if keyword == "DELETE" else None
         insert = self._read_quad_block("INSERT") if keyword == "INSERT" or self.accept("INSERT") else None
         using: list[Constant] = []
         using_named: list[Constant] = []
         while self.accept("USING"):
             graphs = using_named if self.accept("NAMED") else using
-            graphs.append(self.iri())
-        if self.key in {"end", ";"}:
+            graphs.append(self.read_iri())
+        if self.lookahead in {"end", ";"}:
             alternative = "" if delete and insert else f", or write {keyword} DATA"
-            self.refuse(start, f"{keyword} {{ … }} needs a pattern: add WHERE {{ … }}{alternative}")
+            self.raise_syntax_error(
+                start, f"{keyword} {{ … }} needs a pattern: add WHERE {{ … }}{alternative}"
+            )
         self.expect("WHERE")
-        return ModifyUpdate(delete, insert, self.group(), base, with_graph, using, using_named)
+        return ModifyUpdate(delete, insert, self.read_group(), base, with_graph, using, using_named)
 
     def _read_graph_update(self, keyword: str) -> GraphUpdate:
         silent = self.accept("SILENT")
         if keyword == "LOAD":
-            source = self.iri()
+            source = self.read_iri()
             return GraphUpdate(
                 keyword,
                 silent,
@@ -114,93 +118,101 @@ class UpdateParser(QueryParser):
                 keyword, silent, self._read_graph_reference("GRAPH", "DEFAULT", "NAMED", "ALL")
             )
         origin = (
-            self._read_graph_reference("GRAPH", "DEFAULT") if self.key in {"GRAPH", "DEFAULT"} else self.iri()
+            self._read_graph_reference("GRAPH", "DEFAULT")
+            if self.lookahead in {"GRAPH", "DEFAULT"}
+            else self.read_iri()
         )
         self.expect("TO")
         target = (
-            self._read_graph_reference("GRAPH", "DEFAULT") if self.key in {"GRAPH", "DEFAULT"} else self.iri()
+            self._read_graph_reference("GRAPH", "DEFAULT")
+            if self.lookahead in {"GRAPH", "DEFAULT"}
+            else self.read_iri()
         )
         return GraphUpdate(keyword, silent, target, origin)
 
     def _read_graph_reference(self, *keywords: str) -> Constant | str:
         """Read one of the keywords, and after GRAPH its IRI."""
-        keyword = self.key
+        keyword = self.lookahead
         if keyword not in keywords:
-            self.fail(" or ".join(keywords))
-        self.take()
+            self.raise_expected(" or ".join(keywords))
+        self.consume()
         if keyword != "GRAPH":
             return keyword
-        graph = self.iri()
+        graph = self.read_iri()
         self.graph_names[graph.text] = graph
         return graph
 
     # --- data blocks and templates ----------------------------------------------------------------------------------
 
     def _read_quad_block(self, clause: str) -> QuadBlock:
-        first_piece = len(self.pieces)
+        first_piece = len(self.token_spellings)
         self.expect("{")
-        self.pieces[-1] = ""
+        self.token_spellings[-1] = ""
         block = self._block = _OpenBlock(clause, first_piece)
         self.in_template = True
         self._read_statements()
         while self.accept("GRAPH"):
-            self.graph_name()
+            self.read_graph_name()
             self.expect("{")
             self._read_statements()
             self._close_block()
             if self.accept("."):
-                self.pieces[-1] = ""  # TriG has no dot after a graph
+                self.token_spellings[-1] = ""  # TriG has no dot after a graph
             self._read_statements()
         self._close_block()
-        self.pieces[-1] = ""
+        self.token_spellings[-1] = ""
         self._write_chunk(block)
         self._block, self.in_template = None, False
-        self._earlier_labels |= block.labels
+        self._earlier_labels |= block.blank_node_labels
         return QuadBlock(tuple(block.chunks))
 
     def _close_block(self) -> None:
         self.expect("}", "an IRI to begin a triple, GRAPH, or } (data and templates have only triples)")
 
     def _read_statements(self) -> None:
-        while self.key in NODE_STARTS:
-            if self.key in LITERAL_STARTS:
-                self.refuse(self.token.start, "a literal cannot be the subject of a triple")
-            self.triples_of_one_subject(Triples())
+        while self.lookahead in NODE_STARTS:
+            if self.lookahead in LITERAL_STARTS:
+                self.raise_syntax_error(self.token.start, "a literal cannot be the subject of a triple")
+            self.read_subject_triples(Triples())
             if not self.accept("."):
-                if self.key in NODE_STARTS:
-                    self.refuse_missing_dot()
-                self.starts.append(self.previous.end)
-                self.pieces.append(".")  # TriG requires it
+                if self.lookahead in NODE_STARTS:
+                    self.raise_missing_dot()
+                self.token_starts.append(self.previous.end)
+                self.token_spellings.append(".")  # TriG requires it
 
     def _write_chunk(self, block: _OpenBlock) -> None:
-        block.chunks.append(self.spelling_since(block.first_piece) + " ")
-        del self.pieces[block.first_piece :], self.starts[block.first_piece :]
+        block.chunks.append(self.spelling_since(block.first_token_index) + " ")
+        del self.token_spellings[block.first_token_index :], self.token_starts[block.first_token_index :]
 
     def add_triple(self, into: Triples, subject: Node, path: Path, object_: Node, verb: str) -> None:
         """Record a triple of a pattern. In a quad block, write out what has been read instead."""
         if self._block is None:
             super().add_triple(into, subject, path, object_, verb)
-        elif len(self.pieces) - self._block.first_piece >= _PIECES_PER_CHUNK:
+        elif len(self.token_spellings) - self._block.first_token_index >= _PIECES_PER_CHUNK:
             self._write_chunk(self._block)
 
-    def variable(self) -> str:
+    def read_variable(self) -> str:
         """Read a variable. In a template, write it as a placeholder."""
         if self._block is None:
-            return super().variable()
+            return super().read_variable()
         if self._block.clause.endswith("DATA"):
             keyword = self._block.clause.split()[0]
             reason = f"{self._block.clause} cannot have variables; write {keyword} {{ … }} WHERE {{ … }}"
-            self.refuse(self.token.start, f"{reason}, or give {self.token.text:.40} a value")
-        name = self.take().text[1:]
-        self.pieces[-1] = placeholders.for_variable(name)
+            self.raise_syntax_error(self.token.start, f"{reason}, or give {self.token.text:.40} a value")
+        name = self.consume().text[1:]
+        self.token_spellings[-1] = placeholders.for_variable(name)
         return name
 
-    def blank_node(self, label: str | None, offset: int) -> str:
+    def name_blank_node(self, label: str | None, offset: int) -> str:
         """Return the name of a blank node, and refuse it where the standard does (grammar notes 8 and 9)."""
         if self._block is not None and self._block.clause.startswith("DELETE"):
-            self.refuse(offset, "DELETE cannot name a blank node; match it with a variable in WHERE")
+            self.raise_syntax_error(
+                offset, "DELETE cannot name a blank node; match it with a variable in WHERE"
+            )
         if self._block is not None and self._block.clause == "INSERT DATA" and label is not None:
             if label in self._earlier_labels:
-                self.refuse(offset, f"the blank node {label:.40} is already used in an earlier operation")
-            self._block.labels.add(label)
-        return super().blank_node(label, offset)
+                self.raise_syntax_error(
+                    offset, f"the blank node {label:.40} is already used in an earlier operation"
+                )
+            self._block.blank_node_labels.add(label)
+        return super().name_blank_node(label, offset)

@@ -26,10 +26,10 @@ from .tree import (
     AGGREGATES,
     Bind,
     Call,
+    Column,
     Expression,
     Filter,
     Group,
-    Item,
     ModifyUpdate,
     Select,
     TreeNode,
@@ -166,7 +166,7 @@ def _find_misused_variables(node: TreeNode) -> Iterator[tuple[int, str]]:
         case Select():
             yield from _find_misused_columns(node)
         case Filter() | Bind():
-            for part in node.expression.parts():
+            for part in node.expression.subexpressions():
                 if isinstance(part, Call) and part.name in AGGREGATES:
                     yield (
                         part.start,
@@ -185,28 +185,28 @@ def _find_misused_variables(node: TreeNode) -> Iterator[tuple[int, str]]:
 
 def _find_misused_columns(select: Select) -> Iterator[tuple[int, str]]:
     visible = variables_in_scope(select.where)
-    if select.grouped or select.functions & AGGREGATES:
-        if select.star is not None:
-            yield select.star[0], "SELECT * cannot be used with GROUP BY or aggregates; name the columns"
+    if select.has_group_by or select.functions & AGGREGATES:
+        if select.star_span is not None:
+            yield select.star_span[0], "SELECT * cannot be used with GROUP BY or aggregates; name the columns"
         visible = {
-            key.variable if isinstance(key, Item) else key.name
+            key.variable if isinstance(key, Column) else key.name
             for key in select.group_by
-            if isinstance(key, Item | Variable)
+            if isinstance(key, Column | Variable)
         }
-        for item in select.items:
+        for item in select.columns:
             used = (
                 [item.variable] if item.expression is None else _variables_outside_aggregates(item.expression)
             )
             for name in used:
                 if name not in visible and all(
-                    name != other.variable for other in select.items if other.expression
+                    name != other.variable for other in select.columns if other.expression
                 ):
                     yield (
                         item.start,
                         f"?{name} is neither grouped nor aggregated; add it to GROUP BY, or use SAMPLE(?{name})",
                     )
     names: set[str] = set()
-    for item in select.items:
+    for item in select.columns:
         if item.variable in names:
             yield item.start, f"there are two columns named ?{item.variable}"
         if item.expression is not None and item.variable in visible:

@@ -24,39 +24,39 @@ from pyoxigraph import DefaultGraph, NamedNode
 
 from triplewire.broker.config import IdempotencyConfig, LimitsConfig, SparqlConfig
 from triplewire.broker.dataset.dataset import Dataset
-from triplewire.broker.dataset.delta_writer import with_implied
+from triplewire.broker.dataset.delta_writer import with_implied_graphs
 from triplewire.broker.errors import StoreError
 from triplewire.broker.model import (
     Bindings,
-    Given,
     GraphWrite,
-    Match,
     QuadDelta,
+    QuadMatcher,
     Query,
-    Replay,
+    ReplayRequest,
     Update,
+    VariableValues,
 )
-from triplewire.broker.readers.child import form_of_result
-from triplewire.broker.readers.engine_errors import engine_errors_of
-from triplewire.broker.readers.pool import ReaderProcesses
-from triplewire.broker.readers.question import Check, Choose, Question
-from triplewire.broker.rights import DEFAULT, visible
+from triplewire.broker.readers.child import detect_query_form
+from triplewire.broker.readers.engine_errors import translate_query_errors
+from triplewire.broker.readers.pool import ReaderPool
+from triplewire.broker.readers.query import CancelCheck, FormatChooser, ValidatedQuery
+from triplewire.broker.rights import DEFAULT_GRAPH, visible_dataset
 from triplewire.broker.runtime.threads import FairLock
-from triplewire.broker.sparql.budget import form_of
-from triplewire.broker.sparql.guard import check_jena, check_query
-from triplewire.broker.sparql.network_access import allow_remote
+from triplewire.broker.sparql.budget import query_fingerprint
+from triplewire.broker.sparql.guard import check_query, reject_jena_extensions
+from triplewire.broker.sparql.network_access import restrict_remote_access
 from triplewire.broker.sparql.prologue import Prologue
-from triplewire.broker.sparql.texts import own_dataset
+from triplewire.broker.sparql.texts import read_dataset_clauses
 from triplewire.broker.sparql.translation import translate_query
 from triplewire.broker.update.graph_writes import plan_graph_write
 from triplewire.broker.update.planners import build_planners
 from triplewire.broker.update.validation import parse_absolute_iri
 
-from .evaluation import bindings, evaluated
-from .evaluators import CopiedDataset, Evaluators
+from .evaluator import BudgetedEvaluator, FrozenDataset
+from .idempotency import IdempotencyTracker
 from .prepared_queries import PreparedQueries
-from .protocol import Before, CheckedSink, ignore_change, no_deadline
-from .repeats import Repeats
+from .protocol import BeforeWrite, CancelableSink, ignore_change, no_deadline
+from .rows import collect_bindings, evaluate_with_values
 
 _MAX_CACHED_QUERY_CHARS = 4096
 _LARGE_DELTA_QUADS = 20_000
@@ -81,37 +81,41 @@ class EmbeddedStore:
         dataset: Dataset,
         sparql: SparqlConfig,
         limits: LimitsConfig,
-        readers: ReaderProcesses | None = None,
-        evaluators: Evaluators | None = None,
+        readers: ReaderPool | None = None,
+        evaluators: BudgetedEvaluator | None = None,
         *,
         idempotency: IdempotencyConfig | None = None,
     ) -> None:
         self.dataset = dataset
-        self.readers = readers
-        self.evaluators = evaluators
-        self.now = 0
+        self.reader_pool = readers
+        self.evaluator = evaluators
+        self.now_ns = 0
         self._sparql_config = sparql
         self._limits = limits
         self._default_prologue = Prologue.shared(sparql.base_iri, sparql.prefixes)
-        self._remembered = lru_cache(maxsize=1024)(self._validate_query)
+        self._validate_query_cached = lru_cache(maxsize=1024)(self._validate_query)
         self._prepared_queries = PreparedQueries(sparql)
-        self.repeats = Repeats(dataset, idempotency or IdempotencyConfig())
+        self.idempotency = IdempotencyTracker(dataset, idempotency or IdempotencyConfig())
         self._planners = build_planners(sparql, limits, evaluators)
 
     @property
-    def quiet(self) -> FairLock:
+    def store_lock(self) -> FairLock:
         """The lock that the core thread holds while it handles a request."""
-        return self.dataset.quiet
+        return self.dataset.store_lock
 
-    def hurry(self, *, hurried: bool) -> bool:
+    def set_inline_mode(self, *, enabled: bool) -> bool:
         """Turn inline mode on or off. Return False for a dataset with a journal, whose writes may wait for the disk."""
-        if self.evaluators is None or self.dataset.kept is not None or self.dataset.outgoing is not None:
+        if (
+            self.evaluator is None
+            or self.dataset.storage is not None
+            or self.dataset.shared_queue is not None
+        ):
             return False
-        self.evaluators.is_inline = hurried
+        self.evaluator.is_inline = enabled
         return True
 
     def evaluate(
-        self, query: Query, given: Sequence[Given] | None = None, as_values: bool = False
+        self, query: Query, given: Sequence[VariableValues] | None = None, as_values: bool = False
     ) -> Bindings:
         """Evaluate a query on the core thread, and return its rows.
 
@@ -120,17 +124,17 @@ class EmbeddedStore:
             StoreError: Oxigraph failed.
             OverBudget: The query takes too long for the core thread.
         """
-        validated = self._prepare_query_at_time(self.now, query)
-        if self.evaluators is not None:
-            return self.evaluators.evaluate(validated, given, as_values)
-        return evaluated(validated, given, as_values, self._here)
+        validated = self._prepare_query_at_time(self.now_ns, query)
+        if self.evaluator is not None:
+            return self.evaluator.evaluate(validated, given, as_values)
+        return evaluate_with_values(validated, given, as_values, self._evaluate_on_this_thread)
 
-    def _here(self, validated: Question) -> Bindings:
-        with engine_errors_of(validated):
-            result = self.dataset.store.query(validated.text, **validated.options())
-            return bindings(result, self._limits.answer_rows)
+    def _evaluate_on_this_thread(self, validated: ValidatedQuery) -> Bindings:
+        with translate_query_errors(validated):
+            result = self.dataset.store.query(validated.text, **validated.build_oxigraph_options())
+            return collect_bindings(result, self._limits.answer_rows)
 
-    def copy(self, check_canceled: Check, undo: QuadDelta | None = None) -> CopiedDataset:
+    def copy(self, check_canceled: CancelCheck, undo: QuadDelta | None = None) -> FrozenDataset:
         """Return a frozen view of the dataset for background evaluation. Call this on the core thread.
 
         Args:
@@ -140,27 +144,27 @@ class EmbeddedStore:
         Raises:
             StoreError: No reader process can be started.
         """
-        assert self.evaluators is not None
-        frozen_reader = self.evaluators.pool.reserve(undo)
-        return CopiedDataset(
-            partial(self._prepare_query_at_time, self.now),
+        assert self.evaluator is not None
+        frozen_reader = self.evaluator.pool.reserve_frozen(undo)
+        return FrozenDataset(
+            partial(self._prepare_query_at_time, self.now_ns),
             frozen_reader,
             self._limits,
             check_canceled,
-            self.now,
+            self.now_ns,
         )
 
-    def _prepare_query_at_time(self, now_ns: int, query: Query) -> Question:
+    def _prepare_query_at_time(self, now_ns: int, query: Query) -> ValidatedQuery:
         validated = self._prepare_query(query)
         reads_clock = validated.translated is not None and validated.translated.reads_clock
-        return replace(validated, now=now_ns) if reads_clock else validated
+        return replace(validated, now_ns=now_ns) if reads_clock else validated
 
     @property
-    def match(self) -> Match:
+    def match(self) -> QuadMatcher:
         """A function that returns the quads that match a subject, predicate, object and graph."""
         return self.dataset.store.quads_for_pattern
 
-    def answer(self, query: Query, choose_format: Choose, sink: CheckedSink) -> None:
+    def write_results(self, query: Query, choose_format: FormatChooser, sink: CancelableSink) -> None:
         """Evaluate a query, and write its serialized results into `sink`. Exceptions of the sink propagate.
 
         Raises:
@@ -168,40 +172,45 @@ class EmbeddedStore:
             StoreError: Oxigraph failed.
         """
         validated = self._prepare_query(query)
-        if self.readers is not None:
-            with engine_errors_of(validated):
-                self.readers.answer(validated, choose_format, sink, sink.check)
+        if self.reader_pool is not None:
+            with translate_query_errors(validated):
+                self.reader_pool.run_query(validated, choose_format, sink, sink.check)
             return
-        with engine_errors_of(validated):
-            result = self.dataset.store.query(validated.text, **validated.options())
-        form = form_of_result(result)
+        with translate_query_errors(validated):
+            result = self.dataset.store.query(validated.text, **validated.build_oxigraph_options())
+        form = detect_query_form(result)
         format_ = choose_format(form)
         sink.start(form, format_)
-        with engine_errors_of(validated):
+        with translate_query_errors(validated):
             result.serialize(sink, format_.writer)  # type: ignore[arg-type]  # the serializer matches the query form
 
-    def look_up(self, query: Query) -> Bindings | None:
+    def answer_by_lookup(self, query: Query) -> Bindings | None:
         """Return the results of a prepared query, or None if it is not one or the store is busy. Any thread may call this."""
-        if query.default_graphs or query.named_graphs or query.readable is not None or self.dataset.is_disk:
+        if (
+            query.default_graphs
+            or query.named_graphs
+            or query.readable_graphs is not None
+            or self.dataset.is_on_disk
+        ):
             return None
-        if not self.quiet.acquire(timeout=0):
+        if not self.store_lock.acquire(timeout=0):
             return None
         try:
             return self._prepared_queries.answer(query.sparql, self.dataset.store)
         finally:
-            self.quiet.release()
+            self.store_lock.release()
 
-    def apply(self, update: Update, before_write: Before = ignore_change) -> QuadDelta:
+    def apply(self, update: Update, before_write: BeforeWrite = ignore_change) -> QuadDelta:
         """Apply an update and return its exact delta.
 
         Raises:
             RequestError, StoreError, AlreadyApplied: Nothing has changed.
         """
-        self.dataset.recover()
+        self.dataset.ensure_writable()
         if update.key:
-            self.repeats.check(update)
+            self.idempotency.check_is_new(update)
         delta = self._plan_update(update)
-        self._write(delta, before_write, update)
+        self._write_delta(delta, before_write, update)
         return delta
 
     def _plan_update(self, update: Update) -> QuadDelta:
@@ -212,92 +221,94 @@ class EmbeddedStore:
                 return delta
         raise AssertionError("the last planner handles every update")
 
-    def write_graph(self, write: GraphWrite, before_write: Before = ignore_change) -> bool:
+    def write_graph(self, write: GraphWrite, before_write: BeforeWrite = ignore_change) -> bool:
         """Apply a Graph Store write and return whether it created its graph.
 
         Raises:
             GraphNotFound, RequestError, StoreError, AlreadyApplied: Nothing has changed.
         """
-        self.dataset.recover()
+        self.dataset.ensure_writable()
         if write.key:
-            self.repeats.check(write)
+            self.idempotency.check_is_new(write)
         # A client must not learn whether a graph exists that it may not read.
         creates_graph = (
-            not write.whole
+            not write.is_whole_dataset
             and write.graph is not None
             and write.rights.may_read(write.graph)
             and not self._contains_named_graph(write.graph)
         )
-        pause = None if self.evaluators is None else self.evaluators.pause
+        pause = None if self.evaluator is None else self.evaluator.pause
         delta = plan_graph_write(self.dataset.store, write, self._sparql_config.base_iri, pause)
-        self._write(delta, before_write, write, write.graph if creates_graph else None)
+        self._write_delta(delta, before_write, write, write.graph if creates_graph else None)
         return creates_graph
 
-    def replay(self, change: Replay, before_write: Before = ignore_change) -> None:
+    def replay(self, change: ReplayRequest, before_write: BeforeWrite = ignore_change) -> None:
         """Apply a delta from another broker's journal. Raise `StoreError` if it is out of order or can't be written."""
         # A record does not list the graphs that its first quads created.
-        delta = with_implied(self.dataset.store, change.delta)
+        delta = with_implied_graphs(self.dataset.store, change.delta)
         self._announce_write(delta, before_write)
-        self.dataset.replay(delta, change.sequence, leap=change.leap)
+        self.dataset.replay(delta, change.sequence, allow_gap=change.skips_records)
         if change.client:
-            self.repeats.replay(change)
+            self.idempotency.replay_receipt(change)
 
     @property
     def sequence(self) -> int | None:
         """The sequence number of the journal's last record, or None if there is no journal."""
         dataset = self.dataset
-        return None if dataset.kept is None and dataset.outgoing is None else dataset.sequence
+        return None if dataset.storage is None and dataset.shared_queue is None else dataset.sequence
 
-    def _announce_write(self, delta: QuadDelta, before_write: Before) -> None:
+    def _announce_write(self, delta: QuadDelta, before_write: BeforeWrite) -> None:
         """Call `before_write`, and tell the evaluator whether the changed quads exist before and after the write."""
-        if self.evaluators is None:
+        if self.evaluator is None:
             before_write(delta)
             return
-        self.evaluators.finds = bool(delta.deleted)
+        self.evaluator.changed_quads_exist = bool(delta.deleted)
         before_write(delta)
-        self.evaluators.finds = bool(delta.inserted)
+        self.evaluator.changed_quads_exist = bool(delta.inserted)
 
-    def _write(
+    def _write_delta(
         self,
         delta: QuadDelta,
-        before_write: Before,
+        before_write: BeforeWrite,
         request: Update | GraphWrite,
         created_graph: str | None = None,
     ) -> None:
         self._announce_write(delta, before_write)
-        if self.readers is not None and len(delta.inserted) + len(delta.deleted) > _LARGE_DELTA_QUADS:
+        if self.reader_pool is not None and len(delta.inserted) + len(delta.deleted) > _LARGE_DELTA_QUADS:
             with contextlib.suppress(StoreError):
-                self.readers.prepare()
+                self.reader_pool.ensure_one_process()
         if request.key:
-            self.repeats.write(delta, request, created_graph)
+            self.idempotency.write_with_receipt(delta, request, created_graph)
         elif delta:
             self.dataset.write(delta)
 
-    def has_graph(self, graph: str, check_canceled: Check = no_deadline) -> bool:
+    def has_graph(self, graph: str, check_canceled: CancelCheck = no_deadline) -> bool:
         """Return whether a named graph exists. A reader process looks it up, if the store has any."""
-        if self.readers is None:
+        if self.reader_pool is None:
             return self._contains_named_graph(graph)
-        return self.readers.ask(Question(f"ASK {{ GRAPH {parse_absolute_iri(graph)} {{}} }}"), check_canceled)
+        return self.reader_pool.run_ask_query(
+            ValidatedQuery(f"ASK {{ GRAPH {parse_absolute_iri(graph)} {{}} }}"), check_canceled
+        )
 
     def _contains_named_graph(self, graph: str) -> bool:
         return self.dataset.store.contains_named_graph(parse_absolute_iri(graph))
 
     @property
-    def _process_pools(self) -> list[ReaderProcesses]:
-        pools = [] if self.readers is None else [self.readers]
-        return pools if self.evaluators is None else [*pools, self.evaluators.pool]
+    def _process_pools(self) -> list[ReaderPool]:
+        pools = [] if self.reader_pool is None else [self.reader_pool]
+        return pools if self.evaluator is None else [*pools, self.evaluator.pool]
 
     def health(self) -> dict[str, Any]:
         """Return the store's sections of the health report."""
         report = self.dataset.health()
-        if self.readers is not None:
-            report["readers"] = asdict(self.readers.statistics())
+        if self.reader_pool is not None:
+            report["readers"] = asdict(self.reader_pool.statistics())
         return report
 
     @property
-    def answers_when_synced(self) -> bool:
+    def requires_sync_before_response(self) -> bool:
         """Whether a write must be made durable with `sync` before the client gets its response."""
-        return self.dataset.answers_when_synced
+        return self.dataset.requires_sync_before_response
 
     def sync(self) -> None:
         """Make the writes so far durable. Raise `StoreError` if the disk fails."""
@@ -307,20 +318,20 @@ class EmbeddedStore:
         """Return whether the journal has writes to sync."""
         return self.dataset.is_sync_due()
 
-    def is_keep_due(self) -> bool:
+    def is_maintenance_due(self) -> bool:
         """Return whether the reader processes, the dataset or the idempotency keys may need maintenance."""
         return (
-            any(pool.is_tended for pool in self._process_pools)
-            or self.dataset.is_keep_due()
-            or self.repeats.is_checkpoint_due()
+            any(pool.needs_maintenance for pool in self._process_pools)
+            or self.dataset.is_maintenance_due()
+            or self.idempotency.is_checkpoint_due()
         )
 
-    def keep(self) -> None:
+    def maintain(self) -> None:
         """Retire idle reader processes, checkpoint the idempotency keys, and run the dataset's background tasks."""
         for pool in self._process_pools:
-            pool.tend(time.monotonic())
-        self.repeats.checkpoint_if_due()
-        self.dataset.keep()
+            pool.maintain(time.monotonic())
+        self.idempotency.checkpoint_if_due()
+        self.dataset.maintain()
 
     def close(self) -> None:
         """Stop the reader processes and close the dataset. Raise `StoreError` if the disk fails."""
@@ -328,30 +339,30 @@ class EmbeddedStore:
             pool.close()
         self.dataset.close()
 
-    def _prepare_query(self, query: Query) -> Question:
+    def _prepare_query(self, query: Query) -> ValidatedQuery:
         # SPUs repeat the same query with different variable values.
         is_short = len(query.sparql) <= _MAX_CACHED_QUERY_CHARS
-        return self._remembered(query) if is_short else self._validate_query(query)
+        return self._validate_query_cached(query) if is_short else self._validate_query(query)
 
-    def _validate_query(self, query: Query) -> Question:
+    def _validate_query(self, query: Query) -> ValidatedQuery:
         """Validate a query and translate it for Oxigraph. Raise `RequestError` if it is rejected."""
         config = self._sparql_config
         check_query(query.sparql, self._limits)
-        check_jena(query.sparql)
+        reject_jena_extensions(query.sparql)
         translated = translate_query(query.sparql, self._default_prologue)
         text = translated.text()
-        allow_remote(text, config)
+        restrict_remote_access(text, config)
         default_graphs, named_graphs = self._resolve_query_dataset(query)
-        return Question(
+        return ValidatedQuery(
             text,
             config.base_iri,
             config.prefixes,
             default_graphs,
             named_graphs,
             config.union_default_graph,
-            form="" if self.evaluators is None else form_of(text),
+            shape_key="" if self.evaluator is None else query_fingerprint(text),
             translated=translated,
-            source=query.sparql,
+            client_text=query.sparql,
         )
 
     def _resolve_query_dataset(
@@ -362,10 +373,10 @@ class EmbeddedStore:
             [parse_absolute_iri(graph).value for graph in graphs]
             for graphs in (query.default_graphs, query.named_graphs)
         ]
-        if query.readable is not None:
-            from_clauses = own_dataset(query.sparql, self._default_prologue)
-            default, named = visible(
-                query.readable, requested, from_clauses, union=self._sparql_config.union_default_graph
+        if query.readable_graphs is not None:
+            from_clauses = read_dataset_clauses(query.sparql, self._default_prologue)
+            default, named = visible_dataset(
+                query.readable_graphs, requested, from_clauses, union=self._sparql_config.union_default_graph
             )
         elif any(requested):
             default, named = map(tuple, requested)
@@ -375,4 +386,4 @@ class EmbeddedStore:
 
 
 def _parse_graph_key(name: str) -> NamedNode | DefaultGraph:
-    return DefaultGraph() if name == DEFAULT else NamedNode(name)
+    return DefaultGraph() if name == DEFAULT_GRAPH else NamedNode(name)

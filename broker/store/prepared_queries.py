@@ -24,15 +24,15 @@ from triplewire.broker.config import SparqlConfig
 from triplewire.broker.errors import RequestError
 from triplewire.broker.model import Bindings, Row
 from triplewire.broker.sparql import tree
-from triplewire.broker.sparql.budget import Rests
+from triplewire.broker.sparql.budget import Cooldowns
 from triplewire.broker.sparql.columns import star_columns
-from triplewire.broker.sparql.guard import JENA_MARKS
-from triplewire.broker.sparql.join_order import Position, pattern_score
+from triplewire.broker.sparql.guard import JENA_IRI_MARKERS
+from triplewire.broker.sparql.join_order import TermBinding, pattern_score
 from triplewire.broker.sparql.parser import parse_query
 from triplewire.broker.sparql.prologue import Prologue
-from triplewire.broker.sparql.shapes import Shape, shape
+from triplewire.broker.sparql.shapes import Shape, split_shape
 from triplewire.broker.update.slots import CompiledPattern, SlotAllocator, SlotTable, UnsupportedPatternError
-from triplewire.broker.update.templates import Place, Template, Variable
+from triplewire.broker.update.templates import QuadTemplate, TemplateTerm, TemplateVariable
 
 _MAX_QUADS_PER_QUERY = 1000
 # In a join, every match leads to another lookup.
@@ -46,25 +46,25 @@ class PreparedQueries:
         self._default_prologue = Prologue.shared(config.base_iri, config.prefixes)
         self._base_iri = config.base_iri
         self._compile_cached = lru_cache(maxsize=512)(self._compile_shape)
-        self._cooldowns = Rests()
+        self._cooldowns = Cooldowns()
         self._is_enabled = not config.union_default_graph
 
     def answer(self, sparql: str, store: pyoxigraph.Store) -> Bindings | None:
         """Return the results of a query, or None if the query needs the general path."""
-        shaped = shape(sparql, self._default_prologue) if self._is_enabled else None
+        shaped = split_shape(sparql, self._default_prologue) if self._is_enabled else None
         query = None if shaped is None else self._compile_cached(shaped[0])
-        if shaped is None or query is None or self._cooldowns.rests(query):
+        if shaped is None or query is None or self._cooldowns.should_skip(query):
             return None
         try:
             results = query.evaluate(store, shaped[1])
         except ValueError:
             return None  # a constant needs Oxigraph's parser
         if results is None:
-            self._cooldowns.begin(query)
+            self._cooldowns.start(query)
         return results
 
     def _compile_shape(self, query_shape: Shape) -> PreparedQuery | None:
-        syntax = query_shape.between
+        syntax = query_shape.skeleton
         if syntax.count("{") > 2 or any(bracket in syntax for bracket in ("(", "[", "<<")):
             return None  # no such query qualifies, and the guard has not checked that it is safe to parse
         try:
@@ -74,12 +74,12 @@ class PreparedQueries:
         select = parsed.root
         if (
             not _is_plain_select(select)
-            or (template := Template.of_pattern(select.where, self._base_iri)) is None
+            or (template := QuadTemplate.from_pattern_group(select.where, self._base_iri)) is None
         ):
             return None
-        if any(marker in "".join(parsed.pieces) for marker in JENA_MARKS):
+        if any(marker in "".join(parsed.token_spellings) for marker in JENA_IRI_MARKERS):
             return None  # the guard may reject it
-        columns = star_columns(parsed) if select.star else [item.variable for item in select.items]
+        columns = star_columns(parsed) if select.star_span else [item.variable for item in select.columns]
         sort_keys = [key.expression.name for key in select.order if isinstance(key.expression, tree.Variable)]
         if not columns or len(set(columns)) < len(columns):
             return None
@@ -91,7 +91,7 @@ def _is_plain_select(select: tree.Select) -> bool:
     return (
         select.form == "SELECT"
         and len(select.order) <= 1
-        and not (select.distinct or select.reduced or select.sliced or select.is_aggregate)
+        and not (select.distinct or select.reduced or select.has_limit_or_offset or select.is_aggregate)
         and not (select.default_graphs or select.named_graphs)
     )
 
@@ -111,14 +111,16 @@ class PreparedQuery:
     sort_slot: int | None
 
     @classmethod
-    def compile(cls, where: Template, columns: Sequence[str], sort_key: str | None) -> PreparedQuery | None:
+    def compile(
+        cls, where: QuadTemplate, columns: Sequence[str], sort_key: str | None
+    ) -> PreparedQuery | None:
         """Compile patterns that were parsed with placeholders for their constants.
 
         Return None if a pattern is unsupported, or would have to be looked up without a subject and an object.
         """
         allocator = SlotAllocator()
         patterns: list[CompiledPattern] = []
-        bound_variables: set[Place] = set()
+        bound_variables: set[TemplateTerm] = set()
         remaining = list(where.quads)
         try:
             while remaining:
@@ -127,13 +129,13 @@ class PreparedQuery:
                     return None
                 remaining.remove(quad)
                 patterns.append(CompiledPattern.compile(quad, allocator, bound_variables))
-                bound_variables.update([term for term in quad if isinstance(term, Variable)])
+                bound_variables.update([term for term in quad if isinstance(term, TemplateVariable)])
         except UnsupportedPatternError:
             return None
         if not {*columns, *([sort_key] if sort_key else ())} <= set(where.variables):
             return None
-        column_slots = [allocator.allocate_term(Variable(name)) for name in columns]
-        sort_slot = allocator.allocate_term(Variable(sort_key)) if sort_key else None
+        column_slots = [allocator.allocate_term(TemplateVariable(name)) for name in columns]
+        sort_slot = allocator.allocate_term(TemplateVariable(sort_key)) if sort_key else None
         return cls(allocator.build_table(), tuple(patterns), tuple(columns), tuple(column_slots), sort_slot)
 
     def evaluate(self, store: pyoxigraph.Store, constants: Sequence[str]) -> Bindings | None:
@@ -185,14 +187,14 @@ class PreparedQuery:
         return quad_budget
 
 
-def _score_pattern(quad: Sequence[Place], bound_variables: Collection[Place]) -> int:
+def _score_pattern(quad: Sequence[TemplateTerm], bound_variables: Collection[TemplateTerm]) -> int:
     """Score a pattern for the order of lookups. Return 0 if neither its subject nor its object is known."""
     subject, predicate, object_ = [
-        Position.CONSTANT
-        if not isinstance(term, Variable)
-        else Position.BOUND
+        TermBinding.CONSTANT
+        if not isinstance(term, TemplateVariable)
+        else TermBinding.BOUND
         if term in bound_variables
-        else Position.FREE
+        else TermBinding.FREE
         for term in quad[:3]
     ]
-    return 0 if subject is object_ is Position.FREE else pattern_score(subject, predicate, object_)
+    return 0 if subject is object_ is TermBinding.FREE else pattern_score(subject, predicate, object_)

@@ -17,7 +17,7 @@ from typing import Any
 log = logging.getLogger("triplewire.broker.health")
 
 # The components that can fail. Each is a value of the metric's label, and is exported from the start.
-PARTS = (
+HEALTH_COMPONENTS = (
     "core",
     "updates",
     "syncing",
@@ -46,7 +46,7 @@ class ComponentFailure:
     reason: str
 
 
-class Health:
+class HealthMonitor:
     """Tracker of which components are failing and since when. Not thread-safe."""
 
     def __init__(self, poll_failures: Callable[[], Mapping[str, str]]) -> None:
@@ -58,12 +58,12 @@ class Health:
         """Poll and return the current failures, and log new failures and recoveries."""
         previous, now = self._problems, time.time()
         reasons = self._poll_failures()
-        assert reasons.keys() <= set(PARTS), reasons
+        assert reasons.keys() <= set(HEALTH_COMPONENTS), reasons
         self._problems = {
             component: ComponentFailure(
                 previous[component].since if component in previous else now, reasons[component]
             )
-            for component in PARTS
+            for component in HEALTH_COMPONENTS
             if component in reasons
         }
         for component in self._problems.keys() - previous.keys():
@@ -72,7 +72,7 @@ class Health:
             log.warning("%s: recovered after %.0f s", component, now - previous[component].since)
         return self._problems
 
-    def told(self) -> dict[str, Any]:
+    def report(self) -> dict[str, Any]:
         """Return the overall `status` and the current `problems`, as they appear in `/health`."""
         problems = self.problems()
         return {
@@ -87,7 +87,7 @@ class Health:
         }
 
 
-def files() -> str:
+def check_file_descriptors() -> str:
     """Return an error message if the process cannot open files or accept connections, or else an empty string."""
     try:
         os.close(os.open(os.devnull, os.O_RDONLY | os.O_CLOEXEC))

@@ -14,14 +14,14 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from functools import lru_cache
 
-from .tracing import COURSE
+from .tracing import CURRENT_TRACE
 
 # Pass as `extra` to list an INFO line in GET /errors, which otherwise shows only warnings and errors.
 FAILURE = {"is_failure": True}
 
 _TEXT_FORMAT = "%(asctime)s %(levelname)s %(name)s %(message)s"
 _write: Callable[[str], object] | None = None  # writes text lines; set by `configure`
-_waiting: deque[tuple[float, str, str, tuple[object, ...]]] = deque()
+_buffered_lines: deque[tuple[float, str, str, tuple[object, ...]]] = deque()
 
 
 def configure(level: str, log_format: str) -> None:
@@ -33,14 +33,14 @@ def configure(level: str, log_format: str) -> None:
     global _write  # noqa: PLW0603 - logging is process-wide anyway
     _write = None if log_format == "json" else sys.stderr.write
     handler = logging.StreamHandler(sys.stderr)
-    handler.setFormatter(JsonLines() if log_format == "json" else logging.Formatter(_TEXT_FORMAT))
-    handler.addFilter(write_waiting)
-    atexit.register(write_waiting)
-    os.register_at_fork(after_in_child=_waiting.clear)
+    handler.setFormatter(JsonLinesFormatter() if log_format == "json" else logging.Formatter(_TEXT_FORMAT))
+    handler.addFilter(flush_buffered)
+    atexit.register(flush_buffered)
+    os.register_at_fork(after_in_child=_buffered_lines.clear)
     logging.basicConfig(level=level.upper(), handlers=[handler])
 
 
-def put_down(logger: logging.Logger, message: str, arguments: tuple[object, ...]) -> bool:
+def log_buffered(logger: logging.Logger, message: str, arguments: tuple[object, ...]) -> bool:
     """Log like `logger.info`, but much cheaper, by buffering text lines until `flush_buffered` or any other log line.
 
     Return whether the line is the first in the buffer.
@@ -50,16 +50,16 @@ def put_down(logger: logging.Logger, message: str, arguments: tuple[object, ...]
     if _write is None:
         logger.info(message, *arguments)
         return False
-    _waiting.append((time.time(), logger.name, message, arguments))
-    return len(_waiting) == 1
+    _buffered_lines.append((time.time(), logger.name, message, arguments))
+    return len(_buffered_lines) == 1
 
 
-def write_waiting(_: logging.LogRecord | None = None) -> bool:
+def flush_buffered(_: logging.LogRecord | None = None) -> bool:
     """Write the buffered log lines, from any thread. Always return True, so that it can serve as a logging filter."""
     lines = []
     with contextlib.suppress(IndexError):
         while True:
-            timestamp, name, message, arguments = _waiting.popleft()
+            timestamp, name, message, arguments = _buffered_lines.popleft()
             lines.append(
                 f"{_format_second(int(timestamp))},{int(timestamp % 1 * 1000):03d} INFO {name} {message % arguments}\n"
             )
@@ -74,7 +74,7 @@ def _format_second(timestamp: int) -> str:
     return time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(timestamp))
 
 
-class JsonLines(logging.Formatter):
+class JsonLinesFormatter(logging.Formatter):
     """Log formatter that writes JSON with `time` (RFC 3339), `level`, `logger`, `message`, `trace_id` and `exception`."""
 
     def format(self, record: logging.LogRecord) -> str:
@@ -86,7 +86,7 @@ class JsonLines(logging.Formatter):
             "logger": record.name,
             "message": record.getMessage(),
         }
-        trace = COURSE.get()
+        trace = CURRENT_TRACE.get()
         if trace is not None and trace.trace_id:
             fields["trace_id"] = trace.trace_id
         if record.exc_info:

@@ -29,8 +29,8 @@ _T = TypeVar("_T")
 _MAX_PENDING_VALUES = 512  # recorded values that have not been summed yet
 
 # From half a millisecond to a minute. The buckets for the disk start at a tenth of a millisecond.
-SECONDS = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60)
-_DISK_DURATION_BUCKETS_S = (0.0001, 0.00025, *SECONDS[:-2])
+DURATION_BUCKETS_S = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60)
+_DISK_DURATION_BUCKETS_S = (0.0001, 0.00025, *DURATION_BUCKETS_S[:-2])
 
 GATE_LABELS = ("http", "websocket", "stream")
 # Other statuses are reported as 4xx or 5xx, to bound the number of label values.
@@ -44,7 +44,7 @@ class Counter(Collector):
         self._name = name
         self._description = description
         self._lock = threading.Lock()
-        self._new: deque[int] = deque()
+        self._pending_amounts: deque[int] = deque()
         self._sum = 0
 
     @property
@@ -55,7 +55,7 @@ class Counter(Collector):
 
     def inc(self, amount: int = 1) -> None:
         """Increase the counter by `amount`."""
-        pending = self._new
+        pending = self._pending_amounts
         pending.append(amount)
         if len(pending) > _MAX_PENDING_VALUES:
             self._sum_pending()
@@ -68,10 +68,10 @@ class Counter(Collector):
 
     def _sum_pending(self) -> None:
         with self._lock:
-            self._sum += sum(_drain(self._new))
+            self._sum += sum(_drain(self._pending_amounts))
 
 
-class Counters(Collector):
+class LabeledCounter(Collector):
     """Family of counters that share a name and differ in their label values."""
 
     def __init__(self, name: str, description: str, labels: Sequence[str]) -> None:
@@ -106,13 +106,13 @@ class Histogram(Collector):
         self._description = description
         self._bounds = tuple(bounds)
         self._lock = threading.Lock()
-        self._new: deque[float] = deque()
-        self._counts = [0] * (len(self._bounds) + 1)
+        self._pending_values: deque[float] = deque()
+        self._bucket_counts = [0] * (len(self._bounds) + 1)
         self._sum = 0.0
 
     def observe(self, value: float) -> None:
         """Record one value in the histogram."""
-        pending = self._new
+        pending = self._pending_values
         pending.append(value)
         if len(pending) > _MAX_PENDING_VALUES:
             self._sum_pending()
@@ -133,21 +133,21 @@ class Histogram(Collector):
 
         self._sum_pending()
         with self._lock:
-            counts, total = list(accumulate(self._counts)), self._sum
+            counts, total = list(accumulate(self._bucket_counts)), self._sum
         bounds = [*map(floatToGoString, self._bounds), "+Inf"]
         buckets = list(zip(bounds, counts, strict=True))
         return [HistogramMetricFamily(self._name, self._description, buckets=buckets, sum_value=total)]
 
     def _sum_pending(self) -> None:
         with self._lock:
-            values = sorted(_drain(self._new))
+            values = sorted(_drain(self._pending_values))
             self._sum += sum(values)
             count_below = 0
             for index, bound in enumerate(self._bounds):
                 count_within = bisect_right(values, bound)
-                self._counts[index] += count_within - count_below
+                self._bucket_counts[index] += count_within - count_below
                 count_below = count_within
-            self._counts[-1] += len(values) - count_below
+            self._bucket_counts[-1] += len(values) - count_below
 
 
 def _drain(pending: deque[_T]) -> list[_T]:
@@ -155,17 +155,21 @@ def _drain(pending: deque[_T]) -> list[_T]:
     return [pending.popleft() for _ in range(len(pending))]
 
 
-def _labeled_counter(name: str, description: str, *labels: str) -> Counters:
-    return Counters(f"triplewire_{name}", description, labels)
+def _labeled_counter(name: str, description: str, *labels: str) -> LabeledCounter:
+    return LabeledCounter(f"triplewire_{name}", description, labels)
 
 
-def seconds(name: str, description: str, bounds: tuple[float, ...] = SECONDS) -> Histogram:
+def duration_histogram(
+    name: str, description: str, bounds: tuple[float, ...] = DURATION_BUCKETS_S
+) -> Histogram:
     """Create a histogram of durations in seconds. The prefix `triplewire_` is added to `name`."""
     return Histogram(f"triplewire_{name}", description, bounds)
 
 
-QUERY_SECONDS = seconds("query_seconds", "Time from a query's admission to the last byte of its results")
-SYNC_SECONDS = seconds(
+QUERY_SECONDS = duration_histogram(
+    "query_seconds", "Time from a query's admission to the last byte of its results"
+)
+SYNC_SECONDS = duration_histogram(
     "journal_sync_seconds", "Time to make appended journal records durable (fsync)", _DISK_DURATION_BUCKETS_S
 )
 _JOURNAL_FAILURES = _labeled_counter("journal_failures_total", "Failed journal operations", "operation")
@@ -173,7 +177,9 @@ _CHANGED_QUADS = _labeled_counter("quads_total", "Quads that updates inserted an
 _NOTIFICATION_ROWS = _labeled_counter(
     "notification_rows_total", "Rows in notifications, counted for each subscriber", "change"
 )
-_ERRORS = _labeled_counter("errors_total", "Requests that received an error response", "gate", "status")
+_ERROR_RESPONSES = _labeled_counter(
+    "errors_total", "Requests that received an error response", "gate", "status"
+)
 _TOKEN_EVENTS = _labeled_counter("tokens_total", "Tokens that were issued, were renewed or expired", "event")
 _SLOW_SUBSCRIBERS = _labeled_counter("slow_subscribers_total", "Subscribers that read too slowly", "outcome")
 STREAM_BYTES = Counter(
@@ -184,29 +190,33 @@ _TRACE_SPANS = _labeled_counter(
 )
 
 APPEND_FAILED, SYNC_FAILED = (_JOURNAL_FAILURES.labels(label) for label in ("append", "sync"))
-INSERTED, DELETED = (_CHANGED_QUADS.labels(label) for label in ("inserted", "deleted"))
-FIRST_ROWS, ADDED_ROWS, REMOVED_ROWS = (
+QUADS_INSERTED, QUADS_DELETED = (_CHANGED_QUADS.labels(label) for label in ("inserted", "deleted"))
+INITIAL_ROWS, ADDED_ROWS, REMOVED_ROWS = (
     _NOTIFICATION_ROWS.labels(label) for label in ("first", "added", "removed")
 )
-ISSUED, RENEWED, RAN_OUT = (_TOKEN_EVENTS.labels(label) for label in ("issued", "renewed", "ran_out"))
+TOKENS_ISSUED, TOKENS_RENEWED, TOKENS_EXPIRED = (
+    _TOKEN_EVENTS.labels(label) for label in ("issued", "renewed", "ran_out")
+)
 # "composed": the subscriber's queued notifications were coalesced. "closed": the subscriber was disconnected.
-COMPOSED, CLOSED = (_SLOW_SUBSCRIBERS.labels(label) for label in ("composed", "closed"))
+SLOW_SUBSCRIBERS_COALESCED, SLOW_SUBSCRIBERS_CLOSED = (
+    _SLOW_SUBSCRIBERS.labels(label) for label in ("composed", "closed")
+)
 SPANS_SENT, SPANS_FAILED, SPANS_DROPPED = (
     _TRACE_SPANS.labels(label) for label in ("sent", "failed", "dropped")
 )
 _ERROR_COUNTERS = {
-    (gate, status): _ERRORS.labels(gate, status)
+    (gate, status): _ERROR_RESPONSES.labels(gate, status)
     for gate in GATE_LABELS
     for status in (*STATUS_LABELS, "4xx", "5xx")
 }
 
-ALL: tuple[Counter | Counters | Histogram, ...] = (
+ALL_METRICS: tuple[Counter | LabeledCounter | Histogram, ...] = (
     QUERY_SECONDS,
     SYNC_SECONDS,
     _JOURNAL_FAILURES,
     _CHANGED_QUADS,
     _NOTIFICATION_ROWS,
-    _ERRORS,
+    _ERROR_RESPONSES,
     _TOKEN_EVENTS,
     _SLOW_SUBSCRIBERS,
     STREAM_BYTES,
@@ -214,7 +224,7 @@ ALL: tuple[Counter | Counters | Histogram, ...] = (
 )
 
 
-def refused(gate: str, status: int) -> None:
+def count_error_response(gate: str, status: int) -> None:
     """Count an error response with HTTP `status` from one of the gates in `GATE_LABELS`."""
     counter = _ERROR_COUNTERS.get((gate, str(status)))
     (counter or _ERROR_COUNTERS[gate, "5xx" if status >= 500 else "4xx"]).inc()

@@ -20,7 +20,7 @@ from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapProp
 from triplewire.broker.config import TracingConfig
 
 from . import metrics
-from .tracing import Course
+from .tracing import Trace
 
 log = logging.getLogger("triplewire.broker.tracing")
 
@@ -28,12 +28,12 @@ _EXPORT_BATCH_SPANS = 512
 _OTLP_TRACES_PATH: Final = "/v1/traces"  # OTLP specification, OTLP/HTTP request
 
 
-class _SampledTrace(Course):
+class _SampledTrace(Trace):
     def __init__(self, span: Span, max_spans: int) -> None:
         carrier: dict[str, str] = {}
         _W3C_PROPAGATOR.inject(carrier, set_span_in_context(span))
         super().__init__(max_spans, carrier.get("traceparent", ""))
-        self.span = span
+        self.root_span = span
 
 
 _W3C_PROPAGATOR = TraceContextTextMapPropagator()
@@ -56,7 +56,7 @@ class Tracer:
         provider.add_span_processor(self._sender)
         self._tracer = provider.get_tracer("triplewire", version("triplewire"))
 
-    def begin(self, traceparent: str | None, tracestate: str | None) -> Course | None:
+    def start_trace(self, traceparent: str | None, tracestate: str | None) -> Trace | None:
         """Start a trace, as a child of the request's trace headers if present. Return None if it is not sampled."""
         carrier = {"traceparent": traceparent or "", "tracestate": tracestate or ""}
         span = self._tracer.start_span(
@@ -64,13 +64,13 @@ class Tracer:
         )
         return _SampledTrace(span, self._config.spans) if span.is_recording() else None
 
-    def end(self, trace: Course, failure: tuple[str, int] | None = None) -> None:
+    def end_trace(self, trace: Trace, failure: tuple[str, int] | None = None) -> None:
         """End a trace and export its spans. A successful trace without spans is discarded.
 
         `failure` is the error code and HTTP status that the client received.
         """
         assert isinstance(trace, _SampledTrace)
-        child_spans, span = tuple(trace.steps), trace.span
+        child_spans, span = tuple(trace.spans), trace.root_span
         if not child_spans and failure is None:
             return
         parent_context = set_span_in_context(span)
@@ -80,8 +80,8 @@ class Tracer:
                 name, context=parent_context, start_time=start_ns, attributes=span_attributes
             )
             child.end(end_ns)
-        if trace.left_out:
-            span.set_attribute("triplewire.steps_left_out", trace.left_out)
+        if trace.dropped_spans:
+            span.set_attribute("triplewire.steps_left_out", trace.dropped_spans)
         if failure is not None:
             code, status = failure
             span.set_attributes({"error.type": code, "http.response.status_code": status})
@@ -130,10 +130,10 @@ class SpanSender(SpanProcessor):
         while not self._is_closing:
             self._wake_event.wait(self._config.interval_s)
             self._wake_event.clear()
-            self._send()
-        self._send()
+            self._export_queued_spans()
+        self._export_queued_spans()
 
-    def _send(self) -> None:
+    def _export_queued_spans(self) -> None:
         while self._queued_spans:
             batch = [
                 self._queued_spans.popleft() for _ in range(min(_EXPORT_BATCH_SPANS, len(self._queued_spans)))

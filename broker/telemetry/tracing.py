@@ -12,54 +12,54 @@ import time
 from contextvars import ContextVar
 from typing import NamedTuple, TypeAlias
 
-Attribute: TypeAlias = str | int | float | bool
+SpanAttribute: TypeAlias = str | int | float | bool
 
 
 class RecordedSpan(NamedTuple):
     """One finished step of a trace. Times are in nanoseconds since the epoch, as in OpenTelemetry."""
 
     name: str
-    began_ns: int
-    ended_ns: int
-    attributes: dict[str, Attribute]
+    start_ns: int
+    end_ns: int
+    attributes: dict[str, SpanAttribute]
 
 
-class Course:
+class Trace:
     """The spans of one write request, limited to `max_spans` because an update can cause many notifications."""
 
     def __init__(self, max_spans: int, traceparent: str = "") -> None:
         """Start a trace. `traceparent` is the header to send to other brokers (W3C Trace Context, 3.2)."""
         self.traceparent = traceparent
-        self.steps: list[RecordedSpan] = []
-        self.left_out = 0
+        self.spans: list[RecordedSpan] = []
+        self.dropped_spans = 0
         self._max_spans = max_spans
-        self._at = time.time_ns()
+        self._span_start_ns = time.time_ns()
 
     @property
     def trace_id(self) -> str:
         """The trace ID as 32 hexadecimal digits, or an empty string if there is no `traceparent`."""
         return self.traceparent[3:35]
 
-    def go_on(self) -> None:
+    def resume(self) -> None:
         """Start the next span now, so that the time since the last span belongs to no span."""
-        self._at = time.time_ns()
+        self._span_start_ns = time.time_ns()
 
-    def done(self, name: str, **attributes: Attribute) -> None:
+    def end_span(self, name: str, **attributes: SpanAttribute) -> None:
         """Record the current span as `name`, ending now, and start the next span."""
         now = time.time_ns()
-        if len(self.steps) < self._max_spans:
+        if len(self.spans) < self._max_spans:
             # The system clock may have been set back.
-            self.steps.append(RecordedSpan(name, min(self._at, now), now, attributes))
+            self.spans.append(RecordedSpan(name, min(self._span_start_ns, now), now, attributes))
         else:
-            self.left_out += 1
-        self._at = now
+            self.dropped_spans += 1
+        self._span_start_ns = now
 
 
 # The trace of the request that the current task is serving.
-COURSE: ContextVar[Course | None] = ContextVar("triplewire.course", default=None)
+CURRENT_TRACE: ContextVar[Trace | None] = ContextVar("triplewire.course", default=None)
 
 
 def parent_headers() -> dict[str, str]:
     """Return the headers that make an outgoing request part of the current trace."""
-    trace = COURSE.get()
+    trace = CURRENT_TRACE.get()
     return {"traceparent": trace.traceparent} if trace is not None and trace.traceparent else {}

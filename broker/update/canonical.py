@@ -15,39 +15,43 @@ from pyoxigraph import Literal, NamedNode, Quad, RdfFormat, Triple
 
 from triplewire.broker.errors import TermTooLong
 from triplewire.broker.model import Term
-from triplewire.broker.sparql.long_texts import pieces
+from triplewire.broker.sparql.long_texts import iter_chunks
 
 _XSD = "http://www.w3.org/2001/XMLSchema#"
 _XSD_STRING = NamedNode(f"{_XSD}string")
 # These patterns match only canonical forms, though not all of them: no redundant sign, zero or fraction, no hour
 # 24, no February 31.
-_DAY = "(?:0[1-9]|1[0-2])-(?:0[1-9]|1[0-9]|2[0-8])|(?:0[13-9]|1[0-2])-(?:29|30)|(?:0[13578]|1[02])-31"
-_FORMS = {
+_MONTH_AND_DAY = (
+    "(?:0[1-9]|1[0-2])-(?:0[1-9]|1[0-9]|2[0-8])|(?:0[13-9]|1[0-2])-(?:29|30)|(?:0[13578]|1[02])-31"
+)
+_CANONICAL_PATTERNS = {
     "boolean": "true|false",
     "integer": "0|-?[1-9][0-9]{0,17}",
     "decimal": r"0|-?[1-9][0-9]{0,14}|-?(?:0|[1-9][0-9]{0,14})\.[0-9]{0,2}[1-9]",
     # At most 15 and 6 digits, which doubles and floats preserve for every number.
     "double": r"0|-?[1-9][0-9]{0,8}|-?(?:0|[1-9][0-9]{0,8})\.[0-9]{0,5}[1-9]",
     "float": r"0|-?[1-9][0-9]{0,5}|-?(?:0|[1-9][0-9]{0,3})\.[0-9]?[1-9]",
-    "dateTime": rf"[1-9][0-9]{{3}}-(?:{_DAY})T(?:[01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](?:\.[0-9]{{0,8}}[1-9])?"
+    "dateTime": rf"[1-9][0-9]{{3}}-(?:{_MONTH_AND_DAY})T(?:[01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](?:\.[0-9]{{0,8}}[1-9])?"
     "(?:Z|[+-](?:0[1-9]|1[0-3]):[03]0)?",
 }
-_CANONICAL = {NamedNode(f"{_XSD}{name}"): re.compile(form) for name, form in _FORMS.items()}
+_CANONICAL_REGEX_BY_DATATYPE = {
+    NamedNode(f"{_XSD}{name}"): re.compile(form) for name, form in _CANONICAL_PATTERNS.items()
+}
 # Matches, in N-Quads, an object with an XSD datatype that has none of the canonical forms above.
 _NONCANONICAL_LITERAL = re.compile(
     (
         '> "(?!'
-        + "|".join(rf'(?:{form})"\^\^<{re.escape(_XSD)}{name}>' for name, form in _FORMS.items())
+        + "|".join(rf'(?:{form})"\^\^<{re.escape(_XSD)}{name}>' for name, form in _CANONICAL_PATTERNS.items())
         + rf')[^"\\]*+(?:\\.[^"\\]*+)*+"\^\^<{re.escape(_XSD)}'
     ).encode()
 )
 
-_MAX_UNCHECKED_CHARS = TermTooLong.LIMIT // 6  # a character takes at most six bytes when it is escaped
+_MAX_UNCHECKED_CHARS = TermTooLong.MAX_BYTES // 6  # a character takes at most six bytes when it is escaped
 _QUOTE_BYTES = 2
 _N_QUADS = RdfFormat.N_QUADS
 
 
-def canonical(quads: Iterable[Quad]) -> list[Quad]:
+def canonicalize_quads(quads: Iterable[Quad]) -> list[Quad]:
     """Return the quads as Oxigraph would store them, in any order.
 
     Raises:
@@ -56,7 +60,7 @@ def canonical(quads: Iterable[Quad]) -> list[Quad]:
     canonical_quads: list[Quad] = []
     uncertain_quads: list[Quad] = []
     for quad in quads:
-        (uncertain_quads if may_change(quad.object) else canonical_quads).append(quad)
+        (uncertain_quads if may_be_noncanonical(quad.object) else canonical_quads).append(quad)
     if uncertain_quads:
         scratch = pyoxigraph.Store()
         scratch.extend(uncertain_quads)
@@ -75,11 +79,11 @@ def are_canonical(quads: list[Quad]) -> bool:
     )
 
 
-def check_lengths(terms: Iterable[Term | None]) -> None:
+def check_term_lengths(terms: Iterable[Term | None]) -> None:
     """Raise `TermTooLong` if a term is too long. Terms that an expression computed have passed no parser's check."""
     for term in terms:
         if isinstance(term, Triple):
-            check_lengths(term)
+            check_term_lengths(term)
         elif isinstance(term, NamedNode):
             _check_text_length(term.value)
         elif isinstance(term, Literal):
@@ -90,12 +94,14 @@ def check_lengths(terms: Iterable[Term | None]) -> None:
 def _check_text_length(text: str) -> None:
     """Raise `TermTooLong` if the text is too long once it is serialized with quotes and escapes."""
     if len(text) > _MAX_UNCHECKED_CHARS:
-        serialized_bytes = sum(len(str(Literal(chunk)).encode()) - _QUOTE_BYTES for chunk in pieces(text, 0))
-        if serialized_bytes + _QUOTE_BYTES >= TermTooLong.LIMIT:
+        serialized_bytes = sum(
+            len(str(Literal(chunk)).encode()) - _QUOTE_BYTES for chunk in iter_chunks(text, 0)
+        )
+        if serialized_bytes + _QUOTE_BYTES >= TermTooLong.MAX_BYTES:
             raise TermTooLong
 
 
-def may_change(term: Term) -> bool:
+def may_be_noncanonical(term: Term) -> bool:
     """Return whether Oxigraph might store a term in another form. Raise `TermTooLong` if the term is too long."""
     if isinstance(term, Literal):
         datatype, text = term.datatype, term.value
@@ -103,11 +109,11 @@ def may_change(term: Term) -> bool:
             _check_text_length(text)
         if datatype == _XSD_STRING:
             return False
-        canonical_regex = _CANONICAL.get(datatype)
+        canonical_regex = _CANONICAL_REGEX_BY_DATATYPE.get(datatype)
         if canonical_regex is not None:
             return canonical_regex.fullmatch(text) is None
         return datatype.value.startswith(_XSD)
     if isinstance(term, Triple):
-        check_lengths(term)
+        check_term_lengths(term)
         return True
     return False

@@ -11,12 +11,12 @@ from pyoxigraph import DefaultGraph, NamedNode, RdfFormat
 
 from triplewire.broker.errors import GraphNotFound, SparqlSyntaxError
 from triplewire.broker.model import GraphEdit, GraphWrite, QuadDelta
-from triplewire.broker.rights import name_of
+from triplewire.broker.rights import graph_key
 
-from .operations import All, Clear
-from .restriction import check, restricted
+from .authorization import apply_rights, check_graph_permission
+from .operations import ClearOperation, GraphWildcard
 from .staged import StagedChanges
-from .templates import parsed_quads
+from .templates import parse_trig
 
 
 def plan_graph_write(
@@ -29,30 +29,30 @@ def plan_graph_write(
         RequestError: The body is invalid, or the client may not write the graph.
     """
     staged = StagedChanges(store, write.rights, pause)
-    if write.whole:
+    if write.is_whole_dataset:
         _stage_dataset_write(staged, write)
     else:
         _stage_graph_write(staged, write, base_iri)
-    return staged.delta()
+    return staged.build_delta()
 
 
 def _stage_graph_write(staged: StagedChanges, write: GraphWrite, base_iri: str) -> None:
     graph = DefaultGraph() if write.graph is None else NamedNode(write.graph)
     rights = write.rights
     is_merge = write.edit is GraphEdit.MERGE
-    check(graph, rights.may_append if is_merge else rights.may_write, "written")
+    check_graph_permission(graph, rights.may_append if is_merge else rights.may_write, "written")
     # A client must not learn whether a graph exists that it may not read.
-    if write.edit is GraphEdit.DROP and rights.may_read(name_of(graph)) and not staged.has_graph(graph):
+    if write.edit is GraphEdit.DROP and rights.may_read(graph_key(graph)) and not staged.has_graph(graph):
         raise GraphNotFound(f"there is no graph <{write.graph}>")
     if not is_merge:
-        staged.drop(graph)
+        staged.drop_graph(graph)
     if write.edit is GraphEdit.DROP:
         return
     if isinstance(graph, NamedNode):
-        staged.create(graph)
+        staged.create_graph(graph)
     # The triples are parsed as TriG, because rebuilding each quad with its graph takes ten times as long as parsing.
     graph_name = "" if write.graph is None else str(graph)
-    with contextlib.closing(parsed_quads((graph_name, "{", write.triples, "\n}"), base_iri)) as quads:
+    with contextlib.closing(parse_trig((graph_name, "{", write.triples, "\n}"), base_iri)) as quads:
         try:
             staged.insert(quads)
         except SyntaxError as error:
@@ -61,8 +61,8 @@ def _stage_graph_write(staged: StagedChanges, write: GraphWrite, base_iri: str) 
 
 def _stage_dataset_write(staged: StagedChanges, write: GraphWrite) -> None:
     if write.edit is not GraphEdit.MERGE:
-        restricted(Clear(All.ALL, drop=True, silent=True), write.rights)
+        apply_rights(ClearOperation(GraphWildcard.ALL, is_drop=True, silent=True), write.rights)
         graphs: list[Any] = [DefaultGraph(), *staged.named_graphs()]
         for graph in graphs:
-            staged.drop(graph)
+            staged.drop_graph(graph)
     staged.insert(pyoxigraph.parse(write.triples, format=RdfFormat.N_QUADS, rename_blank_nodes=True))

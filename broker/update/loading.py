@@ -10,7 +10,7 @@ from pyoxigraph import Quad, RdfFormat
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import RequestError
 from triplewire.broker.wire.depth import check_depth
-from triplewire.broker.wire.media import GRAPHS, rdf_format
+from triplewire.broker.wire.media import GRAPH_FORMATS, rdf_format
 
 # A LOAD blocks all later updates. Each network wait may take half of this time, and none starts after the other
 # half.
@@ -28,7 +28,7 @@ def load_document(url: str, limits: LimitsConfig) -> list[Quad]:
 
     try:
         content_type, data = _download(url, limits.body_bytes)
-        format_ = _format(content_type, url)
+        format_ = _detect_format(content_type, url)
         check_depth(data, format_, limits.nesting)
         return list(pyoxigraph.parse(data, format=format_, base_iri=url, rename_blank_nodes=True))
     except (httpx.HTTPError, httpx.InvalidURL, SyntaxError, ValueError) as error:
@@ -39,7 +39,7 @@ def _download(url: str, max_bytes: int) -> tuple[str | None, bytes]:
     """Return the content type and the body of a URL."""
     import httpx  # noqa: PLC0415
 
-    accept = ", ".join(format_.media_type for format_ in GRAPHS)
+    accept = ", ".join(format_.media_type for format_ in GRAPH_FORMATS)
     chunks: list[bytes] = []
     size, deadline = 0, time.monotonic() + _LOAD_TIMEOUT_S / 2
     with httpx.stream("GET", url, headers={"Accept": accept}, timeout=_LOAD_TIMEOUT_S / 2) as response:
@@ -59,7 +59,7 @@ def _download(url: str, max_bytes: int) -> tuple[str | None, bytes]:
         return response.headers.get("content-type"), b"".join(chunks)
 
 
-def _format(content_type: str | None, url: str) -> RdfFormat:
+def _detect_format(content_type: str | None, url: str) -> RdfFormat:
     """Return the RDF format that the content type names, or else the format of the URL's file extension."""
     format_by_extension = RdfFormat.from_extension(url.rpartition(".")[2].partition("?")[0])
     try:

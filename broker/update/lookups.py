@@ -18,61 +18,63 @@ from triplewire.broker.model import GraphName, Term
 from triplewire.broker.sparql.tree import Group, Optional
 
 from .staged import StagedChanges
-from .templates import Constant, Template, Variable
+from .templates import ConstantPlaceholder, QuadTemplate, TemplateVariable
 
 _MAX_DELTA_QUADS = 1000  # larger updates are evaluated in a reader process, which can be killed
 
 
 @dataclass(frozen=True, slots=True)
-class Lookup:
+class LookupPattern:
     """A WHERE clause that consists of one triple pattern with a known subject, possibly inside OPTIONAL."""
 
-    pattern: Template
-    optional: bool
+    pattern: QuadTemplate
+    is_optional: bool
 
     @classmethod
-    def read(cls, where: Group, base_iri: str) -> Lookup | None:
+    def from_where_clause(cls, where: Group, base_iri: str) -> LookupPattern | None:
         """Recognize a WHERE clause that is one triple of a known subject. Return None for any other."""
         only_element = where.elements[0] if len(where.elements) == 1 else None
-        pattern = Template.of_pattern(
+        pattern = QuadTemplate.from_pattern_group(
             only_element.group if isinstance(only_element, Optional) else where, base_iri
         )
         if pattern is None or len(pattern.quads) != 1:
             return None
         ((subject, predicate, object_, graph),) = pattern.quads
         is_supported = (
-            isinstance(subject, NamedNode | Constant)
-            and isinstance(predicate, NamedNode | Constant | Variable)
-            and isinstance(object_, NamedNode | Literal | Constant | Variable)
-            and isinstance(graph, DefaultGraph | NamedNode | Constant)
+            isinstance(subject, NamedNode | ConstantPlaceholder)
+            and isinstance(predicate, NamedNode | ConstantPlaceholder | TemplateVariable)
+            and isinstance(object_, NamedNode | Literal | ConstantPlaceholder | TemplateVariable)
+            and isinstance(graph, DefaultGraph | NamedNode | ConstantPlaceholder)
         )
         return cls(pattern, isinstance(only_element, Optional)) if is_supported else None
 
-    def bind(self, constants: Sequence[str]) -> Lookup:
+    def bind(self, constants: Sequence[str]) -> LookupPattern:
         """Return the pattern with the constants of a text filled in. Raise `ValueError` if one needs Oxigraph's parser."""
-        return Lookup(self.pattern.bind(constants), self.optional)
+        return LookupPattern(self.pattern.bind(constants), self.is_optional)
 
-    def solutions(
+    def find_solutions(
         self, staged: StagedChanges, default_graph: GraphName, quads_per_solution: int
     ) -> list[Mapping[str, Term | None]] | None:
         """Return the solutions of the pattern, or None if the templates would produce too many quads from them."""
         ((subject, predicate, object_, pattern_graph),) = self.pattern.quads
-        matches = staged.matching(
+        matches = staged.find_quads(
             subject,
-            None if isinstance(predicate, Variable) else predicate,
-            None if isinstance(object_, Variable) else object_,
+            None if isinstance(predicate, TemplateVariable) else predicate,
+            None if isinstance(object_, TemplateVariable) else object_,
             pattern_graph if isinstance(pattern_graph, NamedNode) else default_graph,
             _MAX_DELTA_QUADS // max(1, quads_per_solution),
         )
         if matches is None:
             return None
         # A blank node in the pattern is unrelated to the blank nodes in the templates.
-        object_variable = object_.name if isinstance(object_, Variable) and object_.name[0] != "\0" else None
+        object_variable = (
+            object_.name if isinstance(object_, TemplateVariable) and object_.name[0] != "\0" else None
+        )
         solutions: list[Mapping[str, Term | None]] = []
         for quad in matches:
             solution: dict[str, Term | None] = {}
-            if isinstance(predicate, Variable):
+            if isinstance(predicate, TemplateVariable):
                 solution[predicate.name] = quad.predicate
             if object_variable is None or solution.setdefault(object_variable, quad.object) == quad.object:
                 solutions.append(solution)
-        return solutions or ([{}] if self.optional else [])
+        return solutions or ([{}] if self.is_optional else [])

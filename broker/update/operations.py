@@ -18,15 +18,15 @@ from triplewire.broker.errors import SparqlSyntaxError
 from triplewire.broker.sparql import placeholders, tree
 from triplewire.broker.sparql.parser import Parsed, Rewriter, parse_update
 from triplewire.broker.sparql.prologue import Prologue, has_scheme
-from triplewire.broker.sparql.shapes import Shape, shape
-from triplewire.broker.sparql.texts import named_node_of
+from triplewire.broker.sparql.shapes import Shape, split_shape
+from triplewire.broker.sparql.texts import parse_named_node
 
-from .lookups import Lookup
+from .lookups import LookupPattern
 from .prepared import PreparedUpdate
-from .templates import GraphRef, Template, constant_node
+from .templates import GraphRef, QuadTemplate, decode_constant_placeholder
 
 
-class All(Enum):
+class GraphWildcard(Enum):
     """The targets NAMED and ALL of CLEAR and DROP, which stand for several graphs."""
 
     NAMED = "NAMED"
@@ -34,22 +34,22 @@ class All(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Data:
+class DataOperation:
     """An INSERT DATA or DELETE DATA operation."""
 
-    insert: bool
-    template: Template
+    is_insert: bool
+    template: QuadTemplate
 
 
-class Seen(NamedTuple):
+class VisibleGraphs(NamedTuple):
     """The graphs that a WHERE clause may see when the client's read rights are restricted."""
 
-    default: tuple[GraphRef, ...]
-    named: tuple[NamedNode, ...]
+    default_graphs: tuple[GraphRef, ...]
+    named_graphs: tuple[NamedNode, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Modify:
+class ModifyOperation:
     """A DELETE/INSERT operation, which fills its templates with the solutions of a WHERE clause.
 
     `where` is the clause's group, with its braces, in normal spelling. `base_declaration` is the request's
@@ -57,18 +57,18 @@ class Modify:
     specify.
     """
 
-    delete: Template | None
-    insert: Template | None
+    delete: QuadTemplate | None
+    insert: QuadTemplate | None
     where: str
     with_graph: NamedNode | None = None
     using: tuple[NamedNode, ...] = ()
     using_named: tuple[NamedNode, ...] = ()
-    prologue: str = ""
-    seen: Seen | None = None
-    lookup: Lookup | None = None  # set if the WHERE clause is a single pattern
+    base_declaration: str = ""
+    visible_graphs: VisibleGraphs | None = None
+    lookup: LookupPattern | None = None  # set if the WHERE clause is a single pattern
 
     @property
-    def templates(self) -> list[Template]:
+    def templates(self) -> list[QuadTemplate]:
         """The operation's DELETE and INSERT templates, as far as it has them."""
         return [template for template in (self.delete, self.insert) if template is not None]
 
@@ -78,22 +78,22 @@ class Modify:
         return tuple(dict.fromkeys(name for template in self.templates for name in template.variables))
 
     @property
-    def names_dataset(self) -> bool:
+    def has_dataset_clause(self) -> bool:
         """Whether the operation has a WITH or USING clause."""
         return self.with_graph is not None or bool(self.using or self.using_named)
 
 
 @dataclass(frozen=True, slots=True)
-class Clear:
+class ClearOperation:
     """A CLEAR or DROP operation."""
 
-    target: GraphRef | All
-    drop: bool
+    target: GraphRef | GraphWildcard
+    is_drop: bool
     silent: bool
 
 
 @dataclass(frozen=True, slots=True)
-class Create:
+class CreateOperation:
     """A CREATE GRAPH operation."""
 
     graph: NamedNode
@@ -101,17 +101,17 @@ class Create:
 
 
 @dataclass(frozen=True, slots=True)
-class Transfer:
+class TransferOperation:
     """An ADD, COPY or MOVE operation between two graphs."""
 
-    kind: str
+    keyword: str
     source: GraphRef
     target: GraphRef
     silent: bool
 
 
 @dataclass(frozen=True, slots=True)
-class Load:
+class LoadOperation:
     """A LOAD operation, which inserts the triples of a document from the web."""
 
     source: NamedNode
@@ -119,10 +119,12 @@ class Load:
     silent: bool
 
 
-Operation: TypeAlias = Data | Modify | Clear | Create | Transfer | Load
+Operation: TypeAlias = (
+    DataOperation | ModifyOperation | ClearOperation | CreateOperation | TransferOperation | LoadOperation
+)
 
 
-def read_operations(sparql: str, prefixes: Mapping[str, str], base_iri: str) -> tuple[Operation, ...]:
+def parse_operations(sparql: str, prefixes: Mapping[str, str], base_iri: str) -> tuple[Operation, ...]:
     """Parse an update into operations, without the cache of shapes.
 
     Raises:
@@ -139,41 +141,43 @@ def _build_operations(parsed: Parsed[list[tree.UpdateOperation]], base_iri: str)
 
 def _build_operation(node: tree.UpdateOperation, rewriter: Rewriter, base_iri: str) -> Operation:
     if isinstance(node, tree.DataUpdate):
-        return Data(node.insert, Template.read(node.data, base_iri))
+        return DataOperation(node.insert, QuadTemplate.from_block(node.data, base_iri))
     if isinstance(node, tree.GraphUpdate):
         return _build_graph_operation(node)
-    return Modify(
-        None if node.delete is None else Template.read(node.delete, base_iri),
-        None if node.insert is None else Template.read(node.insert, base_iri),
+    return ModifyOperation(
+        None if node.delete is None else QuadTemplate.from_block(node.delete, base_iri),
+        None if node.insert is None else QuadTemplate.from_block(node.insert, base_iri),
         rewriter.spelling(node.where.start, node.where.end),
-        None if node.with_graph is None else named_node_of(node.with_graph.text),
-        tuple([named_node_of(graph.text) for graph in node.using]),
-        tuple([named_node_of(graph.text) for graph in node.using_named]),
+        None if node.with_graph is None else parse_named_node(node.with_graph.text),
+        tuple([parse_named_node(graph.text) for graph in node.using]),
+        tuple([parse_named_node(graph.text) for graph in node.using_named]),
         node.base_declaration,
     )
 
 
 def _build_graph_operation(node: tree.GraphUpdate) -> Operation:
     if node.keyword in {"CLEAR", "DROP"}:
-        target = All(node.target) if node.target in {"NAMED", "ALL"} else _build_graph_ref(node.target)
-        return Clear(target, node.keyword == "DROP", node.silent)
+        target = (
+            GraphWildcard(node.target) if node.target in {"NAMED", "ALL"} else _build_graph_ref(node.target)
+        )
+        return ClearOperation(target, node.keyword == "DROP", node.silent)
     source, graph = _build_graph_ref(node.source), _build_graph_ref(node.target)
     if node.keyword == "CREATE" and isinstance(graph, NamedNode):
-        return Create(graph, node.silent)
+        return CreateOperation(graph, node.silent)
     if node.keyword == "LOAD" and isinstance(source, NamedNode):
-        return Load(source, graph, node.silent)
-    return Transfer(node.keyword, source, graph, node.silent)
+        return LoadOperation(source, graph, node.silent)
+    return TransferOperation(node.keyword, source, graph, node.silent)
 
 
 def _build_graph_ref(graph: tree.Constant | str | None) -> GraphRef:
-    return named_node_of(graph.text) if isinstance(graph, tree.Constant) else DefaultGraph()
+    return parse_named_node(graph.text) if isinstance(graph, tree.Constant) else DefaultGraph()
 
 
 # Applications have a few dozen updates. Only short texts have a shape, so the memory is bounded.
 _MAX_CACHED_SHAPES = 512
 
 
-class OperationReader:
+class OperationParser:
     """A parser from update text to operations, which caches the shapes of short updates. It is not thread-safe."""
 
     def __init__(self, prefixes: Mapping[str, str], base_iri: str) -> None:
@@ -181,26 +185,26 @@ class OperationReader:
         self._base_iri = base_iri
         self._shape_cache: OrderedDict[Shape, _CachedShape | None] = OrderedDict()
 
-    def read(self, sparql: str) -> tuple[Operation, ...]:
+    def parse(self, sparql: str) -> tuple[Operation, ...]:
         """Parse an update into operations. Raise `SparqlSyntaxError` or Oxigraph's `SyntaxError` if it is invalid."""
-        shaped = shape(sparql, self._default_prologue)
-        if shaped is not None and (cached := self._form(shaped[0])) is not None:
+        shaped = split_shape(sparql, self._default_prologue)
+        if shaped is not None and (cached := self._get_or_parse_shape(shaped[0])) is not None:
             try:
-                return cached.operations(shaped[1])
+                return cached.bind(shaped[1])
             except ValueError:
                 pass  # a constant needs Oxigraph's parser
-        return read_operations(sparql, self._default_prologue.prefixes, self._base_iri)
+        return parse_operations(sparql, self._default_prologue.prefixes, self._base_iri)
 
-    def prepared(self, sparql: str) -> tuple[PreparedUpdate, tuple[str, ...]] | None:
+    def find_prepared(self, sparql: str) -> tuple[PreparedUpdate, tuple[str, ...]] | None:
         """Return the prepared update for a text and the text's constants, or None if its shape has none in the cache."""
-        shaped = shape(sparql, self._default_prologue)
+        shaped = split_shape(sparql, self._default_prologue)
         cached = None if shaped is None else self._shape_cache.get(shaped[0])
         if shaped is None or cached is None or cached.prepared is None:
             return None
         self._shape_cache.move_to_end(shaped[0])
         return cached.prepared, shaped[1]
 
-    def _form(self, update_shape: Shape) -> _CachedShape | None:
+    def _get_or_parse_shape(self, update_shape: Shape) -> _CachedShape | None:
         if update_shape in self._shape_cache:
             self._shape_cache.move_to_end(update_shape)
             return self._shape_cache[update_shape]
@@ -216,12 +220,12 @@ class OperationReader:
             operations = _build_operations(parsed, self._base_iri)
         except (SparqlSyntaxError, SyntaxError):
             return None
-        parts: list[tuple[Data | Modify, placeholders.TextParts]] = []
+        parts: list[tuple[DataOperation | ModifyOperation, placeholders.TextParts]] = []
         for node, operation in zip(parsed.root, operations, strict=True):
-            if isinstance(operation, Data):
+            if isinstance(operation, DataOperation):
                 parts.append((operation, ()))
-            elif isinstance(operation, Modify) and isinstance(node, tree.ModifyUpdate):
-                lookup = Lookup.read(node.where, self._base_iri)
+            elif isinstance(operation, ModifyOperation) and isinstance(node, tree.ModifyUpdate):
+                lookup = LookupPattern.from_where_clause(node.where, self._base_iri)
                 parts.append(
                     (replace(operation, lookup=lookup), placeholders.split_at_constants(operation.where))
                 )
@@ -234,10 +238,10 @@ class OperationReader:
 class _CachedShape:
     """The parsed operations of a shape, each with its WHERE clause split at the constants."""
 
-    parts: tuple[tuple[Data | Modify, placeholders.TextParts], ...]
+    operations_with_where: tuple[tuple[DataOperation | ModifyOperation, placeholders.TextParts], ...]
     prepared: PreparedUpdate | None
 
-    def operations(self, constants: Sequence[str]) -> tuple[Operation, ...]:
+    def bind(self, constants: Sequence[str]) -> tuple[Operation, ...]:
         """Build the operations of the text that has these constants.
 
         Raises:
@@ -245,38 +249,45 @@ class _CachedShape:
         """
         if any(constant[0] == "<" and not has_scheme(constant) for constant in constants):
             raise ValueError("a relative IRI")
-        return tuple([_bind_operation(operation, where, constants) for operation, where in self.parts])
+        return tuple(
+            [_bind_operation(operation, where, constants) for operation, where in self.operations_with_where]
+        )
 
 
-def _prepare_operation(operation: Data | Modify) -> PreparedUpdate | None:
+def _prepare_operation(operation: DataOperation | ModifyOperation) -> PreparedUpdate | None:
     """Compile an operation to a prepared update, if it qualifies. Data operations do not, because parsing them is faster."""
-    if isinstance(operation, Data) or operation.lookup is None or operation.using or operation.using_named:
+    if (
+        isinstance(operation, DataOperation)
+        or operation.lookup is None
+        or operation.using
+        or operation.using_named
+    ):
         return None
     return PreparedUpdate.compile(operation.lookup, operation.delete, operation.insert, operation.with_graph)
 
 
 def _bind_operation(
-    operation: Data | Modify, where: placeholders.TextParts, constants: Sequence[str]
+    operation: DataOperation | ModifyOperation, where: placeholders.TextParts, constants: Sequence[str]
 ) -> Operation:
-    if isinstance(operation, Data):
-        return Data(operation.insert, operation.template.bind(constants))
+    if isinstance(operation, DataOperation):
+        return DataOperation(operation.is_insert, operation.template.bind(constants))
     delete, insert = operation.delete, operation.insert
-    return Modify(
+    return ModifyOperation(
         delete.bind(constants) if delete is not None else None,
         insert.bind(constants) if insert is not None else None,
         placeholders.fill(where, constants),
-        None if operation.with_graph is None else _node(operation.with_graph, constants),
-        tuple([_node(graph, constants) for graph in operation.using]),
-        tuple([_node(graph, constants) for graph in operation.using_named]),
-        operation.prologue,
+        None if operation.with_graph is None else _bind_graph_name(operation.with_graph, constants),
+        tuple([_bind_graph_name(graph, constants) for graph in operation.using]),
+        tuple([_bind_graph_name(graph, constants) for graph in operation.using_named]),
+        operation.base_declaration,
         lookup=None if operation.lookup is None else operation.lookup.bind(constants),
     )
 
 
-def _node(node: NamedNode, constants: Sequence[str]) -> NamedNode:
-    placeholder = constant_node(node)
+def _bind_graph_name(node: NamedNode, constants: Sequence[str]) -> NamedNode:
+    placeholder = decode_constant_placeholder(node)
     if isinstance(placeholder, NamedNode):
         return placeholder
-    term = placeholder.term(constants[placeholder.number])
+    term = placeholder.parse_term(constants[placeholder.index])
     assert isinstance(term, NamedNode), "the placeholder stands for an IRI"
     return term

@@ -18,12 +18,19 @@ from pyoxigraph import BlankNode, Quad
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.model import QuadDelta, Update
-from triplewire.broker.readers.engine_errors import engine_errors
-from triplewire.broker.sparql.long_texts import PIECE, joined, mentions, occurrences, pieces, sliced
-from triplewire.broker.sparql.prologue import DECLARATIONS, declarations, read_declarations
+from triplewire.broker.readers.engine_errors import translate_engine_errors
+from triplewire.broker.sparql.long_texts import (
+    CHUNK_CHARS,
+    contains_any,
+    count_occurrences,
+    iter_chunks,
+    join_in_chunks,
+    slice_in_chunks,
+)
+from triplewire.broker.sparql.prologue import DECLARATIONS, format_prefix_declarations, read_declarations
 
 from .staged import StagedChanges
-from .templates import parsed_quads
+from .templates import parse_trig
 from .validation import validate_update
 
 # A regular expression for the start of a GRAPH block. Compile it to ignore case.
@@ -55,7 +62,7 @@ class PlainDataPlanner:
         self._config = config
         self._limits = limits
         self._pause = pause
-        self._default_declarations = declarations(config.prefixes)
+        self._default_declarations = format_prefix_declarations(config.prefixes)
 
     def plan(self, store: pyoxigraph.Store, update: Update) -> QuadDelta | None:
         """Return the delta of an update, or None to leave the update to the next planner.
@@ -71,14 +78,14 @@ class PlainDataPlanner:
         is_insert, quads = data_block
         validate_update(update.sparql, update, self._limits)
         staged = StagedChanges(store, update.rights, self._pause)
-        with engine_errors(update.sparql, config.base_iri, config.prefixes, update=True):
+        with translate_engine_errors(update.sparql, config.base_iri, config.prefixes, update=True):
             try:
                 (staged.insert if is_insert else staged.delete)(quads)
             except SyntaxError:
                 return None
             finally:
                 quads.close()
-            return staged.delta()
+            return staged.build_delta()
 
 
 def plain_data_quads(sparql: str, default_declarations: str, base_iri: str) -> tuple[bool, list[Quad]] | None:
@@ -98,22 +105,26 @@ def _open_data_block(
 ) -> tuple[bool, Generator[Quad]] | None:
     """Recognize a plain data block. Return whether it inserts, and a lazy parser that may raise `SyntaxError`."""
     match = _DATA_UPDATE.fullmatch(sparql)
-    body = convert_body_to_trig(sliced(sparql, *match.span("body"))) if match is not None else None
+    body = convert_body_to_trig(slice_in_chunks(sparql, *match.span("body"))) if match is not None else None
     if match is None or body is None:
         return None
     # Parsing the default declarations takes as long as parsing two triples, so they are left out if they are unused.
-    needs_defaults = len(body) > PIECE or any(map(body.__contains__, _list_prefixes(default_declarations)))
+    needs_defaults = len(body) > CHUNK_CHARS or any(
+        map(body.__contains__, _list_prefixes(default_declarations))
+    )
     prologue = f"{default_declarations if needs_defaults else ''} {match['prologue']}\n"
-    quads = parsed_quads((prologue, body), base_iri)
+    quads = parse_trig((prologue, body), base_iri)
     is_insert = match["kind"].upper() == "INSERT"
     return is_insert, quads if is_insert else _reject_blank_nodes(quads)
 
 
 def convert_body_to_trig(body: str) -> str | None:
     """Return the body of a data block as TriG, or None if only a full parse could show that it means the same."""
-    if mentions(body, *_DIRECTIVE_KEYWORDS) and any(_DIRECTIVE.search(chunk) for chunk in pieces(body)):
+    if contains_any(body, *_DIRECTIVE_KEYWORDS) and any(
+        _DIRECTIVE.search(chunk) for chunk in iter_chunks(body)
+    ):
         return None
-    brace_counts = occurrences(body, "{"), occurrences(body, "}")
+    brace_counts = count_occurrences(body, "{"), count_occurrences(body, "}")
     if brace_counts == (0, 0):
         return _add_final_dot(body)
     if brace_counts == (1, 1) and _LEADING_GRAPH_BLOCK.match(body) and _last_nonspace_character(body) == "}":
@@ -125,11 +136,11 @@ def _add_final_dot(body: str) -> str:
     if _last_nonspace_character(body) in {".", ""}:
         return body
     # The dot gets its own line, because the body may end in a comment.
-    return f"{body}\n." if len(body) <= PIECE else joined((body, "\n."))
+    return f"{body}\n." if len(body) <= CHUNK_CHARS else join_in_chunks((body, "\n."))
 
 
 def _last_nonspace_character(text: str) -> str:
-    return (text[-PIECE:].rstrip() or text.rstrip())[-1:]
+    return (text[-CHUNK_CHARS:].rstrip() or text.rstrip())[-1:]
 
 
 @lru_cache(maxsize=8)

@@ -27,17 +27,26 @@ from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad, QuerySolutions
 
 from triplewire.broker.errors import RequestError, RequestTooLarge
 from triplewire.broker.model import QuadDelta, Term
-from triplewire.broker.readers.rehearsal import BLANK, NOTE, rehearsed
-from triplewire.broker.rights import ALL, Rights
+from triplewire.broker.readers.dry_run import BLANK_NODE_FUNCTION, RECORD_FUNCTION, execute_dry_run
+from triplewire.broker.rights import ALL_RIGHTS, Rights
 from triplewire.broker.sparql import placeholders
 from triplewire.broker.sparql.long_values import LongValues
 from triplewire.broker.sparql.translation import translate_pattern
 
-from .canonical import check_lengths
-from .operations import All, Clear, Create, Data, Load, Modify, Operation, Transfer
-from .restriction import NOWHERE, only_named
+from .authorization import HIDDEN_GRAPH, restrict_named_graphs
+from .canonical import check_term_lengths
+from .operations import (
+    ClearOperation,
+    CreateOperation,
+    DataOperation,
+    GraphWildcard,
+    LoadOperation,
+    ModifyOperation,
+    Operation,
+    TransferOperation,
+)
 from .staged import StagedChanges
-from .templates import GraphRef, without_placeholders
+from .templates import GraphRef, reject_placeholders
 
 Solution: TypeAlias = Mapping[str, Term | None]
 SolveFunction: TypeAlias = Callable[[str, Mapping[str, Any]], Iterable[Iterable[Term | None]]]
@@ -46,7 +55,7 @@ _UNBOUND_MARKER = NamedNode(f"{placeholders.NAMESPACE}unbound")
 _BLANK_VARIABLE_PREFIX = "triplewire_blank_"
 
 
-class Solving(NamedTuple):
+class WhereSolvers(NamedTuple):
     """The functions with which an `UpdatePlan` evaluates WHERE clauses.
 
     Attributes:
@@ -57,12 +66,12 @@ class Solving(NamedTuple):
     """
 
     solve: SolveFunction
-    rehearse: SolveFunction
+    dry_run: SolveFunction
     pause: Callable[[], None] | None = None
-    rows: LongValues | None = None
+    long_values: LongValues | None = None
 
 
-def solved(
+def select_solutions(
     store: pyoxigraph.Store, sparql: str, options: Mapping[str, Any]
 ) -> Iterable[Iterable[Term | None]]:
     """Evaluate a SELECT on the calling thread, and return its solutions."""
@@ -93,11 +102,11 @@ class UpdatePlan:
         prologue: str,
         operations: Sequence[Operation],
         base_iri: str,
-        rights: Rights = ALL,
-        solving: Solving | None = None,
+        rights: Rights = ALL_RIGHTS,
+        solvers: WhereSolvers | None = None,
     ) -> None:
-        self._solve, self._dry_run, self._pause, self._rows = solving or Solving(
-            partial(solved, store), partial(rehearsed, store)
+        self._solve, self._dry_run, self._pause, self._long_values = solvers or WhereSolvers(
+            partial(select_solutions, store), partial(execute_dry_run, store)
         )
         self._store = store
         self._prologue = prologue
@@ -107,7 +116,7 @@ class UpdatePlan:
         self._staged = StagedChanges(store, rights, self._pause)
         self._dry_run_solutions: dict[int, list[Solution]] | None = None
 
-    def delta(self) -> QuadDelta:
+    def compute_delta(self) -> QuadDelta:
         """Return the net delta of all operations.
 
         Raises:
@@ -117,7 +126,7 @@ class UpdatePlan:
         try:
             return self._stage_operations()
         except _NeedsDryRunError:
-            if self._rows is not None:
+            if self._long_values is not None:
                 raise RequestTooLarge(
                     "a VALUES block of this size must be in the first operation that has a WHERE"
                 ) from None
@@ -127,12 +136,14 @@ class UpdatePlan:
 
     def _record_solutions_by_dry_run(self) -> dict[int, list[Solution]]:
         """Execute the request as a dry run, and return the solutions of each operation by the operation's index."""
-        operation_texts = [_written(index, operation) for index, operation in enumerate(self._operations)]
+        operation_texts = [
+            _serialize_for_dry_run(index, operation) for index, operation in enumerate(self._operations)
+        ]
         base = next(
             (
-                operation.prologue
+                operation.base_declaration
                 for operation in self._operations
-                if isinstance(operation, Modify) and operation.prologue
+                if isinstance(operation, ModifyOperation) and operation.base_declaration
             ),
             "",
         )
@@ -143,7 +154,7 @@ class UpdatePlan:
         solutions_by_operation: dict[int, list[Solution]] = defaultdict(list)
         for index, *values in rows:
             assert isinstance(index, Literal)
-            check_lengths(values)
+            check_term_lengths(values)
             operation_index = int(index.value)
             pairs = zip(_list_recorded_variables(self._operations[operation_index]), values, strict=True)
             solutions_by_operation[operation_index].append(
@@ -154,31 +165,31 @@ class UpdatePlan:
     def _stage_operations(self) -> QuadDelta:
         for index, operation in enumerate(self._operations):
             match operation:
-                case Data():
+                case DataOperation():
                     self._stage_data(index, operation)
-                case Modify():
+                case ModifyOperation():
                     self._stage_modify(index, operation)
-                case Clear():
+                case ClearOperation():
                     self._stage_clear(operation)
-                case Create():
+                case CreateOperation():
                     self._stage_create(operation)
-                case Transfer():
+                case TransferOperation():
                     self._stage_transfer(operation)
-                case Load():
+                case LoadOperation():
                     raise AssertionError("documents are fetched before a plan is made")
-        return self._staged.delta()
+        return self._staged.build_delta()
 
-    def _stage_data(self, index: int, operation: Data) -> None:
+    def _stage_data(self, index: int, operation: DataOperation) -> None:
         values: Solution = {}
-        if self._dry_run_solutions is not None and operation.template.blanks:
+        if self._dry_run_solutions is not None and operation.template.blank_variables:
             (values,) = self._dry_run_solutions[index]
         quads = operation.template.fill(values, DefaultGraph())
-        if operation.insert:
-            self._staged.insert(without_placeholders(quads))
+        if operation.is_insert:
+            self._staged.insert(reject_placeholders(quads))
         else:
             self._staged.delete(quads)
 
-    def _stage_modify(self, index: int, operation: Modify) -> None:
+    def _stage_modify(self, index: int, operation: ModifyOperation) -> None:
         default_graph = operation.with_graph or DefaultGraph()
         delete, insert = operation.delete, operation.insert
         solutions = self._find_solutions(index, operation)
@@ -190,12 +201,12 @@ class UpdatePlan:
             )
         if insert is not None:
             self._staged.insert(
-                without_placeholders(
+                reject_placeholders(
                     quad for solution in solutions for quad in insert.fill(solution, default_graph)
                 )
             )
 
-    def _find_solutions(self, index: int, operation: Modify) -> Iterable[Solution]:
+    def _find_solutions(self, index: int, operation: ModifyOperation) -> Iterable[Solution]:
         if self._dry_run_solutions is not None:
             return self._dry_run_solutions.get(index, [])
         solutions = self._find_solutions_by_lookup(operation)
@@ -203,73 +214,76 @@ class UpdatePlan:
             return solutions
         if not self._staged.is_empty:
             raise _NeedsDryRunError
-        return self._select(operation)
+        return self._find_solutions_by_select(operation)
 
-    def _find_solutions_by_lookup(self, operation: Modify) -> Iterable[Solution] | None:
-        if operation.lookup is None or self._rows is not None:
+    def _find_solutions_by_lookup(self, operation: ModifyOperation) -> Iterable[Solution] | None:
+        if operation.lookup is None or self._long_values is not None:
             return None
-        if operation.seen is not None or operation.using or operation.using_named:
+        if operation.visible_graphs is not None or operation.using or operation.using_named:
             return None
         quads_per_solution = sum(len(template.quads) for template in operation.templates)
-        return operation.lookup.solutions(
+        return operation.lookup.find_solutions(
             self._staged, operation.with_graph or DefaultGraph(), quads_per_solution
         )
 
-    def _select(self, operation: Modify) -> Iterator[Solution]:
+    def _find_solutions_by_select(self, operation: ModifyOperation) -> Iterator[Solution]:
         variables = operation.variables
         projection = " ".join([f"?{name}" for name in variables]) or "(1 AS ?solution)"
         options: dict[str, Any] = {"base_iri": self._base_iri}
-        if operation.seen is not None:
-            options["default_graph"] = list(operation.seen.default)
-            options["named_graphs"] = list(operation.seen.named)
+        if operation.visible_graphs is not None:
+            options["default_graph"] = list(operation.visible_graphs.default_graphs)
+            options["named_graphs"] = list(operation.visible_graphs.named_graphs)
         elif operation.using or operation.using_named:
             options["default_graph"] = list(operation.using)
             options["named_graphs"] = list(operation.using_named)
         elif operation.with_graph is not None:
             options["default_graph"] = operation.with_graph
         translated = translate_pattern(operation.where)
-        for where in [translated] if self._rows is None else self._rows.parts(translated):
+        for where in (
+            [translated] if self._long_values is None else self._long_values.batched_patterns(translated)
+        ):
             for row in self._solve(
-                f"{self._prologue} {operation.prologue} SELECT {projection} WHERE {where}", options
+                f"{self._prologue} {operation.base_declaration} SELECT {projection} WHERE {where}", options
             ):
-                check_lengths(row)
+                check_term_lengths(row)
                 yield dict(zip(variables, row, strict=False))
 
-    def _stage_clear(self, operation: Clear) -> None:
-        if isinstance(operation.target, All):
+    def _stage_clear(self, operation: ClearOperation) -> None:
+        if isinstance(operation.target, GraphWildcard):
             targets: list[Any] = list(self._staged.named_graphs())
-            if operation.target is All.ALL:
+            if operation.target is GraphWildcard.ALL:
                 targets.append(DefaultGraph())
         else:
             targets = [operation.target]
             if not operation.silent:
                 self._require_graph(operation.target)
         for graph in targets:
-            if operation.drop:
-                self._staged.drop(graph)
+            if operation.is_drop:
+                self._staged.drop_graph(graph)
             else:
-                self._staged.clear(graph)
+                self._staged.clear_graph(graph)
 
-    def _stage_create(self, operation: Create) -> None:
+    def _stage_create(self, operation: CreateOperation) -> None:
         if self._staged.has_graph(operation.graph) and not operation.silent:
             raise _make_update_error(f"the graph {operation.graph} already exists")
-        self._staged.create(operation.graph)
+        self._staged.create_graph(operation.graph)
 
-    def _stage_transfer(self, operation: Transfer) -> None:
+    def _stage_transfer(self, operation: TransferOperation) -> None:
         """Stage an ADD, COPY or MOVE (SPARQL 1.1 Update, 3.2.3 to 3.2.5). Nothing happens if both graphs are the same."""
         source, target = operation.source, operation.target
         if source == target:
             return
         quads = [
-            Quad(quad.subject, quad.predicate, quad.object, target) for quad in self._staged.quads(source)
+            Quad(quad.subject, quad.predicate, quad.object, target)
+            for quad in self._staged.list_quads(source)
         ]
-        if operation.kind != "ADD":
-            self._staged.drop(target)
+        if operation.keyword != "ADD":
+            self._staged.drop_graph(target)
         self._staged.insert(quads)
-        if operation.kind == "MOVE":
+        if operation.keyword == "MOVE":
             if not operation.silent:
                 self._require_graph(source)
-            self._staged.drop(source)
+            self._staged.drop_graph(source)
 
     def _require_graph(self, graph: GraphRef) -> None:
         if not self._staged.has_graph(graph):
@@ -280,43 +294,43 @@ def _make_update_error(reason: str) -> RequestError:
     return RequestError(f"the update failed: {reason}", code="update_failed")
 
 
-def _written(index: int, operation: Operation) -> str:
+def _serialize_for_dry_run(index: int, operation: Operation) -> str:
     """Return the text of an operation in a dry run. `index` is the operation's position in the request."""
     match operation:
-        case Modify():
+        case ModifyOperation():
             return _serialize_with_recording(index, operation)
-        case Data(insert=True, template=template) if template.blanks:
-            return _serialize_with_recording(index, Modify(None, template, "{}"))
-        case Data(insert, template):
-            return f"{'INSERT' if insert else 'DELETE'} DATA {{ {template.text('')} }}"
-        case Clear(target, drop, silent):
-            return f"{'DROP' if drop else 'CLEAR'} {_format_silent(silent)} {_graph(target)}"
-        case Create(graph, silent):
-            return f"CREATE {_format_silent(silent)} {_graph(graph)}"
-        case Transfer(kind, source, target, silent):
-            return f"{kind} {_format_silent(silent)} {_graph(source)} TO {_graph(target)}"
-        case Load():
+        case DataOperation(is_insert=True, template=template) if template.blank_variables:
+            return _serialize_with_recording(index, ModifyOperation(None, template, "{}"))
+        case DataOperation(insert, template):
+            return f"{'INSERT' if insert else 'DELETE'} DATA {{ {template.to_sparql('')} }}"
+        case ClearOperation(target, drop, silent):
+            return f"{'DROP' if drop else 'CLEAR'} {_format_silent(silent)} {_format_graph(target)}"
+        case CreateOperation(graph, silent):
+            return f"CREATE {_format_silent(silent)} {_format_graph(graph)}"
+        case TransferOperation(kind, source, target, silent):
+            return f"{kind} {_format_silent(silent)} {_format_graph(source)} TO {_format_graph(target)}"
+        case LoadOperation():
             raise AssertionError("documents are fetched before a plan is made")
 
 
-def _serialize_with_recording(index: int, operation: Modify) -> str:
+def _serialize_with_recording(index: int, operation: ModifyOperation) -> str:
     """Return the text of an operation whose WHERE clause also creates its blank nodes and records each solution."""
-    blanks = operation.insert.blanks if operation.insert is not None else ()
+    blanks = operation.insert.blank_variables if operation.insert is not None else ()
     blank_bindings = [
-        f"BIND({BLANK}({position}) AS ?{_BLANK_VARIABLE_PREFIX}{name[1:]})"
+        f"BIND({BLANK_NODE_FUNCTION}({position}) AS ?{_BLANK_VARIABLE_PREFIX}{name[1:]})"
         for position, name in enumerate(blanks)
     ]
     values = [f"COALESCE(?{name}, <{_UNBOUND_MARKER.value}>)" for name in operation.variables]
     values += [f"?{_BLANK_VARIABLE_PREFIX}{name[1:]}" for name in blanks]
     arguments = ", ".join([str(index), *values])
     projection = " ".join(f"?{name}" for name in operation.variables) or "(1 AS ?triplewire_solution)"
-    record_call = f"BIND({NOTE}({arguments}) AS ?triplewire_noted)"
+    record_call = f"BIND({RECORD_FUNCTION}({arguments}) AS ?triplewire_noted)"
     parts = [f"WITH {operation.with_graph}"] if operation.with_graph is not None else []
     if operation.delete is not None:
-        parts.append(f"DELETE {{ {operation.delete.text('')} }}")
+        parts.append(f"DELETE {{ {operation.delete.to_sparql('')} }}")
     if operation.insert is not None:
-        parts.append(f"INSERT {{ {operation.insert.text(_BLANK_VARIABLE_PREFIX)} }}")
-    using, where = _dataset(operation)
+        parts.append(f"INSERT {{ {operation.insert.to_sparql(_BLANK_VARIABLE_PREFIX)} }}")
+    using, where = _build_using_clauses(operation)
     where = translate_pattern(where)
     parts += using
     parts.append(
@@ -325,14 +339,19 @@ def _serialize_with_recording(index: int, operation: Modify) -> str:
     return " ".join(parts)
 
 
-def _dataset(operation: Modify) -> tuple[list[str], str]:
+def _build_using_clauses(operation: ModifyOperation) -> tuple[list[str], str]:
     """Return the USING and USING NAMED clauses of an operation, and its WHERE clause restricted to the visible graphs."""
     default_graphs, named_graphs = operation.using, operation.using_named
-    if operation.seen is not None:
-        if DefaultGraph() in operation.seen.default:  # USING can't name the default graph
-            return [], only_named(operation.where, operation.seen.named)
-        default_graphs = tuple(graph for graph in operation.seen.default if isinstance(graph, NamedNode))
-        default_graphs, named_graphs = default_graphs or (NOWHERE,), operation.seen.named
+    if operation.visible_graphs is not None:
+        if DefaultGraph() in operation.visible_graphs.default_graphs:  # USING can't name the default graph
+            return [], restrict_named_graphs(operation.where, operation.visible_graphs.named_graphs)
+        default_graphs = tuple(
+            graph for graph in operation.visible_graphs.default_graphs if isinstance(graph, NamedNode)
+        )
+        default_graphs, named_graphs = (
+            default_graphs or (HIDDEN_GRAPH,),
+            operation.visible_graphs.named_graphs,
+        )
     using = [f"USING {graph}" for graph in default_graphs] + [
         f"USING NAMED {graph}" for graph in named_graphs
     ]
@@ -340,17 +359,17 @@ def _dataset(operation: Modify) -> tuple[list[str], str]:
 
 
 def _list_recorded_variables(operation: Operation) -> tuple[str, ...]:
-    if isinstance(operation, Data):
-        return operation.template.blanks
-    assert isinstance(operation, Modify)
-    return (*operation.variables, *(operation.insert.blanks if operation.insert is not None else ()))
+    if isinstance(operation, DataOperation):
+        return operation.template.blank_variables
+    assert isinstance(operation, ModifyOperation)
+    return (*operation.variables, *(operation.insert.blank_variables if operation.insert is not None else ()))
 
 
 def _format_silent(silent: bool) -> str:
     return "SILENT" if silent else ""
 
 
-def _graph(graph: GraphRef | All) -> str:
-    if isinstance(graph, All):
+def _format_graph(graph: GraphRef | GraphWildcard) -> str:
+    if isinstance(graph, GraphWildcard):
         return graph.value
     return f"GRAPH {graph}" if isinstance(graph, NamedNode) else "DEFAULT"

@@ -23,13 +23,13 @@ import pyoxigraph
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.model import QuadDelta, Update
-from triplewire.broker.readers.engine_errors import engine_errors
-from triplewire.broker.sparql.long_values import without_rows
-from triplewire.broker.sparql.network_access import allow_remote
+from triplewire.broker.readers.engine_errors import translate_engine_errors
+from triplewire.broker.sparql.long_values import extract_long_values
+from triplewire.broker.sparql.network_access import restrict_remote_access
 
+from .general_planner import GeneralPlanner, WhereEvaluator
 from .loading import load_document
 from .plain_data import PlainDataPlanner
-from .planner import Planner, WhereEvaluator
 from .prepared import PreparedUpdatePlanner
 from .short_data import ShortDataPlanner
 from .validation import validate_update
@@ -51,10 +51,12 @@ def build_planners(
     config: SparqlConfig, limits: LimitsConfig, evaluator: WhereEvaluator | None = None
 ) -> tuple[UpdatePlanner, ...]:
     """Build the planners in the order in which to try them. The last planner never returns None."""
-    general = Planner(config.base_iri, config.prefixes, partial(load_document, limits=limits), evaluator)
+    general = GeneralPlanner(
+        config.base_iri, config.prefixes, partial(load_document, limits=limits), evaluator
+    )
     return (
         ShortDataPlanner(config, limits.nesting),
-        PreparedUpdatePlanner(general.parser.prepared),
+        PreparedUpdatePlanner(general.parser.find_prepared),
         PlainDataPlanner(config, limits, None if evaluator is None else evaluator.pause),
         GuardedGeneralPlanner(general, config, limits),
     )
@@ -63,7 +65,7 @@ def build_planners(
 class GuardedGeneralPlanner:
     """The general planner behind the checks that an untrusted text needs, with Oxigraph's exceptions translated."""
 
-    def __init__(self, general: Planner, config: SparqlConfig, limits: LimitsConfig) -> None:
+    def __init__(self, general: GeneralPlanner, config: SparqlConfig, limits: LimitsConfig) -> None:
         self._general = general
         self._config = config
         self._limits = limits
@@ -71,10 +73,10 @@ class GuardedGeneralPlanner:
     def plan(self, store: pyoxigraph.Store, update: Update) -> QuadDelta:
         """Validate an update, check the hosts that it contacts, and return its delta."""
         config = self._config
-        sparql, long_values = without_rows(update.sparql) or (update.sparql, None)
+        sparql, long_values = extract_long_values(update.sparql) or (update.sparql, None)
         validate_update(sparql, update, self._limits)
-        with engine_errors(sparql, config.base_iri, config.prefixes, update=True):
-            sparql = allow_remote(sparql, config)
+        with translate_engine_errors(sparql, config.base_iri, config.prefixes, update=True):
+            sparql = restrict_remote_access(sparql, config)
             if sparql is not update.sparql:
                 update = replace(update, sparql=sparql)
-            return self._general.update(store, update, long_values)
+            return self._general.compute_delta(store, update, long_values)

@@ -21,11 +21,11 @@ import pyoxigraph
 from pyoxigraph import NamedNode, Quad
 
 from triplewire.broker.model import QuadDelta, Update
-from triplewire.broker.rights import ALL
-from triplewire.broker.sparql.long_texts import PIECE
+from triplewire.broker.rights import ALL_RIGHTS
+from triplewire.broker.sparql.long_texts import CHUNK_CHARS
 
-from .canonical import may_change
-from .lookups import Lookup
+from .canonical import may_be_noncanonical
+from .lookups import LookupPattern
 from .slots import (
     DEFAULT_GRAPH,
     CompiledPattern,
@@ -34,7 +34,7 @@ from .slots import (
     SlotTable,
     UnsupportedPatternError,
 )
-from .templates import Template, constant_node
+from .templates import QuadTemplate, decode_constant_placeholder
 
 # Larger updates are evaluated in a reader process, which can be killed.
 _MAX_DELTA_QUADS = 1000
@@ -53,9 +53,9 @@ class PreparedUpdatePlanner:
     def plan(self, store: pyoxigraph.Store, update: Update) -> QuadDelta | None:
         """Return the delta of an update, or None to leave the update to the next planner."""
         if (
-            len(update.sparql) > PIECE
+            len(update.sparql) > CHUNK_CHARS
             or "DATA" in update.sparql
-            or (update.rights is not ALL and update.rights != ALL)
+            or (update.rights is not ALL_RIGHTS and update.rights != ALL_RIGHTS)
             or update.using_graphs
             or update.using_named_graphs
         ):
@@ -83,10 +83,16 @@ class PreparedUpdate:
 
     @classmethod
     def compile(
-        cls, lookup: Lookup, delete: Template | None, insert: Template | None, with_graph: NamedNode | None
+        cls,
+        lookup: LookupPattern,
+        delete: QuadTemplate | None,
+        insert: QuadTemplate | None,
+        with_graph: NamedNode | None,
     ) -> PreparedUpdate | None:
         """Compile an operation that was parsed with placeholders for its constants. Return None if it is unsupported."""
-        allocator = SlotAllocator(DEFAULT_GRAPH if with_graph is None else constant_node(with_graph))
+        allocator = SlotAllocator(
+            DEFAULT_GRAPH if with_graph is None else decode_constant_placeholder(with_graph)
+        )
         try:
             where = CompiledPattern.compile(lookup.pattern.quads[0], allocator)
             delete_slots, insert_slots = (
@@ -97,7 +103,7 @@ class PreparedUpdate:
             return None
         table = allocator.build_table()
         graph_slots = {graph for *_, graph in insert_slots if table.fixed_terms[graph] != DEFAULT_GRAPH}
-        return cls(table, where, lookup.optional, delete_slots, insert_slots, tuple(graph_slots))
+        return cls(table, where, lookup.is_optional, delete_slots, insert_slots, tuple(graph_slots))
 
     def compute_delta(self, store: pyoxigraph.Store, constants: Sequence[str]) -> QuadDelta | None:
         """Return the delta of the text that has these constants, or None if it needs the general planner.
@@ -107,7 +113,7 @@ class PreparedUpdate:
         """
         slots = self.slot_table.fill(constants)
         for slot in self.slot_table.written_object_slots:
-            if may_change(slots[slot]):
+            if may_be_noncanonical(slots[slot]):
                 return None
         for slot in self.target_graph_slots:
             if not store.contains_named_graph(slots[slot]):  # the update would create the graph

@@ -10,7 +10,7 @@ from typing import TypeVar
 
 from pyoxigraph import Quad
 
-from triplewire.broker.journal.quad_lines import lines, read_lines
+from triplewire.broker.journal.quad_lines import parse_quads, serialize_quads
 
 _T = TypeVar("_T")
 _SHARD_COUNT = 251
@@ -25,7 +25,7 @@ class _LargeQuadSet(AbstractSet[Quad]):
         return frozenset(items)
 
 
-class ShardedQuads(_LargeQuadSet):
+class ShardedQuadSet(_LargeQuadSet):
     """A set of deleted quads, split into many small sets. It holds objects, because some stored quads can't be serialized."""
 
     def __init__(self) -> None:
@@ -61,7 +61,7 @@ class ShardedQuads(_LargeQuadSet):
                 shard.pop()
 
 
-class PackedQuads(_LargeQuadSet):
+class CompressedQuadSet(_LargeQuadSet):
     """A set of inserted quads, held as compressed N-Quads that are parsed again on each iteration.
 
     As Python objects, the quads would take as much memory again as they do in the store.
@@ -77,7 +77,7 @@ class PackedQuads(_LargeQuadSet):
     def update(self, quads: Collection[Quad]) -> None:
         """Add quads to the set. Raise `MalformedRequest` if a quad can't be serialized."""
         new_lines = []
-        for line in lines(quads).split(b"\n")[:-1]:
+        for line in serialize_quads(quads).split(b"\n")[:-1]:
             digest = _hash_line(line)
             shard = self._digest_shards[digest[0]]
             if digest not in shard:
@@ -100,7 +100,7 @@ class PackedQuads(_LargeQuadSet):
         removed = self._removed_quads
         for block in self._compressed_blocks:
             # The parser must not outlive this step, because it is bound to the thread that created it.
-            quads = list(read_lines(zlib.decompress(block)))
+            quads = list(parse_quads(zlib.decompress(block)))
             yield from [quad for quad in quads if quad not in removed] if removed else quads
 
     def __len__(self) -> int:

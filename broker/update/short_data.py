@@ -18,11 +18,11 @@ from pyoxigraph import NamedNode, RdfFormat
 
 from triplewire.broker.config import SparqlConfig
 from triplewire.broker.model import QuadDelta, Update
-from triplewire.broker.rights import ALL, name_of
-from triplewire.broker.sparql.guard import JENA_MARKS
-from triplewire.broker.sparql.prologue import DECLARATIONS, declarations
+from triplewire.broker.rights import ALL_RIGHTS, graph_key
+from triplewire.broker.sparql.guard import JENA_IRI_MARKERS
+from triplewire.broker.sparql.prologue import DECLARATIONS, format_prefix_declarations
 
-from .canonical import are_canonical, canonical
+from .canonical import are_canonical, canonicalize_quads
 from .plain_data import GRAPH_BLOCK_START
 
 # An update of this size is parsed in a few milliseconds, so the planner need not pause for other threads.
@@ -42,11 +42,11 @@ _NO_QUADS: frozenset[pyoxigraph.Quad] = frozenset()
 class ShortDataPlanner:
     """Fast planner for a short INSERT DATA into one graph."""
 
-    def __init__(self, config: SparqlConfig, nesting: int) -> None:
+    def __init__(self, config: SparqlConfig, max_nesting: int) -> None:
         self._base_iri = config.base_iri
-        self._default_declarations = f"{declarations(config.prefixes)} "
-        self._names = tuple(f"{name}:" for name in config.prefixes)
-        self._max_brackets = nesting - _ENCLOSING_BRACES
+        self._default_declarations = f"{format_prefix_declarations(config.prefixes)} "
+        self._default_prefixes = tuple(f"{name}:" for name in config.prefixes)
+        self._max_brackets = max_nesting - _ENCLOSING_BRACES
 
     def plan(self, store: pyoxigraph.Store, update: Update) -> QuadDelta | None:
         """Return the delta of an update, or None to leave the update to the next planner."""
@@ -57,12 +57,12 @@ class ShortDataPlanner:
         prologue, default_graph_block, named_graph_block = match.groups()
         block, text_contains = default_graph_block or named_graph_block, text.__contains__
         if sum(map(block.count, _OPENING_BRACKETS)) > self._max_brackets or any(
-            map(text_contains, JENA_MARKS)
+            map(text_contains, JENA_IRI_MARKERS)
         ):
             return None
         # Parsing the default declarations takes as long as parsing two triples, so they are left out if they are
         # unused.
-        defaults = self._default_declarations if any(map(block.__contains__, self._names)) else ""
+        defaults = self._default_declarations if any(map(block.__contains__, self._default_prefixes)) else ""
         try:
             document = f"{defaults}{prologue}{block}".encode()
             quads = list(pyoxigraph.parse(document, _TRIG, base_iri=self._base_iri, rename_blank_nodes=True))
@@ -71,13 +71,13 @@ class ShortDataPlanner:
         if not quads:
             return None
         if not are_canonical(quads):
-            quads = canonical(quads)
+            quads = canonicalize_quads(quads)
         new_quads = frozenset(filterfalse(store.__contains__, quads))
-        if named_graph_block is None and update.rights is ALL:
+        if named_graph_block is None and update.rights is ALL_RIGHTS:
             return QuadDelta(new_quads, _NO_QUADS)
         graph = quads[0].graph_name
-        if not update.rights.may_append(name_of(graph)):
+        if not update.rights.may_append(graph_key(graph)):
             return None
         if isinstance(graph, NamedNode) and not store.contains_named_graph(graph):
-            return QuadDelta(new_quads, _NO_QUADS, implied=frozenset({graph}))
+            return QuadDelta(new_quads, _NO_QUADS, implied_graphs=frozenset({graph}))
         return QuadDelta(new_quads, _NO_QUADS)

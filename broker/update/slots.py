@@ -17,9 +17,9 @@ import pyoxigraph
 from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad
 
 from triplewire.broker.model import Term
-from triplewire.broker.sparql.guard import JENA_MARKS
+from triplewire.broker.sparql.guard import JENA_IRI_MARKERS
 
-from .templates import Constant, Place, Template, Variable
+from .templates import ConstantPlaceholder, QuadTemplate, TemplateTerm, TemplateVariable
 
 QuadSlots: TypeAlias = tuple[int, int, int, int]  # the slots of a subject, predicate, object and graph
 
@@ -35,7 +35,7 @@ class SlotTable:
     """The initial content of a shape's slots, and the slots that receive the constants of a text."""
 
     fixed_terms: tuple[Term | DefaultGraph | None, ...]
-    constant_slots: tuple[tuple[int, Constant], ...]
+    constant_slots: tuple[tuple[int, ConstantPlaceholder], ...]
     written_object_slots: tuple[int, ...]  # may hold literals that an update writes
 
     def fill(self, constants: Sequence[str]) -> list[Any]:
@@ -46,58 +46,65 @@ class SlotTable:
         """
         slots: list[Any] = list(self.fixed_terms)
         for slot, constant in self.constant_slots:
-            text = constants[constant.number]
-            slots[slot] = _parse_iri(text) if text[0] == "<" else constant.term(text)
+            text = constants[constant.index]
+            slots[slot] = _parse_iri(text) if text[0] == "<" else constant.parse_term(text)
         return slots
 
 
 @lru_cache(maxsize=4096)
 def _parse_iri(text: str) -> NamedNode | Literal:
-    if any(map(text.__contains__, JENA_MARKS)):  # the guard may reject it
+    if any(map(text.__contains__, JENA_IRI_MARKERS)):  # the guard may reject it
         raise ValueError(text)
-    return Constant(0).term(text)
+    return ConstantPlaceholder(0).parse_term(text)
 
 
 class SlotAllocator:
     """Assigns a slot to each term, constant and variable of a shape. Its methods raise `UnsupportedPatternError`."""
 
-    def __init__(self, default_graph: Place = DEFAULT_GRAPH) -> None:
+    def __init__(self, default_graph: TemplateTerm = DEFAULT_GRAPH) -> None:
         self._default_graph = default_graph
-        self._slot_by_term: dict[Place, int] = {}
+        self._slot_by_term: dict[TemplateTerm, int] = {}
         self._written_object_slots: set[int] = set()
 
-    def allocate_template(self, template: Template | None) -> tuple[QuadSlots, ...]:
+    def allocate_template(self, template: QuadTemplate | None) -> tuple[QuadSlots, ...]:
         """Return the slots of each quad of a DELETE or INSERT template."""
         if template is None:
             return ()
         quad_slots = tuple([self.allocate_quad(quad) for quad in template.quads])
         for _, _, object_, _ in template.quads:
-            if isinstance(object_, Constant | Literal):
+            if isinstance(object_, ConstantPlaceholder | Literal):
                 self._written_object_slots.add(self.allocate_term(object_))
         return quad_slots
 
-    def allocate_quad(self, quad: Sequence[Place]) -> QuadSlots:
+    def allocate_quad(self, quad: Sequence[TemplateTerm]) -> QuadSlots:
         """Return the four slots of a quad pattern."""
         subject, predicate, object_, graph = quad
-        if isinstance(graph, Variable):
+        if isinstance(graph, TemplateVariable):
             raise UnsupportedPatternError
         graph = self._default_graph if graph == DEFAULT_GRAPH else graph
         allocate = self.allocate_term
         return allocate(subject), allocate(predicate), allocate(object_), allocate(graph)
 
-    def allocate_term(self, term: Place) -> int:
+    def allocate_term(self, term: TemplateTerm) -> int:
         """Return the slot of a term, constant or variable, and assign a new slot on its first use."""
-        if not isinstance(term, NamedNode | Literal | Constant | Variable | DefaultGraph):
+        if not isinstance(term, NamedNode | Literal | ConstantPlaceholder | TemplateVariable | DefaultGraph):
             raise UnsupportedPatternError
-        if isinstance(term, Variable) and term.name[0] == "\0":  # a blank node, which is new in each solution
+        if (
+            isinstance(term, TemplateVariable) and term.name[0] == "\0"
+        ):  # a blank node, which is new in each solution
             raise UnsupportedPatternError
         return self._slot_by_term.setdefault(term, len(self._slot_by_term))
 
     def build_table(self) -> SlotTable:
         """Build the table of all slots that have been assigned."""
         slot_by_term = self._slot_by_term
-        fixed_terms = [None if isinstance(term, Constant | Variable) else term for term in slot_by_term]
-        constant_slots = [(slot, term) for term, slot in slot_by_term.items() if isinstance(term, Constant)]
+        fixed_terms = [
+            None if isinstance(term, ConstantPlaceholder | TemplateVariable) else term
+            for term in slot_by_term
+        ]
+        constant_slots = [
+            (slot, term) for term, slot in slot_by_term.items() if isinstance(term, ConstantPlaceholder)
+        ]
         return SlotTable(tuple(fixed_terms), tuple(constant_slots), tuple(self._written_object_slots))  # type: ignore[arg-type]
 
 
@@ -110,7 +117,10 @@ class CompiledPattern:
 
     @classmethod
     def compile(
-        cls, quad: Sequence[Place], allocator: SlotAllocator, bound_variables: Collection[Place] = ()
+        cls,
+        quad: Sequence[TemplateTerm],
+        allocator: SlotAllocator,
+        bound_variables: Collection[TemplateTerm] = (),
     ) -> CompiledPattern:
         """Compile a pattern. Earlier patterns fill the slots of `bound_variables`.
 
@@ -121,7 +131,7 @@ class CompiledPattern:
         free_positions = [
             position
             for position in range(3)
-            if isinstance(quad[position], Variable) and quad[position] not in bound_variables
+            if isinstance(quad[position], TemplateVariable) and quad[position] not in bound_variables
         ]
         if len({quad[position] for position in free_positions}) < len(free_positions):
             raise UnsupportedPatternError

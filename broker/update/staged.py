@@ -11,14 +11,14 @@ from pyoxigraph import BlankNode, Literal, NamedNode, Quad
 
 from triplewire.broker.errors import Forbidden
 from triplewire.broker.model import GraphName, QuadDelta
-from triplewire.broker.rights import ALL, Rights, name_of
+from triplewire.broker.rights import ALL_RIGHTS, Rights, graph_key
 
-from .canonical import canonical
-from .quad_sets import PackedQuads, ShardedQuads
+from .canonical import canonicalize_quads
+from .quad_sets import CompressedQuadSet, ShardedQuadSet
 from .templates import GraphRef
 
 _BATCH_QUADS = 1024
-_MANY = 50_000  # these take 25 MB
+_MAX_PLAIN_SET_QUADS = 50_000  # these take 25 MB
 _DUMMY_IRI = NamedNode("urn:any")
 
 
@@ -31,27 +31,29 @@ class StagedChanges:
     """
 
     def __init__(
-        self, store: pyoxigraph.Store, rights: Rights = ALL, pause: Callable[[], None] | None = None
+        self, store: pyoxigraph.Store, rights: Rights = ALL_RIGHTS, pause: Callable[[], None] | None = None
     ) -> None:
         self._store = store
         self._rights = rights
         self._pause = pause
-        self._inserted_quads: set[Quad] | PackedQuads = set()
-        self._deleted_quads: set[Quad] | ShardedQuads = set()
-        self._created: set[NamedNode] = set()
+        self._inserted_quads: set[Quad] | CompressedQuadSet = set()
+        self._deleted_quads: set[Quad] | ShardedQuadSet = set()
+        self._created_graphs: set[NamedNode] = set()
         self._dropped_graphs: set[NamedNode] = set()
         self._emptied_graphs: set[GraphName] = set()
 
     @property
     def is_empty(self) -> bool:
         """Whether the staged changes leave the store as it is."""
-        return not (self._inserted_quads or self._deleted_quads or self._created or self._dropped_graphs)
+        return not (
+            self._inserted_quads or self._deleted_quads or self._created_graphs or self._dropped_graphs
+        )
 
     def insert(self, quads: Iterable[Quad]) -> None:
         """Stage the insertion of quads, and the creation of their graphs."""
         for batch in self._split_into_batches(quads):
-            canonical_quads = canonical(batch)
-            if self._rights is not ALL:
+            canonical_quads = canonicalize_quads(batch)
+            if self._rights is not ALL_RIGHTS:
                 _check_quad_permissions(canonical_quads, self._rights.may_append, "added to")
             self._inserted_quads.update([quad for quad in canonical_quads if quad not in self._store])
             if self._deleted_quads:
@@ -60,29 +62,29 @@ class StagedChanges:
             self._emptied_graphs -= graphs
             for graph in graphs:
                 if isinstance(graph, NamedNode):
-                    self.create(graph)
-            if isinstance(self._inserted_quads, set) and len(self._inserted_quads) > _MANY:
-                plain_set, self._inserted_quads = self._inserted_quads, PackedQuads()
+                    self.create_graph(graph)
+            if isinstance(self._inserted_quads, set) and len(self._inserted_quads) > _MAX_PLAIN_SET_QUADS:
+                plain_set, self._inserted_quads = self._inserted_quads, CompressedQuadSet()
                 for packed_batch in self._split_into_batches(plain_set.pop() for _ in range(len(plain_set))):
                     self._inserted_quads.update(packed_batch)
 
     def delete(self, quads: Iterable[Quad]) -> None:
         """Stage the deletion of quads. Their graphs remain even if they become empty, as in Oxigraph."""
         for batch in self._split_into_batches(quads):
-            canonical_quads = canonical(batch)
-            if self._rights is not ALL:
+            canonical_quads = canonicalize_quads(batch)
+            if self._rights is not ALL_RIGHTS:
                 _check_quad_permissions(canonical_quads, self._rights.may_write, "taken from")
-            self._take([quad for quad in canonical_quads if quad in self._store])
+            self._mark_deleted([quad for quad in canonical_quads if quad in self._store])
             if self._inserted_quads:
                 self._inserted_quads.difference_update(canonical_quads)
 
-    def clear(self, graph: GraphName) -> None:
+    def clear_graph(self, graph: GraphName) -> None:
         """Stage the deletion of all quads of a graph."""
         stored_quads = self._store.quads_for_pattern(None, None, None, graph)
         for batch in self._split_into_batches(stored_quads):
-            if self._rights is not ALL:
+            if self._rights is not ALL_RIGHTS:
                 _check_quad_permissions(batch, self._rights.may_write, "taken from")
-            self._take(batch)
+            self._mark_deleted(batch)
         if self._inserted_quads:
             self._inserted_quads.difference_update(
                 [quad for quad in self._inserted_quads if quad.graph_name == graph]
@@ -90,13 +92,13 @@ class StagedChanges:
         if not isinstance(graph, BlankNode):
             self._emptied_graphs.add(graph)
 
-    def _take(self, stored_quads: list[Quad]) -> None:
+    def _mark_deleted(self, stored_quads: list[Quad]) -> None:
         self._deleted_quads.update(stored_quads)
-        if isinstance(self._deleted_quads, set) and len(self._deleted_quads) > _MANY:
-            plain_set, self._deleted_quads = self._deleted_quads, ShardedQuads()
+        if isinstance(self._deleted_quads, set) and len(self._deleted_quads) > _MAX_PLAIN_SET_QUADS:
+            plain_set, self._deleted_quads = self._deleted_quads, ShardedQuadSet()
             self._deleted_quads.update(plain_set)
 
-    def quads(self, graph: GraphName) -> list[Quad]:
+    def list_quads(self, graph: GraphName) -> list[Quad]:
         """Return the quads that a graph has after the staged changes."""
         matches: list[Quad] = []
         for batch in self._split_into_batches(self._store.quads_for_pattern(None, None, None, graph)):
@@ -105,7 +107,7 @@ class StagedChanges:
             )
         return matches + [quad for quad in self._inserted_quads if quad.graph_name == graph]
 
-    def matching(
+    def find_quads(
         self, subject: Any, predicate: Any, object_: Any, graph: GraphName, max_quads: int
     ) -> list[Quad] | None:
         """Return the quads that match a pattern after the staged changes. None in the pattern matches any term.
@@ -123,7 +125,7 @@ class StagedChanges:
             matches = [quad for quad in matches if quad not in self._deleted_quads]
         if self._inserted_quads:
             if isinstance(object_, Literal):
-                ((_, _, object_, _),) = canonical([Quad(subject, predicate or _DUMMY_IRI, object_)])
+                ((_, _, object_, _),) = canonicalize_quads([Quad(subject, predicate or _DUMMY_IRI, object_)])
             pattern = (subject, predicate, object_, graph)
             matches += [
                 quad
@@ -147,51 +149,51 @@ class StagedChanges:
 
     def has_graph(self, graph: GraphRef) -> bool:
         """Return whether a graph exists after the staged changes. The default graph always exists."""
-        if not isinstance(graph, NamedNode) or graph in self._created:
+        if not isinstance(graph, NamedNode) or graph in self._created_graphs:
             return True
         return graph not in self._dropped_graphs and self._store.contains_named_graph(graph)
 
-    def create(self, graph: NamedNode) -> None:
+    def create_graph(self, graph: NamedNode) -> None:
         """Stage the creation of a named graph, unless it exists."""
         if graph in self._dropped_graphs:
             self._dropped_graphs.discard(graph)
-        elif graph not in self._created and not self._store.contains_named_graph(graph):
-            self._created.add(graph)
+        elif graph not in self._created_graphs and not self._store.contains_named_graph(graph):
+            self._created_graphs.add(graph)
 
-    def drop(self, graph: GraphRef) -> None:
+    def drop_graph(self, graph: GraphRef) -> None:
         """Stage the removal of a graph and of all its quads."""
-        self.clear(graph)
+        self.clear_graph(graph)
         if not isinstance(graph, NamedNode):
             return
-        if graph in self._created:
-            self._created.discard(graph)
+        if graph in self._created_graphs:
+            self._created_graphs.discard(graph)
         elif self._store.contains_named_graph(graph):
             self._dropped_graphs.add(graph)
 
     def named_graphs(self) -> list[NamedNode | BlankNode]:
         """Return the named graphs that exist after the staged changes."""
         stored_graphs = [graph for graph in self._store.named_graphs() if graph not in self._dropped_graphs]
-        return stored_graphs + list(self._created)
+        return stored_graphs + list(self._created_graphs)
 
-    def delta(self) -> QuadDelta:
+    def build_delta(self) -> QuadDelta:
         """Return the net delta. Nothing may be staged afterwards, because the delta shares this object's sets.
 
         A graph that is created by its first quad is listed as implied, not as created.
         """
-        implied = {quad.graph_name for quad in self._inserted_quads} if self._created else set()
+        implied = {quad.graph_name for quad in self._inserted_quads} if self._created_graphs else set()
         return QuadDelta(
             self._inserted_quads,
             self._deleted_quads,
-            frozenset(self._created - implied),
+            frozenset(self._created_graphs - implied),
             frozenset(self._dropped_graphs),
             frozenset(self._emptied_graphs),
-            frozenset(self._created & implied),
+            frozenset(self._created_graphs & implied),
         )
 
 
 def _check_quad_permissions(quads: Iterable[Quad], is_permitted: Callable[[str], bool], action: str) -> None:
     for graph in {quad.graph_name for quad in quads}:
-        name = name_of(graph)
+        name = graph_key(graph)
         if not is_permitted(name):
             graph_description = f"the graph <{name}>" if name else "the default graph"
             raise Forbidden(f"nothing may be {action} {graph_description} by this client")

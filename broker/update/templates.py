@@ -21,7 +21,7 @@ from pyoxigraph import BaseDirection, BlankNode, DefaultGraph, Literal, NamedNod
 from triplewire.broker.errors import EngineError
 from triplewire.broker.model import GraphName, Term
 from triplewire.broker.sparql import placeholders, tree
-from triplewire.broker.sparql.long_texts import PIECE, Encoded
+from triplewire.broker.sparql.long_texts import CHUNK_CHARS, Utf8TextStream
 from triplewire.broker.sparql.prologue import has_scheme
 
 _NUMBER_DATATYPES = (
@@ -30,26 +30,26 @@ _NUMBER_DATATYPES = (
 )
 _XSD_DOUBLE = NamedNode("http://www.w3.org/2001/XMLSchema#double")
 _ESCAPE_SEQUENCE = re.compile(r"\\(.)", re.DOTALL)
-_ESCAPED = {"t": "\t", "b": "\b", "n": "\n", "r": "\r", "f": "\f", '"': '"', "'": "'", "\\": "\\"}
+_ESCAPED_CHARACTERS = {"t": "\t", "b": "\b", "n": "\n", "r": "\r", "f": "\f", '"': '"', "'": "'", "\\": "\\"}
 
 
 @dataclass(frozen=True, slots=True)
-class Variable:
+class TemplateVariable:
     """A variable in a template. A blank node is a variable too, with a name that starts with NUL and a new value per solution."""
 
     name: str
 
 
 @dataclass(frozen=True, slots=True)
-class Constant:
+class ConstantPlaceholder:
     """A placeholder for the constant at `index` of a text, with the datatype or language tag that follows the constant."""
 
-    number: int
+    index: int
     datatype: NamedNode | None = None
     language: str | None = None
     direction: BaseDirection | None = None
 
-    def term(self, text: str) -> NamedNode | Literal:
+    def parse_term(self, text: str) -> NamedNode | Literal:
         """Convert the text of the constant into a term.
 
         Raises:
@@ -72,10 +72,10 @@ class Constant:
         return Literal(text, datatype=_XSD_DOUBLE)
 
 
-def constant_node(node: NamedNode) -> NamedNode | Constant:
+def decode_constant_placeholder(node: NamedNode) -> NamedNode | ConstantPlaceholder:
     """Return the placeholder that an IRI encodes, or the IRI itself if it is an ordinary one."""
     index = node.value.removeprefix(placeholders.CONSTANT)
-    return node if len(index) == len(node.value) else Constant(int(index))
+    return node if len(index) == len(node.value) else ConstantPlaceholder(int(index))
 
 
 _SUBJECT_TYPES = (NamedNode, BlankNode)
@@ -88,24 +88,24 @@ GraphRef: TypeAlias = NamedNode | DefaultGraph
 class _TripleTermTemplate:
     """A triple term that contains variables or placeholders."""
 
-    subject: Place
-    predicate: Place
-    object: Place
+    subject: TemplateTerm
+    predicate: TemplateTerm
+    object: TemplateTerm
 
 
-Place: TypeAlias = Term | Variable | Constant | _TripleTermTemplate | DefaultGraph
+TemplateTerm: TypeAlias = Term | TemplateVariable | ConstantPlaceholder | _TripleTermTemplate | DefaultGraph
 
 
 @dataclass(frozen=True, slots=True)
-class Template:
+class QuadTemplate:
     """The quads of a DELETE or INSERT clause or of a data block, which may contain variables and placeholders."""
 
-    quads: tuple[tuple[Place, Place, Place, Place], ...]
+    quads: tuple[tuple[TemplateTerm, TemplateTerm, TemplateTerm, TemplateTerm], ...]
     variables: tuple[str, ...]
-    blanks: tuple[str, ...]
+    blank_variables: tuple[str, ...]
 
     @classmethod
-    def read(cls, block: tree.QuadBlock, base_iri: str) -> Template:
+    def from_block(cls, block: tree.QuadBlock, base_iri: str) -> QuadTemplate:
         """Build a template from a block of the SPARQL parser.
 
         Raises:
@@ -113,7 +113,7 @@ class Template:
         """
         names: dict[str, str] = {}
         variables: dict[str, None] = {}
-        quads: list[Any] = list(parsed_quads(block.chunks, base_iri))
+        quads: list[Any] = list(parse_trig(block.chunks, base_iri))
         # The cache makes equal terms share one object.
         convert = lru_cache(maxsize=256)(partial(_convert_term, names=names, variables=variables))
         for index, quad in enumerate(quads):
@@ -126,7 +126,7 @@ class Template:
         return cls(tuple(quads), tuple(variables), tuple(names.values()))
 
     @classmethod
-    def of_pattern(cls, group: tree.Group, base_iri: str) -> Template | None:
+    def from_pattern_group(cls, group: tree.Group, base_iri: str) -> QuadTemplate | None:
         """Build a template from a group of plain triple patterns, possibly inside one GRAPH. Return None for other groups."""
         opening = closing = ""
         match group.elements:
@@ -140,13 +140,13 @@ class Template:
                     if isinstance(p, tree.Link)
                 ]
                 try:
-                    return cls.read(tree.QuadBlock((opening, *triples, closing)), base_iri)
+                    return cls.from_block(tree.QuadBlock((opening, *triples, closing)), base_iri)
                 except SyntaxError:  # such as a literal subject, which only a pattern may have
                     return None
         return None
 
     @classmethod
-    def of(cls, quads: Iterable[Quad], graph: GraphName) -> Template:
+    def from_triples(cls, quads: Iterable[Quad], graph: GraphName) -> QuadTemplate:
         """Build a template that puts the triples of `quads` into `graph`."""
         blank_names: dict[str, str] = {}
         template_quads = [
@@ -161,25 +161,33 @@ class Template:
         ]
         return cls(tuple(template_quads), (), tuple(blank_names.values()))  # type: ignore[arg-type]
 
-    def bind(self, constants: Sequence[str]) -> Template:
+    def bind(self, constants: Sequence[str]) -> QuadTemplate:
         """Return the template with the constants of a text in place of its placeholders.
 
         Raises:
             ValueError: A constant needs Oxigraph's parser.
         """
         quads = [
-            tuple([_bound(term, constants) if type(term) in _TYPES_WITH_CONSTANTS else term for term in quad])
+            tuple(
+                [
+                    _bind_constants(term, constants) if type(term) in _TYPES_WITH_CONSTANTS else term
+                    for term in quad
+                ]
+            )
             for quad in self.quads
         ]
-        return Template(tuple(quads), self.variables, self.blanks)  # type: ignore[arg-type]
+        return QuadTemplate(tuple(quads), self.variables, self.blank_variables)  # type: ignore[arg-type]
 
     def fill(self, solution: Mapping[str, Term | None], default_graph: GraphName) -> Iterator[Quad]:
         """Yield the quads for one solution, omitting those with an unbound or illegal term (SPARQL 1.1 Update, 3.1.3).
 
         Blank nodes are created fresh, unless `solution` has values for them.
         """
-        if self.blanks:
-            solution = {**solution, **{name: BlankNode() for name in self.blanks if name not in solution}}
+        if self.blank_variables:
+            solution = {
+                **solution,
+                **{name: BlankNode() for name in self.blank_variables if name not in solution},
+            }
         for subject, predicate, object_, graph in self.quads:
             s, p, o = (
                 _substitute_variables(subject, solution),
@@ -193,15 +201,15 @@ class Template:
                 elif isinstance(g, _SUBJECT_TYPES):
                     yield Quad(s, p, o, g)
 
-    def text(self, blank_prefix: str) -> str:
+    def to_sparql(self, blank_prefix: str) -> str:
         """Serialize the template as SPARQL, with its blank nodes as variables whose names start with `blank_prefix`."""
         parts = []
         for subject, predicate, object_, graph in self.quads:
-            triple = " ".join(_written(term, blank_prefix) for term in (subject, predicate, object_))
+            triple = " ".join(_serialize_term(term, blank_prefix) for term in (subject, predicate, object_))
             parts.append(
                 triple + " ."
                 if isinstance(graph, DefaultGraph)
-                else f"GRAPH {_written(graph, blank_prefix)} {{ {triple} }}"
+                else f"GRAPH {_serialize_term(graph, blank_prefix)} {{ {triple} }}"
             )
         return " ".join(parts)
 
@@ -213,7 +221,7 @@ def _format_as_trig(node: tree.Node) -> str:
     return f"_:b{node.encode().hex()}" if node.startswith("_:") else placeholders.for_variable(node)
 
 
-def without_placeholders(quads: Iterable[Quad]) -> Iterator[Quad]:
+def reject_placeholders(quads: Iterable[Quad]) -> Iterator[Quad]:
     """Yield quads that are about to be stored, after checking that they contain no internal placeholder.
 
     Raises:
@@ -225,14 +233,14 @@ def without_placeholders(quads: Iterable[Quad]) -> Iterator[Quad]:
         yield quad
 
 
-def parsed_quads(chunks: Sequence[str], base_iri: str) -> Generator[Quad]:
+def parse_trig(chunks: Sequence[str], base_iri: str) -> Generator[Quad]:
     """Parse TriG that is given in several chunks. The thread that starts the generator must finish or close it.
 
     Raises:
         SyntaxError: Oxigraph's parser rejects the text.
     """
     for quad in pyoxigraph.parse(  # noqa: UP028 - unlike `yield from`, this lets other threads run
-        "".join(chunks).encode() if sum(map(len, chunks)) <= PIECE else Encoded(chunks),  # type: ignore[arg-type]  # read() is enough
+        "".join(chunks).encode() if sum(map(len, chunks)) <= CHUNK_CHARS else Utf8TextStream(chunks),  # type: ignore[arg-type]  # read() is enough
         format=RdfFormat.TRIG,
         base_iri=base_iri,
         rename_blank_nodes=True,
@@ -240,28 +248,32 @@ def parsed_quads(chunks: Sequence[str], base_iri: str) -> Generator[Quad]:
         yield quad
 
 
-def _convert_term(term: Term | DefaultGraph, names: dict[str, str], variables: dict[str, None]) -> Place:
+def _convert_term(
+    term: Term | DefaultGraph, names: dict[str, str], variables: dict[str, None]
+) -> TemplateTerm:
     """Convert a parsed term into a template term, and register its variables and blank nodes."""
     if isinstance(term, NamedNode) and term.value.startswith(placeholders.VARIABLE):
         name = term.value.removeprefix(placeholders.VARIABLE)
         variables[name] = None
-        return Variable(name)
+        return TemplateVariable(name)
     if isinstance(term, NamedNode):
-        return constant_node(term)
+        return decode_constant_placeholder(term)
     if isinstance(term, Literal):
         return _convert_literal(term)
     if isinstance(term, BlankNode):
-        return Variable(names.setdefault(term.value, f"\0{len(names)}"))
+        return TemplateVariable(names.setdefault(term.value, f"\0{len(names)}"))
     if isinstance(term, Triple):
         parts = [
             _convert_term(part, names, variables) for part in (term.subject, term.predicate, term.object)
         ]
-        if any(isinstance(part, Variable | Constant | _TripleTermTemplate) for part in parts):
+        if any(
+            isinstance(part, TemplateVariable | ConstantPlaceholder | _TripleTermTemplate) for part in parts
+        ):
             return _TripleTermTemplate(*parts)
     return term
 
 
-def _convert_literal(term: Literal) -> Place:
+def _convert_literal(term: Literal) -> TemplateTerm:
     text = term.value  # each access copies the string
     if not text.startswith(placeholders.CONSTANT):
         return term
@@ -270,8 +282,8 @@ def _convert_literal(term: Literal) -> Place:
         # Nothing would fill it in. Shapes exclude this case, and prepared updates rely on that.
         raise EngineError("the update was not applied: a datatype is an internal placeholder")
     if term.language is not None:
-        return Constant(int(index), None, term.language, term.direction)
-    return Constant(int(index), None if datatype in _IMPLICIT_DATATYPES else datatype)
+        return ConstantPlaceholder(int(index), None, term.language, term.direction)
+    return ConstantPlaceholder(int(index), None if datatype in _IMPLICIT_DATATYPES else datatype)
 
 
 _IMPLICIT_DATATYPES = {
@@ -286,27 +298,29 @@ def _unquote(text: str) -> str:
     if "\\" not in value:
         return value
     try:
-        return _ESCAPE_SEQUENCE.sub(lambda match: _ESCAPED[match[1]], value)
+        return _ESCAPE_SEQUENCE.sub(lambda match: _ESCAPED_CHARACTERS[match[1]], value)
     except KeyError:
         raise ValueError(value) from None
 
 
-_TYPES_WITH_CONSTANTS = frozenset({Constant, _TripleTermTemplate})
+_TYPES_WITH_CONSTANTS = frozenset({ConstantPlaceholder, _TripleTermTemplate})
 
 
-def _bound(term: Place, constants: Sequence[str]) -> Place:
-    if isinstance(term, Constant):
-        return term.term(constants[term.number])
+def _bind_constants(term: TemplateTerm, constants: Sequence[str]) -> TemplateTerm:
+    if isinstance(term, ConstantPlaceholder):
+        return term.parse_term(constants[term.index])
     if isinstance(term, _TripleTermTemplate):
-        parts = [_bound(part, constants) for part in (term.subject, term.predicate, term.object)]
-        if any(isinstance(part, Variable | _TripleTermTemplate) for part in parts):
+        parts = [_bind_constants(part, constants) for part in (term.subject, term.predicate, term.object)]
+        if any(isinstance(part, TemplateVariable | _TripleTermTemplate) for part in parts):
             return _TripleTermTemplate(*parts)
         return Triple(*parts)  # type: ignore[arg-type]  # it was parsed as a triple, and each constant keeps its kind
     return term
 
 
-def _substitute_variables(term: Place, solution: Mapping[str, Term | None]) -> Term | DefaultGraph | None:
-    if isinstance(term, Variable):
+def _substitute_variables(
+    term: TemplateTerm, solution: Mapping[str, Term | None]
+) -> Term | DefaultGraph | None:
+    if isinstance(term, TemplateVariable):
         return solution.get(term.name)
     if isinstance(term, _TripleTermTemplate):
         parts = [
@@ -319,10 +333,12 @@ def _substitute_variables(term: Place, solution: Mapping[str, Term | None]) -> T
     return term  # type: ignore[return-value]  # a template is bound before it is filled
 
 
-def _written(term: Place, blank_prefix: str) -> str:
-    if isinstance(term, Variable):
+def _serialize_term(term: TemplateTerm, blank_prefix: str) -> str:
+    if isinstance(term, TemplateVariable):
         return f"?{blank_prefix}{term.name[1:]}" if term.name.startswith("\0") else f"?{term.name}"
     if isinstance(term, _TripleTermTemplate):
-        inner = " ".join(_written(part, blank_prefix) for part in (term.subject, term.predicate, term.object))
+        inner = " ".join(
+            _serialize_term(part, blank_prefix) for part in (term.subject, term.predicate, term.object)
+        )
         return f"<<( {inner} )>>"
     return str(term)

@@ -22,8 +22,8 @@ _JSON_STRING = r'"[^"\\]*+(?:\\.[^"\\]*+)*+(?:"|\\?\Z)'
 _JSON_BRACKET_OR_STRING = re.compile(rf"{_JSON_STRING}|[\[{{]|[\]}}]".encode(), re.DOTALL)
 _JSON_TOKEN = re.compile(rf"{_JSON_STRING}|[\[{{]|[\]}}]|,", re.DOTALL)
 # Limits for messages and small documents. Real ones have a few dozen tokens.
-MOST_MARKS = 50_000
-MOST_NESTED = 100
+MAX_JSON_TOKENS = 50_000
+MAX_JSON_DEPTH = 100
 
 
 def check_depth(data: bytes, format_: RdfFormat, max_depth: int) -> None:
@@ -41,7 +41,7 @@ def check_depth(data: bytes, format_: RdfFormat, max_depth: int) -> None:
         _check_triple_term_depth(data, max_depth)
 
 
-def json_of(text: str) -> Any:
+def parse_untrusted_json(text: str) -> Any:
     """Parse JSON from an untrusted sender, after checking its depth and its number of tokens.
 
     Without the check, 16 MB of `[],` would take a second and allocate 400 MB of lists.
@@ -52,7 +52,7 @@ def json_of(text: str) -> Any:
         ValueError: The text is not JSON.
     """
     open_brackets = text.count("[") + text.count("{")
-    if open_brackets > MOST_NESTED or open_brackets + text.count(",") + text.count('"') > MOST_MARKS:
+    if open_brackets > MAX_JSON_DEPTH or open_brackets + text.count(",") + text.count('"') > MAX_JSON_TOKENS:
         _check_json_tokens(text)  # Most texts skip this scan: counting characters is much cheaper.
     return json.loads(text)
 
@@ -65,10 +65,10 @@ def _check_json_tokens(text: str) -> None:
             depth += 1
         elif token in {"}", "]"}:
             depth -= 1
-        if depth > MOST_NESTED:
-            raise QueryTooComplex(f"the JSON is nested too deeply: the limit is {MOST_NESTED} levels")
-        if count > MOST_MARKS:
-            raise QueryTooComplex(f"the JSON has more than {MOST_MARKS} strings, brackets and commas")
+        if depth > MAX_JSON_DEPTH:
+            raise QueryTooComplex(f"the JSON is nested too deeply: the limit is {MAX_JSON_DEPTH} levels")
+        if count > MAX_JSON_TOKENS:
+            raise QueryTooComplex(f"the JSON has more than {MAX_JSON_TOKENS} strings, brackets and commas")
 
 
 def _check_json_depth(data: bytes, max_depth: int) -> None:

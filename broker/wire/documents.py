@@ -13,25 +13,25 @@ import pyoxigraph
 from pyoxigraph import BlankNode, DefaultGraph, Quad, RdfFormat, Triple
 
 from triplewire.broker.errors import MalformedRequest, RequestError, RequestTooLarge, TermTooLong
-from triplewire.broker.sparql.long_texts import joined
+from triplewire.broker.sparql.long_texts import join_in_chunks
 
 from .depth import check_depth
-from .marked_text import in_utf_8
-from .media import essence, parameter, rdf_format
+from .media import bare_media_type, media_type_parameter, rdf_format
+from .text_files import transcode_to_utf8
 
 _MAX_FORM_PARTS = 100_000
 _BLANK_LINE = re.compile(rb"\r?\n\r?\n")
 
 
 @dataclass(frozen=True, slots=True)
-class Document:
+class RdfDocument:
     """The bytes of an RDF document and their serialization format."""
 
     data: bytes
     format: RdfFormat
 
 
-def documents_of(body: bytes, content_type: str | None) -> list[Document]:
+def extract_documents(body: bytes, content_type: str | None) -> list[RdfDocument]:
     """Return the RDF documents in a request body.
 
     Raises:
@@ -39,15 +39,15 @@ def documents_of(body: bytes, content_type: str | None) -> list[Document]:
         MalformedRequest: The multipart form is malformed.
         RequestTooLarge: The form has too many parts.
     """
-    if essence(content_type) != "multipart/form-data":
-        return [Document(body, rdf_format(content_type))]
+    if bare_media_type(content_type) != "multipart/form-data":
+        return [RdfDocument(body, rdf_format(content_type))]
     return [
-        Document(_decode_transfer_encoding(data, headers), rdf_format(headers.get("content-type")))
-        for headers, data in _parts(body, parameter(content_type, "boundary"))
+        RdfDocument(_decode_transfer_encoding(data, headers), rdf_format(headers.get("content-type")))
+        for headers, data in _split_multipart(body, media_type_parameter(content_type, "boundary"))
     ]
 
 
-def _parts(body: bytes, boundary: str | None) -> Iterator[tuple[dict[str, str], bytes]]:
+def _split_multipart(body: bytes, boundary: str | None) -> Iterator[tuple[dict[str, str], bytes]]:
     """Yield the headers, with lowercase names, and the content of each part of a form (RFC 2046, 5.1.1).
 
     Lines may end with a bare LF.
@@ -83,49 +83,49 @@ def _decode_transfer_encoding(data: bytes, headers: Mapping[str, str]) -> bytes:
     return quopri.decodestring(data) if encoding == "quoted-printable" else data
 
 
-def to_ntriples(documents: list[Document], base: str, max_depth: int) -> str:
+def to_ntriples(documents: list[RdfDocument], base: str, max_depth: int) -> str:
     """Convert RDF documents to one N-Triples text. Blank nodes of different documents remain distinct.
 
     Raises:
         RequestError: A document is malformed, has named graphs, or is nested deeper than `max_depth`.
     """
     triples = chain.from_iterable(_parse_triples(document, base, max_depth) for document in documents)
-    return joined(_written(triples, RdfFormat.N_TRIPLES))
+    return join_in_chunks(_serialize_in_chunks(triples, RdfFormat.N_TRIPLES))
 
 
-def to_nquads(documents: list[Document], base: str, max_depth: int) -> str:
+def to_nquads(documents: list[RdfDocument], base: str, max_depth: int) -> str:
     """Convert RDF documents to one N-Quads text. Blank nodes of different documents remain distinct.
 
     Raises:
         RequestError: A document is malformed, is nested deeper than `max_depth`, or names a graph by a blank node.
     """
     quads = chain.from_iterable(_parse_quads(document, base, max_depth) for document in documents)
-    return joined(_written(_named(quads), RdfFormat.N_QUADS))
+    return join_in_chunks(_serialize_in_chunks(_reject_blank_graph_names(quads), RdfFormat.N_QUADS))
 
 
-def _written(statements: Iterator[Triple] | Iterator[Quad], format_: RdfFormat) -> Iterator[str]:
+def _serialize_in_chunks(statements: Iterator[Triple] | Iterator[Quad], format_: RdfFormat) -> Iterator[str]:
     """Serialize statements in small chunks, because copying the whole text at once would hold the GIL for too long."""
     while data := pyoxigraph.serialize(islice(statements, 1000), format=format_):  # type: ignore[arg-type]  # all of one type
         yield data.decode()
 
 
-def _named(quads: Iterable[Quad]) -> Iterator[Quad]:
+def _reject_blank_graph_names(quads: Iterable[Quad]) -> Iterator[Quad]:
     for quad in quads:
         if isinstance(quad.graph_name, BlankNode):
             raise MalformedRequest("a graph is named by a blank node; an IRI is expected")
         yield quad
 
 
-def _parse_triples(document: Document, base: str, max_depth: int) -> Iterator[Triple]:
+def _parse_triples(document: RdfDocument, base: str, max_depth: int) -> Iterator[Triple]:
     for quad in _parse_quads(document, base, max_depth):
         if not isinstance(quad.graph_name, DefaultGraph):
             raise MalformedRequest("the document has named graphs; one graph's triples are expected")
         yield quad.triple
 
 
-def _parse_quads(document: Document, base: str, max_depth: int) -> Iterator[Quad]:
+def _parse_quads(document: RdfDocument, base: str, max_depth: int) -> Iterator[Quad]:
     try:
-        data = in_utf_8(document.data)
+        data = transcode_to_utf8(document.data)
         check_depth(data, document.format, max_depth)
         yield from pyoxigraph.parse(data, format=document.format, base_iri=base, rename_blank_nodes=True)
     except SyntaxError as error:

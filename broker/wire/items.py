@@ -31,8 +31,8 @@ from typing import Final
 
 from triplewire.broker.errors import ProtocolError
 
-COMMAND: Final = "ztreamy-command"
-TEST: Final = "ztreamy-test"
+COMMAND_SYNTAX: Final = "ztreamy-command"
+TEST_SYNTAX: Final = "ztreamy-test"
 TEST_CONNECTION: Final = "Test-Connection"
 SOURCE_STARTED: Final = "Event-Source-Started"
 SOURCE_FINISHED: Final = "Event-Source-Finished"
@@ -42,7 +42,7 @@ COMMANDS: Final = frozenset({TEST_CONNECTION, SOURCE_STARTED, SOURCE_FINISHED, S
 _COMMAND_BODIES: Final = {name.encode(): name for name in COMMANDS}
 
 # Header names are case-sensitive, but an extension header may not use one of these names in any case.
-KNOWN: Final = {
+STANDARD_HEADER_FIELDS: Final = {
     "Event-Id": "event_id",
     "Source-Id": "source_id",
     "Syntax": "syntax",
@@ -52,19 +52,19 @@ KNOWN: Final = {
     "Timestamp": "timestamp",
     "Body-Length": "body_length",
 }
-MANDATORY: Final = ("Event-Id", "Source-Id", "Syntax")
-_RESERVED: Final = {name.lower(): name for name in (*KNOWN, "Body")}
-SPACE: Final = " \t"
+MANDATORY_HEADERS: Final = ("Event-Id", "Source-Id", "Syntax")
+_RESERVED_HEADERS: Final = {name.lower(): name for name in (*STANDARD_HEADER_FIELDS, "Body")}
+HEADER_WHITESPACE: Final = " \t"
 
 # Control characters except tab (RFC 9110, 5.5), characters that some parsers treat as line breaks, and surrogates.
-_UNFIT: Final = re.compile("[\x00-\x08\x0a-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff]")
-_NAME: Final = re.compile(r"[^\s:\x00-\x20\x7f-\x9f\ud800-\udfff]+")
+_FORBIDDEN_CHARACTER: Final = re.compile("[\x00-\x08\x0a-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff]")
+_HEADER_NAME: Final = re.compile(r"[^\s:\x00-\x20\x7f-\x9f\ud800-\udfff]+")
 # RFC 6838, 4.2, and parameters as in RFC 9110, 5.6.6
-_TYPE: Final = r"[A-Za-z0-9][A-Za-z0-9!#$&^_.+-]*+"
+_MEDIA_TYPE_NAME: Final = r"[A-Za-z0-9][A-Za-z0-9!#$&^_.+-]*+"
 _PARAMETER_WORD: Final = r"[A-Za-z0-9!#$%&'*+.^_`|~-]++"
 _QUOTED_STRING: Final = r'"[^"\\]*+(?:\\.[^"\\]*+)*+"'
 _MEDIA_TYPE: Final = re.compile(
-    rf"{_TYPE}/{_TYPE}(?:[ \t]*+;[ \t]*+{_PARAMETER_WORD}=(?:{_PARAMETER_WORD}|{_QUOTED_STRING}))*+",
+    rf"{_MEDIA_TYPE_NAME}/{_MEDIA_TYPE_NAME}(?:[ \t]*+;[ \t]*+{_PARAMETER_WORD}=(?:{_PARAMETER_WORD}|{_QUOTED_STRING}))*+",
     re.ASCII,
 )
 
@@ -79,30 +79,30 @@ class ItemError(ProtocolError):
 
     def __init__(self, problem: str, location: str) -> None:
         super().__init__(f"{location}: {problem}")
-        self.what = problem
-        self.where = location
+        self.problem = problem
+        self.location = location
 
-    def within(self, outer_location: str) -> ItemError:
+    def with_location(self, outer_location: str) -> ItemError:
         """Return a copy of this error with `outer_location` prepended to its location."""
-        return ItemError(self.what, f"{outer_location}, {self.where}")
+        return ItemError(self.problem, f"{outer_location}, {self.location}")
 
 
 @dataclass(frozen=True, slots=True)
-class ItemLimits:
+class EventLimits:
     """Size limits for one event: bytes of the head with its empty line, number of headers, and bytes of the body.
 
     In JSON, a line or document may be as long as head and body together.
     """
 
     header_bytes: int = 16_384
-    headers: int = 100
+    header_count: int = 100
     body_bytes: int = 16 * 1024 * 1024
 
 
-PUBLISHED: Final = ItemLimits()
+PUBLISHER_LIMITS: Final = EventLimits()
 # Consumers must accept more than publishers may send: each stream adds an ID to Aggregator-Ids, and JSON escapes
 # one character as up to six.
-FOLLOWED: Final = ItemLimits(header_bytes=65_536, headers=200, body_bytes=64 * 1024 * 1024)
+CONSUMER_LIMITS: Final = EventLimits(header_bytes=65_536, header_count=200, body_bytes=64 * 1024 * 1024)
 
 
 @dataclass(frozen=True, slots=True)
@@ -172,22 +172,23 @@ class Item:
         return text.isprintable() and "| " not in text and " |" not in text
 
     def _check_command(self) -> None:
-        if self.syntax == COMMAND:
+        if self.syntax == COMMAND_SYNTAX:
             if self.body not in _COMMAND_BODIES:
                 raise ItemError(
                     f"{self.body[:60]!r} is not one of the commands {', '.join(sorted(COMMANDS))}", "body"
                 )
         elif not self.source_id:
             raise ItemError("must not be empty, except in commands", "Source-Id")
-        elif self.syntax != TEST:
+        elif self.syntax != TEST_SYNTAX:
             raise ItemError(
-                f"must be a media type, {COMMAND} or {TEST}; it is {_elided(self.syntax)}", "Syntax"
+                f"must be a media type, {COMMAND_SYNTAX} or {TEST_SYNTAX}; it is {_quote_truncated(self.syntax)}",
+                "Syntax",
             )
 
     @property
     def command(self) -> str | None:
         """The command name, one of `COMMANDS`, or None if the event is not a command."""
-        return _COMMAND_BODIES[self.body] if self.syntax == COMMAND else None
+        return _COMMAND_BODIES[self.body] if self.syntax == COMMAND_SYNTAX else None
 
     def lines(self) -> list[tuple[str, str]]:
         """Return the event's headers as (name, value) pairs in wire order, without Body-Length."""
@@ -204,7 +205,7 @@ class Item:
         return lines
 
 
-def encode_item(event: Item) -> bytes:
+def encode_event(event: Item) -> bytes:
     """Encode an event in the native format. The result is cached on the event, so all callers share one object."""
     encoded = event._wire  # noqa: SLF001 - the cache must live as long as the event
     if encoded is None:
@@ -219,48 +220,52 @@ def encode_head(event: Item) -> bytes:
     return f"{lines}Body-Length: {len(event.body)}\r\n\r\n".encode()
 
 
-def command_item(name: str, event_id: str, source_id: str = "", timestamp: str | None = None) -> Item:
+def create_command(name: str, event_id: str, source_id: str = "", timestamp: str | None = None) -> Item:
     """Create a command event, such as `Test-Connection`.
 
     Raises:
         ItemError: The command is unknown.
     """
-    return Item(event_id, source_id, COMMAND, name.encode(), timestamp=timestamp)
+    return Item(event_id, source_id, COMMAND_SYNTAX, name.encode(), timestamp=timestamp)
 
 
-def why_missing(name: str, present_names: Iterable[str]) -> str:
+def describe_missing_header(name: str, present_names: Iterable[str]) -> str:
     """Build the error text for a missing mandatory header, mentioning a header that differs only in case."""
     variant = next((other for other in present_names if other.lower() == name.lower()), None)
     if variant is None:
         return "is missing"
-    return f"is missing: names are case-sensitive, and there is {_elided(variant)}"
+    return f"is missing: names are case-sensitive, and there is {_quote_truncated(variant)}"
 
 
-def split_ids(value: str) -> tuple[str, ...]:
+def split_aggregator_ids(value: str) -> tuple[str, ...]:
     """Split an Aggregator-Ids value at commas, without stripping. Drop the empty IDs that relays make of an empty header."""
     return tuple(aggregator_id for aggregator_id in value.split(",") if aggregator_id)
 
 
 def _check_header_value(name: str, value: str) -> None:
-    match = _UNFIT.search(value)
+    match = _FORBIDDEN_CHARACTER.search(value)
     if match is not None:
-        raise ItemError(f"must have no {match.group()!a}; it is {_elided(value)}", shown_name(name))
-    if value.strip(SPACE) != value:
-        raise ItemError(f"must have no space around it; it is {_elided(value)}", shown_name(name))
+        raise ItemError(
+            f"must have no {match.group()!a}; it is {_quote_truncated(value)}", format_header_name(name)
+        )
+    if value.strip(HEADER_WHITESPACE) != value:
+        raise ItemError(
+            f"must have no space around it; it is {_quote_truncated(value)}", format_header_name(name)
+        )
 
 
 def _check_extensions(headers: tuple[tuple[str, str], ...]) -> None:
     seen_names = set()
     for name, _ in headers:
-        if _NAME.fullmatch(name) is None:
-            raise ItemError(f"{_elided(name)} is not a valid header name", "extensions")
-        standard_name = _RESERVED.get(name.lower())
+        if _HEADER_NAME.fullmatch(name) is None:
+            raise ItemError(f"{_quote_truncated(name)} is not a valid header name", "extensions")
+        standard_name = _RESERVED_HEADERS.get(name.lower())
         if standard_name is not None:
             raise ItemError(
                 "can't be an extension" if name == standard_name else f"must be written {standard_name}", name
             )
         if name in seen_names:
-            raise ItemError("must appear only once", shown_name(name))
+            raise ItemError("must appear only once", format_header_name(name))
         seen_names.add(name)
 
 
@@ -269,10 +274,10 @@ def _check_aggregators(aggregator_ids: tuple[str, ...]) -> None:
         raise ItemError("each must be an id without a comma", "Aggregator-Ids")
 
 
-def _elided(value: str) -> str:
+def _quote_truncated(value: str) -> str:
     return ascii(value if len(value) <= 60 else f"{value[:60]}...")
 
 
-def shown_name(name: str) -> str:
+def format_header_name(name: str) -> str:
     """Format an untrusted header name for an error message, escaping and truncating it if necessary."""
-    return name if len(name) <= 60 and name.isprintable() else _elided(name)
+    return name if len(name) <= 60 and name.isprintable() else _quote_truncated(name)

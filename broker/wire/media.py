@@ -16,59 +16,62 @@ from triplewire.broker.model import QueryForm
 
 
 @dataclass(frozen=True, slots=True)
-class AnswerFormat:
+class ResponseFormat:
     """A serialization of query results: its media type, the aliases that select it, and Oxigraph's writer for it."""
 
     media_type: str
-    names: tuple[str, ...]
+    aliases: tuple[str, ...]
     writer: QueryResultsFormat | RdfFormat
-    charset: bool = True
+    has_charset: bool = True
 
     @property
     def content_type(self) -> str:
         """The value of the Content-Type header for this format."""
-        return f"{self.media_type}; charset=utf-8" if self.charset else self.media_type
+        return f"{self.media_type}; charset=utf-8" if self.has_charset else self.media_type
 
 
-ResponseFormats: TypeAlias = tuple[AnswerFormat, ...]
+ResponseFormats: TypeAlias = tuple[ResponseFormat, ...]
 
 # Commas and semicolons inside quoted strings are not separators (RFC 9110, 5.6.4 and 5.6.6).
-_QUOTED = r'"(?:[^"\\]|\\.)*"?'
-_COMMA_SEPARATED_ITEM = re.compile(f'(?:[^,"]|{_QUOTED})+')
-_SEMICOLON_SEPARATED_ITEM = re.compile(f'(?:[^;"]|{_QUOTED})+')
+_QUOTED_STRING = r'"(?:[^"\\]|\\.)*"?'
+_COMMA_SEPARATED_ITEM = re.compile(f'(?:[^,"]|{_QUOTED_STRING})+')
+_SEMICOLON_SEPARATED_ITEM = re.compile(f'(?:[^;"]|{_QUOTED_STRING})+')
 
 # In order of preference. JSON is first because SEPA's clients need it.
-JSON = AnswerFormat(
+JSON = ResponseFormat(
     "application/sparql-results+json",
     ("application/json", "text/json"),
     QueryResultsFormat.JSON,
-    charset=False,
+    has_charset=False,
 )
-XML = AnswerFormat(
-    "application/sparql-results+xml", ("application/xml", "text/xml"), QueryResultsFormat.XML, charset=False
+XML = ResponseFormat(
+    "application/sparql-results+xml",
+    ("application/xml", "text/xml"),
+    QueryResultsFormat.XML,
+    has_charset=False,
 )
-CSV = AnswerFormat("text/csv", (), QueryResultsFormat.CSV)
-TSV = AnswerFormat("text/tab-separated-values", ("text/tsv",), QueryResultsFormat.TSV)
-RESULTS: ResponseFormats = (JSON, XML, CSV, TSV)
+CSV = ResponseFormat("text/csv", (), QueryResultsFormat.CSV)
+TSV = ResponseFormat("text/tab-separated-values", ("text/tsv",), QueryResultsFormat.TSV)
+RESULTS_FORMATS: ResponseFormats = (JSON, XML, CSV, TSV)
 
-TURTLE = AnswerFormat("text/turtle", ("application/turtle", "application/x-turtle"), RdfFormat.TURTLE)
-N_TRIPLES = AnswerFormat("application/n-triples", ("text/plain",), RdfFormat.N_TRIPLES)
-RDF_XML = AnswerFormat(
-    "application/rdf+xml", ("application/xml", "text/xml"), RdfFormat.RDF_XML, charset=False
+TURTLE = ResponseFormat("text/turtle", ("application/turtle", "application/x-turtle"), RdfFormat.TURTLE)
+N_TRIPLES = ResponseFormat("application/n-triples", ("text/plain",), RdfFormat.N_TRIPLES)
+RDF_XML = ResponseFormat(
+    "application/rdf+xml", ("application/xml", "text/xml"), RdfFormat.RDF_XML, has_charset=False
 )
-JSON_LD = AnswerFormat("application/ld+json", ("application/json",), RdfFormat.JSON_LD, charset=False)
-N3 = AnswerFormat("text/n3", ("text/rdf+n3",), RdfFormat.N3)
-TRIG = AnswerFormat("application/trig", ("application/x-trig",), RdfFormat.TRIG)
-N_QUADS = AnswerFormat("application/n-quads", ("text/x-nquads", "text/nquads"), RdfFormat.N_QUADS)
-GRAPHS: ResponseFormats = (TURTLE, N_TRIPLES, RDF_XML, JSON_LD, N3, TRIG, N_QUADS)
+JSON_LD = ResponseFormat("application/ld+json", ("application/json",), RdfFormat.JSON_LD, has_charset=False)
+N3 = ResponseFormat("text/n3", ("text/rdf+n3",), RdfFormat.N3)
+TRIG = ResponseFormat("application/trig", ("application/x-trig",), RdfFormat.TRIG)
+N_QUADS = ResponseFormat("application/n-quads", ("text/x-nquads", "text/nquads"), RdfFormat.N_QUADS)
+GRAPH_FORMATS: ResponseFormats = (TURTLE, N_TRIPLES, RDF_XML, JSON_LD, N3, TRIG, N_QUADS)
 
 
-def formats_of(form: QueryForm) -> ResponseFormats:
+def formats_for_query(form: QueryForm) -> ResponseFormats:
     """Return the response formats that are available for a query form."""
-    return GRAPHS if form.is_graph else RESULTS
+    return GRAPH_FORMATS if form.is_graph else RESULTS_FORMATS
 
 
-def negotiate(accept: str | None, formats: ResponseFormats) -> AnswerFormat:
+def negotiate(accept: str | None, formats: ResponseFormats) -> ResponseFormat:
     """Return the format that the Accept header prefers, or the first of `formats` if it has no preference.
 
     Raises:
@@ -98,27 +101,27 @@ def _parse_accept(accept: str) -> list[tuple[str, float]]:
         for parameter in parameters:
             key, _, value = parameter.partition("=")
             if key.strip().lower() == "q":
-                quality = _number(value)
+                quality = _parse_quality(value)
         if name.strip():
             ranges.append((name.strip().lower(), quality))
     return ranges
 
 
-def _number(value: str) -> float:
+def _parse_quality(value: str) -> float:
     try:
         return min(max(float(value.strip()), 0.0), 1.0)
     except ValueError:
         return 0.0
 
 
-def _match_quality(ranges: list[tuple[str, float]], format_: AnswerFormat) -> float:
+def _match_quality(ranges: list[tuple[str, float]], format_: ResponseFormat) -> float:
     """Return the quality of the most specific media range that matches a format (RFC 9110, 12.5.1)."""
     specificity, quality = -1, 0.0
     major = format_.media_type.partition("/")[0]
     for name, range_quality in ranges:
         if name == format_.media_type:
             range_specificity = 3
-        elif name in format_.names:
+        elif name in format_.aliases:
             range_specificity = 2
         elif name == f"{major}/*":
             range_specificity = 1
@@ -131,12 +134,12 @@ def _match_quality(ranges: list[tuple[str, float]], format_: AnswerFormat) -> fl
     return quality
 
 
-def essence(content_type: str | None) -> str:
+def bare_media_type(content_type: str | None) -> str:
     """Return the media type of a Content-Type value in lower case, without parameters."""
     return (content_type or "").partition(";")[0].strip().lower()
 
 
-def parameter(content_type: str | None, name: str) -> str | None:
+def media_type_parameter(content_type: str | None, name: str) -> str | None:
     """Return the unquoted value of one parameter of a Content-Type, or None if it is absent."""
     parts: list[str] = _SEMICOLON_SEPARATED_ITEM.findall(content_type or "")
     for part in parts[1:]:
@@ -152,14 +155,14 @@ def rdf_format(content_type: str | None) -> RdfFormat:
     Raises:
         UnsupportedMediaType: The media type is not a supported RDF format.
     """
-    media_type = essence(content_type)
+    media_type = bare_media_type(content_type)
     # text/plain and application/json do not identify an RDF syntax.
-    for format_ in GRAPHS:
+    for format_ in GRAPH_FORMATS:
         if media_type == format_.media_type or (
-            media_type in format_.names and media_type not in {"text/plain", "application/json"}
+            media_type in format_.aliases and media_type not in {"text/plain", "application/json"}
         ):
             assert isinstance(format_.writer, RdfFormat)
             return format_.writer
-    supported = ", ".join(format_.media_type for format_ in GRAPHS)
+    supported = ", ".join(format_.media_type for format_ in GRAPH_FORMATS)
     problem = f"{media_type!r} is not supported" if media_type else "the body needs a Content-Type"
     raise UnsupportedMediaType(f"{problem}; supported types are {supported}")

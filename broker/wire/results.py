@@ -197,15 +197,15 @@ def encode_quad_delta(delta: QuadDelta) -> str:
     The default
     graph has the name that Jena uses for it.
     """
-    return f'{{"added":{_quads(delta.inserted)},"removed":{_quads(delta.deleted)}}}'
+    return f'{{"added":{_encode_quads(delta.inserted)},"removed":{_encode_quads(delta.deleted)}}}'
 
 
-def count_quads(delta: QuadDelta) -> str:
+def encode_quad_counts(delta: QuadDelta) -> str:
     """Encode the numbers of added and removed quads as a JSON object."""
     return f'{{"added":{len(delta.inserted)},"removed":{len(delta.deleted)}}}'
 
 
-def _quads(quads: Iterable[Quad]) -> str:
+def _encode_quads(quads: Iterable[Quad]) -> str:
     return f"[{','.join(map(_encode_quad, quads))}]"
 
 

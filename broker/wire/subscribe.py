@@ -34,9 +34,9 @@ from json.encoder import encode_basestring as quoted
 from typing import Any, TypeAlias
 
 from triplewire.broker.errors import BrokerRefused, ProtocolError, QueryTooComplex
-from triplewire.broker.model import Failure, Notification, Query, Resume, Unsubscribed
+from triplewire.broker.model import Failure, Notification, Query, ResumePoint, Unsubscribed
 
-from .depth import json_of
+from .depth import parse_untrusted_json
 from .results import decode_delta, encode_delta
 
 _LONE_SURROGATE = re.compile("[\ud800-\udfff]")
@@ -44,13 +44,13 @@ _LONE_SURROGATE = re.compile("[\ud800-\udfff]")
 
 @dataclass(frozen=True, slots=True)
 class SubscribeMessage:
-    """A client's subscribe request. `authorization` is the token without its `Bearer` prefix."""
+    """A client's subscribe request. `authorization` is the token without its `SessionTokenState` prefix."""
 
     query: Query
     alias: str | None = None
     authorization: str | None = field(default=None, repr=False)
     resumable: bool = False
-    resume: Resume | None = None
+    resume: ResumePoint | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,7 +71,7 @@ class RenewMessage:
 
 
 @dataclass(frozen=True, slots=True)
-class Renewed:
+class RenewedMessage:
     """The response to a renew request, with the token's lifetime in seconds, or None if it does not expire."""
 
     expires_in: int | None
@@ -79,7 +79,7 @@ class Renewed:
 
 
 ClientMessage: TypeAlias = SubscribeMessage | UnsubscribeMessage | RenewMessage
-BrokerMessage: TypeAlias = Notification | Unsubscribed | Failure | Renewed
+BrokerMessage: TypeAlias = Notification | Unsubscribed | Failure | RenewedMessage
 
 
 class MessageError(ProtocolError):
@@ -91,7 +91,7 @@ class MessageError(ProtocolError):
         self.alias = alias
 
 
-def decode_client(text: str) -> ClientMessage:
+def decode_client_message(text: str) -> ClientMessage:
     """Decode a message from a client.
 
     Raises:
@@ -99,21 +99,21 @@ def decode_client(text: str) -> ClientMessage:
     """
     document = _parse_message_object(text)
     if "subscribe" in document:
-        return _subscribe(document)
+        return _decode_subscribe(document)
     if "unsubscribe" in document:
-        return _unsubscribe(document)
+        return _decode_unsubscribe(document)
     if "renew" in document:
-        return _renew(document)
+        return _decode_renew(document)
     raise MessageError(
         "unsupported",
         f"a message must have the member subscribe or unsubscribe; it has {sorted(document)!s:.200}",
-        _alias(document),
+        _find_alias(document),
     )
 
 
 def _parse_message_object(text: str) -> dict[str, Any]:
     try:
-        document = json_of(text)
+        document = parse_untrusted_json(text)
     except QueryTooComplex as error:
         raise MessageError("JsonParseException", error.description) from error
     except ValueError as error:
@@ -123,56 +123,60 @@ def _parse_message_object(text: str) -> dict[str, Any]:
     return document
 
 
-def _subscribe(document: dict[str, Any]) -> SubscribeMessage:
+def _decode_subscribe(document: dict[str, Any]) -> SubscribeMessage:
     body = document["subscribe"]
-    alias = _alias(body, document)
+    alias = _find_alias(body, document)
     if not isinstance(body, dict):
         raise MessageError("Exception", "subscribe must be an object with the member sparql", alias)
     sparql = body.get("sparql")
     if not isinstance(sparql, str):
         raise MessageError("Exception", "sparql member not found: subscribe.sparql must be a string", alias)
-    default_graphs = _graphs(body, "default-graph-uri", alias)
+    default_graphs = _decode_graphs(body, "default-graph-uri", alias)
     # In SEPA's engine GRAPH also matches the default graphs, and SEPA applications rely on that.
     named_graphs = (
-        default_graphs if body.get("named-graph-uri") is None else _graphs(body, "named-graph-uri", alias)
+        default_graphs
+        if body.get("named-graph-uri") is None
+        else _decode_graphs(body, "named-graph-uri", alias)
     )
     query = Query(sparql, default_graphs, named_graphs)
     resume = body.get("resume")
-    return SubscribeMessage(query, alias, _token(document, body), isinstance(resume, dict), _resume(resume))
+    return SubscribeMessage(
+        query, alias, _find_token(document, body), isinstance(resume, dict), _decode_resume(resume)
+    )
 
 
-def _resume(value: Any) -> Resume | None:
+def _decode_resume(value: Any) -> ResumePoint | None:
     """Decode the position to resume from. Return None, which starts a new subscription, if the value is invalid."""
     if not isinstance(value, dict):
         return None
     spuid, sequence = value.get("spuid"), value.get("sequence")
     if not isinstance(spuid, str) or not isinstance(sequence, int) or isinstance(sequence, bool):
         return None
-    return Resume(spuid, sequence)
+    return ResumePoint(spuid, sequence)
 
 
-def _unsubscribe(document: dict[str, Any]) -> UnsubscribeMessage:
+def _decode_unsubscribe(document: dict[str, Any]) -> UnsubscribeMessage:
     body = document["unsubscribe"]
-    alias = _alias(body, document)
+    alias = _find_alias(body, document)
     if not isinstance(body, dict) or not isinstance(body.get("spuid"), str):
         raise MessageError("Exception", "spuid member not found: unsubscribe.spuid must be a string", alias)
-    return UnsubscribeMessage(body["spuid"], alias, _token(document, body))
+    return UnsubscribeMessage(body["spuid"], alias, _find_token(document, body))
 
 
-def _renew(document: dict[str, Any]) -> RenewMessage:
+def _decode_renew(document: dict[str, Any]) -> RenewMessage:
     body = document["renew"]
-    alias = _alias(body, document)
+    alias = _find_alias(body, document)
     if not isinstance(body, dict):
         raise MessageError("Exception", "renew must be an object with the member authorization", alias)
-    return RenewMessage(_token(document, body), alias)
+    return RenewMessage(_find_token(document, body), alias)
 
 
-def _alias(*objects: Any) -> str | None:
+def _find_alias(*objects: Any) -> str | None:
     aliases = (candidate.get("alias") for candidate in objects if isinstance(candidate, dict))
     return next((alias for alias in aliases if isinstance(alias, str)), None)
 
 
-def _graphs(body: dict[str, Any], field_name: str, alias: str | None) -> tuple[str, ...]:
+def _decode_graphs(body: dict[str, Any], field_name: str, alias: str | None) -> tuple[str, ...]:
     """Decode a list of graph IRIs, which may be absent, null, a single string (sepy), or an array of strings."""
     value = body.get(field_name)
     if not value:
@@ -184,7 +188,7 @@ def _graphs(body: dict[str, Any], field_name: str, alias: str | None) -> tuple[s
     raise MessageError("Exception", f"subscribe.{field_name} must be an IRI or an array of IRIs", alias)
 
 
-def _token(document: dict[str, Any], body: dict[str, Any]) -> str | None:
+def _find_token(document: dict[str, Any], body: dict[str, Any]) -> str | None:
     authorization = body.get("authorization") or document.get("authorization")
     if not isinstance(authorization, str):
         return None
@@ -192,29 +196,29 @@ def _token(document: dict[str, Any], body: dict[str, Any]) -> str | None:
     return token.strip() if scheme.lower() == "bearer" and token else authorization
 
 
-def encode_broker(message: BrokerMessage) -> str:
+def encode_broker_message(message: BrokerMessage) -> str:
     """Encode a message from the broker as JSON text."""
-    return broker_bytes(message).decode()
+    return encode_broker_message_bytes(message).decode()
 
 
-def broker_bytes(message: BrokerMessage) -> bytes:
+def encode_broker_message_bytes(message: BrokerMessage) -> bytes:
     """Encode a message from the broker as UTF-8. The rows of a notification are encoded once for all subscribers."""
     if isinstance(message, Notification):
         alias = "" if message.alias is None else f',"alias":{quoted(message.alias)}'
         subscriber_prefix = (
             f'{{"notification":{{"spuid":{quoted(message.spuid)}{alias},"sequence":{message.sequence},'
         )
-        return b"%b%b}}" % (utf8(subscriber_prefix), encode_delta(message.delta))
+        return b"%b%b}}" % (json_to_utf8(subscriber_prefix), encode_delta(message.delta))
     if isinstance(message, Unsubscribed):
-        return utf8(f'{{"unsubscribed":{{"spuid":{quoted(message.spuid)}}}}}')
-    if isinstance(message, Renewed):
+        return json_to_utf8(f'{{"unsubscribed":{{"spuid":{quoted(message.spuid)}}}}}')
+    if isinstance(message, RenewedMessage):
         alias = "" if message.alias is None else f',"alias":{quoted(message.alias)}'
         expires = "null" if message.expires_in is None else message.expires_in
-        return utf8(f'{{"renewed":{{"expires_in":{expires}{alias}}}}}')
-    return utf8(encode_failure(message))
+        return json_to_utf8(f'{{"renewed":{{"expires_in":{expires}{alias}}}}}')
+    return json_to_utf8(encode_failure(message))
 
 
-def utf8(text: str) -> bytes:
+def json_to_utf8(text: str) -> bytes:
     """Encode JSON text as UTF-8. A lone surrogate, which a client's alias may contain, is written as a JSON escape."""
     try:
         return text.encode()
@@ -236,13 +240,13 @@ def encode_failure(failure: Failure) -> str:
     return json.dumps(document, ensure_ascii=False)
 
 
-def encode_client(message: ClientMessage) -> str:
+def encode_client_message(message: ClientMessage) -> str:
     """Encode a client's message as JSON text."""
     if isinstance(message, UnsubscribeMessage):
         body: dict[str, Any] = {"spuid": message.spuid}
-        return json.dumps({"unsubscribe": body | _said(message)}, ensure_ascii=False)
+        return json.dumps({"unsubscribe": body | _common_fields(message)}, ensure_ascii=False)
     if isinstance(message, RenewMessage):
-        return json.dumps({"renew": _said(message)}, ensure_ascii=False)
+        return json.dumps({"renew": _common_fields(message)}, ensure_ascii=False)
     body = {"sparql": message.query.sparql}
     if message.resume is not None:
         body["resume"] = {"spuid": message.resume.spuid, "sequence": message.resume.sequence}
@@ -252,10 +256,10 @@ def encode_client(message: ClientMessage) -> str:
         body["default-graph-uri"] = list(message.query.default_graphs)
     if message.query.named_graphs or message.query.default_graphs:
         body["named-graph-uri"] = list(message.query.named_graphs)
-    return json.dumps({"subscribe": body | _said(message)}, ensure_ascii=False)
+    return json.dumps({"subscribe": body | _common_fields(message)}, ensure_ascii=False)
 
 
-def _said(message: ClientMessage) -> dict[str, str]:
+def _common_fields(message: ClientMessage) -> dict[str, str]:
     fields: dict[str, str] = {}
     if message.alias is not None:
         fields["alias"] = message.alias
@@ -264,7 +268,7 @@ def _said(message: ClientMessage) -> dict[str, str]:
     return fields
 
 
-def decode_broker(text: str | bytes) -> BrokerMessage:
+def decode_broker_message(text: str | bytes) -> BrokerMessage:
     """Decode a message from the broker.
 
     Raises:
@@ -280,7 +284,7 @@ def decode_broker(text: str | bytes) -> BrokerMessage:
         return decode_failure(document)
     try:
         if "notification" in document:
-            return _notification(document["notification"])
+            return _decode_notification(document["notification"])
         if "unsubscribed" in document:
             return Unsubscribed(str(document["unsubscribed"]["spuid"]))
         if "renewed" in document:
@@ -292,13 +296,13 @@ def decode_broker(text: str | bytes) -> BrokerMessage:
     raise ProtocolError(f"the broker's message is not known: {text!r:.100}")
 
 
-def _notification(body: dict[str, Any]) -> Notification:
-    return Notification(str(body["spuid"]), _alias(body), int(body["sequence"]), decode_delta(body))
+def _decode_notification(body: dict[str, Any]) -> Notification:
+    return Notification(str(body["spuid"]), _find_alias(body), int(body["sequence"]), decode_delta(body))
 
 
-def _decode_renewed(body: dict[str, Any]) -> Renewed:
+def _decode_renewed(body: dict[str, Any]) -> RenewedMessage:
     expires = body["expires_in"]
-    return Renewed(None if expires is None else int(expires), _alias(body))
+    return RenewedMessage(None if expires is None else int(expires), _find_alias(body))
 
 
 def decode_failure(document: dict[str, Any]) -> Failure:
@@ -308,11 +312,11 @@ def decode_failure(document: dict[str, Any]) -> Failure:
         str(document.get("error")),
         status if isinstance(status, int) else 500,
         str(document.get("error_description", "")),
-        _alias(document),
+        _find_alias(document),
         document.get("spuid") if isinstance(document.get("spuid"), str) else None,
     )
 
 
-def refusal(failure: Failure) -> BrokerRefused:
+def failure_to_exception(failure: Failure) -> BrokerRefused:
     """Return the exception that the clients raise for an error message from the broker."""
     return BrokerRefused(failure.code, failure.status, failure.description)

@@ -27,7 +27,7 @@ _MAX_FILE_BYTES = 4 * 1024 * 1024
 
 
 @dataclass(frozen=True, slots=True)
-class Credentials:
+class StoredCredentials:
     """The secret and the token of a registered identity. `expires_at` is a Unix time, or None if it is unknown."""
 
     identity: str
@@ -37,7 +37,7 @@ class Credentials:
     expires_at: float | None = None
 
 
-def default_file(environment: Mapping[str, str] = os.environ) -> Path:
+def default_credentials_path(environment: Mapping[str, str] = os.environ) -> Path:
     """Return the path of `triplewire/credentials.json` in the user's XDG configuration directory."""
     config_home = environment.get("XDG_CONFIG_HOME", "")
     base = Path(config_home) if Path(config_home).is_absolute() else Path("~/.config").expanduser()
@@ -52,18 +52,18 @@ class CredentialsFile:
     """
 
     def __init__(self, path: str | os.PathLike[str] | None = None) -> None:
-        self.path = Path(os.path.realpath(path if path is not None else default_file()))
+        self.path = Path(os.path.realpath(path if path is not None else default_credentials_path()))
 
-    def read(self, token_url: str, identity: str) -> Credentials | None:
+    def read(self, token_url: str, identity: str) -> StoredCredentials | None:
         """Return the stored credentials of an identity at a broker, or None."""
-        entry = self._all().get(token_url, {}).get(identity)
+        entry = self._read_document().get(token_url, {}).get(identity)
         return None if entry is None else self._parse_entry(identity, entry)
 
     def identities(self, token_url: str) -> list[str]:
         """Return the identities that have credentials for a broker, sorted."""
-        return sorted(self._all().get(token_url, {}))
+        return sorted(self._read_document().get(token_url, {}))
 
-    def keep(self, token_url: str, credentials: Credentials) -> None:
+    def save(self, token_url: str, credentials: StoredCredentials) -> None:
         """Store credentials, replacing those of the same identity at the same broker."""
         entry = {
             "client_id": credentials.client_id,
@@ -74,7 +74,7 @@ class CredentialsFile:
         with self._edit_document() as document:
             document.setdefault(token_url, {})[credentials.identity] = entry
 
-    def forget(self, token_url: str, identity: str) -> bool:
+    def remove(self, token_url: str, identity: str) -> bool:
         """Remove the credentials of an identity at a broker. Return whether there were any."""
         with self._edit_document() as document:
             entries = document.get(token_url, {})
@@ -83,10 +83,10 @@ class CredentialsFile:
                 document.pop(token_url, None)
         return existed
 
-    def _parse_entry(self, identity: str, entry: Any) -> Credentials:
+    def _parse_entry(self, identity: str, entry: Any) -> StoredCredentials:
         try:
             token, expires_at = entry["access_token"], entry["expires_at"]
-            return Credentials(
+            return StoredCredentials(
                 identity,
                 str(entry["client_id"]),
                 str(entry["client_secret"]),
@@ -97,7 +97,7 @@ class CredentialsFile:
             # Omit the cause, whose message could contain a secret.
             raise ClientError(f"{self.path}: the entry for {identity!r} is not complete") from None
 
-    def _all(self) -> dict[str, dict[str, Any]]:
+    def _read_document(self) -> dict[str, dict[str, Any]]:
         try:
             descriptor = os.open(self.path, os.O_RDONLY)
         except FileNotFoundError:
@@ -128,7 +128,7 @@ class CredentialsFile:
         folder = self.path.parent
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         with _lock_folder(folder):
-            document = self._all()
+            document = self._read_document()
             yield document
             write_atomically(self.path, json.dumps(document, indent=1).encode(), private=True)
 

@@ -17,23 +17,23 @@ from urllib.parse import quote_plus, urlencode, urlsplit
 
 from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused, ConnectionLost
 from triplewire.clients.protocol.flows import (
-    BUSY,
-    Call,
+    BUSY_STATUSES,
     Flow,
-    Reply,
+    HttpCall,
+    HttpReply,
     Wait,
     create_retry_backoff,
-    refused,
-    wait_s,
+    parse_error_response,
+    retry_delay_s,
 )
 from triplewire.clients.settings import ClientSettings
 
 _JSON_HEADERS = {"content-type": "application/json", "accept": "application/json"}
-_FORM = {"content-type": "application/x-www-form-urlencoded", "accept": "application/json"}
+_FORM_HEADERS = {"content-type": "application/x-www-form-urlencoded", "accept": "application/json"}
 
 
 @dataclass(frozen=True, slots=True)
-class Secret:
+class ClientSecret:
     """A client ID and the secret that authenticates it."""
 
     client_id: str
@@ -41,7 +41,7 @@ class Secret:
 
 
 @dataclass(frozen=True, slots=True)
-class Granted:
+class TokenGrant:
     """An issued access token and its lifetime, which is infinite if the server does not state it."""
 
     token: str = field(repr=False)
@@ -49,14 +49,14 @@ class Granted:
 
 
 @dataclass(frozen=True, slots=True)
-class Provider:
+class ProviderEndpoints:
     """The token and revocation endpoints of an identity provider."""
 
     token_url: str
     revoke_url: str | None = None
 
 
-def register(url: str, identity: str, settings: ClientSettings) -> Flow[Secret]:
+def register(url: str, identity: str, settings: ClientSettings) -> Flow[ClientSecret]:
     """Register an identity with SEPA's protocol. Most brokers allow this once for each identity.
 
     Raises:
@@ -64,44 +64,44 @@ def register(url: str, identity: str, settings: ClientSettings) -> Flow[Secret]:
         BrokerMisbehaved: The response contains no credentials.
     """
     body = {"register": {"client_identity": identity, "grant_types": ["client_credentials"]}}
-    call = Call("POST", url, (), _JSON_HEADERS, json.dumps(body).encode())
+    call = HttpCall("POST", url, (), _JSON_HEADERS, json.dumps(body).encode())
     document = yield from _request_json(call, settings, f"{identity!r} can't register at {url}")
     credentials = document.get("credentials", document)
     if isinstance(credentials, dict):
         client_id, secret = credentials.get("client_id"), credentials.get("client_secret")
         if isinstance(client_id, str) and isinstance(secret, str):
-            return Secret(client_id, secret)
+            return ClientSecret(client_id, secret)
     raise BrokerMisbehaved(f"the registration response from {url} has no client_id and client_secret")
 
 
-def token(url: str, secret: Secret, settings: ClientSettings) -> Flow[Granted]:
+def request_sepa_token(url: str, secret: ClientSecret, settings: ClientSettings) -> Flow[TokenGrant]:
     """Request a token with SEPA's protocol. Raises `BrokerRefused`, `BrokerMisbehaved` or `ConnectionLost`."""
     headers = {**_JSON_HEADERS, "authorization": _basic_auth_header(secret.client_id, secret.secret)}
     document = yield from _request_json(
-        Call("POST", url, (), headers), settings, _describe_token_refusal(url, secret)
+        HttpCall("POST", url, (), headers), settings, _describe_token_refusal(url, secret)
     )
-    return _granted(document, url)
+    return _parse_token_response(document, url)
 
 
-def token_by_form(
-    url: str, secret: Secret, settings: ClientSettings, scope: str | None = None
-) -> Flow[Granted]:
+def request_standard_token(
+    url: str, secret: ClientSecret, settings: ClientSettings, scope: str | None = None
+) -> Flow[TokenGrant]:
     """Request a token as in RFC 6749, 4.4.2. Raises `BrokerRefused`, `BrokerMisbehaved` or `ConnectionLost`."""
     form = {"grant_type": "client_credentials", **({"scope": scope} if scope is not None else {})}
     document = yield from _request_json(
-        _form(url, secret, form), settings, _describe_token_refusal(url, secret)
+        _build_form_call(url, secret, form), settings, _describe_token_refusal(url, secret)
     )
-    return _granted(document, url)
+    return _parse_token_response(document, url)
 
 
-def revoke(url: str, secret: Secret, access_token: str, settings: ClientSettings) -> Flow[None]:
+def revoke(url: str, secret: ClientSecret, access_token: str, settings: ClientSettings) -> Flow[None]:
     """Revoke a token (RFC 7009, 2.1). Raises `BrokerRefused` or `ConnectionLost`."""
     form = {"token": access_token, "token_type_hint": "access_token"}
-    call = _form(url, secret, form)
+    call = _build_form_call(url, secret, form)
     yield from _request_with_retries(call, settings, f"{url} does not revoke a token of {secret.client_id!r}")
 
 
-def discover(issuer: str, settings: ClientSettings) -> Flow[Provider]:
+def discover(issuer: str, settings: ClientSettings) -> Flow[ProviderEndpoints]:
     """Find the endpoints of an identity provider in its metadata.
 
     Raises:
@@ -119,7 +119,7 @@ def discover(issuer: str, settings: ClientSettings) -> Flow[Provider]:
     url, revoke_url = document.get("token_endpoint"), document.get("revocation_endpoint")
     if not isinstance(url, str) or urlsplit(url).scheme not in {"http", "https"}:
         raise BrokerMisbehaved(f"the metadata of {issuer} names no token_endpoint")
-    return Provider(url, revoke_url if isinstance(revoke_url, str) else None)
+    return ProviderEndpoints(url, revoke_url if isinstance(revoke_url, str) else None)
 
 
 def _openid_metadata_url(issuer: str, name: str) -> str:
@@ -132,25 +132,25 @@ def _oauth_metadata_url(issuer: str, name: str) -> str:
 
 
 def _fetch_metadata(url: str, settings: ClientSettings) -> Flow[dict[str, Any]]:
-    call = Call("GET", url, (), {"accept": "application/json"}, safe=True)
+    call = HttpCall("GET", url, (), {"accept": "application/json"}, is_repeatable=True)
     return (yield from _request_json(call, settings, f"no metadata at {url}"))
 
 
-def _form(url: str, secret: Secret, form: dict[str, str]) -> Call:
+def _build_form_call(url: str, secret: ClientSecret, form: dict[str, str]) -> HttpCall:
     # RFC 6749, 2.3.1: the ID and the secret are form-encoded before they are joined.
     basic = _basic_auth_header(quote_plus(secret.client_id), quote_plus(secret.secret))
-    return Call("POST", url, (), {**_FORM, "authorization": basic}, urlencode(form).encode())
+    return HttpCall("POST", url, (), {**_FORM_HEADERS, "authorization": basic}, urlencode(form).encode())
 
 
 def _basic_auth_header(name: str, secret: str) -> str:
     return "Basic " + base64.b64encode(f"{name}:{secret}".encode()).decode()
 
 
-def _describe_token_refusal(url: str, secret: Secret) -> str:
+def _describe_token_refusal(url: str, secret: ClientSecret) -> str:
     return f"no token for {secret.client_id!r} from {url}"
 
 
-def _granted(document: dict[str, Any], url: str) -> Granted:
+def _parse_token_response(document: dict[str, Any], url: str) -> TokenGrant:
     nested = document.get("token")
     body = nested if isinstance(nested, dict) else document
     access_token, expires_in = body.get("access_token"), body.get("expires_in")
@@ -160,10 +160,10 @@ def _granted(document: dict[str, Any], url: str) -> Granted:
         lifetime_s = math.inf if expires_in is None else float(expires_in)
     except (TypeError, ValueError) as error:
         raise BrokerMisbehaved(f"the response from {url} has an expires_in that is not a number") from error
-    return Granted(access_token, lifetime_s if lifetime_s == lifetime_s else math.inf)  # noqa: PLR0124 - false only for NaN
+    return TokenGrant(access_token, lifetime_s if lifetime_s == lifetime_s else math.inf)  # noqa: PLR0124 - false only for NaN
 
 
-def _request_json(call: Call, settings: ClientSettings, error_context: str) -> Flow[dict[str, Any]]:
+def _request_json(call: HttpCall, settings: ClientSettings, error_context: str) -> Flow[dict[str, Any]]:
     reply = yield from _request_with_retries(call, settings, error_context)
     try:
         document = json.loads(reply.body)
@@ -175,22 +175,22 @@ def _request_json(call: Call, settings: ClientSettings, error_context: str) -> F
     return document
 
 
-def _request_with_retries(call: Call, settings: ClientSettings, error_context: str) -> Flow[Reply]:
+def _request_with_retries(call: HttpCall, settings: ClientSettings, error_context: str) -> Flow[HttpReply]:
     """Send a request, and return its successful response. Retry while the server is unreachable or busy."""
     retries, backoff = 0, create_retry_backoff(settings)
     while True:
         try:
-            reply: Reply = yield call
+            reply: HttpReply = yield call
         except ConnectionLost:
             if retries >= settings.retries:
                 raise
             yield Wait(backoff.next_s())
         else:
-            if reply.status not in BUSY or retries >= settings.retries:
+            if reply.status not in BUSY_STATUSES or retries >= settings.retries:
                 break
-            yield Wait(wait_s(reply, backoff.next_s(), settings))
+            yield Wait(retry_delay_s(reply, backoff.next_s(), settings))
         retries += 1
     if not 200 <= reply.status < 300:
-        refusal = refused(reply)
+        refusal = parse_error_response(reply)
         raise BrokerRefused(refusal.code, refusal.status, f"{error_context}: {refusal.description}")
     return reply

@@ -14,9 +14,9 @@ from typing import IO, Any, TypeVar
 
 import click
 
-from triplewire.broker.wire.marked_text import decoded
+from triplewire.broker.wire.text_files import decode_text
 from triplewire.clients.client_credentials import ClientCredentials
-from triplewire.clients.protocol.addresses import Addresses
+from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.settings import ClientSettings
 
@@ -25,7 +25,9 @@ C = TypeVar("C", bound="Callable[..., object]")
 DEFAULT_URL = "http://localhost:8000"
 
 
-def checked_by(check: Callable[[Any], object]) -> Callable[[click.Context, click.Parameter, Any], Any]:
+def validation_callback(
+    check: Callable[[Any], object],
+) -> Callable[[click.Context, click.Parameter, Any], Any]:
     """Return a click callback that reports a usage error if `check` raises `ValueError` for the value."""
 
     def callback(_: click.Context, parameter: click.Parameter, value: Any) -> Any:
@@ -41,7 +43,7 @@ def checked_by(check: Callable[[Any], object]) -> Callable[[click.Context, click
 
 
 def broker_url_option(
-    help_text: str, name: str = "url", check: Callable[[str], object] = Addresses.of
+    help_text: str, name: str = "url", check: Callable[[str], object] = EndpointUrls.from_url
 ) -> Callable[[C], C]:
     """Return a decorator that adds `--url`, with `TRIPLEWIRE_URL` as its fallback, as the parameter `name`."""
     return click.option(
@@ -53,7 +55,7 @@ def broker_url_option(
         show_envvar=True,
         metavar="URL",
         help=help_text,
-        callback=checked_by(check),
+        callback=validation_callback(check),
     )
 
 
@@ -63,7 +65,7 @@ def url_option(command: C) -> C:
 
 
 @dataclass(frozen=True, slots=True)
-class Access:
+class AccessOptions:
     """The credentials and TLS options that were given on the command line."""
 
     identity: str | None = None
@@ -71,7 +73,7 @@ class Access:
     ca_file: str | None = None
     insecure: bool = False
 
-    def settings(self, settings: ClientSettings | None = None) -> ClientSettings:
+    def apply_to(self, settings: ClientSettings | None = None) -> ClientSettings:
         """Return `settings`, or the default settings, with the TLS options applied."""
         settings = settings or ClientSettings()
         return replace(
@@ -80,21 +82,21 @@ class Access:
             verify=settings.verify and not self.insecure,
         )
 
-    def authorization(self, addresses: Addresses) -> Authorization | None:
+    def authorization_for(self, addresses: EndpointUrls) -> Authorization | None:
         """Return the source of tokens for a broker, or None if no token or identity was given."""
         if self.token is not None or self.identity is None:
-            return self.bearer()
-        return self.credentials(addresses)
+            return self.fixed_token()
+        return self.credentials_for(addresses)
 
-    def bearer(self) -> Authorization | None:
+    def fixed_token(self) -> Authorization | None:
         """Return a function that supplies the given token, or None if no token was given."""
         token = self.token
         return None if token is None else lambda: token
 
-    def credentials(self, addresses: Addresses) -> ClientCredentials:
+    def credentials_for(self, addresses: EndpointUrls) -> ClientCredentials:
         """Return the OAuth credentials of the given identity at a broker."""
         assert self.identity is not None  # The calling command requires the option.
-        return ClientCredentials(self.identity, addresses.register, addresses.token, settings=self.settings())
+        return ClientCredentials(self.identity, addresses.register, addresses.token, settings=self.apply_to())
 
 
 def access_options(command: C) -> C:
@@ -109,7 +111,7 @@ def access_options(command: C) -> C:
                 token = lines.readline(65_536).strip()
         if token is not None and not (token.isascii() and token.isprintable() and token):
             raise click.UsageError("the token is empty, or contains invalid characters")
-        access = Access(given.pop("identity"), token, given.pop("ca"), given.pop("insecure"))
+        access = AccessOptions(given.pop("identity"), token, given.pop("ca"), given.pop("insecure"))
         return command(*args, access=access, **given)
 
     options = (
@@ -128,7 +130,7 @@ def access_options(command: C) -> C:
         ),
         *_tls_options(),
     )
-    decorated: C = with_options(options, with_access)
+    decorated: C = apply_options(options, with_access)
     return decorated
 
 
@@ -137,9 +139,9 @@ def login_options(command: C) -> C:
 
     @functools.wraps(command)
     def with_access(*args: Any, identity: str, ca: str | None, insecure: bool, **given: Any) -> object:
-        return command(*args, access=Access(identity, None, ca, insecure), **given)
+        return command(*args, access=AccessOptions(identity, None, ca, insecure), **given)
 
-    decorated: C = with_options((_identity_option(required=True), *_tls_options()), with_access)
+    decorated: C = apply_options((_identity_option(required=True), *_tls_options()), with_access)
     return decorated
 
 
@@ -154,7 +156,7 @@ def _identity_option(*, required: bool) -> Callable[..., Any]:
     )
 
 
-def with_options(options: tuple[Callable[..., Any], ...], command: Any) -> Any:
+def apply_options(options: tuple[Callable[..., Any], ...], command: Any) -> Any:
     """Apply click option decorators to `command`, so that its help lists them in the given order."""
     for option in reversed(options):
         command = option(command)
@@ -206,7 +208,7 @@ def dataset_options(command: C) -> C:
     return command
 
 
-def sparql_text(sparql: str | None, file: IO[bytes] | None) -> str:
+def read_sparql(sparql: str | None, file: IO[bytes] | None) -> str:
     """Return the SPARQL text from the argument or from the file.
 
     Raises:
@@ -218,7 +220,7 @@ def sparql_text(sparql: str | None, file: IO[bytes] | None) -> str:
         assert sparql is not None
         return sparql
     try:
-        return decoded(file.read())
+        return decode_text(file.read())
     except UnicodeDecodeError as error:
         raise click.ClickException(f"{file.name}: {error}") from error
 
@@ -228,7 +230,7 @@ def is_terminal() -> bool:
     return sys.stdout.isatty()
 
 
-def until_signal(work: Coroutine[Any, Any, None]) -> None:
+def run_until_signal(work: Coroutine[Any, Any, None]) -> None:
     """Run the coroutine `work` until it ends, or until Ctrl-C or SIGTERM cancels it, which is a normal exit."""
 
     async def cancelable() -> None:
@@ -242,6 +244,6 @@ def until_signal(work: Coroutine[Any, Any, None]) -> None:
     asyncio.run(cancelable())
 
 
-def say_lost(error: Exception | None) -> None:
+def report_disconnect(error: Exception | None) -> None:
     """Print that the connection was lost and is being reopened. `error` is None if the stream ended normally."""
     print(f"triplewire: {error or 'the stream has ended'}; connecting again", file=sys.stderr)

@@ -9,7 +9,7 @@ from typing import NamedTuple
 import click
 
 
-class Lazy(NamedTuple):
+class LazyCommand(NamedTuple):
     """A command that is not yet imported: its module (absolute, or relative to this package) and its summary."""
 
     module: str
@@ -19,7 +19,7 @@ class Lazy(NamedTuple):
 class LazyGroup(click.Group):
     """A click group that lists its commands under headings, without importing them for `--help` or `--version`."""
 
-    def __init__(self, *, sections: Mapping[str, Mapping[str, Lazy]], **attributes: object) -> None:
+    def __init__(self, *, sections: Mapping[str, Mapping[str, LazyCommand]], **attributes: object) -> None:
         super().__init__(**attributes)  # type: ignore[arg-type]  # click types them individually
         self._sections = sections
         self._commands_by_name = {
@@ -59,7 +59,7 @@ class LazyGroup(click.Group):
                 formatter.write_dl([(name.ljust(width), lazy.help) for name, lazy in commands.items()])
 
 
-def commands_below(group: click.Group) -> Iterator[tuple[str, click.Command]]:
+def load_commands(group: click.Group) -> Iterator[tuple[str, click.Command]]:
     """Import the commands of a group, and yield each with its name."""
     context = click.Context(group)
     for name in group.list_commands(context):
@@ -68,7 +68,7 @@ def commands_below(group: click.Group) -> Iterator[tuple[str, click.Command]]:
             yield name, command
 
 
-def example(*commands: str) -> str:
+def format_examples(*commands: str) -> str:
     """Format example command lines as the epilog of a help text."""
     heading = "Example:" if len(commands) == 1 else "Examples:"
     return "\b\n" + "\n".join([heading, *(f"  {command}" for command in commands)])

@@ -18,22 +18,22 @@ from rich.progress import Progress
 
 from triplewire.broker.errors import ClientError
 from triplewire.broker.model import Term
-from triplewire.clients.protocol.addresses import Addresses
+from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.sparql import SparqlClient
 
-from .common import Access, access_options, url_option
-from .help import example
-from .rdf_files import EXTENSIONS, FORMATS, format_of, rdf_bytes
+from .common import AccessOptions, access_options, url_option
+from .help import format_examples
+from .rdf_files import RDF_FORMATS, SUPPORTED_EXTENSIONS, detect_format, open_rdf_file
 
 _LOAD_URGENCY = 6  # Lets other clients' updates go first.
-Graph: TypeAlias = str | None  # None is the default graph
+GraphIri: TypeAlias = str | None  # None is the default graph
 
 # About 10,000 triples, which is below a broker's default limit on a SPARQL text. Other updates run between batches.
 BATCH_BYTES = 1_000_000
 
 
-@click.command(epilog=example("triplewire load rooms.ttl --graph http://example.org/rooms"))
+@click.command(epilog=format_examples("triplewire load rooms.ttl --graph http://example.org/rooms"))
 @url_option
 @access_options
 @click.option(
@@ -59,7 +59,7 @@ BATCH_BYTES = 1_000_000
 @click.option(
     "--format",
     "format_",
-    type=click.Choice(list(FORMATS)),
+    type=click.Choice(list(RDF_FORMATS)),
     help="Format of all files.  [by extension or content]",
 )
 @click.argument(
@@ -73,7 +73,7 @@ def load(  # noqa: PLR0913, PLR0917 - one for each option
     batch_bytes: int,
     format_: str | None,
     files: tuple[Path, ...],
-    access: Access,
+    access: AccessOptions,
 ) -> None:
     """Load RDF files: N-Triples, N-Quads, Turtle, TriG, RDF/XML and JSON-LD, also gzipped.
 
@@ -85,12 +85,12 @@ def load(  # noqa: PLR0913, PLR0917 - one for each option
     --data is much faster, and loads each file completely or not at all.
     """
     formats = {file: _choose_format(file, format_) for file in files}
-    with _progress(files) as advance:
+    with _progress_bar(files) as advance:
         if data is not None:
             _load_into_directory(formats, data, engine, graph, advance)
         else:
-            settings = access.settings(ClientSettings(urgency=_LOAD_URGENCY))
-            authorization = access.authorization(Addresses.of(url))
+            settings = access.apply_to(ClientSettings(urgency=_LOAD_URGENCY))
+            authorization = access.authorization_for(EndpointUrls.from_url(url))
             with SparqlClient(url, settings=settings, authorization=authorization) as client:
                 _load_into_broker(formats, client, graph, batch_bytes, advance)
 
@@ -105,12 +105,12 @@ def _load_into_broker(
     loaded = 0
     for file, format_ in formats.items():
         try:
-            with rdf_bytes(file, advance) as source:
+            with open_rdf_file(file, advance) as source:
                 quads = parse(source, format_, base_iri=file.resolve().as_uri())
-                for batch in batches(quads, graph, size):
-                    _send(client, batch)
-                    loaded += batch.count
-        except (SyntaxError, Unaddressable, EOFError, gzip.BadGzipFile) as error:
+                for batch in split_into_batches(quads, graph, size):
+                    _send_batch(client, batch)
+                    loaded += batch.triple_count
+        except (SyntaxError, BlankGraphNameError, EOFError, gzip.BadGzipFile) as error:
             raise click.ClickException(
                 f"{file}: {_describe_parse_error(error)}; {loaded} triples were loaded before"
             ) from error
@@ -120,13 +120,13 @@ def _load_into_broker(
     print(f"{loaded} triples loaded", file=sys.stderr)
 
 
-def _send(client: SparqlClient, batch: Batch) -> None:
-    if len(batch.lines) == 1:
-        (graph,) = batch.lines
-        client.add_to_graph(batch.triples(graph), graph)
+def _send_batch(client: SparqlClient, batch: LoadBatch) -> None:
+    if len(batch.lines_by_graph) == 1:
+        (graph,) = batch.lines_by_graph
+        client.add_to_graph(batch.to_ntriples(graph), graph)
     else:
         # Several graphs in one request, because a blank node may be in more than one of them.
-        client.update(batch.insert_data())
+        client.update(batch.to_insert_data())
 
 
 def _load_into_directory(
@@ -142,7 +142,7 @@ def _load_into_directory(
     with OfflineLoad(data, engine) as loader:
         for file, format_ in formats.items():
             try:
-                with rdf_bytes(file, advance) as source:
+                with open_rdf_file(file, advance) as source:
                     loader.load(source, format_, file.resolve().as_uri(), graph)
             except (SyntaxError, EOFError, gzip.BadGzipFile) as error:
                 raise click.ClickException(f"{file}: {_describe_parse_error(error)}") from error
@@ -150,10 +150,10 @@ def _load_into_directory(
 
 
 def _choose_format(file: Path, format_name: str | None) -> RdfFormat:
-    format_ = FORMATS[format_name] if format_name is not None else format_of(file)
+    format_ = RDF_FORMATS[format_name] if format_name is not None else detect_format(file)
     if format_ is None:
         raise click.UsageError(
-            f"{file}: cannot detect the format from the extension or the content: give --format; extensions are {EXTENSIONS}"
+            f"{file}: cannot detect the format from the extension or the content: give --format; extensions are {SUPPORTED_EXTENSIONS}"
         )
     return format_
 
@@ -166,7 +166,7 @@ def _describe_parse_error(error: Exception) -> str:
 
 
 @contextmanager
-def _progress(files: tuple[Path, ...]) -> Iterator[Callable[[int], None]]:
+def _progress_bar(files: tuple[Path, ...]) -> Iterator[Callable[[int], None]]:
     if not sys.stderr.isatty():
         yield lambda _: None
         return
@@ -175,45 +175,47 @@ def _progress(files: tuple[Path, ...]) -> Iterator[Callable[[int], None]]:
         yield lambda size: progress.advance(task, size)
 
 
-class Unaddressable(ValueError):
+class BlankGraphNameError(ValueError):
     """A graph is named by a blank node, so no request to a broker can address it."""
 
 
 @dataclass(slots=True)
-class Batch:
+class LoadBatch:
     """The N-Triples lines of one request, grouped by graph."""
 
-    lines: dict[Graph, list[str]] = field(default_factory=lambda: defaultdict(list))
-    size: int = 0
-    count: int = 0
+    lines_by_graph: dict[GraphIri, list[str]] = field(default_factory=lambda: defaultdict(list))
+    size_chars: int = 0
+    triple_count: int = 0
 
-    def add(self, graph: Graph, line: str) -> None:
+    def add(self, graph: GraphIri, line: str) -> None:
         """Add one N-Triples line to `graph`."""
-        self.lines[graph].append(line)
-        self.size += len(line) + 1
-        self.count += 1
+        self.lines_by_graph[graph].append(line)
+        self.size_chars += len(line) + 1
+        self.triple_count += 1
 
-    def merge(self, other: Batch) -> None:
+    def merge(self, other: LoadBatch) -> None:
         """Add all lines of another batch."""
-        for graph, lines in other.lines.items():
-            self.lines[graph] += lines
-        self.size += other.size
-        self.count += other.count
+        for graph, lines in other.lines_by_graph.items():
+            self.lines_by_graph[graph] += lines
+        self.size_chars += other.size_chars
+        self.triple_count += other.triple_count
 
-    def triples(self, graph: Graph) -> bytes:
+    def to_ntriples(self, graph: GraphIri) -> bytes:
         """Return the lines of one graph as an N-Triples document."""
-        return "\n".join([*self.lines[graph], ""]).encode()
+        return "\n".join([*self.lines_by_graph[graph], ""]).encode()
 
-    def insert_data(self) -> str:
+    def to_insert_data(self) -> str:
         """Return the whole batch as an INSERT DATA update."""
         parts = []
-        for graph, lines in self.lines.items():
+        for graph, lines in self.lines_by_graph.items():
             triples = "\n".join(lines)
             parts.append(triples if graph is None else f"GRAPH {NamedNode(graph)} {{\n{triples}\n}}")
         return "INSERT DATA {\n" + "\n".join(parts) + "\n}"
 
 
-def batches(quads: Iterable[Quad], into: Graph = None, size: int = BATCH_BYTES) -> Iterator[Batch]:
+def split_into_batches(
+    quads: Iterable[Quad], into: GraphIri = None, size: int = BATCH_BYTES
+) -> Iterator[LoadBatch]:
     """Split quads into batches of about `size` characters. Triples of the default graph go into the graph `into`.
 
     A blank node label identifies a node only within one request, so quads that share a blank node must stay together.
@@ -224,7 +226,7 @@ def batches(quads: Iterable[Quad], into: Graph = None, size: int = BATCH_BYTES) 
     Raises:
         BlankGraphNameError: A graph is named by a blank node.
     """
-    batch = Batch()
+    batch = LoadBatch()
     components = _BlankNodeComponents()
     for quad in quads:
         graph, line = _target_graph(quad, into), f"{quad.triple} ."
@@ -233,15 +235,15 @@ def batches(quads: Iterable[Quad], into: Graph = None, size: int = BATCH_BYTES) 
             components.add(nodes, graph, line)
             continue
         batch.add(graph, line)
-        if batch.size >= size:
+        if batch.size_chars >= size:
             yield batch
-            batch = Batch()
+            batch = LoadBatch()
     for component in components:
-        if batch.count and batch.size + component.size > size:
+        if batch.triple_count and batch.size_chars + component.size_chars > size:
             yield batch
-            batch = Batch()
+            batch = LoadBatch()
         batch.merge(component)
-    if batch.count:
+    if batch.triple_count:
         yield batch
 
 
@@ -250,22 +252,22 @@ class _BlankNodeComponents:
 
     def __init__(self) -> None:
         self._parents: dict[BlankNode, BlankNode] = {}
-        self._members: dict[BlankNode, Batch] = {}
+        self._batches_by_root: dict[BlankNode, LoadBatch] = {}
 
-    def add(self, nodes: tuple[BlankNode, ...], graph: Graph, line: str) -> None:
+    def add(self, nodes: tuple[BlankNode, ...], graph: GraphIri, line: str) -> None:
         """Add a line that contains the blank nodes `nodes`, of which there is at least one."""
         root = self._find_root(nodes[0])
         for node in nodes[1:]:
             root = self._union(root, self._find_root(node))
-        self._members[root].add(graph, line)
+        self._batches_by_root[root].add(graph, line)
 
-    def __iter__(self) -> Iterator[Batch]:
-        return iter(self._members.values())
+    def __iter__(self) -> Iterator[LoadBatch]:
+        return iter(self._batches_by_root.values())
 
     def _find_root(self, node: BlankNode) -> BlankNode:
         if node not in self._parents:
             self._parents[node] = node
-            self._members[node] = Batch()
+            self._batches_by_root[node] = LoadBatch()
         while self._parents[node] != node:
             # Path halving, because a long RDF list forms an equally long chain.
             self._parents[node] = self._parents[self._parents[node]]
@@ -275,9 +277,9 @@ class _BlankNodeComponents:
     def _union(self, first: BlankNode, second: BlankNode) -> BlankNode:
         if first == second:
             return first
-        small, large = sorted((first, second), key=lambda node: self._members[node].count)
+        small, large = sorted((first, second), key=lambda node: self._batches_by_root[node].triple_count)
         self._parents[small] = large
-        self._members[large].merge(self._members.pop(small))
+        self._batches_by_root[large].merge(self._batches_by_root.pop(small))
         return large
 
 
@@ -289,12 +291,12 @@ def _find_blank_nodes(*terms: Term) -> Iterator[BlankNode]:
             yield from _find_blank_nodes(term.subject, term.object)
 
 
-def _target_graph(quad: Quad, into: Graph) -> Graph:
+def _target_graph(quad: Quad, into: GraphIri) -> GraphIri:
     name = quad.graph_name
     if isinstance(name, DefaultGraph):
         return into
     if isinstance(name, NamedNode):
         return name.value
-    raise Unaddressable(
+    raise BlankGraphNameError(
         f"the graph {name} has a blank node as its name, which no request to a broker can name"
     )

@@ -9,39 +9,39 @@ from datetime import UTC, datetime
 
 import click
 
-from triplewire.clients.protocol.addresses import Addresses
-from triplewire.clients.protocol.authorization import Token
+from triplewire.clients.protocol.addresses import EndpointUrls
+from triplewire.clients.protocol.authorization import BearerToken
 
-from .common import Access, login_options, url_option
-from .help import example
+from .common import AccessOptions, login_options, url_option
+from .help import format_examples
 
 
 @click.command(
-    epilog=example("triplewire register --url https://localhost:8443 --ca tls/ca.pem --identity ann")
+    epilog=format_examples("triplewire register --url https://localhost:8443 --ca tls/ca.pem --identity ann")
 )
 @url_option
 @login_options
-def register(url: str, access: Access) -> None:
+def register(url: str, access: AccessOptions) -> None:
     """Register a client at a broker.
 
     The secret is stored in ~/.config/triplewire/credentials.json (or under $XDG_CONFIG_HOME), which only you
     can read.
     Most brokers register a name only once.
     """
-    client_id = access.credentials(Addresses.of(url)).register()
+    client_id = access.credentials_for(EndpointUrls.from_url(url)).register()
     print(f"{access.identity} is registered at {url}, as client {client_id}", file=sys.stderr)
 
 
-@click.command(epilog=example("triplewire login --identity ann"))
+@click.command(epilog=format_examples("triplewire login --identity ann"))
 @url_option
 @login_options
 @click.option("--show", is_flag=True, help="Print the token. Anyone who has it gets your rights.")
-def login(url: str, access: Access, *, show: bool) -> None:
+def login(url: str, access: AccessOptions, *, show: bool) -> None:
     """Get a token and store it for the other commands, registering the name first if necessary.
 
     You need this only to check that logging in works: commands with --identity log in by themselves.
     """
-    token = access.credentials(Addresses.of(url)).token()
+    token = access.credentials_for(EndpointUrls.from_url(url)).token()
     print(f"{access.identity} has a token at {url}, {_describe_expiry(token)}", file=sys.stderr)
     if show:
         print(token.text)
@@ -55,24 +55,24 @@ def token() -> None:
 token.add_command(register)
 
 
-@token.command(epilog=example("triplewire token get --identity ann"))
+@token.command(epilog=format_examples("triplewire token get --identity ann"))
 @url_option
 @login_options
-def get(url: str, access: Access) -> None:
+def get(url: str, access: AccessOptions) -> None:
     """Print a valid token; `triplewire login --show` does the same."""
-    print(access.credentials(Addresses.of(url)).token().text)
+    print(access.credentials_for(EndpointUrls.from_url(url)).token().text)
 
 
-@click.command(epilog=example("triplewire logout --identity ann"))
+@click.command(epilog=format_examples("triplewire logout --identity ann"))
 @url_option
 @login_options
 @click.option(
     "--forget", is_flag=True, help="Delete the secret and the token here, without asking the broker."
 )
-def logout(url: str, access: Access, *, forget: bool) -> None:
+def logout(url: str, access: AccessOptions, *, forget: bool) -> None:
     """Revoke the token. The secret is kept, so that you can log in again."""
-    addresses = Addresses.of(url)
-    credentials = access.credentials(addresses)
+    addresses = EndpointUrls.from_url(url)
+    credentials = access.credentials_for(addresses)
     existed = credentials.forget() if forget else credentials.revoke(addresses.revoke)
     print(f"{access.identity} {_LOGOUT_MESSAGES[forget, existed]} at {url}", file=sys.stderr)
 
@@ -85,7 +85,7 @@ _LOGOUT_MESSAGES = {
 }
 
 
-def _describe_expiry(token: Token) -> str:
+def _describe_expiry(token: BearerToken) -> str:
     if math.isinf(token.expires_at):
         return "valid until it is revoked"
     remaining_s = token.expires_at - time.monotonic()

@@ -8,20 +8,20 @@ from typing import TYPE_CHECKING
 import click
 from click.core import ParameterSource
 
-from triplewire.clients.application import Application
-from triplewire.clients.protocol.addresses import Addresses
+from triplewire.clients.application import ProfileResolver
+from triplewire.clients.protocol.addresses import EndpointUrls
 
-from .common import Access, access_options, checked_by, url_option
-from .help import example
+from .common import AccessOptions, access_options, url_option, validation_callback
+from .help import format_examples
 
 if TYPE_CHECKING:
-    from triplewire.clients.mcp.server import BrokerServer
+    from triplewire.clients.mcp.server import BrokerMcpServer
 
 
 _EXTRA_PACKAGES = frozenset({"mcp", "mcp_types", "jsonschema"})  # The packages of the extra `agents`.
 
 
-@click.command(epilog=example("triplewire mcp --url http://localhost:8000 --read-only"))
+@click.command(epilog=format_examples("triplewire mcp --url http://localhost:8000 --read-only"))
 @url_option
 @access_options
 @click.option(
@@ -32,7 +32,7 @@ _EXTRA_PACKAGES = frozenset({"mcp", "mcp_types", "jsonschema"})  # The packages 
 )
 @click.option(
     "--streams-url",
-    callback=checked_by(lambda url: url and Addresses.of(url)),
+    callback=validation_callback(lambda url: url and EndpointUrls.from_url(url)),
     metavar="URL",
     help="The broker's stream port.  [its host, 8001]",
 )
@@ -70,7 +70,7 @@ def mcp(  # noqa: PLR0913 - one for each option
     /,
     *,
     url: str,
-    access: Access,
+    access: AccessOptions,
     profile: str | None,
     streams_url: str | None,
     read_only: bool,
@@ -88,7 +88,7 @@ def mcp(  # noqa: PLR0913 - one for each option
     which is allowed at a loopback address only.
     """
     try:
-        from triplewire.clients.mcp.serving import Place, over_http, over_stdio  # noqa: PLC0415 - it needs the extra
+        from triplewire.clients.mcp.serving import McpListenAddress, serve_http, serve_stdio  # noqa: PLC0415 - it needs the extra
     except ModuleNotFoundError as error:
         missing = (error.name or "").partition(".")[0]
         if missing not in _EXTRA_PACKAGES:
@@ -96,7 +96,7 @@ def mcp(  # noqa: PLR0913 - one for each option
         raise click.ClickException(
             f"this needs the Model Context Protocol, and {missing} is not installed: pip install 'triplewire[agents]'"
         ) from error
-    listener = Place(host, port, hosts, origins)
+    listener = McpListenAddress(host, port, hosts, origins)
     has_explicit_url = profile is None or context.get_parameter_source("url") is not ParameterSource.DEFAULT
     broker = _create_server(
         url if has_explicit_url else None, profile, streams_url, access, limits, read_only=read_only
@@ -106,41 +106,41 @@ def mcp(  # noqa: PLR0913 - one for each option
             f"anyone who can reach {host} would act with your token: give no credentials, or listen at a loopback address"
         )
     if transport == "stdio":
-        over_stdio(broker)
+        serve_stdio(broker)
     else:
-        over_http(broker, listener, _print_ready)
+        serve_http(broker, listener, _print_ready)
 
 
 def _create_server(  # noqa: PLR0913 - one for each option
     url: str | None,
     profile: str | None,
     streams_url: str | None,
-    access: Access,
+    access: AccessOptions,
     limit_options: tuple[str, ...],
     *,
     read_only: bool,
-) -> BrokerServer:
-    from triplewire.clients.mcp.limits import Limits  # noqa: PLC0415 - it needs the extra
-    from triplewire.clients.mcp.link import Addressing, streams_beside  # noqa: PLC0415 - it needs the extra
-    from triplewire.clients.mcp.server import BrokerServer  # noqa: PLC0415 - it needs the extra
+) -> BrokerMcpServer:
+    from triplewire.clients.mcp.broker_client import BrokerRouting, default_streams_url  # noqa: PLC0415 - it needs the extra
+    from triplewire.clients.mcp.limits import McpLimits  # noqa: PLC0415 - it needs the extra
+    from triplewire.clients.mcp.server import BrokerMcpServer  # noqa: PLC0415 - it needs the extra
 
-    limits = Limits.of(limit_options)
+    limits = McpLimits.from_overrides(limit_options)
     if profile is None:
         assert url is not None  # Without a profile, --url always applies.
-        application, settings = None, access.settings()
-        authorization = access.authorization(Addresses.of(url))
+        application, settings = None, access.apply_to()
+        authorization = access.authorization_for(EndpointUrls.from_url(url))
         base = url
     else:
-        application = Application(profile)
-        settings = access.settings(application.settings(None))
-        authorization = application.authorization(access.bearer(), access.identity, settings)
-        base = url or application.query("ASK {}", {}).url
+        application = ProfileResolver(profile)
+        settings = access.apply_to(application.resolve_settings(None))
+        authorization = application.resolve_authorization(access.fixed_token(), access.identity, settings)
+        base = url or application.build_query("ASK {}", {}).url
     settings = replace(settings, timeout_s=limits.time_s)
-    addressing = Addressing(url, application, (streams_url or streams_beside(base)).rstrip("/"))
-    broker = BrokerServer(addressing, settings, authorization, limits, read_only=read_only)
-    if len(broker.tools.listed) > limits.tools:
+    addressing = BrokerRouting(url, application, (streams_url or default_streams_url(base)).rstrip("/"))
+    broker = BrokerMcpServer(addressing, settings, authorization, limits, read_only=read_only)
+    if len(broker.tools.definitions) > limits.tools:
         raise click.UsageError(
-            f"the profile makes {len(broker.tools.listed)} tools, more than {limits.tools}: --set tools=N allows more"
+            f"the profile makes {len(broker.tools.definitions)} tools, more than {limits.tools}: --set tools=N allows more"
         )
     return broker
 

@@ -11,23 +11,23 @@ import click
 
 from triplewire.broker.model import Bindings, Query, Update
 from triplewire.broker.wire import media
-from triplewire.clients.prefixes import Prefixes
-from triplewire.clients.protocol.addresses import Addresses
-from triplewire.clients.protocol.flows import Answer
+from triplewire.clients.prefixes import TermFormatter
+from triplewire.clients.protocol.addresses import EndpointUrls
+from triplewire.clients.protocol.flows import QueryResults
 from triplewire.clients.sparql import SparqlClient
 
 from .common import (
-    Access,
+    AccessOptions,
     access_options,
     dataset_options,
     is_terminal,
+    read_sparql,
     sparql_arguments,
-    sparql_text,
     url_option,
 )
-from .help import example
+from .help import format_examples
 
-FORMATS = {
+RESULT_FORMATS = {
     "json": media.JSON,
     "xml": media.XML,
     "csv": media.CSV,
@@ -45,11 +45,11 @@ _FULL_EVALUATION_PREFIX = "full: "  # Starts the explanation of a query that nee
 
 
 @click.command(
-    epilog=example("triplewire query 'SELECT ?room ?t { ?room <http://example.org/temperature> ?t }'")
+    epilog=format_examples("triplewire query 'SELECT ?room ?t { ?room <http://example.org/temperature> ?t }'")
 )
 @url_option
 @access_options
-@click.option("--format", "format_", type=click.Choice(list(FORMATS)), help="Format of the results.")
+@click.option("--format", "format_", type=click.Choice(list(RESULT_FORMATS)), help="Format of the results.")
 @dataset_options
 @sparql_arguments
 def query(  # noqa: PLR0913, PLR0917 - one for each option
@@ -59,21 +59,21 @@ def query(  # noqa: PLR0913, PLR0917 - one for each option
     named_graphs: tuple[str, ...],
     sparql: str | None,
     file: IO[bytes] | None,
-    access: Access,
+    access: AccessOptions,
 ) -> None:
     """Evaluate a SPARQL query.
 
     A terminal shows a table. A pipe or file gets TSV (true or false for ASK), or N-Triples for CONSTRUCT and DESCRIBE;
     --format chooses another format.
     """
-    text = sparql_text(sparql, file)
+    text = read_sparql(sparql, file)
     request = Query(text, default_graphs, named_graphs)
-    authorization = access.authorization(Addresses.of(url))
-    with SparqlClient(url, settings=access.settings(), authorization=authorization) as client:
+    authorization = access.authorization_for(EndpointUrls.from_url(url))
+    with SparqlClient(url, settings=access.apply_to(), authorization=authorization) as client:
         if format_ is None and is_terminal():
-            _print_table(client.query(request), Prefixes.of(text))
+            _print_table(client.query(request), TermFormatter.from_query(text))
             return
-        accept = FORMATS[format_].media_type if format_ is not None else PIPE_ACCEPT_HEADER
+        accept = RESULT_FORMATS[format_].media_type if format_ is not None else PIPE_ACCEPT_HEADER
         last_chunk = b""
         with client.download(request, accept) as chunks:
             for chunk in chunks:
@@ -83,7 +83,7 @@ def query(  # noqa: PLR0913, PLR0917 - one for each option
             sys.stdout.buffer.write(b"\n")  # The result of ASK has no newline.
 
 
-def _print_table(results: Answer, prefixes: Prefixes) -> None:
+def _print_table(results: QueryResults, prefixes: TermFormatter) -> None:
     from rich.console import Console  # noqa: PLC0415 - for terminals only
     from rich.table import Table  # noqa: PLC0415 - for terminals only
     from rich.text import Text  # noqa: PLC0415 - for terminals only
@@ -98,14 +98,14 @@ def _print_table(results: Answer, prefixes: Prefixes) -> None:
         return
     table = Table(*names)
     for row in rows:
-        table.add_row(*(Text(prefixes.short(term) if term is not None else "") for term in row))
+        table.add_row(*(Text(prefixes.format(term) if term is not None else "") for term in row))
     console = Console(width=max(shutil.get_terminal_size().columns, 40))
     console.print(table)
     console.print(f"{len(rows)} row{'' if len(rows) == 1 else 's'}")
 
 
 @click.command(
-    epilog=example(
+    epilog=format_examples(
         "triplewire update 'INSERT DATA { <http://example.org/kitchen> <http://example.org/temperature> 21.5 }'"
     )
 )
@@ -126,20 +126,22 @@ def update(  # noqa: PLR0913, PLR0917 - one for each option
     using_named: tuple[str, ...],
     sparql: str | None,
     file: IO[bytes] | None,
-    access: Access,
+    access: AccessOptions,
 ) -> None:
     """Execute a SPARQL update.
 
     Exit code 0 means that the update is applied and its notifications are on their way to the subscribers.
     """
-    request = Update(sparql_text(sparql, file), using, using_named)
-    authorization = access.authorization(Addresses.of(url))
-    with SparqlClient(url, settings=access.settings(), authorization=authorization) as client:
+    request = Update(read_sparql(sparql, file), using, using_named)
+    authorization = access.authorization_for(EndpointUrls.from_url(url))
+    with SparqlClient(url, settings=access.apply_to(), authorization=authorization) as client:
         client.update(request)
 
 
 @click.command(
-    epilog=example("triplewire explain 'SELECT ?room ?t { ?room <http://example.org/temperature> ?t }'")
+    epilog=format_examples(
+        "triplewire explain 'SELECT ?room ?t { ?room <http://example.org/temperature> ?t }'"
+    )
 )
 @sparql_arguments
 def explain(sparql: str | None, file: IO[bytes] | None) -> None:
@@ -148,12 +150,12 @@ def explain(sparql: str | None, file: IO[bytes] | None) -> None:
     The command does not contact a broker. It knows the query's own prefixes and the default ones.
     """
     from triplewire.broker.config import SparqlConfig  # noqa: PLC0415 - the other commands load no engine
-    from triplewire.spu.analysis.analysis import analyse  # noqa: PLC0415 - the other commands load no engine
-    from triplewire.spu.explanation import explanation  # noqa: PLC0415 - the other commands load no engine
+    from triplewire.spu.analysis.analysis import analyze_query  # noqa: PLC0415 - the other commands load no engine
+    from triplewire.spu.explanation import explain_query  # noqa: PLC0415 - the other commands load no engine
 
     config = SparqlConfig()
-    analyzer = partial(analyse, base_iri=config.base_iri, prefixes=config.prefixes)
-    report = explanation(Query(sparql_text(sparql, file)), analyzer)
+    analyzer = partial(analyze_query, base_iri=config.base_iri, prefixes=config.prefixes)
+    report = explain_query(Query(read_sparql(sparql, file)), analyzer)
     reason = report.followed.removeprefix(_FULL_EVALUATION_PREFIX)
     print(f"{'re-evaluated' if reason != report.followed else 'incremental'}: {reason}")
     for pattern in report.touched_by:

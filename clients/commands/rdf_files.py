@@ -13,9 +13,9 @@ from typing import IO, Final, cast
 
 from pyoxigraph import RdfFormat
 
-from triplewire.broker.wire.marked_text import encoding_of
+from triplewire.broker.wire.text_files import detect_encoding
 
-FORMATS: Final = {
+RDF_FORMATS: Final = {
     "ntriples": RdfFormat.N_TRIPLES,
     "nquads": RdfFormat.N_QUADS,
     "turtle": RdfFormat.TURTLE,
@@ -23,7 +23,7 @@ FORMATS: Final = {
     "rdfxml": RdfFormat.RDF_XML,
     "jsonld": RdfFormat.JSON_LD,
 }
-EXTENSIONS: Final = ".nt, .nq, .ttl, .trig, .rdf, .owl, .jsonld, each also with .gz"
+SUPPORTED_EXTENSIONS: Final = ".nt, .nq, .ttl, .trig, .rdf, .owl, .jsonld, each also with .gz"
 # Protégé saves any format as .owl, and people save Turtle as .rdf.
 _AMBIGUOUS_EXTENSIONS: Final = ("rdf", "xml", "txt")
 # RFC 1952, 2.3.1.
@@ -51,13 +51,13 @@ _FORMAT_SIGNATURES: Final = (
 _LEADING_COMMENTS: Final = re.compile(r"(?:\s+|#[^\n]*(?:\n|$))*")
 
 
-def format_of(path: Path) -> RdfFormat | None:
+def detect_format(path: Path) -> RdfFormat | None:
     """Detect a file's format from its extension, or else from its first statement. Return None if neither helps."""
     extension = path.name.lower().removesuffix(".gz").rpartition(".")[2]
-    by_extension = RdfFormat.from_extension(extension) or FORMATS.get(extension)
+    by_extension = RdfFormat.from_extension(extension) or RDF_FORMATS.get(extension)
     if by_extension is not None and extension not in _AMBIGUOUS_EXTENSIONS:
         return by_extension
-    with rdf_bytes(path) as source:
+    with open_rdf_file(path) as source:
         try:
             text = source.read(_SNIFF_BYTES).decode("utf-8", "replace")
         except (EOFError, OSError):
@@ -67,7 +67,7 @@ def format_of(path: Path) -> RdfFormat | None:
 
 
 @contextmanager
-def rdf_bytes(path: Path, advance: Callable[[int], None] = lambda _: None) -> Iterator[IO[bytes]]:
+def open_rdf_file(path: Path, advance: Callable[[int], None] = lambda _: None) -> Iterator[IO[bytes]]:
     """Open a file as uncompressed UTF-8 without a byte order mark. `advance` is called with the size of each raw read."""
     with path.open("rb") as raw:
         is_gzipped = raw.read(2) == _GZIP_MAGIC or path.suffix.lower() == ".gz"
@@ -82,7 +82,7 @@ def rdf_bytes(path: Path, advance: Callable[[int], None] = lambda _: None) -> It
 
 def _convert_to_utf_8(source: IO[bytes]) -> IO[bytes]:
     prefix = source.read(_SNIFF_BYTES)
-    encoding, bom_length = encoding_of(prefix)
+    encoding, bom_length = detect_encoding(prefix)
     prefix = prefix[bom_length:]
     if not bom_length and (declared := _XML_ENCODING_DECLARATION.match(prefix)):
         encoding = declared[1].decode()
@@ -117,11 +117,11 @@ class _PrefixedReader:
     """A file wrapper that first returns bytes that were already read from the file."""
 
     def __init__(self, start: bytes, rest: IO[bytes]) -> None:
-        self._start = io.BytesIO(start)
-        self._rest = rest
+        self._prefix = io.BytesIO(start)
+        self._remainder = rest
 
     def read(self, size: int = -1) -> bytes:
-        return self._start.read(size) or self._rest.read(size)
+        return self._prefix.read(size) or self._remainder.read(size)
 
 
 class _TranscodingReader:

@@ -13,30 +13,38 @@ import click
 from click.core import ParameterSource
 
 from triplewire.broker.model import Notification, Query, Row
-from triplewire.broker.wire.subscribe import encode_broker
-from triplewire.clients.application import Application
+from triplewire.broker.wire.subscribe import encode_broker_message
+from triplewire.clients.application import ProfileResolver
 from triplewire.clients.async_subscriber import AsyncSubscriber
-from triplewire.clients.callbacks import Callbacks, Changed, Ended, Event, Failed, FirstResults, Told
-from triplewire.clients.prefixes import Prefixes
-from triplewire.clients.protocol.addresses import Addresses, socket_url
+from triplewire.clients.callbacks import (
+    CallbackCall,
+    Callbacks,
+    InitialResultsReceived,
+    ResultsChanged,
+    SubscriptionEnded,
+    SubscriptionEvent,
+    SubscriptionFailed,
+)
+from triplewire.clients.prefixes import TermFormatter
+from triplewire.clients.protocol.addresses import EndpointUrls, to_websocket_url
 
 from .common import (
-    Access,
+    AccessOptions,
     access_options,
     broker_url_option,
     dataset_options,
     is_terminal,
-    say_lost,
+    read_sparql,
+    report_disconnect,
+    run_until_signal,
     sparql_arguments,
-    sparql_text,
-    until_signal,
 )
-from .help import example
+from .help import format_examples
 
 _GREEN, _RED, _RESET_COLOR = "\x1b[32m", "\x1b[31m", "\x1b[0m"
 
 
-class Printer(Callbacks):
+class NotificationPrinter(Callbacks):
     """The callbacks of `triplewire subscribe`. With `prefixes`, rows are printed in color and IRIs are shortened.
 
     `stopped` is set after `count` notifications or after a failure, which is then stored in `error`.
@@ -45,7 +53,7 @@ class Printer(Callbacks):
     def __init__(
         self,
         out: IO[str],
-        prefixes: Prefixes | None = None,
+        prefixes: TermFormatter | None = None,
         *,
         as_json: bool = False,
         count: int | None = None,
@@ -54,16 +62,16 @@ class Printer(Callbacks):
         self._out = out
         self._prefixes = prefixes
         self._as_json = as_json
-        self._left = count
+        self._remaining_count = count
         self._vars: tuple[str, ...] | None = None
         self.stopped = asyncio.Event()
         self.error: Exception | None = None
 
-    def told(self, event: Event) -> Iterator[Told]:
+    def told(self, event: SubscriptionEvent) -> Iterator[CallbackCall]:
         """Route every kind of event to the same handler."""
-        yield self._tell, event
+        yield self._handle_event, event
 
-    def _tell(self, event: Event) -> None:
+    def _handle_event(self, event: SubscriptionEvent) -> None:
         if self.stopped.is_set():
             return
         try:
@@ -71,19 +79,19 @@ class Printer(Callbacks):
         except OSError as error:  # The reader has closed the pipe.
             self._stop(error)
 
-    def _print_event(self, event: Event) -> None:
+    def _print_event(self, event: SubscriptionEvent) -> None:
         match event:
-            case FirstResults(_, notification):
+            case InitialResultsReceived(_, notification):
                 self._print_notification(notification)
-            case Changed(_, notification):
+            case ResultsChanged(_, notification):
                 self._print_notification(notification)
-                if self._left is not None:
-                    self._left -= 1
-            case Failed(_, error):
+                if self._remaining_count is not None:
+                    self._remaining_count -= 1
+            case SubscriptionFailed(_, error):
                 self._stop(error)
-            case Ended():
+            case SubscriptionEnded():
                 return
-        if self._left == 0:
+        if self._remaining_count == 0:
             self.stopped.set()
 
     def _stop(self, error: Exception) -> None:
@@ -92,22 +100,22 @@ class Printer(Callbacks):
 
     def _print_notification(self, notification: Notification) -> None:
         if self._as_json:
-            self._write_lines([encode_broker(notification)])
+            self._write_lines([encode_broker_message(notification)])
             return
         delta = notification.delta
         if delta.vars != self._vars:
             self._vars = delta.vars
             self._write_lines(["\t".join(["#", *(f"?{name}" for name in delta.vars)])])
         # Removed rows come first, so that a changed value reads as old, then new.
-        self._write_lines(self._rows("-", _RED, delta.removed))
-        self._write_lines(self._rows("+", _GREEN, delta.added))
+        self._write_lines(self._format_rows("-", _RED, delta.removed))
+        self._write_lines(self._format_rows("+", _GREEN, delta.added))
 
-    def _rows(self, sign: str, color: str, rows: Counter[Row]) -> Iterator[str]:
+    def _format_rows(self, sign: str, color: str, rows: Counter[Row]) -> Iterator[str]:
         for row in rows.elements():
             if self._prefixes is None:
                 yield "\t".join([sign, *("" if term is None else str(term) for term in row)])
             else:
-                cells = ("" if term is None else self._prefixes.short(term) for term in row)
+                cells = ("" if term is None else self._prefixes.format(term) for term in row)
                 yield color + "\t".join([sign, *cells]) + _RESET_COLOR
 
     def _write_lines(self, lines: Iterable[str]) -> None:
@@ -116,7 +124,7 @@ class Printer(Callbacks):
         self._out.flush()
 
 
-def _http(url: str) -> str:
+def _to_http_url(url: str) -> str:
     """Convert a WebSocket URL to the HTTP URL of the same host and port, from which tokens are requested."""
     if not url.startswith("ws"):
         return url
@@ -135,9 +143,11 @@ def _parse_bindings(_: click.Context, __: click.Parameter, given: tuple[str, ...
 
 
 @click.command(
-    epilog=example("triplewire subscribe 'SELECT ?room ?t { ?room <http://example.org/temperature> ?t }'")
+    epilog=format_examples(
+        "triplewire subscribe 'SELECT ?room ?t { ?room <http://example.org/temperature> ?t }'"
+    )
 )
-@broker_url_option("The broker, or the WebSocket URL to subscribe at.", check=socket_url)
+@broker_url_option("The broker, or the WebSocket URL to subscribe at.", check=to_websocket_url)
 @access_options
 @click.option(
     "--jsap",
@@ -170,7 +180,7 @@ def subscribe(  # noqa: PLR0913 - one for each option
     /,
     *,
     url: str,
-    access: Access,
+    access: AccessOptions,
     profile: str | None,
     query_id: str | None,
     values: dict[str, str],
@@ -192,31 +202,38 @@ def subscribe(  # noqa: PLR0913 - one for each option
     if profile is None:
         if query_id is not None or values:
             raise click.UsageError("--id and --bind need --jsap")
-        query = Query(sparql_text(sparql, file), default_graphs, named_graphs)
-        settings, authorization = access.settings(), access.authorization(Addresses.of(_http(url)))
+        query = Query(read_sparql(sparql, file), default_graphs, named_graphs)
+        settings, authorization = (
+            access.apply_to(),
+            access.authorization_for(EndpointUrls.from_url(_to_http_url(url))),
+        )
     else:
         if query_id is None or sparql is not None or file is not None:
             raise click.UsageError("with --jsap, --id names the query, and no SPARQL is given")
-        application = Application(profile)
-        request = application.subscription(query_id, values)
-        query, settings = request.operation, access.settings(application.settings(None))
-        authorization = application.authorization(access.bearer(), access.identity, settings)
+        application = ProfileResolver(profile)
+        request = application.build_subscription(query_id, values)
+        query, settings = request.operation, access.apply_to(application.resolve_settings(None))
+        authorization = application.resolve_authorization(access.fixed_token(), access.identity, settings)
         if context.get_parameter_source("url") is ParameterSource.DEFAULT:
             url = request.url
     subscriber = AsyncSubscriber(
         url,
         settings=settings,
         authorization=authorization,
-        on_disconnect=say_lost,
+        on_disconnect=report_disconnect,
         on_reconnect=_report_reconnect,
     )
-    prefixes = Prefixes.of(query.sparql) if is_terminal() and not as_json else None
-    until_signal(
-        _follow(subscriber, query, alias, Printer(sys.stdout, prefixes, as_json=as_json, count=count))
+    prefixes = TermFormatter.from_query(query.sparql) if is_terminal() and not as_json else None
+    run_until_signal(
+        _print_until_stopped(
+            subscriber, query, alias, NotificationPrinter(sys.stdout, prefixes, as_json=as_json, count=count)
+        )
     )
 
 
-async def _follow(subscriber: AsyncSubscriber, query: Query, alias: str | None, printer: Printer) -> None:
+async def _print_until_stopped(
+    subscriber: AsyncSubscriber, query: Query, alias: str | None, printer: NotificationPrinter
+) -> None:
     main = asyncio.current_task()
     assert main is not None
     async with subscriber:

@@ -10,13 +10,13 @@ from collections.abc import Iterator
 import click
 
 from triplewire.broker.errors import BrokerRefused, ConnectionLost
-from triplewire.clients.prefixes import escaped
-from triplewire.clients.protocol.addresses import Addresses
+from triplewire.clients.prefixes import escape_control_characters
+from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.settings import ClientSettings
 
-from .common import Access, access_options, is_terminal, url_option
-from .help import example
-from .top_figures import Interval, MetricsClient, Reading
+from .common import AccessOptions, access_options, is_terminal, url_option
+from .help import format_examples
+from .top_metrics import MetricsClient, MetricsInterval, MetricsSnapshot
 
 _QUANTILES = (0.5, 0.9, 0.99)
 _MAX_SUBSCRIPTION_KINDS = 8
@@ -34,109 +34,118 @@ _RATE_ROWS = (
 )
 
 
-def lines(interval: Interval, url: str) -> Iterator[str]:
+def format_screen(interval: MetricsInterval, url: str) -> Iterator[str]:
     """Yield the lines of the screen for one interval."""
-    now = interval.now
+    now = interval.latest
     yield _format_title(now, url)
     yield ""
     yield f"{'':<20}{'per second':>10}" + "".join(f"{f'p{part * 100:g}':>10}" for part in _QUANTILES)
     for label, counter, histogram in _RATE_ROWS:
         times = [interval.quantile(part, histogram) if histogram else None for part in _QUANTILES]
         quantile_cells = "".join(
-            f"{duration(seconds) if seconds is not None else '':>10}" for seconds in times
+            f"{format_duration(seconds) if seconds is not None else '':>10}" for seconds in times
         )
-        yield f"{label:<20}{number(interval.rate(counter)):>10}{quantile_cells}".rstrip()
-    yield f"{'errors':<20}{number(interval.rate('triplewire_errors_total')):>10}{_format_errors(interval)}"
+        yield f"{label:<20}{format_number(interval.rate(counter)):>10}{quantile_cells}".rstrip()
+    yield f"{'errors':<20}{format_number(interval.rate('triplewire_errors_total')):>10}{_format_errors(interval)}"
     yield ""
     yield from _format_gauges(interval)
 
 
-def _format_title(now: Reading, url: str) -> str:
-    releases = now.by("triplewire_build_info", "version")
+def _format_title(now: MetricsSnapshot, url: str) -> str:
+    releases = now.sum_by("triplewire_build_info", "version")
     release = next(iter(releases), ("",))[0]
-    uptime = duration(now.value("triplewire_uptime_seconds") or 0.0)
-    return f"triplewire {escaped(release)} at {escaped(url)}: {_format_health(now)}, up for {uptime}"
+    uptime = format_duration(now.value("triplewire_uptime_seconds") or 0.0)
+    return f"triplewire {escape_control_characters(release)} at {escape_control_characters(url)}: {_format_health(now)}, up for {uptime}"
 
 
-def _format_health(now: Reading) -> str:
+def _format_health(now: MetricsSnapshot) -> str:
     if not now.value("triplewire_healthy"):
         return "STUCK"
-    failing = [escaped(part) for (part,), fails in now.by("triplewire_problem", "part").items() if fails]
+    failing = [
+        escape_control_characters(part)
+        for (part,), fails in now.sum_by("triplewire_problem", "part").items()
+        if fails
+    ]
     return f"UNHEALTHY ({', '.join(failing)})" if failing else "healthy"
 
 
-def _format_errors(interval: Interval) -> str:
+def _format_errors(interval: MetricsInterval) -> str:
     by_status = sorted(interval.rates("triplewire_errors_total", "status").items())
-    return "".join(f"   {escaped(status)}: {number(rate)}" for status, rate in by_status)
+    return "".join(
+        f"   {escape_control_characters(status)}: {format_number(rate)}" for status, rate in by_status
+    )
 
 
-def _format_gauges(interval: Interval) -> Iterator[str]:
-    now = interval.now
+def _format_gauges(interval: MetricsInterval) -> Iterator[str]:
+    now = interval.latest
 
     def count(name: str) -> str:
-        return number(now.value(f"triplewire_{name}"))
+        return format_number(now.value(f"triplewire_{name}"))
 
     limit, active = count("requests_waiting_limit"), count("queries_active")
     yield f"queue          {count('requests_waiting')} of {limit}, {active} queries active"
     subscriptions, units = count("subscriptions"), count("units")
     yield f"subscriptions  {subscriptions} to {units} queries, {count('subscriptions_away')} disconnected"
-    yield from _kinds(now)
+    yield from _format_subscription_kinds(now)
     slow = interval.rates("triplewire_slow_subscribers_total", "outcome")
     yield (
         f"subscribers    {count('subscribers')} connected; slow ones per second: "
-        f"{number(slow.get('composed', 0.0))} coalesced, {number(slow.get('closed', 0.0))} closed"
+        f"{format_number(slow.get('composed', 0.0))} coalesced, {format_number(slow.get('closed', 0.0))} closed"
     )
     yield f"dataset        {count('dataset_quads')} quads, {count('dataset_dead_quads')} deleted and not freed"
     if now.value("triplewire_journal_bytes") is not None:
         yield _format_journal(now)
     if now.value("triplewire_following_connected") is not None:
         state = "connected" if now.value("triplewire_following_connected") else "NOT CONNECTED"
-        yield f"leader         {state}, {duration(now.value('triplewire_following_lag_seconds') or 0.0)} behind"
+        yield f"leader         {state}, {format_duration(now.value('triplewire_following_lag_seconds') or 0.0)} behind"
     consumers, encodings = count("stream_consumers"), count("stream_lanes")
     yield (
         f"streams        {count('streams')}, {consumers} consumers in {encodings} encodings, "
-        f"{count('stream_workers')} workers, {size(interval.rate('triplewire_stream_items_bytes_total'))}/s"
+        f"{count('stream_workers')} workers, {format_size(interval.rate('triplewire_stream_items_bytes_total'))}/s"
     )
     yield _format_process(interval)
 
 
-def _kinds(now: Reading) -> Iterator[str]:
-    counts = now.by("triplewire_subscriptions_by_kind", "followed", "form")
+def _format_subscription_kinds(now: MetricsSnapshot) -> Iterator[str]:
+    counts = now.sum_by("triplewire_subscriptions_by_kind", "followed", "form")
     ranked = sorted(counts.items(), key=lambda entry: (-entry[1], entry[0]))
     for kind, subscriptions in ranked[:_MAX_SUBSCRIPTION_KINDS]:
         if subscriptions:
-            yield f"  {escaped(' '.join(kind)):<24}{number(subscriptions):>10}"
+            yield f"  {escape_control_characters(' '.join(kind)):<24}{format_number(subscriptions):>10}"
 
 
-def _format_journal(now: Reading) -> str:
+def _format_journal(now: MetricsSnapshot) -> str:
     def value(name: str) -> float | None:
         return now.value(f"triplewire_journal_{name}")
 
     free = value("free_bytes")
-    free_space = "" if free is None else f", {size(free)} free"
-    followers, behind = number(value("followers")), number(value("followers_behind_records"))
+    free_space = "" if free is None else f", {format_size(free)} free"
+    followers, behind = format_number(value("followers")), format_number(value("followers_behind_records"))
     return (
-        f"journal        {size(value('bytes'))}, {size(value('unsynced_bytes'))} not synced{free_space}; "
+        f"journal        {format_size(value('bytes'))}, {format_size(value('unsynced_bytes'))} not synced{free_space}; "
         f"{followers} followers, {behind} records behind"
     )
 
 
-def _format_process(interval: Interval) -> str:
-    now = interval.now
+def _format_process(interval: MetricsInterval) -> str:
+    now = interval.latest
     busy = interval.rate("process_cpu_seconds_total")
     cpu = "-" if busy is None else f"{busy * 100:.0f} %"
-    files, max_files = number(now.value("process_open_fds")), number(now.value("process_max_fds"))
-    return f"process        {cpu} of a core, {size(now.value('process_resident_memory_bytes'))}, {files} of {max_files} files"
+    files, max_files = (
+        format_number(now.value("process_open_fds")),
+        format_number(now.value("process_max_fds")),
+    )
+    return f"process        {cpu} of a core, {format_size(now.value('process_resident_memory_bytes'))}, {files} of {max_files} files"
 
 
-def number(value: float | None) -> str:
+def format_number(value: float | None) -> str:
     """Format a number with its significant digits, or `-` for None."""
     if value is None:
         return "-"
     return f"{value:,.0f}" if value >= 100 or value == int(value) else f"{value:.2g}"
 
 
-def duration(seconds: float) -> str:
+def format_duration(seconds: float) -> str:
     """Format a duration in a suitable unit."""
     if seconds < 1e-3:
         return f"{seconds * 1e6:.0f} us"
@@ -148,7 +157,7 @@ def duration(seconds: float) -> str:
     return f"{minutes} min" if minutes < 120 else f"{minutes // 60} h {minutes % 60} min"
 
 
-def size(value: float | None) -> str:
+def format_size(value: float | None) -> str:
     """Format a number of bytes in a suitable unit, or `-` for None."""
     if value is None:
         return "-"
@@ -164,7 +173,7 @@ _ENTER_FULL_SCREEN, _LEAVE_FULL_SCREEN = "\x1b[?1049h\x1b[?25l", "\x1b[?25h\x1b[
 _CURSOR_HOME, _CLEAR_REST_OF_LINE, _CLEAR_REST_OF_SCREEN = "\x1b[H", "\x1b[K", "\x1b[J"
 
 
-@click.command(epilog=example("triplewire top --once"))
+@click.command(epilog=format_examples("triplewire top --once"))
 @url_option
 @access_options
 @click.option(
@@ -176,43 +185,49 @@ _CURSOR_HOME, _CLEAR_REST_OF_LINE, _CLEAR_REST_OF_SCREEN = "\x1b[H", "\x1b[K", "
     help="Time between two readings.",
 )
 @click.option("--once", is_flag=True, help="Print the metrics of one interval, and exit.")
-def top(url: str, interval: float, once: bool, access: Access) -> None:
+def top(url: str, interval: float, once: bool, access: AccessOptions) -> None:
     """Show a broker's rates, latencies, queue, subscriptions, journal and streams, until Ctrl-C.
 
     The numbers come from /metrics. With authentication enabled, the client needs the scope admin.
     """
-    authorization = access.authorization(Addresses.of(url))
+    authorization = access.authorization_for(EndpointUrls.from_url(url))
     # No retries, because the next interval reads the metrics again anyway.
-    settings = access.settings(ClientSettings(timeout_s=10.0, retries=0))
+    settings = access.apply_to(ClientSettings(timeout_s=10.0, retries=0))
     client = MetricsClient(url, settings=settings, authorization=authorization)
     try:
         before = _read_metrics(client)
         if once:
             time.sleep(interval)
-            print("\n".join(lines(Interval(before, _read_metrics(client)), url)))
+            print("\n".join(format_screen(MetricsInterval(before, _read_metrics(client)), url)))
         else:
             _refresh_forever(client, before, url, interval)
     finally:
         client.close()
 
 
-def _refresh_forever(client: MetricsClient, before: Reading, url: str, interval: float) -> None:
+def _refresh_forever(client: MetricsClient, before: MetricsSnapshot, url: str, interval: float) -> None:
     """Refresh the display until Ctrl-C, and keep trying while the broker is unreachable."""
     on_screen = is_terminal()
     show = _draw_screen if on_screen else _print_lines
     if on_screen:
         sys.stdout.write(_ENTER_FULL_SCREEN)
     try:
-        screen_lines: list[str] = [f"reading {escaped(url)} every {interval:g} s"]
+        screen_lines: list[str] = [f"reading {escape_control_characters(url)} every {interval:g} s"]
         show(screen_lines)
         while True:
             time.sleep(interval)
             try:
                 now = _read_metrics(client)
             except ConnectionLost as error:
-                show([f"{escaped(str(error))}; trying again", "", *(screen_lines if on_screen else [])])
+                show(
+                    [
+                        f"{escape_control_characters(str(error))}; trying again",
+                        "",
+                        *(screen_lines if on_screen else []),
+                    ]
+                )
                 continue
-            screen_lines = list(lines(Interval(before, now), url))
+            screen_lines = list(format_screen(MetricsInterval(before, now), url))
             before = now
             show(screen_lines)
     finally:
@@ -221,7 +236,7 @@ def _refresh_forever(client: MetricsClient, before: Reading, url: str, interval:
             sys.stdout.flush()
 
 
-def _read_metrics(client: MetricsClient) -> Reading:
+def _read_metrics(client: MetricsClient) -> MetricsSnapshot:
     try:
         return client.read()
     except BrokerRefused as error:

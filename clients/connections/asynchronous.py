@@ -13,29 +13,29 @@ from urllib.parse import urlsplit
 
 from triplewire.broker.errors import ClientError, ConnectionLost, ProfileError
 from triplewire.broker.model import Query, Update
-from triplewire.clients.application import Addressed, Application, as_one
+from triplewire.clients.application import AddressedOperation, ProfileResolver, combine_updates
 from triplewire.clients.async_subscriber import AsyncSubscriber
 from triplewire.clients.changes import Change, ChangeQueue
-from triplewire.clients.client_credentials import tokens_for
-from triplewire.clients.protocol.addresses import Addresses, Failover
+from triplewire.clients.client_credentials import resolve_authorization
+from triplewire.clients.protocol.addresses import EndpointUrls, Failover
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import AsyncClosing
-from triplewire.clients.protocol.exchange import AsyncHttpDriver
-from triplewire.clients.protocol.flows import Answer, SparqlFlows
-from triplewire.clients.rows import Row, rows_of
+from triplewire.clients.protocol.flows import QueryResults, SparqlFlows
+from triplewire.clients.protocol.http_drivers import AsyncHttpDriver
+from triplewire.clients.rows import Row, results_to_rows
 from triplewire.clients.settings import ClientSettings, create_backoff
 from triplewire.jsap.profile import Profile
 
-from .outbox import Outbox
-from .sender import Sender
+from .outbox import UpdateOutbox
+from .sender import OutboxSender
 
 
 class Batch:
     """A group of updates that `Connection.batch` sends as one atomic request."""
 
-    def __init__(self, application: Application) -> None:
+    def __init__(self, application: ProfileResolver) -> None:
         self._application = application
-        self._updates: list[Addressed[Update]] = []
+        self._updates: list[AddressedOperation[Update]] = []
 
     def add(self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
         """Add an update to the batch.
@@ -48,19 +48,19 @@ class Batch:
         Raises:
             ProfileError: A value is missing or invalid, or the update has another URL or other graphs than the rest.
         """
-        request = self._application.update(update, {**(values or {}), **bindings})
+        request = self._application.build_update(update, {**(values or {}), **bindings})
         if self._updates and _update_target(request) != _update_target(self._updates[0]):
             raise ProfileError(
                 "", f"{update!r:.100} has another URL or other graphs than the updates before it"
             )
         self._updates.append(request)
 
-    def whole(self) -> Addressed[Update] | None:
+    def whole(self) -> AddressedOperation[Update] | None:
         """Return the updates combined into one, in order, or None if the batch is empty."""
-        return as_one(self._updates) if self._updates else None
+        return combine_updates(self._updates) if self._updates else None
 
 
-def _update_target(request: Addressed[Update]) -> tuple[object, ...]:
+def _update_target(request: AddressedOperation[Update]) -> tuple[object, ...]:
     return request.url, request.operation.using_graphs, request.operation.using_named_graphs
 
 
@@ -99,14 +99,14 @@ class AsyncConnection(AsyncClosing):
         if isinstance(broker, str) and broker.startswith(("http://", "https://")):
             self._failover = Failover(broker)
             broker = self._failover.urls[0]
-            authorization = tokens_for(broker, identity, authorization, settings)
+            authorization = resolve_authorization(broker, identity, authorization, settings)
             identity, broker = None, create_profile_for_url(broker)
-        self._application = Application(broker)
-        self._settings = self._application.settings(settings)
-        self._authorization = self._application.authorization(authorization, identity, self._settings)
+        self._application = ProfileResolver(broker)
+        self._settings = self._application.resolve_settings(settings)
+        self._authorization = self._application.resolve_authorization(authorization, identity, self._settings)
         self._flows = SparqlFlows(self._settings, self._authorization)
         self._driver = AsyncHttpDriver(self._settings)
-        self._sender = Sender(
+        self._sender = OutboxSender(
             self._open_outbox(outbox),
             self._driver,
             self._flows,
@@ -142,8 +142,8 @@ class AsyncConnection(AsyncClosing):
     ) -> list[Row]:
         """Run a query, and return its rows with Python values. See `Connection.query`."""
         self.check_process()
-        request = self._application.query(query, {**(values or {}), **bindings})
-        return rows_of(await self._asked(request))
+        request = self._application.build_query(query, {**(values or {}), **bindings})
+        return results_to_rows(await self._query_with_retries(request))
 
     def follow(
         self,
@@ -156,20 +156,20 @@ class AsyncConnection(AsyncClosing):
     ) -> AsyncGenerator[Change]:
         """Subscribe to a query, and yield each change of its results. See `Connection.follow`."""
         self.check_process()
-        request = self._application.subscription(query, {**(values or {}), **bindings})
-        return self._changes(request, (key,) if isinstance(key, str) else tuple(key))
+        request = self._application.build_subscription(query, {**(values or {}), **bindings})
+        return self._iter_changes(request, (key,) if isinstance(key, str) else tuple(key))
 
     async def update(
         self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object
     ) -> None:
         """Send an update, and wait until the broker has applied it. See `Connection.update`."""
         self.check_process()
-        await self._sender.send(self._application.update(update, {**(values or {}), **bindings}))
+        await self._sender.send(self._application.build_update(update, {**(values or {}), **bindings}))
 
     def send(self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
         """Add an update to the outbox without waiting for the broker. See `Connection.send`."""
         self.check_process()
-        self._sender.put(self._application.update(update, {**(values or {}), **bindings}))
+        self._sender.put(self._application.build_update(update, {**(values or {}), **bindings}))
 
     @asynccontextmanager
     async def batch(self) -> AsyncIterator[Batch]:
@@ -191,7 +191,7 @@ class AsyncConnection(AsyncClosing):
     async def sent(self) -> None:
         """Wait until the outbox is empty."""
         self.check_process()
-        await self._sender.sent()
+        await self._sender.wait_until_empty()
 
     async def close(self) -> None:
         """Close all connections. See `Connection.close`."""
@@ -209,8 +209,8 @@ class AsyncConnection(AsyncClosing):
         self._sender.start()  # send the updates that an earlier run left in the outbox file
         return self
 
-    def _open_outbox(self, path: str | PathLike[str] | None) -> Outbox:
-        outbox = Outbox(path, self._settings.outbox_bytes)
+    def _open_outbox(self, path: str | PathLike[str] | None) -> UpdateOutbox:
+        outbox = UpdateOutbox(path, self._settings.outbox_bytes)
         try:
             if len(outbox):
                 outbox.readdress(self._find_update_urls())
@@ -223,35 +223,37 @@ class AsyncConnection(AsyncClosing):
         """Return the URLs of the profile's named updates, and the URL for updates that are given as SPARQL."""
         urls = set(map(self.profile.update_url, self.profile.updates))
         with suppress(ProfileError):  # each named update may have its own, without a default
-            urls.add(self._application.update("INSERT DATA {}", {}).url)
+            urls.add(self._application.build_update("INSERT DATA {}", {}).url)
         return urls
 
     def _find_query_url(self) -> str:
         """Return the URL for queries that are given as SPARQL, or an empty string if the profile has none."""
         try:
-            return self._application.query("ASK {}", {}).url
+            return self._application.build_query("ASK {}", {}).url
         except ProfileError:
             return ""
 
-    async def _asked(self, request: Addressed[Query]) -> Answer:
+    async def _query_with_retries(self, request: AddressedOperation[Query]) -> QueryResults:
         """Run a query. While the broker is unreachable, retry for up to `timeout_s`."""
         deadline = time.monotonic() + self._settings.timeout_s
         backoff = create_backoff(self._settings)
         while True:
             try:
-                url = self._failover.there(request.url)
+                url = self._failover.at_current_broker(request.url)
                 return await self._driver.run(self._flows.query(url, request.operation, request.method))
             except ConnectionLost:
-                self._failover.go_on()
+                self._failover.rotate()
                 delay_s = backoff.next_s()
                 if time.monotonic() + delay_s >= deadline:
                     raise
             await asyncio.sleep(delay_s)
 
-    async def _changes(self, request: Addressed[Query], key: tuple[str, ...]) -> AsyncGenerator[Change]:
+    async def _iter_changes(
+        self, request: AddressedOperation[Query], key: tuple[str, ...]
+    ) -> AsyncGenerator[Change]:
         if request.url not in self._subscribers:
             self._subscribers[request.url] = AsyncSubscriber(
-                self._failover.everywhere(request.url),
+                self._failover.at_all_brokers(request.url),
                 settings=self._settings,
                 authorization=self._authorization,
                 patient=True,
@@ -263,11 +265,11 @@ class AsyncConnection(AsyncClosing):
         subscription = None
         try:
             subscription = await subscriber.follow(request.operation, None, change_queue)
-            while (change := await change_queue.next()) is not None:
+            while (change := await change_queue.next_change()) is not None:
                 yield change
                 self.check_process()
         except ConnectionLost:
-            if not change_queue.is_over:  # otherwise the program itself closed the connection
+            if not change_queue.is_ended:  # otherwise the program itself closed the connection
                 raise
         finally:
             self._change_queues.discard(change_queue)
@@ -278,7 +280,7 @@ class AsyncConnection(AsyncClosing):
 
 def create_profile_for_url(url: str) -> Profile:
     """Return a profile without named operations for the broker at a URL. Raise `ValueError` if the URL is invalid."""
-    addresses = Addresses.of(url)
+    addresses = EndpointUrls.from_url(url)
     query, update, subscribe = map(urlsplit, (addresses.query, addresses.update, addresses.subscribe))
     port = query.port or (443 if query.scheme == "https" else 80)
     return Profile.of(

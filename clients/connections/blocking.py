@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, NoReturn, Self, Unpack
 
 from triplewire.clients.changes import Change
 from triplewire.clients.protocol.closing import Closing
-from triplewire.clients.protocol.loop_thread import LOOP
+from triplewire.clients.protocol.loop_thread import SHARED_LOOP
 from triplewire.clients.rows import Row
 from triplewire.jsap.profile import Profile
 
@@ -40,12 +40,12 @@ class Connection(Closing):
         }
         for name in async_options.keys() & _CALLBACK_OPTIONS:
             async_options[name] = _wrap_to_run_on_thread(async_options[name])
-        self._inner = AsyncConnection(broker, **async_options)
+        self._async_connection = AsyncConnection(broker, **async_options)
 
     @property
     def profile(self) -> Profile:
         """The application's profile."""
-        return self._inner.profile
+        return self._async_connection.profile
 
     def query(
         self, query: str, values: Mapping[str, object] | None = None, /, **bindings: object
@@ -65,7 +65,7 @@ class Connection(Closing):
             BrokerRefused: The broker refused the query.
             ConnectionLost: The broker was unreachable for longer than `timeout_s`.
         """
-        return LOOP.run(self._inner.query(query, values, **bindings))
+        return SHARED_LOOP.run(self._async_connection.query(query, values, **bindings))
 
     def follow(
         self,
@@ -92,8 +92,8 @@ class Connection(Closing):
             ProfileError: A value is missing or invalid.
             BrokerRefused: The broker refused or ended the subscription.
         """
-        changes = self._inner.follow(query, values, key=key, **bindings)
-        return _iter_changes(self._inner, changes)
+        changes = self._async_connection.follow(query, values, key=key, **bindings)
+        return _iter_changes(self._async_connection, changes)
 
     def update(self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
         """Send an update, and wait until the broker has applied it.
@@ -110,7 +110,7 @@ class Connection(Closing):
             BrokerRefused: The broker refused the update, and nothing has changed.
             OutboxFull: The waiting updates would exceed `outbox_bytes`.
         """
-        LOOP.run(self._inner.update(update, values, **bindings))
+        SHARED_LOOP.run(self._async_connection.update(update, values, **bindings))
 
     def send(self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
         """Add an update to the outbox, and return immediately. The update is applied in order, as with `update`.
@@ -123,7 +123,7 @@ class Connection(Closing):
             ProfileError: A value is missing or invalid.
             OutboxFull: The waiting updates would exceed `outbox_bytes`.
         """
-        LOOP.run(_enqueue_update(self._inner, update, {**(values or {}), **bindings}))
+        SHARED_LOOP.run(_enqueue_update(self._async_connection, update, {**(values or {}), **bindings}))
 
     @contextmanager
     def batch(self) -> Iterator[Batch]:
@@ -135,20 +135,20 @@ class Connection(Closing):
         Raises:
             BrokerRefused: The broker refused the batch, and nothing has changed.
         """
-        batch = self._inner.new_batch()
+        batch = self._async_connection.new_batch()
         yield batch
-        LOOP.run(self._inner.carry_out(batch))
+        SHARED_LOOP.run(self._async_connection.carry_out(batch))
 
     def sent(self) -> None:
         """Wait until the outbox is empty."""
-        LOOP.run(self._inner.sent())
+        SHARED_LOOP.run(self._async_connection.sent())
 
     def close(self) -> None:
         """Close all connections. Unsent updates stay in the outbox file for the next run, or are lost without a file."""
-        LOOP.run(self._inner.close())
+        SHARED_LOOP.run(self._async_connection.close())
 
     def __enter__(self) -> Self:
-        LOOP.run(self._inner.__aenter__())
+        SHARED_LOOP.run(self._async_connection.__aenter__())
         return self
 
 
@@ -163,16 +163,16 @@ def _wrap_to_run_on_thread(function: Callable[..., object]) -> Callable[..., obj
 def _iter_changes(connection: AsyncConnection, changes: AsyncGenerator[Change]) -> Generator[Change]:
     try:
         connection.check_process()
-        while (change := LOOP.run(_next(changes))) is not None:
+        while (change := SHARED_LOOP.run(_next_change(changes))) is not None:
             yield change
             connection.check_process()
     finally:
         # Do not wait: the garbage collector may finalize an abandoned generator on the event loop's own thread.
         if not connection.is_inherited:
-            LOOP.begin(_close_changes(changes))
+            SHARED_LOOP.submit(_close_changes(changes))
 
 
-async def _next(changes: AsyncGenerator[Change]) -> Change | None:
+async def _next_change(changes: AsyncGenerator[Change]) -> Change | None:
     return await anext(changes, None)
 
 
@@ -217,7 +217,7 @@ class connect:  # noqa: N801 - used like a function; its result depends on the k
     ) -> None:
         self._broker = broker
         self._options = options
-        self._open: Connection | None = None
+        self._connection: Connection | None = None
         self._async_connection: AsyncConnection | None = None
 
     if not TYPE_CHECKING:  # otherwise type checkers would accept any attribute
@@ -229,12 +229,12 @@ class connect:  # noqa: N801 - used like a function; its result depends on the k
             )
 
     def __enter__(self) -> Connection:
-        self._open = Connection(self._broker, **self._options)
-        return self._open.__enter__()
+        self._connection = Connection(self._broker, **self._options)
+        return self._connection.__enter__()
 
     def __exit__(self, *_: object) -> None:
-        assert self._open is not None
-        self._open.close()
+        assert self._connection is not None
+        self._connection.close()
 
     async def __aenter__(self) -> AsyncConnection:
         self._async_connection = AsyncConnection(self._broker, **self._options)

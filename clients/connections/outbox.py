@@ -21,24 +21,24 @@ from urllib.parse import urlsplit
 
 from triplewire.broker.errors import ClientError, OutboxFull
 from triplewire.broker.model import Update
-from triplewire.broker.runtime.sqlite import exclusive
-from triplewire.clients.application import Addressed
+from triplewire.broker.runtime.sqlite import connect_exclusively
+from triplewire.clients.application import AddressedOperation
 from triplewire.clients.protocol.flows import Method
 
 IN_MEMORY_PATH = ":memory:"
 logger = logging.getLogger("triplewire.clients")
 
-_open_file_outboxes: weakref.WeakSet[Outbox] = weakref.WeakSet()
+_open_file_outboxes: weakref.WeakSet[UpdateOutbox] = weakref.WeakSet()
 
 
 class QueuedUpdate(NamedTuple):
     """An update and its number in the outbox."""
 
-    place: int
-    update: Addressed[Update]
+    number: int
+    update: AddressedOperation[Update]
 
 
-class Outbox:
+class UpdateOutbox:
     """A queue of unsent updates in an SQLite database. Use it from one thread, and its file from one process.
 
     Without a path, the queue is in memory and ends with the process.
@@ -55,7 +55,7 @@ class Outbox:
         self._max_bytes = max_bytes
         self._run_id = uuid.uuid4().hex
         with self._translate_errors():
-            self._database = exclusive(self.path, self)
+            self._database = connect_exclusively(self.path, self)
             # Like the broker's default: a power loss may lose the latest updates, but a crash of the process loses
             # none.
             self._database.execute("PRAGMA synchronous = NORMAL")
@@ -74,7 +74,7 @@ class Outbox:
     def __len__(self) -> int:
         return self._count
 
-    def put(self, request: Addressed[Update]) -> int:
+    def put(self, request: AddressedOperation[Update]) -> int:
         """Append an update, and return its number, which is higher than all earlier ones.
 
         Raises:
@@ -126,7 +126,7 @@ class Outbox:
                 logger.info("updates that waited for %s now go to %s", old_url, new_url)
                 self._database.execute("UPDATE updates SET url = ? WHERE url = ?", (new_url, old_url))
 
-    def first(self) -> QueuedUpdate | None:
+    def peek(self) -> QueuedUpdate | None:
         """Return the oldest update, or None if the outbox is empty. Raise `ClientError` if the file cannot be read."""
         with self._translate_errors():
             row = self._database.execute("SELECT * FROM updates ORDER BY place LIMIT 1").fetchone()
@@ -135,9 +135,9 @@ class Outbox:
         number, run_id, url, method, sparql, graphs = row
         using_graphs, using_named_graphs = json.loads(graphs)
         update = Update(sparql, tuple(using_graphs), tuple(using_named_graphs), key=f"{run_id}:{number}")
-        return QueuedUpdate(number, Addressed(update, url, Method(method)))
+        return QueuedUpdate(number, AddressedOperation(update, url, Method(method)))
 
-    def drop(self, number: int) -> None:
+    def remove(self, number: int) -> None:
         """Remove a finished or withdrawn update. Raise `ClientError` if the file cannot be written."""
         with self._translate_errors():
             deleted_rows = self._database.execute(

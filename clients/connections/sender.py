@@ -15,33 +15,33 @@ from contextlib import suppress
 
 from triplewire.broker.errors import BrokerMisbehaved, ClientError, ConnectionLost
 from triplewire.broker.model import Update
-from triplewire.clients.application import Addressed
+from triplewire.clients.application import AddressedOperation
 from triplewire.clients.protocol.addresses import Failover
 from triplewire.clients.protocol.delivery import (
     UNAVAILABLE_STATUSES,
-    Verdict,
+    UpdateVerdict,
+    classify_error,
+    classify_response,
+    classify_status,
     detect_other_server,
-    judge,
-    judge_error,
-    judge_status,
 )
-from triplewire.clients.protocol.exchange import AsyncHttpDriver
-from triplewire.clients.protocol.flows import Reply, SparqlFlows, refused, update_call
+from triplewire.clients.protocol.flows import HttpReply, SparqlFlows, build_update_call, parse_error_response
+from triplewire.clients.protocol.http_drivers import AsyncHttpDriver
 from triplewire.clients.settings import ClientSettings, create_backoff
 
-from .outbox import Outbox, QueuedUpdate
+from .outbox import QueuedUpdate, UpdateOutbox
 
 logger = logging.getLogger("triplewire.clients")
 
-FILE_RETRY_S = 1.0
+FILE_RETRY_DELAY_S = 1.0
 
 
-class Sender:
+class OutboxSender:
     """The sender of an outbox, for one event loop. Closing the sender closes the outbox."""
 
     def __init__(  # noqa: PLR0913, PLR0917 - the parts of the connection that owns the sender
         self,
-        outbox: Outbox,
+        outbox: UpdateOutbox,
         driver: AsyncHttpDriver,
         flows: SparqlFlows,
         settings: ClientSettings,
@@ -65,11 +65,11 @@ class Sender:
         self._task: asyncio.Task[None] | None = None
         self._callback_tasks: set[asyncio.Task[None]] = set()
         self._is_broker: dict[str, bool] = {}  # by update URL, once it is known
-        self._closed = False
+        self._is_closed = False
 
-    def put(self, update: Addressed[Update]) -> int:
+    def put(self, update: AddressedOperation[Update]) -> int:
         """Add an update to the outbox, start sending, and return the update's number. Raises like `UpdateOutbox.put`."""
-        if self._closed:
+        if self._is_closed:
             raise ConnectionLost("this connection is closed")
         number = self._outbox.put(update)
         self.start()
@@ -83,7 +83,7 @@ class Sender:
         if self._task is None:
             self._task = asyncio.create_task(self._run(), name="triplewire-outbox")
 
-    async def send(self, update: Addressed[Update]) -> None:
+    async def send(self, update: AddressedOperation[Update]) -> None:
         """Add an update to the outbox, and wait until the broker has applied it.
 
         If the caller is cancelled before the first attempt, the update is not sent.
@@ -98,22 +98,22 @@ class Sender:
         try:
             await result
         except asyncio.CancelledError:
-            if self._number_in_flight != number and not self._closed:
-                self._outbox.drop(number)
+            if self._number_in_flight != number and not self._is_closed:
+                self._outbox.remove(number)
             raise
         finally:
             del self._waiters[number]
 
-    async def sent(self) -> None:
+    async def wait_until_empty(self) -> None:
         """Wait until the outbox is empty."""
         if len(self._outbox):
-            if self._task is None and not self._closed:
+            if self._task is None and not self._is_closed:
                 self.start()
             await self._is_empty.wait()
 
     async def close(self) -> None:
         """Send and report what is possible within `timeout_s`, then stop. Updates in a file stay there."""
-        self._closed = True
+        self._is_closed = True
         if self._task is not None:
             with suppress(TimeoutError):
                 async with asyncio.timeout(self._settings.timeout_s):
@@ -138,20 +138,20 @@ class Sender:
             except ClientError as error:
                 # The outbox file failed. The broker recognizes an update that is sent again.
                 logger.error("%s", error)  # noqa: TRY400 - a full disk needs no traceback
-                await asyncio.sleep(FILE_RETRY_S)
+                await asyncio.sleep(FILE_RETRY_DELAY_S)
 
     async def _send_next(self) -> None:
-        queued = self._outbox.first()
+        queued = self._outbox.peek()
         if queued is None:
             self._is_empty.set()
             self._can_close.set()
             self._has_updates.clear()
             await self._has_updates.wait()
             return
-        self._number_in_flight = queued.place
+        self._number_in_flight = queued.number
         self._report_outcome(queued, await self._deliver(queued))
         self._number_in_flight = None
-        self._outbox.drop(queued.place)
+        self._outbox.remove(queued.number)
 
     async def _deliver(self, queued: QueuedUpdate) -> Exception | None:
         """Send an update until its outcome is final. Return the error, or None if the update was applied."""
@@ -159,60 +159,62 @@ class Sender:
         timeouts, logged_verdict = 0, None
         while True:
             verdict, error = await self._send_once(queued.update)
-            timeouts += verdict is Verdict.TIMED_OUT
+            timeouts += verdict is UpdateVerdict.TIMED_OUT
             # An update that always takes too long would hold up all others forever
-            if verdict in {Verdict.APPLIED, Verdict.REFUSED} or timeouts > self._settings.retries:
+            if verdict in {UpdateVerdict.APPLIED, UpdateVerdict.REFUSED} or timeouts > self._settings.retries:
                 return error
             assert error is not None
-            if verdict is Verdict.DENIED:
-                if queued.place in self._waiters:
+            if verdict is UpdateVerdict.DENIED:
+                if queued.number in self._waiters:
                     return error
                 if isinstance(error, ClientError):  # a token function that raised may work the next time
                     self._fail_waiters(queued.update.url, error)
             if verdict is not logged_verdict:
                 logger.warning("updates wait for the broker: %s: %.300s", type(error).__name__, error)
                 logged_verdict = verdict
-            self._failover.go_on()
+            self._failover.rotate()
             if self._outbox.is_file:
                 self._can_close.set()
             await asyncio.sleep(backoff.next_s())
 
-    async def _send_once(self, update: Addressed[Update]) -> tuple[Verdict, Exception | None]:
-        url = self._failover.there(update.url)
+    async def _send_once(self, update: AddressedOperation[Update]) -> tuple[UpdateVerdict, Exception | None]:
+        url = self._failover.at_current_broker(update.url)
         try:
-            call = update_call(url, update.operation, update.method)
+            call = build_update_call(url, update.operation, update.method)
             reply = await self._driver.run(self._flows.request(call, "application/json"))
             verdict = await self._classify_response(update.url, reply)
         except Exception as error:  # noqa: BLE001 - the user's token function may raise anything
-            return judge_error(error), error
-        if verdict is Verdict.UNKNOWN:
-            return verdict, BrokerMisbehaved(f"the response from {url} is not the broker's: {refused(reply)}")
-        return verdict, None if verdict is Verdict.APPLIED else refused(reply)
+            return classify_error(error), error
+        if verdict is UpdateVerdict.UNKNOWN:
+            return verdict, BrokerMisbehaved(
+                f"the response from {url} is not the broker's: {parse_error_response(reply)}"
+            )
+        return verdict, None if verdict is UpdateVerdict.APPLIED else parse_error_response(reply)
 
-    async def _classify_response(self, url: str, reply: Reply) -> Verdict:
-        verdict = judge(reply)
-        if verdict is not Verdict.UNKNOWN:
+    async def _classify_response(self, url: str, reply: HttpReply) -> UpdateVerdict:
+        verdict = classify_response(reply)
+        if verdict is not UpdateVerdict.UNKNOWN:
             self._is_broker[url] = True
             return verdict
         if url not in self._is_broker and reply.status not in UNAVAILABLE_STATUSES:
             query_url = self._find_query_url()
             if query_url:
-                detection = detect_other_server(self._flows, self._failover.there(query_url))
+                detection = detect_other_server(self._flows, self._failover.at_current_broker(query_url))
                 is_other_server = await self._driver.run(detection)
                 if is_other_server:
                     self._is_broker[url] = False
-        return verdict if self._is_broker.get(url, True) else judge_status(reply.status)
+        return verdict if self._is_broker.get(url, True) else classify_status(reply.status)
 
     def _fail_waiters(self, url: str, error: Exception) -> None:
         """Withdraw the unsent updates for a URL that have waiting callers, and raise the error in those callers."""
         for number, (update_url, result) in self._waiters.items():
             if update_url == url and not result.done():
-                self._outbox.drop(number)
+                self._outbox.remove(number)
                 result.set_exception(error)
 
     def _report_outcome(self, queued: QueuedUpdate, error: Exception | None) -> None:
         """Pass the outcome of an update to its caller or, if no caller waits, log a refusal and call `on_refused`."""
-        _, result = self._waiters.get(queued.place, ("", None))
+        _, result = self._waiters.get(queued.number, ("", None))
         if result is not None and not result.done():
             result.set_result(None) if error is None else result.set_exception(error)
         elif isinstance(error, ClientError):

@@ -13,7 +13,7 @@ class HistoryError(ClientError):
     """Base class of import and archive errors that the user can fix, such as a bad file, a bad setting or a missing part."""
 
 
-class NoJava(HistoryError):
+class JavaNotFound(HistoryError):
     """Spark cannot start, because Java is missing or too old."""
 
 
@@ -25,15 +25,15 @@ class MappingError(HistoryError):
     """A mapping is invalid. The message names the file and, for each problem, the location and the cause."""
 
 
-class Problem(Exception):
+class MappingProblem(Exception):
     """One mistake in a mapping. A `ProblemCollector` catches this exception, so it never leaves the mapping parsers."""
 
 
-class Problems:
+class ProblemCollector:
     """Collects all problems of one mapping file, so that a single error reports them with their locations."""
 
     def __init__(self, file_name: str) -> None:
-        self._place = file_name
+        self._file_name = file_name
         self._messages: list[str] = []
 
     def add(self, location: str, problem: object) -> None:
@@ -43,23 +43,23 @@ class Problems:
             self._messages.append(message)
 
     @contextmanager
-    def within(self, location: str) -> Iterator[None]:
+    def catch_at(self, location: str) -> Iterator[None]:
         """Catch a `MappingProblem` that the block raises, and record it at `location`."""
         try:
             yield
-        except Problem as problem:
+        except MappingProblem as problem:
             self.add(location, problem)
 
     def raise_if_any(self) -> None:
         """Raise one `MappingError` that lists all recorded problems, if there are any."""
         if len(self._messages) == 1:
-            raise MappingError(f"{self._place}: {self._messages[0]}")
+            raise MappingError(f"{self._file_name}: {self._messages[0]}")
         if self._messages:
             lines = "".join(f"\n  {message}" for message in self._messages)
-            raise MappingError(f"{self._place}: {len(self._messages)} problems{lines}")
+            raise MappingError(f"{self._file_name}: {len(self._messages)} problems{lines}")
 
 
-def near(name: str, valid_names: Iterable[str]) -> str:
+def suggest_names(name: str, valid_names: Iterable[str]) -> str:
     """Return a message suffix such as `; did you mean b, c?`, or an empty string if no valid name is similar."""
     close_matches = difflib.get_close_matches(name, sorted(valid_names), n=3, cutoff=0.6)
     return f"; did you mean {', '.join(close_matches)}?" if close_matches else ""

@@ -26,7 +26,7 @@ class SyntheticProperty:
     name: str
     unit: str
     mean: float
-    swing: float
+    amplitude: float
 
 
 PROPERTIES = (
@@ -37,7 +37,7 @@ PROPERTIES = (
 )
 
 # Each function takes the five cells of a valid row and introduces one error.
-BREAKAGES: dict[str, Callable[[list[str]], list[str]]] = {
+ROW_CORRUPTIONS: dict[str, Callable[[list[str]], list[str]]] = {
     "no number": lambda row: [*row[:2], "n/a", *row[3:]],
     "two points": lambda row: [*row[:2], "1.2.3", *row[3:]],
     "a unit in the number": lambda row: [*row[:2], f"{row[2]} C", *row[3:]],
@@ -53,7 +53,7 @@ BREAKAGES: dict[str, Callable[[list[str]], list[str]]] = {
 }
 
 
-def rows(count: int, seed: int = 1, broken: float = 0.0) -> Iterator[str]:
+def generate_rows(count: int, seed: int = 1, broken: float = 0.0) -> Iterator[str]:
     """Yield the header and `count` lines of CSV. `broken` is the share of rows with an error; the kinds of error alternate.
 
     Raises:
@@ -62,7 +62,7 @@ def rows(count: int, seed: int = 1, broken: float = 0.0) -> Iterator[str]:
     if not 0.0 <= broken <= 1.0:
         raise ValueError(f"the share of broken rows is {broken}; it must be between 0 and 1")
     rng = Random(seed)  # noqa: S311 - the output must be reproducible
-    corruptions = tuple(BREAKAGES.values())
+    corruptions = tuple(ROW_CORRUPTIONS.values())
     broken_count = 0
     yield CSV_HEADER
     for number in range(count):
@@ -82,7 +82,7 @@ def _generate_row(number: int, rng: Random) -> list[str]:
     )
     daily_wave = math.sin((time_index % 144) / 144 * math.tau)
     value = max(
-        measured_property.mean + measured_property.swing * daily_wave + rng.gauss(0.0, 0.5),
+        measured_property.mean + measured_property.amplitude * daily_wave + rng.gauss(0.0, 0.5),
         0.0 if property_index else -60.0,
     )
     return [

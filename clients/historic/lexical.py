@@ -13,7 +13,7 @@ XSD = "http://www.w3.org/2001/XMLSchema#"
 UCSCHAR = "\u00a0-\ud7ff\uf900-\ufdcf\ufdf0-\uffef" + "".join(
     f"{chr(plane << 16 if plane < 0xE else 0xE1000)}-{chr((plane << 16) + 0xFFFD)}" for plane in range(1, 0xF)
 )
-PRIVATE = "\ue000-\uf8ff\U000f0000-\U000ffffd\U00100000-\U0010fffd"
+IPRIVATE = "\ue000-\uf8ff\U000f0000-\U000ffffd\U00100000-\U0010fffd"
 
 UNRESERVED = r"A-Za-z0-9._~\-"
 """The `unreserved` characters of RFC 3986 2.3, for use inside a character class."""
@@ -21,28 +21,32 @@ UNRESERVED = r"A-Za-z0-9._~\-"
 IUNRESERVED = UNRESERVED + UCSCHAR
 """The `iunreserved` characters of RFC 3987 2.2, for use inside a character class."""
 
-SCHEME = r"[A-Za-z][A-Za-z0-9+.\-]*:"
+SCHEME_PATTERN = r"[A-Za-z][A-Za-z0-9+.\-]*:"
 """Matches the scheme and colon that start an absolute IRI."""
 
-_ESCAPED = "%[0-9A-Fa-f]{2}"
+_PERCENT_ENCODED = "%[0-9A-Fa-f]{2}"
 _SUB_DELIMITERS = "!$&'()*+,;="
-_NAME = f"(?:[{IUNRESERVED}{_SUB_DELIMITERS}]|{_ESCAPED})*"
-GROUPS = "[0-9A-Fa-f]{1,4}(?::[0-9A-Fa-f]{1,4})"
+_REG_NAME = f"(?:[{IUNRESERVED}{_SUB_DELIMITERS}]|{_PERCENT_ENCODED})*"
+IPV6_GROUPS = "[0-9A-Fa-f]{1,4}(?::[0-9A-Fa-f]{1,4})"
 # Accepts the common forms. It rejects a trailing IPv4 address, and a :: that replaces a single group.
-_IPV6_HOST = rf"\[(?:{GROUPS}{{7}}|(?!(?:[^:\]]*:){{8}})(?:{GROUPS}*)?::(?:{GROUPS}*)?)\]"
-_AUTHORITY = f"(?:(?:[{IUNRESERVED}{_SUB_DELIMITERS}:]|{_ESCAPED})*@)?(?:{_IPV6_HOST}|{_NAME})(?::[0-9]*)?"
-_PATH = f"(?:[{IUNRESERVED}{_SUB_DELIMITERS}:@/]|{_ESCAPED})*"
-_QUERY = f"(?:[{IUNRESERVED}{PRIVATE}{_SUB_DELIMITERS}:@/?]|{_ESCAPED})*"
-_FRAGMENT = f"(?:[{IUNRESERVED}{_SUB_DELIMITERS}:@/?]|{_ESCAPED})*"
+_IPV6_HOST = rf"\[(?:{IPV6_GROUPS}{{7}}|(?!(?:[^:\]]*:){{8}})(?:{IPV6_GROUPS}*)?::(?:{IPV6_GROUPS}*)?)\]"
+_AUTHORITY = (
+    f"(?:(?:[{IUNRESERVED}{_SUB_DELIMITERS}:]|{_PERCENT_ENCODED})*@)?(?:{_IPV6_HOST}|{_REG_NAME})(?::[0-9]*)?"
+)
+_PATH = f"(?:[{IUNRESERVED}{_SUB_DELIMITERS}:@/]|{_PERCENT_ENCODED})*"
+_QUERY = f"(?:[{IUNRESERVED}{IPRIVATE}{_SUB_DELIMITERS}:@/?]|{_PERCENT_ENCODED})*"
+_FRAGMENT = f"(?:[{IUNRESERVED}{_SUB_DELIMITERS}:@/?]|{_PERCENT_ENCODED})*"
 
-IRI = f"^{SCHEME}(?://{_AUTHORITY}(?:/{_PATH})?|(?!//){_PATH})(?:\\?{_QUERY})?(?:#{_FRAGMENT})?$"
+IRI_PATTERN = (
+    f"^{SCHEME_PATTERN}(?://{_AUTHORITY}(?:/{_PATH})?|(?!//){_PATH})(?:\\?{_QUERY})?(?:#{_FRAGMENT})?$"
+)
 """Matches an absolute IRI (RFC 3987 2.2). Use `fullmatch` in Python, so that a trailing line feed is rejected."""
 
-LANGUAGE_TAG = r"^(?:[A-Za-z]{2,3}(?:-[A-Za-z0-9]{1,8})*|[xXiI](?:-[A-Za-z0-9]{1,8})+)$"
+LANGUAGE_TAG_PATTERN = r"^(?:[A-Za-z]{2,3}(?:-[A-Za-z0-9]{1,8})*|[xXiI](?:-[A-Za-z0-9]{1,8})+)$"
 """Matches the syntax of BCP 47 (RFC 5646 2.1), except languages of 4 to 8 letters (`english`): none is registered."""
 
 
-def genid(base_iri: str) -> str:
+def skolem_iri_prefix(base_iri: str) -> str:
     """Return the prefix of the IRIs that replace blank nodes, such as `https://host/.well-known/genid/` (RFC 8615).
 
     Blank nodes become IRIs so that loading the same rows twice adds nothing (RDF 1.1 Concepts 3.5).

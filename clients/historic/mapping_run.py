@@ -10,28 +10,28 @@ from typing import Any, Final
 
 from pyspark.sql import DataFrame, SparkSession
 
-from triplewire.clients.historic.execution.execution import apply_rules, joined, records
-from triplewire.clients.historic.execution.rdf import RDF_FORMATS, rdf_records, rdf_table
+from triplewire.clients.historic.execution.execution import apply_rules, build_join_records, build_records
+from triplewire.clients.historic.execution.rdf import RDF_FORMATS, build_rdf_records, read_rdf_table
 from triplewire.clients.historic.execution.records import QUADS, SUBJECT
-from triplewire.clients.historic.execution.repeated_hours import with_repeated_hours
+from triplewire.clients.historic.execution.repeated_hours import resolve_repeated_hours
 from triplewire.clients.historic.parts.parts import (
-    Manifest,
     PartSettings,
-    finish,
-    mapping_hash,
-    summary,
+    PartsManifest,
+    hash_mapping,
+    summarize_output,
+    write_manifest,
     write_records,
 )
 from triplewire.clients.historic.parts.quarantine import Quarantine
-from triplewire.clients.historic.parts.report import Limit, Report, TooManyRejected
-from triplewire.clients.historic.parts.sorting import REJECTED, Sample, fraction_of
-from triplewire.clients.historic.sources.csv_layout import wanted_of
-from triplewire.clients.historic.sources.sources import table_of
-from triplewire.clients.historic.sources.table import Table
-from triplewire.clients.historic.sources.unpacked import unpacked
+from triplewire.clients.historic.parts.report import MappingReport, RejectionLimit, TooManyRejected
+from triplewire.clients.historic.parts.sorting import REJECTED_KIND, RecordSample, choose_sample_fraction
+from triplewire.clients.historic.sources.csv_layout import find_expected_columns
+from triplewire.clients.historic.sources.sources import open_table
+from triplewire.clients.historic.sources.table import SourceTable
+from triplewire.clients.historic.sources.unpacked import unpack_sources
 
 from .errors import SourceError
-from .plan import Mapping
+from .plan import MappingPlan
 
 QUARANTINE_FOLDER: Final = "quarantine"
 _PREVIEW_ROWS: Final = 1000
@@ -49,17 +49,17 @@ class RunSettings:
     """
 
     quarantine: str | None = None
-    max_rejected: Limit = field(default_factory=Limit)
+    max_rejected: RejectionLimit = field(default_factory=RejectionLimit)
     parts: PartSettings = field(default_factory=PartSettings)
 
 
-def run(
+def run_mapping(
     spark: SparkSession,
-    mapping: Mapping,
+    mapping: MappingPlan,
     paths: Mappings[str, str],
     out: str,
     settings: RunSettings | None = None,
-) -> Report:
+) -> MappingReport:
     """Map all sources, and write parts and a manifest into `out`. `paths` overrides the paths of sources by name.
 
     Raises:
@@ -71,35 +71,37 @@ def run(
     settings = settings or RunSettings()
     mapping = _override_source_paths(mapping, paths)
     quarantine_path = settings.quarantine or f"{out.rstrip('/')}/{QUARANTINE_FOLDER}"
-    with unpacked(mapping) as unpacked_mapping:
+    with unpack_sources(mapping) as unpacked_mapping:
         tables = _open_tables(spark, unpacked_mapping)
         sample = _sample_records(tables, unpacked_mapping)
         output = write_records(
             _build_all_records(tables, tables, unpacked_mapping), out, settings.parts, sample
         )
         quarantine = Quarantine(spark, output, list(tables.values()))
-        rejected_count, reasons = quarantine.counts()
+        rejected_count, reasons = quarantine.count_rejections()
         rejection_fields: dict[str, Any] = {"rejected": rejected_count, "reasons": reasons}
         if rejected_count:
             quarantine.write(quarantine_path)
             rejection_fields |= {
                 "quarantine": quarantine_path,
-                "examples": quarantine.examples(quarantine_path),
+                "examples": quarantine.read_examples(quarantine_path),
             }
-    output.drop(REJECTED)  # The quarantine has them now.
-    parts, report = summary(spark, output)
+    output.remove_kind(REJECTED_KIND)  # The quarantine has them now.
+    parts, report = summarize_output(spark, output)
     row_count = report.rows + rejected_count
     notes = tuple(note for table in tables.values() for note in table.notes)
     if not settings.max_rejected.allows(rejected_count, row_count):
         message = (
             f"{rejected_count} of {row_count} rows were rejected, over the limit of {settings.max_rejected}"
         )
-        raise TooManyRejected(message, Report(rows=row_count, notes=notes, **rejection_fields))
-    finish(output, Manifest(parts, mapping_hash(mapping), tuple(source.path for source in mapping.sources)))
+        raise TooManyRejected(message, MappingReport(rows=row_count, notes=notes, **rejection_fields))
+    write_manifest(
+        output, PartsManifest(parts, hash_mapping(mapping), tuple(source.path for source in mapping.sources))
+    )
     return replace(report, rows=row_count, notes=(*notes, *report.notes), **rejection_fields)
 
 
-def _override_source_paths(mapping: Mapping, paths: Mappings[str, str]) -> Mapping:
+def _override_source_paths(mapping: MappingPlan, paths: Mappings[str, str]) -> MappingPlan:
     """Return the mapping with the paths of the named sources replaced.
 
     Raises:
@@ -112,7 +114,7 @@ def _override_source_paths(mapping: Mapping, paths: Mappings[str, str]) -> Mappi
     return replace(mapping, sources=sources)
 
 
-def _open_tables(spark: SparkSession, mapping: Mapping) -> dict[str, Table]:
+def _open_tables(spark: SparkSession, mapping: MappingPlan) -> dict[str, SourceTable]:
     """Open the sources that have rules, are the parent of a join, or are already RDF."""
     used_names = {rule.source for rule in mapping.rules} | {
         rule.join.parent for rule in mapping.rules if rule.join
@@ -120,36 +122,36 @@ def _open_tables(spark: SparkSession, mapping: Mapping) -> dict[str, Table]:
     tables = {}
     for source in mapping.sources:
         if source.format in RDF_FORMATS:
-            tables[source.name] = rdf_table(spark, source)
+            tables[source.name] = read_rdf_table(spark, source)
         elif source.name in used_names:
-            table = table_of(spark, source, wanted_of(mapping, source.name))
-            tables[source.name] = with_repeated_hours(table, mapping)
+            table = open_table(spark, source, find_expected_columns(mapping, source.name))
+            tables[source.name] = resolve_repeated_hours(table, mapping)
     if not tables:
         raise SourceError("the mapping has no rule, so there is nothing to do")
     return tables
 
 
 def _build_all_records(
-    tables: Mappings[str, Table], parents: Mappings[str, Table], mapping: Mapping
+    tables: Mappings[str, SourceTable], parents: Mappings[str, SourceTable], mapping: MappingPlan
 ) -> DataFrame:
     """Return the records of all `tables`, including their joins with `parents`."""
     frames = []
     for table in tables.values():
         if table.source.format in RDF_FORMATS:
-            frames.append(rdf_records(table, mapping.base_iri))
+            frames.append(build_rdf_records(table, mapping.base_iri))
             continue
         rows = apply_rules(table, mapping)
-        frames += [records(rows), *joined(rows, dict(parents), mapping.base_iri)]
+        frames += [build_records(rows), *build_join_records(rows, dict(parents), mapping.base_iri)]
     return reduce(lambda left, right: left.unionByName(right), frames)
 
 
-def _sample_records(tables: Mappings[str, Table], mapping: Mapping) -> Sample | None:
+def _sample_records(tables: Mappings[str, SourceTable], mapping: MappingPlan) -> RecordSample | None:
     """Map a sample of the rows, joined with the complete parent tables. Return None if the input is too small to sample."""
-    fraction = fraction_of(sum(table.bytes for table in tables.values()))
+    fraction = choose_sample_fraction(sum(table.estimated_bytes for table in tables.values()))
     if not fraction:
         return None
-    sampled = {name: table.sampled(fraction) for name, table in tables.items()}
-    return Sample(_build_all_records(sampled, tables, mapping), fraction)
+    sampled = {name: table.sample(fraction) for name, table in tables.items()}
+    return RecordSample(_build_all_records(sampled, tables, mapping), fraction)
 
 
 @dataclass(frozen=True, slots=True)
@@ -160,7 +162,7 @@ class MappingPreview:
     rejected: tuple[dict[str, Any], ...]
     notes: tuple[str, ...]
 
-    def problems(self) -> list[str]:
+    def format_problems(self) -> list[str]:
         """Return the notes and the first rejected rows as lines for the terminal."""
         lines = [
             f"  {'; '.join(row['why']) or ', '.join(row['reasons'])}: {row['raw'][:80]}"
@@ -170,8 +172,8 @@ class MappingPreview:
         return [*self.notes, *heading, *lines]
 
 
-def preview(
-    spark: SparkSession, mapping: Mapping, paths: Mappings[str, str], subjects: int = 4
+def preview_mapping(
+    spark: SparkSession, mapping: MappingPlan, paths: Mappings[str, str], subjects: int = 4
 ) -> MappingPreview:
     """Map the first rows of each source without writing anything. Rules with a join are skipped.
 
@@ -181,12 +183,12 @@ def preview(
     quads: list[str] = []
     rejected: list[dict[str, Any]] = []
     notes: list[str] = []
-    with unpacked(_override_source_paths(mapping, paths)) as unpacked_mapping:
+    with unpack_sources(_override_source_paths(mapping, paths)) as unpacked_mapping:
         for table in _open_tables(spark, unpacked_mapping).values():
             if table.source.format in RDF_FORMATS:
-                record_frame = rdf_records(table, mapping.base_iri)
+                record_frame = build_rdf_records(table, mapping.base_iri)
             else:
-                record_frame = records(apply_rules(table.first(_PREVIEW_ROWS), unpacked_mapping))
+                record_frame = build_records(apply_rules(table.limit(_PREVIEW_ROWS), unpacked_mapping))
             notes += table.notes
             lines_by_subject: dict[str, list[str]] = {}
             for subject, lines in record_frame.select(SUBJECT, QUADS).limit(50 * _PREVIEW_ROWS).collect():

@@ -5,12 +5,12 @@ from __future__ import annotations
 from pathlib import Path
 
 from triplewire.clients.historic.rml.mapping import read_rml
-from triplewire.clients.historic.short_mapping.mapping_file import read_observation_form
+from triplewire.clients.historic.short_mapping.mapping_file import read_short_mapping
 
-from .plan import Mapping
+from .plan import MappingPlan
 
 
-def read_mapping(path: Path, base_iri: str = "http://localhost/") -> Mapping:
+def read_mapping(path: Path, base_iri: str = "http://localhost/") -> MappingPlan:
     """Parse a mapping file into a plan: `.toml` is a short mapping, `.yml` is YARRRML, and any other file is RML or R2RML.
 
     `base_iri` does not apply to a short mapping, which declares its own base.
@@ -18,4 +18,4 @@ def read_mapping(path: Path, base_iri: str = "http://localhost/") -> Mapping:
     Raises:
         MappingError: The file cannot be read or is invalid.
     """
-    return read_observation_form(path) if path.suffix.lower() == ".toml" else read_rml(path, base_iri)
+    return read_short_mapping(path) if path.suffix.lower() == ".toml" else read_rml(path, base_iri)

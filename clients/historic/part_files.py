@@ -18,10 +18,10 @@ from urllib.parse import unquote, urlsplit
 
 from .errors import HistoryError
 
-MANIFEST = "manifest.json"
+MANIFEST_FILE = "manifest.json"
 # A manifest has only a name and a few numbers for each part, so a larger file cannot be one.
 _MAX_MANIFEST_BYTES = 256 * 1024 * 1024
-Fetch: TypeAlias = "Callable[[str, Path], None]"
+FetchFile: TypeAlias = "Callable[[str, Path], None]"
 """Copies the directory's file with the given name to a local path. Raises OSError or HistoryError."""
 
 
@@ -30,7 +30,7 @@ class PartsError(HistoryError):
 
 
 @dataclass(frozen=True, slots=True)
-class Part:
+class PartEntry:
     """Manifest entry of one part: its relative path, and its number of lines and uncompressed bytes."""
 
     name: str
@@ -41,7 +41,7 @@ class Part:
 class PartFiles:
     """The parts in one directory. `manifest_hash` identifies this set of parts."""
 
-    def __init__(self, directory: str, fetch: Fetch | None = None) -> None:
+    def __init__(self, directory: str, fetch: FetchFile | None = None) -> None:
         """Read the manifest. `fetch` is needed if the directory is not local (see `is_local_path`).
 
         Raises:
@@ -50,27 +50,27 @@ class PartFiles:
         self.directory = directory
         self._fetch = fetch
         try:
-            with self._local_file(MANIFEST) as path, path.open("rb") as file:
+            with self._local_file(MANIFEST_FILE) as path, path.open("rb") as file:
                 data = file.read(_MAX_MANIFEST_BYTES)
         except FileNotFoundError as error:
             raise PartsError(
-                f"{directory}: there is no {MANIFEST}, which is written last: its parts were never finished"
+                f"{directory}: there is no {MANIFEST_FILE}, which is written last: its parts were never finished"
             ) from error
-        self.hash = hashlib.sha256(data).hexdigest()
-        self.parts = _parts(data, f"{directory}/{MANIFEST}")
+        self.manifest_hash = hashlib.sha256(data).hexdigest()
+        self.parts = _parse_manifest(data, f"{directory}/{MANIFEST_FILE}")
 
     @property
-    def lines(self) -> int:
+    def total_lines(self) -> int:
         """The number of lines in all parts."""
         return sum(part.lines for part in self.parts)
 
     @property
-    def size(self) -> int:
+    def total_bytes(self) -> int:
         """The uncompressed size of all parts."""
         return sum(part.bytes for part in self.parts)
 
     @contextmanager
-    def open(self, part: Part) -> Iterator[IO[bytes]]:
+    def open(self, part: PartEntry) -> Iterator[IO[bytes]]:
         """Open a part as a binary file of decompressed lines.
 
         Raises:
@@ -82,14 +82,14 @@ class PartFiles:
         except (FileNotFoundError, EOFError, gzip.BadGzipFile) as error:
             raise PartsError(f"{self.directory}/{part.name} does not match its manifest: {error}") from error
 
-    def stream(self, on_read: Callable[[int], None]) -> IO[bytes]:
+    def open_concatenated(self, on_read: Callable[[int], None]) -> IO[bytes]:
         """Return all parts as one binary file. `on_read` receives the size of each read."""
         return cast("IO[bytes]", _ConcatenatedParts(self, on_read))
 
     @contextmanager
     def _local_file(self, name: str) -> Iterator[Path]:
         if self._fetch is None:
-            yield local_path(self.directory) / name
+            yield to_local_path(self.directory) / name
             return
         with tempfile.TemporaryDirectory(prefix="triplewire-parts-") as folder:
             copy = Path(folder) / Path(name).name
@@ -103,12 +103,12 @@ class _ConcatenatedParts:
     def __init__(self, files: PartFiles, on_read: Callable[[int], None]) -> None:
         self._chunks = self._iter_chunks(files)
         self._on_read = on_read
-        self._rest = b""
+        self._buffer = b""
 
     def read(self, size: int = -1) -> bytes:
-        self._rest = self._rest or next(self._chunks, b"")
-        size = len(self._rest) if size < 0 else size
-        data, self._rest = self._rest[:size], self._rest[size:]
+        self._buffer = self._buffer or next(self._chunks, b"")
+        size = len(self._buffer) if size < 0 else size
+        data, self._buffer = self._buffer[:size], self._buffer[size:]
         if data:
             self._on_read(len(data))
         return data
@@ -121,36 +121,36 @@ class _ConcatenatedParts:
                     yield chunk
 
 
-def is_local(directory: str) -> bool:
+def is_local_path(directory: str) -> bool:
     """Return whether a path is on this machine, that is, a plain path or a `file:` URL."""
     scheme = urlsplit(directory).scheme
     # A single letter is a Windows drive and not a scheme.
     return len(scheme) < 2 or scheme == "file"
 
 
-def local_path(directory: str) -> Path:
+def to_local_path(directory: str) -> Path:
     """Convert a plain path or a `file:` URL to a `Path`."""
     url_parts = urlsplit(directory)
     return Path(unquote(url_parts.path)) if url_parts.scheme == "file" else Path(directory)
 
 
-def _parts(data: bytes, location: str) -> tuple[Part, ...]:
+def _parse_manifest(data: bytes, location: str) -> tuple[PartEntry, ...]:
     try:
         document = json.loads(data)
-        return tuple(_part(entry) for entry in document["parts"])
+        return tuple(_parse_part_entry(entry) for entry in document["parts"])
     except (ValueError, RecursionError, KeyError, TypeError) as error:
         raise PartsError(
             f"{location} is not a valid manifest of parts: {type(error).__name__} {error!s:.200}"
         ) from error
 
 
-def _part(entry: dict[str, Any]) -> Part:
+def _parse_part_entry(entry: dict[str, Any]) -> PartEntry:
     name, lines, size = entry["name"], entry["lines"], entry["bytes"]
     if not isinstance(name, str) or not isinstance(lines, int) or not isinstance(size, int):
         raise TypeError("a part must have a name, lines and bytes")
     if Path(name).is_absolute() or ".." in Path(name).parts:
         raise ValueError(f"the part {name!r:.100} is not in its directory")
-    return Part(name, lines, size)
+    return PartEntry(name, lines, size)
 
 
 def _open_decompressed(path: Path) -> IO[bytes]:

@@ -29,7 +29,7 @@ class TermType(StrEnum):
     LITERAL = "literal"
 
 
-class Encoding(StrEnum):
+class PercentEncoding(StrEnum):
     """The characters that are percent-encoded in the values of an IRI template, as UTF-8 with uppercase hex digits."""
 
     IRI = "iri"  # All but iunreserved (RFC 3987 2.2), so letters of any script stay (R2RML 7.3).
@@ -38,7 +38,7 @@ class Encoding(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Constant:
+class ConstantTerm:
     """An expression whose text is the same in every row."""
 
     value: str
@@ -64,38 +64,38 @@ class Reference:
 
     name: str
     path: tuple[str | int | None, ...] = ()
-    reading: Reading | None = None
-    joined: tuple[str | Reference, ...] = ()
-    missing: tuple[str, ...] = ()
+    value_format: ValueFormat | None = None
+    joined_parts: tuple[str | Reference, ...] = ()
+    missing_markers: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
-class Template:
+class StringTemplate:
     """An expression that concatenates texts and values. Values in IRIs are percent-encoded (R2RML 7.3). Any null gives null."""
 
-    parts: tuple[str | Reference | Lookup, ...]
+    parts: tuple[str | Reference | ValueLookup, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Lookup:
+class ValueLookup:
     """An expression that translates a value by exact match in `table`. Null stays null; an unknown value rejects the row."""
 
-    of: Reference
+    key: Reference
     table: tuple[tuple[str, str], ...]
 
 
-Expression: TypeAlias = Constant | Reference | Template | Lookup
+Expression: TypeAlias = ConstantTerm | Reference | StringTemplate | ValueLookup
 
 
-def references_in(expression: Expression | str | None) -> list[Reference]:
+def list_references(expression: Expression | str | None) -> list[Reference]:
     """Return the references that an expression reads, in order."""
-    parts = expression.parts if isinstance(expression, Template) else (expression,)
-    value_parts = [part for part in parts if isinstance(part, Reference | Lookup)]
-    return [part.of if isinstance(part, Lookup) else part for part in value_parts]
+    parts = expression.parts if isinstance(expression, StringTemplate) else (expression,)
+    value_parts = [part for part in parts if isinstance(part, Reference | ValueLookup)]
+    return [part.key if isinstance(part, ValueLookup) else part for part in value_parts]
 
 
 @dataclass(frozen=True, slots=True)
-class Number:
+class NumberFormat:
     r"""Instruction to parse a text as a number and write it in its datatype's canonical form. An invalid number rejects the row.
 
     Surrounding spaces, tabs, CR and LF are ignored. `grouping` must separate groups of exactly three digits
@@ -123,7 +123,7 @@ class Number:
 
 
 @dataclass(frozen=True, slots=True)
-class Moment:
+class TimeFormat:
     r"""Instruction to parse a text as a time and write it as xsd:dateTime in UTC. An invalid or nonexistent time rejects the row.
 
     `formats` are Spark datetime patterns, which are tried in order, or `epoch_s` and `epoch_ms`, which count
@@ -146,7 +146,7 @@ class Moment:
     zone: str = "UTC"
 
 
-Reading: TypeAlias = Number | Moment
+ValueFormat: TypeAlias = NumberFormat | TimeFormat
 
 
 @dataclass(frozen=True, slots=True)
@@ -170,20 +170,20 @@ class TermMap:
 
     expression: Expression
     type: TermType
-    datatype: str | Reference | Template | None = None
+    datatype: str | Reference | StringTemplate | None = None
     language: Expression | None = None
-    reading: Reading | None = None
+    value_format: ValueFormat | None = None
     base: str | None = None  # Overrides the mapping's base. RML: rml:baseIRI.
-    encoding: Encoding = Encoding.IRI
+    encoding: PercentEncoding = PercentEncoding.IRI
 
 
 def constant_iri(iri: str) -> TermMap:
     """Return a term map that produces the same IRI for every row."""
-    return TermMap(Constant(iri), TermType.IRI)
+    return TermMap(ConstantTerm(iri), TermType.IRI)
 
 
 @dataclass(frozen=True, slots=True)
-class Join:
+class JoinSpec:
     """A join that takes a rule's object from the rows of the `parent` source that match in all (child, parent) key pairs.
 
     Without key pairs, every parent row matches. Keys are compared as texts, templates without
@@ -192,11 +192,11 @@ class Join:
     """
 
     parent: str
-    on: tuple[tuple[Expression, Expression], ...] = ()
+    key_pairs: tuple[tuple[Expression, Expression], ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
-class Source:
+class MappingSource:
     """A source of rows. `path` is a file, a directory or a glob, and the command line may override it.
 
     `format` is csv, json (one document), jsonl, parquet, orc, items (stream events) or journal. `iterator` is
@@ -215,11 +215,11 @@ class Source:
     multiline: bool = False
     nulls: tuple[str, ...] = ("",)
     columns: tuple[str, ...] = ()  # The column names, if there is no header.
-    trimmed: bool = False  # Whether to strip whitespace around unquoted cells.
+    trim_cells: bool = False  # Whether to strip whitespace around unquoted cells.
 
 
 @dataclass(frozen=True, slots=True)
-class Rule:
+class QuadRule:
     """A rule that produces one quad from each row. A null term gives no quad, and rejects the row if the rule is `required`.
 
     If any of `preconditions` is null, the rule is skipped for that row without being evaluated. Otherwise all
@@ -231,25 +231,25 @@ class Rule:
     predicate: TermMap
     object: TermMap
     graph: TermMap | None = None
-    join: Join | None = None
+    join: JoinSpec | None = None
     required: bool = False
-    given: tuple[Reference, ...] = ()
+    preconditions: tuple[Reference, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
-class Mapping:
+class MappingPlan:
     """The sources and rules of a mapping. A row that a rule rejects goes into the quarantine."""
 
-    sources: tuple[Source, ...]
-    rules: tuple[Rule, ...]
+    sources: tuple[MappingSource, ...]
+    rules: tuple[QuadRule, ...]
     base_iri: str = "http://localhost/"
 
-    def source(self, name: str) -> Source:
+    def get_source(self, name: str) -> MappingSource:
         """Return the source with this name."""
         return next(source for source in self.sources if source.name == name)
 
 
-class Reason(StrEnum):
+class RejectionReason(StrEnum):
     """The reason for rejecting a row, as the quarantine and the report show it. A row can have several reasons."""
 
     BAD_NUMBER = "bad number"  # A value is not a valid number.

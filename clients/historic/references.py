@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 
-from .errors import Problem
-from .plan import Constant, Reference, Template
+from .errors import MappingProblem
+from .plan import ConstantTerm, Reference, StringTemplate
 
 _TEMPLATE_TOKEN = re.compile(
     r"\\(?P<escaped>[{}\\])|\{(?P<reference>(?:[^{}\\]|\\[{}\\])*)\}|(?P<text>[^{}\\]+)"
@@ -19,10 +19,10 @@ _JSON_PATH_STEP = re.compile(
     re.VERBOSE,
 )
 
-Path = tuple[str | int | None, ...]
+JsonPathSteps = tuple[str | int | None, ...]
 
 
-def template(text: str, parse_reference: Callable[[str], Reference]) -> Template | Constant:
+def parse_template(text: str, parse_reference: Callable[[str], Reference]) -> StringTemplate | ConstantTerm:
     r"""Parse a template such as `http://example.com/{ID}/{Name}`. A template without references gives a `Constant`.
 
     `\{`, `\}` and `\\` are literal characters (R2RML 7.3). Adjacent texts are merged.
@@ -35,14 +35,14 @@ def template(text: str, parse_reference: Callable[[str], Reference]) -> Template
     while position < len(text):
         token = _TEMPLATE_TOKEN.match(text, position)
         if token is None:
-            raise Problem(
+            raise MappingProblem(
                 f"{text!r} is not a valid template at {text[position:]!r}: write \\{{, \\}} and \\\\ for {{, }} and \\"
             )
         _append_template_token(parts, token, text, parse_reference)
         position = token.end()
     if all(isinstance(part, str) for part in parts):
-        return Constant("".join(str(part) for part in parts))
-    return Template(tuple(parts))
+        return ConstantTerm("".join(str(part) for part in parts))
+    return StringTemplate(tuple(parts))
 
 
 def _append_template_token(
@@ -51,7 +51,7 @@ def _append_template_token(
     if token["reference"] is not None:
         name = _TEMPLATE_ESCAPE.sub(r"\1", token["reference"])
         if not name.strip():
-            raise Problem(f"{text!r} is not a valid template: {{}} names no column")
+            raise MappingProblem(f"{text!r} is not a valid template: {{}} names no column")
         parts.append(parse_reference(name))
         return
     literal = token["escaped"] if token["escaped"] is not None else token["text"]
@@ -61,7 +61,7 @@ def _append_template_token(
         parts.append(literal)
 
 
-def json_path(text: str) -> Path:
+def parse_json_path(text: str) -> JsonPathSteps:
     """Parse a JSONPath (RFC 9535) without filters, slices or `..` into its steps. `$` has no steps.
 
     `$.a.b`, `a.b` and `$['a']["b"]` all give (`a`, `b`). `[0]` selects one element, and `[*]` and `.*` select
@@ -83,7 +83,7 @@ def json_path(text: str) -> Path:
     while remaining:
         step = _JSON_PATH_STEP.match(remaining)
         if step is None:
-            raise Problem(f"{text!r} is not a supported JSONPath at {remaining!r}")
+            raise MappingProblem(f"{text!r} is not a supported JSONPath at {remaining!r}")
         steps.append(_convert_path_step(step))
         remaining = remaining[step.end() :]
     return tuple(steps)

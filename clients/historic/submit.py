@@ -10,7 +10,7 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
-HERE = Path(__file__).resolve().parent
+PACKAGE_FOLDER = Path(__file__).resolve().parent
 
 
 def main(arguments: list[str]) -> int:
@@ -25,5 +25,5 @@ def main(arguments: list[str]) -> int:
 
 if __name__ == "__main__":
     # Python puts a script's folder first on sys.path, where this package's modules would shadow top-level packages.
-    sys.path[:] = [folder for folder in sys.path if Path(folder or ".").resolve() != HERE]
+    sys.path[:] = [folder for folder in sys.path if Path(folder or ".").resolve() != PACKAGE_FOLDER]
     sys.exit(main(sys.argv[1:]))

@@ -18,15 +18,15 @@ from triplewire.broker.config import JournalConfig
 from triplewire.broker.config.connector_checks import check_login
 from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.broker.errors import StoreError
-from triplewire.broker.journal.feed import FeedParser, record_of
-from triplewire.broker.journal.record import Record
-from triplewire.broker.runtime.kafka import connection_of, consumer_ended
+from triplewire.broker.journal.feed import FeedParser, decode_normalized
+from triplewire.broker.journal.record import JournalRecord
+from triplewire.broker.runtime.kafka import client_options, close_consumer
 
 _POLL_TIMEOUT_MS = 1000
 
 
 @dataclass(frozen=True, slots=True)
-class Head:
+class KafkaSnapshotManifest:
     """The location of a complete snapshot in Kafka. The field names are the keys of the stored JSON.
 
     Attributes:
@@ -56,21 +56,21 @@ class JournalTopics:
 
     def __init__(self, config: JournalConfig) -> None:
         """Validate the settings. Raise `ConfigError` if they are invalid or name an unusable file."""
-        self.address = TopicAddress.of_journal(config.kafka, config.topic)
+        self.address = TopicAddress.for_journal(config.kafka, config.topic)
         check_login("journal", self.address, config)
-        self.connection = connection_of("journal", config, self.address)
-        self.records = TopicPartition(config.topic, 0)
-        self.parts = TopicPartition(f"{config.topic}-snapshots", 0)
-        self.heads = TopicPartition(f"{config.topic}-snapshots", 1)
+        self.client_options = client_options("journal", config, self.address)
+        self.records_partition = TopicPartition(config.topic, 0)
+        self.chunks_partition = TopicPartition(f"{config.topic}-snapshots", 0)
+        self.manifests_partition = TopicPartition(f"{config.topic}-snapshots", 1)
 
-    async def reader(self) -> Any:
+    async def open_consumer(self) -> Any:
         """Start a consumer that reads only committed messages and never skips any. End it with `close_consumer`.
 
         Raises:
             KafkaError: Kafka is unreachable.
         """
         consumer = AIOKafkaConsumer(
-            **self.connection,
+            **self.client_options,
             isolation_level="read_committed",
             auto_offset_reset="none",
             enable_auto_commit=False,
@@ -78,24 +78,30 @@ class JournalTopics:
         try:
             await consumer.start()
         except BaseException:
-            await consumer_ended(consumer)
+            await close_consumer(consumer)
             raise
         return consumer
 
-    async def newest(self, consumer: Any) -> Head | None:
+    async def read_latest_manifest(self, consumer: Any) -> KafkaSnapshotManifest | None:
         """Return the manifest of the latest snapshot, or None if there is no snapshot. Raises `KafkaError`."""
         last_message = None
-        async for messages in batches(consumer, self.heads, *await bounds(consumer, self.heads)):
+        async for messages in read_message_batches(
+            consumer, self.manifests_partition, *await read_offset_range(consumer, self.manifests_partition)
+        ):
             last_message = messages[-1]
-        return None if last_message is None else Head(**json.loads(last_message.value))
+        return None if last_message is None else KafkaSnapshotManifest(**json.loads(last_message.value))
 
-    async def chunks(self, consumer: Any, manifest: Head) -> AsyncGenerator[bytes, None]:
+    async def read_snapshot_chunks(
+        self, consumer: Any, manifest: KafkaSnapshotManifest
+    ) -> AsyncGenerator[bytes, None]:
         """Yield the bytes of a snapshot.
 
         Raises:
             KafkaError: Reading failed. `OffsetOutOfRangeError` means that a newer snapshot has replaced this one.
         """
-        async for messages in batches(consumer, self.parts, manifest.first, manifest.end):
+        async for messages in read_message_batches(
+            consumer, self.chunks_partition, manifest.first, manifest.end
+        ):
             for message in messages:
                 if (
                     message.key == manifest.name.encode()
@@ -103,13 +109,13 @@ class JournalTopics:
                     yield message.value
 
 
-async def bounds(consumer: Any, partition: TopicPartition) -> tuple[int, int]:
+async def read_offset_range(consumer: Any, partition: TopicPartition) -> tuple[int, int]:
     """Return the first offset of a partition, and the offset after its last committed message. Raises `KafkaError`."""
     first, end = await consumer.beginning_offsets([partition]), await consumer.end_offsets([partition])
     return first[partition], end[partition]
 
 
-async def batches(
+async def read_message_batches(
     consumer: Any, partition: TopicPartition, first: int, end: int
 ) -> AsyncGenerator[list[Any], None]:
     """Yield the messages from offset `first` up to but excluding `end`, in batches. Raises `KafkaError`."""
@@ -121,7 +127,7 @@ async def batches(
             yield messages
 
 
-def record_in(message: Any) -> Record:
+def parse_record_message(message: Any) -> JournalRecord:
     """Parse the journal record in a Kafka message.
 
     Raises:
@@ -129,7 +135,7 @@ def record_in(message: Any) -> Record:
     """
     try:
         (frame,) = FeedParser(len(message.value)).feed(message.value)
-        return record_of(frame, dict(message.headers).get("writer", b"").decode())  # type: ignore[arg-type]  # the topic has no heartbeats
+        return decode_normalized(frame, dict(message.headers).get("writer", b"").decode())  # type: ignore[arg-type]  # the topic has no heartbeats
     except (ValueError, SyntaxError, TypeError) as error:
         raise StoreError(
             f"message {message.offset} of the topic {message.topic} is not a journal record: {error}"

@@ -5,20 +5,20 @@ from __future__ import annotations
 from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused, ConnectionLost, ProfileError
 
 # A server's error text can be as long as a web page, so it is truncated.
-_LONGEST = 2_000
+_MAX_DESCRIPTION_CHARS = 2_000
 
 
 class ToolRefused(Exception):
     """A tool cannot perform a request. The message is shown to the caller."""
 
 
-def told(error: Exception) -> str | None:
+def describe_error(error: Exception) -> str | None:
     """Return the message to show the caller for an error, or None for an internal error, whose details are hidden."""
     match error:
         case ToolRefused():
             return str(error)
         case BrokerRefused():
-            return _refused(error)
+            return _describe_refusal(error)
         case ProfileError():
             return f"The profile does not allow that: {error}"
         case ConnectionLost():
@@ -31,8 +31,8 @@ def told(error: Exception) -> str | None:
             return None
 
 
-def _refused(error: BrokerRefused) -> str:
-    description = error.description[:_LONGEST]
+def _describe_refusal(error: BrokerRefused) -> str:
+    description = error.description[:_MAX_DESCRIPTION_CHARS]
     match error.status:
         case 401:
             return f"The broker requires a token, or the given token is invalid: {description} ({error.code}, 401)"

@@ -10,7 +10,7 @@ from triplewire.broker.errors import ConfigError
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Limits:
+class McpLimits:
     """The limits of the MCP server. All are positive, and names that end in `_s` are seconds."""
 
     rows: int = 200  # per response, and per change or results read; a caller can ask for fewer
@@ -34,7 +34,7 @@ class Limits:
     tools: int = 128  # including those generated from a profile
 
     @classmethod
-    def of(cls, overrides: Iterable[str]) -> Limits:
+    def from_overrides(cls, overrides: Iterable[str]) -> McpLimits:
         """Return the default limits with `name=value` overrides applied.
 
         Raises:

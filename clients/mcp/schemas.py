@@ -15,11 +15,11 @@ from mcp.types import Tool, ToolAnnotations
 
 from triplewire.broker.sparql.lexer import tokens
 from triplewire.jsap.entries import Entry
-from triplewire.jsap.lexical import INTEGERS
+from triplewire.jsap.lexical import INTEGER_DATATYPES
 from triplewire.jsap.profile import Profile
 from triplewire.jsap.terms import ForcedBinding
 
-from .limits import Limits
+from .limits import McpLimits
 
 _READ_ONLY_ANNOTATIONS = ToolAnnotations(read_only_hint=True, open_world_hint=False)
 
@@ -33,7 +33,7 @@ _MAX_TOOL_NAME_CHARS = 64
 _DESTRUCTIVE_KEYWORDS = frozenset({"DELETE", "CLEAR", "DROP", "MOVE", "COPY"})
 _JSON_TYPE_BY_DATATYPE = {
     **dict.fromkeys(("decimal", "double", "float"), "number"),
-    **dict.fromkeys((name.rpartition("#")[2] for name in INTEGERS), "integer"),
+    **dict.fromkeys((name.rpartition("#")[2] for name in INTEGER_DATATYPES), "integer"),
     "boolean": "boolean",
 }
 _PYTHON_TYPES_BY_JSON_TYPE = {"number": (int, float), "integer": (int,), "boolean": (bool,), "string": (str,)}
@@ -67,7 +67,7 @@ def _arguments_schema(properties: dict[str, Any], required: tuple[str, ...]) -> 
     }
 
 
-def _limit_schema(limits: Limits) -> dict[str, Any]:
+def _limit_schema(limits: McpLimits) -> dict[str, Any]:
     """Return the schema of the `limit` argument."""
     return {
         "type": "integer",
@@ -78,13 +78,13 @@ def _limit_schema(limits: Limits) -> dict[str, Any]:
     }
 
 
-def base_tools(limits: Limits, *, read_only: bool) -> list[Tool]:
+def base_tools(limits: McpLimits, *, read_only: bool) -> list[Tool]:
     """Return the tools that every broker has. `update` is omitted in read-only mode."""
-    tools = [_query(limits), *_subscription_tools(limits), _explain(), *_stream_tools(limits)]
-    return tools if read_only else [*tools, _update()]
+    tools = [_query_tool(limits), *_subscription_tools(limits), _explain_tool(), *_stream_tools(limits)]
+    return tools if read_only else [*tools, _update_tool()]
 
 
-def _query(limits: Limits) -> Tool:
+def _query_tool(limits: McpLimits) -> Tool:
     return _read_only_tool(
         "query",
         "Run a SPARQL query",
@@ -99,7 +99,7 @@ def _query(limits: Limits) -> Tool:
     )
 
 
-def _update() -> Tool:
+def _update_tool() -> Tool:
     return Tool(
         name="update",
         title="Apply a SPARQL update",
@@ -115,7 +115,7 @@ def _update() -> Tool:
     )
 
 
-def _subscription_tools(limits: Limits) -> list[Tool]:
+def _subscription_tools(limits: McpLimits) -> list[Tool]:
     return [
         _read_only_tool(
             "subscribe",
@@ -159,7 +159,7 @@ def _subscription_tools(limits: Limits) -> list[Tool]:
     ]
 
 
-def _explain() -> Tool:
+def _explain_tool() -> Tool:
     return _read_only_tool(
         "explain",
         "Explain the cost of a subscription",
@@ -170,7 +170,7 @@ def _explain() -> Tool:
     )
 
 
-def _stream_tools(limits: Limits) -> list[Tool]:
+def _stream_tools(limits: McpLimits) -> list[Tool]:
     return [
         _read_only_tool(
             "list_streams",
@@ -209,21 +209,23 @@ class ProfileTool:
 
 
 def profile_tools(
-    profile: Profile, limits: Limits, reserved_names: Iterable[str], *, read_only: bool
+    profile: Profile, limits: McpLimits, reserved_names: Iterable[str], *, read_only: bool
 ) -> list[ProfileTool]:
     """Return a query tool and a subscribe tool for each query of a profile and, unless read-only, a tool for each update."""
     names = set(reserved_names)
     tools = []
     for entry in profile.queries.values():
-        tools.append(_made("query", entry, profile, limits, names))
-        tools.append(_made("subscribe", entry, profile, limits, names))
+        tools.append(_build_profile_tool("query", entry, profile, limits, names))
+        tools.append(_build_profile_tool("subscribe", entry, profile, limits, names))
     if not read_only:
-        tools += [_made("update", entry, profile, limits, names) for entry in profile.updates.values()]
+        tools += [
+            _build_profile_tool("update", entry, profile, limits, names) for entry in profile.updates.values()
+        ]
     return tools
 
 
-def _made(
-    kind: OperationKind, entry: Entry, profile: Profile, limits: Limits, names: set[str]
+def _build_profile_tool(
+    kind: OperationKind, entry: Entry, profile: Profile, limits: McpLimits, names: set[str]
 ) -> ProfileTool:
     name = _reserve_tool_name(f"{kind}_{entry.id}", names)
     properties = {

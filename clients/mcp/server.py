@@ -39,17 +39,17 @@ from mcp.types import (
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.settings import ClientSettings
 
-from .callers import Caller, Callers
-from .errors import ToolRefused, told
-from .followed import SCHEME
-from .limits import Limits
-from .link import Addressing
-from .tools import Tools, as_text
+from .broker_client import BrokerRouting
+from .callers import McpCaller, McpCallerRegistry
+from .errors import ToolRefused, describe_error
+from .limits import McpLimits
+from .subscription import RESOURCE_URI_PREFIX
+from .tools import McpTools, to_json_text
 
 Context = ServerRequestContext[Any]
 
 logger = logging.getLogger("triplewire.clients.mcp")
-_JSON = "application/json"
+_JSON_MEDIA_TYPE = "application/json"
 
 
 def _build_instructions(*, read_only: bool) -> str:
@@ -61,23 +61,23 @@ def _build_instructions(*, read_only: bool) -> str:
     )
 
 
-class BrokerServer:
+class BrokerMcpServer:
     """An MCP server for one broker."""
 
     def __init__(
         self,
-        addressing: Addressing,
+        addressing: BrokerRouting,
         settings: ClientSettings,
         authorization: Authorization | None,
-        limits: Limits,
+        limits: McpLimits,
         *,
         read_only: bool = False,
     ) -> None:
         self.limits = limits
         self.has_credentials = authorization is not None  # used for callers that send no token
-        self.tools = Tools(addressing, limits, read_only=read_only)
-        self._listeners = Listeners(limits)
-        self._callers = Callers(settings, authorization, limits, self._listeners.publish)
+        self.tools = McpTools(addressing, limits, read_only=read_only)
+        self._listeners = ResourceListeners(limits)
+        self._callers = McpCallerRegistry(settings, authorization, limits, self._listeners.publish)
         self.server: Server[None] = Server(
             "triplewire",
             version=version("triplewire"),
@@ -94,19 +94,19 @@ class BrokerServer:
             on_subscriptions_listen=self._listen,
         )
 
-    def goodbye(self) -> None:
+    def close_update_streams(self) -> None:
         """End the streams of resource updates, so that clients notice the shutdown."""
         self._listeners.close()
 
     async def close(self) -> None:
         """End the streams of resource updates, all subscriptions and all connections."""
-        self.goodbye()
+        self.close_update_streams()
         await self._callers.close()
 
     @asynccontextmanager
     async def _lifespan(self, _: Server[None]) -> AsyncIterator[None]:
         async with anyio.create_task_group() as tasks:
-            tasks.start_soon(self._callers.tidy)
+            tasks.start_soon(self._callers.evict_idle_forever)
             try:
                 yield
             finally:
@@ -115,31 +115,31 @@ class BrokerServer:
                     await self.close()
 
     async def _list_tools(self, _: Context, __: PaginatedRequestParams | None) -> ListToolsResult:
-        return ListToolsResult(tools=self.tools.listed)
+        return ListToolsResult(tools=self.tools.definitions)
 
     async def _call_tool(self, ctx: Context, params: CallToolRequestParams) -> CallToolResult:
         try:
             caller = self._identify_caller(ctx)
-            caller.calls += 1
+            caller.active_calls += 1
             try:
                 document = await self.tools.call(caller, params.name, params.arguments or {})
             finally:
-                caller.calls -= 1
+                caller.active_calls -= 1
         except Exception as error:  # noqa: BLE001 - MCP reports errors as results; internal details are hidden
             return CallToolResult(content=[TextContent(text=_describe_or_log_error(error))], is_error=True)
-        return CallToolResult(content=[TextContent(text=as_text(document))], structured_content=document)
+        return CallToolResult(content=[TextContent(text=to_json_text(document))], structured_content=document)
 
     async def _list_resources(self, ctx: Context, _: PaginatedRequestParams | None) -> ListResourcesResult:
         return ListResourcesResult(
             resources=[
                 Resource(
                     uri=subscription.uri,
-                    name=subscription.name,
+                    name=subscription.id,
                     title="The results of a subscription",
                     description=subscription.sparql[:1000],
-                    mime_type=_JSON,
+                    mime_type=_JSON_MEDIA_TYPE,
                 )
-                for subscription in self._known(ctx).followed
+                for subscription in self._require_caller(ctx).subscriptions
             ]
         )
 
@@ -147,58 +147,60 @@ class BrokerServer:
         self, _: Context, __: PaginatedRequestParams | None
     ) -> ListResourceTemplatesResult:
         template = ResourceTemplate(
-            uri_template=f"{SCHEME}{{subscription}}{{?since}}",
+            uri_template=f"{RESOURCE_URI_PREFIX}{{subscription}}{{?since}}",
             name="subscription",
             title="The results of a subscription",
             description="The changes since the last read, or after change `since`, and the current results.",
-            mime_type=_JSON,
+            mime_type=_JSON_MEDIA_TYPE,
         )
         return ListResourceTemplatesResult(resource_templates=[template])
 
     async def _read_resource(self, ctx: Context, params: ReadResourceRequestParams) -> ReadResourceResult:
         try:
             name, since = _parse_resource_uri(params.uri)
-            document = self._known(ctx).find(name).read(since, self.limits.rows)
+            document = self._require_caller(ctx).get_subscription(name).read(since, self.limits.rows)
         except ToolRefused as error:
             raise MCPError(INVALID_PARAMS, str(error), {"uri": params.uri}) from error
-        contents = TextResourceContents(uri=params.uri, mime_type=_JSON, text=as_text(document))
+        contents = TextResourceContents(
+            uri=params.uri, mime_type=_JSON_MEDIA_TYPE, text=to_json_text(document)
+        )
         return ReadResourceResult(contents=[contents])
 
     async def _subscribe_resource(self, ctx: Context, params: SubscribeRequestParams) -> EmptyResult:
-        caller = self._known(ctx)
+        caller = self._require_caller(ctx)
         try:
-            subscription = caller.find(params.uri)
+            subscription = caller.get_subscription(params.uri)
         except ToolRefused as error:
             raise MCPError(INVALID_PARAMS, str(error), {"uri": params.uri}) from error
-        self._listeners.add(subscription.uri, ctx.session)
+        self._listeners.add_session(subscription.uri, ctx.session)
         if ctx.request is None:
             # A stdio client listens as long as it runs. Over HTTP, the end of a session of these revisions cannot
             # be detected, so its subscriptions may become idle.
-            caller.keep(subscription.name)
+            caller.pin(subscription.id)
         return EmptyResult()
 
     async def _unsubscribe_resource(self, ctx: Context, params: UnsubscribeRequestParams) -> EmptyResult:
-        if any(subscription.uri == params.uri for subscription in self._known(ctx).followed):
-            self._listeners.remove(params.uri)
+        if any(subscription.uri == params.uri for subscription in self._require_caller(ctx).subscriptions):
+            self._listeners.remove_session(params.uri)
         return EmptyResult()
 
     async def _listen(
         self, ctx: Context, params: SubscriptionsListenRequestParams
     ) -> SubscriptionsListenResult:
-        return await self._listeners.listen(ctx, params, self._known(ctx))
+        return await self._listeners.listen(ctx, params, self._require_caller(ctx))
 
-    def _known(self, ctx: Context) -> Caller:
+    def _require_caller(self, ctx: Context) -> McpCaller:
         try:
             return self._identify_caller(ctx)
         except ToolRefused as error:
             raise MCPError(INVALID_PARAMS, str(error)) from error
 
-    def _identify_caller(self, ctx: Context) -> Caller:
+    def _identify_caller(self, ctx: Context) -> McpCaller:
         header = None if ctx.request is None else ctx.request.headers.get("authorization")
-        return self._callers.of(None if header is None else _bearer(header))
+        return self._callers.get_or_create(None if header is None else _parse_bearer_token(header))
 
 
-def _bearer(header: str) -> str:
+def _parse_bearer_token(header: str) -> str:
     """Return the token in an Authorization header (RFC 6750, 2.1)."""
     scheme, _, token = header.partition(" ")
     token = token.strip()
@@ -208,7 +210,7 @@ def _bearer(header: str) -> str:
         or not (token.isascii() and token.isprintable())
         or " " in token
     ):
-        raise ToolRefused("the Authorization header must be `Bearer` and a token of the broker")
+        raise ToolRefused("the Authorization header must be `SessionTokenState` and a token of the broker")
     return token
 
 
@@ -216,8 +218,8 @@ def _parse_resource_uri(uri: str) -> tuple[str, int | None]:
     """Split a resource URI into the URI of its subscription and its `since` parameter."""
     parts = urlsplit(uri)
     base_uri = uri.partition("?")[0]
-    if not base_uri.startswith(SCHEME):
-        raise ToolRefused(f"expected a URI like {SCHEME}ID, not {uri[:200]!r}")
+    if not base_uri.startswith(RESOURCE_URI_PREFIX):
+        raise ToolRefused(f"expected a URI like {RESOURCE_URI_PREFIX}ID, not {uri[:200]!r}")
     since = dict(parse_qsl(parts.query)).get("since")
     if since is None:
         return base_uri, None
@@ -227,20 +229,20 @@ def _parse_resource_uri(uri: str) -> tuple[str, int | None]:
 
 
 def _describe_or_log_error(error: Exception) -> str:
-    message = told(error)
+    message = describe_error(error)
     if message is None:
         logger.error("a tool failed", exc_info=error)
         return "The server failed; its log says why."
     return message
 
 
-class Listeners:
+class ResourceListeners:
     """The clients that listen for resource updates: update streams (revision 2026-07-28) and sessions of older revisions.
 
     Only the owner of a subscription is notified of its resource.
     """
 
-    def __init__(self, limits: Limits) -> None:
+    def __init__(self, limits: McpLimits) -> None:
         self._bus = InMemorySubscriptionBus()
         self._streams = ListenHandler(self._bus, max_subscriptions=limits.sessions)
         # By resource URI. A resource has one caller, whose most recent session is notified.
@@ -257,13 +259,13 @@ class Listeners:
                 logger.info("cannot notify a session any more: %s", type(error).__name__)
                 is_gone = True
         if is_gone:
-            self.remove(uri)
+            self.remove_session(uri)
 
     async def listen(
-        self, ctx: ServerRequestContext[Any], params: SubscriptionsListenRequestParams, caller: Caller
+        self, ctx: ServerRequestContext[Any], params: SubscriptionsListenRequestParams, caller: McpCaller
     ) -> SubscriptionsListenResult:
         """Serve one stream of updates for the caller's own subscriptions, until the client ends it."""
-        ids_by_uri = {subscription.uri: subscription.name for subscription in caller.followed}
+        ids_by_uri = {subscription.uri: subscription.id for subscription in caller.subscriptions}
         requested_uris = params.notifications.resource_subscriptions or []
         owned_uris = [uri for uri in requested_uris if uri in ids_by_uri]
         allowed = params.notifications.model_copy(update={"resource_subscriptions": owned_uris})
@@ -272,11 +274,11 @@ class Listeners:
                 stack.enter_context(_count_as_listener(caller, ids_by_uri[uri]))
             return await self._streams(ctx, params.model_copy(update={"notifications": allowed}))
 
-    def add(self, uri: str, session: ServerSession) -> None:
+    def add_session(self, uri: str, session: ServerSession) -> None:
         """Register a session of a revision before 2026-07-28 for the updates of a resource."""
         self._sessions[uri] = session
 
-    def remove(self, uri: str) -> None:
+    def remove_session(self, uri: str) -> None:
         """Stop notifying the session that is registered for a resource."""
         self._sessions.pop(uri, None)
 
@@ -286,9 +288,9 @@ class Listeners:
 
 
 @contextmanager
-def _count_as_listener(caller: Caller, subscription_id: str) -> Iterator[None]:
-    caller.listens(subscription_id, 1)
+def _count_as_listener(caller: McpCaller, subscription_id: str) -> Iterator[None]:
+    caller.adjust_listener_count(subscription_id, 1)
     try:
         yield
     finally:
-        caller.listens(subscription_id, -1)
+        caller.adjust_listener_count(subscription_id, -1)

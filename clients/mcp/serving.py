@@ -15,14 +15,14 @@ import uvicorn
 from mcp.server.stdio import stdio_server
 from mcp.server.transport_security import TransportSecuritySettings
 
-from .server import BrokerServer
+from .server import BrokerMcpServer
 
 HTTP_PATH = "/mcp"
 _LOOPBACK_HOSTS = ("127.0.0.1", "localhost", "[::1]")
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class McpListenAddress:
     """The address that the server listens on, and the additional Host and Origin headers that it accepts.
 
     The check prevents DNS rebinding: a web page can make its own name resolve to this machine, but its
@@ -31,23 +31,23 @@ class Place:
 
     host: str
     port: int
-    hosts: tuple[str, ...] = ()
-    origins: tuple[str, ...] = ()
+    allowed_hosts: tuple[str, ...] = ()
+    allowed_origins: tuple[str, ...] = ()
 
     @property
     def is_local(self) -> bool:
         """Whether the address is reachable only from this machine."""
         return is_loopback(self.host)
 
-    def security(self) -> TransportSecuritySettings:
+    def build_security_settings(self) -> TransportSecuritySettings:
         """Return the allowed Host and Origin headers. `:*` stands for any port."""
         loopback_names = _LOOPBACK_HOSTS if self.is_local else ()
         bound_names = () if self.host in {"0.0.0.0", "::"} else (_format_host(self.host),)  # noqa: S104 - only compared, not bound
         names = tuple(dict.fromkeys((*loopback_names, *bound_names)))
         return TransportSecuritySettings(
             enable_dns_rebinding_protection=True,
-            allowed_hosts=[*names, *(f"{name}:*" for name in names), *self.hosts],
-            allowed_origins=[*(f"http://{name}:*" for name in names), *self.origins],
+            allowed_hosts=[*names, *(f"{name}:*" for name in names), *self.allowed_hosts],
+            allowed_origins=[*(f"http://{name}:*" for name in names), *self.allowed_origins],
         )
 
 
@@ -63,10 +63,10 @@ class _GracefulUvicornServer(uvicorn.Server):
         """Install the signal handlers. Unlike the base class, do not raise the signal again after the shutdown."""
         loop = asyncio.get_running_loop()
         for signal_number in (signal.SIGINT, signal.SIGTERM):
-            loop.add_signal_handler(signal_number, self._end)
+            loop.add_signal_handler(signal_number, self._handle_signal)
         yield
 
-    def _end(self) -> None:
+    def _handle_signal(self) -> None:
         self._on_shutdown()
         self.force_exit = self.should_exit  # a second signal forces the exit
         self.should_exit = True
@@ -81,7 +81,7 @@ def is_loopback(host: str) -> bool:
     return False
 
 
-def over_stdio(mcp_server: BrokerServer) -> None:
+def serve_stdio(mcp_server: BrokerMcpServer) -> None:
     """Serve one client on standard input and output, until it closes them or SIGINT or SIGTERM arrives."""
     shutdown_tasks: set[asyncio.Task[None]] = set()
 
@@ -100,7 +100,7 @@ def over_stdio(mcp_server: BrokerServer) -> None:
     asyncio.run(serve())
 
 
-async def _shut_down_and_exit(mcp_server: BrokerServer) -> None:
+async def _shut_down_and_exit(mcp_server: BrokerMcpServer) -> None:
     try:
         async with asyncio.timeout(3):
             await mcp_server.close()
@@ -109,7 +109,9 @@ async def _shut_down_and_exit(mcp_server: BrokerServer) -> None:
         os._exit(0)
 
 
-def over_http(mcp_server: BrokerServer, address: Place, on_ready: Callable[[str], None]) -> None:
+def serve_http(
+    mcp_server: BrokerMcpServer, address: McpListenAddress, on_ready: Callable[[str], None]
+) -> None:
     """Serve Streamable HTTP until SIGINT or SIGTERM. `on_ready` is called with the URL.
 
     Raises:
@@ -121,7 +123,7 @@ def over_http(mcp_server: BrokerServer, address: Place, on_ready: Callable[[str]
         max_request_body_size=limits.request_bytes,
         session_idle_timeout=limits.idle_s,
         max_sessions=limits.sessions,
-        transport_security=address.security(),
+        transport_security=address.build_security_settings(),
         host=address.host,
     )
     config = uvicorn.Config(
@@ -133,15 +135,15 @@ def over_http(mcp_server: BrokerServer, address: Place, on_ready: Callable[[str]
         timeout_graceful_shutdown=2,
         ws="none",
     )
-    listener = _listening(address)
+    listener = _create_listening_socket(address)
     try:
         on_ready(f"http://{_format_host(address.host)}:{listener.getsockname()[1]}{HTTP_PATH}")
-        _GracefulUvicornServer(config, mcp_server.goodbye).run(sockets=[listener])
+        _GracefulUvicornServer(config, mcp_server.close_update_streams).run(sockets=[listener])
     finally:
         listener.close()
 
 
-def _listening(listen_address: Place) -> socket.socket:
+def _create_listening_socket(listen_address: McpListenAddress) -> socket.socket:
     family, _, _, _, address = socket.getaddrinfo(
         listen_address.host, listen_address.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
     )[0]

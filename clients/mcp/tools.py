@@ -14,41 +14,41 @@ from mcp.types import Tool
 
 from triplewire.broker.config import SparqlConfig
 from triplewire.broker.model import Query, Update
-from triplewire.clients.application import Addressed
-from triplewire.spu.analysis.analysis import analyse
-from triplewire.spu.explanation import explanation
+from triplewire.clients.application import AddressedOperation
+from triplewire.spu.analysis.analysis import analyze_query
+from triplewire.spu.explanation import explain_query
 
-from .callers import Caller
+from .broker_client import BrokerRouting
+from .callers import McpCaller
 from .errors import ToolRefused
-from .limits import Limits
-from .link import Addressing
+from .limits import McpLimits
 from .schemas import ProfileTool, base_tools, profile_tools
 
-ToolHandler = Callable[[Caller, dict[str, Any]], Awaitable[dict[str, Any]]]
+ToolHandler = Callable[[McpCaller, dict[str, Any]], Awaitable[dict[str, Any]]]
 _MAX_VALIDATION_ERROR_CHARS = 300
 
 
-def explained(query: Query) -> dict[str, Any]:
+def explain_as_dict(query: Query) -> dict[str, Any]:
     """Return how a subscription to a query is evaluated (`followed`), and which quad patterns affect it (`touched_by`)."""
     config = SparqlConfig()
-    analyze = partial(analyse, base_iri=config.base_iri, prefixes=config.prefixes)
-    return asdict(explanation(query, analyze))
+    analyze = partial(analyze_query, base_iri=config.base_iri, prefixes=config.prefixes)
+    return asdict(explain_query(query, analyze))
 
 
-class Tools:
+class McpTools:
     """The tools of one broker, and of an application profile if there is one."""
 
-    def __init__(self, routing: Addressing, limits: Limits, *, read_only: bool) -> None:
+    def __init__(self, routing: BrokerRouting, limits: McpLimits, *, read_only: bool) -> None:
         self._routing = routing
         self._limits = limits
         base = base_tools(limits, read_only=read_only)
         profile = routing.application.profile if routing.application is not None else None
         names = [tool.name for tool in base]
         generated = profile_tools(profile, limits, names, read_only=read_only) if profile is not None else []
-        self.listed: list[Tool] = [*base, *(generated_tool.tool for generated_tool in generated)]
-        self._own = {generated_tool.tool.name: generated_tool for generated_tool in generated}
+        self.definitions: list[Tool] = [*base, *(generated_tool.tool for generated_tool in generated)]
+        self._profile_tools = {generated_tool.tool.name: generated_tool for generated_tool in generated}
         self._validators = {
-            tool.name: jsonschema.Draft202012Validator(tool.input_schema) for tool in self.listed
+            tool.name: jsonschema.Draft202012Validator(tool.input_schema) for tool in self.definitions
         }
         self._handlers: dict[str, ToolHandler] = {
             "query": self._query,
@@ -61,7 +61,7 @@ class Tools:
             "read_stream": self._read_stream,
         }
 
-    async def call(self, caller: Caller, name: str, arguments: Mapping[str, Any]) -> dict[str, Any]:
+    async def call(self, caller: McpCaller, name: str, arguments: Mapping[str, Any]) -> dict[str, Any]:
         """Run a tool, and return its result.
 
         Raises:
@@ -76,7 +76,7 @@ class Tools:
         self._validate_arguments(name, values)
         # The time that the caller asked to wait for a change does not count against the limit.
         async with asyncio.timeout(self._limits.time_s + values.get("wait_s", 0)):
-            profile_tool = self._own.get(name)
+            profile_tool = self._profile_tools.get(name)
             return await (
                 self._handlers[name](caller, values)
                 if profile_tool is None
@@ -95,68 +95,76 @@ class Tools:
                     f"{name}: {argument} has {length} bytes, more than the {self._limits.sparql_bytes} allowed"
                 )
 
-    async def _query(self, caller: Caller, arguments: dict[str, Any]) -> dict[str, Any]:
-        return await caller.link.query(self._routing.query(arguments["sparql"]), self._rows(arguments))
+    async def _query(self, caller: McpCaller, arguments: dict[str, Any]) -> dict[str, Any]:
+        return await caller.broker.query(
+            self._routing.build_query(arguments["sparql"]), self._row_limit(arguments)
+        )
 
-    async def _update(self, caller: Caller, arguments: dict[str, Any]) -> dict[str, Any]:
-        return await self._made(caller, self._routing.update(arguments["sparql"]))
+    async def _update(self, caller: McpCaller, arguments: dict[str, Any]) -> dict[str, Any]:
+        return await self._send_update(caller, self._routing.build_update(arguments["sparql"]))
 
-    async def _subscribe(self, caller: Caller, arguments: dict[str, Any]) -> dict[str, Any]:
-        subscription = await caller.subscribe(self._routing.subscription(arguments["sparql"]))
-        return subscription.first(self._rows(arguments))
+    async def _subscribe(self, caller: McpCaller, arguments: dict[str, Any]) -> dict[str, Any]:
+        subscription = await caller.subscribe(self._routing.build_subscription(arguments["sparql"]))
+        return subscription.read_initial_results(self._row_limit(arguments))
 
-    async def _read_subscription(self, caller: Caller, arguments: dict[str, Any]) -> dict[str, Any]:
-        subscription = caller.find(arguments["subscription"])
+    async def _read_subscription(self, caller: McpCaller, arguments: dict[str, Any]) -> dict[str, Any]:
+        subscription = caller.get_subscription(arguments["subscription"])
         since = arguments.get("since")
         if arguments.get("wait_s"):
-            caller.listens(subscription.name, 1)
+            caller.adjust_listener_count(subscription.id, 1)
             try:
-                await subscription.wait(since, arguments["wait_s"])
+                await subscription.wait_for_change(since, arguments["wait_s"])
             finally:
-                caller.listens(subscription.name, -1)
-        return subscription.read(since, self._rows(arguments))
+                caller.adjust_listener_count(subscription.id, -1)
+        return subscription.read(since, self._row_limit(arguments))
 
-    async def _unsubscribe(self, caller: Caller, arguments: dict[str, Any]) -> dict[str, Any]:
+    async def _unsubscribe(self, caller: McpCaller, arguments: dict[str, Any]) -> dict[str, Any]:
         await caller.unsubscribe(arguments["subscription"])
         return {"unsubscribed": True}
 
-    async def _explain(self, _: Caller, arguments: dict[str, Any]) -> dict[str, Any]:
+    async def _explain(self, _: McpCaller, arguments: dict[str, Any]) -> dict[str, Any]:
         # This adds the profile's prefixes, if there is a profile.
-        query = self._routing.query(arguments["sparql"]).operation
-        return await asyncio.to_thread(explained, Query(query.sparql))
+        query = self._routing.build_query(arguments["sparql"]).operation
+        return await asyncio.to_thread(explain_as_dict, Query(query.sparql))
 
-    async def _list_streams(self, caller: Caller, _: dict[str, Any]) -> dict[str, Any]:
-        return {"streams": await caller.link.streams(self._routing.streams)}
+    async def _list_streams(self, caller: McpCaller, _: dict[str, Any]) -> dict[str, Any]:
+        return {"streams": await caller.broker.list_streams(self._routing.streams_url)}
 
-    async def _read_stream(self, caller: Caller, arguments: dict[str, Any]) -> dict[str, Any]:
+    async def _read_stream(self, caller: McpCaller, arguments: dict[str, Any]) -> dict[str, Any]:
         count = arguments.get("limit", min(10, self._limits.items))
-        return await caller.link.items(
-            self._routing.streams, arguments["stream"], count, arguments.get("last_seen")
+        return await caller.broker.read_events(
+            self._routing.streams_url, arguments["stream"], count, arguments.get("last_seen")
         )
 
     async def _run_profile_tool(
-        self, caller: Caller, profile_tool: ProfileTool, arguments: dict[str, Any]
+        self, caller: McpCaller, profile_tool: ProfileTool, arguments: dict[str, Any]
     ) -> dict[str, Any]:
         values = {name: arguments[name] for name in profile_tool.entry.forced_bindings if name in arguments}
-        limit = self._limits.rows if "limit" in profile_tool.entry.forced_bindings else self._rows(arguments)
+        limit = (
+            self._limits.rows if "limit" in profile_tool.entry.forced_bindings else self._row_limit(arguments)
+        )
         match profile_tool.kind:
             case "query":
-                return await caller.link.query(self._routing.query(profile_tool.entry.id, values), limit)
+                return await caller.broker.query(
+                    self._routing.build_query(profile_tool.entry.id, values), limit
+                )
             case "subscribe":
-                request = self._routing.subscription(profile_tool.entry.id, values)
-                return (await caller.subscribe(request)).first(limit)
+                request = self._routing.build_subscription(profile_tool.entry.id, values)
+                return (await caller.subscribe(request)).read_initial_results(limit)
             case "update":
-                return await self._made(caller, self._routing.update(profile_tool.entry.id, values))
+                return await self._send_update(
+                    caller, self._routing.build_update(profile_tool.entry.id, values)
+                )
 
-    async def _made(self, caller: Caller, request: Addressed[Update]) -> dict[str, Any]:
-        await caller.link.update(request)
+    async def _send_update(self, caller: McpCaller, request: AddressedOperation[Update]) -> dict[str, Any]:
+        await caller.broker.update(request)
         return {"updated": True}
 
-    def _rows(self, arguments: dict[str, Any]) -> int:
+    def _row_limit(self, arguments: dict[str, Any]) -> int:
         rows: int = arguments.get("limit", self._limits.rows)
         return rows
 
 
-def as_text(document: dict[str, Any]) -> str:
+def to_json_text(document: dict[str, Any]) -> str:
     """Serialize a result as compact JSON, for clients that do not support structured content."""
     return json.dumps(document, ensure_ascii=False, separators=(",", ":"))

@@ -64,11 +64,11 @@ class MqttClient(aiomqtt.Client):
             settings.host,
             settings.port,
             username=settings.username,
-            password=settings.password(),
+            password=settings.read_password(),
             identifier=settings.client,
             timeout=timeout_s,
             protocol=aiomqtt.ProtocolVersion.V5 if is_v5 else aiomqtt.ProtocolVersion.V311,
-            tls_context=settings.tls.context() if settings.tls else None,
+            tls_context=settings.tls.create_context() if settings.tls else None,
             **session,
         )
         self.is_v5 = is_v5
@@ -180,7 +180,7 @@ class MqttClient(aiomqtt.Client):
             acknowledgement.set_result(reason_code)
 
 
-class Dialer:
+class MqttDialer:
     """A factory of connections to one server, which falls back from MQTT 5 to 3.1.1."""
 
     def __init__(self, settings: MqttSettings, timeout_s: float, on_message: OnMessage | None = None) -> None:

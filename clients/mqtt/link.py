@@ -25,8 +25,8 @@ from typing import Any
 from triplewire.broker.runtime.tasks import finish_before_cancel
 from triplewire.clients.settings import ClientSettings, create_backoff
 
-from .client import Dialer, MqttClient
-from .settings import MqttSettings, without_share
+from .client import MqttClient, MqttDialer
+from .settings import MqttSettings, strip_share_prefix
 
 # isort: split
 # These come after `.client`, whose ImportError says what to install.
@@ -46,11 +46,11 @@ class MqttMessage:
     topic: str
     payload: bytes
     qos: int
-    packet: int
-    connection: int
+    packet_id: int
+    connection_number: int
     is_done: bool = False
     is_repeated: bool = False  # an earlier process may have handled it
-    arrived: datetime = field(default_factory=lambda: datetime.now(UTC))
+    received_at: datetime = field(default_factory=lambda: datetime.now(UTC))
     is_retained: bool = False
     is_acknowledged: bool = False
 
@@ -77,16 +77,16 @@ class MqttLink:
         self.inbox: asyncio.Queue[MqttMessage] = asyncio.Queue()
         self.connected = asyncio.Event()
         self.is_subscribed = is_subscribed
-        self.lost = 0  # messages of QoS 0
-        self.repeated = 0
-        self.trouble = ""  # why there is no connection
+        self.lost_count = 0  # messages of QoS 0
+        self.repeated_count = 0
+        self.last_error = ""  # why there is no connection
         self._settings = settings
-        self._filters = [without_share(topic) for topic in settings.topics]
+        self._filters = [strip_share_prefix(topic) for topic in settings.topics]
         self._stale_topics = list(stale_topics)
         self._has_logged_stale_topic = False
         self._backoff = create_backoff(client_settings)
-        self._dialer = Dialer(settings, client_settings.timeout_s, self._receive)
-        self._connection = 0
+        self._dialer = MqttDialer(settings, client_settings.timeout_s, self._receive)
+        self._connection_number = 0
         self._client: MqttClient | None = None
         self._messages_by_packet_id: dict[int, MqttMessage] = {}
         # The most recently processed messages, whose acknowledgements may not have arrived.
@@ -105,7 +105,7 @@ class MqttLink:
                 await self._stay_connected()
             except aiomqtt.MqttError as error:
                 # Log a string: a stored log record would keep the error's frames alive, and the socket in them.
-                reason = self.trouble = str(error)
+                reason = self.last_error = str(error)
                 logger.warning(
                     "no connection to MQTT at %s:%s: %s", self._settings.host, self._settings.port, reason
                 )
@@ -114,7 +114,7 @@ class MqttLink:
                 self._backoff.reset()
             await asyncio.sleep(self._backoff.next_s())
 
-    def done(self, message: MqttMessage) -> None:
+    def mark_done(self, message: MqttMessage) -> None:
         """Acknowledge a processed message, so that the server can discard it."""
         message.is_done = True
         if message.qos == 0:
@@ -122,12 +122,12 @@ class MqttLink:
         self._recently_processed.append(message)
         if len(self._recently_processed) > self._settings.in_flight:
             oldest = self._recently_processed.popleft()
-            if self._messages_by_packet_id.get(oldest.packet) is oldest:
-                del self._messages_by_packet_id[oldest.packet]
+            if self._messages_by_packet_id.get(oldest.packet_id) is oldest:
+                del self._messages_by_packet_id[oldest.packet_id]
         self._acknowledge(message)
 
     async def _stay_connected(self) -> None:
-        self._connection += 1
+        self._connection_number += 1
         client = None
         try:
             client = await self._dialer.connect()
@@ -135,7 +135,7 @@ class MqttLink:
             await finish_before_cancel(self._subscribe(client))
             logger.info("connected to MQTT at %s:%s", self._settings.host, self._settings.port)
             self.connected.set()
-            self.trouble = ""
+            self.last_error = ""
             await asyncio.wait({client.closed})
             raise aiomqtt.MqttError(f"the connection was lost: {client.disconnect_reason}")
         finally:
@@ -197,7 +197,7 @@ class MqttLink:
             return
         if message.qos == 0:
             if self.inbox.qsize() >= self._settings.queue:
-                self.lost += 1
+                self.lost_count += 1
                 return
         elif self._is_repetition(topic, message):
             return
@@ -206,7 +206,7 @@ class MqttLink:
             bytes(message.payload),
             message.qos,
             message.mid,
-            self._connection,
+            self._connection_number,
             is_repeated=message.dup,
             is_retained=bool(message.retain),
         )
@@ -222,14 +222,14 @@ class MqttLink:
         # Some servers omit the DUP flag, but none reuses the identifier of an unacknowledged message.
         if original.is_acknowledged and not message.dup:
             return False
-        self.repeated += 1
-        original.connection = self._connection
+        self.repeated_count += 1
+        original.connection_number = self._connection_number
         if original.is_done:
             self._acknowledge(original)
         return True
 
     def _acknowledge(self, message: MqttMessage) -> None:
         # A message of an earlier connection will be sent again, and is acknowledged then.
-        if self._client is not None and message.connection == self._connection:
-            self._client.acknowledge(message.packet, message.qos)
+        if self._client is not None and message.connection_number == self._connection_number:
+            self._client.acknowledge(message.packet_id, message.qos)
             message.is_acknowledged |= not self._client.closed.done()

@@ -10,24 +10,24 @@ from pathlib import Path
 from typing import Any
 
 from triplewire.broker.errors import ProfileError
-from triplewire.jsap.endpoints import port_number
-from triplewire.jsap.shape import at, flag, members, strings, text
+from triplewire.jsap.endpoints import parse_port
+from triplewire.jsap.json_members import get_boolean, get_object, get_string, get_strings, join_path
 
-PATH = "extended.mqtt"
+PROFILE_PATH = "extended.mqtt"
 _DEFAULT_PORT, _DEFAULT_TLS_PORT = 1883, 8883
-_CLIENT = "triplewire-monitoring"
+_DEFAULT_CLIENT_ID = "triplewire-monitoring"
 _SHARE_PREFIX = re.compile(r"^\$(?:share/[^/]+|queue|exclusive)/")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Tls:
+class MqttTlsFiles:
     """The paths of the certificate authority, the client certificate and its key. The default authorities are the system's."""
 
     authority: str | None = None
     certificate: str | None = None
     key: str | None = None
 
-    def context(self) -> ssl.SSLContext:
+    def create_context(self) -> ssl.SSLContext:
         """Create the TLS context. Raise `OSError`, which includes `ssl.SSLError`, if a file is unusable."""
         context = ssl.create_default_context(cafile=self.authority)
         if self.certificate is not None:
@@ -42,10 +42,10 @@ class MqttSettings:
     host: str = "localhost"
     port: int = _DEFAULT_PORT
     topics: tuple[str, ...] = ("#",)  # topic filters, which may contain wildcards
-    client: str = _CLIENT  # the client ID, which names the session; each adapter needs its own
+    client: str = _DEFAULT_CLIENT_ID  # the client ID, which names the session; each adapter needs its own
     username: str | None = None
     password_file: str | None = None
-    tls: Tls | None = None
+    tls: MqttTlsFiles | None = None
     in_flight: int = 100  # the maximum number of unacknowledged messages
     queue: int = 10_000  # the maximum number of waiting QoS 0 messages; more are lost and counted
     session_s: int = 86_400  # how long the server retains messages for a disconnected client
@@ -53,52 +53,55 @@ class MqttSettings:
     clean_session: bool = False  # for 3.1.1, whose sessions never expire: end the session with the connection
 
     @classmethod
-    def of(cls, extended: Mapping[str, Any]) -> MqttSettings:
+    def from_profile(cls, extended: Mapping[str, Any]) -> MqttSettings:
         """Read the settings from the `extended` section of an application profile.
 
         Raises:
             ProfileError: A field is invalid.
         """
-        section = members(extended, "mqtt", "extended")
-        tls = _tls(members(section, "tls", PATH))
+        section = get_object(extended, "mqtt", "extended")
+        tls = _read_tls_files(get_object(section, "tls", PROFILE_PATH))
         return cls(
-            host=text(section, "host", PATH) or "localhost",
-            port=port_number(section.get("port"), PATH) or (_DEFAULT_TLS_PORT if tls else _DEFAULT_PORT),
-            topics=strings(section, "topics", PATH) or ("#",),
-            client=text(section, "client", PATH) or _CLIENT,
-            username=text(section, "username", PATH),
-            password_file=text(section, "password-file", PATH),
+            host=get_string(section, "host", PROFILE_PATH) or "localhost",
+            port=parse_port(section.get("port"), PROFILE_PATH)
+            or (_DEFAULT_TLS_PORT if tls else _DEFAULT_PORT),
+            topics=get_strings(section, "topics", PROFILE_PATH) or ("#",),
+            client=get_string(section, "client", PROFILE_PATH) or _DEFAULT_CLIENT_ID,
+            username=get_string(section, "username", PROFILE_PATH),
+            password_file=get_string(section, "password-file", PROFILE_PATH),
             tls=tls,
-            in_flight=_count(section, "in-flight", 100, 65_535),
-            queue=_count(section, "queue", 10_000, 1_000_000_000),
-            session_s=_count(section, "session-s", 86_400, 2**32 - 1),
+            in_flight=_read_positive_int(section, "in-flight", 100, 65_535),
+            queue=_read_positive_int(section, "queue", 10_000, 1_000_000_000),
+            session_s=_read_positive_int(section, "session-s", 86_400, 2**32 - 1),
         )
 
-    def password(self) -> str | None:
+    def read_password(self) -> str | None:
         """Read the first line of the password file. Raises OSError if the file cannot be read."""
         if self.password_file is None:
             return None
         return Path(self.password_file).read_text(encoding="utf-8-sig").partition("\n")[0]
 
 
-def without_share(topic: str) -> str:
+def strip_share_prefix(topic: str) -> str:
     """Return a topic filter without the prefix of a shared subscription (MQTT 5, 4.8.2, or one of EMQX's)."""
     return _SHARE_PREFIX.sub("", topic)
 
 
-def _tls(section: Mapping[str, Any]) -> Tls | None:
-    path = at(PATH, "tls")
-    if not flag(section, "enable", path, default=bool(section)):
+def _read_tls_files(section: Mapping[str, Any]) -> MqttTlsFiles | None:
+    path = join_path(PROFILE_PATH, "tls")
+    if not get_boolean(section, "enable", path, default=bool(section)):
         return None
-    return Tls(
-        authority=text(section, "authority", path),
-        certificate=text(section, "certificate", path),
-        key=text(section, "key", path),
+    return MqttTlsFiles(
+        authority=get_string(section, "authority", path),
+        certificate=get_string(section, "certificate", path),
+        key=get_string(section, "key", path),
     )
 
 
-def _count(section: Mapping[str, Any], name: str, default: int, maximum: int) -> int:
+def _read_positive_int(section: Mapping[str, Any], name: str, default: int, maximum: int) -> int:
     value = section.get(name, default)
     if isinstance(value, bool) or not isinstance(value, int) or not 0 < value <= maximum:
-        raise ProfileError(at(PATH, name), f"expected an integer from 1 to {maximum}, not {value!r}")
+        raise ProfileError(
+            join_path(PROFILE_PATH, name), f"expected an integer from 1 to {maximum}, not {value!r}"
+        )
     return value

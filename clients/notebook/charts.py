@@ -18,9 +18,9 @@ from matplotlib.figure import Figure
 
 from triplewire.broker.runtime.files import write_atomically
 
-from . import pictures
+from . import plotting
 from .live import Live
-from .pictures import Choice
+from .plotting import ChartSelection
 
 logger = logging.getLogger("triplewire.clients")
 _STOP_POLL_INTERVAL_S = 0.5  # how often an idle chart checks whether it was stopped
@@ -98,7 +98,7 @@ def chart(  # noqa: PLR0913 - all but the live query are keyword-only
         ValueError: A variable is not in the query, or `y` is not numeric.
         OSError: The file cannot be written.
     """
-    selection = Choice(x, (y,) if isinstance(y, str) else tuple(y), by, points)
+    selection = ChartSelection(x, (y,) if isinstance(y, str) else tuple(y), by, points)
     if not selection.y or points < 1 or every_s <= 0:
         raise ValueError("y names at least one variable, points is at least 1, and every_s more than 0")
     screen: CellScreen | FileScreen | None = None
@@ -115,7 +115,7 @@ class Chart:
     def __init__(  # noqa: PLR0913 - only called by `chart`
         self,
         live: Live,
-        choice: Choice,
+        choice: ChartSelection,
         screen: CellScreen | FileScreen | None,
         *,
         title: str,
@@ -127,29 +127,32 @@ class Chart:
         self._screen = screen
         self._title = title
         self._min_interval_s = every_s
-        self._drawing = threading.Lock()
+        self._draw_lock = threading.Lock()
         self._stopped = threading.Event()
-        self._figure = pictures.new_figure(size)
+        self._figure = plotting.create_figure(size)
         self.drawn = 0  # the number of times the chart was drawn
         version = live.version
         if live.vars:  # empty results may not name their variables yet
-            choice.check(choice.data(live))
+            choice.validate(choice.select_data(live))
         self.draw()
         self._thread: threading.Thread | None = None
         if screen is not None:
             # Use an empty context. Free-threaded Python would copy this cell's, and the images would be attributed
             # to a finished cell.
             self._thread = threading.Thread(
-                target=Context().run, args=(self._follow, version), name="triplewire-chart", daemon=True
+                target=Context().run,
+                args=(self._redraw_on_changes, version),
+                name="triplewire-chart",
+                daemon=True,
             )
             self._thread.start()
 
     def draw(self) -> Figure:
         """Draw and show the current data, and return the figure. Each call reuses the same figure."""
-        with self._drawing:
+        with self._draw_lock:
             self._render()
             if self._screen is not None:
-                self._screen.show(pictures.png(self._figure), self._alt_text())
+                self._screen.show(plotting.render_png(self._figure), self._alt_text())
             self.drawn += 1
             return self._figure
 
@@ -159,7 +162,7 @@ class Chart:
         Raises:
             OSError: The file cannot be written.
         """
-        with self._drawing:
+        with self._draw_lock:
             self._render()
             self._figure.savefig(path)
 
@@ -180,7 +183,7 @@ class Chart:
         state = "stopped" if self._stopped.is_set() or self._live.closed else "live"
         return f"<Chart of {', '.join(self._selection.y)}: {state}>"
 
-    def _follow(self, version: int) -> None:
+    def _redraw_on_changes(self, version: int) -> None:
         """Redraw until the chart is stopped, once for all changes since the previous image."""
         while not self._stopped.is_set():
             was_closed = self._live.closed  # read first, so that the last changes are still drawn
@@ -205,15 +208,15 @@ class Chart:
     def _render(self) -> None:
         live, selection = self._live, self._selection
         try:
-            data = selection.data(live)
-            series = [] if data.empty else selection.series(data)
+            data = selection.select_data(live)
+            series = [] if data.empty else selection.build_series(data)
         except ValueError as error:  # some rows are not numeric; they may be removed again
-            pictures.say(self._figure, str(error))
+            plotting.draw_message(self._figure, str(error))
             return
         labels = ("received at (UTC)" if selection.x is None else selection.x, ", ".join(selection.y))
-        pictures.draw(self._figure, series, labels, self._title, self._note())
+        plotting.plot_series(self._figure, series, labels, self._title, self._status_note())
 
-    def _note(self) -> str:
+    def _status_note(self) -> str:
         live = self._live
         if live.error is not None:
             return f"ended: {live.error}"

@@ -30,13 +30,13 @@ import pandas as pd
 from pyoxigraph import Literal, NamedNode, Triple
 
 from triplewire.broker.model import Bindings, Query, Row, Term
-from triplewire.clients.client_credentials import tokens_for
+from triplewire.clients.client_credentials import resolve_authorization
 from triplewire.clients.live_query import LiveQuery
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.solutions import Solution
 from triplewire.clients.sparql import SparqlClient
-from triplewire.jsap.lexical import INTEGERS
+from triplewire.jsap.lexical import INTEGER_DATATYPES
 
 _TRIPLE_COLUMNS = ("subject", "predicate", "object")
 
@@ -83,7 +83,7 @@ def frame(
     Raises:
         TypeError: `results` is none of these.
     """
-    variables, rows = _table(results)
+    variables, rows = _extract_variables_and_rows(results)
     if columns is None:
         return rows_to_frame(variables, rows)
     indexes = [variables.index(name) if name in variables else None for name in columns]
@@ -117,7 +117,7 @@ def query(
         BrokerRefused: The broker refused the query.
         ConnectionLost: The broker is unreachable, or did not respond in time.
     """
-    tokens = tokens_for(url, identity, authorization, settings)
+    tokens = resolve_authorization(url, identity, authorization, settings)
     with SparqlClient(url, authorization=tokens, settings=settings) as client:
         results = client.query(sparql)
     return frame(results, None if isinstance(results, Bindings) else _TRIPLE_COLUMNS)
@@ -128,18 +128,18 @@ def rows_to_frame(variables: tuple[str, ...], rows: Sequence[Row]) -> pd.DataFra
     index = pd.RangeIndex(len(rows))
     columns: Iterable[Any] = zip(*rows, strict=True) if rows else ([] for _ in variables)
     return pd.DataFrame(
-        {name: pd.Series(column(terms), index) for name, terms in zip(variables, columns, strict=True)},
+        {name: pd.Series(build_column(terms), index) for name, terms in zip(variables, columns, strict=True)},
         index=index,
         columns=pd.Index(variables, dtype=object),
     )
 
 
-def of_solutions(variables: tuple[str, ...], solutions: Iterable[Solution]) -> pd.DataFrame:
+def solutions_to_frame(variables: tuple[str, ...], solutions: Iterable[Solution]) -> pd.DataFrame:
     """Convert rows that are mappings to a DataFrame with a default integer index."""
     return rows_to_frame(variables, [tuple(map(solution.get, variables)) for solution in solutions])
 
 
-def _table(results: Any) -> tuple[tuple[str, ...], Sequence[Row]]:
+def _extract_variables_and_rows(results: Any) -> tuple[tuple[str, ...], Sequence[Row]]:
     if isinstance(results, Bindings):
         return results.vars, results.rows
     if isinstance(results, LiveQuery):
@@ -155,14 +155,14 @@ def _table(results: Any) -> tuple[tuple[str, ...], Sequence[Row]]:
 
 
 @dataclass(frozen=True, slots=True)
-class Moment:
+class ParsedTimestamp:
     """A timestamp in nanoseconds since 1970: in UTC if it has a time zone, and otherwise in local time."""
 
     nanoseconds: int
     has_zone: bool
 
     @classmethod
-    def of(cls, text: str) -> Moment | None:
+    def parse(cls, text: str) -> ParsedTimestamp | None:
         """Parse a dateTime, or a date as its midnight. Return None if the text is invalid or cannot be represented exactly."""
         match = _DATE_TIME_PATTERN.fullmatch(text)
         if match is None:
@@ -190,7 +190,7 @@ class Moment:
         )
 
 
-def column(terms: Terms) -> Any:
+def build_column(terms: Terms) -> Any:
     """Convert the terms of one variable to a pandas or NumPy array of the most specific type."""
     cells = [None if term is None else _term_to_cell(term) for term in terms]
     builders = {
@@ -211,7 +211,7 @@ def _term_to_cell(term: Term) -> Cell:
     return "", term.value if isinstance(term, NamedNode) else str(term)
 
 
-def _numbers(cells: Sequence[Cell]) -> Any:
+def _build_number_column(cells: Sequence[Cell]) -> Any:
     values = [None if cell is None else _parse_number(*cell) for cell in cells]
     if any(value is None and cell is not None for value, cell in zip(values, cells, strict=True)):
         return None
@@ -230,7 +230,7 @@ def _numbers(cells: Sequence[Cell]) -> Any:
 def _parse_number(datatype: str, text: str) -> Number | None:
     """Return the value of a numeric literal, or None if its lexical form is invalid."""
     try:
-        if datatype in INTEGERS:
+        if datatype in INTEGER_DATATYPES:
             return int(text) if _INTEGER_PATTERN.fullmatch(text) else None
         if datatype == _XSD_DECIMAL:
             return Decimal(text) if _DECIMAL_PATTERN.fullmatch(text) else None
@@ -268,7 +268,7 @@ def _build_boolean_column(cells: Sequence[Cell]) -> Any:
 
 
 def _build_timestamp_column(cells: Sequence[Cell]) -> Any:
-    timestamps = [None if cell is None else Moment.of(cell[1]) for cell in cells]
+    timestamps = [None if cell is None else ParsedTimestamp.parse(cell[1]) for cell in cells]
     present = [timestamp for timestamp in timestamps if timestamp is not None]
     has_invalid = any(
         timestamp is None and cell is not None for timestamp, cell in zip(timestamps, cells, strict=True)
@@ -294,7 +294,9 @@ def _build_timestamp_column(cells: Sequence[Cell]) -> Any:
 
 
 _COLUMN_BUILDERS: Final[dict[str, Callable[[Sequence[Cell]], Any]]] = {
-    **dict.fromkeys((*INTEGERS, _XSD_DECIMAL, f"{_XSD}double", f"{_XSD}float"), _numbers),
+    **dict.fromkeys(
+        (*INTEGER_DATATYPES, _XSD_DECIMAL, f"{_XSD}double", f"{_XSD}float"), _build_number_column
+    ),
     f"{_XSD}boolean": _build_boolean_column,
     **dict.fromkeys((f"{_XSD}dateTime", f"{_XSD}dateTimeStamp", f"{_XSD}date"), _build_timestamp_column),
 }

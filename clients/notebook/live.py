@@ -11,15 +11,15 @@ import pandas as pd
 
 from triplewire.broker.errors import ClientError
 from triplewire.broker.model import Query
-from triplewire.clients.client_credentials import tokens_for
+from triplewire.clients.client_credentials import resolve_authorization
 from triplewire.clients.protocol.addresses import subscribe_url
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import Closing
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.subscriber import Subscriber
 
-from .feed import Feed, changes_frame
 from .frames import frame
+from .live_state import LiveState, changes_to_frame
 
 _MAX_DISPLAYED_ROWS = 20  # when a notebook displays a `Live`
 
@@ -63,17 +63,17 @@ class Live(Closing):
     ) -> None:
         if rows_limit < 1 or history < 0:
             raise ValueError("rows_limit must be at least 1, and history at least 0")
-        state = Feed(rows_limit, history)
+        state = LiveState(rows_limit, history)
         subscriber = Subscriber(
             subscribe_url(url),
             settings=settings,
-            authorization=tokens_for(url, identity, authorization, settings),
-            on_disconnect=state.lost,
-            on_reconnect=state.back,
+            authorization=resolve_authorization(url, identity, authorization, settings),
+            on_disconnect=state.on_disconnect,
+            on_reconnect=state.on_reconnect,
         )
-        state.hang_up = subscriber.close
-        self._feed = state
-        self._finalizer = weakref.finalize(self, _end, subscriber, state)
+        state.disconnect = subscriber.close
+        self._live_state = state
+        self._finalizer = weakref.finalize(self, _end_subscription, subscriber, state)
         try:
             self._subscription = subscriber.subscribe(sparql, **state.callbacks())
         except ClientError:
@@ -83,16 +83,16 @@ class Live(Closing):
             self._finalizer()
             raise state.error
         self._lock = threading.Lock()
-        self._made: tuple[int, pd.DataFrame] | None = None
+        self._cached_frame: tuple[int, pd.DataFrame] | None = None
 
     @property
     def frame(self) -> pd.DataFrame:
         """A copy of the current results, with the newest rows last. After the subscription ends, the last results."""
-        version = self._feed.version  # read first, so that a concurrent change invalidates the cache
+        version = self._live_state.version  # read first, so that a concurrent change invalidates the cache
         with self._lock:
-            if self._made is None or self._made[0] != version:
-                self._made = version, frame(self._subscription)
-            return self._made[1].copy()
+            if self._cached_frame is None or self._cached_frame[0] != version:
+                self._cached_frame = version, frame(self._subscription)
+            return self._cached_frame[1].copy()
 
     @property
     def changes(self) -> pd.DataFrame:
@@ -101,13 +101,13 @@ class Live(Closing):
         `at` is the time of arrival. `live.changes.xs("+", level="change")` selects the added rows. Old
         changes are eventually dropped, and `dropped` counts them.
         """
-        changes, _ = self._feed.log()
-        return changes_frame(self.vars, changes)
+        changes, _ = self._live_state.read_log()
+        return changes_to_frame(self.vars, changes)
 
     @property
     def dropped(self) -> int:
         """The number of old changes that are no longer in `changes`."""
-        return self._feed.log()[1]
+        return self._live_state.read_log()[1]
 
     @property
     def vars(self) -> tuple[str, ...]:
@@ -117,22 +117,22 @@ class Live(Closing):
     @property
     def version(self) -> int:
         """A counter that increases with every change of the results or of the connection's state."""
-        return self._feed.version
+        return self._live_state.version
 
     @property
     def connected(self) -> bool:
         """Whether the broker is connected. While it is not, the frame shows the results from before the loss."""
-        return self._feed.connected and not self._feed.closed
+        return self._live_state.connected and not self._live_state.closed
 
     @property
     def closed(self) -> bool:
         """Whether the subscription has ended."""
-        return self._feed.closed
+        return self._live_state.closed
 
     @property
     def error(self) -> Exception | None:
         """The error that ended the subscription, or None."""
-        return self._feed.error
+        return self._live_state.error
 
     def wait(self, changes: int = 1, timeout_s: float | None = 30.0) -> pd.DataFrame:
         """Wait until the results have changed, and return them.
@@ -148,12 +148,12 @@ class Live(Closing):
         """
         if changes < 1:
             raise ValueError(f"there is nothing to wait for: changes={changes}")
-        self._feed.wait(changes, timeout_s)
+        self._live_state.wait(changes, timeout_s)
         return self.frame
 
     def changed(self, since: int, timeout_s: float) -> int:
         """Wait until `version` differs from `since`, the subscription ends, or the timeout passes. Return `version`."""
-        return self._feed.changed(since, timeout_s)
+        return self._live_state.wait_for_version(since, timeout_s)
 
     def close(self) -> None:
         """End the subscription, and close its connection. `frame` and `changes` stay available."""
@@ -175,7 +175,7 @@ class Live(Closing):
         return "live" if self.connected else "the connection is lost; reconnecting"
 
 
-def _end(subscriber: Subscriber, state: Feed) -> None:
+def _end_subscription(subscriber: Subscriber, state: LiveState) -> None:
     state.close()
     with contextlib.suppress(ClientError):
         subscriber.close()

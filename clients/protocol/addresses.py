@@ -13,7 +13,7 @@ _URL_SEPARATOR = re.compile(r"\s*,\s*(?=\w+://)")
 
 
 @dataclass(frozen=True, slots=True)
-class Addresses:
+class EndpointUrls:
     """The endpoint URLs of one broker or of another SPARQL server."""
 
     query: str
@@ -25,7 +25,7 @@ class Addresses:
     revoke: str
 
     @classmethod
-    def of(cls, url: str) -> Addresses:
+    def from_url(cls, url: str) -> EndpointUrls:
         """Derive the endpoints from a base URL, or from the URL of a SPARQL endpoint.
 
         A URL without a path, or with a trailing slash, is a base URL: `/query`, `/update` and the others are
@@ -40,13 +40,15 @@ class Addresses:
         host = f"{parts.scheme}://{parts.netloc}"
         if parts.path.endswith("/") or not parts.path:
             base = host + parts.path.rstrip("/")
-            return cls(f"{base}/query", f"{base}/update", socket_url(url), *_graph_store_and_oauth_urls(base))
-        return cls(url, url, socket_url(host), *_graph_store_and_oauth_urls(host))
+            return cls(
+                f"{base}/query", f"{base}/update", to_websocket_url(url), *_graph_store_and_oauth_urls(base)
+            )
+        return cls(url, url, to_websocket_url(host), *_graph_store_and_oauth_urls(host))
 
 
 def subscribe_url(url: str) -> str:
     """Return the subscription URL of a broker, given its HTTP or WebSocket URL. Raise `ValueError` for other URLs."""
-    return url if url.startswith(("ws://", "wss://")) else Addresses.of(url).subscribe
+    return url if url.startswith(("ws://", "wss://")) else EndpointUrls.from_url(url).subscribe
 
 
 def _graph_store_and_oauth_urls(base: str) -> tuple[str, str, str, str]:
@@ -58,7 +60,7 @@ def _graph_store_and_oauth_urls(base: str) -> tuple[str, str, str, str]:
     )
 
 
-def socket_url(url: str) -> str:
+def to_websocket_url(url: str) -> str:
     """Convert a URL to a WebSocket URL on the same port. The path defaults to `/subscribe`.
 
     Raises:
@@ -85,20 +87,24 @@ class Failover:
         """Yield each URL once. If the loop ends early, the last URL yielded stays the current one."""
         for _ in range(len(self.urls)):
             yield self.urls[0]
-            self.go_on()
+            self.rotate()
 
-    def go_on(self) -> None:
+    def rotate(self) -> None:
         """Switch to the next broker, because the current one is unavailable."""
         self.urls.rotate(-1)
 
-    def there(self, url: str) -> str:
+    def at_current_broker(self, url: str) -> str:
         """Return `url` with the host and port of the current broker."""
-        return _at(self.urls[0], url) if len(self.urls) > 1 else url
+        return _replace_host(self.urls[0], url) if len(self.urls) > 1 else url
 
-    def everywhere(self, url: str) -> str:
+    def at_all_brokers(self, url: str) -> str:
         """Return `url` with the host and port of each broker, separated by commas."""
-        return ",".join(_at(broker_url, url) for broker_url in self.urls) if len(self.urls) > 1 else url
+        return (
+            ",".join(_replace_host(broker_url, url) for broker_url in self.urls)
+            if len(self.urls) > 1
+            else url
+        )
 
 
-def _at(broker_url: str, url: str) -> str:
+def _replace_host(broker_url: str, url: str) -> str:
     return urlunsplit(urlsplit(url)._replace(netloc=urlsplit(broker_url).netloc))

@@ -12,15 +12,15 @@ from collections.abc import Callable, Generator
 from dataclasses import dataclass, field
 from typing import Protocol, TypeAlias
 
-from triplewire.broker.wire.subscribe import RenewMessage, encode_client
+from triplewire.broker.wire.subscribe import RenewMessage, encode_client_message
 
 # The alias of renewal requests. No subscription gets it as its wire alias.
-RENEW = "renew#"
+RENEWAL_ALIAS = "renew#"
 _MAX_REFUSED_RENEWALS = 3
 
 
 @dataclass(frozen=True, slots=True)
-class Token:
+class BearerToken:
     """A bearer token with its renewal and expiry times. `text` is None for an anonymous client.
 
     The times are values of `time.monotonic()`, because the system clock can jump.
@@ -34,11 +34,11 @@ class Token:
 class TokenSource(Protocol):
     """A provider of bearer tokens that can replace a token which the broker refused."""
 
-    def known(self, refused: str | None = None) -> Token | None:
+    def known(self, refused: str | None = None) -> BearerToken | None:
         """Return the cached token, or None if it is due for renewal or equals `refused`."""
         ...
 
-    def token(self, refused: str | None = None) -> Token:
+    def token(self, refused: str | None = None) -> BearerToken:
         """Return a token, and fetch one if necessary. Of several waiting threads, only one sends the request.
 
         Raises:
@@ -47,7 +47,7 @@ class TokenSource(Protocol):
         """
         ...
 
-    async def token_async(self, refused: str | None = None) -> Token:
+    async def token_async(self, refused: str | None = None) -> BearerToken:
         """Return a token like `token`, without blocking the event loop."""
         ...
 
@@ -55,122 +55,124 @@ class TokenSource(Protocol):
 Authorization: TypeAlias = Callable[[], str | None] | TokenSource
 
 
-class FunctionTokens:
+class FunctionTokenSource:
     """A token source that calls a function for every token. The function must not block."""
 
     def __init__(self, function: Callable[[], str | None]) -> None:
         self._function = function
 
-    def known(self, refused: str | None = None) -> Token | None:  # noqa: ARG002 - the function takes no arguments
+    def known(self, refused: str | None = None) -> BearerToken | None:  # noqa: ARG002 - the function takes no arguments
         """Return the function's token."""
-        return Token(self._function())
+        return BearerToken(self._function())
 
-    def token(self, refused: str | None = None) -> Token:  # noqa: ARG002 - the function takes no arguments
+    def token(self, refused: str | None = None) -> BearerToken:  # noqa: ARG002 - the function takes no arguments
         """Return the function's token."""
-        return Token(self._function())
+        return BearerToken(self._function())
 
-    async def token_async(self, refused: str | None = None) -> Token:  # noqa: ARG002 - the function takes no arguments
+    async def token_async(self, refused: str | None = None) -> BearerToken:  # noqa: ARG002 - the function takes no arguments
         """Return the function's token."""
-        return Token(self._function())
+        return BearerToken(self._function())
 
 
 @dataclass(frozen=True, slots=True)
-class Authorize:
+class FetchToken:
     """A step of a flow that asks the driver to fetch a token other than `refused`."""
 
     source: TokenSource
     refused: str | None = field(default=None, repr=False)
 
 
-def source_of(authorization: Authorization | None) -> TokenSource:
+def as_token_source(authorization: Authorization | None) -> TokenSource:
     """Convert a user's `authorization` argument to a token source. None becomes an anonymous source."""
     if authorization is None:
-        return FunctionTokens(lambda: None)
-    return FunctionTokens(authorization) if callable(authorization) else authorization
+        return FunctionTokenSource(lambda: None)
+    return FunctionTokenSource(authorization) if callable(authorization) else authorization
 
 
-def token_from(source: TokenSource, refused: str | None = None) -> Generator[Authorize, Token, Token]:
+def obtain_token(
+    source: TokenSource, refused: str | None = None
+) -> Generator[FetchToken, BearerToken, BearerToken]:
     """Return a token within a flow. Yield `FetchToken` only if the source has no cached token."""
     cached = source.known(refused)
-    return cached if cached is not None else (yield Authorize(source, refused))
+    return cached if cached is not None else (yield FetchToken(source, refused))
 
 
-class Bearer:
+class SessionTokenState:
     """The token state of one session: the last token sent, the need for a new one, and the progress of a renewal.
 
     This class does no I/O and has no clock. If a token must be fetched, it sets `needs_token`, and the runner
-    supplies one. The broker confirms a renewal with `Renewed`. If the broker does not support renewals, the
+    supplies one. The broker confirms a renewal with `RenewedMessage`. If the broker does not support renewals, the
     session resubscribes instead. All of this state applies to the current connection only.
     """
 
     def __init__(self, source: TokenSource) -> None:
         self.source = source
         # A message is waiting for a token, or the current token is about to expire.
-        self.wanted = False
-        self.refused: str | None = None
-        self.pending = False
-        self.owed = False  # stays set after the renewal has timed out
-        self.understood = True
-        self._sent_token: Token | None = None
-        self._fetched_token: Token | None = None
-        self._refusals = 0
+        self.needs_token = False
+        self.refused_token: str | None = None
+        self.is_renewing = False
+        self.expects_renewal_response = False  # stays set after the renewal has timed out
+        self.broker_supports_renewal = True
+        self._sent_token: BearerToken | None = None
+        self._fetched_token: BearerToken | None = None
+        self._refused_renewals = 0
 
     @property
     def renew_at(self) -> float | None:
         """The time at which to renew the token that the broker has, or None if no renewal needs to be scheduled."""
-        return self._sent_token.renew_at if self._sent_token is not None and not self.wanted else None
+        return self._sent_token.renew_at if self._sent_token is not None and not self.needs_token else None
 
     @property
-    def told_text(self) -> str | None:
+    def sent_token_text(self) -> str | None:
         """The last token that was sent to the broker on this connection."""
         return self._sent_token.text if self._sent_token is not None else None
 
     @property
-    def speaks_by_name(self) -> bool:
+    def is_authenticated(self) -> bool:
         """Whether any token was sent to the broker on this connection."""
-        return self.told_text is not None
+        return self.sent_token_text is not None
 
-    def denied(self) -> None:
+    def cancel_fetch(self) -> None:
         """Stop waiting for a token, because none can be obtained."""
-        self.wanted = False
-        self.refused = self._fetched_token = None
+        self.needs_token = False
+        self.refused_token = self._fetched_token = None
 
-    def lost(self) -> None:
+    def reset(self) -> None:
         """Reset all state after the connection was lost."""
-        self.wanted = self.pending = self.owed = False
-        self.understood = True
-        self.refused = self._sent_token = self._fetched_token = None
-        self._refusals = 0
+        self.needs_token = self.is_renewing = self.expects_renewal_response = False
+        self.broker_supports_renewal = True
+        self.refused_token = self._sent_token = self._fetched_token = None
+        self._refused_renewals = 0
 
-    def speaks(self) -> Token | None:
+    def token_for_message(self) -> BearerToken | None:
         """Return the token to send with a message, or None if the message must wait for `set_fetched_token`."""
         token = self._fetched_token
-        if token is None and self.refused is None:
+        if token is None and self.refused_token is None:
             token = self.source.known()
         if token is None:
-            self.wanted = True
+            self.needs_token = True
         else:
             self._sent_token = token
         return token
 
-    def brings(self, token: Token | None) -> bool:
+    def set_fetched_token(self, token: BearerToken | None) -> bool:
         """Use a fetched token until this is called with None. Return False if it is the token that was refused."""
         self._fetched_token = token
         if token is None:
             return True
-        was_refused = self.refused is not None and token.text == self.refused
-        self.wanted, self.refused = False, None
+        was_refused = self.refused_token is not None and token.text == self.refused_token
+        self.needs_token, self.refused_token = False, None
         return not was_refused
 
-    def refuse(self, text: str | None) -> bool:
+    def mark_refused(self, text: str | None) -> bool:
         """Record that the broker refused a token. Return whether another token could help."""
         if text is None:
             return False
         if self._sent_token is None or self._sent_token.text == text:
-            self.refused, self.wanted = text, True
+            self.refused_token, self.needs_token = text, True
         return True
 
-    def renew(self, *, muted: bool) -> str | None:
+    def start_renewal(self, *, has_suspended: bool) -> str | None:
         """Return the message that sends the fetched token to the broker, or None if no renewal is needed.
 
         A token that the broker already has is sent again only if the broker has suspended a subscription.
@@ -179,18 +181,18 @@ class Bearer:
         if token is None or token.text is None:
             return None
         self._sent_token = token
-        if self.pending or (not muted and previous is not None and previous.text == token.text):
+        if self.is_renewing or (not has_suspended and previous is not None and previous.text == token.text):
             return None
-        self.pending = self.owed = True
-        return encode_client(RenewMessage(token.text, RENEW))
+        self.is_renewing = self.expects_renewal_response = True
+        return encode_client_message(RenewMessage(token.text, RENEWAL_ALIAS))
 
-    def renewed(self) -> None:
+    def confirm_renewal(self) -> None:
         """Record that the broker accepted the renewal."""
-        self.pending = self.owed = False
-        self._refusals = 0
+        self.is_renewing = self.expects_renewal_response = False
+        self._refused_renewals = 0
 
-    def renewal_refused(self) -> bool:
+    def handle_refused_renewal(self) -> bool:
         """Record that the broker refused the renewal. Return whether to retry with another token."""
-        self.pending = self.owed = False
-        self._refusals += 1
-        return self._refusals < _MAX_REFUSED_RENEWALS and self.refuse(self.told_text)
+        self.is_renewing = self.expects_renewal_response = False
+        self._refused_renewals += 1
+        return self._refused_renewals < _MAX_REFUSED_RENEWALS and self.mark_refused(self.sent_token_text)

@@ -23,7 +23,15 @@ from triplewire.broker.errors import (
 )
 from triplewire.broker.model import Query
 
-from .flows import ANSWERS, Flow, Method, Reply, SparqlFlows, answer, query_call
+from .flows import (
+    RESULTS_ACCEPT_HEADER,
+    Flow,
+    HttpReply,
+    Method,
+    SparqlFlows,
+    build_query_call,
+    parse_query_response,
+)
 
 UNAVAILABLE_STATUSES = frozenset({429, 502, 503})
 # Errors of the broker that any other update of this client would get as well
@@ -32,7 +40,7 @@ _ACCESS_CODES = frozenset({"insufficient_scope"})
 _UPDATE_CODES = frozenset({"graph_not_found"})  # has one of those statuses, but concerns the update
 
 
-class Verdict(Enum):
+class UpdateVerdict(Enum):
     """The meaning of a response to an update."""
 
     APPLIED = auto()
@@ -48,45 +56,49 @@ def confirms_update(status: int, body: bytes) -> bool:
     return status == 200 and isinstance(_parse_json_object(body).get("response"), dict)
 
 
-def judge(reply: Reply) -> Verdict:
+def classify_response(reply: HttpReply) -> UpdateVerdict:
     """Classify a response to an update that was sent to a broker."""
     if confirms_update(reply.status, reply.body):
-        return Verdict.APPLIED
+        return UpdateVerdict.APPLIED
     error = _parse_json_object(reply.body)
     code = error.get("error")
     is_brokers_error = (
         isinstance(code, str) and "error_description" in error and error.get("status_code") == reply.status
     )
     if reply.status < 400 or not is_brokers_error:
-        return Verdict.UNKNOWN
+        return UpdateVerdict.UNKNOWN
     if code == KeyOutOfOrder.code:
         # An outbox numbers its updates in ascending order, so the broker has already finished this one. A power
         # failure restored the entry.
-        return Verdict.APPLIED
+        return UpdateVerdict.APPLIED
     if code == "store_error":  # a full disk
-        return Verdict.UNAVAILABLE
+        return UpdateVerdict.UNAVAILABLE
     if code in _ACCESS_CODES:
-        return Verdict.DENIED
-    return Verdict.REFUSED if code in _UPDATE_CODES else judge_status(reply.status)
+        return UpdateVerdict.DENIED
+    return UpdateVerdict.REFUSED if code in _UPDATE_CODES else classify_status(reply.status)
 
 
-def judge_status(status: int) -> Verdict:
+def classify_status(status: int) -> UpdateVerdict:
     """Classify a response by its status, which is known to come from the server."""
     if 200 <= status < 300:
-        return Verdict.APPLIED
+        return UpdateVerdict.APPLIED
     if status in UNAVAILABLE_STATUSES:
-        return Verdict.UNAVAILABLE
+        return UpdateVerdict.UNAVAILABLE
     if status in _ACCESS_STATUSES:
-        return Verdict.DENIED
-    return Verdict.TIMED_OUT if status == 504 else Verdict.REFUSED
+        return UpdateVerdict.DENIED
+    return UpdateVerdict.TIMED_OUT if status == 504 else UpdateVerdict.REFUSED
 
 
-def judge_error(error: Exception) -> Verdict:
+def classify_error(error: Exception) -> UpdateVerdict:
     """Classify a failure to get any response to an update: a network error, or an error in getting a token."""
     if isinstance(error, BrokerRefused):  # by the token endpoint, or by a proxy in front of it
         is_final = error.code != "http_error" and error.status < 500 and error.status != 429
-        return Verdict.DENIED if is_final else Verdict.UNAVAILABLE
-    return Verdict.UNAVAILABLE if isinstance(error, ConnectionLost | BrokerMisbehaved) else Verdict.DENIED
+        return UpdateVerdict.DENIED if is_final else UpdateVerdict.UNAVAILABLE
+    return (
+        UpdateVerdict.UNAVAILABLE
+        if isinstance(error, ConnectionLost | BrokerMisbehaved)
+        else UpdateVerdict.DENIED
+    )
 
 
 def detect_other_server(flows: SparqlFlows, query_url: str) -> Flow[bool]:
@@ -96,14 +108,14 @@ def detect_other_server(flows: SparqlFlows, query_url: str) -> Flow[bool]:
     was answering in the server's place.
     """
     valid, malformed = (
-        query_call(query_url, Query(text), Method.URL_ENCODED_POST) for text in ("ASK {}", "ASK {")
+        build_query_call(query_url, Query(text), Method.URL_ENCODED_POST) for text in ("ASK {}", "ASK {")
     )
     try:
-        answer((yield from flows.exchange(valid, ANSWERS)))
-        reply = yield from flows.request(malformed, ANSWERS)
-        if reply.status != 400 or judge(reply) is not Verdict.UNKNOWN:
+        parse_query_response((yield from flows.request_or_raise(valid, RESULTS_ACCEPT_HEADER)))
+        reply = yield from flows.request(malformed, RESULTS_ACCEPT_HEADER)
+        if reply.status != 400 or classify_response(reply) is not UpdateVerdict.UNKNOWN:
             return False
-        answer((yield from flows.exchange(valid, ANSWERS)))
+        parse_query_response((yield from flows.request_or_raise(valid, RESULTS_ACCEPT_HEADER)))
     except ClientError:
         return False
     return True

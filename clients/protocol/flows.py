@@ -24,21 +24,21 @@ from pyoxigraph import RdfFormat, Triple, parse
 from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused, ConnectionLost, ProtocolError
 from triplewire.broker.model import Bindings, Query, Update
 from triplewire.broker.runtime.backoff import Backoff
-from triplewire.broker.wire.media import JSON, N_TRIPLES, essence
+from triplewire.broker.wire.media import JSON, N_TRIPLES, bare_media_type
 from triplewire.broker.wire.results import parse_results
-from triplewire.broker.wire.subscribe import decode_failure, refusal
+from triplewire.broker.wire.subscribe import decode_failure, failure_to_exception
 from triplewire.clients.settings import ClientSettings
 
-from .authorization import Authorization, Authorize, Token, source_of, token_from
+from .authorization import Authorization, BearerToken, FetchToken, as_token_source, obtain_token
 
 T = TypeVar("T")
-Answer: TypeAlias = Bindings | list[Triple]
+QueryResults: TypeAlias = Bindings | list[Triple]
 
 # One Accept header serves all four query forms, because only one of the two formats fits any given results.
-ANSWERS = f"{JSON.media_type}, {N_TRIPLES.media_type};q=0.9"
-BUSY = {429, 503}
+RESULTS_ACCEPT_HEADER = f"{JSON.media_type}, {N_TRIPLES.media_type};q=0.9"
+BUSY_STATUSES = {429, 503}
 _FIRST_RETRY_DELAY_S = 0.5
-_FORM = "application/x-www-form-urlencoded"
+_FORM_MEDIA_TYPE = "application/x-www-form-urlencoded"
 
 
 class Method(Enum):
@@ -52,12 +52,12 @@ class Method(Enum):
     GET = "GET"
 
 
-class Dropped(ConnectionLost):
+class ConnectionDropped(ConnectionLost):
     """The connection broke before the response arrived, for example because the broker closed it while it was idle."""
 
 
 @dataclass(frozen=True, slots=True)
-class Call:
+class HttpCall:
     """A step of a flow that sends one HTTP request.
 
     Attributes:
@@ -72,13 +72,13 @@ class Call:
     params: tuple[tuple[str, str], ...] = ()
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)  # may contain secrets and tokens
     body: bytes = field(default=b"", repr=False)
-    safe: bool = False
+    is_repeatable: bool = False
     streamed: bool = False
-    head_s: float | None = None
+    response_timeout_s: float | None = None
 
 
 @dataclass(frozen=True, slots=True)
-class Reply:
+class HttpReply:
     """An HTTP response, with header names in lowercase. For a streamed call, `stream` is the driver's response object."""
 
     status: int
@@ -94,19 +94,19 @@ class Wait:
     seconds: float
 
 
-Flow: TypeAlias = Generator[Call | Wait | Authorize, Any, T]
+Flow: TypeAlias = Generator[HttpCall | Wait | FetchToken, Any, T]
 
 
-class Flows:
+class HttpFlows:
     """A factory of flows that send a request with a token, and retry it if that is safe. It holds no connection."""
 
     def __init__(
         self, settings: ClientSettings | None = None, authorization: Authorization | None = None
     ) -> None:
         self._settings = settings or ClientSettings()
-        self._token_source = source_of(authorization)
+        self._token_source = as_token_source(authorization)
 
-    def exchange(self, call: Call, accept: str) -> Flow[Reply]:
+    def request_or_raise(self, call: HttpCall, accept: str) -> Flow[HttpReply]:
         """Send a request as `request` does, and return its successful response.
 
         Raises:
@@ -114,10 +114,10 @@ class Flows:
         """
         reply = yield from self.request(call, accept)
         if not 200 <= reply.status < 300:
-            raise refused(reply)
+            raise parse_error_response(reply)
         return reply
 
-    def request(self, call: Call, accept: str) -> Flow[Reply]:
+    def request(self, call: HttpCall, accept: str) -> Flow[HttpReply]:
         """Send a request with a token, and return the last response, whatever its status.
 
         The request is retried if the broker is busy, once if it is a query and its connection broke, and once with a new
@@ -127,56 +127,58 @@ class Flows:
         backoff = create_retry_backoff(self._settings)
         while True:
             # Get the token for each attempt, because it may have expired during the wait.
-            token = yield from token_from(self._token_source, refused_token)
+            token = yield from obtain_token(self._token_source, refused_token)
             if refused_token is not None and token.text == refused_token:
                 break
             try:
-                reply: Reply = yield self._add_headers(call, accept, token)
-            except Dropped:
-                if not call.safe or retries:
+                reply: HttpReply = yield self._add_headers(call, accept, token)
+            except ConnectionDropped:
+                if not call.is_repeatable or retries:
                     raise
                 retries += 1
                 continue
             if reply.status == 401 and token.text is not None and refused_token is None:
                 refused_token = token.text
                 continue
-            if reply.status not in BUSY or retries >= self._settings.retries:
+            if reply.status not in BUSY_STATUSES or retries >= self._settings.retries:
                 break
-            yield Wait(wait_s(reply, backoff.next_s(), self._settings))
+            yield Wait(retry_delay_s(reply, backoff.next_s(), self._settings))
             retries += 1
         return reply
 
-    def _add_headers(self, call: Call, accept: str, token: Token) -> Call:
+    def _add_headers(self, call: HttpCall, accept: str, token: BearerToken) -> HttpCall:
         headers = {**call.headers, "accept": accept}
         if token.text is not None:
             headers["authorization"] = f"Bearer {token.text}"
-        if self._settings.urgency is not None and not call.safe:
+        if self._settings.urgency is not None and not call.is_repeatable:
             headers["priority"] = f"u={self._settings.urgency}"
-        return Call(call.method, call.url, call.params, headers, call.body, call.safe, call.streamed)
+        return HttpCall(
+            call.method, call.url, call.params, headers, call.body, call.is_repeatable, call.streamed
+        )
 
 
-class SparqlFlows(Flows):
+class SparqlFlows(HttpFlows):
     """A factory of flows for SPARQL queries, updates and Graph Store requests."""
 
-    def query(self, url: str, query: Query, method: Method = Method.POST) -> Flow[Answer]:
+    def query(self, url: str, query: Query, method: Method = Method.POST) -> Flow[QueryResults]:
         """Run a query. Return `Bindings` for SELECT and ASK, or triples for CONSTRUCT and DESCRIBE."""
-        reply = yield from self.exchange(query_call(url, query, method), ANSWERS)
-        return answer(reply)
+        reply = yield from self.request_or_raise(build_query_call(url, query, method), RESULTS_ACCEPT_HEADER)
+        return parse_query_response(reply)
 
-    def download(self, url: str, query: Query, accept: str) -> Flow[Reply]:
+    def download(self, url: str, query: Query, accept: str) -> Flow[HttpReply]:
         """Run a query, and return the response with its body unread, for streaming."""
-        call = query_call(url, query, Method.POST, streamed=True)
-        return (yield from self.exchange(call, accept))
+        call = build_query_call(url, query, Method.POST, streamed=True)
+        return (yield from self.request_or_raise(call, accept))
 
     def update(self, url: str, update: Update, method: Method = Method.POST) -> Flow[None]:
         """Send an update. The flow ends when the broker has applied it and notified its subscribers."""
-        yield from self.exchange(update_call(url, update, method), "application/json")
+        yield from self.request_or_raise(build_update_call(url, update, method), "application/json")
 
     def add_to_graph(self, url: str, graph: str | None, triples: bytes) -> Flow[None]:
         """Add N-Triples to a graph, or to the default graph if `graph` is None (Graph Store Protocol, 5.5)."""
         params = (("default", ""),) if graph is None else (("graph", graph),)
-        call = Call("POST", url, params, {"content-type": N_TRIPLES.media_type}, triples)
-        yield from self.exchange(call, "application/json")
+        call = HttpCall("POST", url, params, {"content-type": N_TRIPLES.media_type}, triples)
+        yield from self.request_or_raise(call, "application/json")
 
 
 def create_retry_backoff(settings: ClientSettings) -> Backoff:
@@ -184,7 +186,7 @@ def create_retry_backoff(settings: ClientSettings) -> Backoff:
     return Backoff(_FIRST_RETRY_DELAY_S, settings.retry_after_max_s, jitter=False)
 
 
-def wait_s(reply: Reply, default_s: float, settings: ClientSettings) -> float:
+def retry_delay_s(reply: HttpReply, default_s: float, settings: ClientSettings) -> float:
     """Return the seconds that a response's Retry-After asks for, or else `default_s`, up to `retry_after_max_s`."""
     retry_after = reply.headers.get("retry-after", "")
     # Retry-After may also be a date. That is ignored, because it would need both clocks to agree.
@@ -192,22 +194,26 @@ def wait_s(reply: Reply, default_s: float, settings: ClientSettings) -> float:
     return min(seconds, settings.retry_after_max_s)
 
 
-def query_call(url: str, query: Query, method: Method, *, streamed: bool = False) -> Call:
+def build_query_call(url: str, query: Query, method: Method, *, streamed: bool = False) -> HttpCall:
     """Build the HTTP request for a query (SPARQL 1.1 Protocol, 2.1)."""
     graphs = (
         *(("default-graph-uri", graph) for graph in query.default_graphs),
         *(("named-graph-uri", graph) for graph in query.named_graphs),
     )
     if method is Method.GET:
-        return Call("GET", url, (("query", query.sparql), *graphs), safe=True, streamed=streamed)
+        return HttpCall("GET", url, (("query", query.sparql), *graphs), is_repeatable=True, streamed=streamed)
     if method is Method.URL_ENCODED_POST:
         body = urlencode((("query", query.sparql), *graphs)).encode()
-        return Call("POST", url, (), {"content-type": _FORM}, body, safe=True, streamed=streamed)
+        return HttpCall(
+            "POST", url, (), {"content-type": _FORM_MEDIA_TYPE}, body, is_repeatable=True, streamed=streamed
+        )
     headers = {"content-type": "application/sparql-query"}
-    return Call("POST", url, graphs, headers, query.sparql.encode(), safe=True, streamed=streamed)
+    return HttpCall(
+        "POST", url, graphs, headers, query.sparql.encode(), is_repeatable=True, streamed=streamed
+    )
 
 
-def update_call(url: str, update: Update, method: Method) -> Call:
+def build_update_call(url: str, update: Update, method: Method) -> HttpCall:
     """Build the HTTP request for an update (SPARQL 1.1 Protocol, 2.2).
 
     Raises:
@@ -222,22 +228,22 @@ def update_call(url: str, update: Update, method: Method) -> Call:
     headers = {"idempotency-key": update.key} if update.key else {}
     if method is Method.URL_ENCODED_POST:
         body = urlencode((("update", update.sparql), *graphs)).encode()
-        return Call("POST", url, (), {"content-type": _FORM} | headers, body)
+        return HttpCall("POST", url, (), {"content-type": _FORM_MEDIA_TYPE} | headers, body)
     headers |= {"content-type": "application/sparql-update"}
-    return Call("POST", url, graphs, headers, update.sparql.encode())
+    return HttpCall("POST", url, graphs, headers, update.sparql.encode())
 
 
-def answer(reply: Reply) -> Answer:
+def parse_query_response(reply: HttpReply) -> QueryResults:
     """Parse the successful response to a query, according to its media type.
 
     Raises:
         BrokerMisbehaved: The body is neither valid Results JSON nor valid N-Triples.
     """
-    media_type = essence(reply.headers.get("content-type"))
+    media_type = bare_media_type(reply.headers.get("content-type"))
     try:
         if media_type == N_TRIPLES.media_type:
             return [quad.triple for quad in parse(reply.body, RdfFormat.N_TRIPLES)]
-        if media_type == JSON.media_type or media_type in JSON.names:
+        if media_type == JSON.media_type or media_type in JSON.aliases:
             return parse_results(reply.body)
     except (ProtocolError, SyntaxError) as error:
         raise BrokerMisbehaved(f"the response is not valid {media_type}: {error}") from error
@@ -246,7 +252,7 @@ def answer(reply: Reply) -> Answer:
     )
 
 
-def refused(reply: Reply) -> BrokerRefused:
+def parse_error_response(reply: HttpReply) -> BrokerRefused:
     """Convert an error response to `BrokerRefused`. The body is SEPA's flat JSON object, or any text."""
     text = reply.body.decode("utf-8", "replace").strip()
     try:
@@ -254,7 +260,7 @@ def refused(reply: Reply) -> BrokerRefused:
     except (ValueError, RecursionError):
         document = None
     if isinstance(document, dict) and isinstance(document.get("error"), str):
-        return refusal(decode_failure({"status_code": reply.status, **document}))
+        return failure_to_exception(decode_failure({"status_code": reply.status, **document}))
     location = reply.headers.get("location")
     description = f"redirected to {location}" if location else text[:500] or "no reason given"
     return BrokerRefused("http_error", reply.status, description)

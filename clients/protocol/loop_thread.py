@@ -34,14 +34,14 @@ class LoopThread:
 
     def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine on the loop, and wait for its result. Do not call this on the loop's thread."""
-        future = self.begin(coroutine)
+        future = self.submit(coroutine)
         try:
             return future.result()
         except BaseException:  # the waiting thread was interrupted, for example by Ctrl-C
             future.cancel()
             raise
 
-    def begin(self, coroutine: Coroutine[Any, Any, T]) -> Future[T]:
+    def submit(self, coroutine: Coroutine[Any, Any, T]) -> Future[T]:
         """Schedule a coroutine on the loop from any thread, and return a future for its result."""
         with self._lock:
             if self._loop is None:
@@ -77,5 +77,5 @@ class _LastingExecutor(ThreadPoolExecutor):
         return future
 
 
-LOOP = LoopThread()
+SHARED_LOOP = LoopThread()
 """The loop that all blocking clients share."""

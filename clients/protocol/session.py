@@ -27,30 +27,44 @@ from dataclasses import replace
 from itertools import count
 
 from triplewire.broker.errors import BrokerMisbehaved, ConnectionLost, ProtocolError
-from triplewire.broker.model import Failure, Notification, Query, Resume, Unsubscribed
+from triplewire.broker.model import Failure, Notification, Query, ResumePoint, Unsubscribed
 from triplewire.broker.wire.subscribe import (
-    Renewed,
+    RenewedMessage,
     SubscribeMessage,
     UnsubscribeMessage,
-    decode_broker,
-    encode_client,
-    refusal,
+    decode_broker_message,
+    encode_client_message,
+    failure_to_exception,
 )
-from triplewire.clients.callbacks import Callbacks, Changed, Ended, Event, Failed, FirstResults
-from triplewire.clients.live_query import LiveQuery, State
+from triplewire.clients.callbacks import (
+    Callbacks,
+    InitialResultsReceived,
+    ResultsChanged,
+    SubscriptionEnded,
+    SubscriptionEvent,
+    SubscriptionFailed,
+)
+from triplewire.clients.live_query import LiveQuery, SubscriptionState
 
-from .authorization import RENEW, Authorization, Bearer, Token, TokenSource, source_of
+from .authorization import (
+    RENEWAL_ALIAS,
+    Authorization,
+    BearerToken,
+    SessionTokenState,
+    TokenSource,
+    as_token_source,
+)
 
 MAX_SUBSCRIBES_IN_FLIGHT = 64
 # The alias of unsubscribe requests for replaced subscriptions. Their responses are ignored.
-LEFT = "left#"
+REPLACED_ALIAS = "left#"
 
 _BUSY_STATUSES = {429, 503, 504}
 # On a WebSocket, SEPA sends too_many_requests with status 500, so the error code counts as well.
 _BUSY_CODES = {"too_many_requests", "overloaded", "shutting_down", "timeout"}
 
 
-class Session:
+class SubscriberSession:
     """The protocol state of all subscriptions of one subscriber. It is not thread-safe."""
 
     def __init__(
@@ -58,23 +72,23 @@ class Session:
         *,
         reconnect: bool = True,
         authorization: Authorization | None = None,
-        window: int = MAX_SUBSCRIBES_IN_FLIGHT,
+        max_in_flight: int = MAX_SUBSCRIBES_IN_FLIGHT,
     ) -> None:
         self.reconnect = reconnect
-        self.connected = False
+        self.is_connected = False
         self._can_resume = True  # false after an invalid message, which may have been a notification
-        self._bearer = Bearer(source_of(authorization))
-        self._max_in_flight = window
+        self._token_state = SessionTokenState(as_token_source(authorization))
+        self._max_in_flight = max_in_flight
         self._subscriptions: dict[str, LiveQuery] = {}  # by wire alias, in the order of creation
         self._by_spuid: dict[str, LiveQuery] = {}
         self._queued_subscribes: dict[
             str, LiveQuery
         ] = {}  # waiting for a token, or for other requests to be answered
-        self._asked: dict[str, str | None] = {}  # the token sent, by wire alias
+        self._subscribes_in_flight: dict[str, str | None] = {}  # the token sent, by wire alias
         self._queued_unsubscribes: dict[str, LiveQuery] = {}  # waiting for a token
-        self._left: list[str] = []  # to be unsubscribed when there is a token
+        self._replaced_spuids: list[str] = []  # to be unsubscribed when there is a token
         self._suspended: dict[str, LiveQuery] = {}  # the broker sends nothing for these until it gets a token
-        self._retried: set[str] = set()  # wire aliases of requests whose token was refused
+        self._retried_with_new_token: set[str] = set()  # wire aliases of requests whose token was refused
         self._last_token_refusal: Failure | None = None
         self._postponed_subscribes: dict[str, LiveQuery] = {}
         self._outgoing: list[str] = []
@@ -83,78 +97,78 @@ class Session:
     def subscribe(self, query: Query, alias: str | None, callbacks: Callbacks) -> LiveQuery:
         """Create a subscription, and request it now or as soon as there is a connection."""
         subscription = LiveQuery(query, alias, callbacks)
-        subscription.label = self._choose_wire_alias(alias)
-        self._subscriptions[subscription.label] = subscription
+        subscription.wire_alias = self._choose_wire_alias(alias)
+        self._subscriptions[subscription.wire_alias] = subscription
         self._queue_subscribe(subscription)
         return subscription
 
-    def unsubscribe(self, subscription: LiveQuery) -> list[Event]:
+    def unsubscribe(self, subscription: LiveQuery) -> list[SubscriptionEvent]:
         """Start to end a subscription, and report no more of its changes. Return the events that need no response.
 
         A subscription that has ended, or that belongs to another session, is ignored.
         """
         if (
-            self._subscriptions.get(subscription.label) is not subscription
-            or subscription.state is State.LEAVING
+            self._subscriptions.get(subscription.wire_alias) is not subscription
+            or subscription.state is SubscriptionState.UNSUBSCRIBING
         ):
             return []
         if (
-            not self.connected
-            or subscription.label in self._postponed_subscribes
-            or subscription.label in self._queued_subscribes
+            not self.is_connected
+            or subscription.wire_alias in self._postponed_subscribes
+            or subscription.wire_alias in self._queued_subscribes
         ):
-            return [self._end(subscription)]
-        if subscription.state is State.LIVE:
+            return [self._end_subscription(subscription)]
+        if subscription.state is SubscriptionState.LIVE:
             self._send_unsubscribe(subscription)
         self._release_request_slot(subscription)
         # If the initial results have not arrived yet, the unsubscribe request waits for the ID that they carry.
-        subscription.state = State.LEAVING
+        subscription.state = SubscriptionState.UNSUBSCRIBING
         return []
 
-    def forget(self, subscription: LiveQuery) -> None:
+    def discard(self, subscription: LiveQuery) -> None:
         """Remove a subscription whose request could not be sent. There is no event, because the caller has the error."""
-        if self._subscriptions.get(subscription.label) is subscription:
+        if self._subscriptions.get(subscription.wire_alias) is subscription:
             self._remove_subscription(subscription)
 
-    def opened(self) -> None:
+    def handle_connected(self) -> None:
         """Request every subscription on a new connection."""
-        self.connected = self._can_resume = True
+        self.is_connected = self._can_resume = True
         for collection in (
             self._queued_subscribes,
-            self._asked,
+            self._subscribes_in_flight,
             self._postponed_subscribes,
             self._queued_unsubscribes,
             self._suspended,
         ):
             collection.clear()
-        self._retried.clear()
-        self._left.clear()
+        self._retried_with_new_token.clear()
+        self._replaced_spuids.clear()
         for subscription in self._subscriptions.values():
             self._queue_subscribe(subscription)
 
-    def lost(self, error: ConnectionLost) -> list[Event]:
+    def handle_disconnected(self, error: ConnectionLost) -> list[SubscriptionEvent]:
         """Prepare the subscriptions to resume after a lost connection, or fail them if reconnecting is disabled."""
-        self.connected = False
-        self._bearer.lost()
+        self.is_connected = False
+        self._token_state.reset()
         self._by_spuid.clear()
         self._outgoing.clear()
-        events: list[Event] = []
+        events: list[SubscriptionEvent] = []
         for subscription in tuple(self._subscriptions.values()):
-            if subscription.state is State.LEAVING:
-                events.append(self._end(subscription))
+            if subscription.state is SubscriptionState.UNSUBSCRIBING:
+                events.append(self._end_subscription(subscription))
             elif self.reconnect:
-                if subscription.state is State.LIVE and subscription.spuid is not None:
-                    subscription.heard = Resume(subscription.spuid, subscription.sequence)
+                if subscription.state is SubscriptionState.LIVE and subscription.spuid is not None:
+                    subscription.resume_point = ResumePoint(subscription.spuid, subscription.sequence)
                 if not self._can_resume:
-                    subscription.heard = None
-                subscription.state = State.WAITING
+                    subscription.resume_point = None
+                subscription.state = SubscriptionState.WAITING
             else:
                 events.append(self._fail_subscription(subscription, error))
         return events
 
-    def abandon(self, error: Exception) -> list[Failed]:
+    def fail_all(self, error: Exception) -> list[SubscriptionFailed]:
         """Fail every subscription, because the runner will not connect again."""
-        self.connected = False
+        self.is_connected = False
         self._outgoing.clear()
         return [
             self._fail_subscription(subscription, error)
@@ -162,53 +176,53 @@ class Session:
         ]
 
     @property
-    def followed(self) -> list[LiveQuery]:
+    def subscriptions(self) -> list[LiveQuery]:
         """The subscriptions, in the order of their creation."""
         return list(self._subscriptions.values())
 
     @property
-    def postponed(self) -> bool:
+    def has_postponed_subscribes(self) -> bool:
         """Whether the broker was too busy to restore a subscription, so that `retry_postponed` is due after a delay."""
         return bool(self._postponed_subscribes)
 
-    def ask_again(self) -> None:
+    def retry_postponed(self) -> None:
         """Request again the subscriptions that the broker was too busy for."""
         postponed, self._postponed_subscribes = self._postponed_subscribes, {}
         for subscription in postponed.values():
             self._queue_subscribe(subscription)
 
     @property
-    def tokens(self) -> TokenSource:
+    def token_source(self) -> TokenSource:
         """The source of the session's tokens."""
-        return self._bearer.source
+        return self._token_state.source
 
     @property
     def refused_token(self) -> str | None:
         """The token that the broker refused, if any."""
-        return self._bearer.refused
+        return self._token_state.refused_token
 
     @property
-    def token_wanted(self) -> bool:
+    def needs_token(self) -> bool:
         """Whether the runner must fetch a token, and then call `handle_token` or `handle_token_denied`."""
-        return self.connected and self._bearer.wanted
+        return self.is_connected and self._token_state.needs_token
 
     @property
     def renew_at(self) -> float | None:
         """The monotonic time at which to call `request_new_token`, or None if no token needs renewing."""
-        return self._bearer.renew_at if self._by_spuid else None
+        return self._token_state.renew_at if self._by_spuid else None
 
     @property
-    def renewing(self) -> bool:
+    def is_renewing(self) -> bool:
         """Whether a renewal is unanswered. If it stays so, the runner calls `handle_unsupported_renewal`."""
-        return self._bearer.pending
+        return self._token_state.is_renewing
 
-    def want_token(self) -> None:
+    def request_new_token(self) -> None:
         """Mark the current token as due for renewal."""
-        self._bearer.wanted = True
+        self._token_state.needs_token = True
 
-    def authorized(self, token: Token) -> list[Event]:
+    def handle_token(self, token: BearerToken) -> list[SubscriptionEvent]:
         """Send the requests that waited for a token, and a renewal if the broker does not have this token yet."""
-        if not self._bearer.brings(token):
+        if not self._token_state.set_fetched_token(token):
             assert (
                 self._last_token_refusal is not None
             )  # a token is only marked as refused after such a failure
@@ -217,39 +231,39 @@ class Session:
                 *self._queued_subscribes.values(),
                 *self._queued_unsubscribes.values(),
             ]
-            return self._fail_without_token(affected, refusal(self._last_token_refusal))
-        if self.connected:
+            return self._fail_without_token(affected, failure_to_exception(self._last_token_refusal))
+        if self.is_connected:
             self._send_renewal()
             self._unsubscribe_replaced()
             goodbyes, self._queued_unsubscribes = self._queued_unsubscribes, {}
             for subscription in goodbyes.values():
                 self._send_unsubscribe(subscription)
             self._send_queued_subscribes()
-        self._bearer.brings(None)
+        self._token_state.set_fetched_token(None)
         return []
 
-    def denied(self, error: Exception) -> list[Event]:
+    def handle_token_denied(self, error: Exception) -> list[SubscriptionEvent]:
         """Fail every subscription, because no token can be obtained."""
         return self._fail_without_token(list(self._subscriptions.values()), error)
 
-    def renew_unanswered(self) -> None:
+    def handle_unsupported_renewal(self) -> None:
         """Replace all subscriptions, because the broker does not seem to support renewals."""
-        self._bearer.pending = self._bearer.understood = False
+        self._token_state.is_renewing = self._token_state.broker_supports_renewal = False
         self._replace_subscriptions(list(self._by_spuid.values()))
 
-    def outgoing(self) -> list[str]:
+    def pop_outgoing(self) -> list[str]:
         """Remove and return the messages to send, in order."""
         outgoing, self._outgoing = self._outgoing, []
         return outgoing
 
-    def received(self, text: str | bytes) -> list[Event]:
+    def handle_message(self, text: str | bytes) -> list[SubscriptionEvent]:
         """Process a message from the broker, and return the resulting events.
 
         Raises:
             BrokerMisbehaved: The message is invalid. The results may now be wrong, so the runner must reconnect.
         """
         try:
-            message = decode_broker(text)
+            message = decode_broker_message(text)
         except ProtocolError as error:
             self._can_resume = False
             raise BrokerMisbehaved(str(error)) from error
@@ -258,64 +272,69 @@ class Session:
                 return self._handle_notification(message)
             case Unsubscribed(spuid):
                 subscription = self._by_spuid.get(spuid)
-                return [self._end(subscription)] if subscription is not None else []
-            case Renewed():
-                self._bearer.renewed()
+                return [self._end_subscription(subscription)] if subscription is not None else []
+            case RenewedMessage():
+                self._token_state.confirm_renewal()
                 self._suspended.clear()
                 return []
             case Failure():
-                return self._failed(message)
+                return self._handle_failure(message)
 
-    def _handle_notification(self, message: Notification) -> list[Event]:
+    def _handle_notification(self, message: Notification) -> list[SubscriptionEvent]:
         subscription = self._by_spuid.get(message.spuid)
         if subscription is None:
             subscription = self._match_subscribe_response(message)
         if subscription is None:
             return []
-        if subscription.state is State.LEAVING:
+        if subscription.state is SubscriptionState.UNSUBSCRIBING:
             if subscription.spuid is None:
                 subscription.spuid = message.spuid
                 self._send_unsubscribe(subscription)
             return []
-        subscription.state = State.LIVE
-        subscription.heard = None
+        subscription.state = SubscriptionState.LIVE
+        subscription.resume_point = None
         subscription.spuid = message.spuid
-        self._retried.discard(subscription.label)
-        self._suspended.pop(subscription.label, None)
+        self._retried_with_new_token.discard(subscription.wire_alias)
+        self._suspended.pop(subscription.wire_alias, None)
         self._release_request_slot(subscription)
         return self._apply_notification(subscription, message)
 
     def _match_subscribe_response(self, message: Notification) -> LiveQuery | None:
         """Return the subscription whose request a notification answers, or None for a late one of an ended subscription."""
         subscription = self._subscriptions.get(message.alias or "")
-        if subscription is None or subscription.state is State.LIVE:
+        if subscription is None or subscription.state is SubscriptionState.LIVE:
             return None
-        if message.sequence != 0 and Resume(message.spuid, message.sequence - 1) != subscription.heard:
+        if (
+            message.sequence != 0
+            and ResumePoint(message.spuid, message.sequence - 1) != subscription.resume_point
+        ):
             return None
         self._by_spuid[message.spuid] = subscription
         return subscription
 
-    def _apply_notification(self, subscription: LiveQuery, message: Notification) -> list[Event]:
+    def _apply_notification(self, subscription: LiveQuery, message: Notification) -> list[SubscriptionEvent]:
         subscription.sequence = message.sequence
-        if not subscription.answered:
-            subscription.answered = True
-            change = subscription.kept.apply(message.delta)
-            return [FirstResults(subscription, replace(message, alias=subscription.alias, delta=change))]
+        if not subscription.has_initial_results:
+            subscription.has_initial_results = True
+            change = subscription.results.apply(message.delta)
+            return [
+                InitialResultsReceived(subscription, replace(message, alias=subscription.alias, delta=change))
+            ]
         # Sequence 0 means new initial results: the broker could not resume the subscription.
         change = (
-            subscription.kept.apply(message.delta)
+            subscription.results.apply(message.delta)
             if message.sequence
-            else subscription.kept.replace(message.delta)
+            else subscription.results.replace(message.delta)
         )
         return (
-            [Changed(subscription, replace(message, alias=subscription.alias, delta=change))]
+            [ResultsChanged(subscription, replace(message, alias=subscription.alias, delta=change))]
             if change
             else []
         )
 
-    def _failed(self, failure: Failure) -> list[Event]:
+    def _handle_failure(self, failure: Failure) -> list[SubscriptionEvent]:
         has_no_id = failure.alias is None and failure.spuid is None
-        if failure.alias == RENEW or (self._bearer.owed and has_no_id):
+        if failure.alias == RENEWAL_ALIAS or (self._token_state.expects_renewal_response and has_no_id):
             return self._handle_renewal_failure(failure)
         subscription = self._find_failed_subscription(failure)
         if subscription is None:
@@ -324,80 +343,98 @@ class Session:
             return []
         if failure.status == 401 and self._retry_with_new_token(subscription, failure):
             return []
-        if subscription.state is State.LEAVING:
-            return [self._end(subscription)]
-        if subscription.state is State.WAITING and subscription.answered and _is_busy_error(failure):
-            self._postponed_subscribes[subscription.label] = subscription
+        if subscription.state is SubscriptionState.UNSUBSCRIBING:
+            return [self._end_subscription(subscription)]
+        if (
+            subscription.state is SubscriptionState.WAITING
+            and subscription.has_initial_results
+            and _is_busy_error(failure)
+        ):
+            self._postponed_subscribes[subscription.wire_alias] = subscription
             self._release_request_slot(subscription)
             return []
-        return [self._fail_subscription(subscription, refusal(failure))]
+        return [self._fail_subscription(subscription, failure_to_exception(failure))]
 
     def _retry_with_new_token(self, subscription: LiveQuery, failure: Failure) -> bool:
         """Handle a 401 by waiting for another token. Return False if another token cannot help."""
         self._last_token_refusal = failure
-        if subscription.state is State.LIVE:
-            return self._bearer.speaks_by_name and self._suspend(subscription)
-        if subscription.state is State.LEAVING and failure.spuid is not None:
+        if subscription.state is SubscriptionState.LIVE:
+            return self._token_state.is_authenticated and self._suspend(subscription)
+        if subscription.state is SubscriptionState.UNSUBSCRIBING and failure.spuid is not None:
             return True  # the response to the unsubscribe request is still to come
-        if subscription.state is State.LEAVING and subscription.spuid is None:
+        if subscription.state is SubscriptionState.UNSUBSCRIBING and subscription.spuid is None:
             return False  # the broker never had this subscription
-        sent_token = self._asked.get(subscription.label, self._bearer.told_text)
-        if subscription.label in self._retried or not self._bearer.refuse(sent_token):
+        sent_token = self._subscribes_in_flight.get(
+            subscription.wire_alias, self._token_state.sent_token_text
+        )
+        if subscription.wire_alias in self._retried_with_new_token or not self._token_state.mark_refused(
+            sent_token
+        ):
             return False
-        self._retried.add(subscription.label)
-        (self._queued_subscribes if subscription.state is State.WAITING else self._queued_unsubscribes)[
-            subscription.label
-        ] = subscription
+        self._retried_with_new_token.add(subscription.wire_alias)
+        (
+            self._queued_subscribes
+            if subscription.state is SubscriptionState.WAITING
+            else self._queued_unsubscribes
+        )[subscription.wire_alias] = subscription
         self._release_request_slot(subscription)
         return True
 
     def _suspend(self, subscription: LiveQuery) -> bool:
         if (
-            subscription.label in self._suspended
+            subscription.wire_alias in self._suspended
         ):  # a second 401 means that the broker has dropped the subscription
             self._replace_subscriptions([subscription])
         else:
-            self._suspended[subscription.label] = subscription
-            self._bearer.wanted = True
+            self._suspended[subscription.wire_alias] = subscription
+            self._token_state.needs_token = True
         return True
 
-    def _handle_renewal_failure(self, failure: Failure) -> list[Event]:
-        if not self._bearer.pending:
-            self._bearer.owed = False
+    def _handle_renewal_failure(self, failure: Failure) -> list[SubscriptionEvent]:
+        if not self._token_state.is_renewing:
+            self._token_state.expects_renewal_response = False
             return []  # a late response: the subscriptions have already been replaced
         if failure.status != 401:
-            self.renew_unanswered()
-            self._bearer.owed = False
+            self.handle_unsupported_renewal()
+            self._token_state.expects_renewal_response = False
             return []
-        return [] if self._bearer.renewal_refused() else self.denied(refusal(failure))
+        return (
+            []
+            if self._token_state.handle_refused_renewal()
+            else self.handle_token_denied(failure_to_exception(failure))
+        )
 
     def _send_renewal(self) -> None:
         if not self._by_spuid:
             return
-        text = self._bearer.renew(muted=bool(self._suspended))
-        if text is not None and self._bearer.understood:
+        text = self._token_state.start_renewal(has_suspended=bool(self._suspended))
+        if text is not None and self._token_state.broker_supports_renewal:
             self._outgoing.append(text)
         elif text is not None:
-            self.renew_unanswered()
+            self.handle_unsupported_renewal()
 
     def _replace_subscriptions(self, subscriptions: list[LiveQuery]) -> None:
         """Subscribe again, and unsubscribe the old IDs. Notifications for the old IDs are ignored from now on."""
         for subscription in subscriptions:
-            self._suspended.pop(subscription.label, None)
-            if subscription.state is not State.LIVE or subscription.spuid is None:
+            self._suspended.pop(subscription.wire_alias, None)
+            if subscription.state is not SubscriptionState.LIVE or subscription.spuid is None:
                 continue
             self._by_spuid.pop(subscription.spuid, None)
-            self._left.append(subscription.spuid)
-            subscription.state, subscription.heard = State.WAITING, None
+            self._replaced_spuids.append(subscription.spuid)
+            subscription.state, subscription.resume_point = SubscriptionState.WAITING, None
             self._queue_subscribe(subscription)
         self._unsubscribe_replaced()
 
     def _unsubscribe_replaced(self) -> None:
-        while self._left:
-            token = self._bearer.speaks()
+        while self._replaced_spuids:
+            token = self._token_state.token_for_message()
             if token is None:
                 return
-            self._outgoing.append(encode_client(UnsubscribeMessage(self._left.pop(), LEFT, token.text)))
+            self._outgoing.append(
+                encode_client_message(
+                    UnsubscribeMessage(self._replaced_spuids.pop(), REPLACED_ALIAS, token.text)
+                )
+            )
 
     def _find_failed_subscription(self, failure: Failure) -> LiveQuery | None:
         if failure.spuid is not None and failure.spuid in self._by_spuid:
@@ -414,71 +451,75 @@ class Session:
         waiting = [
             subscription
             for subscription in self._subscriptions.values()
-            if subscription.state is State.WAITING
+            if subscription.state is SubscriptionState.WAITING
         ]
         return waiting[0] if len(waiting) == 1 else None
 
     def _choose_wire_alias(self, alias: str | None) -> str:
         wire_alias = alias or f"q{next(self._alias_numbers)}"
-        while wire_alias in self._subscriptions or wire_alias in {LEFT, RENEW}:
+        while wire_alias in self._subscriptions or wire_alias in {REPLACED_ALIAS, RENEWAL_ALIAS}:
             wire_alias = f"{alias or 'q'}#{next(self._alias_numbers)}"
         return wire_alias
 
     def _queue_subscribe(self, subscription: LiveQuery) -> None:
         subscription.spuid = None
-        if self.connected:
-            self._queued_subscribes[subscription.label] = subscription
+        if self.is_connected:
+            self._queued_subscribes[subscription.wire_alias] = subscription
             self._send_queued_subscribes()
 
     def _send_queued_subscribes(self) -> None:
-        while self._queued_subscribes and len(self._asked) < self._max_in_flight:
-            token = self._bearer.speaks()
+        while self._queued_subscribes and len(self._subscribes_in_flight) < self._max_in_flight:
+            token = self._token_state.token_for_message()
             if token is None:
                 return
             wire_alias = next(iter(self._queued_subscribes))
             subscription = self._queued_subscribes.pop(wire_alias)
-            self._asked[wire_alias] = token.text
+            self._subscribes_in_flight[wire_alias] = token.text
             message = SubscribeMessage(
-                subscription.query, wire_alias, token.text, self.reconnect, subscription.heard
+                subscription.query, wire_alias, token.text, self.reconnect, subscription.resume_point
             )
-            self._outgoing.append(encode_client(message))
+            self._outgoing.append(encode_client_message(message))
 
     def _release_request_slot(self, subscription: LiveQuery) -> None:
         """Stop counting a subscription's request as in flight, and send the next queued request."""
-        self._asked.pop(subscription.label, None)
+        self._subscribes_in_flight.pop(subscription.wire_alias, None)
         self._send_queued_subscribes()
 
     def _send_unsubscribe(self, subscription: LiveQuery) -> None:
         assert subscription.spuid is not None
-        token = self._bearer.speaks()
+        token = self._token_state.token_for_message()
         if token is None:
-            self._queued_unsubscribes[subscription.label] = subscription
+            self._queued_unsubscribes[subscription.wire_alias] = subscription
         else:
             self._outgoing.append(
-                encode_client(UnsubscribeMessage(subscription.spuid, subscription.label, token.text))
+                encode_client_message(
+                    UnsubscribeMessage(subscription.spuid, subscription.wire_alias, token.text)
+                )
             )
 
-    def _fail_without_token(self, subscriptions: list[LiveQuery], error: Exception) -> list[Event]:
-        events: list[Event] = [
-            self._end(subscription)
-            if subscription.state is State.LEAVING
+    def _fail_without_token(
+        self, subscriptions: list[LiveQuery], error: Exception
+    ) -> list[SubscriptionEvent]:
+        events: list[SubscriptionEvent] = [
+            self._end_subscription(subscription)
+            if subscription.state is SubscriptionState.UNSUBSCRIBING
             else self._fail_subscription(subscription, error)
             for subscription in dict.fromkeys(subscriptions)
         ]
-        self._bearer.denied()
+        self._token_state.cancel_fetch()
         return events
 
-    def _end(self, subscription: LiveQuery) -> Ended:
+    def _end_subscription(self, subscription: LiveQuery) -> SubscriptionEnded:
         self._remove_subscription(subscription)
-        return Ended(subscription, subscription.spuid)
+        return SubscriptionEnded(subscription, subscription.spuid)
 
-    def _fail_subscription(self, subscription: LiveQuery, error: Exception) -> Failed:
+    def _fail_subscription(self, subscription: LiveQuery, error: Exception) -> SubscriptionFailed:
         self._remove_subscription(subscription)
-        return Failed(subscription, error)
+        return SubscriptionFailed(subscription, error)
 
     def _remove_subscription(self, subscription: LiveQuery) -> None:
-        subscription.state = State.ENDED
-        self._subscriptions.pop(subscription.label, None)
+        subscription.state = SubscriptionState.ENDED
+        self._subscriptions.pop(subscription.wire_alias, None)
         if subscription.spuid is not None:
             self._by_spuid.pop(subscription.spuid, None)
         for collection in (
@@ -487,18 +528,18 @@ class Session:
             self._queued_unsubscribes,
             self._suspended,
         ):
-            collection.pop(subscription.label, None)
-        self._retried.discard(subscription.label)
-        if self.connected:
+            collection.pop(subscription.wire_alias, None)
+        self._retried_with_new_token.discard(subscription.wire_alias)
+        if self.is_connected:
             self._release_request_slot(subscription)
 
 
 def _concerns_replaced_subscription(subscription: LiveQuery, failure: Failure) -> bool:
     """Return whether a failure refers to the old ID of a subscription that has been replaced."""
-    resumed_spuid = subscription.heard.spuid if subscription.heard is not None else None
+    resumed_spuid = subscription.resume_point.spuid if subscription.resume_point is not None else None
     return (
-        subscription.answered
-        and subscription.state is State.WAITING
+        subscription.has_initial_results
+        and subscription.state is SubscriptionState.WAITING
         and failure.spuid not in {None, resumed_spuid}
     )
 

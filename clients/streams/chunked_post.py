@@ -14,7 +14,7 @@ import httptools
 
 from triplewire.broker.errors import BrokerMisbehaved, ConnectionLost
 from triplewire.broker.runtime.tls import client_context
-from triplewire.clients.protocol.flows import Dropped, Reply
+from triplewire.clients.protocol.flows import ConnectionDropped, HttpReply
 
 from .settings import StreamSettings
 
@@ -22,7 +22,7 @@ _MAX_RESPONSE_BYTES = 64 * 1024
 _MAX_RESPONSE_HEADERS = 100
 
 
-class Answered(Exception):
+class EarlyResponse(Exception):
     """The server responded before the request body ended, and will not read the rest."""
 
 
@@ -32,7 +32,7 @@ class ChunkedPost:
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, url: str) -> None:
         self._writer = writer
         self._url = url
-        self._reply = asyncio.ensure_future(_read_response(reader, url))
+        self._response_task = asyncio.ensure_future(_read_response(reader, url))
 
     @classmethod
     async def open(cls, url: str, headers: Mapping[str, str], settings: StreamSettings) -> ChunkedPost:
@@ -63,39 +63,39 @@ class ChunkedPost:
             EarlyResponse: The server has already responded. `finish` returns the response.
             ConnectionLost: The connection broke.
         """
-        if self._reply.done():
-            raise Answered
+        if self._response_task.done():
+            raise EarlyResponse
         self._writer.write(b"%x\r\n%b\r\n" % (len(data), data))
         try:
             await self._writer.drain()
         except ConnectionError as error:
             # The server may have sent a response before it closed the connection.
             with suppress(TimeoutError):
-                await asyncio.wait_for(asyncio.shield(self._reply), 1.0)
-                raise Answered from error
-            raise Dropped(f"the connection to {self._url} broke: {error}") from error
+                await asyncio.wait_for(asyncio.shield(self._response_task), 1.0)
+                raise EarlyResponse from error
+            raise ConnectionDropped(f"the connection to {self._url} broke: {error}") from error
 
-    async def finish(self, timeout_s: float) -> Reply:
+    async def finish(self, timeout_s: float) -> HttpReply:
         """End the request body, unless the server has already responded, and return the response.
 
         Raises:
             ConnectionLost: No response arrived within `timeout_s`.
             BrokerMisbehaved: The response is not HTTP.
         """
-        if not self._reply.done():
+        if not self._response_task.done():
             self._writer.write(b"0\r\n\r\n")
         try:
-            return await asyncio.wait_for(self._reply, timeout_s)
+            return await asyncio.wait_for(self._response_task, timeout_s)
         except TimeoutError as error:
             raise ConnectionLost(f"no response from {self._url} in time") from error
 
     async def close(self) -> None:
         """Close the connection, even if the request is in progress."""
-        self._reply.cancel()
+        self._response_task.cancel()
         # Retrieve the task's exception, or asyncio logs that it was never retrieved.
-        await asyncio.wait([self._reply])
-        if not self._reply.cancelled():
-            self._reply.exception()
+        await asyncio.wait([self._response_task])
+        if not self._response_task.cancelled():
+            self._response_task.exception()
         self._writer.close()
         with suppress(OSError):
             await self._writer.wait_closed()
@@ -107,7 +107,7 @@ class _ResponseCollector:
     def __init__(self) -> None:
         self.headers: dict[str, str] = {}
         self.body = b""
-        self.complete = False
+        self.is_complete = False
 
     def on_header(self, name: bytes, value: bytes) -> None:
         if len(self.headers) < _MAX_RESPONSE_HEADERS:
@@ -117,18 +117,18 @@ class _ResponseCollector:
         self.body = (self.body + body)[:_MAX_RESPONSE_BYTES]
 
     def on_message_complete(self) -> None:
-        self.complete = True
+        self.is_complete = True
 
 
-async def _read_response(reader: asyncio.StreamReader, url: str) -> Reply:
+async def _read_response(reader: asyncio.StreamReader, url: str) -> HttpReply:
     response = _ResponseCollector()
     parser = httptools.HttpResponseParser(response)
     received_bytes = 0
-    while not response.complete:
+    while not response.is_complete:
         try:
             data = await reader.read(_MAX_RESPONSE_BYTES)
         except OSError as error:
-            raise Dropped(f"the connection to {url} broke: {error}") from error
+            raise ConnectionDropped(f"the connection to {url} broke: {error}") from error
         received_bytes += len(data)
         if not data or received_bytes > 2 * _MAX_RESPONSE_BYTES:
             break  # A response without a length ends with the connection.
@@ -137,5 +137,5 @@ async def _read_response(reader: asyncio.StreamReader, url: str) -> Reply:
         except httptools.HttpParserError as error:
             raise BrokerMisbehaved(f"{url} did not speak HTTP: {error}") from error
     if not received_bytes or not parser.get_status_code():
-        raise Dropped(f"{url} closed the connection without a response")
-    return Reply(parser.get_status_code(), response.headers, response.body)
+        raise ConnectionDropped(f"{url} closed the connection without a response")
+    return HttpReply(parser.get_status_code(), response.headers, response.body)

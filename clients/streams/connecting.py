@@ -15,43 +15,49 @@ from typing import Any, TypeAlias
 
 from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost
 from triplewire.broker.runtime.backoff import Backoff
-from triplewire.clients.protocol.authorization import Authorization, Authorize, Token, source_of, token_from
-from triplewire.clients.protocol.flows import Call, Reply, Wait, refused, wait_s
+from triplewire.clients.protocol.authorization import (
+    Authorization,
+    BearerToken,
+    FetchToken,
+    as_token_source,
+    obtain_token,
+)
+from triplewire.clients.protocol.flows import HttpCall, HttpReply, Wait, parse_error_response, retry_delay_s
 
-from .places import REDIRECTS, Places, Trail
+from .servers import REDIRECT_STATUSES, RedirectRoute, StreamServers
 from .settings import StreamSettings
 
-Parameters: TypeAlias = tuple[tuple[str, str], ...]
-ConnectFlow: TypeAlias = Generator[Call | Wait | Authorize, Any, Reply]
+QueryParameters: TypeAlias = tuple[tuple[str, str], ...]
+ConnectFlow: TypeAlias = Generator[HttpCall | Wait | FetchToken, Any, HttpReply]
 
 # Statuses that a single faulty relay can cause.
-_RELAY_SPECIFIC_STATUSES = REDIRECTS | {401, 403, 404}
+_RELAY_SPECIFIC_STATUSES = REDIRECT_STATUSES | {401, 403, 404}
 
 
-class Connector:
+class StreamConnector:
     """Opener of connections to a stream. `resume_parameters` returns the query parameters to resume with at a URL."""
 
     def __init__(  # noqa: PLR0913 - all but two are keywords
         self,
-        servers: Places,
+        servers: StreamServers,
         settings: StreamSettings,
         *,
         backoff: Backoff,
-        begins: Callable[[str], Parameters],
+        resume_parameters: Callable[[str], QueryParameters],
         authorization: Authorization | None,
         compressed: bool,
     ) -> None:
-        self._places = servers
+        self._servers = servers
         self._settings = settings
         self._backoff = backoff
-        self._resume_parameters = begins
-        self._token_source = source_of(authorization)
+        self._resume_parameters = resume_parameters
+        self._token_source = as_token_source(authorization)
         self._accept_encoding = "deflate, identity;q=0.5" if compressed else "identity"
         # Refusals since the last connection, by status: the relay, and whether a tracker redirected to it.
         self._unconfirmed_refusals: dict[int, tuple[str, bool]] = {}
-        self.connected = False  # at least once
+        self.has_connected = False  # at least once
 
-    def opened(self) -> ConnectFlow:
+    def connect(self) -> ConnectFlow:
         """Connect to the first server that accepts, and return the response whose body is the stream.
 
         Raises:
@@ -60,26 +66,26 @@ class Connector:
         """
         while True:
             failures: list[ClientError] = []
-            should_retry = self.connected
+            should_retry = self.has_connected
             was_redirected = False
             retry_after_s = 0.0
-            for route in self._places.trails():
+            for route in self._servers.iter_routes():
                 try:
-                    reply, refusal = yield from self._answer(route)
+                    reply, refusal = yield from self._request_stream(route)
                 except ConnectionLost as error:
-                    self._places.failed(route)
+                    self._servers.record_failure(route)
                     failures.append(error)
-                    should_retry |= route.is_moved  # A working tracker will find another relay.
-                    was_redirected |= route.is_moved
+                    should_retry |= route.was_redirected  # A working tracker will find another relay.
+                    was_redirected |= route.was_redirected
                     continue
-                was_redirected |= route.is_moved
+                was_redirected |= route.was_redirected
                 if refusal is None:
-                    self._places.reached(route)
+                    self._servers.record_success(route)
                     self._unconfirmed_refusals.clear()
-                    self.connected = True
+                    self.has_connected = True
                     return reply
-                self._places.failed(route)
-                if reply.status == 404 and not self._places.is_last(route):
+                self._servers.record_failure(route)
+                if reply.status == 404 and not self._servers.is_last_route(route):
                     continue  # Another server may have the stream.
                 if reply.status < 500 and not self._may_be_relay_specific(reply, route):
                     raise refusal
@@ -87,63 +93,65 @@ class Connector:
                 failures.append(refusal)
                 should_retry = True
                 if "retry-after" in reply.headers:
-                    retry_after_s = max(retry_after_s, wait_s(reply, 0, self._settings))
+                    retry_after_s = max(retry_after_s, retry_delay_s(reply, 0, self._settings))
             if not was_redirected:
-                self._places.avoid_none()
+                self._servers.clear_avoided_relays()
             if not (should_retry and self._settings.reconnect):
                 raise failures[0]
             yield Wait(retry_after_s + self._backoff.next_s())
 
-    def _answer(self, route: Trail) -> Generator[Call | Authorize, Any, tuple[Reply, BrokerRefused | None]]:
+    def _request_stream(
+        self, route: RedirectRoute
+    ) -> Generator[HttpCall | FetchToken, Any, tuple[HttpReply, BrokerRefused | None]]:
         """Request the stream, following redirects and retrying once with a new token after a 401.
 
         Returns:
             The final response, and the error that it represents, or None if it is the stream.
         """
         refused_token: str | None = None
-        refusal: Reply | None = None
+        refusal: HttpReply | None = None
         while True:
-            token = Token(None)
-            if route.shares_token:
-                token = yield from token_from(self._token_source, refused_token)
+            token = BearerToken(None)
+            if route.may_send_token:
+                token = yield from obtain_token(self._token_source, refused_token)
                 if refusal is not None and token.text == refused_token:
-                    return refusal, refused(refusal)
+                    return refusal, parse_error_response(refusal)
             call = self._build_request(route, token)
-            reply: Reply = yield call
-            if reply.status in REDIRECTS:
+            reply: HttpReply = yield call
+            if reply.status in REDIRECT_STATUSES:
                 try:
-                    route.follow(reply, (name for name, _ in call.params))
+                    route.follow_redirect(reply, (name for name, _ in call.params))
                 except BrokerRefused as error:
                     return reply, error
             elif reply.status == 401 and token.text is not None and refusal is None:
                 refusal, refused_token = reply, token.text
             else:
-                return reply, None if 200 <= reply.status < 300 else self._refused(reply, route)
+                return reply, None if 200 <= reply.status < 300 else self._build_refusal(reply, route)
 
-    def _may_be_relay_specific(self, reply: Reply, route: Trail) -> bool:
+    def _may_be_relay_specific(self, reply: HttpReply, route: RedirectRoute) -> bool:
         """Return whether another relay might accept the request that this relay refused."""
         status = reply.status
-        if status == 404 and route.is_moved and self.connected:
+        if status == 404 and route.was_redirected and self.has_connected:
             return True  # The relay has left the stream.
-        if not route.node or status not in _RELAY_SPECIFIC_STATUSES:
+        if not route.relay_id or status not in _RELAY_SPECIFIC_STATUSES:
             return False
-        if status == 401 and not route.shares_token:
+        if status == 401 and not route.may_send_token:
             return False  # No other relay would receive the token either.
-        relay, was_chosen_by_tracker = self._unconfirmed_refusals.get(status, (route.node, False))
-        if relay != route.node or (was_chosen_by_tracker and route.is_moved):
+        relay, was_chosen_by_tracker = self._unconfirmed_refusals.get(status, (route.relay_id, False))
+        if relay != route.relay_id or (was_chosen_by_tracker and route.was_redirected):
             return False
-        self._unconfirmed_refusals[status] = (relay, was_chosen_by_tracker or route.is_moved)
+        self._unconfirmed_refusals[status] = (relay, was_chosen_by_tracker or route.was_redirected)
         return True
 
     @staticmethod
-    def _refused(reply: Reply, route: Trail) -> BrokerRefused:
-        error = refused(reply)
-        if reply.status == 401 and not route.shares_token:
+    def _build_refusal(reply: HttpReply, route: RedirectRoute) -> BrokerRefused:
+        error = parse_error_response(reply)
+        if reply.status == 401 and not route.may_send_token:
             description = f"{error.description}; no token is sent on to {route.url} (trusted_redirects)"
             return BrokerRefused(error.code, error.status, description)
         return error
 
-    def _build_request(self, route: Trail, token: Token) -> Call:
+    def _build_request(self, route: RedirectRoute, token: BearerToken) -> HttpCall:
         headers = {
             "accept": "application/ztreamy-stream, */*;q=0.1",
             "accept-encoding": self._accept_encoding,
@@ -151,5 +159,12 @@ class Connector:
         }
         if token.text is not None:
             headers["authorization"] = f"Bearer {token.text}"
-        params = (*self._resume_parameters(route.url), *self._places.wishes(route))
-        return Call("GET", route.url, params, headers, streamed=True, head_s=self._places.patience_s(route))
+        params = (*self._resume_parameters(route.url), *self._servers.tracker_parameters(route))
+        return HttpCall(
+            "GET",
+            route.url,
+            params,
+            headers,
+            streamed=True,
+            response_timeout_s=self._servers.response_timeout_s(route),
+        )

@@ -14,11 +14,11 @@ from triplewire.broker.wire.items import Item
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import AsyncClosing, Closing
 
-from .addresses import followed_url
-from .driver import AsyncFollowDriver, FollowDriver
-from .following import Following, Gap, Told
+from .driver import AsyncConsumerDriver, ConsumerDriver
+from .following import ConsumerHooks, ConsumerSession, Gap
 from .last_seen import LastSeen, LastSeenFile
 from .settings import StreamSettings
+from .urls import consume_url
 
 
 class _BaseStreamConsumer:
@@ -43,32 +43,32 @@ class _BaseStreamConsumer:
         self._settings = settings or StreamSettings()
         self._transport: Any = transport  # for tests; blocking or async, to match the driver
         endpoint = "compressed" if compressed else "stream"
-        self._following = Following(
-            [followed_url(stream_url, endpoint) for stream_url in (url, *others)],
+        self._session = ConsumerSession(
+            [consume_url(stream_url, endpoint) for stream_url in (url, *others)],
             self._settings,
-            told=Told(tuple(filters), on_gap, on_disconnect, on_reconnect, commands),
+            hooks=ConsumerHooks(tuple(filters), on_gap, on_disconnect, on_reconnect, commands),
             rng=SystemRandom(),
             authorization=authorization,
             last_seen=last_seen,
             state=LastSeenFile(state) if state is not None else None,
             compressed=compressed,
         )
-        self._begin()
+        self._create_driver()
 
-    def _begin(self) -> None:
+    def _create_driver(self) -> None:
         raise NotImplementedError
 
     @property
     def last_seen(self) -> str | None:
         """The ID of the last event that was processed."""
-        return self._following.last_seen
+        return self._session.last_seen
 
     def done(self) -> None:
         """Mark the most recent event as processed.
 
         Requesting the next event does this implicitly. Call `done` if the program may stop or crash before then.
         """
-        self._following.done()
+        self._session.done()
 
 
 class StreamConsumer(_BaseStreamConsumer, Closing):
@@ -105,19 +105,19 @@ class StreamConsumer(_BaseStreamConsumer, Closing):
         ConnectionLost: While iterating: the first connection cannot be opened.
     """
 
-    def _begin(self) -> None:
-        self._driver = FollowDriver(self._settings, self._transport)
+    def _create_driver(self) -> None:
+        self._driver = ConsumerDriver(self._settings, self._transport)
 
     def __iter__(self) -> Generator[Item]:
         for batch in self.batches():
             for event in batch:
-                self._following.gives(event)
+                self._session.mark_delivered(event)
                 yield event
-                self._following.had()
+                self._session.mark_processed()
 
     def batches(self) -> Generator[tuple[Item, ...]]:
         """Yield the events in batches as they arrive. Requesting a batch marks the previous batch as processed."""
-        return self._driver.items(self._following.flow())
+        return self._driver.iter_batches(self._session.flow())
 
     def close(self) -> None:
         """Stop the iteration and close the connection. May be called from any thread."""
@@ -127,19 +127,19 @@ class StreamConsumer(_BaseStreamConsumer, Closing):
 class AsyncStreamConsumer(_BaseStreamConsumer, AsyncClosing):
     """The asyncio version of `StreamConsumer`, for `async with` and `async for`. It takes the same arguments."""
 
-    def _begin(self) -> None:
-        self._driver = AsyncFollowDriver(self._settings, self._transport)
+    def _create_driver(self) -> None:
+        self._driver = AsyncConsumerDriver(self._settings, self._transport)
 
     async def __aiter__(self) -> AsyncGenerator[Item]:
         async for batch in self.batches():
             for event in batch:
-                self._following.gives(event)
+                self._session.mark_delivered(event)
                 yield event
-                self._following.had()
+                self._session.mark_processed()
 
     def batches(self) -> AsyncGenerator[tuple[Item, ...]]:
         """Yield the events in batches as they arrive. Requesting a batch marks the previous batch as processed."""
-        return self._driver.items(self._following.flow())
+        return self._driver.iter_batches(self._session.flow())
 
     async def close(self) -> None:
         """Stop the iteration, even if it runs in another task, and close the connection."""

@@ -17,16 +17,16 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from triplewire.broker.errors import ConnectionLost
-from triplewire.broker.wire.items import Item, encode_item
-from triplewire.clients.protocol.authorization import Authorization, source_of
+from triplewire.broker.wire.items import Item, encode_event
+from triplewire.clients.protocol.authorization import Authorization, as_token_source
 from triplewire.clients.protocol.closing import AsyncClosing, Closing
-from triplewire.clients.protocol.flows import BUSY, Reply, refused, wait_s
+from triplewire.clients.protocol.flows import BUSY_STATUSES, HttpReply, parse_error_response, retry_delay_s
 from triplewire.clients.protocol.loop_thread import LoopThread
 from triplewire.clients.settings import create_backoff
 
-from .addresses import published_url
-from .chunked_post import Answered, ChunkedPost
+from .chunked_post import ChunkedPost, EarlyResponse
 from .settings import StreamSettings
+from .urls import publish_url
 
 # Shared by all blocking publishers of the process.
 _LOOP_THREAD = LoopThread()
@@ -48,56 +48,58 @@ class SendBuffer:
         self._queued_events: deque[bytes] = deque()
         self._posted_events: list[bytes] = []
         self._posted_bytes = 0
-        self.published = 0
-        self.taken = 0
-        self.wanted = 0  # the `acknowledged_count` that a flush waits for
+        self.published_count = 0
+        self.acknowledged_count = 0
+        self.flush_target = 0  # the `acknowledged_count` that a flush waits for
 
     @property
-    def is_crowded(self) -> bool:
+    def is_queue_full(self) -> bool:
         """Whether the queue has reached `waiting_items`."""
         return len(self._queued_events) >= self._max_queued_events
 
     @property
     def is_idle(self) -> bool:
         """Whether all published events have been acknowledged."""
-        return self.published == self.taken
+        return self.published_count == self.acknowledged_count
 
     @property
-    def is_hungry(self) -> bool:
+    def is_queue_empty(self) -> bool:
         """Whether no events are queued for a POST."""
         return not self._queued_events
 
     @property
-    def is_full(self) -> bool:
+    def is_post_full(self) -> bool:
         """Whether the current POST has reached its size limit and must end."""
         return len(self._posted_events) >= self._max_post_events or self._posted_bytes >= self._max_post_bytes
 
     @property
-    def is_asked(self) -> bool:
+    def is_flush_ready(self) -> bool:
         """Whether a flush is waiting and all of its events are in the current POST."""
-        return self.taken < self.wanted <= self.taken + len(self._posted_events)
+        return (
+            self.acknowledged_count < self.flush_target <= self.acknowledged_count + len(self._posted_events)
+        )
 
-    def put(self, encoded_event: bytes) -> None:
+    def enqueue(self, encoded_event: bytes) -> None:
         """Add an encoded event to the queue."""
         self._queued_events.append(encoded_event)
-        self.published += 1
+        self.published_count += 1
 
-    def take(self) -> bytes:
+    def fill_post(self) -> bytes:
         """Move as many queued events as fit into the current POST, and return their bytes."""
         start = len(self._posted_events)
-        while self._queued_events and not self.is_full:
+        while self._queued_events and not self.is_post_full:
             encoded_event = self._queued_events.popleft()
             self._posted_events.append(encoded_event)
             self._posted_bytes += len(encoded_event)
         return b"".join(self._posted_events[start:])
 
-    def again(self) -> bytes:
+    def unacknowledged_data(self) -> bytes:
         """Return the bytes of all events in the current POST, for sending them again."""
         return b"".join(self._posted_events)
 
-    def answered(self) -> None:
+    def acknowledge_post(self) -> None:
         """Drop the events of the current POST, which the server has accepted."""
-        self.taken += len(self._posted_events)
+        self.acknowledged_count += len(self._posted_events)
         self._posted_events.clear()
         self._posted_bytes = 0
 
@@ -119,22 +121,22 @@ class AsyncContinuousPublisher(AsyncClosing):
         self, url: str, *, settings: StreamSettings | None = None, authorization: Authorization | None = None
     ) -> None:
         self._settings = settings or StreamSettings()
-        self._url = published_url(url, "publish-cont")
-        self._token_source = source_of(authorization)
+        self._url = publish_url(url, "publish-cont")
+        self._token_source = as_token_source(authorization)
         self._backoff = create_backoff(self._settings)
         self._send_buffer = SendBuffer(self._settings)
         self._wake_sender = asyncio.Event()  # set for new events and for a flush
         # Notified when the queue shrinks, events are acknowledged, or the sender fails.
         self._progress = asyncio.Condition()
-        self._task: asyncio.Task[None] | None = None
+        self._sender_task: asyncio.Task[None] | None = None
         self._fatal_error: Exception | None = None
-        self._lost: ConnectionLost | None = None
+        self._last_connection_error: ConnectionLost | None = None
         self._refused_token: str | None = None
 
     @property
     def unanswered(self) -> int:
         """The number of published events that the server has not acknowledged yet."""
-        return self._send_buffer.published - self._send_buffer.taken
+        return self._send_buffer.published_count - self._send_buffer.acknowledged_count
 
     async def publish(self, *items: Item) -> None:
         """Queue events for sending in order. Wait while the queue is full.
@@ -142,13 +144,13 @@ class AsyncContinuousPublisher(AsyncClosing):
         Raises:
             BrokerRefused: The server rejected a request. Events published since the last flush may be lost.
         """
-        if self._task is None:
-            self._task = asyncio.ensure_future(self._run_sender())
+        if self._sender_task is None:
+            self._sender_task = asyncio.ensure_future(self._run_sender())
         for event in items:
-            if self._send_buffer.is_crowded:
-                await self._until(lambda: not self._send_buffer.is_crowded)
+            if self._send_buffer.is_queue_full:
+                await self._wait_until(lambda: not self._send_buffer.is_queue_full)
             self._raise_if_failed()
-            self._send_buffer.put(encode_item(event))
+            self._send_buffer.enqueue(encode_event(event))
             self._wake_sender.set()
 
     async def flush(self, timeout_s: float | None = None) -> None:
@@ -158,13 +160,13 @@ class AsyncContinuousPublisher(AsyncClosing):
             BrokerRefused: The server rejected a request.
             ConnectionLost: The timeout expired. The publisher keeps retrying.
         """
-        flush_target = self._send_buffer.wanted = self._send_buffer.published
+        flush_target = self._send_buffer.flush_target = self._send_buffer.published_count
         self._wake_sender.set()
         try:
             async with asyncio.timeout(timeout_s):
-                await self._until(lambda: self._send_buffer.taken >= flush_target)
+                await self._wait_until(lambda: self._send_buffer.acknowledged_count >= flush_target)
         except TimeoutError as error:
-            cause = f": {self._lost}" if self._lost is not None else ""
+            cause = f": {self._last_connection_error}" if self._last_connection_error is not None else ""
             raise ConnectionLost(f"{self.unanswered} events were not acknowledged in time{cause}") from error
         self._raise_if_failed()
 
@@ -180,15 +182,15 @@ class AsyncContinuousPublisher(AsyncClosing):
         try:
             await self.flush(self._settings.timeout_s if timeout_s is None else timeout_s)
         finally:
-            if self._task is not None:
-                self._task.cancel()
-                await asyncio.wait([self._task])
+            if self._sender_task is not None:
+                self._sender_task.cancel()
+                await asyncio.wait([self._sender_task])
 
-    async def _until(self, condition: Callable[[], bool]) -> None:
+    async def _wait_until(self, condition: Callable[[], bool]) -> None:
         async with self._progress:
             await self._progress.wait_for(lambda: condition() or self._fatal_error is not None)
 
-    async def _tell(self) -> None:
+    async def _notify_progress(self) -> None:
         async with self._progress:
             self._progress.notify_all()
 
@@ -205,29 +207,29 @@ class AsyncContinuousPublisher(AsyncClosing):
                 await self._attempt_post()
         except Exception as error:  # noqa: BLE001 - any error is passed on to the callers
             self._fatal_error = error
-            await self._tell()
+            await self._notify_progress()
 
     async def _attempt_post(self) -> None:
         """Send one POST with the unacknowledged and newly queued events, and back off if it fails."""
         try:
             reply = await self._post()
         except ConnectionLost as error:
-            self._lost = error
+            self._last_connection_error = error
             await asyncio.sleep(self._backoff.next_s())
             return
         if reply is None:
             return
         if 200 <= reply.status < 300:
-            self._send_buffer.answered()
+            self._send_buffer.acknowledge_post()
             self._backoff.reset()
-            self._refused_token = self._lost = None
-            await self._tell()
+            self._refused_token = self._last_connection_error = None
+            await self._notify_progress()
             return
-        self._lost = ConnectionLost(str(refused(reply)))
-        retry_after_s = wait_s(reply, 0, self._settings) if "retry-after" in reply.headers else 0.0
+        self._last_connection_error = ConnectionLost(str(parse_error_response(reply)))
+        retry_after_s = retry_delay_s(reply, 0, self._settings) if "retry-after" in reply.headers else 0.0
         await asyncio.sleep(retry_after_s + self._backoff.next_s())
 
-    async def _post(self) -> Reply | None:
+    async def _post(self) -> HttpReply | None:
         """Send one POST and return its response, or None if it should be retried immediately with a new token.
 
         Raises:
@@ -241,7 +243,7 @@ class AsyncContinuousPublisher(AsyncClosing):
             headers["Authorization"] = f"Bearer {token.text}"
         post = await ChunkedPost.open(self._url, headers, self._settings)
         try:
-            with suppress(Answered):
+            with suppress(EarlyResponse):
                 await self._send_body(post)
             reply = await post.finish(self._settings.timeout_s)
         finally:
@@ -249,35 +251,35 @@ class AsyncContinuousPublisher(AsyncClosing):
         if reply.status == 401 and token.text is not None and refused_token is None:
             self._refused_token = token.text
             return None
-        if reply.status < 200 or (300 <= reply.status < 500 and reply.status not in BUSY):
-            raise refused(reply)
+        if reply.status < 200 or (300 <= reply.status < 500 and reply.status not in BUSY_STATUSES):
+            raise parse_error_response(reply)
         return reply
 
     async def _send_body(self, post: ChunkedPost) -> None:
         """Resend the events of a failed attempt, then send new events until the POST must end."""
         loop = asyncio.get_running_loop()
         ends_at = loop.time() + self._settings.post_s
-        data = self._send_buffer.again() + self._send_buffer.take()
+        data = self._send_buffer.unacknowledged_data() + self._send_buffer.fill_post()
         while True:
             if data:
                 await post.send(data)
-                await self._tell()
-            if self._send_buffer.is_full or self._send_buffer.is_asked:
+                await self._notify_progress()
+            if self._send_buffer.is_post_full or self._send_buffer.is_flush_ready:
                 return
             try:
                 async with asyncio.timeout_at(ends_at):
                     await self._wait_for_events()
             except TimeoutError:
                 return
-            data = self._send_buffer.take()
+            data = self._send_buffer.fill_post()
 
     async def _wait_for_events(self) -> None:
         """Wait for an event, and then `buffering_s` for more events unless a flush is waiting."""
         self._wake_sender.clear()
-        while self._send_buffer.is_hungry and not self._send_buffer.is_asked:
+        while self._send_buffer.is_queue_empty and not self._send_buffer.is_flush_ready:
             await self._wake_sender.wait()
             self._wake_sender.clear()
-        if self._send_buffer.wanted <= self._send_buffer.taken:
+        if self._send_buffer.flush_target <= self._send_buffer.acknowledged_count:
             await asyncio.sleep(self._settings.buffering_s)
 
 

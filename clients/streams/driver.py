@@ -19,11 +19,15 @@ import httpx
 
 from triplewire.broker.errors import ClientError
 from triplewire.broker.runtime.tls import client_context
-from triplewire.clients.protocol.authorization import Authorize, Token
-from triplewire.clients.protocol.exchange import reply_of, request_of, translated
-from triplewire.clients.protocol.flows import Call, Reply, Wait
+from triplewire.clients.protocol.authorization import BearerToken, FetchToken
+from triplewire.clients.protocol.flows import HttpCall, HttpReply, Wait
+from triplewire.clients.protocol.http_drivers import (
+    build_httpx_request,
+    convert_httpx_response,
+    translate_httpx_error,
+)
 
-from .following import FollowFlow, Items, Read
+from .following import ConsumerFlow, EventBatch, ReadChunk
 from .settings import StreamSettings
 
 _MAX_ERROR_BODY_BYTES = 64 * 1024
@@ -38,7 +42,7 @@ _MAX_MISSED_HEARTBEATS = 3
 _MIN_IDLE_TIMEOUT_S = 5.0
 
 
-class FollowDriver:
+class ConsumerDriver:
     """Blocking driver of a consumer's flow, with one connection at a time. `transport` is for tests."""
 
     def __init__(self, settings: StreamSettings, transport: httpx.BaseTransport | None = None) -> None:
@@ -55,7 +59,7 @@ class FollowDriver:
             maxlen=_MAX_TRACKED_SOCKETS
         )  # opened by httpcore, newest last
 
-    def items(self, flow: FollowFlow) -> Generator[Items]:
+    def iter_batches(self, flow: ConsumerFlow) -> Generator[EventBatch]:
         """Run the flow and yield its batches of events until it returns or `stop` is called. Its errors propagate."""
         try:
             step = next(flow)
@@ -93,20 +97,22 @@ class FollowDriver:
         self.stop()
         self._http.close()
 
-    def _perform_step(self, step: Call | Wait | Authorize | Read) -> Reply | Token | bytes | None:
+    def _perform_step(
+        self, step: HttpCall | Wait | FetchToken | ReadChunk
+    ) -> HttpReply | BearerToken | bytes | None:
         if isinstance(step, Wait):
             self._stopped.wait(step.seconds)
             return None
-        if isinstance(step, Authorize):
+        if isinstance(step, FetchToken):
             return step.source.token(step.refused)
         try:
-            return self._open(step) if isinstance(step, Call) else next(self._chunks, b"")
+            return self._open_response(step) if isinstance(step, HttpCall) else next(self._chunks, b"")
         except httpx.HTTPError as error:
-            raise translated(error, _step_url(step)) from error
+            raise translate_httpx_error(error, _step_url(step)) from error
 
-    def _open(self, call: Call) -> Reply:
+    def _open_response(self, call: HttpCall) -> HttpReply:
         self._close_response()
-        request = request_of(self._http, call)
+        request = build_httpx_request(self._http, call)
         request.extensions["trace"] = self._track_socket
         response = self._http.send(request, stream=True)
         _set_body_timeout(request, response, call, self._settings)
@@ -115,9 +121,9 @@ class FollowDriver:
         self._chunks = (chunk for chunk in response.iter_raw() if chunk)
         body = b""
         error_body_limit = _ErrorBodyLimit(response, call, self._settings)
-        while error_body_limit.reads(body) and (data := next(self._chunks, b"")):
+        while error_body_limit.allows_more(body) and (data := next(self._chunks, b"")):
             body += data
-        return reply_of(response, body, streamed=True)
+        return convert_httpx_response(response, body, streamed=True)
 
     def _track_socket(self, event: str, info: dict[str, Any]) -> None:
         if event in _SOCKET_OPENED_EVENTS:
@@ -131,7 +137,7 @@ class FollowDriver:
             response.close()
 
 
-class AsyncFollowDriver:
+class AsyncConsumerDriver:
     """Driver of a consumer's flow for asyncio, with one connection at a time. `transport` is for tests."""
 
     def __init__(self, settings: StreamSettings, transport: httpx.AsyncBaseTransport | None = None) -> None:
@@ -145,7 +151,7 @@ class AsyncFollowDriver:
         self._response: httpx.Response | None = None
         self._chunks: AsyncIterator[bytes] | None = None
 
-    async def items(self, flow: FollowFlow) -> AsyncGenerator[Items]:
+    async def iter_batches(self, flow: ConsumerFlow) -> AsyncGenerator[EventBatch]:
         """Run the flow and yield its batches of events until it returns or `close` is called. Its errors propagate."""
         try:
             step = next(flow)
@@ -174,31 +180,33 @@ class AsyncFollowDriver:
         await self._close_response()
         await self._http.aclose()
 
-    async def _perform_step(self, step: Call | Wait | Authorize | Read) -> Reply | Token | bytes | None:
+    async def _perform_step(
+        self, step: HttpCall | Wait | FetchToken | ReadChunk
+    ) -> HttpReply | BearerToken | bytes | None:
         if isinstance(step, Wait):
             with suppress(TimeoutError):
                 await asyncio.wait_for(self._stopped.wait(), step.seconds)
             return None
-        if isinstance(step, Authorize):
+        if isinstance(step, FetchToken):
             return await step.source.token_async(step.refused)
         try:
-            return await self._open(step) if isinstance(step, Call) else await self._next()
+            return await self._open_response(step) if isinstance(step, HttpCall) else await self._read_chunk()
         except httpx.HTTPError as error:
-            raise translated(error, _step_url(step)) from error
+            raise translate_httpx_error(error, _step_url(step)) from error
 
-    async def _open(self, call: Call) -> Reply:
+    async def _open_response(self, call: HttpCall) -> HttpReply:
         await self._close_response()
-        request = request_of(self._http, call)
+        request = build_httpx_request(self._http, call)
         response = await self._http.send(request, stream=True)
         _set_body_timeout(request, response, call, self._settings)
         self._response, self._chunks = response, response.aiter_raw()
         body = b""
         error_body_limit = _ErrorBodyLimit(response, call, self._settings)
-        while error_body_limit.reads(body) and (data := await self._next()):
+        while error_body_limit.allows_more(body) and (data := await self._read_chunk()):
             body += data
-        return reply_of(response, body, streamed=True)
+        return convert_httpx_response(response, body, streamed=True)
 
-    async def _next(self) -> bytes:
+    async def _read_chunk(self) -> bytes:
         assert self._chunks is not None  # a Read comes after a Call
         async for chunk in self._chunks:
             if chunk:
@@ -219,21 +227,21 @@ def _build_timeout(settings: StreamSettings) -> httpx.Timeout:
 class _ErrorBodyLimit:
     """Size and time limit for reading the body of an error response, which might never end."""
 
-    def __init__(self, response: httpx.Response, call: Call, settings: StreamSettings) -> None:
+    def __init__(self, response: httpx.Response, call: HttpCall, settings: StreamSettings) -> None:
         self._is_error = not response.is_success
-        self._until = time.monotonic() + _error_body_timeout_s(call, settings)
+        self._deadline = time.monotonic() + _error_body_timeout_s(call, settings)
 
-    def reads(self, body: bytes) -> bool:
+    def allows_more(self, body: bytes) -> bool:
         """Return whether to continue reading an error response after `body`."""
-        return self._is_error and len(body) < _MAX_ERROR_BODY_BYTES and time.monotonic() < self._until
+        return self._is_error and len(body) < _MAX_ERROR_BODY_BYTES and time.monotonic() < self._deadline
 
 
-def _error_body_timeout_s(call: Call, settings: StreamSettings) -> float:
-    return settings.timeout_s if call.head_s is None else call.head_s
+def _error_body_timeout_s(call: HttpCall, settings: StreamSettings) -> float:
+    return settings.timeout_s if call.response_timeout_s is None else call.response_timeout_s
 
 
 def _set_body_timeout(
-    request: httpx.Request, response: httpx.Response, call: Call, settings: StreamSettings
+    request: httpx.Request, response: httpx.Response, call: HttpCall, settings: StreamSettings
 ) -> None:
     """Set the read timeout for the response body. httpcore takes it from the request when it reads the body."""
     if not response.is_success:
@@ -248,5 +256,5 @@ def _set_body_timeout(
     request.extensions["timeout"]["read"] = idle_timeout_s
 
 
-def _step_url(step: Call | Read) -> str:
-    return step.url if isinstance(step, Call) else str(step.reply.stream.url)
+def _step_url(step: HttpCall | ReadChunk) -> str:
+    return step.url if isinstance(step, HttpCall) else str(step.reply.stream.url)

@@ -26,37 +26,39 @@ from typing import TypeAlias
 from pyoxigraph import Quad, QueryBoolean, Store
 
 from triplewire.broker.errors import UnsupportedMediaType
-from triplewire.broker.wire.item_bodies import iris_of, quads_in
+from triplewire.broker.wire.event_bodies import iter_iris, parse_body_quads
 from triplewire.broker.wire.items import Item
 from triplewire.broker.wire.media import rdf_format
 
-Filter: TypeAlias = Callable[[Item], bool]
+EventPredicate: TypeAlias = Callable[[Item], bool]
 
-NAMES = ("source", "application", "event-type", "vocabulary", "triple", "ask")
-_ANY = re.compile(r"(?<!\S)\*(?!\S)")
+FILTER_NAMES = ("source", "application", "event-type", "vocabulary", "triple", "ask")
+_WILDCARD = re.compile(r"(?<!\S)\*(?!\S)")
 
 
-def from_sources(*source_ids: str) -> Filter:
+def from_sources(*source_ids: str) -> EventPredicate:
     """Return a filter for events with one of the given source IDs."""
     return lambda event: event.source_id in source_ids
 
 
-def of_applications(*application_ids: str) -> Filter:
+def of_applications(*application_ids: str) -> EventPredicate:
     """Return a filter for events with one of the given application IDs."""
     return lambda event: event.application_id in application_ids
 
 
-def of_types(*event_types: str) -> Filter:
+def of_types(*event_types: str) -> EventPredicate:
     """Return a filter for events with one of the given event types."""
     return lambda event: event.event_type in event_types
 
 
-def with_vocabulary(*prefixes: str) -> Filter:
+def with_vocabulary(*prefixes: str) -> EventPredicate:
     """Return a filter for events whose RDF has an IRI, or datatype IRI, that starts with one of `prefixes`."""
-    return lambda event: any(iri.startswith(prefixes) for quad in quads_of(event) for iri in iris_of(quad))
+    return lambda event: any(
+        iri.startswith(prefixes) for quad in event_quads(event) for iri in iter_iris(quad)
+    )
 
 
-def with_triple(pattern: str) -> Filter:
+def with_triple(pattern: str) -> EventPredicate:
     """Return a filter for events that contain a triple matching `pattern`.
 
     The pattern is three terms in SPARQL syntax. `*` matches any term, and a repeated `?x` must match the same term.
@@ -66,7 +68,7 @@ def with_triple(pattern: str) -> Filter:
         ValueError: The pattern is invalid.
     """
     numbers = iter(range(3))
-    terms = _ANY.sub(lambda _: f"?any{next(numbers, 0)}", pattern)
+    terms = _WILDCARD.sub(lambda _: f"?any{next(numbers, 0)}", pattern)
     if any(brace in terms for brace in "{}"):
         raise ValueError(f"not a triple's pattern: {pattern!r}")
     try:
@@ -75,7 +77,7 @@ def with_triple(pattern: str) -> Filter:
         raise ValueError(f"not a triple's pattern, as `* <http://example.org/p> ?v`: {pattern!r}") from error
 
 
-def matching_ask(ask: str) -> Filter:
+def matching_ask(ask: str) -> EventPredicate:
     """Return a filter for events whose RDF, as the default graph, satisfies a SPARQL ASK query.
 
     The query comes from the local user, so its cost is not limited.
@@ -91,7 +93,7 @@ def matching_ask(ask: str) -> Filter:
         raise ValueError("the query must be an ASK")  # noqa: TRY004 - the argument has the right type but a wrong value
 
     def passes(event: Item) -> bool:
-        quads = quads_of(event)
+        quads = event_quads(event)
         if not quads:
             return False
         store = Store()
@@ -101,12 +103,12 @@ def matching_ask(ask: str) -> Filter:
     return passes
 
 
-def any_of(*filters: Filter) -> Filter:
+def any_of(*filters: EventPredicate) -> EventPredicate:
     """Return a filter for events that pass at least one of `filters`. Evaluation stops at the first match."""
     return lambda event: any(passes(event) for passes in filters)
 
 
-def filters_of(parameters: Iterable[tuple[str, str]]) -> list[Filter]:
+def build_filters(parameters: Iterable[tuple[str, str]]) -> list[EventPredicate]:
     """Build filters from (name, value) pairs. Values of the same name are alternatives; all names must match.
 
     Raises:
@@ -114,14 +116,14 @@ def filters_of(parameters: Iterable[tuple[str, str]]) -> list[Filter]:
     """
     by_name: dict[str, list[str]] = {}
     for name, value in parameters:
-        if name not in NAMES:
-            raise ValueError(f"{name!r} is not a filter; choose from {', '.join(NAMES)}")
+        if name not in FILTER_NAMES:
+            raise ValueError(f"{name!r} is not a filter; choose from {', '.join(FILTER_NAMES)}")
         by_name.setdefault(name, []).append(value)
     # Cheap filters come first.
-    return [_filter(name, by_name[name]) for name in NAMES if name in by_name]
+    return [_build_filter(name, by_name[name]) for name in FILTER_NAMES if name in by_name]
 
 
-def _filter(name: str, values: list[str]) -> Filter:
+def _build_filter(name: str, values: list[str]) -> EventPredicate:
     match name:
         case "source":
             return from_sources(*values)
@@ -140,23 +142,23 @@ def _filter(name: str, values: list[str]) -> Filter:
 class _LastParsedEvent(threading.local):
     """Per-thread cache of the last parsed event, so that consecutive filters parse its body only once."""
 
-    item: Item | None = None
+    event: Item | None = None
     quads: tuple[Quad, ...] = ()
 
 
 _LAST_PARSED = _LastParsedEvent()
 
 
-def quads_of(event: Item) -> tuple[Quad, ...]:
+def event_quads(event: Item) -> tuple[Quad, ...]:
     """Return the quads in an event's body, or an empty tuple if the body is not valid RDF or is nested too deeply."""
-    if _LAST_PARSED.item is not event:
-        _LAST_PARSED.quads = _read(event)
-        _LAST_PARSED.item = event
+    if _LAST_PARSED.event is not event:
+        _LAST_PARSED.quads = _parse_quads(event)
+        _LAST_PARSED.event = event
     return _LAST_PARSED.quads
 
 
-def _read(event: Item) -> tuple[Quad, ...]:
+def _parse_quads(event: Item) -> tuple[Quad, ...]:
     try:
-        return quads_in(event.body, rdf_format(event.syntax))
+        return parse_body_quads(event.body, rdf_format(event.syntax))
     except UnsupportedMediaType:
         return ()

@@ -37,18 +37,18 @@ from random import Random
 from typing import Any, TypeAlias
 
 from triplewire.broker.errors import BrokerMisbehaved, ClientError, ConnectionLost
-from triplewire.broker.wire.gap_items import GAP, Missing, missing_of
-from triplewire.broker.wire.item_reader import ItemReader
-from triplewire.broker.wire.items import FOLLOWED, STREAM_FINISHED, TEST_CONNECTION, Item, ItemError
-from triplewire.clients.protocol.authorization import Authorization, Authorize
-from triplewire.clients.protocol.flows import Call, Reply, Wait
+from triplewire.broker.wire.event_reader import EventReader
+from triplewire.broker.wire.gap_markers import GAP_EVENT_TYPE, MissingEvents, parse_gap_marker
+from triplewire.broker.wire.items import CONSUMER_LIMITS, STREAM_FINISHED, TEST_CONNECTION, Item, ItemError
+from triplewire.clients.protocol.authorization import Authorization, FetchToken
+from triplewire.clients.protocol.flows import HttpCall, HttpReply, Wait
 from triplewire.clients.settings import create_backoff
 
-from .connecting import Connector
+from .connecting import StreamConnector
 from .last_seen import LastSeen, LastSeenFile
-from .places import Places
-from .progress import Progress
-from .remembered import elapsed_s
+from .progress import ConsumerProgress
+from .seen_events import monotonic_time_s
+from .servers import StreamServers
 from .settings import StreamSettings
 
 logger = logging.getLogger("triplewire.clients")
@@ -61,10 +61,10 @@ _ZLIB_WINDOW_BITS = {"deflate": zlib.MAX_WBITS, "gzip": 16 + zlib.MAX_WBITS, "x-
 
 
 @dataclass(frozen=True, slots=True)
-class Read:
+class ReadChunk:
     """Flow step that reads the next chunk of a streamed response. The result is b"" at the end."""
 
-    reply: Reply
+    reply: HttpReply
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,16 +79,16 @@ class Gap:
 
     last_seen: str
     first: Item
-    missing: Missing | None = None
+    missing: MissingEvents | None = None
 
 
-Items: TypeAlias = tuple[Item, ...]
-ConsumerStep: TypeAlias = Call | Wait | Authorize | Read | Items
-FollowFlow: TypeAlias = Generator[ConsumerStep, Any, None]
+EventBatch: TypeAlias = tuple[Item, ...]
+ConsumerStep: TypeAlias = HttpCall | Wait | FetchToken | ReadChunk | EventBatch
+ConsumerFlow: TypeAlias = Generator[ConsumerStep, Any, None]
 
 
 @dataclass(frozen=True, slots=True)
-class Told:
+class ConsumerHooks:
     """The application's filters and callbacks. They run on the consumer's thread, and an exception stops the consumer.
 
     `filters` are applied in order until one rejects the event. With `deliver_commands`, source commands and
@@ -100,10 +100,10 @@ class Told:
     on_gap: Callable[[Gap], object] | None = None
     on_disconnect: Callable[[ClientError | None], object] | None = None
     on_reconnect: Callable[[], object] | None = None
-    commands: bool = False
+    deliver_commands: bool = False
 
 
-class Following:
+class ConsumerSession:
     """State of one consumer of one stream, across all of its connections."""
 
     def __init__(  # noqa: PLR0913 - all but two are keywords
@@ -111,13 +111,13 @@ class Following:
         urls: Sequence[str],
         settings: StreamSettings,
         *,
-        told: Told,
+        hooks: ConsumerHooks,
         rng: Random,
         authorization: Authorization | None = None,
         last_seen: str | LastSeen | None = None,
         state: LastSeenFile | None = None,
         compressed: bool = True,
-        clock: Callable[[], float] = elapsed_s,
+        clock: Callable[[], float] = monotonic_time_s,
         wall_clock: Callable[[], float] = time.time,
     ) -> None:
         """Prepare to consume from any of `urls`, starting with the first. A `state` file overrides `last_seen`.
@@ -129,33 +129,33 @@ class Following:
             ValueError: An entry of `settings.trusted_redirects` is not a server URL.
         """
         self._settings = settings
-        self._hooks = told
+        self._hooks = hooks
         self._backoff = create_backoff(settings, rng)
         if isinstance(last_seen, str):
             last_seen = LastSeen(last_seen)
         seen = (state.read() if state is not None else None) or last_seen
-        self._places = Places(urls, settings, seen.relay if seen is not None else None)
-        self._progress = Progress(
-            settings, self._places, seen, state=state, clock=clock, wall_clock=wall_clock
+        self._servers = StreamServers(urls, settings, seen.relay_url if seen is not None else None)
+        self._progress = ConsumerProgress(
+            settings, self._servers, seen, state=state, clock=clock, wall_clock=wall_clock
         )
-        self._connector = Connector(
-            self._places,
+        self._connector = StreamConnector(
+            self._servers,
             settings,
             backoff=self._backoff,
-            begins=self._progress.begins,
+            resume_parameters=self._progress.resume_parameters,
             authorization=authorization,
             compressed=compressed,
         )
         self._relay_misbehaved = False  # A relay sent invalid data, and no new event has arrived since.
-        self._pending: deque[Item] = deque()  # including those that the filters rejected
-        self._given: Item | None = None  # the event that the application is processing
+        self._unprocessed_events: deque[Item] = deque()  # including those that the filters rejected
+        self._delivered_event: Item | None = None  # the event that the application is processing
 
     @property
     def last_seen(self) -> str | None:
         """The ID of the last event that was processed."""
         return self._progress.last_seen
 
-    def flow(self) -> FollowFlow:
+    def flow(self) -> ConsumerFlow:
         """Yield I/O steps and batches of events. Return only if the stream ends and `reconnect` is off.
 
         Raises:
@@ -164,11 +164,11 @@ class Following:
             BrokerMisbehaved: The server, or two such relays, sent something other than events.
             ConnectionLost: The first connection failed, or any connection if `reconnect` is off.
         """
-        self._pending.clear()  # left over from an abandoned iteration
+        self._unprocessed_events.clear()  # left over from an abandoned iteration
         while True:
-            is_reconnect = self._connector.connected
-            reply = yield from self._connector.opened()
-            self._progress.opened(reply)
+            is_reconnect = self._connector.has_connected
+            reply = yield from self._connector.connect()
+            self._progress.on_connected(reply)
             if is_reconnect and self._hooks.on_reconnect is not None:
                 self._hooks.on_reconnect()
             connection_error: ClientError | None = None
@@ -177,96 +177,96 @@ class Following:
             except ConnectionLost as error:
                 connection_error = error
             except BrokerMisbehaved as error:
-                if self._relay_misbehaved or not self._places.is_named:
+                if self._relay_misbehaved or not self._servers.is_chosen_by_tracker:
                     raise
                 self._relay_misbehaved = True
                 connection_error = error
             finally:
-                self._progress.keep()
+                self._progress.save()
             if not self._settings.reconnect:
                 if connection_error is not None:
                     raise connection_error
                 return
-            self._places.lost()
+            self._servers.record_disconnect()
             if self._hooks.on_disconnect is not None:
                 self._hooks.on_disconnect(connection_error)
             yield Wait(self._backoff.next_s())
 
-    def gives(self, event: Item) -> None:
+    def mark_delivered(self, event: Item) -> None:
         """Record that the application is now processing `event` from the current batch."""
-        self._given = event
+        self._delivered_event = event
 
-    def had(self) -> None:
+    def mark_processed(self) -> None:
         """Mark all events up to the last delivered event as processed."""
-        delivered, self._given = self._given, None
-        while delivered is not None and self._pending:
-            event = self._pending.popleft()
+        delivered, self._delivered_event = self._delivered_event, None
+        while delivered is not None and self._unprocessed_events:
+            event = self._unprocessed_events.popleft()
             self._record_processed(event)
             if event is delivered:
                 return
 
     def done(self) -> None:
         """Mark the last delivered event as processed, and save the position to the state file."""
-        self.had()
-        self._progress.keep()
+        self.mark_processed()
+        self._progress.save()
 
-    def _read_stream(self, reply: Reply) -> FollowFlow:
-        reader = ItemReader(FOLLOWED, self._log_invalid_event)
-        decompressor = Decompressor(reply.headers.get("content-encoding", ""))
-        while data := (yield Read(reply)):
+    def _read_stream(self, reply: HttpReply) -> ConsumerFlow:
+        reader = EventReader(CONSUMER_LIMITS, self._log_invalid_event)
+        decompressor = StreamDecompressor(reply.headers.get("content-encoding", ""))
+        while data := (yield ReadChunk(reply)):
             self._backoff.reset()
-            self._progress.came()
-            for chunk in decompressor.pieces(data):
+            self._progress.on_data_received()
+            for chunk in decompressor.decompress(data):
                 try:
                     events = reader.feed(chunk)
                 except ItemError as error:
                     raise self._build_protocol_error(error) from error
                 for part in _split_at_gap_markers(events):
                     if selected := self._select_events(part):
-                        self._given = selected[-1]
+                        self._delivered_event = selected[-1]
                         yield selected
                     self._mark_all_processed()
                 if reader.error is not None:
                     raise self._build_protocol_error(reader.error)
-            self._progress.keep()
+            self._progress.save()
         # An event that was truncated by the end of the connection is sent again.
 
     def _log_invalid_event(self, error: ItemError) -> None:
         """Log and skip an invalid event. Raising would not help, because every reconnect would deliver it again."""
-        logger.warning("skipping an invalid event from %s: %s", self._places.relay, error)
+        logger.warning("skipping an invalid event from %s: %s", self._servers.relay_url, error)
 
     def _build_protocol_error(self, error: ItemError) -> BrokerMisbehaved:
-        return BrokerMisbehaved(f"{self._places.relay} did not send a stream of events: {error}")
+        return BrokerMisbehaved(f"{self._servers.relay_url} did not send a stream of events: {error}")
 
-    def _select_events(self, events: list[Item]) -> Items:
+    def _select_events(self, events: list[Item]) -> EventBatch:
         """Report gaps, add the new events to the unprocessed ones, and return the events to deliver."""
         new_events: dict[str, Item] = {}
         for event in events:
             if event.command in _CONNECTION_COMMANDS:
                 continue
             is_duplicate = event.event_id in self._progress
-            missing = missing_of(event)
+            missing = parse_gap_marker(event)
             if missing is not None:
                 if not is_duplicate and event.event_id not in new_events:
                     self._report_gap(event, missing)
-            elif self._progress.shows_gap(event, had=is_duplicate or event.event_id in new_events):
+            elif self._progress.reveals_gap(event, is_duplicate=is_duplicate or event.event_id in new_events):
                 self._report_gap(event)
             if not is_duplicate:
                 new_events.setdefault(event.event_id, event)
-        self._pending.extend(new_events.values())
+        self._unprocessed_events.extend(new_events.values())
         return tuple(event for event in new_events.values() if self._should_deliver(event))
 
     def _mark_all_processed(self) -> None:
         """Mark all received events as processed."""
-        while self._pending:
-            self._record_processed(self._pending.popleft())
+        while self._unprocessed_events:
+            self._record_processed(self._unprocessed_events.popleft())
 
     def _should_deliver(self, event: Item) -> bool:
-        if event.command is not None or missing_of(event) is not None:
-            return self._hooks.commands
+        if event.command is not None or parse_gap_marker(event) is not None:
+            return self._hooks.deliver_commands
         return all(passes(event) for passes in self._hooks.filters)
 
-    def _report_gap(self, first: Item, missing: Missing | None = None) -> None:
+    def _report_gap(self, first: Item, missing: MissingEvents | None = None) -> None:
         if self._hooks.on_gap is not None:
             self._hooks.on_gap(Gap(self.last_seen or "", first, missing))
 
@@ -282,13 +282,13 @@ def _split_at_gap_markers(events: list[Item]) -> Iterator[list[Item]]:
     """
     start = 0
     for index, event in enumerate(events):
-        if event.event_type == GAP and index > start:
+        if event.event_type == GAP_EVENT_TYPE and index > start:
             yield events[start:index]
             start = index
     yield events[start:]
 
 
-class Decompressor:
+class StreamDecompressor:
     """Incremental decoder for the Content-Encoding of a response that never ends.
 
     The server may send flushed blocks from several compressors after one header. To zlib that is a single
@@ -308,7 +308,7 @@ class Decompressor:
         self._inflater = None if self._window_bits is None else zlib.decompressobj(self._window_bits)
         self._has_input = False
 
-    def pieces(self, data: bytes) -> Iterator[bytes]:
+    def decompress(self, data: bytes) -> Iterator[bytes]:
         """Yield the decompressed data in chunks of at most 256 KiB, which bounds the memory that a small input can use.
 
         Raises:

@@ -27,10 +27,10 @@ class LastSeen:
         published_at: Unix time at or before which the last event was published, if known.
     """
 
-    last: str
-    before: str | None = None
-    relay: str | None = None
-    at: float | None = None
+    last_id: str
+    previous_id: str | None = None
+    relay_url: str | None = None
+    published_at: float | None = None
 
 
 class LastSeenFile:
@@ -69,12 +69,15 @@ class LastSeenFile:
             raise ClientError(f"{self.path}: expected a consumer's state file with the last event's ID")
         return LastSeen(last, before, relay, at)
 
-    def keep(self, position: LastSeen) -> None:
+    def save(self, position: LastSeen) -> None:
         """Replace the saved position."""
-        document: dict[str, str | float | None] = {"last_seen": position.last, "before": position.before}
-        if position.relay is not None:
-            document["relay"] = position.relay
-        if position.at is not None:
-            document["at"] = position.at
+        document: dict[str, str | float | None] = {
+            "last_seen": position.last_id,
+            "before": position.previous_id,
+        }
+        if position.relay_url is not None:
+            document["relay"] = position.relay_url
+        if position.published_at is not None:
+            document["at"] = position.published_at
         text = json.dumps(document)
         write_atomically(self.path, f"{text}\n".encode(), private=True, sync=False)

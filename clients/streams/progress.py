@@ -14,14 +14,14 @@ from dataclasses import replace
 from datetime import datetime
 from urllib.parse import unquote
 
-from triplewire.broker.wire.gap_items import missing_of
+from triplewire.broker.wire.gap_markers import parse_gap_marker
 from triplewire.broker.wire.items import Item
-from triplewire.clients.protocol.flows import Reply
+from triplewire.clients.protocol.flows import HttpReply
 
-from .connecting import Parameters
+from .connecting import QueryParameters
 from .last_seen import LastSeen, LastSeenFile
-from .places import Places
-from .remembered import Beginning, SeenItems, elapsed_s
+from .seen_events import RelayResumePoint, SeenEvents, monotonic_time_s
+from .servers import StreamServers
 from .settings import StreamSettings
 
 # Seconds of overlap that the server covers. Present only if the server has the `last-seen` event.
@@ -33,7 +33,7 @@ _OVERLAP_ROUNDING_S = 0.001  # The header has millisecond precision.
 _MAX_AWAY_S = 999_999_999  # The protocol allows nine digits.
 
 
-class Progress:
+class ConsumerProgress:
     """The position of one consumer in a stream, with the state needed to detect gaps.
 
     `position` is where a previous process stopped, and `state` the file to save it in. `clock` returns
@@ -44,24 +44,24 @@ class Progress:
     def __init__(  # noqa: PLR0913 - all but three are keywords
         self,
         settings: StreamSettings,
-        servers: Places,
+        servers: StreamServers,
         position: LastSeen | None,
         *,
         state: LastSeenFile | None = None,
-        clock: Callable[[], float] = elapsed_s,
+        clock: Callable[[], float] = monotonic_time_s,
         wall_clock: Callable[[], float] = time.time,
     ) -> None:
         self._overlap_s = settings.overlap_s
-        self._places = servers
+        self._servers = servers
         self._state_file = state
         self._wall_clock = wall_clock
-        self._position = self._kept = position
-        previous_ids = filter(None, (position.before, position.last)) if position is not None else ()
-        self._seen_events = SeenItems(settings.remembered_ids, clock, previous_ids, self._position_age_s())
+        self._position = self._saved_position = position
+        previous_ids = filter(None, (position.previous_id, position.last_id)) if position is not None else ()
+        self._seen_events = SeenEvents(settings.remembered_ids, clock, previous_ids, self._position_age_s())
         self._received_at = math.inf  # Unix time of the current chunk
         self._publisher_clock_skew_s = 0.0  # lower bound of how far a publisher's clock is ahead
-        self._asked: str | None = None  # `last-seen` of the current connection
-        self._resume_point: Beginning | None = None
+        self._requested_event_id: str | None = None  # `last-seen` of the current connection
+        self._resume_point: RelayResumePoint | None = None
         self._first_event_may_follow_gap = False
         self._origins_outside_overlap: set[str] = set()  # Their first event may also follow a gap.
 
@@ -72,37 +72,43 @@ class Progress:
     @property
     def last_seen(self) -> str | None:
         """The ID of the last event that was processed."""
-        return self._position.last if self._position is not None else None
+        return self._position.last_id if self._position is not None else None
 
-    def begins(self, url: str) -> Parameters:
+    def resume_parameters(self, url: str) -> QueryParameters:
         """Return the query parameters for resuming at `url`, with an overlap if the order of events may differ there."""
-        position, servers = self._position, self._places
-        self._asked = self._resume_point = None
+        position, servers = self._position, self._servers
+        self._requested_event_id = self._resume_point = None
         if position is None:
             return ()
-        is_other_relay = servers.relay is not None and url != servers.relay
-        resume_point = self._seen_events.beginning(self._overlap_s) if servers.are_several else None
+        is_other_relay = servers.relay_url is not None and url != servers.relay_url
+        resume_point = (
+            self._seen_events.choose_resume_point(self._overlap_s) if servers.has_several_servers else None
+        )
         self._resume_point = resume_point
-        self._asked = resume_point.event_id if resume_point is not None else position.before or position.last
+        self._requested_event_id = (
+            resume_point.event_id if resume_point is not None else position.previous_id or position.last_id
+        )
         if resume_point is None and not is_other_relay:
-            return (("last-seen", self._asked),)
+            return (("last-seen", self._requested_event_id),)
         overlap_s = self._overlap_s if resume_point is None else resume_point.overlap_s
         age_s = self._seen_events.age_s(resume_point)
         # The same relay has evicted an event that it does not know, so its whole history is newer and is needed.
         should_send_away = is_other_relay and age_s <= _MAX_AWAY_S
         return (
-            ("last-seen", self._asked),
+            ("last-seen", self._requested_event_id),
             ("overlap", f"{overlap_s:.3f}".rstrip("0").rstrip(".")),
             *([("away", str(math.ceil(age_s)))] if should_send_away else []),
         )
 
-    def opened(self, reply: Reply) -> None:
+    def on_connected(self, reply: HttpReply) -> None:
         """Record a new connection that was opened with the most recent `resume_parameters`."""
         last_position, resume_point = self._position, self._resume_point
         overlap_header = reply.headers.get(_OVERLAP_HEADER)
         # If the server knows the `last-seen` event, it also has all later events.
         self._first_event_may_follow_gap = (
-            last_position is not None and self._asked != last_position.last and overlap_header is None
+            last_position is not None
+            and self._requested_event_id != last_position.last_id
+            and overlap_header is None
         )
         self._origins_outside_overlap.clear()
         if (
@@ -112,48 +118,52 @@ class Progress:
         ):
             covered_s = float(overlap_header) + _OVERLAP_ROUNDING_S
             if covered_s < resume_point.overlap_s:
-                self._origins_outside_overlap = self._seen_events.silent(resume_point.at - covered_s)
-        self._seen_events.opened(self._seen_events.age_s(resume_point) if last_position is not None else None)
+                self._origins_outside_overlap = self._seen_events.idle_origins(
+                    resume_point.received_at - covered_s
+                )
+        self._seen_events.on_connected(
+            self._seen_events.age_s(resume_point) if last_position is not None else None
+        )
         position_header = reply.headers.get(_POSITION_HEADER)
         # Another relay would not know this position, and would send its whole history.
-        if last_position is None and position_header and not self._places.are_several:
+        if last_position is None and position_header and not self._servers.has_several_servers:
             self._position = LastSeen(unquote(position_header))
 
-    def came(self) -> None:
+    def on_data_received(self) -> None:
         """Record the arrival time of the events that are added next."""
-        self._seen_events.came()
+        self._seen_events.on_data_received()
         self._received_at = self._wall_clock()
 
-    def shows_gap(self, event: Item, *, had: bool) -> bool:
+    def reveals_gap(self, event: Item, *, is_duplicate: bool) -> bool:
         """Return whether events may be missing before `event`. Must be called for every event except gap markers."""
         first_may_follow_gap, self._first_event_may_follow_gap = self._first_event_may_follow_gap, False
         origin = _event_origin(event)
         is_outside_overlap = origin in self._origins_outside_overlap
         self._origins_outside_overlap.discard(origin)
-        return not had and (first_may_follow_gap or is_outside_overlap)
+        return not is_duplicate and (first_may_follow_gap or is_outside_overlap)
 
     def add(self, event: Item) -> None:
         """Record an event as processed."""
-        if missing_of(event) is not None:
+        if parse_gap_marker(event) is not None:
             self._seen_events.add_marker(event.event_id)  # Not a position: another relay may have no gap.
             return
         self._seen_events.add(event.event_id, _event_origin(event), self._delivery_delay_s(event))
         if event.command is None and self.last_seen != event.event_id:
-            relay = self._places.relay if self._places.are_several else None
+            relay = self._servers.relay_url if self._servers.has_several_servers else None
             self._position = LastSeen(event.event_id, self.last_seen, relay)
 
-    def keep(self) -> None:
+    def save(self) -> None:
         """Write the position to the state file if it has changed."""
         position = self._position
-        if self._state_file is not None and position is not None and position != self._kept:
-            age_s = self._seen_events.age_s() if position.relay is not None else math.inf
+        if self._state_file is not None and position is not None and position != self._saved_position:
+            age_s = self._seen_events.age_s() if position.relay_url is not None else math.inf
             timestamp = round(self._wall_clock() - age_s, 3) if math.isfinite(age_s) else None
-            self._state_file.keep(replace(position, at=timestamp))
-            self._kept = position
+            self._state_file.save(replace(position, published_at=timestamp))
+            self._saved_position = position
 
     def _delivery_delay_s(self, event: Item) -> float:
         """Return the time from an event's timestamp to its arrival, or infinity if it has no timestamp."""
-        published = published_at(event)
+        published = parse_event_timestamp(event)
         if published is None:
             return math.inf
         delay_s = self._received_at - published
@@ -162,12 +172,12 @@ class Progress:
 
     def _position_age_s(self) -> float:
         """Return the age of the position that a previous process saved, or infinity if it is unknown."""
-        timestamp = self._position.at if self._position is not None else None
+        timestamp = self._position.published_at if self._position is not None else None
         age_s = self._wall_clock() - timestamp if timestamp is not None else math.inf
         return age_s if age_s >= 0 else math.inf  # Negative if the clock was set back.
 
 
-def published_at(event: Item) -> float | None:
+def parse_event_timestamp(event: Item) -> float | None:
     """Return an event's Timestamp as Unix time by the publisher's clock, or None if it is missing or invalid."""
     try:
         timestamp = datetime.fromisoformat(event.timestamp or "")

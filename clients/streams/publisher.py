@@ -13,21 +13,21 @@ from collections.abc import Iterable, Iterator, Sequence
 
 import httpx
 
-from triplewire.broker.wire.item_json import encode_array
-from triplewire.broker.wire.items import Item, encode_item
+from triplewire.broker.wire.event_json import encode_array
+from triplewire.broker.wire.items import Item, encode_event
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import AsyncClosing, Closing
-from triplewire.clients.protocol.exchange import AsyncHttpDriver, HttpDriver
-from triplewire.clients.protocol.flows import Call, Flow, Flows
+from triplewire.clients.protocol.flows import Flow, HttpCall, HttpFlows
+from triplewire.clients.protocol.http_drivers import AsyncHttpDriver, HttpDriver
 
-from .addresses import published_url
 from .settings import StreamSettings
+from .urls import publish_url
 
 EVENT_MEDIA_TYPE = "application/ztreamy-event"
 _ACCEPT_HEADER = "application/json, */*;q=0.1"
 
 
-class PublishFlows(Flows):
+class PublishFlows(HttpFlows):
     """Factory of the I/O-free flows that publish events. `as_json` selects JSON, and `compressed` gzip."""
 
     def __init__(
@@ -51,27 +51,27 @@ class PublishFlows(Flows):
             BrokerRefused: A request was rejected, and no later request was sent.
             ConnectionLost: A request may or may not have been accepted.
         """
-        for batch in batches(events, self._max_post_events, self._max_post_bytes):
-            yield from self.exchange(self._build_request(url, batch), _ACCEPT_HEADER)
+        for batch in split_into_batches(events, self._max_post_events, self._max_post_bytes):
+            yield from self.request_or_raise(self._build_request(url, batch), _ACCEPT_HEADER)
 
-    def _build_request(self, url: str, events: Sequence[Item]) -> Call:
+    def _build_request(self, url: str, events: Sequence[Item]) -> HttpCall:
         if self._as_json:
             body, media_type = encode_array(events), "application/json"
         else:
-            body, media_type = b"".join(map(encode_item, events)), EVENT_MEDIA_TYPE
+            body, media_type = b"".join(map(encode_event, events)), EVENT_MEDIA_TYPE
         headers = {"content-type": media_type}
         if self._compressed:
             body = gzip.compress(body, 6, mtime=0)
             headers["content-encoding"] = "gzip"
-        return Call("POST", url, (), headers, body, safe=True)
+        return HttpCall("POST", url, (), headers, body, is_repeatable=True)
 
 
-def batches(events: Iterable[Item], max_events: int, max_bytes: int) -> Iterator[list[Item]]:
+def split_into_batches(events: Iterable[Item], max_events: int, max_bytes: int) -> Iterator[list[Item]]:
     """Split events, in order, into batches of at most `max_events` and `max_bytes`. A larger event is its own batch."""
     batch: list[Item] = []
     size = 0
     for event in events:
-        length = len(encode_item(event))
+        length = len(encode_event(event))
         if batch and (len(batch) >= max_events or size + length > max_bytes):
             yield batch
             batch, size = [], 0
@@ -104,7 +104,7 @@ class StreamPublisher(Closing):
         transport: httpx.BaseTransport | None = None,
     ) -> None:
         settings = settings or StreamSettings()
-        self._url = published_url(url)
+        self._url = publish_url(url)
         self._flows = PublishFlows(settings, authorization, as_json=as_json, compressed=compressed)
         self._driver = HttpDriver(settings, transport=transport)
 
@@ -139,7 +139,7 @@ class AsyncStreamPublisher(AsyncClosing):
         transport: httpx.AsyncBaseTransport | None = None,
     ) -> None:
         settings = settings or StreamSettings()
-        self._url = published_url(url)
+        self._url = publish_url(url)
         self._flows = PublishFlows(settings, authorization, as_json=as_json, compressed=compressed)
         self._driver = AsyncHttpDriver(settings, transport=transport)
 

@@ -16,14 +16,19 @@ import click
 from pyoxigraph import NamedNode
 
 from triplewire.broker.errors import ClientError
-from triplewire.conf.brokers import broker_options, overrides, run, until_stopped
+from triplewire.conf.command_line import (
+    broker_options,
+    build_broker_overrides,
+    run_command,
+    run_until_stopped,
+)
 from triplewire.jsap import Profile
 
-from .all_to_all import all_to_all
-from .client import Client
-from .messages import Listener, Message
+from .all_to_all import run_all_to_all
+from .client import ChatClient
+from .messages import ChatListener, ChatMessage
 
-SHIPPED = Path(__file__).with_name("chat.jsap")
+BUNDLED_PROFILE = Path(__file__).with_name("chat.jsap")
 USAGE_HINT = "write `name: text` to send, /users to see who is there, /leave to unregister; Ctrl-D ends and stays registered"
 
 
@@ -48,50 +53,52 @@ def chat(
 
     Without --name, the exit code is 1 if a message or an event is missing or duplicated.
     """
-    profile = Profile.load(broker["jsap"] or SHIPPED, overrides=overrides(broker["url"], broker["ws"]))
+    profile = Profile.load(
+        broker["jsap"] or BUNDLED_PROFILE, overrides=build_broker_overrides(broker["url"], broker["ws"])
+    )
     if name is not None:
         if clients is not None or messages is not None:
             raise click.UsageError("--name is for one user, --clients and --messages are for many")
-        return until_stopped(run_interactive_chat(profile, name))
+        return run_until_stopped(run_interactive_chat(profile, name))
     clients = clients or profile.extended.get("clients", 10)
     messages = messages or profile.extended.get("messages", 10)
-    return until_stopped(_run_benchmark(profile, clients, messages, patience))
+    return run_until_stopped(_run_benchmark(profile, clients, messages, patience))
 
 
 async def _run_benchmark(profile: Profile, clients: int, messages: int, idle_timeout_s: float) -> int:
     started_at = time.monotonic()
-    totals = await all_to_all(profile, clients, messages, patience_s=idle_timeout_s)
+    totals = await run_all_to_all(profile, clients, messages, idle_timeout_s=idle_timeout_s)
     message_count = clients * (clients - 1) * messages
     print(f"{clients} users, {messages} messages from each to every other: {message_count} in all")
-    print(*totals.lines(), f"{'seconds':<10}{time.monotonic() - started_at:.1f}", sep="\n")
+    print(*totals.format_lines(), f"{'seconds':<10}{time.monotonic() - started_at:.1f}", sep="\n")
     return 0 if totals.is_complete(message_count) else 1
 
 
-class ConsoleListener(Listener):
+class ConsoleListener(ChatListener):
     """Listener that prints incoming messages, delivery receipts and errors."""
 
-    def say(self, line: str) -> None:
+    def print_line(self, line: str) -> None:
         """Print a line and flush standard output."""
         print(line, flush=True)
 
-    def on_message(self, message: Message) -> None:
+    def on_message(self, message: ChatMessage) -> None:
         """Print an incoming message with its sender's name."""
-        self.say(f"{message.name}: {message.text}")
+        self.print_line(f"{message.sender_name}: {message.text}")
 
     def on_delivered(self, _: NamedNode) -> None:
         """Print a delivery receipt."""
-        self.say("(delivered)")
+        self.print_line("(delivered)")
 
     def on_error(self, error: Exception) -> None:
         """Print an agent's error."""
-        self.say(f"! {error}")
+        self.print_line(f"! {error}")
 
 
 async def run_interactive_chat(profile: Profile, name: str) -> int:
     """Chat as one user until standard input ends or the user types /leave, and return the exit code."""
     console = ConsoleListener()
-    async with Client(profile, name, console) as client:
-        console.say(f"{name} is here; {USAGE_HINT}")
+    async with ChatClient(profile, name, console) as client:
+        console.print_line(f"{name} is here; {USAGE_HINT}")
         async for line in _read_lines(sys.stdin):
             if line == "/leave":
                 await client.leave()
@@ -120,21 +127,21 @@ async def _read_lines(file: IO[str]) -> AsyncIterator[str]:
         yield line
 
 
-async def _handle_input_line(client: Client, line: str, console: ConsoleListener) -> None:
+async def _handle_input_line(client: ChatClient, line: str, console: ConsoleListener) -> None:
     if not line:
         return
-    users = await client.users()
+    users = await client.fetch_users()
     if line == "/users":
-        console.say(", ".join(sorted(users)))
+        console.print_line(", ".join(sorted(users)))
         return
     name, colon, message_text = (part.strip() for part in line.partition(":"))
     if not colon:
-        console.say(USAGE_HINT)
+        console.print_line(USAGE_HINT)
     elif name not in users:
-        console.say(f"! nobody is called {name!r}; there are {', '.join(sorted(users))}")
+        console.print_line(f"! nobody is called {name!r}; there are {', '.join(sorted(users))}")
     else:
-        await client.say(users[name], message_text)
+        await client.send_message(users[name], message_text)
 
 
 if __name__ == "__main__":
-    sys.exit(run(chat, "triplewire.conf.chat"))
+    sys.exit(run_command(chat, "triplewire.conf.chat"))

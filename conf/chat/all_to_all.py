@@ -13,8 +13,8 @@ from pyoxigraph import NamedNode
 
 from triplewire.clients import ClientSettings
 
-from .client import Client
-from .messages import Listener, Message
+from .client import ChatClient
+from .messages import ChatListener, ChatMessage
 
 if TYPE_CHECKING:
     from triplewire.jsap import Profile
@@ -25,7 +25,7 @@ NOTIFICATIONS_PER_MESSAGE = 4
 
 
 @dataclass(slots=True)
-class Totals:
+class ChatTotals:
     """Message, notification and error counts, summed over all chat clients."""
 
     sent: int = 0
@@ -38,7 +38,7 @@ class Totals:
 
     def is_complete(self, messages: int) -> bool:
         """Return whether the counts are exactly those expected for the given number of messages."""
-        expected = Totals(
+        expected = ChatTotals(
             sent=messages,
             received=messages,
             delivered=messages,
@@ -48,23 +48,23 @@ class Totals:
         )
         return self == expected
 
-    def lines(self) -> list[str]:
+    def format_lines(self) -> list[str]:
         """Format each count as a line of the benchmark report."""
         return [f"{field.name:<10}{getattr(self, field.name)}" for field in fields(self)]
 
 
-class Tally(Listener):
+class CountingListener(ChatListener):
     """Listener that counts the events of all chat clients."""
 
     def __init__(self) -> None:
-        self.totals = Totals()
-        self.moved = asyncio.Event()
+        self.totals = ChatTotals()
+        self.progress_made = asyncio.Event()
 
-    def on_message(self, _: Message) -> None:
+    def on_message(self, _: ChatMessage) -> None:
         """Count a message that reached its recipient."""
         self.totals.received += 1
 
-    def on_known(self, _: NamedNode) -> None:
+    def on_receipt_seen(self, _: NamedNode) -> None:
         """Count a message whose recipient has learned that the sender saw the receipt."""
         self.totals.known += 1
 
@@ -75,38 +75,38 @@ class Tally(Listener):
     def on_removed(self, _: NamedNode) -> None:
         """Count a message that was deleted from the store."""
         self.totals.removed += 1
-        self.moved.set()
+        self.progress_made.set()
 
     def on_event(self) -> None:
         """Count a notification from the broker."""
         self.totals.events += 1
-        self.moved.set()
+        self.progress_made.set()
 
     def on_error(self, _: Exception) -> None:
         """Count an agent's error."""
         self.totals.errors += 1
-        self.moved.set()
+        self.progress_made.set()
 
-    async def comes_to(self, condition: Callable[[Totals], bool], idle_timeout_s: float) -> bool:
+    async def wait_until(self, condition: Callable[[ChatTotals], bool], idle_timeout_s: float) -> bool:
         """Wait until the totals satisfy `condition`; return False after `idle_timeout_s` without progress."""
         while not condition(self.totals):
-            self.moved.clear()
+            self.progress_made.clear()
             try:
                 async with asyncio.timeout(idle_timeout_s):
-                    await self.moved.wait()
+                    await self.progress_made.wait()
             except TimeoutError:
                 return condition(self.totals)
         return True
 
 
-async def all_to_all(
+async def run_all_to_all(
     profile: Profile,
     clients: int,
     messages: int,
     *,
-    patience_s: float = 30.0,
+    idle_timeout_s: float = 30.0,
     settings: ClientSettings | None = None,
-) -> Totals:
+) -> ChatTotals:
     """Send `messages` messages from every user to every other user, and return the totals.
 
     Returns when all messages are delivered and removed, or after `idle_timeout_s` without progress. User names are
@@ -116,15 +116,15 @@ async def all_to_all(
         ClientError: The broker is unreachable or rejects a request.
     """
     run_id = uuid.uuid4().hex[:8]
-    listener = Tally()
+    listener = CountingListener()
     async with AsyncExitStack() as stack:
         users = [
-            await stack.enter_async_context(Client(profile, f"{run_id}-{number}", listener, settings))
+            await stack.enter_async_context(ChatClient(profile, f"{run_id}-{number}", listener, settings))
             for number in range(clients)
         ]
         await _gather_or_cancel([_send_to_all_others(user, users, messages, listener) for user in users])
         message_count = clients * (clients - 1) * messages
-        await listener.comes_to(lambda totals: totals.is_complete(message_count), patience_s)
+        await listener.wait_until(lambda totals: totals.is_complete(message_count), idle_timeout_s)
         # Copy the totals first: unregistering removes any remaining messages from the results, which causes more
         # events.
         final_totals = replace(listener.totals)
@@ -144,9 +144,13 @@ async def _gather_or_cancel(coroutines: Sequence[Coroutine[Any, Any, None]]) -> 
         await asyncio.gather(*tasks, return_exceptions=True)
 
 
-async def _send_to_all_others(user: Client, users: Sequence[Client], messages: int, listener: Tally) -> None:
+async def _send_to_all_others(
+    user: ChatClient, users: Sequence[ChatClient], messages: int, listener: CountingListener
+) -> None:
     for number in range(messages):
         for recipient in users:
             if recipient is not user:
-                await user.say(recipient.user, f"message {number} from {user.name} to {recipient.name}")
+                await user.send_message(
+                    recipient.user, f"message {number} from {user.name} to {recipient.name}"
+                )
                 listener.totals.sent += 1

@@ -19,30 +19,30 @@ from triplewire.clients import (
     solutions_of,
 )
 from triplewire.clients.protocol.closing import AsyncClosing
-from triplewire.clients.solutions import solutions
-from triplewire.conf.persistence import persistently
+from triplewire.clients.solutions import rows_to_solutions
+from triplewire.conf.retries import retry_update
 
-from .messages import Answer, Listener, Message, iri, text
+from .messages import ChatListener, ChatMessage, MessageTracker, require_iri, require_text
 
 if TYPE_CHECKING:
     from triplewire.jsap import Profile
 
 
-class Client(AsyncClosing):
+class ChatClient(AsyncClosing):
     """Chat client for one user. `async with` joins the chat and closes the connections on exit."""
 
     def __init__(
         self,
         profile: Profile,
         name: str,
-        listener: Listener | None = None,
+        listener: ChatListener | None = None,
         settings: ClientSettings | None = None,
     ) -> None:
         self.name = name
         self._user: NamedNode | None = None
-        listener = listener or Listener()
+        listener = listener or ChatListener()
         self._sender = AsyncProducer(profile, "SEND", settings=settings)
-        self._receiver = Receiver(profile, listener, settings)
+        self._receiver = MessageReceiver(profile, listener, settings)
         self._remover = MessageRemover(profile, listener, settings)
         self._registry = AsyncGenericClient(profile, settings=settings)
 
@@ -59,20 +59,20 @@ class Client(AsyncClosing):
             ClientError: The broker is unreachable or rejects a request.
         """
         await self._registry.update("REGISTER_USER", userName=self.name)
-        users = await self.users()
+        users = await self.fetch_users()
         if self.name not in users:
             raise BrokerMisbehaved(f"{self.name} was registered, but is not among the users")
         self._user = users[self.name]
         await self._receiver.subscribe(receiver=self._user)
         await self._remover.subscribe(sender=self._user)
 
-    async def users(self) -> dict[str, NamedNode]:
+    async def fetch_users(self) -> dict[str, NamedNode]:
         """Return the IRIs of all registered users, by user name."""
         results = await self._registry.query("USERS")
         assert isinstance(results, Bindings)  # USERS is a SELECT
-        return {text(row, "userName"): iri(row, "user") for row in solutions_of(results)}
+        return {require_text(row, "userName"): require_iri(row, "user") for row in solutions_of(results)}
 
-    async def say(self, receiver: NamedNode, message_text: str) -> None:
+    async def send_message(self, receiver: NamedNode, message_text: str) -> None:
         """Send a message to a registered user. Nothing is sent to an unregistered user.
 
         Raises:
@@ -109,12 +109,12 @@ class _MessageAggregator(AsyncAggregator):
         profile: Profile,
         query_id: str,
         update_id: str,
-        listener: Listener,
+        listener: ChatListener,
         settings: ClientSettings | None,
     ) -> None:
         super().__init__(profile, query_id, update_id, settings=settings)
         self._listener = listener
-        self._messages = Answer()
+        self._messages = MessageTracker()
         self._stopping = asyncio.Event()
 
     async def on_first_results(self, rows: list[Solution]) -> None:
@@ -125,16 +125,16 @@ class _MessageAggregator(AsyncAggregator):
         """Process added rows before removed rows, so that renaming a sender does not make its messages vanish."""
         self._listener.on_event()
         delta = notification.delta
-        await self._process_added_rows(solutions(delta.vars, delta.added.elements()))
-        for message in self._messages.removed(solutions(delta.vars, delta.removed.elements())):
-            self.vanished(message)
+        await self._process_added_rows(rows_to_solutions(delta.vars, delta.added.elements()))
+        for message in self._messages.remove_rows(rows_to_solutions(delta.vars, delta.removed.elements())):
+            self.on_message_vanished(message)
 
     async def _process_added_rows(self, rows: list[Solution]) -> None:
         """Run the update for each new message in turn. The next notification waits until all updates are done."""
-        for row in self._messages.added(rows):
-            self.appeared(row)
-            update = partial(self.update, message=iri(row, "message"))
-            await persistently(update, self._settings, self._stopping)
+        for row in self._messages.add_rows(rows):
+            self.on_message_appeared(row)
+            update = partial(self.update, message=require_iri(row, "message"))
+            await retry_update(update, self._settings, self._stopping)
 
     def on_error(self, error: Exception) -> None:
         """Pass an error of the agent or the broker to the listener."""
@@ -145,38 +145,42 @@ class _MessageAggregator(AsyncAggregator):
         self._stopping.set()
         await super().close()
 
-    def appeared(self, row: Solution) -> None:
+    def on_message_appeared(self, row: Solution) -> None:
         """Handle a message that has entered the query results."""
 
-    def vanished(self, message: NamedNode) -> None:
+    def on_message_vanished(self, message: NamedNode) -> None:
         """Handle a message that has left the query results."""
 
 
-class Receiver(_MessageAggregator):
+class MessageReceiver(_MessageAggregator):
     """Agent that subscribes to its user's incoming messages and marks them as received."""
 
-    def __init__(self, profile: Profile, listener: Listener, settings: ClientSettings | None = None) -> None:
+    def __init__(
+        self, profile: Profile, listener: ChatListener, settings: ClientSettings | None = None
+    ) -> None:
         super().__init__(profile, "SENT", "SET_RECEIVED", listener, settings)
 
-    def appeared(self, row: Solution) -> None:
+    def on_message_appeared(self, row: Solution) -> None:
         """Report an incoming message to the listener."""
-        self._listener.on_message(Message.of(row))
+        self._listener.on_message(ChatMessage.from_row(row))
 
-    def vanished(self, message: NamedNode) -> None:
+    def on_message_vanished(self, message: NamedNode) -> None:
         """Report that the sender has deleted a message, and has therefore seen the receipt."""
-        self._listener.on_known(message)
+        self._listener.on_receipt_seen(message)
 
 
 class MessageRemover(_MessageAggregator):
     """Agent that deletes its user's outgoing messages once they have been received."""
 
-    def __init__(self, profile: Profile, listener: Listener, settings: ClientSettings | None = None) -> None:
+    def __init__(
+        self, profile: Profile, listener: ChatListener, settings: ClientSettings | None = None
+    ) -> None:
         super().__init__(profile, "RECEIVED", "REMOVE", listener, settings)
 
-    def appeared(self, row: Solution) -> None:
+    def on_message_appeared(self, row: Solution) -> None:
         """Report that a message has reached its recipient."""
-        self._listener.on_delivered(iri(row, "message"))
+        self._listener.on_delivered(require_iri(row, "message"))
 
-    def vanished(self, message: NamedNode) -> None:
+    def on_message_vanished(self, message: NamedNode) -> None:
         """Report that a message has been deleted from the store."""
         self._listener.on_removed(message)

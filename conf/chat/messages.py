@@ -13,30 +13,34 @@ from triplewire.clients import Solution
 
 
 @dataclass(frozen=True, slots=True)
-class Message:
+class ChatMessage:
     """Chat message as its recipient sees it, identified by `iri`."""
 
     iri: NamedNode
     sender: NamedNode
-    name: str
+    sender_name: str
     text: str
-    sent: str
+    sent_at: str
 
     @classmethod
-    def of(cls, row: Solution) -> Message:
+    def from_row(cls, row: Solution) -> ChatMessage:
         """Build a message from a result row of the SENT query."""
         return cls(
-            iri(row, "message"), iri(row, "sender"), text(row, "name"), text(row, "text"), text(row, "time")
+            require_iri(row, "message"),
+            require_iri(row, "sender"),
+            require_text(row, "name"),
+            require_text(row, "text"),
+            require_text(row, "time"),
         )
 
 
-class Listener:
+class ChatListener:
     """Callbacks for the events of a chat client. Override those you need; they must not block."""
 
-    def on_message(self, message: Message) -> None:
+    def on_message(self, message: ChatMessage) -> None:
         """Handle an incoming message."""
 
-    def on_known(self, message: NamedNode) -> None:
+    def on_receipt_seen(self, message: NamedNode) -> None:
         """Handle the confirmation that the sender of an incoming message has seen its delivery receipt."""
 
     def on_delivered(self, message: NamedNode) -> None:
@@ -52,7 +56,7 @@ class Listener:
         """Handle the failure of one of the client's agents."""
 
 
-class Answer:
+class MessageTracker:
     """Tracker of which messages are present in a subscription's results.
 
     A message may have several rows, for example if its sender has two names, and these rows are added and removed
@@ -60,31 +64,31 @@ class Answer:
     """
 
     def __init__(self) -> None:
-        self._rows: Counter[NamedNode] = Counter()
+        self._row_counts: Counter[NamedNode] = Counter()
 
-    def added(self, rows: Iterable[Solution]) -> list[Solution]:
+    def add_rows(self, rows: Iterable[Solution]) -> list[Solution]:
         """Record added rows, and return the first row of each message that has appeared."""
         appeared = []
         for row in rows:
-            message = iri(row, "message")
-            if not self._rows[message]:
+            message = require_iri(row, "message")
+            if not self._row_counts[message]:
                 appeared.append(row)
-            self._rows[message] += 1
+            self._row_counts[message] += 1
         return appeared
 
-    def removed(self, rows: Iterable[Solution]) -> list[NamedNode]:
+    def remove_rows(self, rows: Iterable[Solution]) -> list[NamedNode]:
         """Record removed rows, and return the IRIs of the messages that have vanished."""
         vanished = []
         for row in rows:
-            message = iri(row, "message")
-            self._rows[message] -= 1
-            if self._rows[message] <= 0:
-                del self._rows[message]
+            message = require_iri(row, "message")
+            self._row_counts[message] -= 1
+            if self._row_counts[message] <= 0:
+                del self._row_counts[message]
                 vanished.append(message)
         return vanished
 
 
-def iri(row: Solution, name: str) -> NamedNode:
+def require_iri(row: Solution, name: str) -> NamedNode:
     """Return the IRI bound to the variable `name` in a row.
 
     Raises:
@@ -96,7 +100,7 @@ def iri(row: Solution, name: str) -> NamedNode:
     raise BrokerMisbehaved(f"?{name} is not an IRI, but {term}")
 
 
-def text(row: Solution, name: str) -> str:
+def require_text(row: Solution, name: str) -> str:
     """Return the text of the literal bound to the variable `name` in a row.
 
     Raises:

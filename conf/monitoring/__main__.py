@@ -11,15 +11,21 @@ from urllib.parse import urlsplit
 
 import click
 
-from triplewire.conf.brokers import broker_options, endpoint, overrides, run, until_stopped
+from triplewire.conf.command_line import (
+    broker_options,
+    build_broker_overrides,
+    build_endpoint_member,
+    run_command,
+    run_until_stopped,
+)
 from triplewire.jsap import Profile
 
-from .services import together
+from .services import run_until_first_exit
 from .storing import StoringService
-from .topics_manager import Mapping, TopicsManager
-from .values import OVERRIDES, Silence, Values
+from .topics_manager import TopicMapping, TopicsManager
+from .values import SILENCE_QUERY_OVERRIDES, SilenceReporter, ValuesDisplay
 
-SHIPPED = Path(__file__).with_name("monitoring.jsap")
+BUNDLED_PROFILE = Path(__file__).with_name("monitoring.jsap")
 
 
 @click.group(context_settings={"help_option_names": ["-h", "--help"]})
@@ -40,13 +46,13 @@ def _agent_options(command: Callable[..., int]) -> Callable[..., int]:
 def _load_profile(
     jsap: str | None, url: str | None, ws: str | None, mqtt: str | None = None, store_url: str | None = None
 ) -> Profile:
-    members = {**overrides(url, ws), **OVERRIDES}
+    members = {**build_broker_overrides(url, ws), **SILENCE_QUERY_OVERRIDES}
     if mqtt is not None:
         parts = urlsplit(f"//{mqtt}")
         members["extended.mqtt"] = {"host": parts.hostname, **({"port": parts.port} if parts.port else {})}
     if store_url is not None:
-        members["updates.STORE_OBSERVATION.sparql11protocol"] = endpoint(store_url, "update")
-    return Profile.load(jsap or SHIPPED, overrides=members)
+        members["updates.STORE_OBSERVATION.sparql11protocol"] = build_endpoint_member(store_url, "update")
+    return Profile.load(jsap or BUNDLED_PROFILE, overrides=members)
 
 
 @monitoring.command()
@@ -70,7 +76,7 @@ def topics(
 ) -> int:
     """Add the profile's topic mappings to the broker, or add or remove a single mapping."""
     profile = _load_profile(jsap, url, ws)
-    mapping = Mapping.of(topic, entry, "the options") if topic is not None else None
+    mapping = TopicMapping.from_entry(topic, entry, "the options") if topic is not None else None
 
     async def update_mappings() -> None:
         async with TopicsManager(profile) as manager:
@@ -81,35 +87,35 @@ def topics(
             else:
                 print(f"{await manager.add_all()} mappings")
 
-    return until_stopped(update_mappings())
+    return run_until_stopped(update_mappings())
 
 
 @monitoring.command()
 @_agent_options
 def adapter(**options: str | None) -> int:
     """Update observation values from MQTT messages."""
-    return until_stopped(_run_adapter(_load_profile(**options)))
+    return run_until_stopped(_run_adapter(_load_profile(**options)))
 
 
 @monitoring.command()
 @_agent_options
 def values(**options: str | None) -> int:
     """Show the current values as they change."""
-    return until_stopped(Values(_load_profile(**options), sys.stdout).run())
+    return run_until_stopped(ValuesDisplay(_load_profile(**options), sys.stdout).run())
 
 
 @monitoring.command()
 @_agent_options
 def silence(**options: str | None) -> int:
     """Report observations that have had no new value for five minutes, and their recovery."""
-    return until_stopped(Silence(_load_profile(**options), sys.stdout).follow())
+    return run_until_stopped(SilenceReporter(_load_profile(**options), sys.stdout).follow())
 
 
 @monitoring.command()
 @_agent_options
 def store(**options: str | None) -> int:
     """Store every value at the history endpoint."""
-    return until_stopped(_run_storing_service(StoringService(_load_profile(**options))))
+    return run_until_stopped(_run_storing_service(StoringService(_load_profile(**options))))
 
 
 @monitoring.command(name="all")
@@ -124,16 +130,16 @@ def everything(**options: str | None) -> int:
         storing_service = StoringService(profile)
 
         async def run_adapter_after_store() -> None:
-            await storing_service.following.wait()  # otherwise the first values might not be stored
+            await storing_service.subscribed.wait()  # otherwise the first values might not be stored
             await _run_adapter(profile)
 
-        await together(
+        await run_until_first_exit(
             run_adapter_after_store(),
-            Values(profile, sys.stdout).run(),
+            ValuesDisplay(profile, sys.stdout).run(),
             _run_storing_service(storing_service),
         )
 
-    return until_stopped(run_agents())
+    return run_until_stopped(run_agents())
 
 
 async def _run_adapter(profile: Profile) -> None:
@@ -144,7 +150,8 @@ async def _run_adapter(profile: Profile) -> None:
         await agent.run()
     finally:
         _print_counts(
-            "adapter", {**asdict(agent.counts), "repeated": agent.link.repeated, "lost": agent.link.lost}
+            "adapter",
+            {**asdict(agent.counts), "repeated": agent.link.repeated_count, "lost": agent.link.lost_count},
         )
 
 
@@ -152,7 +159,7 @@ async def _run_storing_service(agent: StoringService) -> None:
     try:
         await agent.run()
     finally:
-        _print_counts("store", {"stored": agent.stored, "refused": agent.refused})
+        _print_counts("store", {"stored": agent.stored_count, "refused": agent.rejected_count})
 
 
 def _print_counts(name: str, counts: dict[str, Any]) -> None:
@@ -160,4 +167,4 @@ def _print_counts(name: str, counts: dict[str, Any]) -> None:
 
 
 if __name__ == "__main__":
-    sys.exit(run(monitoring, "triplewire.conf.monitoring"))
+    sys.exit(run_command(monitoring, "triplewire.conf.monitoring"))

@@ -18,21 +18,21 @@ from triplewire.broker.runtime.tasks import finish_before_cancel
 from triplewire.clients import AsyncProducer, ClientSettings
 from triplewire.clients.mqtt.link import MqttLink, MqttMessage
 from triplewire.clients.mqtt.settings import MqttSettings
-from triplewire.conf.persistence import persistently
+from triplewire.conf.retries import retry_update
 from triplewire.jsap import Profile
 
-from .formats import Formats, Reading
-from .services import together
-from .topics_manager import Topics
+from .formats import PayloadFormats, SensorReading
+from .services import run_until_first_exit
+from .topics_manager import TopicIndex
 
 logger = logging.getLogger("triplewire.conf.monitoring")
 
 _MAX_WARNED_TOPICS = 10_000  # the `#` wildcard can match any number of topics
-_GRACE_S = 5.0  # time for the update in progress to finish
+_SHUTDOWN_GRACE_S = 5.0  # time for the update in progress to finish
 
 
 @dataclass(slots=True)
-class Counts:
+class AdapterCounts:
     """Counts of the MQTT adapter's messages by outcome. One message may contain several readings."""
 
     messages: int = 0
@@ -47,13 +47,13 @@ class MqttAdapter:
 
     def __init__(self, profile: Profile, settings: ClientSettings | None = None) -> None:
         extended = profile.extended
-        self.counts = Counts()
-        self.link = MqttLink(MqttSettings.of(extended), settings)
-        self._formats = Formats.of(extended)
-        self._topics = Topics(profile, settings)
+        self.counts = AdapterCounts()
+        self.link = MqttLink(MqttSettings.from_profile(extended), settings)
+        self._formats = PayloadFormats.from_extended(extended)
+        self._topic_index = TopicIndex(profile, settings)
         self._producer = AsyncProducer(profile, "UPDATE_VALUE", settings=settings)
         self._settings = settings
-        self._clock = Clock()
+        self._clock = UniqueTimestamps()
         self._warned_topics: set[str] = set()
 
     async def run(self) -> None:
@@ -64,67 +64,69 @@ class MqttAdapter:
             OSError: A certificate or password file cannot be read.
         """
         try:
-            await self._topics.subscribe()  # before MQTT, so the first topics are mapped
+            await self._topic_index.subscribe()  # before MQTT, so the first topics are mapped
             # The tasks stop in this order, so a processed message can still be acknowledged.
-            await together(self._topics.failure(), self._process_inbox(), self.link.run())
+            await run_until_first_exit(
+                self._topic_index.wait_for_failure(), self._process_inbox(), self.link.run()
+            )
         finally:
-            await self._topics.close()
+            await self._topic_index.close()
             await self._producer.close()
 
     async def _process_inbox(self) -> None:
         while True:
             message = await self.link.inbox.get()
             # The next run would repeat a partly processed message.
-            await finish_before_cancel(self._process_message(message), _GRACE_S)
+            await finish_before_cancel(self._process_message(message), _SHUTDOWN_GRACE_S)
 
     async def _process_message(self, message: MqttMessage) -> None:
         self.counts.messages += 1
-        readings = self._formats.readings(message.topic, message.payload)
+        readings = self._formats.extract_readings(message.topic, message.payload)
         if not readings:
             self.counts.unparsable += 1
-            self._tell(
+            self._warn_once(
                 message.topic, "no format finds a number in %.75r of topic %s", message.payload, message.topic
             )
         for reading in readings:
-            observations = self._topics.observations(reading.name)
+            observations = self._topic_index.get_observations(reading.name)
             if not observations:
                 self.counts.unknown += 1
-                self._tell(
+                self._warn_once(
                     reading.name, "no observation is mapped to %s (topic %s)", reading.name, message.topic
                 )
             for observation in observations:
                 await self._update_observation(observation, reading, message)
-        self.link.done(message)
+        self.link.mark_done(message)
 
     async def _update_observation(
-        self, observation: NamedNode, reading: Reading, message: MqttMessage
+        self, observation: NamedNode, reading: SensorReading, message: MqttMessage
     ) -> None:
         values = {
             "observation": observation,
             "value": reading.value,
-            "time": self._clock.stamp(message.arrived).isoformat(timespec="microseconds"),
+            "time": self._clock.next_timestamp(message.received_at).isoformat(timespec="microseconds"),
         }
         try:
-            await persistently(lambda: self._producer.update(values), self._settings)
+            await retry_update(lambda: self._producer.update(values), self._settings)
         except BrokerRefused as error:
             self.counts.refused += 1
-            self._tell(message.topic, "the broker rejected %s: %s", reading, error)
+            self._warn_once(message.topic, "the broker rejected %s: %s", reading, error)
         else:
             self.counts.updates += 1
 
-    def _tell(self, topic: str, log_format: str, *arguments: object) -> None:
+    def _warn_once(self, topic: str, log_format: str, *arguments: object) -> None:
         if topic not in self._warned_topics and len(self._warned_topics) < _MAX_WARNED_TOPICS:
             self._warned_topics.add(topic)
             logger.warning(f"{log_format} (logged once per topic)", *arguments)  # noqa: G004 - both parts are constants
 
 
-class Clock:
+class UniqueTimestamps:
     """Source of strictly increasing timestamps for readings; a tie is moved one microsecond later."""
 
     def __init__(self) -> None:
-        self._last = datetime.min.replace(tzinfo=UTC)
+        self._last_timestamp = datetime.min.replace(tzinfo=UTC)
 
-    def stamp(self, arrived_at: datetime) -> datetime:
+    def next_timestamp(self, arrived_at: datetime) -> datetime:
         """Return a unique timestamp for a reading that arrived at `arrived_at`."""
-        self._last = max(arrived_at, self._last + timedelta(microseconds=1))
-        return self._last
+        self._last_timestamp = max(arrived_at, self._last_timestamp + timedelta(microseconds=1))
+        return self._last_timestamp

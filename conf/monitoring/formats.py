@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.errors import ProfileError
-from triplewire.jsap.shape import at, members, text
+from triplewire.jsap.json_members import get_object, get_string, join_path
 
 if TYPE_CHECKING:
     Groups: TypeAlias = Mapping[str, str]
@@ -40,28 +40,28 @@ _MAX_DOUBLE_EXPONENT = 308  # 1e308 is the largest power of ten that fits in a d
 
 _XSD = "http://www.w3.org/2001/XMLSchema#"
 _XSD_DECIMAL, _XSD_DOUBLE = NamedNode(_XSD + "decimal"), NamedNode(_XSD + "double")
-_NUMBER = re.compile(r"[-+]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][-+]?[0-9]+)?")
+_NUMBER_PATTERN = re.compile(r"[-+]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][-+]?[0-9]+)?")
 _PLACEHOLDER = re.compile(r"\{(\w+)\}")
 # Other languages write (?<name>...) for Python's (?P<name>...); (?<= and (?<! are the same in all of them.
 _NAMED_GROUP = re.compile(r"\(\?<(?=[A-Za-z_])")
 
 
 @dataclass(frozen=True, slots=True)
-class Reading:
+class SensorReading:
     """Number extracted from an MQTT message, with the name by which mappings refer to it."""
 
     name: str
     value: Literal
 
 
-class Formats:
+class PayloadFormats:
     """Ordered list of the MQTT payload formats in a profile."""
 
-    def __init__(self, formats: Sequence[Format]) -> None:
+    def __init__(self, formats: Sequence[PayloadFormat]) -> None:
         self._formats = formats
 
     @classmethod
-    def of(cls, extended: Mapping[str, Any]) -> Formats:
+    def from_extended(cls, extended: Mapping[str, Any]) -> PayloadFormats:
         """Parse the formats in the `extended` member of a profile.
 
         Raises:
@@ -70,9 +70,11 @@ class Formats:
         entries = extended.get("formats")
         if not isinstance(entries, list) or not all(isinstance(item, dict) for item in entries):
             raise ProfileError(FORMATS_PATH, "expected an array of objects")
-        return cls([Format.of(item, f"{FORMATS_PATH}[{index}]") for index, item in enumerate(entries)])
+        return cls(
+            [PayloadFormat.from_json(item, f"{FORMATS_PATH}[{index}]") for index, item in enumerate(entries)]
+        )
 
-    def readings(self, topic: str, payload: bytes) -> list[Reading]:
+    def extract_readings(self, topic: str, payload: bytes) -> list[SensorReading]:
         """Return the readings of the first format that finds a number in the payload, or an empty list."""
         if len(payload) > _MAX_PAYLOAD_BYTES:
             return []
@@ -81,12 +83,15 @@ class Formats:
         except UnicodeDecodeError:
             return []
         return next(
-            filter(None, (payload_format.readings(topic, content) for payload_format in self._formats)), []
+            filter(
+                None, (payload_format.extract_readings(topic, content) for payload_format in self._formats)
+            ),
+            [],
         )
 
 
 @dataclass(frozen=True, slots=True)
-class Format:
+class PayloadFormat:
     """Rule that locates numbers in an MQTT payload, by a regular expression (`value`) or by JSON paths (`json`)."""
 
     topic: re.Pattern[str]
@@ -96,30 +101,35 @@ class Format:
     id: str | None = None
 
     @classmethod
-    def of(cls, item: Mapping[str, Any], path: str) -> Format:
+    def from_json(cls, item: Mapping[str, Any], path: str) -> PayloadFormat:
         """Parse one entry of `extended.formats`.
 
         Raises:
             ProfileError: The entry is invalid.
         """
-        topic = _pattern(text(item, "topic", path) or ".*", at(path, "topic"))
-        pattern, paths = text(item, "value", path), members(item, "json", path)
+        topic = _compile_pattern(get_string(item, "topic", path) or ".*", join_path(path, "topic"))
+        pattern, paths = get_string(item, "value", path), get_object(item, "json", path)
         if bool(pattern) == bool(paths):
             raise ProfileError(path, "expected either value or json")
         if pattern:
-            value, name = _pattern(pattern, at(path, "value")), text(item, "name", path) or "{topic}"
+            value, name = (
+                _compile_pattern(pattern, join_path(path, "value")),
+                get_string(item, "name", path) or "{topic}",
+            )
             if "value" not in value.groupindex:
-                raise ProfileError(at(path, "value"), "it has no group (?<value>...)")
-            _check_placeholders(name, {"topic", *topic.groupindex, *value.groupindex}, at(path, "name"))
+                raise ProfileError(join_path(path, "value"), "it has no group (?<value>...)")
+            _check_placeholders(
+                name, {"topic", *topic.groupindex, *value.groupindex}, join_path(path, "name")
+            )
             return cls(topic, name, value)
-        identifier = text(item, "id", path)
+        identifier = get_string(item, "id", path)
         for template in paths:
-            text(paths, template, at(path, "json"))
+            get_string(paths, template, join_path(path, "json"))
             placeholders = {"topic", *topic.groupindex, *(["id"] if identifier else [])}
-            _check_placeholders(template, placeholders, at(path, "json"))
+            _check_placeholders(template, placeholders, join_path(path, "json"))
         return cls(topic, json=paths, id=identifier)
 
-    def readings(self, topic: str, content: str) -> list[Reading]:
+    def extract_readings(self, topic: str, content: str) -> list[SensorReading]:
         """Return the readings in a message, or an empty list if the message is not in this format."""
         topic_match = self.topic.fullmatch(topic)
         if topic_match is None:
@@ -130,14 +140,14 @@ class Format:
             if self.json
             else self._extract_from_text(content, groups)
         )
-        return [Reading(name, value) for name, value in candidates if value is not None]
+        return [SensorReading(name, value) for name, value in candidates if value is not None]
 
     def _extract_from_text(self, content: str, groups: Groups) -> Iterator[tuple[str, Literal | None]]:
         assert self.value is not None
         for value_match in self.value.finditer(content):
             yield (
                 _fill_template(self.name, {**groups, **_named_groups(value_match)}),
-                number(value_match["value"] or ""),
+                parse_number(value_match["value"] or ""),
             )
 
     def _extract_from_json(self, content: str, groups: Groups) -> Iterator[tuple[str, Literal | None]]:
@@ -153,12 +163,12 @@ class Format:
                 return
             groups = {**groups, "id": identifier}
         for template, path in self.json.items():
-            yield _fill_template(template, groups), number(_get_json_member(document, path) or "")
+            yield _fill_template(template, groups), parse_number(_get_json_member(document, path) or "")
 
 
-def number(number_text: str) -> Literal | None:
+def parse_number(number_text: str) -> Literal | None:
     """Parse a number into an xsd:decimal or xsd:double literal; return None for other text, NaN and infinity."""
-    if _NUMBER.fullmatch(number_text.strip()) is None:  # Decimal would also accept NaN and 1_000
+    if _NUMBER_PATTERN.fullmatch(number_text.strip()) is None:  # Decimal would also accept NaN and 1_000
         return None
     value = Decimal(number_text.strip())
     fixed_point = format(value, "f") if abs(value.adjusted()) <= _MAX_DECIMAL_DIGITS else ""
@@ -170,7 +180,7 @@ def number(number_text: str) -> Literal | None:
     )
 
 
-def _pattern(pattern: str, path: str) -> re.Pattern[str]:
+def _compile_pattern(pattern: str, path: str) -> re.Pattern[str]:
     try:
         return re.compile(_NAMED_GROUP.sub("(?P<", pattern))
     except re.error as error:

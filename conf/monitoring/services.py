@@ -12,12 +12,12 @@ if TYPE_CHECKING:
     from triplewire.jsap import Profile
 
 
-class Follower(AsyncConsumer):
+class MonitoringConsumer(AsyncConsumer):
     """Consumer that stops with an exception when its subscription fails or one of its callbacks raises."""
 
     def __init__(self, profile: Profile, query_id: str, *, settings: ClientSettings | None = None) -> None:
         super().__init__(profile, query_id, settings=settings)
-        self.following = asyncio.Event()
+        self.subscribed = asyncio.Event()
         self.stopping = asyncio.Event()
         self._failed = asyncio.Event()
         self._error: Exception | None = None
@@ -30,13 +30,13 @@ class Follower(AsyncConsumer):
         """
         try:
             await self.subscribe()
-            self.following.set()
-            await self.failure()
+            self.subscribed.set()
+            await self.wait_for_failure()
         finally:
             self.stopping.set()
             await self.close()
 
-    async def failure(self) -> None:
+    async def wait_for_failure(self) -> None:
         """Wait until the subscription or a callback fails, and raise that error."""
         await self._failed.wait()
         assert self._error is not None
@@ -52,7 +52,7 @@ class Follower(AsyncConsumer):
         self._failed.set()
 
 
-async def unless(event: asyncio.Event, awaitable: Awaitable[object]) -> bool:
+async def run_unless_set(event: asyncio.Event, awaitable: Awaitable[object]) -> bool:
     """Run an awaitable, canceling it if `event` is set first, and return whether it finished."""
     tasks = asyncio.ensure_future(awaitable), asyncio.create_task(event.wait())
     try:
@@ -64,7 +64,7 @@ async def unless(event: asyncio.Event, awaitable: Awaitable[object]) -> bool:
         await asyncio.gather(*tasks, return_exceptions=True)
 
 
-async def together(*awaitables: Awaitable[object]) -> None:
+async def run_until_first_exit(*awaitables: Awaitable[object]) -> None:
     """Run awaitables concurrently until one finishes, then cancel the others one by one in argument order.
 
     If the first to finish raised an exception, that exception is raised.

@@ -18,28 +18,28 @@ from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused
 from triplewire.clients import AsyncProducer, ClientSettings, Solution
-from triplewire.conf.persistence import persistently
+from triplewire.conf.retries import retry_update
 
-from .services import Follower, together, unless
+from .services import MonitoringConsumer, run_unless_set, run_until_first_exit
 
 if TYPE_CHECKING:
     from triplewire.jsap import Profile
 
 logger = logging.getLogger("triplewire.conf.monitoring")
 
-WAITING = 10_000
-_GRACE_S = 10.0  # time to store the queued rows at shutdown
+MAX_QUEUED_ROWS = 10_000
+_DRAIN_TIMEOUT_S = 10.0  # time to store the queued rows at shutdown
 
 
-class StoringService(Follower):
+class StoringService(MonitoringConsumer):
     """Agent that runs STORE_OBSERVATION for each row added to the results of OBSERVATIONS_VALUES."""
 
     def __init__(self, profile: Profile, settings: ClientSettings | None = None) -> None:
         super().__init__(profile, "OBSERVATIONS_VALUES", settings=settings)
-        self.stored = 0
-        self.refused = 0
+        self.stored_count = 0
+        self.rejected_count = 0
         self._producer = AsyncProducer(profile, "STORE_OBSERVATION", settings=settings)
-        self._rows: asyncio.Queue[Solution] = asyncio.Queue(WAITING)
+        self._queued_rows: asyncio.Queue[Solution] = asyncio.Queue(MAX_QUEUED_ROWS)
 
     async def run(self) -> None:
         """Store values until canceled, then drain the queue for a limited time.
@@ -49,11 +49,11 @@ class StoringService(Follower):
         """
         store_task = asyncio.create_task(self._store_queued_rows())
         try:
-            await together(self.follow(), asyncio.shield(store_task))
+            await run_until_first_exit(self.follow(), asyncio.shield(store_task))
         finally:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(0 if store_task.done() else _GRACE_S):
-                    await self._rows.join()
+                async with asyncio.timeout(0 if store_task.done() else _DRAIN_TIMEOUT_S):
+                    await self._queued_rows.join()
             store_task.cancel()
             await asyncio.gather(store_task, return_exceptions=True)
             await self._producer.close()
@@ -61,20 +61,20 @@ class StoringService(Follower):
     async def on_added(self, rows: list[Solution]) -> None:
         """Queue new values for storing, waiting if the queue is full."""
         for row in rows:
-            if not self._rows.full():
-                self._rows.put_nowait(row)
-            elif not await unless(self.stopping, self._rows.put(row)):
+            if not self._queued_rows.full():
+                self._queued_rows.put_nowait(row)
+            elif not await run_unless_set(self.stopping, self._queued_rows.put(row)):
                 return
 
     async def _store_queued_rows(self) -> None:
         while True:
-            row = await self._rows.get()
+            row = await self._queued_rows.get()
             try:
-                await self._store(row)
+                await self._store_row(row)
             finally:
-                self._rows.task_done()
+                self._queued_rows.task_done()
 
-    async def _store(self, row: Solution) -> None:
+    async def _store_row(self, row: Solution) -> None:
         match row:
             case {
                 "observation": NamedNode(),
@@ -93,9 +93,9 @@ class StoringService(Follower):
             case _:
                 raise BrokerMisbehaved(f"a value without observation, unit, number or time: {row}")
         try:
-            await persistently(lambda: self._producer.update(values), self._settings)
+            await retry_update(lambda: self._producer.update(values), self._settings)
         except BrokerRefused:
-            self.refused += 1
+            self.rejected_count += 1
             logger.exception("the history endpoint rejected %s", values)
         else:
-            self.stored += 1
+            self.stored_count += 1

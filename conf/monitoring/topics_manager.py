@@ -13,15 +13,15 @@ from triplewire.broker.errors import ProfileError
 from triplewire.clients import AsyncGenericClient, ClientSettings, Solution
 from triplewire.clients.protocol.closing import AsyncClosing
 from triplewire.jsap import Profile
-from triplewire.jsap.shape import at, members, text
+from triplewire.jsap.json_members import get_object, get_string, join_path
 
-from .services import Follower
+from .services import MonitoringConsumer
 
 MAPPINGS_PATH = "extended.semantic-mappings"
 
 
 @dataclass(frozen=True, slots=True)
-class Mapping:
+class TopicMapping:
     """Link from the name of a reading to an observation. IRIs may be prefixed names from the profile."""
 
     topic: str
@@ -32,49 +32,49 @@ class Mapping:
     comment: str = ""
 
     @classmethod
-    def of(cls, topic: str, entry: AbstractMapping[str, Any], path: str) -> Mapping:
+    def from_entry(cls, topic: str, entry: AbstractMapping[str, Any], path: str) -> TopicMapping:
         """Parse an entry of `semantic-mappings`. The label defaults to the topic.
 
         Raises:
             ProfileError: A member is missing or is not a string.
         """
-        iris = {name: text(entry, name, path) for name in ("observation", "unit", "location")}
+        iris = {name: get_string(entry, name, path) for name in ("observation", "unit", "location")}
         missing = [name for name, value in iris.items() if not value]
         if missing:
-            raise ProfileError(at(path, missing[0]), "missing")
+            raise ProfileError(join_path(path, missing[0]), "missing")
         return cls(
             topic,
             **{name: value or "" for name, value in iris.items()},
-            label=text(entry, "label", path) or topic,
-            comment=text(entry, "comment", path) or "",
+            label=get_string(entry, "label", path) or topic,
+            comment=get_string(entry, "comment", path) or "",
         )
 
-    def bindings(self) -> dict[str, object]:
+    def to_bindings(self) -> dict[str, object]:
         """Return the forced bindings for the ADD_OBSERVATION update."""
         return {**asdict(self)}
 
 
-def mappings(extended: AbstractMapping[str, Any]) -> list[Mapping]:
+def parse_mappings(extended: AbstractMapping[str, Any]) -> list[TopicMapping]:
     """Parse the topic mappings in the `extended` member of a profile.
 
     Raises:
         ProfileError: A mapping is invalid.
     """
-    entries = members(extended, "semantic-mappings", "extended")
+    entries = get_object(extended, "semantic-mappings", "extended")
     return [
-        Mapping.of(topic, members(entries, topic, MAPPINGS_PATH), f"{MAPPINGS_PATH}.{topic}")
+        TopicMapping.from_entry(topic, get_object(entries, topic, MAPPINGS_PATH), f"{MAPPINGS_PATH}.{topic}")
         for topic in entries
     ]
 
 
-class Topics(Follower):
+class TopicIndex(MonitoringConsumer):
     """Live index from reading names to observations, kept current by a subscription to TOPICS."""
 
     def __init__(self, profile: Profile, settings: ClientSettings | None = None) -> None:
         super().__init__(profile, "TOPICS", settings=settings)
         self._observations: defaultdict[str, set[NamedNode]] = defaultdict(set)
 
-    def observations(self, name: str) -> tuple[NamedNode, ...]:
+    def get_observations(self, name: str) -> tuple[NamedNode, ...]:
         """Return the observations mapped to a reading name: usually one, or none if the name is not mapped yet."""
         return tuple(self._observations.get(name, ()))
 
@@ -109,19 +109,19 @@ class TopicsManager(AsyncClosing):
             ProfileError: A mapping is invalid, in which case none is added.
             ClientError: The broker is unreachable or rejects the update.
         """
-        profile_mappings = mappings(self._profile.extended)
+        profile_mappings = parse_mappings(self._profile.extended)
         for mapping in profile_mappings:
             await self.add(mapping)
         return len(profile_mappings)
 
-    async def add(self, mapping: Mapping) -> None:
+    async def add(self, mapping: TopicMapping) -> None:
         """Add a mapping, or replace the description of its observation while preserving the current value.
 
         Raises:
             ProfileError: The mapping contains an invalid IRI.
             ClientError: The broker is unreachable or rejects the update.
         """
-        await self._client.update("ADD_OBSERVATION", mapping.bindings())
+        await self._client.update("ADD_OBSERVATION", mapping.to_bindings())
 
     async def remove(self, observation: str) -> None:
         """Remove an observation with its mapping and its value. Raises the same exceptions as `add`."""

@@ -12,21 +12,21 @@ from rich.table import Table
 from triplewire.broker.model import Term
 from triplewire.clients import ClientSettings, Solution
 
-from .services import Follower
+from .services import MonitoringConsumer
 
 if TYPE_CHECKING:
     from triplewire.jsap import Profile
 
 COLUMNS = ("location", "label", "value", "unit", "time")
 # Added to the profile at load time, so that a profile without this query also works.
-OVERRIDES = {
+SILENCE_QUERY_OVERRIDES = {
     "queries.SILENT_OBSERVATIONS.sparql": "SELECT ?observation ?location ?label ?time WHERE {"
     " ?observation a sosa:Observation ; rdfs:label ?label ; sosa:hasFeatureOfInterest ?location ; sosa:resultTime ?time"
     " FILTER(?time < NOW() - 'PT5M'^^xsd:duration) }"
 }
 
 
-class Values(Follower):
+class ValuesDisplay(MonitoringConsumer):
     """Display of the current observation values: a live table on a terminal, otherwise one line per change."""
 
     def __init__(self, profile: Profile, out: IO[str], settings: ClientSettings | None = None) -> None:
@@ -44,14 +44,14 @@ class Values(Follower):
         if not self._console.is_terminal:
             await self.follow()
             return
-        with Live(console=self._console, get_renderable=self._table, refresh_per_second=4):
+        with Live(console=self._console, get_renderable=self._build_table, refresh_per_second=4):
             await self.follow()
 
     def on_added(self, rows: list[Solution]) -> None:
         """Display new values."""
         for row in rows:
-            cells = [_short(row[name]) for name in COLUMNS]
-            self._rows[_key(row)] = cells
+            cells = [_format_term(row[name]) for name in COLUMNS]
+            self._rows[_row_key(row)] = cells
             if not self._console.is_terminal:
                 self._out.write("\t".join(cells) + "\n")
         self._out.flush()
@@ -59,20 +59,20 @@ class Values(Follower):
     def on_removed(self, rows: list[Solution]) -> None:
         """Drop replaced values and deleted observations from the table."""
         for row in rows:
-            self._rows.pop(_key(row), None)
+            self._rows.pop(_row_key(row), None)
 
-    def _table(self) -> Table:
+    def _build_table(self) -> Table:
         table = Table(*COLUMNS)
         for cells in sorted(self._rows.values()):
             table.add_row(*cells)
         return table
 
 
-def _key(row: Solution) -> tuple[Term | None, ...]:
+def _row_key(row: Solution) -> tuple[Term | None, ...]:
     return tuple(row.get(name) for name in ("observation", *COLUMNS))
 
 
-def _short(term: Term) -> str:
+def _format_term(term: Term) -> str:
     """Format a term for display: the text of a literal, or the last segment of an IRI."""
     if isinstance(term, Literal):
         return term.value
@@ -81,7 +81,7 @@ def _short(term: Term) -> str:
     return str(term)
 
 
-class Silence(Follower):
+class SilenceReporter(MonitoringConsumer):
     """Consumer that prints a line when an observation's value becomes too old, and another when a new value arrives."""
 
     def __init__(self, profile: Profile, out: IO[str], settings: ClientSettings | None = None) -> None:
@@ -90,15 +90,15 @@ class Silence(Follower):
 
     def on_added(self, rows: list[Solution]) -> None:
         """Report observations that have had no new value for too long."""
-        self._tell("silent since", rows)
+        self._print_rows("silent since", rows)
 
     def on_removed(self, rows: list[Solution]) -> None:
         """Report silent observations that have a new value or were deleted."""
-        self._tell("no longer silent since", rows)
+        self._print_rows("no longer silent since", rows)
 
-    def _tell(self, status: str, rows: list[Solution]) -> None:
+    def _print_rows(self, status: str, rows: list[Solution]) -> None:
         for row in rows:
             self._out.write(
-                f"{_short(row['location'])}\t{_short(row['label'])}\t{status} {_short(row['time'])}\n"
+                f"{_format_term(row['location'])}\t{_format_term(row['label'])}\t{status} {_format_term(row['time'])}\n"
             )
         self._out.flush()

@@ -16,11 +16,11 @@ from triplewire.broker import config
 from triplewire.broker.server import relay as relaying
 from triplewire.broker.server import tracker
 from triplewire.clients.streams import AsyncStreamConsumer, AsyncStreamPublisher, Item, new_item
-from triplewire.conf.brokers import run, until_stopped
+from triplewire.conf.command_line import run_command, run_until_stopped
 
 STREAM_NAME = "news"
 REGIONS = ("Dublin", "Virginia", "Tokyo", "Sydney")
-PATIENCE_S = 15.0  # for each item, and for the network to form
+DELIVERY_TIMEOUT_S = 15.0  # for each item, and for the network to form
 _PROBE_INTERVAL_S = 0.05
 
 
@@ -37,15 +37,15 @@ def overlay(relays: int, degree: int, port: int, items: int, pause: float) -> in
 
     The exit code is 1 if an item did not reach every relay.
     """
-    return until_stopped(shown(Network(relays, degree, port), items, pause))
+    return run_until_stopped(run_example(ExampleNetwork(relays, degree, port), items, pause))
 
 
-class Network:
+class ExampleNetwork:
     """Local tracker at `port`, with relays on free ports. `url` and `stream_urls` are set once the network runs."""
 
     def __init__(self, relays: int, degree: int, port: int) -> None:
         self.url = ""
-        self.streams: dict[str, str] = {}  # by relay name
+        self.stream_urls: dict[str, str] = {}  # by relay name
         self._relay_count = relays
         # The network is new, so the tracker need not wait for existing relays to register again.
         self._tracker_settings = [f"tracker.port={port}", f"tracker.degree={degree}", "tracker.collect_s=0"]
@@ -59,7 +59,7 @@ class Network:
         """
         async with contextlib.AsyncExitStack() as stack:
             running_tracker = await stack.enter_async_context(
-                tracker.running(_load_config(self._tracker_settings))
+                tracker.serve_tracker(_load_config(self._tracker_settings))
             )
             self.url = running_tracker.url
             for number in range(self._relay_count):
@@ -72,44 +72,44 @@ class Network:
                     "stream.port=0",
                     f"streams.{STREAM_NAME}.overlay=true",
                 ]
-                relay = await stack.enter_async_context(relaying.running(_load_config(settings)))
-                self.streams[name] = f"http://{relay.places.stream}/{STREAM_NAME}"
+                relay = await stack.enter_async_context(relaying.serve_relay(_load_config(settings)))
+                self.stream_urls[name] = f"http://{relay.addresses.stream}/{STREAM_NAME}"
             yield
 
 
-class Arrivals:
+class ArrivalRecorder:
     """Record of when each item arrived at each relay, in `time.perf_counter()` seconds."""
 
     def __init__(self) -> None:
-        self.of: defaultdict[str, dict[str, float]] = defaultdict(dict)
+        self.times_by_event: defaultdict[str, dict[str, float]] = defaultdict(dict)
         self._item_arrived = asyncio.Event()
 
-    async def follow(self, relay_name: str, url: str) -> None:
+    async def record_arrivals(self, relay_name: str, url: str) -> None:
         """Consume the stream at one relay and record arrival times until canceled."""
         async with AsyncStreamConsumer(url) as consumer:
             async for item in consumer:
-                self.of[item.event_id][relay_name] = time.perf_counter()
+                self.times_by_event[item.event_id][relay_name] = time.perf_counter()
                 self._item_arrived.set()
 
-    async def everywhere(self, event_id: str, relay_count: int) -> None:
+    async def wait_for_arrivals(self, event_id: str, relay_count: int) -> None:
         """Wait until an item has reached `relay_count` relays; raise TimeoutError if that takes too long."""
-        async with asyncio.timeout(PATIENCE_S):
-            while len(self.of[event_id]) < relay_count:
+        async with asyncio.timeout(DELIVERY_TIMEOUT_S):
+            while len(self.times_by_event[event_id]) < relay_count:
                 self._item_arrived.clear()
                 await self._item_arrived.wait()
 
 
-async def shown(network: Network, items: int, pause_s: float) -> int:
+async def run_example(network: ExampleNetwork, items: int, pause_s: float) -> int:
     """Run the network, publish `items` items (0 for no limit), print their latencies, and return the exit code."""
     async with network.running(), asyncio.TaskGroup() as tasks:
         print(f"tracker    {network.url}/   (the picture)")
-        relay_count = len(network.streams)
-        first_relay, url = next(iter(network.streams.items()))
+        relay_count = len(network.stream_urls)
+        first_relay, url = next(iter(network.stream_urls.items()))
         print(f"relays     {relay_count}; published at {first_relay}, which is {url}", flush=True)
-        arrivals = Arrivals()
+        arrivals = ArrivalRecorder()
         consumer_tasks = [
-            tasks.create_task(arrivals.follow(name, stream_url))
-            for name, stream_url in network.streams.items()
+            tasks.create_task(arrivals.record_arrivals(name, stream_url))
+            for name, stream_url in network.stream_urls.items()
         ]
         try:
             return await _publish_and_measure(url, arrivals, relay_count, items, pause_s)
@@ -119,7 +119,7 @@ async def shown(network: Network, items: int, pause_s: float) -> int:
 
 
 async def _publish_and_measure(
-    url: str, arrivals: Arrivals, relay_count: int, items: int, pause_s: float
+    url: str, arrivals: ArrivalRecorder, relay_count: int, items: int, pause_s: float
 ) -> int:
     async with AsyncStreamPublisher(url) as publisher:
         await _wait_until_connected(publisher, arrivals, relay_count)
@@ -128,11 +128,13 @@ async def _publish_and_measure(
             published_at = time.perf_counter()
             await publisher.publish(item)
             try:
-                await arrivals.everywhere(item.event_id, relay_count)
+                await arrivals.wait_for_arrivals(item.event_id, relay_count)
             except TimeoutError:
-                print(f"item {number:<5} at {len(arrivals.of[item.event_id])} of {relay_count} relays only")
+                print(
+                    f"item {number:<5} at {len(arrivals.times_by_event[item.event_id])} of {relay_count} relays only"
+                )
                 return 1
-            arrival_times = sorted(arrivals.of.pop(item.event_id).values())
+            arrival_times = sorted(arrivals.times_by_event.pop(item.event_id).values())
             median_ms, max_ms = (
                 1000 * (arrived_at - published_at)
                 for arrived_at in (arrival_times[relay_count // 2], arrival_times[-1])
@@ -146,14 +148,14 @@ async def _publish_and_measure(
 
 
 async def _wait_until_connected(
-    publisher: AsyncStreamPublisher, arrivals: Arrivals, relay_count: int
+    publisher: AsyncStreamPublisher, arrivals: ArrivalRecorder, relay_count: int
 ) -> None:
     """Publish probe items until one reaches every relay."""
-    for _ in range(int(PATIENCE_S / _PROBE_INTERVAL_S)):
+    for _ in range(int(DELIVERY_TIMEOUT_S / _PROBE_INTERVAL_S)):
         item = _make_text_item("Hello")
         await publisher.publish(item)
         await asyncio.sleep(_PROBE_INTERVAL_S)
-        if len(arrivals.of[item.event_id]) == relay_count:
+        if len(arrivals.times_by_event[item.event_id]) == relay_count:
             return
     print("the relays have not found each other")
 
@@ -167,4 +169,4 @@ def _load_config(settings: list[str]) -> config.Config:
 
 
 if __name__ == "__main__":
-    sys.exit(run(overlay, "triplewire.conf.overlay"))
+    sys.exit(run_command(overlay, "triplewire.conf.overlay"))

@@ -16,14 +16,14 @@ from typing import Any
 from urllib.parse import quote_plus
 
 from triplewire.broker.errors import ConfigError
-from triplewire.jsap.lexical import INTEGERS, XSD
+from triplewire.jsap.lexical import INTEGER_DATATYPES, XSD
 
-from .events import text_of
+from .events import term_text
 
 Term = Mapping[str, Any]  # as in SPARQL Results JSON
 Encoder = Callable[[Term | None], str]
 
-_NUMBER_TYPES = INTEGERS | {XSD + "decimal", XSD + "double", XSD + "float"}
+_NUMBER_TYPES = INTEGER_DATATYPES | {XSD + "decimal", XSD + "double", XSD + "float"}
 _NUMBER = re.compile(r"[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]{1,4})?")
 _NOT_IN_XML = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\ufffe\uffff]")
 _JSON_ESCAPE = re.compile(r"\\.")
@@ -65,7 +65,7 @@ class BodyTemplate:
             name = match["named"] or match["braced"]
             self._parts.append((literal, name, _encode_in_json_string if is_in_string else encode))
             literal = ""
-        self._end = literal + template[position:]
+        self._trailing_text = literal + template[position:]
         self.variables = frozenset(name for _, name, _ in self._parts)
         if is_json:
             try:
@@ -76,34 +76,34 @@ class BodyTemplate:
     def render(self, row: Mapping[str, Term]) -> bytes:
         """Fill the template with the values of a row. An unbound variable is empty, or `null` in JSON."""
         filled = "".join(literal + encode(row.get(name)) for literal, name, encode in self._parts)
-        return (filled + self._end).encode()
+        return (filled + self._trailing_text).encode()
 
 
 def _encoder_for(path: str, media_type: str) -> Encoder:
     if media_type == "application/x-www-form-urlencoded":
-        return lambda term: quote_plus(_text(term))
+        return lambda term: quote_plus(_text_or_empty(term))
     if media_type.endswith(("/xml", "+xml", "/html")):
-        return lambda term: html.escape(_NOT_IN_XML.sub("\ufffd", _text(term)))
+        return lambda term: html.escape(_NOT_IN_XML.sub("\ufffd", _text_or_empty(term)))
     if media_type == "text/plain":
-        return _text
+        return _text_or_empty
     raise ConfigError(
         f"{path}: values cannot be escaped for the content_type {media_type}; "
         "use JSON, XML, HTML, application/x-www-form-urlencoded or text/plain"
     )
 
 
-def _text(term: Term | None) -> str:
-    return "" if term is None else text_of(term)
+def _text_or_empty(term: Term | None) -> str:
+    return "" if term is None else term_text(term)
 
 
 def _encode_in_json_string(term: Term | None) -> str:
-    return json.dumps(_text(term), ensure_ascii=False)[1:-1]
+    return json.dumps(_text_or_empty(term), ensure_ascii=False)[1:-1]
 
 
 def _encode_json_value(term: Term | None) -> str:
     if term is None:
         return "null"
-    text, datatype = text_of(term), term.get("datatype")
+    text, datatype = term_text(term), term.get("datatype")
     if datatype in _NUMBER_TYPES and _NUMBER.fullmatch(text):
         return str(Decimal(text))  # JSON allows none of +1, 01 and .5
     if datatype == XSD + "boolean" and text in {"true", "1", "false", "0"}:

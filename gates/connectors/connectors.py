@@ -14,16 +14,16 @@ from triplewire.broker.config.connectors import InputConfig, OutputConfig
 from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import ConfigError, ProfileError
-from triplewire.gates.sparql.update import Writes
-from triplewire.gates.subscribers.held_query import query_of
+from triplewire.gates.sparql.update import WriteExecutor
+from triplewire.gates.subscribers.internal_subscription import load_configured_query
 
-from .message import Source
-from .output import Output
-from .sink import Sink
-from .taken_messages import TakenMessages
+from .input_state import InputState
+from .message import MessageSource
+from .output import OutputConnector
+from .sink import OutputSink
 
 if TYPE_CHECKING:
-    from .input import Input
+    from .input import InputConnector
 
 log = logging.getLogger("triplewire.gates.connectors")
 
@@ -33,12 +33,12 @@ _RESTART_DELAY_S = 1.0
 class Connectors:
     """All outputs and inputs of a broker. Outputs subscribe through `scheduler`, and inputs submit updates to `writes`."""
 
-    def __init__(self, config: Config, scheduler: Scheduler, writes: Writes) -> None:
+    def __init__(self, config: Config, scheduler: Scheduler, writes: WriteExecutor) -> None:
         self._config = config
         self._scheduler = scheduler
         self._writes = writes
-        self._outputs: dict[str, Output] = {}
-        self._inputs: dict[str, Input] = {}
+        self._outputs: dict[str, OutputConnector] = {}
+        self._inputs: dict[str, InputConnector] = {}
 
     @contextlib.asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
@@ -89,16 +89,16 @@ class Connectors:
             for section, section_health in self.health().items()
         }
 
-    def _all_connectors(self) -> list[Output | Input]:
+    def _all_connectors(self) -> list[OutputConnector | InputConnector]:
         return [*self._outputs.values(), *self._inputs.values()]
 
-    def _create_output(self, name: str, config: OutputConfig) -> Output:
+    def _create_output(self, name: str, config: OutputConfig) -> OutputConnector:
         from .event_queue import EventQueue  # noqa: PLC0415 - few brokers have outputs
 
         path, source = f"outputs.{name}", f"/outputs/{name}"
-        query = query_of(path, config)
+        query = load_configured_query(path, config)
         state_path = self._state_path("outputs", name, config)
-        sink: Sink
+        sink: OutputSink
         if config.url.startswith("http"):
             from .webhook import Webhook  # noqa: PLC0415 - httpx is slow to import
 
@@ -108,16 +108,18 @@ class Connectors:
         else:
             queue = EventQueue(state_path, config)
             sink = _create_topic_sink(path, source, config, f"triplewire-{queue.spuid.rpartition('/')[2]}")
-        return Output(name, query, (queue, sink), self._scheduler, self._config.limits)
+        return OutputConnector(name, query, (queue, sink), self._scheduler, self._config.limits)
 
-    def _create_input(self, name: str, config: InputConfig) -> Input:
-        from .input import Input  # noqa: PLC0415 - few brokers have inputs
-        from .template import Template  # noqa: PLC0415 - few brokers have inputs
+    def _create_input(self, name: str, config: InputConfig) -> InputConnector:
+        from .input import InputConnector  # noqa: PLC0415 - few brokers have inputs
+        from .template import UpdateMapper  # noqa: PLC0415 - few brokers have inputs
 
         path = f"inputs.{name}"
-        template = Template(path, config)
-        state = TakenMessages(self._state_path("inputs", name, config), config.in_flight)
-        return Input(name, (_source(path, config, state), state), template, self._writes, config.batch)
+        template = UpdateMapper(path, config)
+        state = InputState(self._state_path("inputs", name, config), config.in_flight)
+        return InputConnector(
+            name, (_create_source(path, config, state), state), template, self._writes, config.batch
+        )
 
     def _state_path(self, section: str, name: str, config: OutputConfig | InputConfig) -> Path | None:
         """Return the path of a connector's state file, creating its folder. Return None if the broker is not persistent."""
@@ -135,18 +137,18 @@ def _with_totals(connectors: dict[str, dict[str, Any]], *counters: str) -> dict[
 
 
 def _check_template_variables(path: str, variables: set[str], sparql: str) -> None:
-    from triplewire.jsap.forced_bindings import check_names  # noqa: PLC0415 - few brokers have outputs
+    from triplewire.jsap.forced_bindings import check_variable_names  # noqa: PLC0415 - few brokers have outputs
 
     try:
-        check_names(sparql, dict.fromkeys(sorted(variables)))
+        check_variable_names(sparql, dict.fromkeys(sorted(variables)))
     except ProfileError as error:
         raise ConfigError(
             f"{path}: a body uses ${error.path}, but in the query {error.description}"
         ) from error
 
 
-def _create_topic_sink(path: str, source: str, config: OutputConfig, transactional_id: str) -> Sink:
-    address = TopicAddress.of(config.url)
+def _create_topic_sink(path: str, source: str, config: OutputConfig, transactional_id: str) -> OutputSink:
+    address = TopicAddress.parse(config.url)
     with _explain_missing_extra(path, address):
         if address.is_mqtt:
             from .mqtt import MqttSink  # noqa: PLC0415 - an optional extra
@@ -157,8 +159,8 @@ def _create_topic_sink(path: str, source: str, config: OutputConfig, transaction
         return KafkaSink(path, source, config, address, transactional_id)
 
 
-def _source(path: str, config: InputConfig, state: TakenMessages) -> Source:
-    address = TopicAddress.of(config.url)
+def _create_source(path: str, config: InputConfig, state: InputState) -> MessageSource:
+    address = TopicAddress.parse(config.url)
     with _explain_missing_extra(path, address):
         if address.is_mqtt:
             from .mqtt import MqttSource  # noqa: PLC0415 - an optional extra
@@ -166,7 +168,7 @@ def _source(path: str, config: InputConfig, state: TakenMessages) -> Source:
             return MqttSource(path, config, address, state)
         from .kafka import KafkaSource  # noqa: PLC0415 - an optional extra
 
-        return KafkaSource(path, config, address, state.name)
+        return KafkaSource(path, config, address, state.client_name)
 
 
 @contextlib.contextmanager
@@ -179,7 +181,7 @@ def _explain_missing_extra(path: str, address: TopicAddress) -> Iterator[None]:
         raise ConfigError(f"{path}.url needs a library: pip install 'triplewire[{extra}]'") from error
 
 
-async def _run_with_restarts(connector: Output | Input) -> None:
+async def _run_with_restarts(connector: OutputConnector | InputConnector) -> None:
     """Run a connector until cancelled, restarting it after a delay whenever it fails or returns."""
     while True:
         try:

@@ -13,7 +13,7 @@ from pathlib import Path
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.errors import RequestError, StoreError
 
-from .events import Change, Event, Part, cut, parts, size_of
+from .events import ChangePart, OutputEvent, ResultsChange, split_by_size, split_change, total_body_bytes
 from .state import StateFile
 
 _SCHEMA = """
@@ -57,14 +57,16 @@ class EventQueue(StateFile):
         }
         self._set_aside_path = path.with_suffix(".set-aside.jsonl") if path is not None else None
         self._run_id = uuid.uuid4().hex[:12]
-        with self._errors():
-            if self._file.execute("SELECT COUNT(*) FROM output").fetchone() == (0,):
+        with self._translate_errors():
+            if self._database.execute("SELECT COUNT(*) FROM output").fetchone() == (0,):
                 new_spuid = f"sepa://subscription/{uuid.uuid4()}"
-                self._file.execute("INSERT INTO output VALUES (?, -1, '[]')", (new_spuid,))
-            spuid, sequence, columns = self._file.execute("SELECT * FROM output").fetchone()
+                self._database.execute("INSERT INTO output VALUES (?, -1, '[]')", (new_spuid,))
+            spuid, sequence, columns = self._database.execute("SELECT * FROM output").fetchone()
             totals_query = "SELECT COUNT(*), TOTAL(LENGTH(body)) FROM events"
-            count, size = self._file.execute(totals_query).fetchone()
-            self._sequence_shift = int(self._file.execute("SELECT TOTAL(shift) FROM splits").fetchone()[0])
+            count, size = self._database.execute(totals_query).fetchone()
+            self._sequence_shift = int(
+                self._database.execute("SELECT TOTAL(shift) FROM splits").fetchone()[0]
+            )
         self.spuid: str = spuid
         self._last_sequence = int(sequence)  # of the newest event
         self._vars: tuple[str, ...] = tuple(json.loads(columns))
@@ -76,18 +78,18 @@ class EventQueue(StateFile):
         return self.bytes >= self.config.waiting_bytes
 
     @property
-    def has_room(self) -> bool:
+    def has_capacity(self) -> bool:
         """Whether the undelivered events take at most half of the limit `waiting_bytes`."""
         return self.bytes <= self.config.waiting_bytes // 2
 
-    def take(self, changes: Sequence[Change]) -> None:
+    def append_changes(self, changes: Sequence[ResultsChange]) -> None:
         """Queue events for changes in the results, in order. Initial results are compared with the stored results first.
 
         Raises:
             RequestError: The results lack a variable of the key or of a body template.
             StoreError: The file cannot be written. No change is queued in that case.
         """
-        events: list[Event] = []
+        events: list[OutputEvent] = []
         now = datetime.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
         variables = self._vars
         with self._transaction("FULL"):
@@ -99,39 +101,41 @@ class EventQueue(StateFile):
                     self._apply_to_stored_results(delta)
                     for part in self._split_into_parts(delta):
                         sequence = self._last_sequence + len(events) + 1
-                        body = part.body(delta.vars, self.spuid, sequence)
+                        body = part.encode_body(delta.vars, self.spuid, sequence)
                         event_id = f"{self._run_id}-{sequence}"
-                        events.append(Event(sequence, event_id, part.type, now, part.key, body))
+                        events.append(OutputEvent(sequence, event_id, part.type, now, part.key, body))
                 variables = change.vars
-            self._file.executemany("INSERT INTO events VALUES (?, ?, ?, ?, ?, ?)", events)
+            self._database.executemany("INSERT INTO events VALUES (?, ?, ?, ?, ?, ?)", events)
             last_sequence = self._last_sequence + len(events)
-            self._file.execute(
+            self._database.execute(
                 "UPDATE output SET sequence = ?, vars = ?", (last_sequence, json.dumps(variables))
             )
         self._vars, self._last_sequence = variables, last_sequence
         self.count += len(events)
-        self.bytes += size_of(events)
+        self.bytes += total_body_bytes(events)
 
-    def first(self, max_events: int) -> list[Event]:
+    def peek(self, max_events: int) -> list[OutputEvent]:
         """Return the oldest events without removing them: at most `max_events`, and within the size limit of a batch.
 
         Raises:
             StoreError: The file cannot be read.
         """
-        events: list[Event] = []
+        events: list[OutputEvent] = []
         size = 0
-        with self._errors():
-            for row in self._file.execute("SELECT * FROM events ORDER BY sequence LIMIT ?", (max_events,)):
-                event = Event(*row)
+        with self._translate_errors():
+            for row in self._database.execute(
+                "SELECT * FROM events ORDER BY sequence LIMIT ?", (max_events,)
+            ):
+                event = OutputEvent(*row)
                 if self._sequence_shift:
-                    event = event.renumbered(event.sequence + self._sequence_shift)
+                    event = event.with_sequence(event.sequence + self._sequence_shift)
                 size += len(event.body)
                 if events and size > _MAX_BATCH_BYTES:
                     break
                 events.append(event)
         return events
 
-    def drop(self, sent: Sequence[Event]) -> None:
+    def remove_delivered(self, sent: Sequence[OutputEvent]) -> None:
         """Remove delivered events from the front of the queue.
 
         Raises:
@@ -142,7 +146,7 @@ class EventQueue(StateFile):
         self.count -= len(sent)
         self.bytes -= stored_bytes
 
-    def split(self, event: Event, max_bytes: int, *, must_shrink: bool) -> bool:
+    def split(self, event: OutputEvent, max_bytes: int, *, must_shrink: bool) -> bool:
         """Replace the first event by events whose rows take at most `max_bytes`. Return whether there are several.
 
         With `must_shrink`, the limit is at most half the size of the event's rows.
@@ -150,34 +154,36 @@ class EventQueue(StateFile):
         Raises:
             StoreError: If the file cannot be written.
         """
-        variables, *sides = event.rows()
+        variables, *sides = event.parse_rows()
         removed, added = (
             [json.dumps(row, ensure_ascii=False, separators=(",", ":")) for row in rows] for rows in sides
         )
         if must_shrink:
             max_bytes = min(max_bytes, sum(len(row.encode()) for row in (*removed, *added)) // 2)
-        new_parts = list(cut(Part(event.key, removed, added), max_bytes))
+        new_parts = list(split_by_size(ChangePart(event.key, removed, added), max_bytes))
         extra_count = len(new_parts) - 1
         if not extra_count:
             return False
         events = []
         for number, part in enumerate(new_parts):
             position = event.sequence - self._sequence_shift - extra_count + number
-            body = part.body(variables, self.spuid, position)
-            events.append(Event(position, f"{event.id}-{number}", part.type, event.time, event.key, body))
+            body = part.encode_body(variables, self.spuid, position)
+            events.append(
+                OutputEvent(position, f"{event.id}-{number}", part.type, event.time, event.key, body)
+            )
         with self._transaction("FULL"):
             stored_bytes = self._delete_through(event)
-            self._file.executemany("INSERT INTO events VALUES (?, ?, ?, ?, ?, ?)", events)
-            self._file.execute(
+            self._database.executemany("INSERT INTO events VALUES (?, ?, ?, ?, ?, ?)", events)
+            self._database.execute(
                 "INSERT OR REPLACE INTO splits (rowid, shift) VALUES (1, ?)",
                 (self._sequence_shift + extra_count,),
             )
         self._sequence_shift += extra_count
         self.count += extra_count
-        self.bytes += size_of(events) - stored_bytes
+        self.bytes += total_body_bytes(events) - stored_bytes
         return True
 
-    def set_aside(self, event: Event, reason: str) -> None:
+    def set_aside(self, event: OutputEvent, reason: str) -> None:
         """Move the first event to the file of undeliverable events, which is rotated at `waiting_bytes`.
 
         Raises:
@@ -193,53 +199,53 @@ class EventQueue(StateFile):
                     os.fsync(file.fileno())
             except OSError as error:
                 raise StoreError(f"{path} cannot be written: {error.strerror}") from error
-        self.drop([event])
+        self.remove_delivered([event])
 
-    def _delete_through(self, last: Event) -> int:
+    def _delete_through(self, last: OutputEvent) -> int:
         """Delete the events up to `last`, and return their stored size."""
         position = (last.sequence - self._sequence_shift,)
-        sizes = self._file.execute("SELECT TOTAL(LENGTH(body)) FROM events WHERE sequence <= ?", position)
+        sizes = self._database.execute("SELECT TOTAL(LENGTH(body)) FROM events WHERE sequence <= ?", position)
         size = int(sizes.fetchone()[0])
-        self._file.execute("DELETE FROM events WHERE sequence <= ?", position)
+        self._database.execute("DELETE FROM events WHERE sequence <= ?", position)
         return size
 
-    def _check_variables(self, change: Change) -> None:
+    def _check_variables(self, change: ResultsChange) -> None:
         for name, setting in self._required_variables.items():
             if name not in change.vars:
                 available = ", ".join(f"?{variable}" for variable in change.vars)
                 raise RequestError(f"{setting}: there is no ?{name} in the results, but {available}")
 
-    def _split_into_parts(self, change: Change) -> Iterator[Part]:
+    def _split_into_parts(self, change: ResultsChange) -> Iterator[ChangePart]:
         config = self.config
         if not config.body and not config.body_removed:
-            return parts(change, config.key, config.message_bytes)
+            return split_change(change, config.key, config.message_bytes)
         # A template renders one row per request.
         return (
             part
-            for part in parts(change, config.key, 0)
+            for part in split_change(change, config.key, 0)
             if (part.added and config.body) or (part.removed and config.body_removed)
         )
 
     def _to_deltas(
-        self, change: Change, previous_variables: tuple[str, ...], *, is_first: bool
-    ) -> Iterator[Change]:
+        self, change: ResultsChange, previous_variables: tuple[str, ...], *, is_first: bool
+    ) -> Iterator[ResultsChange]:
         """Yield the deltas to send for a change. Initial results are reduced to their difference from the stored results."""
-        if not change.is_whole:
+        if not change.is_initial:
             if change:
                 yield change
             return
-        stored_rows = Counter(dict(self._file.execute("SELECT row, count FROM answer")))
+        stored_rows = Counter(dict(self._database.execute("SELECT row, count FROM answer")))
         if stored_rows and previous_variables != change.vars:  # the query has changed
-            yield Change(previous_variables, Counter(), stored_rows)
+            yield ResultsChange(previous_variables, Counter(), stored_rows)
             stored_rows = Counter()
-        delta = Change(change.vars, change.added - stored_rows, stored_rows - change.added)
+        delta = ResultsChange(change.vars, change.added - stored_rows, stored_rows - change.added)
         if delta or is_first:
             yield delta
 
-    def _apply_to_stored_results(self, change: Change) -> None:
-        self._file.executemany(
+    def _apply_to_stored_results(self, change: ResultsChange) -> None:
+        self._database.executemany(
             "INSERT INTO answer VALUES (?, ?) ON CONFLICT (row) DO UPDATE SET count = count + excluded.count",
             [*change.added.items(), *((row, -count) for row, count in change.removed.items())],
         )
         removed_rows = ((row,) for row in change.removed)
-        self._file.executemany("DELETE FROM answer WHERE row = ? AND count <= 0", removed_rows)
+        self._database.executemany("DELETE FROM answer WHERE row = ? AND count <= 0", removed_rows)

@@ -17,7 +17,7 @@ _SEQUENCE_MEMBER = re.compile(rb'"sequence":-?[0-9]+')
 
 
 @dataclass(frozen=True, slots=True)
-class Change:
+class ResultsChange:
     """The rows added to and removed from a query's results. If `is_initial` is set, `added` holds the complete results.
 
     Each row is the text of its object in SPARQL Results JSON, so that it can be compared, stored and sent
@@ -27,14 +27,14 @@ class Change:
     vars: tuple[str, ...]
     added: Counter[str]
     removed: Counter[str]
-    is_whole: bool = False
+    is_initial: bool = False
 
     @classmethod
-    def of(cls, notification: Notification) -> Change:
+    def from_notification(cls, notification: Notification) -> ResultsChange:
         """Convert a notification to a change. The first notification of a subscription holds the initial results."""
         delta = notification.delta
         added, removed = _serialize_rows(delta.vars, delta.added), _serialize_rows(delta.vars, delta.removed)
-        return cls(delta.vars, added, removed, is_whole=not notification.sequence)
+        return cls(delta.vars, added, removed, is_initial=not notification.sequence)
 
     def __bool__(self) -> bool:
         return bool(self.added or self.removed)
@@ -51,7 +51,7 @@ def _serialize_rows(variables: tuple[str, ...], rows: Mapping[Row, int]) -> Coun
 
 
 @dataclass(frozen=True, slots=True)
-class Part:
+class ChangePart:
     """The rows of a change that go into one message. `key` is the value of the key variable that these rows share."""
 
     key: str | None
@@ -65,7 +65,7 @@ class Part:
             return "triplewire.changed" if self.added else "triplewire.removed"
         return "triplewire.added"
 
-    def body(self, variables: tuple[str, ...], spuid: str, sequence: int) -> bytes:
+    def encode_body(self, variables: tuple[str, ...], spuid: str, sequence: int) -> bytes:
         """Serialize the rows as a JSON notification."""
         head = json.dumps(variables, ensure_ascii=False)
         added, removed = (
@@ -78,30 +78,30 @@ class Part:
         ).encode()
 
 
-def parts(change: Change, key: str, max_bytes: int) -> Iterator[Part]:
+def split_change(change: ResultsChange, key: str, max_bytes: int) -> Iterator[ChangePart]:
     """Split a change into parts: one for each value of the variable `key`, and none much larger than `max_bytes`.
 
     Removed rows come before added rows. An empty change yields one empty part.
     """
-    groups: dict[str | None, Part] = {}
+    groups: dict[str | None, ChangePart] = {}
     for row in change.removed.elements():
         value = _read_key_value(row, key) if key else None
-        groups.setdefault(value, Part(value)).removed.append(row)
+        groups.setdefault(value, ChangePart(value)).removed.append(row)
     for row in change.added.elements():
         value = _read_key_value(row, key) if key else None
-        groups.setdefault(value, Part(value)).added.append(row)
-    for group in groups.values() or (Part(None),):
-        yield from cut(group, max_bytes)
+        groups.setdefault(value, ChangePart(value)).added.append(row)
+    for group in groups.values() or (ChangePart(None),):
+        yield from split_by_size(group, max_bytes)
 
 
-def cut(original: Part, max_bytes: int) -> Iterator[Part]:
+def split_by_size(original: ChangePart, max_bytes: int) -> Iterator[ChangePart]:
     """Split a part into parts whose rows take at most `max_bytes`. A larger row gets a part of its own."""
-    part, size = Part(original.key), 0
+    part, size = ChangePart(original.key), 0
     for position, row in enumerate((*original.removed, *original.added)):
         length = len(row.encode())
         if size and size + length > max_bytes:
             yield part
-            part, size = Part(original.key), 0
+            part, size = ChangePart(original.key), 0
         (part.removed if position < len(original.removed) else part.added).append(row)
         size += length
     yield part
@@ -109,16 +109,16 @@ def cut(original: Part, max_bytes: int) -> Iterator[Part]:
 
 def _read_key_value(row: str, variable: str) -> str | None:
     term = json.loads(row).get(variable)
-    return None if term is None else text_of(term)
+    return None if term is None else term_text(term)
 
 
-def text_of(term: Mapping[str, Any]) -> str:
+def term_text(term: Mapping[str, Any]) -> str:
     """Return the value of a term of SPARQL Results JSON. A triple term is written as JSON."""
     value = term["value"]
     return value if isinstance(value, str) else json.dumps(value)
 
 
-class Event(NamedTuple):
+class OutputEvent(NamedTuple):
     """A queued message of an output. Its `id` stays the same when delivery is retried."""
 
     sequence: int
@@ -139,19 +139,19 @@ class Event(NamedTuple):
         }
         return attributes if self.key is None else {**attributes, "partitionkey": self.key}
 
-    def rows(self) -> tuple[tuple[str, ...], list[dict[str, Any]], list[dict[str, Any]]]:
+    def parse_rows(self) -> tuple[tuple[str, ...], list[dict[str, Any]], list[dict[str, Any]]]:
         """Parse the body into the variables, the removed rows and the added rows."""
         notification = json.loads(self.body)["notification"]
         removed, added = notification["removedResults"], notification["addedResults"]
         return tuple(added["head"]["vars"]), removed["results"]["bindings"], added["results"]["bindings"]
 
-    def renumbered(self, sequence: int) -> Event:
+    def with_sequence(self, sequence: int) -> OutputEvent:
         """Return a copy of the event with another sequence number, both in the field and in the body."""
         return self._replace(
             sequence=sequence, body=_SEQUENCE_MEMBER.sub(b'"sequence":%d' % sequence, self.body, 1)
         )
 
 
-def size_of(events: Iterable[Event]) -> int:
+def total_body_bytes(events: Iterable[OutputEvent]) -> int:
     """Return the total size of the events' bodies in bytes."""
     return sum(len(event.body) for event in events)

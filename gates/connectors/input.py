@@ -26,15 +26,15 @@ from triplewire.broker.errors import (
     StoreError,
     Unauthorized,
 )
-from triplewire.broker.model import Update, Updated
+from triplewire.broker.model import Update, UpdateResult
 from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.sparql.lexer import splice, tokens
 from triplewire.broker.sparql.prologue import end_of_declarations
-from triplewire.gates.sparql.update import Writes
+from triplewire.gates.sparql.update import WriteExecutor
 
-from .message import Away, Message, Source
-from .taken_messages import Key, TakenMessages
-from .template import Conversion, Template
+from .input_state import IdempotencyKey, InputState
+from .message import InputMessage, MessageSource, SourceUnavailable
+from .template import MessageConversion, UpdateMapper
 
 log = logging.getLogger("triplewire.gates.connectors")
 
@@ -56,26 +56,26 @@ class _InputStatistics:
 @dataclass(frozen=True, slots=True)
 class _PendingMessage:
     index: int  # within the messages that were received together
-    message: Message
-    key: Key
+    message: InputMessage
+    key: IdempotencyKey
     updates: Sequence[Update]
 
 
-class Input:
+class InputConnector:
     """A running input, which converts messages with `template` and submits the updates to `writes`."""
 
     def __init__(
         self,
         name: str,
-        origin: tuple[Source, TakenMessages],
-        template: Template,
-        writes: Writes,
+        origin: tuple[MessageSource, InputState],
+        template: UpdateMapper,
+        writes: WriteExecutor,
         batch_size: int = 1,
     ) -> None:
         self.name = f"the input {name}"
         self._statistics = _InputStatistics()
-        self._trouble = ""
-        self._source, self._taken = origin
+        self._last_error = ""
+        self._source, self._state = origin
         self._template = template
         self._writes = writes
         self._batch_size = batch_size
@@ -84,38 +84,38 @@ class Input:
 
     def health(self) -> dict[str, Any]:
         """Return the counters and the current problem, for `/health`."""
-        last_error = self._trouble or self._source.trouble
-        return {**asdict(self._statistics), "lost": self._source.lost, "trouble": last_error}
+        last_error = self._last_error or self._source.last_error
+        return {**asdict(self._statistics), "lost": self._source.lost_count, "trouble": last_error}
 
     async def run(self) -> None:
         """Process messages until cancelled."""
         while True:
             try:
-                if messages := await self._source.take():
-                    await self._process(messages)
-            except (Away, StoreError) as error:
+                if messages := await self._source.receive():
+                    await self._process_messages(messages)
+            except (SourceUnavailable, StoreError) as error:
                 await self._back_off_after(error)
             else:
-                self._trouble = ""
+                self._last_error = ""
                 self._backoff.reset()
 
     async def close(self) -> None:
         """Close the source and the state file."""
         await self._source.close()
-        await asyncio.get_running_loop().run_in_executor(self._thread, self._taken.close)
+        await asyncio.get_running_loop().run_in_executor(self._thread, self._state.close)
         self._thread.shutdown(wait=False)
 
-    async def _process(self, messages: Sequence[Message]) -> None:
+    async def _process_messages(self, messages: Sequence[InputMessage]) -> None:
         acknowledged_count = 0
         for batch in _group_into_batches(await self._prepare_updates(messages), self._batch_size):
             await self._apply_batch(batch)
-            if self._source.is_done_cheap:
+            if self._source.has_cheap_acknowledge:
                 end = batch[-1].index + 1
-                await self._source.done(messages[acknowledged_count:end])
+                await self._source.acknowledge(messages[acknowledged_count:end])
                 acknowledged_count = end
-        await self._source.done(messages[acknowledged_count:])
+        await self._source.acknowledge(messages[acknowledged_count:])
 
-    async def _prepare_updates(self, messages: Sequence[Message]) -> list[_PendingMessage]:
+    async def _prepare_updates(self, messages: Sequence[InputMessage]) -> list[_PendingMessage]:
         """Convert messages to updates with idempotency keys, and account for the messages that yield none."""
         loop = asyncio.get_running_loop()
         while True:
@@ -139,10 +139,12 @@ class Input:
                 self._count_unchanged(message)
         return pending
 
-    def _convert_all(self, messages: Sequence[Message]) -> list[tuple[Conversion | Exception, Key]]:
+    def _convert_all(
+        self, messages: Sequence[InputMessage]
+    ) -> list[tuple[MessageConversion | Exception, IdempotencyKey]]:
         """Persist a key for each message and convert it. Runs on the input's thread."""
-        converted: list[tuple[Conversion | Exception, Key]] = []
-        for message, key in zip(messages, self._taken.keys(messages), strict=True):
+        converted: list[tuple[MessageConversion | Exception, IdempotencyKey]] = []
+        for message, key in zip(messages, self._state.assign_keys(messages), strict=True):
             try:
                 converted.append((self._template.convert(message), key))
             except Exception as error:  # noqa: BLE001 - one bad message must not affect the others
@@ -166,7 +168,7 @@ class Input:
                 if not pending.key.is_reused:
                     self._count_unchanged(pending.message)
 
-    async def _submit_with_retries(self, batch: Sequence[_PendingMessage]) -> Updated | None:
+    async def _submit_with_retries(self, batch: Sequence[_PendingMessage]) -> UpdateResult | None:
         """Submit messages as one update, and retry until it is applied or fails for good."""
         key = next((pending.key.text for pending in reversed(batch) if pending.key.text), "")
         update = replace(
@@ -185,10 +187,10 @@ class Input:
                     raise
                 await self._back_off_after(error)
             else:
-                self._trouble = ""
+                self._last_error = ""
                 return result
 
-    def _record_refusal(self, message: Message, error: Exception) -> None:
+    def _record_refusal(self, message: InputMessage, error: Exception) -> None:
         statistics = self._statistics
         statistics.taken += 1
         statistics.refused += 1
@@ -198,7 +200,7 @@ class Input:
             log.warning("%s refused the message %r of %s", self.name, message.body[:100], refusal)
         statistics.last_refusal = refusal
 
-    def _count_unchanged(self, message: Message) -> None:
+    def _count_unchanged(self, message: InputMessage) -> None:
         statistics = self._statistics
         statistics.unchanged += 1
         statistics.last_unchanged = message.topic[:200]
@@ -214,9 +216,9 @@ class Input:
 
     async def _back_off_after(self, error: Exception) -> None:
         """Report a failure, and wait before the next attempt."""
-        if str(error) != self._trouble:
+        if str(error) != self._last_error:
             log.warning("%s: %.300s", self.name, error)
-        self._trouble = str(error)
+        self._last_error = str(error)
         await asyncio.sleep(self._backoff.next_s())
 
 

@@ -15,10 +15,10 @@ from aiokafka.structs import OffsetAndMetadata
 
 from triplewire.broker.config.connectors import ConnectorConfig, InputConfig, OutputConfig
 from triplewire.broker.config.topic_address import TopicAddress
-from triplewire.broker.runtime.kafka import connection_of, consumer_ended, producer_ended
+from triplewire.broker.runtime.kafka import client_options, close_consumer, close_producer
 
-from .events import MEDIA_TYPE, Event
-from .message import Away, Message
+from .events import MEDIA_TYPE, OutputEvent
+from .message import InputMessage, SourceUnavailable
 from .sink import TooLarge, Undelivered
 from .tls import create_tls_context
 
@@ -38,7 +38,7 @@ class KafkaSink:
     the open transaction and fences the previous producer.
     """
 
-    at_once = 500
+    max_batch_size = 500
 
     def __init__(
         self, path: str, source: str, config: OutputConfig, address: TopicAddress, transactional_id: str
@@ -53,60 +53,62 @@ class KafkaSink:
         self._transactional_id = transactional_id
         self._timeout_s = config.timeout_s
         self._max_request_bytes = max(_MIN_REQUEST_LIMIT_BYTES, 2 * config.message_bytes)
-        self._connection = _connection_options(path, config, address)
-        self._place = TopicPartition(address.topic, 0)
+        self._client_options = _connection_options(path, config, address)
+        self._checkpoint_partition = TopicPartition(address.topic, 0)
         self._producer: AIOKafkaProducer | None = None
-        self._last = ""  # read from Kafka on connecting
+        self._last_committed_id = ""  # read from Kafka on connecting
 
-    async def send(self, events: Sequence[Event]) -> None:
+    async def send(self, events: Sequence[OutputEvent]) -> None:
         """Write events to the topic in a transaction, skipping those that were committed before a reconnect."""
         try:
             async with asyncio.timeout(self._timeout_s):
                 if self._producer is None:
                     await self._connect()
-                events = self._new(events)
+                events = self._skip_committed(events)
                 if events:
                     await self._send_transaction(self._producer, events)
         except _SIZE_ERRORS as error:
             await self.close()
             if len(events) == 1:
-                raise TooLarge(f"{self._address.shown}: {error}", events[0]) from error
+                raise TooLarge(f"{self._address.display_url}: {error}", events[0]) from error
             # The transaction failed as a whole. Halving it finds the event that is too large.
             await self.send(events[: len(events) // 2])
             await self.send(events[len(events) // 2 :])
         except (KafkaError, TimeoutError, OSError) as error:
             await self.close()
-            raise Undelivered(f"{self._address.shown}: {str(error) or 'no answer in time'}") from error
+            raise Undelivered(f"{self._address.display_url}: {str(error) or 'no answer in time'}") from error
 
     async def close(self) -> None:
         """Stop the Kafka producer."""
         producer, self._producer = self._producer, None
         if producer is not None:
-            await producer_ended(producer)
+            await close_producer(producer)
 
-    def _new(self, events: Sequence[Event]) -> Sequence[Event]:
-        last_id, self._last = self._last, ""
+    def _skip_committed(self, events: Sequence[OutputEvent]) -> Sequence[OutputEvent]:
+        last_id, self._last_committed_id = self._last_committed_id, ""
         committed_count = next((count for count, event in enumerate(events, 1) if event.id == last_id), 0)
         return events[committed_count:]
 
     async def _connect(self) -> None:
         self._producer = AIOKafkaProducer(
-            **self._connection,
+            **self._client_options,
             transactional_id=self._transactional_id,
             max_request_size=self._max_request_bytes,
         )
         await self._producer.start()
-        admin = AIOKafkaAdminClient(**self._connection)
+        admin = AIOKafkaAdminClient(**self._client_options)
         try:
             await admin.start()
             offsets = await admin.list_consumer_group_offsets(
-                self._transactional_id, partitions=[self._place]
+                self._transactional_id, partitions=[self._checkpoint_partition]
             )
-            self._last = offsets[self._place].metadata if self._place in offsets else ""
+            self._last_committed_id = (
+                offsets[self._checkpoint_partition].metadata if self._checkpoint_partition in offsets else ""
+            )
         finally:
             await admin.close()
 
-    async def _send_transaction(self, producer: AIOKafkaProducer, events: Sequence[Event]) -> None:
+    async def _send_transaction(self, producer: AIOKafkaProducer, events: Sequence[OutputEvent]) -> None:
         """Send events in one transaction. A failed transaction is left for the next producer to abort, as aborting can hang too."""
         await producer.begin_transaction()
         deliveries = []
@@ -118,10 +120,12 @@ class KafkaSink:
         for delivery in deliveries:
             await delivery
         checkpoint = OffsetAndMetadata(events[-1].sequence, events[-1].id)
-        await producer.send_offsets_to_transaction({self._place: checkpoint}, self._transactional_id)
+        await producer.send_offsets_to_transaction(
+            {self._checkpoint_partition: checkpoint}, self._transactional_id
+        )
         await producer.commit_transaction()
 
-    async def _enqueue_record(self, producer: AIOKafkaProducer, event: Event) -> asyncio.Future[Any]:
+    async def _enqueue_record(self, producer: AIOKafkaProducer, event: OutputEvent) -> asyncio.Future[Any]:
         cloud_event_headers = {
             f"ce_{name}": value for name, value in event.attributes(self._event_source).items()
         }
@@ -140,7 +144,7 @@ class KafkaSource:
     The input has a group of its own, so other consumers can read the same records.
     """
 
-    is_done_cheap = False
+    has_cheap_acknowledge = False
 
     def __init__(self, path: str, config: InputConfig, address: TopicAddress, group: str) -> None:
         """Prepare the source of the settings at `path`.
@@ -151,12 +155,12 @@ class KafkaSource:
         self._address = address
         self._group_id = group
         self._timeout_s = config.timeout_s
-        self._connection = _connection_options(path, config, address)
+        self._client_options = _connection_options(path, config, address)
         self._consumer: AIOKafkaConsumer | None = None
-        self.trouble = ""
-        self.lost = 0
+        self.last_error = ""
+        self.lost_count = 0
 
-    async def take(self) -> list[Message]:
+    async def receive(self) -> list[InputMessage]:
         """Poll Kafka for the next records, connecting first if necessary."""
         try:
             if self._consumer is None:
@@ -168,13 +172,14 @@ class KafkaSource:
         except Exception as error:
             # Whatever failed, the consumer may have moved past records. A new one starts at the committed offset.
             raise await self._close_after_error(error) from error
-        self.trouble = ""
+        self.last_error = ""
         return [_convert_record(record) for records in records_by_partition.values() for record in records]
 
-    async def done(self, messages: Sequence[Message]) -> None:
+    async def acknowledge(self, messages: Sequence[InputMessage]) -> None:
         """Commit the offsets after the processed messages."""
         next_offsets = {
-            TopicPartition(message.topic, message.origin[0]): message.origin[1] + 1 for message in messages
+            TopicPartition(message.topic, message.ack_handle[0]): message.ack_handle[1] + 1
+            for message in messages
         }
         try:
             assert self._consumer is not None
@@ -186,12 +191,12 @@ class KafkaSource:
         """Stop the Kafka consumer."""
         consumer, self._consumer = self._consumer, None
         if consumer is not None:
-            await consumer_ended(consumer)
+            await close_consumer(consumer)
 
     async def _connect(self) -> None:
         self._consumer = AIOKafkaConsumer(
             self._address.topic,
-            **self._connection,
+            **self._client_options,
             group_id=self._group_id,
             enable_auto_commit=False,
             auto_offset_reset="earliest",
@@ -200,28 +205,28 @@ class KafkaSource:
         async with asyncio.timeout(self._timeout_s):
             await self._consumer.start()
 
-    async def _close_after_error(self, error: Exception) -> Away:
+    async def _close_after_error(self, error: Exception) -> SourceUnavailable:
         await self.close()
-        self.trouble = f"{self._address.shown}: {str(error) or 'no answer in time'}"
-        return Away(self.trouble)
+        self.last_error = f"{self._address.display_url}: {str(error) or 'no answer in time'}"
+        return SourceUnavailable(self.last_error)
 
 
 def _connection_options(path: str, config: ConnectorConfig, address: TopicAddress) -> dict[str, Any]:
-    options = connection_of(path, config, address, config.timeout_s)
+    options = client_options(path, config, address, config.timeout_s)
     return options | {"ssl_context": create_tls_context(path, config)} if address.is_tls else options
 
 
-def _convert_record(record: Any) -> Message:
+def _convert_record(record: Any) -> InputMessage:
     """Convert a Kafka record to a message. Its delivery ID includes the timestamp, because a recreated topic reuses offsets."""
     time = None
     if record.timestamp is not None and record.timestamp >= 0:
         with contextlib.suppress(ValueError, OverflowError, OSError):
             time = datetime.fromtimestamp(record.timestamp / 1000, UTC)
-    return Message(
+    return InputMessage(
         record.topic,
         record.value or b"",
         time,
         key=None if record.key is None else record.key.decode("utf-8", "replace"),
-        mark=f"{record.topic} {record.partition} {record.offset} {record.timestamp}",
-        origin=(record.partition, record.offset),
+        delivery_id=f"{record.topic} {record.partition} {record.offset} {record.timestamp}",
+        ack_handle=(record.partition, record.offset),
     )

@@ -9,7 +9,7 @@ from typing import Any, Protocol
 
 
 @dataclass(frozen=True, slots=True)
-class Message:
+class InputMessage:
     """An MQTT message or a Kafka record that an input has received.
 
     Attributes:
@@ -23,17 +23,17 @@ class Message:
     body: bytes
     time: datetime | None
     key: str | None = None
-    mark: str = ""
-    is_new: bool = False
-    origin: Any = None
+    delivery_id: str = ""
+    is_first_delivery: bool = False
+    ack_handle: Any = None
     is_retained: bool = False
 
 
-class Away(Exception):
+class SourceUnavailable(Exception):
     """The server of a source is unreachable or refuses the client."""
 
 
-class Source(Protocol):
+class MessageSource(Protocol):
     """The origin of an input's messages. A source connects on first use, and again after each failure.
 
     Attributes:
@@ -42,16 +42,16 @@ class Source(Protocol):
             update.
     """
 
-    is_done_cheap: bool
+    has_cheap_acknowledge: bool
 
-    async def take(self) -> list[Message]:
+    async def receive(self) -> list[InputMessage]:
         """Return the available messages in order, or an empty list after a short wait.
 
         Raises:
             SourceUnavailable: If no messages can be received.
         """
 
-    async def done(self, messages: Sequence[Message]) -> None:
+    async def acknowledge(self, messages: Sequence[InputMessage]) -> None:
         """Acknowledge processed messages.
 
         Raises:
@@ -59,11 +59,11 @@ class Source(Protocol):
         """
 
     @property
-    def trouble(self) -> str:
+    def last_error(self) -> str:
         """The reason why no messages can be received, or an empty string."""
 
     @property
-    def lost(self) -> int:
+    def lost_count(self) -> int:
         """The number of messages that the source dropped because too many were waiting."""
 
     async def close(self) -> None:

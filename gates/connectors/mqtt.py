@@ -16,17 +16,17 @@ from paho.mqtt.reasoncodes import ReasonCode
 
 from triplewire.broker.config.connectors import ConnectorConfig, InputConfig, OutputConfig
 from triplewire.broker.config.topic_address import TopicAddress
-from triplewire.broker.runtime.server_login import password_of
+from triplewire.broker.runtime.server_login import read_password
 from triplewire.broker.runtime.tasks import finish_before_cancel
-from triplewire.clients.mqtt.client import Dialer, MqttClient
+from triplewire.clients.mqtt.client import MqttClient, MqttDialer
 from triplewire.clients.mqtt.link import MqttLink, MqttMessage
-from triplewire.clients.mqtt.settings import MqttSettings, Tls
+from triplewire.clients.mqtt.settings import MqttSettings, MqttTlsFiles
 from triplewire.clients.settings import ClientSettings
 
-from .events import MEDIA_TYPE, Event
-from .message import Away, Message
+from .events import MEDIA_TYPE, OutputEvent
+from .input_state import InputState
+from .message import InputMessage, SourceUnavailable
 from .sink import Rejected, TooLarge, Undelivered
-from .taken_messages import TakenMessages
 from .tls import create_tls_context
 
 # A server may disconnect a client that sends control characters or non-characters (MQTT 5, 1.5.4).
@@ -54,7 +54,7 @@ class MqttSink:
     affected events one at a time, which shows whether one of them is the cause.
     """
 
-    at_once = 100
+    max_batch_size = 100
 
     def __init__(self, path: str, source: str, config: OutputConfig, address: TopicAddress) -> None:
         """Prepare the sink of the settings at `path`.
@@ -66,11 +66,11 @@ class MqttSink:
         self._address = address
         self._config = config
         settings = replace(_connection_settings(path, config, address), client="", session_s=0)
-        self._dialer = Dialer(settings, config.timeout_s)
+        self._dialer = MqttDialer(settings, config.timeout_s)
         self._client: MqttClient | None = None
         self._last_suspect_sequence = -1  # events up to this sequence number are sent one at a time
 
-    async def send(self, events: Sequence[Event]) -> None:
+    async def send(self, events: Sequence[OutputEvent]) -> None:
         """Publish events in order and wait for their acknowledgments, connecting first if necessary."""
         if self._client is not None and self._client.closed.done():
             await self.close()
@@ -78,7 +78,7 @@ class MqttSink:
             try:
                 self._client = await self._dialer.connect()
             except (aiomqtt.MqttError, OSError) as error:
-                raise Undelivered(f"{self._address.shown}: {error}") from error
+                raise Undelivered(f"{self._address.display_url}: {error}") from error
         suspects = [event for event in events if event.sequence <= self._last_suspect_sequence]
         for event in suspects:
             await self._publish(self._client, [event])
@@ -90,7 +90,7 @@ class MqttSink:
         if client is not None:
             await client.close()
 
-    async def _publish(self, client: MqttClient, events: Sequence[Event]) -> None:
+    async def _publish(self, client: MqttClient, events: Sequence[OutputEvent]) -> None:
         acknowledgements, rejection = [], None
         for event in events:
             try:
@@ -118,7 +118,7 @@ class MqttSink:
         if rejection is not None:
             raise rejection
 
-    def _encode(self, client: MqttClient, event: Event) -> tuple[str, Properties | None]:
+    def _encode(self, client: MqttClient, event: OutputEvent) -> tuple[str, Properties | None]:
         """Build the topic and the properties of an event.
 
         Raises:
@@ -134,7 +134,7 @@ class MqttSink:
             for name, value in event.attributes(self._event_source).items()
         }
         if not topic or any(len(text.encode()) > _MAX_STRING_BYTES for text in (topic, *attributes.values())):
-            raise Rejected(f"{self._address.shown}: the key is empty or too long for MQTT", event=event)
+            raise Rejected(f"{self._address.display_url}: the key is empty or too long for MQTT", event=event)
         properties = None
         overhead = _PUBLISH_HEADER_BYTES + len(topic.encode())
         if client.is_v5:
@@ -143,13 +143,15 @@ class MqttSink:
             properties.UserProperty = [*attributes.items()]
             overhead += len(properties.pack())  # type: ignore[no-untyped-call]
         if overhead + len(event.body) > client.max_packet_bytes:
-            raise TooLarge(f"{self._address.shown} takes at most {client.max_packet_bytes} bytes", event)
+            raise TooLarge(
+                f"{self._address.display_url} takes at most {client.max_packet_bytes} bytes", event
+            )
         return topic, properties
 
     def _build_delivery_error(
         self,
         client: MqttClient,
-        event: Event,
+        event: OutputEvent,
         acknowledgement: asyncio.Future[ReasonCode],
         *,
         was_sent_alone: bool,
@@ -166,7 +168,7 @@ class MqttSink:
             )
         else:
             reason, is_rejected = "no acknowledgement in time", False
-        reason = f"{self._address.shown}: {reason}"
+        reason = f"{self._address.display_url}: {reason}"
         if is_rejected:
             return Rejected(reason, event=event, may_be_too_large=len(event.body) > _SMALL_PAYLOAD_BYTES)
         return Undelivered(reason, event=event)
@@ -175,9 +177,9 @@ class MqttSink:
 class MqttSource:
     """A source that subscribes to a topic filter with QoS 1, in a session that the server keeps under the input's name."""
 
-    is_done_cheap = True
+    has_cheap_acknowledge = True
 
-    def __init__(self, path: str, config: InputConfig, address: TopicAddress, state: TakenMessages) -> None:
+    def __init__(self, path: str, config: InputConfig, address: TopicAddress, state: InputState) -> None:
         """Prepare the source of the settings at `path`.
 
         Raises:
@@ -187,12 +189,12 @@ class MqttSource:
         settings = replace(
             _connection_settings(path, config, address),
             topics=(address.topic,),
-            client=state.name,
+            client=state.client_name,
             in_flight=config.in_flight,
             queue=config.in_flight,
             # Without a state file, the next process has another name and cannot resume the session.
-            session_s=_PERSISTENT_SESSION_S if state.is_kept else _TRANSIENT_SESSION_S,
-            clean_session=not state.is_kept,
+            session_s=_PERSISTENT_SESSION_S if state.is_persistent else _TRANSIENT_SESSION_S,
+            clean_session=not state.is_persistent,
         )
         self._address = address
         self._state = state
@@ -205,7 +207,7 @@ class MqttSource:
         )
         self._link_task: asyncio.Task[None] | None = None
 
-    async def take(self) -> list[Message]:
+    async def receive(self) -> list[InputMessage]:
         """Return the queued MQTT messages, waiting briefly if there are none. The first call starts the connection."""
         if self._link_task is None:
             self._link_task = asyncio.create_task(self._link.run())
@@ -230,26 +232,26 @@ class MqttSource:
                 first_message.cancel()
         if not received and self._link_task.done():  # the link ends only with an error
             error, self._link_task = self._link_task.exception(), None
-            raise Away(f"{self._address.shown}: {error}")
+            raise SourceUnavailable(f"{self._address.display_url}: {error}")
         while len(received) < _MAX_MESSAGES_PER_RECEIVE and not queue.empty():
             received.append(queue.get_nowait())
         return [_convert_mqtt_message(message) for message in received]
 
-    async def done(self, messages: Sequence[Message]) -> None:
+    async def acknowledge(self, messages: Sequence[InputMessage]) -> None:
         """Acknowledge processed messages to the MQTT server."""
         for message in messages:
-            self._link.done(message.origin)
+            self._link.mark_done(message.ack_handle)
 
     @property
-    def trouble(self) -> str:
+    def last_error(self) -> str:
         """The reason why the MQTT connection is down, or an empty string."""
-        reason = self._link.trouble
-        return f"{self._address.shown}: {reason}" if reason else ""
+        reason = self._link.last_error
+        return f"{self._address.display_url}: {reason}" if reason else ""
 
     @property
-    def lost(self) -> int:
+    def lost_count(self) -> int:
         """The number of messages that were dropped because the receive queue was full."""
-        return self._link.lost
+        return self._link.lost_count
 
     async def close(self) -> None:
         """Stop the task that maintains the MQTT connection."""
@@ -260,11 +262,11 @@ class MqttSource:
 
 def _connection_settings(path: str, config: ConnectorConfig, address: TopicAddress) -> MqttSettings:
     # The files are read for each connection. Reading them here reports a mistake at startup.
-    password_of(path, config)
+    read_password(path, config)
     tls = None
     if address.is_tls:
         create_tls_context(path, config)
-        tls = Tls(
+        tls = MqttTlsFiles(
             authority=config.ca or None,
             certificate=config.certificate or None,
             key=config.certificate_key or None,
@@ -284,18 +286,18 @@ def _percent_encode(text: str, unsafe: re.Pattern[str]) -> str:
     return unsafe.sub(lambda match: quote(match[0], safe=""), text)
 
 
-def _convert_mqtt_message(received: MqttMessage) -> Message:
+def _convert_mqtt_message(received: MqttMessage) -> InputMessage:
     """Convert a message. A redelivery has the same packet identifier, and the DUP flag (MQTT 5, 3.3.1.1)."""
     delivery_id = ""
     if received.qos:
         digest = hashlib.blake2b(received.topic.encode() + b"\0" + received.payload, digest_size=16)
-        delivery_id = f"{received.packet} {digest.hexdigest()}"
-    return Message(
+        delivery_id = f"{received.packet_id} {digest.hexdigest()}"
+    return InputMessage(
         received.topic,
         received.payload,
-        received.arrived,
-        mark=delivery_id,
-        is_new=not received.is_repeated,
-        origin=received,
+        received.received_at,
+        delivery_id=delivery_id,
+        is_first_delivery=not received.is_repeated,
+        ack_handle=received,
         is_retained=received.is_retained,
     )

@@ -23,11 +23,11 @@ from triplewire.broker.errors import Overloaded, StoreError
 from triplewire.broker.model import Notification, Query
 from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.runtime.tasks import finish_before_cancel
-from triplewire.gates.subscribers.held_query import HeldQuery
+from triplewire.gates.subscribers.internal_subscription import InternalSubscription
 
 from .event_queue import EventQueue
-from .events import Change, Event
-from .sink import ReceiverGone, Rejected, Sink, TooLarge, Undelivered
+from .events import OutputEvent, ResultsChange
+from .sink import OutputSink, ReceiverGone, Rejected, TooLarge, Undelivered
 
 log = logging.getLogger("triplewire.gates.connectors")
 
@@ -36,14 +36,14 @@ _SHUTDOWN_GRACE_S = 2.0  # time to wait for the receiver's response at shutdown
 _MAX_RETRY_AFTER_S = 3600.0  # upper limit for the delay that a receiver requests
 
 
-class Output(HeldQuery):
+class OutputConnector(InternalSubscription):
     """A running output, which subscribes to a query and delivers the changes in its results to a sink."""
 
     def __init__(
         self,
         name: str,
         query: Query,
-        queue_and_sink: tuple[EventQueue, Sink],
+        queue_and_sink: tuple[EventQueue, OutputSink],
         scheduler: Scheduler,
         limits: LimitsConfig,
     ) -> None:
@@ -56,10 +56,10 @@ class Output(HeldQuery):
         self._is_receiver_gone = False
         self._delivery_error = ""
         self._queue, self._sink = queue_and_sink
-        self._events_queued, self._room = asyncio.Event(), asyncio.Event()
-        self._room.set()
+        self._events_queued, self._capacity_available = asyncio.Event(), asyncio.Event()
+        self._capacity_available.set()
         self._backoff = Backoff()
-        self._thread = ThreadPoolExecutor(1, f"output {name}")
+        self._file_thread = ThreadPoolExecutor(1, f"output {name}")
 
     def health(self) -> dict[str, Any]:
         """Return the counters and the current problem, for `/health`."""
@@ -69,7 +69,7 @@ class Output(HeldQuery):
             "waiting_bytes": self._queue.bytes,
             "set_aside": self.set_aside,
             "last_set_aside": self._last_set_aside,
-            "trouble": self._delivery_error or self.trouble,
+            "trouble": self._delivery_error or self.last_error,
         }
 
     async def run(self) -> None:
@@ -82,20 +82,22 @@ class Output(HeldQuery):
         """Close the sink and the queue file. Undelivered events are sent by the next run."""
         await self._sink.close()
         await self._run_on_file_thread(self._queue.close)
-        self._thread.shutdown(wait=False)
+        self._file_thread.shutdown(wait=False)
 
-    async def ready(self) -> None:
+    async def wait_for_capacity(self) -> None:
         """Wait until the queue has capacity for more events."""
-        await self._room.wait()
+        await self._capacity_available.wait()
 
-    async def take(self, notifications: list[tuple[Notification, bytes]]) -> None:
+    async def handle_notifications(self, notifications: list[tuple[Notification, bytes]]) -> None:
         """Store notifications in the queue, and raise Overloaded if the queue is full afterwards."""
         await self._run_on_file_thread(
-            lambda: self._queue.take([Change.of(notification) for notification, _ in notifications])
+            lambda: self._queue.append_changes(
+                [ResultsChange.from_notification(notification) for notification, _ in notifications]
+            )
         )
         self._events_queued.set()
         if self._queue.is_full:
-            self._room.clear()
+            self._capacity_available.clear()
             raise Overloaded(
                 f"{self._queue.bytes:,} bytes are queued; changes are coalesced until half of them are sent"
             )
@@ -105,7 +107,9 @@ class Output(HeldQuery):
             self._events_queued.clear()
             wait_s = 0.0
             try:
-                while events := await self._run_on_file_thread(lambda: self._queue.first(self._sink.at_once)):
+                while events := await self._run_on_file_thread(
+                    lambda: self._queue.peek(self._sink.max_batch_size)
+                ):
                     # A shutdown between sending and dropping the events would send them twice.
                     await finish_before_cancel(self._send_events(events), _SHUTDOWN_GRACE_S)
             except ReceiverGone as error:
@@ -120,7 +124,7 @@ class Output(HeldQuery):
             else:
                 await self._events_queued.wait()
 
-    async def _send_events(self, events: list[Event]) -> None:
+    async def _send_events(self, events: list[OutputEvent]) -> None:
         try:
             await self._sink.send(events)
         except Undelivered as error:
@@ -135,7 +139,7 @@ class Output(HeldQuery):
         else:
             await self._record_delivery(events)
 
-    async def _split_or_set_aside(self, event: Event, error: Undelivered) -> bool:
+    async def _split_or_set_aside(self, event: OutputEvent, error: Undelivered) -> bool:
         """Split the first event or set it aside, if the error calls for that. Return whether the queue changed."""
         config = self._queue.config
         is_final = isinstance(error, TooLarge) or 0 < config.rejections <= self._consecutive_rejections
@@ -159,8 +163,8 @@ class Output(HeldQuery):
         self._resume_if_capacity()
         return True
 
-    async def _record_delivery(self, events: list[Event]) -> None:
-        await self._run_on_file_thread(lambda: self._queue.drop(events))
+    async def _record_delivery(self, events: list[OutputEvent]) -> None:
+        await self._run_on_file_thread(lambda: self._queue.remove_delivered(events))
         self.sent += len(events)
         self._consecutive_rejections = 0
         if self._delivery_error:
@@ -170,8 +174,8 @@ class Output(HeldQuery):
         self._resume_if_capacity()
 
     def _resume_if_capacity(self) -> None:
-        if self._queue.has_room:
-            self._room.set()
+        if self._queue.has_capacity:
+            self._capacity_available.set()
 
     def _record_failure(self, reason: str, retry_after_s: float) -> float:
         """Record a failed delivery, and return the delay in seconds before the next attempt."""
@@ -182,4 +186,4 @@ class Output(HeldQuery):
 
     async def _run_on_file_thread(self, function: Callable[[], _T]) -> _T:
         """Run a function on the queue file's thread, so that a slow disk does not block the event loop."""
-        return await asyncio.get_running_loop().run_in_executor(self._thread, function)
+        return await asyncio.get_running_loop().run_in_executor(self._file_thread, function)

@@ -13,9 +13,9 @@ from typing import Any
 from jsonpath import JSONPathEnvironment, JSONPathError
 
 from triplewire.broker.config.topic_address import TopicAddress
-from triplewire.clients.mqtt.settings import without_share
+from triplewire.clients.mqtt.settings import strip_share_prefix
 
-from .message import Message
+from .message import InputMessage
 
 _JSONPATH = JSONPathEnvironment(strict=True)  # RFC 9535
 _TOPIC_LEVEL = re.compile(r"\$topic\.([1-9][0-9]{0,2})")
@@ -25,10 +25,10 @@ _FOREIGN_SYNTAX = re.compile(r"""(^|\.)(\*?(\.|$)|["'])|\[(-?[0-9]*\]|[*?"'])|\\
 
 
 @dataclass(frozen=True, slots=True)
-class Context:
+class PathContext:
     """The data to which a path refers. Without `each`, the element is the whole JSON document."""
 
-    message: Message
+    message: InputMessage
     document: Any
     element: Any
     name: str | int | None = None
@@ -38,11 +38,11 @@ class Context:
 class ValuePath:
     """A compiled path of `bindings`. `find` raises ValueError if the message is invalid for the path."""
 
-    find: Callable[[Context], Any]
+    find: Callable[[PathContext], Any]
     needs_json: bool = False
 
 
-_METADATA_GETTERS: dict[str, Callable[[Context], Any]] = {
+_METADATA_GETTERS: dict[str, Callable[[PathContext], Any]] = {
     "$body": lambda context: context.message.body.decode(),
     "$key": lambda context: context.message.key,
     "$name": lambda context: context.name,
@@ -101,11 +101,11 @@ def compile_each(path: str) -> Callable[[Any], list[tuple[str | int, Any]]]:
 
 def _compile_topic_level(level: int, address: TopicAddress | None) -> ValuePath:
     if address is not None and not address.topic.endswith("#"):
-        count = without_share(address.topic).count("/") + 1
+        count = strip_share_prefix(address.topic).count("/") + 1
         if level > count:
             raise ValueError(f"the topic {address.topic} has no level {level}")
 
-    def find(context: Context) -> str | None:
+    def find(context: PathContext) -> str | None:
         levels = context.message.topic.split("/")
         return levels[level - 1] if level <= len(levels) else None
 

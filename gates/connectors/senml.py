@@ -12,9 +12,23 @@ from .times import format_epoch
 _SUPPORTED_VERSION = 10
 _MIN_ABSOLUTE_TIME = 2**28  # smaller times are relative to now (4.5.3)
 _MAX_TIME = 2**37
-_NUMBER = (int, Decimal)
-_BASE_FIELD_TYPES = {"bn": (str,), "bu": (str,), "bt": _NUMBER, "bv": _NUMBER, "bs": _NUMBER, "bver": (int,)}
-_FIELD_TYPES = {**_BASE_FIELD_TYPES, "n": (str,), "u": (str,), "t": _NUMBER, "v": _NUMBER, "s": _NUMBER}
+_NUMBER_TYPES = (int, Decimal)
+_BASE_FIELD_TYPES = {
+    "bn": (str,),
+    "bu": (str,),
+    "bt": _NUMBER_TYPES,
+    "bv": _NUMBER_TYPES,
+    "bs": _NUMBER_TYPES,
+    "bver": (int,),
+}
+_FIELD_TYPES = {
+    **_BASE_FIELD_TYPES,
+    "n": (str,),
+    "u": (str,),
+    "t": _NUMBER_TYPES,
+    "v": _NUMBER_TYPES,
+    "s": _NUMBER_TYPES,
+}
 
 
 def resolve(pack: Iterable[Any], received_at: datetime | None) -> list[dict[str, Any]]:

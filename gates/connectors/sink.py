@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Protocol
 
-from .events import Event
+from .events import OutputEvent
 
 
 class Undelivered(Exception):
@@ -22,7 +22,7 @@ class Undelivered(Exception):
         reason: str,
         retry_after_s: float = 0.0,
         *,
-        event: Event | None = None,
+        event: OutputEvent | None = None,
         may_be_too_large: bool = False,
     ) -> None:
         super().__init__(reason)
@@ -38,7 +38,7 @@ class Rejected(Undelivered):
 class TooLarge(Rejected):
     """`event` is certainly too large. Its rows should be cut into parts of `max_bytes`; by default, halves."""
 
-    def __init__(self, reason: str, event: Event, max_bytes: int | None = None) -> None:
+    def __init__(self, reason: str, event: OutputEvent, max_bytes: int | None = None) -> None:
         super().__init__(reason, event=event, may_be_too_large=True)
         self.max_bytes = max_bytes
 
@@ -47,12 +47,12 @@ class ReceiverGone(Undelivered):
     """The receiver wants no further events."""
 
 
-class Sink(Protocol):
+class OutputSink(Protocol):
     """A destination for batches of up to `max_batch_size` events. A sink connects on first use, and after each failure."""
 
-    at_once: int
+    max_batch_size: int
 
-    async def send(self, events: Sequence[Event]) -> None:
+    async def send(self, events: Sequence[OutputEvent]) -> None:
         """Send events in order, and return when the receiver has confirmed all of them.
 
         Raises:

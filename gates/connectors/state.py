@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from triplewire.broker.errors import StoreError
-from triplewire.broker.runtime.sqlite import exclusive
+from triplewire.broker.runtime.sqlite import connect_exclusively
 
 
 class StateFile:
@@ -16,16 +16,16 @@ class StateFile:
 
     def __init__(self, path: Path | None, schema: str) -> None:
         self._path = str(path) if path is not None else ":memory:"
-        with self._errors():
-            self._file = exclusive(self._path, self)
-            self._file.executescript(schema)
+        with self._translate_errors():
+            self._database = connect_exclusively(self._path, self)
+            self._database.executescript(schema)
 
     def close(self) -> None:
         """Close the database and release its lock."""
-        self._file.close()
+        self._database.close()
 
     @contextmanager
-    def _errors(self) -> Iterator[None]:
+    def _translate_errors(self) -> Iterator[None]:
         """Convert SQLite errors to StoreError."""
         try:
             yield
@@ -36,11 +36,11 @@ class StateFile:
     @contextmanager
     def _transaction(self, synchronous: str) -> Iterator[None]:
         try:
-            with self._errors():
-                self._file.execute(f"PRAGMA synchronous = {synchronous}")
-                self._file.execute("BEGIN IMMEDIATE")
+            with self._translate_errors():
+                self._database.execute(f"PRAGMA synchronous = {synchronous}")
+                self._database.execute("BEGIN IMMEDIATE")
                 yield
-                self._file.execute("COMMIT")
+                self._database.execute("COMMIT")
         finally:
-            if self._file.in_transaction:
-                self._file.execute("ROLLBACK")
+            if self._database.in_transaction:
+                self._database.execute("ROLLBACK")

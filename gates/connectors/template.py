@@ -12,14 +12,14 @@ from triplewire.broker.config.connectors import InputConfig
 from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.broker.errors import ConfigError, MalformedRequest, ProfileError
 from triplewire.broker.model import Update
-from triplewire.jsap.forced_bindings import near
+from triplewire.jsap.forced_bindings import suggest_names
 from triplewire.jsap.lexical import XSD
 from triplewire.jsap.profile import Profile
-from triplewire.jsap.terms import iri
+from triplewire.jsap.terms import expand_iri
 
 from . import senml
-from .message import Message
-from .paths import Context, ValuePath, compile_binding, compile_each
+from .message import InputMessage
+from .paths import PathContext, ValuePath, compile_binding, compile_each
 from .times import TimeReader
 
 _TIME_TYPES = {XSD + "dateTime", XSD + "dateTimeStamp"}
@@ -27,14 +27,14 @@ _NUMBER = re.compile(r"\s*[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]{1,3})?\
 _MAX_EXPONENT = 400  # beyond any double; writing out 1e999999999 would take a gigabyte
 
 
-class Conversion(NamedTuple):
+class MessageConversion(NamedTuple):
     """The instances of the update that a message yields, and the number of its skipped elements."""
 
     updates: Sequence[Update]
     skipped: int = 0
 
 
-class Template:
+class UpdateMapper:
     """A converter from messages to updates, which fills the forced bindings of a JSAP update with values from the message.
 
     A variable without an entry in `bindings` takes the JSON member of the same name. With `each`, the update is
@@ -51,7 +51,7 @@ class Template:
         self._config = config
         self._variables = self._profile.updates[config.id].forced_bindings
         self._datatypes = {
-            name: iri(variable.datatype, self._profile.namespaces)
+            name: expand_iri(variable.datatype, self._profile.namespaces)
             for name, variable in self._variables.items()
             if variable.datatype
         }
@@ -68,34 +68,34 @@ class Template:
                 f"{path}: times and zone apply to forced bindings of the datatype xsd:dateTime, and {config.id} has none"
             )
 
-    def convert(self, message: Message) -> Conversion:
+    def convert(self, message: InputMessage) -> MessageConversion:
         """Instantiate the update for a message.
 
         Raises:
             MalformedRequest: If a value is missing or invalid.
         """
         if message.is_retained and not self._config.retained:
-            return Conversion([], skipped=1)
+            return MessageConversion([], skipped=1)
         document, json_error = _parse_json(message.body) if self._needs_json else (None, "")
         try:
             if self._find_elements is not None:
                 return self._convert_elements(message, document, self._find_elements(document))
-            values = self._read_values(Context(message, document, document))
-            return Conversion([self._profile.update(self._config.id, values)])
+            values = self._read_values(PathContext(message, document, document))
+            return MessageConversion([self._profile.update(self._config.id, values)])
         except (ProfileError, ValueError) as error:
             raise MalformedRequest(f"{error}{json_error}") from error
 
     def _compile_binding_path(self, path: str, name: str) -> ValuePath:
         source = self._config.bindings.get(name, name)
-        address = TopicAddress.of(self._config.url) if self._config.url else None
+        address = TopicAddress.parse(self._config.url) if self._config.url else None
         try:
             return compile_binding(source, address, has_elements=self._find_elements is not None)
         except ValueError as error:
             raise ConfigError(f"{path}.bindings.{name} = {source!r}: {error}") from error
 
     def _convert_elements(
-        self, message: Message, document: Any, elements: Sequence[tuple[str | int, Any]]
-    ) -> Conversion:
+        self, message: InputMessage, document: Any, elements: Sequence[tuple[str | int, Any]]
+    ) -> MessageConversion:
         if len(elements) > self._config.elements:
             raise ValueError(
                 f"the message has {len(elements)} elements, and the setting elements allows {self._config.elements}"
@@ -106,7 +106,7 @@ class Template:
         updates, missing = [], None
         for name, element in elements:
             try:
-                values = self._read_values(Context(message, document, element, name))
+                values = self._read_values(PathContext(message, document, element, name))
                 if absent := [variable for variable in required if values[variable] is None]:
                     missing = absent[0]
                 else:
@@ -115,9 +115,9 @@ class Template:
                 raise ValueError(f"element {name!r:.50}: {error}") from error
         if not updates and missing is not None:
             raise ValueError(f"no element has all values; ?{missing} needs a value")
-        return Conversion(updates, len(elements) - len(updates))
+        return MessageConversion(updates, len(elements) - len(updates))
 
-    def _read_values(self, context: Context) -> dict[str, object]:
+    def _read_values(self, context: PathContext) -> dict[str, object]:
         """Find the value of each variable. None selects the variable's default."""
         values = {}
         for name, path in self._value_paths.items():
@@ -129,7 +129,7 @@ class Template:
                 raise ValueError(f"?{name}: {error}") from error
         return values
 
-    def _coerce_to_datatype(self, value: object, datatype: str | None, message: Message) -> object:
+    def _coerce_to_datatype(self, value: object, datatype: str | None, message: InputMessage) -> object:
         if datatype in _TIME_TYPES:
             return self._time_reader.read(value, message.time)
         if datatype == XSD + "decimal" and isinstance(value, str) and _NUMBER.fullmatch(value):
@@ -145,12 +145,14 @@ def _load_profile(path: str, config: InputConfig) -> Profile:
         raise ConfigError(f"{path}.jsap = {config.jsap!r}: {error}") from error
     updates = profile.updates
     if config.id not in updates:
-        raise ConfigError(f"{path}.id: there is no {config.id!r} among the updates{near(config.id, updates)}")
+        raise ConfigError(
+            f"{path}.id: there is no {config.id!r} among the updates{suggest_names(config.id, updates)}"
+        )
     variables = updates[config.id].forced_bindings
     for name in config.bindings:
         if name not in variables:
             raise ConfigError(
-                f"{path}.bindings: {config.id} has no forced binding {name!r}{near(name, variables)}"
+                f"{path}.bindings: {config.id} has no forced binding {name!r}{suggest_names(name, variables)}"
             )
     return profile
 

@@ -57,7 +57,7 @@ class TimeReader:
         Raises:
             ConfigError: If a format or the zone is unknown.
         """
-        self._path = path
+        self._settings_path = path
         self._epoch_units = [name for name in config.times if name in _UNITS_PER_SECOND]
         self._patterns = [
             _compile_pattern(path, name) for name in config.times if name not in self._epoch_units
@@ -112,7 +112,9 @@ class TimeReader:
         if self._zone is None:
             if not self._has_warned:
                 self._has_warned = True
-                log.warning("times without a zone do not compare well with NOW(): set %s.zone", self._path)
+                log.warning(
+                    "times without a zone do not compare well with NOW(): set %s.zone", self._settings_path
+                )
             return local
         first, second = (local.replace(tzinfo=self._zone, fold=fold).astimezone(UTC) for fold in (0, 1))
         if first > second:

@@ -6,7 +6,7 @@ import ssl
 
 from triplewire.broker.config.connectors import ConnectorConfig
 from triplewire.broker.errors import ConfigError
-from triplewire.broker.runtime.server_login import tls_of
+from triplewire.broker.runtime.server_login import load_tls_context
 
 
 def create_tls_context(path: str, config: ConnectorConfig) -> ssl.SSLContext:
@@ -15,7 +15,7 @@ def create_tls_context(path: str, config: ConnectorConfig) -> ssl.SSLContext:
     Raises:
         ConfigError: If one of the files cannot be used.
     """
-    shared_context = tls_of(path, config)
+    shared_context = load_tls_context(path, config)
     if not config.certificate:
         return shared_context
     context = ssl.create_default_context(cafile=config.ca or None)

@@ -19,7 +19,7 @@ from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.errors import ConfigError
 
 from .body import BodyTemplate
-from .events import Event
+from .events import OutputEvent
 from .sink import ReceiverGone, Rejected, TooLarge, Undelivered
 from .tls import create_tls_context
 
@@ -36,7 +36,7 @@ _UNESCAPED_HEADER_CHARACTERS = "!#$&'()*+,-./:;<=>?@[\\]^_`{|}~"
 class Webhook:
     """A sink that posts events to one URL, one at a time. `variables` has the names that its body templates use."""
 
-    at_once = 1
+    max_batch_size = 1
 
     def __init__(self, path: str, source: str, config: OutputConfig) -> None:
         """Prepare the webhook of the settings at `path`.
@@ -46,7 +46,7 @@ class Webhook:
         """
         self._event_source = source
         self._url = httpx.URL(config.url)
-        self._key = signing_key(f"{path}.secret", config.secret) if config.secret else b""
+        self._signing_key = read_signing_key(f"{path}.secret", config.secret) if config.secret else b""
         self._timeout_s = config.timeout_s
         self._templates = {
             name: BodyTemplate(f"{path}.{name}", text, config.content_type)
@@ -54,13 +54,13 @@ class Webhook:
             if text
         }
         self.variables = {name for template in self._templates.values() for name in template.variables}
-        self._http = httpx.AsyncClient(
+        self._http_client = httpx.AsyncClient(
             timeout=config.timeout_s,
             verify=create_tls_context(path, config),
             headers={"content-type": config.content_type, "accept-encoding": "identity", **config.headers},
         )
 
-    async def send(self, events: Sequence[Event]) -> None:
+    async def send(self, events: Sequence[OutputEvent]) -> None:
         """Post each event in order, with a body template if one is configured."""
         for event in events:
             body = self._render(event) if self._templates else event.body
@@ -69,29 +69,29 @@ class Webhook:
 
     async def close(self) -> None:
         """Close the HTTP client."""
-        await self._http.aclose()
+        await self._http_client.aclose()
 
-    def _render(self, event: Event) -> bytes | None:
+    def _render(self, event: OutputEvent) -> bytes | None:
         """Fill the template for the row of an event. Return None if no template applies."""
-        _, removed, added = event.rows()
+        _, removed, added = event.parse_rows()
         if len(removed) + len(added) > 1:  # it was queued before the templates were configured
             raise TooLarge("a template takes one row", event, max_bytes=0)
         template = self._templates.get("body" if added else "body_removed")
         rows = added or removed
         return template.render(rows[0]) if template is not None and rows else None
 
-    async def _post(self, event: Event, body: bytes) -> None:
+    async def _post(self, event: OutputEvent, body: bytes) -> None:
         headers = {
             **{
                 f"ce-{name}": quote(value, _UNESCAPED_HEADER_CHARACTERS)
                 for name, value in event.attributes(self._event_source).items()
             },
-            **signed(self._key, event._replace(body=body), int(time.time())),
+            **build_signature_headers(self._signing_key, event._replace(body=body), int(time.time())),
         }
         try:
             async with (
                 asyncio.timeout(self._timeout_s),
-                self._http.stream("POST", self._url, content=body, headers=headers) as response,
+                self._http_client.stream("POST", self._url, content=body, headers=headers) as response,
             ):
                 excerpt = await _read_excerpt(response)
         except (httpx.HTTPError, TimeoutError) as error:
@@ -104,7 +104,7 @@ class Webhook:
             raise _build_response_error(response, reason, event)
 
 
-def _build_response_error(response: httpx.Response, reason: str, event: Event) -> Undelivered:
+def _build_response_error(response: httpx.Response, reason: str, event: OutputEvent) -> Undelivered:
     retry_after_s = _parse_retry_after(response.headers.get("retry-after", ""))
     if response.status_code == HTTPStatus.GONE:
         return ReceiverGone(reason)
@@ -115,7 +115,7 @@ def _build_response_error(response: httpx.Response, reason: str, event: Event) -
     return error_class(reason, retry_after_s, event=event, may_be_too_large=True)
 
 
-def signing_key(path: str, file: str) -> bytes:
+def read_signing_key(path: str, file: str) -> bytes:
     """Read a signing key from a file that contains `whsec_` followed by base64.
 
     Raises:
@@ -134,7 +134,7 @@ def signing_key(path: str, file: str) -> bytes:
     return key
 
 
-def signed(key: bytes, event: Event, now: int) -> dict[str, str]:
+def build_signature_headers(key: bytes, event: OutputEvent, now: int) -> dict[str, str]:
     """Build the ID, timestamp and signature headers of Standard Webhooks. Without a key, the signature is omitted."""
     headers = {"webhook-id": event.id, "webhook-timestamp": str(now)}
     if key:

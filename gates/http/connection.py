@@ -38,9 +38,9 @@ from triplewire.broker.wire.subscribe import encode_failure
 from triplewire.gates.quotas import Quotas
 
 from . import asgi
-from .held_bodies import Bodies
-from .request import ClientGone
-from .response import Written
+from .body_budget import SharedBodyBudget
+from .request import ClientDisconnected
+from .response import EncodedResponse
 
 log = logging.getLogger("triplewire.gates.http")
 
@@ -65,7 +65,7 @@ class ConnectionLimits:
 
     header_timeout_s: float
     max_connections: int
-    body_budget: Bodies
+    body_budget: SharedBodyBudget
     quotas: Quotas | None = None
 
 
@@ -117,12 +117,12 @@ class HttpConnection(HttpToolsProtocol):
 
     def _acquire_socket_quota(self) -> None:
         if self._limits.quotas is not None:
-            self._limits.quotas.take("sockets", "", self._client_address)
+            self._limits.quotas.acquire("sockets", "", self._client_address)
             self._holds_socket_quota = True
 
     def _release_socket_quota(self) -> None:
         if self._limits.quotas is not None and self._holds_socket_quota:
-            self._limits.quotas.give("sockets", "", self._client_address)
+            self._limits.quotas.release("sockets", "", self._client_address)
         self._holds_socket_quota = False
 
     # Reading a request
@@ -246,7 +246,7 @@ class HttpConnection(HttpToolsProtocol):
         extensions = {
             asgi.ABORT: self._reset_connection,
             asgi.RESERVE_BODY_BYTES: self._reserve_body_bytes,
-            asgi.DECODING_LOCK: self._limits.body_budget.turn,
+            asgi.DECODING_LOCK: self._limits.body_budget.decoding_lock,
             asgi.IS_BODY_COMPLETE: partial(_is_body_complete, self.cycle),
             asgi.SEND_COMPLETE_RESPONSE: partial(_send_complete_response, self.cycle),
         }
@@ -262,12 +262,12 @@ class HttpConnection(HttpToolsProtocol):
 
     def _reserve_body_bytes(self, size: int) -> None:
         if self._is_lost:
-            raise ClientGone
-        self._limits.body_budget.hold(size)
+            raise ClientDisconnected
+        self._limits.body_budget.reserve(size)
         self._reserved_body_bytes += size
 
     def _release_body_bytes(self) -> None:
-        self._limits.body_budget.size -= self._reserved_body_bytes
+        self._limits.body_budget.reserved_bytes -= self._reserved_body_bytes
         self._reserved_body_bytes = 0
 
     def _reset_connection(self) -> None:
@@ -306,7 +306,7 @@ class HttpConnection(HttpToolsProtocol):
             "headers": self.headers,
         }
 
-    def _write_response(self, response: Written) -> None:
+    def _write_response(self, response: EncodedResponse) -> None:
         """Write a response directly to the transport.
 
         A running keep-alive timer is not restarted, which would cost a new timer for every request. Instead,
@@ -351,7 +351,7 @@ def _is_body_complete(cycle: RequestResponseCycle) -> bool:
     return not cycle.more_body
 
 
-def _send_complete_response(cycle: RequestResponseCycle, response: Written) -> bool:
+def _send_complete_response(cycle: RequestResponseCycle, response: EncodedResponse) -> bool:
     """Write a response in one call and finish uvicorn's cycle. Return False if that is not possible now."""
     if cycle.flow.write_paused or cycle.disconnected or cycle.response_started or cycle.access_log:
         return False
@@ -373,10 +373,12 @@ def _disable_chunking(cycle: RequestResponseCycle, size: int) -> None:
     cycle.expected_content_length = size
 
 
-def _serialize_response(response: Written, server_headers: Iterable[tuple[bytes, bytes]]) -> bytes:
+def _serialize_response(response: EncodedResponse, server_headers: Iterable[tuple[bytes, bytes]]) -> bytes:
     """Join the status line, the server's headers, and the response's own headers and body."""
     server_lines = map(b"%s: %s\r\n".__mod__, server_headers)
-    return b"".join((STATUS_LINE[response.status], *server_lines, response.fields, b"\r\n", response.body))
+    return b"".join(
+        (STATUS_LINE[response.status], *server_lines, response.header_lines, b"\r\n", response.body)
+    )
 
 
 class HttpServer(uvicorn.Server):

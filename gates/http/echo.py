@@ -25,7 +25,7 @@ class EchoGate:
         Raises:
             RequestTooLarge: The body exceeds 64 KiB.
         """
-        body = await request.body()
+        body = await request.read_body()
         if len(body) > _MAX_BODY_BYTES:
             raise RequestTooLarge(f"{PATH} accepts at most {_MAX_BODY_BYTES} bytes")
         names = dict.fromkeys(name.decode("latin-1") for name, _ in request.scope["headers"])

@@ -42,8 +42,8 @@ from functools import partial
 from typing import Any
 
 from .connection import ConnectionLimits, HttpConnection
-from .prepared import Answering, Declined, Later, Quick
-from .response import Written
+from .prepared import Declined, FastPathApplication, PendingResult, PreparedHandler
+from .response import EncodedResponse
 
 _MAX_BODY_BYTES = 16 * 1024
 _MAX_CACHED_HEADS = 1024
@@ -68,8 +68,8 @@ class FastPath:
         last_connection_id: The `id` of the connection that most recently sent a cached head.
     """
 
-    application: Quick
-    cached_heads: dict[bytes, tuple[Answering, int]] = field(default_factory=dict)
+    application: FastPathApplication
+    cached_heads: dict[bytes, tuple[PreparedHandler, int]] = field(default_factory=dict)
     last_connection_id: int = 0
 
 
@@ -90,7 +90,7 @@ class FastPathConnection(HttpConnection):
         self._body_chunks: list[bytes] | None = None
         # Set if a cached handler declined the current request, so that the handler is not called twice.
         self._declined: Declined | None = None
-        self._deferred_response: Written | None = None
+        self._deferred_response: EncodedResponse | None = None
         # Input that arrived while a response is pending. None unless a response is pending.
         self._buffered_input: bytes | None = None
         self._is_shutting_down = False
@@ -152,9 +152,9 @@ class FastPathConnection(HttpConnection):
             return False
         if self._header_timer is not None:
             self._cancel_header_timer()
-        if isinstance(response, Later):
+        if isinstance(response, PendingResult):
             self._buffered_input = b""
-            response.done.add_done_callback(partial(self._write_pending_response, response))
+            response.future.add_done_callback(partial(self._write_pending_response, response))
         elif is_only_client:
             self._write_response(response)
         else:
@@ -167,14 +167,16 @@ class FastPathConnection(HttpConnection):
         if response is not None and not self.transport.is_closing():
             self._write_response(response)
 
-    def _write_pending_response(self, pending: Later[Written], _future: object) -> None:
+    def _write_pending_response(self, pending: PendingResult[EncodedResponse], _future: object) -> None:
         """Write a response that has become ready, then process the input that arrived in the meantime."""
         buffered_input, self._buffered_input = self._buffered_input, None
-        response = pending.result()
+        response = pending.get_result()
         if self.transport.is_closing():
             return
         if self._is_shutting_down:
-            self._write_response(response._replace(fields=response.fields + b"connection: close\r\n"))
+            self._write_response(
+                response._replace(header_lines=response.header_lines + b"connection: close\r\n")
+            )
             self.transport.close()
             return
         self._write_response(response)
@@ -217,7 +219,7 @@ class FastPathConnection(HttpConnection):
             self._fall_back(is_counted=response is Declined.COUNTED)
         super().on_message_complete()
 
-    def _call_new_handler(self, body: bytes) -> Written | Declined:
+    def _call_new_handler(self, body: bytes) -> EncodedResponse | Declined:
         """Prepare a handler for the head that was just parsed, cache it, and call it with `body`."""
         scope = self._get_simple_request_scope() if len(body) <= _MAX_BODY_BYTES else None
         handler = None if scope is None else self._fast_path.application.prepare(scope)
@@ -225,10 +227,10 @@ class FastPathConnection(HttpConnection):
             return Declined.UNCOUNTED
         self._cache_head(handler, len(body))
         response = handler(body, self._client_address, False)
-        assert not isinstance(response, Later), "the parser may have read the next request"
+        assert not isinstance(response, PendingResult), "the parser may have read the next request"
         return response
 
-    def _cache_head(self, handler: Answering, body_length: int) -> None:
+    def _cache_head(self, handler: PreparedHandler, body_length: int) -> None:
         """Cache the head of the current request, if the request has a body and arrived alone and in one piece."""
         head, _, body = self._request_bytes.partition(_END_OF_HEAD)
         if not body_length or len(body) != body_length or len(head) > _MAX_CACHED_HEAD_BYTES:

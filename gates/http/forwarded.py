@@ -13,7 +13,7 @@ import re
 from collections.abc import Iterable
 from typing import Any
 
-from .prepared import Answering
+from .prepared import PreparedHandler
 from .router import Router
 
 _QUOTED_STRING = r'"(?:[^"\\]|\\.)*"'
@@ -23,7 +23,7 @@ _PATH_PREFIX = re.compile(r"(?:/[A-Za-z0-9._~-]+)+")
 _SCHEMES = frozenset({"http", "https"})
 
 
-class Forwarded:
+class ProxyHeadersMiddleware:
     """ASGI middleware that replaces the client, scheme and host of a request with those that a trusted proxy reports."""
 
     def __init__(self, application: Router, trusted_proxies: Iterable[str]) -> None:
@@ -38,7 +38,7 @@ class Forwarded:
             self._apply_proxy_headers(scope)
         await self._application(scope, receive, send)
 
-    def prepare(self, scope: Any) -> Answering | None:
+    def prepare(self, scope: Any) -> PreparedHandler | None:
         """Return the application's fast-path handler, wrapped to use the client address that a trusted proxy reports.
 
         Only the address matters, because responses on the fast path do not depend on the request's URL.
@@ -80,7 +80,7 @@ class Forwarded:
                     *((name, value) for name, value in scope["headers"] if name != b"host"),
                     (b"host", host.encode("latin-1", "replace")),
                 ]
-            address = _address(hop.get("for", ""))
+            address = _parse_node_address(hop.get("for", ""))
             if address is None:
                 return
             scope["client"] = (address, 0)
@@ -111,7 +111,7 @@ def _parse_x_forwarded_hops(headers: Iterable[tuple[bytes, bytes]]) -> list[dict
     return hops
 
 
-def _address(node: str) -> str | None:
+def _parse_node_address(node: str) -> str | None:
     """Return the IP address of an RFC 7239 node without its port and brackets, or None if it is obfuscated or invalid."""
     address = node.partition("]")[0].removeprefix("[") if node.startswith("[") else node
     if address.count(":") == 1:

@@ -13,20 +13,20 @@ from urllib.parse import parse_qsl, unquote_to_bytes
 
 from triplewire.broker.errors import MalformedRequest
 
-PIECE = 8 * 1024
-REST_S = 0.001
+DECODE_CHUNK_BYTES = 8 * 1024
+CHUNK_PAUSE_S = 0.001
 _ESCAPE_LENGTH = len(b"%XX")
 _MAX_FIELDS = 1000
 
 
 @dataclass(frozen=True, slots=True)
-class Parameters:
+class UrlParameters:
     """The parameters of a URL or form, in their original order. A name may occur more than once."""
 
     pairs: tuple[tuple[str, str], ...]
 
     @classmethod
-    def parse(cls, data: bytes, source: str) -> Parameters:
+    def parse(cls, data: bytes, source: str) -> UrlParameters:
         """Parse and percent-decode `data`. Error messages call it `source`, for example "the URL".
 
         Raises:
@@ -45,7 +45,7 @@ class Parameters:
             raise _too_many_parameters_error(source) from error
 
     @classmethod
-    async def parse_in_turns(cls, data: bytes, source: str) -> Parameters:
+    async def parse_in_chunks(cls, data: bytes, source: str) -> UrlParameters:
         """Parse a long form like `parse`, but yield to the event loop between chunks.
 
         Raises:
@@ -57,22 +57,24 @@ class Parameters:
         pairs = []
         try:
             for name, _, value in (field.partition(b"=") for field in fields if field):
-                pairs.append(((await unescaped(name)).decode(), (await unescaped(value)).decode()))
+                pairs.append(
+                    ((await unquote_in_chunks(name)).decode(), (await unquote_in_chunks(value)).decode())
+                )
         except UnicodeDecodeError as error:
             raise MalformedRequest(f"the parameters of {source} are not UTF-8") from error
         return cls(tuple(pairs))
 
-    def all(self, name: str) -> tuple[str, ...]:
+    def get_all(self, name: str) -> tuple[str, ...]:
         """Return all values of the parameter `name`."""
         return tuple(value for key, value in self.pairs if key == name) if self.pairs else ()
 
-    def one(self, name: str) -> str | None:
+    def get_single(self, name: str) -> str | None:
         """Return the value of the parameter `name`, or None if it is absent.
 
         Raises:
             MalformedRequest: The parameter occurs more than once.
         """
-        values = self.all(name)
+        values = self.get_all(name)
         if len(values) > 1:
             raise MalformedRequest(
                 f"the parameter {name} is given {len(values)} times; it is allowed only once"
@@ -80,23 +82,23 @@ class Parameters:
         return values[0] if values else None
 
     def __contains__(self, name: str) -> bool:
-        return bool(self.all(name))
+        return bool(self.get_all(name))
 
 
-_NO_PARAMETERS = Parameters(())
+_NO_PARAMETERS = UrlParameters(())
 
 
 def _too_many_parameters_error(source: str) -> MalformedRequest:
     return MalformedRequest(f"{source} has more than {_MAX_FIELDS} parameters")
 
 
-async def unescaped(data: bytes) -> bytes:
+async def unquote_in_chunks(data: bytes) -> bytes:
     """Percent-decode the name or value of a form field, yielding to the event loop between chunks."""
-    end = _find_chunk_end(data, PIECE)
+    end = _find_chunk_end(data, DECODE_CHUNK_BYTES)
     chunks = [_unquote_chunk(data[:end])]
     while end < len(data):
-        await asyncio.sleep(REST_S)
-        start, end = end, _find_chunk_end(data, end + PIECE)
+        await asyncio.sleep(CHUNK_PAUSE_S)
+        start, end = end, _find_chunk_end(data, end + DECODE_CHUNK_BYTES)
         chunks.append(_unquote_chunk(data[start:end]))
     return b"".join(chunks)
 

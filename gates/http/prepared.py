@@ -18,18 +18,18 @@ from triplewire.broker.security.authority import Authority
 from triplewire.gates.quotas import Quotas
 
 from .asgi import AsgiScope
-from .refusals import reply_to
+from .error_replies import report_error
 from .request import HttpRequest
-from .response import Reply, Written, written
+from .response import EncodedResponse, GateReply, encode_response
 
 _T = TypeVar("_T")
 
 
-class Later(NamedTuple, Generic[_T]):
+class PendingResult(NamedTuple, Generic[_T]):
     """A response that is not ready yet. When `future` is done, `get_result` returns the response or raises an error."""
 
-    done: asyncio.Future[Any]
-    result: Callable[[], _T]
+    future: asyncio.Future[Any]
+    get_result: Callable[[], _T]
 
 
 class Declined(Enum):
@@ -39,7 +39,7 @@ class Declined(Enum):
     COUNTED = auto()  # the request was already counted against the rate limits
 
 
-class Operation(NamedTuple):
+class PreparedOperation(NamedTuple):
     """A gate's operation for all requests that have the same head.
 
     Attributes:
@@ -50,17 +50,19 @@ class Operation(NamedTuple):
     """
 
     scope: Scope
-    answer: Callable[[bytes, Access, bool], Reply | Later[Reply] | None]
+    execute: Callable[[bytes, Access, bool], GateReply | PendingResult[GateReply] | None]
 
 
 # Takes the request body, the client's address, and whether the request may be queued for the core thread.
-Answering: TypeAlias = "Callable[[bytes, str | None, bool], Written | Later[Written] | Declined]"
+PreparedHandler: TypeAlias = (
+    "Callable[[bytes, str | None, bool], EncodedResponse | PendingResult[EncodedResponse] | Declined]"
+)
 
 
-class Quick(Protocol):
+class FastPathApplication(Protocol):
     """An ASGI application that can also serve some requests without an ASGI call."""
 
-    def prepare(self, scope: AsgiScope) -> Answering | None:
+    def prepare(self, scope: AsgiScope) -> PreparedHandler | None:
         """Return a handler for requests with this method, URL and headers, or None if they need the general path.
 
         The handler is shared by all connections, so it must not depend on the client's address.
@@ -73,7 +75,7 @@ class PreparedHead:
     def __init__(
         self,
         request: HttpRequest,
-        operation: Operation,
+        operation: PreparedOperation,
         route_scope: Scope | None,
         authority: Authority,
         quotas: Quotas,
@@ -86,54 +88,56 @@ class PreparedHead:
         self._request = request
         self._token = request.token() or ""
         self._required_scopes = frozenset({operation.scope, route_scope or operation.scope})
-        self._answer = operation.answer
+        self._execute = operation.execute
         self._is_query = operation.scope is Scope.QUERY
         self._authority = authority
         self._quotas = quotas
 
-    def answer(
+    def handle(
         self, body: bytes, address: str | None, may_queue: bool
-    ) -> Written | Later[Written] | Declined:
+    ) -> EncodedResponse | PendingResult[EncodedResponse] | Declined:
         """Serve one request that has this head, or decline it."""
         # Only cached tokens are accepted here, because verifying a new or missing token may take time.
-        access = self._authority.known(self._token)
+        access = self._authority.cached_access(self._token)
         if access is None or not self._required_scopes <= access.scopes:
             return Declined.UNCOUNTED
         try:
-            if access.client or self._quotas.limits_addresses:
+            if access.client or self._quotas.has_address_limits:
                 reply = self._execute_within_quotas(body, access, address, may_queue)
             else:
-                reply = self._answer(body, access, may_queue)
+                reply = self._execute(body, access, may_queue)
         except Exception as error:  # noqa: BLE001 - the error is logged and sent to the client
-            reply = reply_to(error, self._request, access.client or address)
+            reply = report_error(error, self._request, access.client or address)
         if reply is None:
             return Declined.COUNTED
-        if isinstance(reply, Later):
-            return Later(reply.done, partial(self._encode_pending_reply, reply, access.client or address))
-        return written(self._request, reply)
+        if isinstance(reply, PendingResult):
+            return PendingResult(
+                reply.future, partial(self._encode_pending_reply, reply, access.client or address)
+            )
+        return encode_response(self._request, reply)
 
     def _execute_within_quotas(
         self, body: bytes, access: Access, address: str | None, may_queue: bool
-    ) -> Reply | Later[Reply] | None:
+    ) -> GateReply | PendingResult[GateReply] | None:
         quotas, client = self._quotas, access.client
         is_declined = False
         try:
-            quotas.request("", address)
-            quotas.request(client, None)
+            quotas.count_request("", address)
+            quotas.count_request(client, None)
             if self._is_query:
-                with quotas.holding("queries", client, address):
-                    reply = self._answer(body, access, may_queue)
+                with quotas.hold("queries", client, address):
+                    reply = self._execute(body, access, may_queue)
             else:
-                reply = self._answer(body, access, may_queue)
+                reply = self._execute(body, access, may_queue)
             is_declined = reply is None
             return reply
         finally:
             if not is_declined:  # the general path counts the bytes of a declined request
-                quotas.received(client, address, len(body))
+                quotas.count_bytes(client, address, len(body))
 
-    def _encode_pending_reply(self, pending: Later[Reply], sender: str | None) -> Written:
+    def _encode_pending_reply(self, pending: PendingResult[GateReply], sender: str | None) -> EncodedResponse:
         try:
-            reply = pending.result()
+            reply = pending.get_result()
         except Exception as error:  # noqa: BLE001 - the error is logged and sent to the client
-            reply = reply_to(error, self._request, sender)
-        return written(self._request, reply)
+            reply = report_error(error, self._request, sender)
+        return encode_response(self._request, reply)

@@ -13,26 +13,26 @@ from pyoxigraph import NamedNode
 
 from triplewire.broker.config import HttpConfig, LimitsConfig
 from triplewire.broker.errors import DeadlineExceeded, MalformedRequest, RequestTooLarge, UnsupportedMediaType
-from triplewire.broker.rights import OPEN, Access
-from triplewire.broker.sparql.long_texts import joined
-from triplewire.broker.wire.marked_text import decoded, encoding_of
-from triplewire.broker.wire.media import essence, parameter
-from triplewire.gates.bearer import bearer_of
-from triplewire.gates.quotas import Opened, Quotas
+from triplewire.broker.rights import OPEN_ACCESS, Access
+from triplewire.broker.sparql.long_texts import join_in_chunks
+from triplewire.broker.wire.media import bare_media_type, media_type_parameter
+from triplewire.broker.wire.text_files import decode_text, detect_encoding
+from triplewire.gates.bearer import parse_bearer_token
+from triplewire.gates.quotas import QuotaResource, Quotas
 
 from . import asgi
 from .asgi import AsgiScope, Receive, Send, get_extension
-from .inflating import Inflating
-from .parameters import PIECE, REST_S, Parameters
+from .decompression import BodyDecompressor
+from .parameters import CHUNK_PAUSE_S, DECODE_CHUNK_BYTES, UrlParameters
 
-FORM = "application/x-www-form-urlencoded"
+FORM_TYPE = "application/x-www-form-urlencoded"
 _HOST_AND_PORT = re.compile(r"[A-Za-z0-9._~%:\[\]-]+")
 _MAX_INLINE_COPY_BYTES = 4 * 1024 * 1024  # copying more would block the event loop for milliseconds
 _UTF_8_CHARSETS = frozenset({"utf-8", "utf8", "us-ascii"})
 _LOW_URGENCY = re.compile(r"(?:^|,)\s*u=[567]\s*(?:,|;|$)")
 
 
-class ClientGone(Exception):
+class ClientDisconnected(Exception):
     """The client disconnected before its request was served."""
 
 
@@ -40,39 +40,39 @@ class RequestHead:
     """The headers and URL parameters of a request, each parsed at most once."""
 
     def __init__(self, scope: AsgiScope) -> None:
-        self.fields: dict[str, str] = {}
+        self.headers: dict[str, str] = {}
         for key, value in scope["headers"]:
             name, text = key.decode("latin-1"), value.decode("latin-1")
-            self.fields[name] = f"{self.fields[name]}, {text}" if name in self.fields else text
+            self.headers[name] = f"{self.headers[name]}, {text}" if name in self.headers else text
         self._query_string = scope.get("query_string", b"")
 
     @cached_property
     def media_type(self) -> str:
         """The media type of the body, without parameters."""
-        return essence(self.fields.get("content-type"))
+        return bare_media_type(self.headers.get("content-type"))
 
     @cached_property
-    def foreign_charset(self) -> str | None:
+    def unsupported_charset(self) -> str | None:
         """The declared charset of the body, or None if it is UTF-8 or not declared."""
-        content_type = self.fields.get("content-type", "")
-        charset = parameter(content_type, "charset") if ";" in content_type else None
+        content_type = self.headers.get("content-type", "")
+        charset = media_type_parameter(content_type, "charset") if ";" in content_type else None
         return None if charset is None or charset.lower() in _UTF_8_CHARSETS else charset
 
     @cached_property
     def is_bulk(self) -> bool:
         """Whether the Priority header gives the request a low urgency."""
-        priority = self.fields.get("priority")
+        priority = self.headers.get("priority")
         return priority is not None and _LOW_URGENCY.search(priority) is not None
 
     @cached_property
-    def parameters(self) -> Parameters:
+    def parameters(self) -> UrlParameters:
         """The parameters in the URL. Raises MalformedRequest if they are invalid."""
-        return Parameters.parse(self._query_string, "the URL")
+        return UrlParameters.parse(self._query_string, "the URL")
 
     @cached_property
     def token(self) -> str | None:
         """The bearer token, if there is one. Raises Unauthorized if the Authorization header is malformed."""
-        return bearer_of(self.fields.get("authorization"))
+        return parse_bearer_token(self.headers.get("authorization"))
 
 
 class BodyReader:
@@ -92,7 +92,7 @@ class BodyReader:
         receive: Receive,
         max_bytes: int,
         setting: str,
-        decompressor: Inflating | None = None,
+        decompressor: BodyDecompressor | None = None,
     ) -> None:
         self.received_bytes = 0
         self._decoded_bytes = 0
@@ -135,17 +135,17 @@ class BodyReader:
         while has_more:
             event = await self._receive()
             if event["type"] == "http.disconnect":
-                raise ClientGone
+                raise ClientDisconnected
             data, has_more = event.get("body", b""), event.get("more_body", False)
             self.received_bytes += len(data)
             if decompressor is None:
                 self._append_chunk(chunks, data)
                 continue
             async with _get_decoding_lock(self._scope):
-                for chunk in decompressor.pieces(data):
+                for chunk in decompressor.decompress(data):
                     self._append_chunk(chunks, chunk)
-                    if decompressor.is_full(chunk):
-                        await asyncio.sleep(REST_S)  # a little compressed data can be a lot of work
+                    if decompressor.is_full_chunk(chunk):
+                        await asyncio.sleep(CHUNK_PAUSE_S)  # a little compressed data can be a lot of work
         if decompressor is not None:
             decompressor.finish()
         if self._decoded_bytes <= _MAX_INLINE_COPY_BYTES:
@@ -176,7 +176,7 @@ class HttpRequest:
     send: Send
     http: HttpConfig
     limits: LimitsConfig
-    access: Access = OPEN
+    access: Access = OPEN_ACCESS
     quotas: Quotas | None = None
     expects_query: bool = False  # if so, the smaller size limit for queries applies to the body
     is_counted: bool = False  # whether the fast path already counted the request against the rate limits
@@ -187,13 +187,13 @@ class HttpRequest:
         self.head = RequestHead(self.scope)
 
     @property
-    def most_bytes(self) -> int:
+    def max_body_bytes(self) -> int:
         """The maximum size of this request's body."""
         if not self.expects_query:
             return self.limits.body_bytes
         # A character takes up to four bytes in UTF-8, and a form may percent-encode each byte as three.
-        bytes_per_char = 12 if self.media_type == FORM else 4
-        return min(bytes_per_char * self.limits.query_chars + PIECE, self.limits.body_bytes)
+        bytes_per_char = 12 if self.media_type == FORM_TYPE else 4
+        return min(bytes_per_char * self.limits.query_chars + DECODE_CHUNK_BYTES, self.limits.body_bytes)
 
     @property
     def received_body_bytes(self) -> int:
@@ -218,7 +218,7 @@ class HttpRequest:
 
     def header(self, name: str) -> str | None:
         """Return the value of a header by its lowercase name, joining repeated headers with commas (RFC 9110, 5.3)."""
-        return self.head.fields.get(name)
+        return self.head.headers.get(name)
 
     def token(self) -> str | None:
         """Return the bearer token, or None if the request has none.
@@ -240,7 +240,7 @@ class HttpRequest:
         Raises:
             MalformedRequest: The host and path do not form a valid IRI.
         """
-        host = self.header("host") or _address(self.scope)
+        host = self.header("host") or _format_server_address(self.scope)
         if _HOST_AND_PORT.fullmatch(host) is None:
             raise MalformedRequest(f"the Host header {host!r:.100} is not a host and port")
         raw_path = self.scope.get("raw_path") or self.path.encode()
@@ -251,7 +251,7 @@ class HttpRequest:
         except ValueError as error:
             raise MalformedRequest(f"the request's URL {url!r:.200} is not an IRI: {error}") from error
 
-    def parameters(self) -> Parameters:
+    def parameters(self) -> UrlParameters:
         """Return the parameters in the URL.
 
         Raises:
@@ -259,7 +259,7 @@ class HttpRequest:
         """
         return self.head.parameters
 
-    async def body(self) -> bytes:
+    async def read_body(self) -> bytes:
         """Read the complete body, and decompress it if it has a content coding.
 
         Raises:
@@ -272,8 +272,8 @@ class HttpRequest:
         """
         coding = self.header("content-encoding")
         is_uncompressed = not coding or coding.strip().lower() == "identity"
-        decompressor = None if is_uncompressed else Inflating(coding or "")
-        max_bytes = self.most_bytes
+        decompressor = None if is_uncompressed else BodyDecompressor(coding or "")
+        max_bytes = self.max_body_bytes
         setting = "limits.body_bytes" if max_bytes == self.limits.body_bytes else "limits.query_chars"
         reader = self._body_reader = BodyReader(self.scope, self.receive, max_bytes, setting, decompressor)
         length = self.header("content-length")
@@ -281,30 +281,31 @@ class HttpRequest:
             reader.check_size(int(length))
         return await reader.read(self.http.body_timeout_s)
 
-    def holding(self, resource: Opened) -> AbstractContextManager[object]:
+    def hold_quota(self, resource: QuotaResource) -> AbstractContextManager[object]:
         """Return a context manager that counts one `resource` against the client's quota.
 
         Entering it raises TooManyRequests if the quota is exhausted.
         """
-        return (
-            self.quotas.holding(resource, self.access.client, self.address) if self.quotas else nullcontext()
-        )
+        return self.quotas.hold(resource, self.access.client, self.address) if self.quotas else nullcontext()
 
-    async def text(self) -> str:
+    async def read_text(self) -> str:
         """Read the complete body as UTF-8 text.
 
         Raises:
             BrokerError: The body cannot be read or decoded; see `read_body` and `decode_body`.
         """
         self._check_charset()  # fail before reading the body
-        body = await self.body()
+        body = await self.read_body()
         if len(body) > _MAX_INLINE_COPY_BYTES:
-            chunks = (body[offset : offset + PIECE] for offset in range(0, len(body), PIECE))
+            chunks = (
+                body[offset : offset + DECODE_CHUNK_BYTES]
+                for offset in range(0, len(body), DECODE_CHUNK_BYTES)
+            )
             with suppress(UnicodeDecodeError):
-                return await asyncio.to_thread(joined, codecs.iterdecode(chunks, "utf-8"))
-        return self.decoded(body)
+                return await asyncio.to_thread(join_in_chunks, codecs.iterdecode(chunks, "utf-8"))
+        return self.decode_body(body)
 
-    def decoded(self, body: bytes) -> str:
+    def decode_body(self, body: bytes) -> str:
         """Decode a request body to text.
 
         Raises:
@@ -315,12 +316,12 @@ class HttpRequest:
         try:
             return body.decode("utf-8")
         except UnicodeDecodeError as error:
-            if encoding_of(body)[0] != "utf-8":
-                return decoded(body)
+            if detect_encoding(body)[0] != "utf-8":
+                return decode_text(body)
             raise MalformedRequest(f"the body is not UTF-8: byte {error.start} is wrong") from error
 
     def _check_charset(self) -> None:
-        charset = self.head.foreign_charset
+        charset = self.head.unsupported_charset
         if charset is not None:
             raise UnsupportedMediaType(f"the body must be UTF-8, not {charset:.40}")
 
@@ -329,28 +330,28 @@ class HttpRequest:
         """The media type of the body, without parameters."""
         return self.head.media_type
 
-    async def form(self) -> Parameters:
+    async def read_form(self) -> UrlParameters:
         """Read the body and parse it as a URL-encoded form.
 
         Raises:
             MalformedRequest: The fields are not UTF-8, or there are too many.
         """
-        data = (await self.text()).encode()
-        if len(data) > PIECE:
+        data = (await self.read_text()).encode()
+        if len(data) > DECODE_CHUNK_BYTES:
             async with _get_decoding_lock(self.scope):
-                return await Parameters.parse_in_turns(data, "the form")
-        return Parameters.parse(data, "the form")
+                return await UrlParameters.parse_in_chunks(data, "the form")
+        return UrlParameters.parse(data, "the form")
 
-    def form_in(self, body: bytes) -> Parameters:
+    def parse_form(self, body: bytes) -> UrlParameters:
         """Parse a short body that has already been received as a URL-encoded form.
 
         Raises:
             UnsupportedMediaType: The request declares a charset other than UTF-8.
             MalformedRequest: The fields are not UTF-8, or there are too many.
         """
-        return Parameters.parse(self.decoded(body).encode(), "the form")
+        return UrlParameters.parse(self.decode_body(body).encode(), "the form")
 
-    async def gone(self) -> None:
+    async def wait_for_disconnect(self) -> None:
         """Wait until the client disconnects."""
         while (await self.receive())["type"] != "http.disconnect":
             pass
@@ -362,6 +363,6 @@ class HttpRequest:
             abort()
 
 
-def _address(scope: AsgiScope) -> str:
+def _format_server_address(scope: AsgiScope) -> str:
     host, port = scope.get("server") or ("localhost", 80)
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

@@ -11,34 +11,38 @@ from typing import NamedTuple
 
 from triplewire.broker.errors import BrokerError, Forbidden, MethodNotAllowed, Overloaded, Unauthorized
 from triplewire.broker.model import Failure
-from triplewire.broker.wire.subscribe import encode_failure, utf8
+from triplewire.broker.wire.subscribe import encode_failure, json_to_utf8
 
 from .asgi import DISABLE_CHUNKING, SEND_COMPLETE_RESPONSE, get_extension
 from .request import HttpRequest
 
 # A browser must not interpret a response as a script or page that an attacker stored in the dataset.
-NO_SNIFFING = ("X-Content-Type-Options", "nosniff")
-SEQUENCE = "Triplewire-Sequence"  # the sequence number of an update's journal record
-REPLAYED = "Idempotent-Replayed"  # marks the response to a repeated request
-_SEQUENCE_LINE = f"{SEQUENCE.lower()}: %d\r\n".encode()
-_EXPOSED = f"Location, Retry-After, Content-Encoding, WWW-Authenticate, {SEQUENCE}, {REPLAYED}"
+NOSNIFF_HEADER = ("X-Content-Type-Options", "nosniff")
+SEQUENCE_HEADER = "Triplewire-Sequence"  # the sequence number of an update's journal record
+REPLAYED_HEADER = "Idempotent-Replayed"  # marks the response to a repeated request
+_SEQUENCE_LINE = f"{SEQUENCE_HEADER.lower()}: %d\r\n".encode()
+_CORS_EXPOSED_HEADERS = (
+    f"Location, Retry-After, Content-Encoding, WWW-Authenticate, {SEQUENCE_HEADER}, {REPLAYED_HEADER}"
+)
 JSON_TYPE = "application/json; charset=utf-8"
-_GZIP = re.compile(r"(?:^|,)\s*(?:x-)?(gzip|\*)\s*(?:;\s*q\s*=\s*([0-9.]+))?\s*(?=,|$)", re.IGNORECASE)
+_ACCEPTED_GZIP = re.compile(
+    r"(?:^|,)\s*(?:x-)?(gzip|\*)\s*(?:;\s*q\s*=\s*([0-9.]+))?\s*(?=,|$)", re.IGNORECASE
+)
 _CONTROL_CHARACTER = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")
 _GZIP_LEVEL = 4
-_INLINE_BYTES = 256 * 1024  # larger bodies are compressed in a thread
+_MAX_INLINE_GZIP_BYTES = 256 * 1024  # larger bodies are compressed in a thread
 
 
 def accepts_gzip(request: HttpRequest) -> bool:
     """Return whether the client accepts a gzip-compressed response (RFC 9110, 12.5.3)."""
-    matches = _GZIP.findall(request.header("accept-encoding") or "")
+    matches = _ACCEPTED_GZIP.findall(request.header("accept-encoding") or "")
     quality: dict[str, str] = {name.lower(): quality for name, quality in reversed(matches)}
     # An entry for gzip takes precedence over `*`. A missing quality value means 1.
     gzip_quality = quality.get("gzip", quality.get("*", "0"))
     return gzip_quality == "" or gzip_quality.strip("0.") != ""
 
 
-class Reply(NamedTuple):
+class GateReply(NamedTuple):
     """A gate's complete reply, before compression and the headers that depend on the client are applied."""
 
     status: int
@@ -48,18 +52,18 @@ class Reply(NamedTuple):
     sequence: int | None = None  # the value of the Triplewire-Sequence header
 
 
-class Written(NamedTuple):
+class EncodedResponse(NamedTuple):
     """A complete response, with its headers and body as the bytes to send."""
 
     status: int
-    fields: bytes
+    header_lines: bytes
     body: bytes
 
 
-def written(request: HttpRequest, reply: Reply) -> Written:
+def encode_response(request: HttpRequest, reply: GateReply) -> EncodedResponse:
     """Encode a reply with its length and the common headers, compressing a large body if the client accepts gzip."""
     status, content_type, body, headers, sequence = reply
-    header_lines = _encode_headers(request.head.fields.get("origin"), content_type, *headers)
+    header_lines = _encode_headers(request.head.headers.get("origin"), content_type, *headers)
     if sequence is not None:
         header_lines += _SEQUENCE_LINE % sequence
     if len(body) >= request.http.gzip_bytes:
@@ -69,14 +73,16 @@ def written(request: HttpRequest, reply: Reply) -> Written:
             header_lines += b"content-encoding: gzip\r\n"
     if status not in {204, 304}:
         header_lines += b"content-length: %d\r\n" % len(body)
-    return Written(status, header_lines, b"" if request.scope["method"] == "HEAD" else body)
+    return EncodedResponse(status, header_lines, b"" if request.scope["method"] == "HEAD" else body)
 
 
 @lru_cache(maxsize=256)
 def _encode_headers(origin: str | None, content_type: str | None, *headers: tuple[str, str]) -> bytes:
     """Encode the header lines of a response. Raise RuntimeError if a value contains a control character."""
     type_header = [("Content-Type", content_type)] if content_type else []
-    return b"".join(map(_encode_header_line, (*type_header, *headers, NO_SNIFFING, *cors(origin))))
+    return b"".join(
+        map(_encode_header_line, (*type_header, *headers, NOSNIFF_HEADER, *build_cors_headers(origin)))
+    )
 
 
 def _encode_header_line(header: tuple[str, str]) -> bytes:
@@ -90,7 +96,7 @@ class HttpResponse:
 
     def __init__(self, request: HttpRequest) -> None:
         self._request = request
-        self.started = False
+        self.has_started = False
 
     async def send(
         self,
@@ -101,31 +107,31 @@ class HttpResponse:
         sequence: int | None = None,
     ) -> None:
         """Send a complete response. The body is omitted for a HEAD request."""
-        reply = Reply(status, content_type, body, headers, sequence)
-        if len(body) > _INLINE_BYTES:
-            encoded = await asyncio.to_thread(written, self._request, reply)
+        reply = GateReply(status, content_type, body, headers, sequence)
+        if len(body) > _MAX_INLINE_GZIP_BYTES:
+            encoded = await asyncio.to_thread(encode_response, self._request, reply)
         else:
-            encoded = written(self._request, reply)
+            encoded = encode_response(self._request, reply)
         send_complete = get_extension(self._request.scope, SEND_COMPLETE_RESPONSE)
         if send_complete is not None and self._request.method != "HEAD" and send_complete(encoded):
-            self.started = True
+            self.has_started = True
             return
-        await self._start(encoded.status, encoded.fields)
-        await self._write(encoded.body)
+        await self._send_head(encoded.status, encoded.header_lines)
+        await self._send_last_chunk(encoded.body)
 
     async def start(
         self, status: int, content_type: str | None, headers: Iterable[tuple[str, str]] = ()
     ) -> None:
         """Send the status and headers of a streamed response. Continue with `send_chunk` and `end`."""
-        await self._start(status, _encode_headers(self._request.header("origin"), content_type, *headers))
+        await self._send_head(status, _encode_headers(self._request.header("origin"), content_type, *headers))
 
-    async def _start(self, status: int, header_lines: bytes) -> None:
+    async def _send_head(self, status: int, header_lines: bytes) -> None:
         headers = [tuple(line.split(b": ", 1)) for line in header_lines.splitlines()]
-        self.started = True
+        self.has_started = True
         self._disable_chunking(0)
         await self._request.send({"type": "http.response.start", "status": status, "headers": headers})
 
-    async def chunk(self, data: bytes) -> None:
+    async def send_chunk(self, data: bytes) -> None:
         """Send a chunk of a streamed body, waiting if the client reads slowly."""
         if self._request.method != "HEAD":
             self._disable_chunking(len(data))
@@ -133,9 +139,9 @@ class HttpResponse:
 
     async def end(self) -> None:
         """Finish a streamed response."""
-        await self._write(b"")
+        await self._send_last_chunk(b"")
 
-    async def _write(self, body: bytes) -> None:
+    async def _send_last_chunk(self, body: bytes) -> None:
         self._disable_chunking(len(body))
         await self._request.send({"type": "http.response.body", "body": body, "more_body": False})
 
@@ -146,13 +152,13 @@ class HttpResponse:
             disable_chunking(size)
 
 
-def error_reply(error: BrokerError) -> Reply:
+def build_error_reply(error: BrokerError) -> GateReply:
     """Build the reply for an error: SEPA's flat JSON error object, with the error's HTTP status."""
     body = encode_failure(Failure(error.code, error.status, error.description))
-    return Reply(error.status, JSON_TYPE, utf8(body), error_headers(error))
+    return GateReply(error.status, JSON_TYPE, json_to_utf8(body), build_error_headers(error))
 
 
-def error_headers(error: BrokerError) -> list[tuple[str, str]]:
+def build_error_headers(error: BrokerError) -> list[tuple[str, str]]:
     """Return the headers that tell a client how to recover from an error: Retry-After, Allow or WWW-Authenticate."""
     if isinstance(error, Overloaded):
         return [("Retry-After", str(error.retry_after_s))]
@@ -165,18 +171,18 @@ def error_headers(error: BrokerError) -> list[tuple[str, str]]:
     return []
 
 
-def cors(origin: str | None) -> list[tuple[str, str]]:
+def build_cors_headers(origin: str | None) -> list[tuple[str, str]]:
     """Return the CORS headers that let a page from `origin` read the response. Every origin is allowed."""
     if origin is None:
         return []
     return [
         ("Access-Control-Allow-Origin", origin),
-        ("Access-Control-Expose-Headers", _EXPOSED),
+        ("Access-Control-Expose-Headers", _CORS_EXPOSED_HEADERS),
         ("Vary", "Origin"),
     ]
 
 
-async def preflight(request: HttpRequest, allowed_methods: tuple[str, ...]) -> None:
+async def respond_to_options(request: HttpRequest, allowed_methods: tuple[str, ...]) -> None:
     """Respond to OPTIONS with the allowed methods. A CORS preflight is granted for any origin, method and header."""
     headers = [("Allow", ", ".join(allowed_methods))]
     method = request.header("access-control-request-method")

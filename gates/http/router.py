@@ -16,39 +16,39 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 from triplewire.broker.config import HttpConfig, LimitsConfig
 from triplewire.broker.errors import BrokerError, Unauthorized
 from triplewire.broker.rights import Access, Scope
-from triplewire.broker.security.authority import Authority, access_of
-from triplewire.broker.telemetry.tracing import COURSE
+from triplewire.broker.security.authority import Authority, authenticate
+from triplewire.broker.telemetry.tracing import CURRENT_TRACE
 from triplewire.gates.quotas import Quotas
 
 from .asgi import COUNTED, AsgiApplication, AsgiScope, Receive, Send
-from .prepared import Answering, Operation, PreparedHead
-from .refusals import reply_to
-from .request import ClientGone, HttpRequest
-from .response import NO_SNIFFING, HttpResponse, cors, preflight
+from .error_replies import report_error
+from .prepared import PreparedHandler, PreparedHead, PreparedOperation
+from .request import ClientDisconnected, HttpRequest
+from .response import NOSNIFF_HEADER, HttpResponse, build_cors_headers, respond_to_options
 
 if TYPE_CHECKING:
     from triplewire.broker.telemetry.trace_export import Tracer
 
-ACCESS = "triplewire.access"  # the key of the client's `Access` in the ASGI scope, for FastAPI routes
-_SECURE = "/secure"
+ACCESS_KEY = "triplewire.access"  # the key of the client's `Access` in the ASGI scope, for FastAPI routes
+_SECURE_PREFIX = "/secure"
 _FALLBACK_METHODS = ("GET", "HEAD", "POST", "DELETE", "OPTIONS")
 
 
-def authorized(asgi_scope: Mapping[str, Any], required_scope: Scope) -> Access:
+def require_scope(asgi_scope: Mapping[str, Any], required_scope: Scope) -> Access:
     """Return the access of the client of a FastAPI route, after checking that it includes `required_scope`.
 
     Raises:
         Unauthorized: The request has no valid token.
         Forbidden: The token lacks the scope.
     """
-    access = asgi_scope.get(ACCESS)
+    access = asgi_scope.get(ACCESS_KEY)
     if not isinstance(access, Access):
         raise Unauthorized(
             "no token: send Authorization: Bearer",
             code="invalid_request",
             challenge='Bearer realm="triplewire"',
         )
-    access.need(required_scope)
+    access.require_scope(required_scope)
     return access
 
 
@@ -62,7 +62,7 @@ class Gate(Protocol):
 class FastPathGate(Gate, Protocol):
     """A gate that can also serve some requests on the fast path."""
 
-    def prepare(self, request: HttpRequest) -> Operation | None:
+    def prepare(self, request: HttpRequest) -> PreparedOperation | None:
         """Return the operation for all requests with the head of `request`, or None if they need `serve`.
 
         Raises:
@@ -79,28 +79,28 @@ class TracedGate:
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
         """Serve a request through the wrapped gate, and record its trace and any failure."""
-        trace = self._tracer.begin(request.header("traceparent"), request.header("tracestate"))
+        trace = self._tracer.start_trace(request.header("traceparent"), request.header("tracestate"))
         if trace is None:
             await self._gate.serve(request, response)
             return
-        context_token = COURSE.set(trace)
+        context_token = CURRENT_TRACE.set(trace)
         failure: tuple[str, int] | None = None
         try:
             await self._gate.serve(request, response)
         except BrokerError as error:
             failure = error.code, error.status
             raise
-        except ClientGone:
+        except ClientDisconnected:
             raise
         except Exception as error:
             failure = type(error).__name__, 500
             raise
         finally:
-            COURSE.reset(context_token)
-            self._tracer.end(trace, failure)
+            CURRENT_TRACE.reset(context_token)
+            self._tracer.end_trace(trace, failure)
 
 
-class Deferred:
+class LazyApplication:
     """An ASGI application that is created at its first request, so that it does not delay the server's start.
 
     It is created in a thread, so requests to other paths do not wait for it.
@@ -108,14 +108,16 @@ class Deferred:
 
     def __init__(self, create_application: Callable[[], AsgiApplication]) -> None:
         self._create_application = create_application
-        self._made: asyncio.Future[AsgiApplication] | None = None
+        self._application_future: asyncio.Future[AsgiApplication] | None = None
 
     async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
         """Serve a request, creating the application first if it does not exist yet or its creation failed."""
-        if self._made is None or (self._made.done() and self._made.exception() is not None):
-            self._made = asyncio.ensure_future(asyncio.to_thread(self._create_application))
+        if self._application_future is None or (
+            self._application_future.done() and self._application_future.exception() is not None
+        ):
+            self._application_future = asyncio.ensure_future(asyncio.to_thread(self._create_application))
         # A client that disconnects must not cancel the creation for other waiting clients.
-        application = await asyncio.shield(self._made)
+        application = await asyncio.shield(self._application_future)
         await application(scope, receive, send)
 
 
@@ -123,7 +125,9 @@ class _Route(NamedTuple):
     gate: Gate
     methods: tuple[str, ...]
     scope: Scope | None
-    prepare: Callable[[HttpRequest], Operation | None] | None  # None unless the gate is a `FastPathGate`
+    prepare: (
+        Callable[[HttpRequest], PreparedOperation | None] | None
+    )  # None unless the gate is a `FastPathGate`
 
 
 class Router:
@@ -149,11 +153,11 @@ class Router:
         quotas: Quotas | None = None,
     ) -> None:
         self._quotas = quotas or Quotas(limits)
-        self._http = http
+        self._http_config = http
         self._limits = limits
         self._authority = authority
-        self._rest = fallback_app
-        self._open = open_paths
+        self._fallback_app = fallback_app
+        self._open_paths = open_paths
         self._routes: dict[str, _Route] = {}
         self._prefix_routes: list[tuple[str, _Route]] = []
 
@@ -179,38 +183,38 @@ class Router:
         if with_subpaths:
             self._prefix_routes.append((f"{path}/", route))
 
-    def prepare(self, scope: AsgiScope) -> Answering | None:
+    def prepare(self, scope: AsgiScope) -> PreparedHandler | None:
         """Return a fast-path handler for requests with this head, or None if they need the general path."""
         route = self._routes.get(scope["path"])
         if route is None or route.prepare is None:
             return None
-        request = HttpRequest(scope, _reject_asgi_call, _reject_asgi_call, self._http, self._limits)
+        request = HttpRequest(scope, _reject_asgi_call, _reject_asgi_call, self._http_config, self._limits)
         try:
             operation = route.prepare(request) if request.header("content-encoding") is None else None
             if operation is None:
                 return None
-            return PreparedHead(request, operation, route.scope, self._authority, self._quotas).answer
+            return PreparedHead(request, operation, route.scope, self._authority, self._quotas).handle
         except BrokerError:
             return None
 
     async def __call__(self, scope: AsgiScope, receive: Receive, send: Send) -> None:
         """Serve one request, and count it against the quotas."""
         route = self._find_route(str(scope["path"]))
-        request = HttpRequest(scope, receive, send, self._http, self._limits, quotas=self._quotas)
+        request = HttpRequest(scope, receive, send, self._http_config, self._limits, quotas=self._quotas)
         request.is_counted = scope.pop(COUNTED, False)
         try:
             if not request.is_counted:
-                self._quotas.request("", request.address)
+                self._quotas.count_request("", request.address)
         except BrokerError as error:
             await _send_error(request, HttpResponse(request), error)
         else:
-            await self._serve(request, route)
+            await self._dispatch(request, route)
         finally:
-            self._quotas.received(request.access.client, request.address, request.received_body_bytes)
+            self._quotas.count_bytes(request.access.client, request.address, request.received_body_bytes)
 
-    async def _serve(self, request: HttpRequest, route: _Route | None) -> None:
+    async def _dispatch(self, request: HttpRequest, route: _Route | None) -> None:
         if request.method == "OPTIONS":
-            await preflight(request, route.methods if route else _FALLBACK_METHODS)
+            await respond_to_options(request, route.methods if route else _FALLBACK_METHODS)
         elif route is None:
             await self._serve_fallback(request)
         elif await self._authorize(request, route.scope):
@@ -220,24 +224,24 @@ class Router:
         route = self._routes.get(path)
         if route is not None:
             return route
-        path = path.removeprefix(_SECURE)
+        path = path.removeprefix(_SECURE_PREFIX)
         route = self._routes.get(path.rstrip("/"))
         if route is not None:
             return route
         return next((route for prefix, route in self._prefix_routes if path.startswith(prefix)), None)
 
     async def _serve_fallback(self, request: HttpRequest) -> None:
-        if request.path.removeprefix(_SECURE) in self._open:
+        if request.path.removeprefix(_SECURE_PREFIX) in self._open_paths:
             access = await self._authenticate_optionally(request)
         elif await self._authorize(request, Scope.ADMIN):
             access = request.access
         else:
             return
         if access is not None:
-            request.scope[ACCESS] = access
+            request.scope[ACCESS_KEY] = access
         if root_path := request.scope.get("root_path"):
             request.scope["path"] = root_path + request.path  # in ASGI, the path includes the root path
-        await self._rest(request.scope, request.receive, _wrap_send_with_cors(request))
+        await self._fallback_app(request.scope, request.receive, _wrap_send_with_cors(request))
 
     async def _authenticate_optionally(self, request: HttpRequest) -> Access | None:
         """Return the client's access, or None if the request has no valid token."""
@@ -251,9 +255,9 @@ class Router:
         try:
             request.access = await self._authenticate(request)
             if not request.is_counted:
-                self._quotas.request(request.access.client, None)
+                self._quotas.count_request(request.access.client, None)
             if scope is not None:
-                request.access.need(scope)
+                request.access.require_scope(scope)
         except Exception as error:  # noqa: BLE001 - the error is logged and sent to the client
             await _send_error(request, HttpResponse(request), error)
         else:
@@ -261,14 +265,14 @@ class Router:
         return False
 
     async def _authenticate(self, request: HttpRequest) -> Access:
-        return await access_of(self._authority, request.token())
+        return await authenticate(self._authority, request.token())
 
 
 def _wrap_send_with_cors(request: HttpRequest) -> Send:
     """Return an ASGI `send` function that adds the CORS and nosniff headers to the response."""
     extra_headers = [
         (name.lower().encode(), value.encode("latin-1", "replace"))
-        for name, value in (NO_SNIFFING, *cors(request.header("origin")))
+        for name, value in (NOSNIFF_HEADER, *build_cors_headers(request.header("origin")))
     ]
 
     async def send(event: MutableMapping[str, Any]) -> None:
@@ -283,12 +287,12 @@ async def _run_gate(gate: Gate, request: HttpRequest) -> None:
     response = HttpResponse(request)
     try:
         await gate.serve(request, response)
-    except ClientGone:
+    except ClientDisconnected:
         return
     except asyncio.CancelledError:
         # This client is delaying the shutdown. uvicorn would log the cancellation as an application error.
         request.abort()
-        await request.gone()
+        await request.wait_for_disconnect()
     except Exception as error:  # noqa: BLE001 - the error is logged and sent to the client
         await _send_error(request, response, error)
 
@@ -299,8 +303,8 @@ async def _reject_asgi_call(*_: object) -> Any:
 
 async def _send_error(request: HttpRequest, response: HttpResponse, error: Exception) -> None:
     """Send the error response for `error`, or abort the connection if the response has already started."""
-    reply = reply_to(error, request, request.access.client or request.address)
-    if response.started:
+    reply = report_error(error, request, request.access.client or request.address)
+    if response.has_started:
         request.abort()
     else:
         await response.send(*reply)

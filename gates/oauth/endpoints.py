@@ -13,40 +13,40 @@ from fastapi import Request, Response
 
 from triplewire.broker.errors import MalformedRequest, RequestError, Unauthorized
 from triplewire.broker.rights import Scope
-from triplewire.broker.wire.media import essence
-from triplewire.gates.http.bodies import whole_body
-from triplewire.gates.http.parameters import Parameters
-from triplewire.gates.http.request import FORM
+from triplewire.broker.wire.media import bare_media_type
+from triplewire.gates.http.parameters import UrlParameters
+from triplewire.gates.http.request import FORM_TYPE
+from triplewire.gates.http.starlette_body import read_starlette_body
 
-from .answers import answer, token_answer
-from .server import AuthorizationServer, Login
+from .responses import build_json_response, build_token_response
+from .server import AuthenticatedClient, AuthorizationServer
 
 GRANT_TYPE = "client_credentials"
 _PROXY_HEADERS = ("forwarded", "via", "x-forwarded-for", "x-real-ip")
 _SCOPES_BY_NAME = {scope.value: scope for scope in Scope}
-BODY_BYTES = 64 * 1024
+MAX_BODY_BYTES = 64 * 1024
 _BASIC_CHALLENGE = 'Basic realm="triplewire", charset="UTF-8"'
 
 
-class Endpoints:
+class OAuthEndpoints:
     """The route handlers that clients call to register and to obtain and revoke tokens."""
 
     def __init__(self, server: AuthorizationServer) -> None:
         self._server = server
-        self._body_timeout_s = server.parts.body_timeout_s
+        self._body_timeout_s = server.components.body_timeout_s
 
     async def register(self, request: Request) -> Response:
         """Register an identity as a client. Respond 201 with its client_id and its secret, which is shown only once."""
         has_form = is_form(request)
-        body = await body_of(request, self._body_timeout_s)
+        body = await read_oauth_body(request, self._body_timeout_s)
         if has_form:
             raise RequestError(
                 "a registration must be application/json; request tokens at the token endpoint",
                 code="content_type_error",
             )
-        if has_basic(request) and _find_registration(body) is None:
+        if has_basic_auth(request) and _find_registration(body) is None:
             return await self._issue_sepa_token(request)
-        return await self._register_client(request, json_of(body))
+        return await self._register_client(request, parse_json_body(body))
 
     async def _register_client(self, request: Request, document: Any) -> Response:
         registration = document.get("register") if isinstance(document, dict) else None
@@ -61,61 +61,63 @@ class Endpoints:
         client_id, secret = await self._server.register(
             registration["client_identity"], _get_client_address(request), local=_is_local(request)
         )
-        signature = await self._server.desk.run(self._server.parts.keys.for_sepa)
+        signature = await self._server.database_pool.run(self._server.components.keys.sepa_jwk)
         credentials = {"client_id": client_id, "client_secret": secret, "signature": signature}
-        return answer({"credentials": credentials}, 201)
+        return build_json_response({"credentials": credentials}, 201)
 
     async def token(self, request: Request) -> Response:
         """Issue a token to a client that presents its secret. Respond 200 to a form (RFC 6749), else 201 (SEPA)."""
         has_form = is_form(request)
-        body = await body_of(request, self._body_timeout_s)
+        body = await read_oauth_body(request, self._body_timeout_s)
         if has_form:
-            return await self._issue_standard_token(request, form_of(body))
+            return await self._issue_standard_token(request, parse_form_body(body))
         # SEPA's Python client confuses the two paths if its first call is a query.
         document = _find_registration(body)
         return await (
             self._issue_sepa_token(request) if document is None else self._register_client(request, document)
         )
 
-    async def _issue_standard_token(self, request: Request, form: Parameters) -> Response:
-        grant_type = field_of(form, "grant_type")
+    async def _issue_standard_token(self, request: Request, form: UrlParameters) -> Response:
+        grant_type = get_form_field(form, "grant_type")
         if grant_type is None:
             raise RequestError("the form has no grant_type", code="invalid_request")
-        requested_scopes = _parse_scopes(field_of(form, "scope"))
+        requested_scopes = _parse_scopes(get_form_field(form, "scope"))
         login = await self._authenticate_form_request(request, form)
         if grant_type != GRANT_TYPE:
             raise RequestError(
                 f"grant_type must be {GRANT_TYPE}: there is no other", code="unsupported_grant_type"
             )
-        return token_answer(await self._server.grant(login, requested_scopes), 200)
+        return build_token_response(await self._server.issue_token(login, requested_scopes), 200)
 
     async def _issue_sepa_token(self, request: Request) -> Response:
-        login = await self._server.login(basic_of(request), _get_client_address(request))
+        login = await self._server.authenticate(
+            parse_basic_credentials(request), _get_client_address(request)
+        )
         if login is None:
             raise RequestError(
                 "the client is not registered, or its secret is wrong", code="unauthorized_client"
             )
-        return token_answer(await self._server.grant(login), 201)
+        return build_token_response(await self._server.issue_token(login), 201)
 
     async def revoke(self, request: Request) -> Response:
         """Revoke one of the client's own tokens. Respond 200 even if the token was already invalid (RFC 7009, 2.2)."""
-        form = await self._form(request)
-        token = field_of(form, "token")
+        form = await self._read_form(request)
+        token = get_form_field(form, "token")
         login = await self._authenticate_form_request(request, form)
         if token is None:
             raise RequestError("the form has no token", code="invalid_request")
         await self._server.revoke_token(login, token)
-        return answer({})
+        return build_json_response({})
 
-    async def _form(self, request: Request) -> Parameters:
+    async def _read_form(self, request: Request) -> UrlParameters:
         if not is_form(request):
             raise RequestError("the body must be a form", code="invalid_request")
-        return form_of(await body_of(request, self._body_timeout_s))
+        return parse_form_body(await read_oauth_body(request, self._body_timeout_s))
 
-    async def _authenticate_form_request(self, request: Request, form: Parameters) -> Login:
+    async def _authenticate_form_request(self, request: Request, form: UrlParameters) -> AuthenticatedClient:
         """Authenticate the client by the Authorization header or by the form's fields (RFC 6749, 2.3.1)."""
-        client_id, secret = field_of(form, "client_id"), field_of(form, "client_secret")
-        if has_basic(request):
+        client_id, secret = get_form_field(form, "client_id"), get_form_field(form, "client_secret")
+        if has_basic_auth(request):
             candidates = _parse_standard_basic_credentials(request)
             if secret is not None or client_id not in {None, *(name for name, _ in candidates)}:
                 raise RequestError(
@@ -126,7 +128,7 @@ class Endpoints:
             candidates = [(client_id, secret)]
         else:
             raise invalid_client_error()
-        login = await self._server.login(candidates, _get_client_address(request))
+        login = await self._server.authenticate(candidates, _get_client_address(request))
         if login is None:
             raise invalid_client_error()
         return login
@@ -134,7 +136,7 @@ class Endpoints:
 
 def _parse_standard_basic_credentials(request: Request) -> list[tuple[str, str]]:
     try:
-        return basic_of(request)
+        return parse_basic_credentials(request)
     except Unauthorized as error:
         # RFC 6749 has one error code where SEPA has three.
         raise Unauthorized(error.description, code="invalid_client", challenge=error.challenge) from error
@@ -143,7 +145,7 @@ def _parse_standard_basic_credentials(request: Request) -> list[tuple[str, str]]
 def _find_registration(body: bytes) -> dict[str, Any] | None:
     """Return the body as JSON if it is a registration request, and otherwise None."""
     try:
-        document = json_of(body)
+        document = parse_json_body(body)
     except RequestError:
         return None
     return document if isinstance(document, dict) and "register" in document else None
@@ -179,9 +181,9 @@ def _get_client_address(request: Request) -> str:
     return request.client.host
 
 
-async def body_of(request: Request, timeout_s: float) -> bytes:
+async def read_oauth_body(request: Request, timeout_s: float) -> bytes:
     """Read a request body of at most `MAX_BODY_BYTES`. The errors are those of `read_starlette_body`."""
-    return await whole_body(request, BODY_BYTES, timeout_s)
+    return await read_starlette_body(request, MAX_BODY_BYTES, timeout_s)
 
 
 def is_form(request: Request) -> bool:
@@ -195,17 +197,18 @@ def is_form(request: Request) -> bool:
         raise RequestError(
             "the response is application/json, which Accept does not name", code="accept_error"
         )
-    media_type = essence(request.headers.get("content-type"))
-    if media_type == FORM:
+    media_type = bare_media_type(request.headers.get("content-type"))
+    if media_type == FORM_TYPE:
         return True
     if media_type and media_type != "text/json" and not media_type.endswith(("/json", "+json")):
         raise RequestError(
-            f"the body must be application/json or {FORM}, not {media_type:.100}", code="content_type_error"
+            f"the body must be application/json or {FORM_TYPE}, not {media_type:.100}",
+            code="content_type_error",
         )
     return False
 
 
-def json_of(body: bytes) -> Any:
+def parse_json_body(body: bytes) -> Any:
     """Parse a JSON body, which may be encoded twice, as SEPA's JavaScript client does.
 
     Raises:
@@ -225,36 +228,36 @@ def _decode_json(body: bytes) -> Any:
         ) from error
 
 
-def form_of(body: bytes) -> Parameters:
+def parse_form_body(body: bytes) -> UrlParameters:
     """Parse the fields of a URL-encoded form.
 
     Raises:
         RequestError: The form is malformed (invalid_request; RFC 6749, 5.2).
     """
     try:
-        return Parameters.parse(body, "the form")
+        return UrlParameters.parse(body, "the form")
     except RequestError as error:
         raise RequestError(error.description, code="invalid_request") from error
 
 
-def field_of(form: Parameters, name: str) -> str | None:
+def get_form_field(form: UrlParameters, name: str) -> str | None:
     """Return the value of a form field, or None if it is absent or empty (RFC 6749, 3.2).
 
     Raises:
         RequestError: The field occurs more than once (invalid_request).
     """
     try:
-        return form.one(name) or None
+        return form.get_single(name) or None
     except RequestError as error:
         raise RequestError(error.description, code="invalid_request") from error
 
 
-def has_basic(request: Request) -> bool:
+def has_basic_auth(request: Request) -> bool:
     """Return whether the Authorization header uses the Basic scheme."""
     return request.headers.get("authorization", "").split(" ", 1)[0].lower() == "basic"
 
 
-def basic_of(request: Request) -> list[tuple[str, str]]:
+def parse_basic_credentials(request: Request) -> list[tuple[str, str]]:
     """Return the possible interpretations of the Basic credentials as pairs of client_id and secret.
 
     The first splits at the last colon without decoding, as SEPA's clients require. The second, if it differs, is
@@ -264,7 +267,7 @@ def basic_of(request: Request) -> list[tuple[str, str]]:
         Unauthorized: The credentials are missing (unauthorized_client), are not base64 (invalid_request), or
             have no colon (invalid_client).
     """
-    if not has_basic(request):
+    if not has_basic_auth(request):
         raise _unauthorized_error(
             "the Authorization header must be Basic, of client_id:client_secret", "unauthorized_client"
         )

@@ -14,11 +14,11 @@ from fastapi import APIRouter, Request, Response
 from triplewire.broker.config import PathsConfig
 from triplewire.broker.errors import MalformedRequest
 from triplewire.broker.rights import Scope
-from triplewire.broker.security.clients import Client
-from triplewire.gates.http.router import authorized
+from triplewire.broker.security.clients import RegisteredClient
+from triplewire.gates.http.router import require_scope
 
-from .answers import answer, answering
-from .endpoints import GRANT_TYPE, Endpoints
+from .endpoints import GRANT_TYPE, OAuthEndpoints
+from .responses import build_json_response, with_error_responses
 from .server import AuthorizationServer
 
 log = logging.getLogger("triplewire.gates.oauth")
@@ -28,8 +28,8 @@ _AUTH_METHODS = ("client_secret_basic", "client_secret_post")
 # A verifier fetches the keys again when it meets an unknown key. This limits how long it may still trust a removed
 # key.
 _PUBLIC_CACHE_CONTROL = "public, max-age=300"
-_SECURE = "/secure"
-_WELL_KNOWN = "/.well-known/oauth-authorization-server"
+_SECURE_PREFIX = "/secure"
+_OAUTH_METADATA_PATH = "/.well-known/oauth-authorization-server"
 # Brokers that use this one as their identity provider look for the metadata here (RFC 8414, 5).
 _OPENID_METADATA_PATH = "/.well-known/openid-configuration"
 _FORM_SCHEMA = {
@@ -66,23 +66,29 @@ class OAuthAdministration:
 
     def __init__(self, server: AuthorizationServer) -> None:
         self._server = server
-        self._parts = server.parts
+        self._parts = server.components
 
     async def list(self, request: Request) -> Response:
         """List up to 1000 clients, ordered by ID. To get the next page, pass the value of `next` as `after`."""
-        authorized(request.scope, Scope.ADMIN)
+        require_scope(request.scope, Scope.ADMIN)
         after = request.query_params.get("after", "")
-        clients = await self._server.desk.run(self._parts.clients.page, after, _CLIENTS_PER_PAGE)
+        clients = await self._server.database_pool.run(
+            self._parts.clients.list_clients, after, _CLIENTS_PER_PAGE
+        )
         next_cursor = clients[-1].client_id if len(clients) == _CLIENTS_PER_PAGE else None
-        return answer({"clients": [_shown(client) for client in clients], "next": next_cursor})
+        return build_json_response(
+            {"clients": [_describe_client(client) for client in clients], "next": next_cursor}
+        )
 
     async def revoke(self, request: Request) -> Response:
         """Revoke a client and its tokens, or only the token `jti`. With `readmit=true`, it may register again."""
-        administrator = authorized(request.scope, Scope.ADMIN).client
+        administrator = require_scope(request.scope, Scope.ADMIN).client
         client_id = request.path_params["client_id"]
         jti = request.query_params.get("jti")
         if jti is not None:
-            await self._server.revoke_jti(client_id, _validate_jti(jti), time.time() + self._parts.longest_s)
+            await self._server.revoke_jti(
+                client_id, _validate_jti(jti), time.time() + self._parts.max_token_lifetime_s
+            )
         else:
             readmit = request.query_params.get("readmit", "false").lower() == "true"
             await self._server.revoke_client(client_id, readmit=readmit)
@@ -91,10 +97,10 @@ class OAuthAdministration:
 
     async def rotate(self, request: Request) -> Response:
         """Start signing with a new key. The old keys remain valid until the tokens that they signed have expired."""
-        administrator = authorized(request.scope, Scope.ADMIN).client
-        key = await self._server.desk.run(self._parts.keys.rotate)
+        administrator = require_scope(request.scope, Scope.ADMIN).client
+        key = await self._server.database_pool.run(self._parts.keys.rotate)
         log.info("%r rotated the signing key: %s", administrator, key.kid)
-        return answer({"kid": key.kid}, 201)
+        return build_json_response({"kid": key.kid}, 201)
 
 
 def _validate_jti(jti: str) -> str:
@@ -103,7 +109,7 @@ def _validate_jti(jti: str) -> str:
     return jti
 
 
-def _shown(client: Client) -> dict[str, Any]:
+def _describe_client(client: RegisteredClient) -> dict[str, Any]:
     return {
         "client_id": client.client_id,
         "identity": client.identity,
@@ -122,18 +128,21 @@ class OAuthMetadata:
 
     def __init__(self, server: AuthorizationServer, paths: PathsConfig) -> None:
         self._server = server
-        self._document = document(paths, server.parts.issuer)
+        self._document = build_metadata_document(paths, server.components.issuer)
 
     async def keys(self, _: Request) -> Response:
         """Return the public keys that verify tokens, as a JWK Set."""
-        return answer(await self._server.desk.run(self._server.parts.keys.jwks), cache=_PUBLIC_CACHE_CONTROL)
+        return build_json_response(
+            await self._server.database_pool.run(self._server.components.keys.jwks),
+            cache_control=_PUBLIC_CACHE_CONTROL,
+        )
 
     async def metadata(self, _: Request) -> Response:
         """Return the authorization server's metadata: its endpoints and the methods that they support."""
-        return answer(self._document, cache=_PUBLIC_CACHE_CONTROL)
+        return build_json_response(self._document, cache_control=_PUBLIC_CACHE_CONTROL)
 
 
-def document(paths: PathsConfig, issuer: str) -> dict[str, Any]:
+def build_metadata_document(paths: PathsConfig, issuer: str) -> dict[str, Any]:
     """Build the authorization server's metadata (RFC 8414, 2)."""
     base = issuer.rstrip("/")
     return {
@@ -150,7 +159,7 @@ def document(paths: PathsConfig, issuer: str) -> dict[str, Any]:
     }
 
 
-def oauth_routes(server: AuthorizationServer, paths: PathsConfig) -> APIRouter:
+def create_oauth_routes(server: AuthorizationServer, paths: PathsConfig) -> APIRouter:
     """Create the routes of the authorization server.
 
     The register, token, revoke, keys and well-known paths are public. The others need an `Access` with the admin
@@ -158,7 +167,7 @@ def oauth_routes(server: AuthorizationServer, paths: PathsConfig) -> APIRouter:
     """
     router = APIRouter(tags=["oauth"])
     endpoints, metadata, administration = (
-        Endpoints(server),
+        OAuthEndpoints(server),
         OAuthMetadata(server, paths),
         OAuthAdministration(server),
     )
@@ -173,9 +182,14 @@ def oauth_routes(server: AuthorizationServer, paths: PathsConfig) -> APIRouter:
     _add_route_with_secure_alias(
         router, f"{paths.clients}/{{client_id:path}}", "DELETE", administration.revoke
     )
-    issuer_path = urlsplit(server.parts.issuer).path.rstrip("/")
+    issuer_path = urlsplit(server.components.issuer).path.rstrip("/")
     for path in sorted(
-        {_WELL_KNOWN, _OPENID_METADATA_PATH, _WELL_KNOWN + issuer_path, issuer_path + _OPENID_METADATA_PATH}
+        {
+            _OAUTH_METADATA_PATH,
+            _OPENID_METADATA_PATH,
+            _OAUTH_METADATA_PATH + issuer_path,
+            issuer_path + _OPENID_METADATA_PATH,
+        }
     ):
         _add_route(router, path, "GET", metadata.metadata)
     return router
@@ -190,7 +204,7 @@ def _add_route_with_secure_alias(
 ) -> None:
     """Add a route for `path`, and an undocumented route for the same path under /secure."""
     _add_route(router, path, method, handler, body_schema)
-    _add_route(router, _SECURE + path, method, handler, is_documented=False)
+    _add_route(router, _SECURE_PREFIX + path, method, handler, is_documented=False)
 
 
 def _add_route(  # noqa: PLR0913 - one argument for each property of a route
@@ -202,7 +216,7 @@ def _add_route(  # noqa: PLR0913 - one argument for each property of a route
     *,
     is_documented: bool = True,
 ) -> None:
-    endpoint = answering(handler)
+    endpoint = with_error_responses(handler)
     router.add_api_route(
         path,
         endpoint,

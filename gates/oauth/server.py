@@ -12,11 +12,11 @@ from typing import Any, ParamSpec, TypeVar
 
 from triplewire.broker.errors import RequestError, TooManyRequests, Unauthorized
 from triplewire.broker.rights import Scope
-from triplewire.broker.security.clients import Client, Clients
-from triplewire.broker.security.keys import Keys
-from triplewire.broker.security.registration import Registration
-from triplewire.broker.security.secrets import Attempts, Secrets
-from triplewire.broker.security.tokens import Grant, Grants, Tokens
+from triplewire.broker.security.clients import ClientDatabase, RegisteredClient
+from triplewire.broker.security.keys import SigningKeyStore
+from triplewire.broker.security.registration import RegistrationPolicy
+from triplewire.broker.security.secrets import FailedAttemptLimiter, SecretHasher
+from triplewire.broker.security.tokens import TokenGranter, TokenGrantResult, TokenIssuer
 from triplewire.broker.telemetry.logs import FAILURE
 
 P = ParamSpec("P")
@@ -43,7 +43,7 @@ class _PoolSlot:
         self._future = future
         return await asyncio.shield(future)
 
-    def end(self, release: Callable[[], None]) -> None:
+    def release_when_idle(self, release: Callable[[], None]) -> None:
         """Call `release` when the slot's last call has finished, so that a disconnect does not free a busy thread's slot."""
 
         def on_done(future: asyncio.Future[Any]) -> None:
@@ -63,32 +63,32 @@ class BoundedPool:
     def __init__(self, name: str, threads: int, max_waiting: int) -> None:
         self._pool = ThreadPoolExecutor(threads, thread_name_prefix=f"triplewire-{name}")
         self._free_threads = asyncio.Semaphore(threads)
-        self._room = threads + max_waiting
+        self._remaining_capacity = threads + max_waiting
 
     @asynccontextmanager
-    async def turn(self) -> AsyncIterator[_PoolSlot]:
+    async def acquire_slot(self) -> AsyncIterator[_PoolSlot]:
         """Wait for a free thread, in first-come order, and hold it for the duration of the block.
 
         Raises:
             TooManyRequests: The queue is full.
         """
-        if not self._room:
+        if not self._remaining_capacity:
             raise TooManyRequests("too many clients log in or register at once; try again in a second")
-        self._room -= 1
+        self._remaining_capacity -= 1
         try:
             await self._free_threads.acquire()
         except BaseException:
-            self._room += 1
+            self._remaining_capacity += 1
             raise
         slot = _PoolSlot(self._pool)
         try:
             yield slot
         finally:
-            slot.end(self._release_slot)
+            slot.release_when_idle(self._release_slot)
 
     def _release_slot(self) -> None:
         self._free_threads.release()
-        self._room += 1
+        self._remaining_capacity += 1
 
     async def run(self, function: Callable[P, R], *args: P.args, **kwargs: P.kwargs) -> R:
         """Wait for a free thread and call `function` in it.
@@ -96,7 +96,7 @@ class BoundedPool:
         Raises:
             TooManyRequests: The queue is full.
         """
-        async with self.turn() as slot:
+        async with self.acquire_slot() as slot:
             return await slot.run(function, *args, **kwargs)
 
     def close(self) -> None:
@@ -105,7 +105,7 @@ class BoundedPool:
 
 
 @dataclass(frozen=True, slots=True)
-class Login:
+class AuthenticatedClient:
     """A client that has presented its secret, with the hash that was stored for that secret at the time."""
 
     client_id: str
@@ -113,7 +113,7 @@ class Login:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Parts:
+class AuthorizationComponents:
     """The dependencies and settings of an `AuthorizationServer`.
 
     Attributes:
@@ -123,32 +123,32 @@ class Parts:
         body_timeout_s: Maximum time for a request body to arrive.
     """
 
-    clients: Clients
-    secrets: Secrets
-    registration: Registration
-    attempts: Attempts
-    grants: Grants
-    tokens: Tokens
-    keys: Keys
-    changed: Callable[[], None]
+    clients: ClientDatabase
+    secrets: SecretHasher
+    registration: RegistrationPolicy
+    attempts: FailedAttemptLimiter
+    grants: TokenGranter
+    tokens: TokenIssuer
+    keys: SigningKeyStore
+    on_revocation: Callable[[], None]
     issuer: str
-    longest_s: float = 3600.0
+    max_token_lifetime_s: float = 3600.0
     body_timeout_s: float = 60.0
 
 
 class AuthorizationServer:
     """The OAuth authorization server. Its methods run on the event loop, and do blocking work in threads."""
 
-    def __init__(self, components: Parts) -> None:
-        self.parts = components
-        self._trials = BoundedPool("secrets", _HASHING_THREADS, _MAX_WAITING_HASHES)
+    def __init__(self, components: AuthorizationComponents) -> None:
+        self.components = components
+        self._hashing_pool = BoundedPool("secrets", _HASHING_THREADS, _MAX_WAITING_HASHES)
         # A single thread keeps the calls in order, so that no token is issued to a client that was already revoked.
-        self.desk = BoundedPool("clients", 1, _MAX_WAITING_DATABASE_CALLS)
+        self.database_pool = BoundedPool("clients", 1, _MAX_WAITING_DATABASE_CALLS)
 
     def close(self) -> None:
         """Shut down the thread pools."""
-        self._trials.close()
-        self.desk.close()
+        self._hashing_pool.close()
+        self.database_pool.close()
 
     async def register(self, identity: str, address: str, *, local: bool = False) -> tuple[str, str]:
         """Register an identity as a client. Return its client_id and its secret, of which only a hash is stored.
@@ -161,25 +161,36 @@ class AuthorizationServer:
             Overloaded: There are too many failed attempts, waiting requests or clients.
             EngineError: The client cannot be stored.
         """
-        components, allows_reregistration = self.parts, self.parts.registration.again
+        components, allows_reregistration = (
+            self.components,
+            self.components.registration.allows_reregistration,
+        )
         components.attempts.check(address)
         try:
-            components.registration.admit(identity, local=local)
-            if components.registration.is_test(identity):
+            components.registration.check_identity(identity, local=local)
+            if components.registration.is_test_client(identity):
                 return identity, identity
-            async with self.desk.turn() as slot:
+            async with self.database_pool.acquire_slot() as slot:
                 components.attempts.check(address)  # again: requests ahead in the queue may have failed
-                await slot.run(components.clients.check, identity, again=allows_reregistration)
-            secret = components.secrets.new()
-            secret_hash = await self._trials.run(components.secrets.hash, secret)
-            await self.desk.run(components.clients.add, identity, secret_hash, again=allows_reregistration)
+                await slot.run(
+                    components.clients.check_can_register,
+                    identity,
+                    allow_reregistration=allows_reregistration,
+                )
+            secret = components.secrets.generate_secret()
+            secret_hash = await self._hashing_pool.run(components.secrets.hash, secret)
+            await self.database_pool.run(
+                components.clients.add, identity, secret_hash, allow_reregistration=allows_reregistration
+            )
         except Unauthorized:
-            components.attempts.failed(address)
+            components.attempts.record_failure(address)
             raise
         log.info("client %r registered from %s", identity, address)
         return identity, secret
 
-    async def login(self, candidates: list[tuple[str, str]], address: str) -> Login | None:
+    async def authenticate(
+        self, candidates: list[tuple[str, str]], address: str
+    ) -> AuthenticatedClient | None:
         """Authenticate a client by one of several interpretations of its client_id and secret. Return None if that fails.
 
         A client that recently presented the right secret is accepted even if its address has too many failed
@@ -188,65 +199,71 @@ class AuthorizationServer:
         Raises:
             TooManyRequests: The address has too many failed attempts, or too many clients are logging in.
         """
-        components = self.parts
+        components = self.components
         client, client_id, secret = await self._choose_credentials(candidates)
-        if components.registration.is_test(client_id):
+        if components.registration.is_test_client(client_id):
             components.attempts.check(address)
-            if components.registration.knows_test(secret):
-                return Login(client_id, "")
+            if components.registration.is_test_secret(secret):
+                return AuthenticatedClient(client_id, "")
             self._record_failed_login(client, address)
             return None
-        if client is not None and components.secrets.recall(client_id, client.secret_hash, secret):
-            return Login(client_id, client.secret_hash)
-        async with self._trials.turn() as slot:
+        if client is not None and components.secrets.matches_cached(client_id, client.secret_hash, secret):
+            return AuthenticatedClient(client_id, client.secret_hash)
+        async with self._hashing_pool.acquire_slot() as slot:
             components.attempts.check(address)  # only now: requests ahead in the queue may have failed
             secret_hash = None if client is None else client.secret_hash
             is_correct = await slot.run(components.secrets.matches, secret_hash, secret)
             if secret_hash is None or not is_correct:
                 self._record_failed_login(client, address)
                 return None
-        components.secrets.remember(client_id, secret_hash, secret)
-        return Login(client_id, secret_hash)
+        components.secrets.cache_match(client_id, secret_hash, secret)
+        return AuthenticatedClient(client_id, secret_hash)
 
-    async def _choose_credentials(self, candidates: list[tuple[str, str]]) -> tuple[Client | None, str, str]:
+    async def _choose_credentials(
+        self, candidates: list[tuple[str, str]]
+    ) -> tuple[RegisteredClient | None, str, str]:
         """Return the first candidate with a known client, or else the first, so that one secret is hashed."""
         for client_id, secret in candidates:
-            client = await self.desk.run(self.parts.clients.find, client_id)
-            if client is not None or self.parts.registration.is_test(client_id):
+            client = await self.database_pool.run(self.components.clients.find, client_id)
+            if client is not None or self.components.registration.is_test_client(client_id):
                 return client, client_id, secret
         return None, *candidates[0]
 
-    def _record_failed_login(self, client: Client | None, address: str) -> None:
+    def _record_failed_login(self, client: RegisteredClient | None, address: str) -> None:
         """Count and log a failed login."""
-        self.parts.attempts.failed(address)
+        self.components.attempts.record_failure(address)
         # The ID of an unknown client is not logged, because it could be a secret sent in the wrong field.
         name = "an unknown client" if client is None else repr(client.client_id)
         log.info("wrong secret from %s for %s", address, name, extra=FAILURE)
 
-    async def grant(self, login: Login, requested_scopes: frozenset[Scope] | None = None) -> Grant:
+    async def issue_token(
+        self, login: AuthenticatedClient, requested_scopes: frozenset[Scope] | None = None
+    ) -> TokenGrantResult:
         """Issue a token to an authenticated client.
 
         Raises:
             RequestError: The client may not have such a token (invalid_scope or invalid_grant).
             Unauthorized: The client was revoked or got a new secret after it authenticated (invalid_client).
         """
-        return await self.desk.run(self._issue_token_blocking, login, requested_scopes)
+        return await self.database_pool.run(self._issue_token_blocking, login, requested_scopes)
 
-    def _issue_token_blocking(self, login: Login, requested_scopes: frozenset[Scope] | None) -> Grant:
-        if not self.parts.registration.is_test(login.client_id):
-            client = self.parts.clients.find(login.client_id)
+    def _issue_token_blocking(
+        self, login: AuthenticatedClient, requested_scopes: frozenset[Scope] | None
+    ) -> TokenGrantResult:
+        if not self.components.registration.is_test_client(login.client_id):
+            client = self.components.clients.find(login.client_id)
             if client is None or client.secret_hash != login.secret_hash:
                 raise Unauthorized("the client or its secret is wrong", code="invalid_client")
-        return self.parts.grants.grant(login.client_id, requested_scopes)
+        return self.components.grants.grant(login.client_id, requested_scopes)
 
-    async def revoke_token(self, login: Login, token: str) -> None:
+    async def revoke_token(self, login: AuthenticatedClient, token: str) -> None:
         """Revoke one of the client's own tokens. An invalid token is ignored (RFC 7009, 2.2).
 
         Raises:
             RequestError: The token belongs to another client (invalid_grant).
         """
         try:
-            claims = self.parts.tokens.check(token)
+            claims = self.components.tokens.verify(token)
         except Unauthorized:
             return
         if claims.client != login.client_id:
@@ -255,9 +272,9 @@ class AuthorizationServer:
 
     async def revoke_jti(self, client_id: str, jti: str, expires: float) -> None:
         """Revoke the token with the ID `jti`, which would otherwise be valid until `expires`."""
-        await self.desk.run(self.parts.clients.revoke_token, client_id, jti, expires)
+        await self.database_pool.run(self.components.clients.revoke_token, client_id, jti, expires)
         log.info("token %.100r of client %r is revoked", jti, client_id)
-        self.parts.changed()
+        self.components.on_revocation()
 
     async def revoke_client(self, client_id: str, *, readmit: bool) -> None:
         """Revoke a client's secret and all its tokens. With `readmit`, its identity may register again.
@@ -265,7 +282,7 @@ class AuthorizationServer:
         Raises:
             NotFound: The client does not exist.
         """
-        await self.desk.run(self.parts.clients.revoke, client_id, readmit=readmit)
-        self.parts.secrets.forget(client_id)
+        await self.database_pool.run(self.components.clients.revoke, client_id, readmit=readmit)
+        self.components.secrets.evict(client_id)
         log.info("client %r is revoked", client_id)
-        self.parts.changed()
+        self.components.on_revocation()

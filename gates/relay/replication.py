@@ -9,7 +9,7 @@ nothing new is accepted until they are out. A publisher that repeats them gets i
 
 Events are sent as the local stream stored them, with a timestamp and with the stream's Source-Id among their
 Aggregator-Ids. Events from other nodes arrive once each, in their publisher's order. A gap marker
-(`broker/wire/gap_items.py`) takes the place of events that could not be recovered.
+(`broker/wire/gap_markers.py`) takes the place of events that could not be recovered.
 """
 
 from __future__ import annotations
@@ -25,37 +25,37 @@ from typing import Any, Protocol
 from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.errors import BrokerError, EngineError, Overloaded, ShuttingDown
 from triplewire.broker.runtime.backoff import Backoff
-from triplewire.broker.wire.gap_items import Missing, gap_item
-from triplewire.broker.wire.item_bodies import check_body
+from triplewire.broker.wire.event_bodies import check_body
+from triplewire.broker.wire.gap_markers import MissingEvents, create_gap_marker
 from triplewire.broker.wire.items import TEST_CONNECTION, Item, ItemError
-from triplewire.gates.relay.chains.checkpoints import Checkpoints
-from triplewire.gates.relay.chains.gaps import Sink
-from triplewire.gates.stream.entry import Batch, Entry
-from triplewire.gates.stream.feed import Feed, FeedWrapper, Receipt
-from triplewire.gates.stream.sources.joined import publish_with_retry
+from triplewire.gates.relay.chains.checkpoints import ChainCheckpoints
+from triplewire.gates.relay.chains.gaps import EventSink
+from triplewire.gates.stream.entry import EntryBatch, StreamEntry
+from triplewire.gates.stream.feed import Feed, FeedWrapper, PublishReceipt
+from triplewire.gates.stream.sources.publishing import publish_with_retry
 from triplewire.gates.stream.stream import Stream
 
 log = logging.getLogger("triplewire.gates.relay")
 
 _FIRST_RETRY_DELAY_S = 0.2
 _MAX_RETRY_DELAY_S = 5.0
-_LAST_S = 5.0  # for events that are still unsent when the stream closes
+_CLOSE_TIMEOUT_S = 5.0  # for events that are still unsent when the stream closes
 _STORE_TIMEOUT_S = 5.0  # for storing received events, before the stream counts as unavailable
 
 
 class Replicator(Protocol):
     """Interface of the node that exchanges a stream's events with other nodes. All calls run on the event loop."""
 
-    def carry(self, stream: str, sink: Sink, checkpoints: Checkpoints | None = None) -> None:
+    def add_stream(self, stream: str, sink: EventSink, checkpoints: ChainCheckpoints | None = None) -> None:
         """Register a local stream. Other nodes' events go to `sink`; a persistent stream passes its `checkpoints`."""
 
-    async def drop(self, stream: str) -> None:
+    async def remove_stream(self, stream: str) -> None:
         """Unregister a local stream."""
 
-    def follow(self, stream: str, consumers: int) -> None:
+    def set_consumer_count(self, stream: str, consumers: int) -> None:
         """Record the number of a stream's local consumers. This is called whenever the number changes."""
 
-    async def ready(self, stream: str) -> None:
+    async def prepare_publishing(self, stream: str) -> None:
         """Wait until events can be published in `stream`. The first call makes this node a publisher.
 
         Raises:
@@ -63,7 +63,7 @@ class Replicator(Protocol):
             Forbidden: The tracker does not allow this node to publish.
         """
 
-    def is_there(self, stream: str) -> bool:
+    def is_available(self, stream: str) -> bool:
         """Return whether the stream is replicated here, and not cut off from its overlay for over `relay.dial_s`."""
 
     async def publish(self, stream: str, events: Sequence[Item]) -> None:
@@ -92,7 +92,7 @@ class _PendingPublish:
 
     first: int
     last: int
-    left: asyncio.Future[BrokerError | None] = field(repr=False)
+    sent: asyncio.Future[BrokerError | None] = field(repr=False)
 
 
 class OverlayFeed(FeedWrapper):
@@ -103,8 +103,8 @@ class OverlayFeed(FeedWrapper):
         feed: Feed,
         replicator: Replicator,
         retry_delay_s: float = _FIRST_RETRY_DELAY_S,
-        places: Checkpoints | None = None,
-        taken_in_s: float = _STORE_TIMEOUT_S,
+        checkpoints: ChainCheckpoints | None = None,
+        store_timeout_s: float = _STORE_TIMEOUT_S,
     ) -> None:
         """Wrap `feed` and register it with the replicator.
 
@@ -114,48 +114,50 @@ class OverlayFeed(FeedWrapper):
         """
         super().__init__(feed)
         self.counts = ReplicationCounts()
-        self.followers = 0
+        self.consumer_count = 0
         self._replicator = replicator
-        self._places = places
-        self._store_timeout_s = taken_in_s
+        self._checkpoints = checkpoints
+        self._store_timeout_s = store_timeout_s
         self._storing_since: float | None = None  # set while received events are being stored
         self._retry_delay_s = retry_delay_s
-        self._own: deque[_PendingPublish] = deque()  # accepted in this iteration of the event loop
+        self._pending_publishes: deque[_PendingPublish] = (
+            deque()
+        )  # accepted in this iteration of the event loop
         self._send_tasks: set[asyncio.Task[None]] = set()
-        self._behind: list[Item] = []  # accepted, but sending them failed
+        self._unsent_events: list[Item] = []  # accepted, but sending them failed
         self._retry_task: asyncio.Task[None] | None = None
         self._is_closing = False
         # Events up to this number were stored by an earlier process, which may not have sent them.
-        self._last_inherited_number = feed.history.last
+        self._last_inherited_number = feed.history.last_number
         self._resent_numbers: set[int] = set()
-        self._stop_listening = feed.listen_now(self._on_batch)
-        replicator.carry(feed.name, self, places)
+        self._stop_listening = feed.add_event_listener(self._on_batch)
+        replicator.add_stream(feed.name, self, checkpoints)
 
     @property
-    def behind(self) -> int:
+    def unsent_count(self) -> int:
         """Number of accepted events whose sending failed and is being retried."""
-        return len(self._behind)
+        return len(self._unsent_events)
 
-    def is_there(self) -> bool:
+    def is_available(self) -> bool:
         """Return whether the overlay's events arrive and can be stored. A full disk, for example, prevents that."""
         since = self._storing_since
         if since is not None and asyncio.get_running_loop().time() - since > self._store_timeout_s:
             return False
-        return self._replicator.is_there(self.name)
+        return self._replicator.is_available(self.name)
 
-    def followed(self, change: int) -> None:
+    def adjust_consumer_count(self, change: int) -> None:
         """Adjust the number of consumers by `change`, and report it to the replicator."""
-        self.followers += change
+        self.consumer_count += change
         if not self._is_closing:
-            self._replicator.follow(self.name, self.followers)
+            self._replicator.set_consumer_count(self.name, self.consumer_count)
 
-    async def publish(self, events: Sequence[Item], publisher: str) -> Receipt:
+    async def publish(self, events: Sequence[Item], publisher: str) -> PublishReceipt:
         """Store events locally, and return once they have also been sent to the overlay.
 
         Raises:
             BrokerError: The feed refused the events, or they could not be sent. Events that were stored are retried.
         """
-        await self._replicator.ready(self.name)
+        await self._replicator.prepare_publishing(self.name)
         if self._is_closing:
             raise ShuttingDown(f"the stream {self.name} has left its overlay")
         self._raise_if_unsent()
@@ -163,29 +165,31 @@ class OverlayFeed(FeedWrapper):
         receipt = await self._feed.publish(events, publisher)
         if inherited_entries:
             self._resent_numbers.update(entry.number for entry in inherited_entries)
-            self._send([entry.item for entry in inherited_entries], [])
-        if receipt.taken:
+            self._start_sending([entry.event for entry in inherited_entries], [])
+        if receipt.accepted_count:
             sent = asyncio.get_running_loop().create_future()
-            self._own.append(_PendingPublish(receipt.last - receipt.taken + 1, receipt.last, sent))
+            self._pending_publishes.append(
+                _PendingPublish(receipt.last_number - receipt.accepted_count + 1, receipt.last_number, sent)
+            )
             error = await asyncio.shield(sent)
             if error is not None:
                 raise error
-        if receipt.duplicates:
+        if receipt.duplicate_count:
             await self._wait_until_sent()
         return receipt
 
-    async def take(self, events: Sequence[Item], publisher: str) -> None:
+    async def accept_events(self, events: Sequence[Item], publisher: str) -> None:
         """Store events from another node, dropping invalid ones. This waits if the store lags behind."""
         valid_events = [event for event in events if self._has_valid_body(event)]
         self.counts.came += len(valid_events)
         self.counts.unfit += len(events) - len(valid_events)
         await self._store_events(valid_events, publisher)
 
-    async def missing(self, chain: str, publisher: str, first: int, last: int) -> None:
+    async def report_gap(self, chain: str, publisher: str, first: int, last: int) -> None:
         """Publish a gap marker that tells consumers which events of a chain are lost."""
         self.counts.gaps += 1
         log.warning("%s: events %d to %d of chain %s are lost", self.name, first, last, chain)
-        marker = gap_item(Missing(chain, publisher, first, last), self.source_id)
+        marker = create_gap_marker(MissingEvents(chain, publisher, first, last), self.source_id)
         await self._store_events([marker], publisher)
 
     async def _store_events(self, events: Sequence[Item], publisher: str) -> None:
@@ -194,8 +198,8 @@ class OverlayFeed(FeedWrapper):
             await publish_with_retry(self._feed, events, publisher or "the overlay")
         finally:
             self._storing_since = None
-        if self._places is not None and self.closed:
-            self._places.freeze()  # It is unknown whether the events were stored.
+        if self._checkpoints is not None and self.closed:
+            self._checkpoints.freeze()  # It is unknown whether the events were stored.
 
     async def close(self) -> None:
         """Stop accepting events, wait briefly for the accepted ones to be sent, and leave the overlay."""
@@ -203,35 +207,37 @@ class OverlayFeed(FeedWrapper):
             return
         self._is_closing = True
         if pending := self._get_sends_in_progress():
-            await asyncio.wait(pending, timeout=_LAST_S)
+            await asyncio.wait(pending, timeout=_CLOSE_TIMEOUT_S)
         self._stop_listening()
         if self._retry_task is not None:
             self._retry_task.cancel()
             await asyncio.gather(self._retry_task, return_exceptions=True)
-        if self._behind:
-            log.warning("%s: %d events were not sent to the overlay", self.name, len(self._behind))
-        await self._replicator.drop(self.name)
+        if self._unsent_events:
+            log.warning("%s: %d events were not sent to the overlay", self.name, len(self._unsent_events))
+        await self._replicator.remove_stream(self.name)
 
-    def _on_batch(self, batch: Batch) -> None:
+    def _on_batch(self, batch: EntryBatch) -> None:
         """Pick the locally published events out of a batch that the stream has stored, and send them."""
-        if self._places is not None:
+        if self._checkpoints is not None:
             for entry in batch.entries:
-                if entry.item.command != TEST_CONNECTION:  # Such commands are not stored.
-                    self._places.took(entry.number)
+                if entry.event.command != TEST_CONNECTION:  # Such commands are not stored.
+                    self._checkpoints.set_last_event(entry.number)
         events: list[Item] = []
         sent_futures: list[asyncio.Future[BrokerError | None]] = []
         for entry in batch.entries:
-            if not self._own:
+            if not self._pending_publishes:
                 break
-            publish = self._own[0]
+            publish = self._pending_publishes[0]
             if entry.number >= publish.first:
-                events.append(entry.item)
+                events.append(entry.event)
             if entry.number == publish.last:
-                sent_futures.append(self._own.popleft().left)
+                sent_futures.append(self._pending_publishes.popleft().sent)
         if events:
-            self._send(events, sent_futures)
+            self._start_sending(events, sent_futures)
 
-    def _send(self, events: list[Item], sent_futures: list[asyncio.Future[BrokerError | None]]) -> None:
+    def _start_sending(
+        self, events: list[Item], sent_futures: list[asyncio.Future[BrokerError | None]]
+    ) -> None:
         """Send events in a task of their own, so that they are sent even if the publisher's request is cancelled."""
         task = asyncio.get_running_loop().create_task(self._send_or_schedule_retry(events, sent_futures))
         self._send_tasks.add(task)
@@ -240,20 +246,20 @@ class OverlayFeed(FeedWrapper):
     async def _send_or_schedule_retry(
         self, events: list[Item], sent_futures: list[asyncio.Future[BrokerError | None]]
     ) -> None:
-        error = await self._trouble(events)
+        error = await self._try_send(events)
         if error is not None:
-            self._behind += events
+            self._unsent_events += events
             if self._retry_task is None:
                 self._retry_task = asyncio.get_running_loop().create_task(self._retry_unsent())
         for sent in sent_futures:
             if not sent.done():
                 sent.set_result(error)
 
-    async def _trouble(self, events: list[Item], *, is_retry: bool = False) -> BrokerError | None:
+    async def _try_send(self, events: list[Item], *, is_retry: bool = False) -> BrokerError | None:
         """Send events, and return the error if that fails. A retry first checks that publishing is still possible."""
         try:
             if is_retry:
-                await self._replicator.ready(self.name)
+                await self._replicator.prepare_publishing(self.name)
             await self._replicator.publish(self.name, events)
         except BrokerError as error:
             log.warning("%s: failed to send %d events: %.200s", self.name, len(events), error.description)
@@ -266,11 +272,11 @@ class OverlayFeed(FeedWrapper):
 
     async def _retry_unsent(self) -> None:
         backoff = Backoff(self._retry_delay_s, _MAX_RETRY_DELAY_S, jitter=False)
-        while self._behind:
+        while self._unsent_events:
             await asyncio.sleep(backoff.next_s())
-            events = self._behind[:]
-            if await self._trouble(events, is_retry=True) is None:
-                del self._behind[: len(events)]
+            events = self._unsent_events[:]
+            if await self._try_send(events, is_retry=True) is None:
+                del self._unsent_events[: len(events)]
         self._retry_task = None
 
     async def _wait_until_sent(self) -> None:
@@ -280,31 +286,32 @@ class OverlayFeed(FeedWrapper):
         self._raise_if_unsent()
 
     def _get_sends_in_progress(self) -> set[asyncio.Future[Any]]:
-        return {*self._send_tasks, *(publish.left for publish in self._own)}
+        return {*self._send_tasks, *(publish.sent for publish in self._pending_publishes)}
 
     def _raise_if_unsent(self) -> None:
-        if self._behind:
+        if self._unsent_events:
             raise Overloaded(
-                f"{len(self._behind)} events of {self.name} have not been sent to the overlay yet"
+                f"{len(self._unsent_events)} events of {self.name} have not been sent to the overlay yet"
             )
 
-    def _find_inherited_entries(self, events: Sequence[Item]) -> list[Entry]:
+    def _find_inherited_entries(self, events: Sequence[Item]) -> list[StreamEntry]:
         """Return the entries among `events` that an earlier process stored, and may never have sent or acknowledged."""
         if not self._last_inherited_number:
             return []
         history = self._feed.history
-        if history.first > self._last_inherited_number:
+        if history.first_number > self._last_inherited_number:
             self._last_inherited_number = 0
             self._resent_numbers.clear()
             return []
         numbers = {
-            history.place(event.event_id) or self._last_inherited_number + 1 for event in events
+            history.find_last_seen_number(event.event_id) or self._last_inherited_number + 1
+            for event in events
         } - self._resent_numbers
         return [
             entry
             for number in sorted(numbers)
             if number <= self._last_inherited_number
-            for entry in history.since(number - 1, upto=number).entries
+            for entry in history.entries_after(number - 1, up_to=number).entries
         ]
 
     def _has_valid_body(self, event: Item) -> bool:
@@ -317,14 +324,14 @@ class OverlayFeed(FeedWrapper):
         return True
 
 
-def replicated(
+def replicate_stream(
     stream: Stream, feed: Feed, replicator: Replicator, config: RelayConfig, folder: Path | None
 ) -> OverlayFeed:
     """Connect `feed`, which is `stream` or a wrapper of it, to the overlay. Checkpoints go into `folder`, if given."""
     checkpoints = None
     if folder is not None:
         path = folder / f"{stream.name}.places"
-        checkpoints = Checkpoints(path, stream.source_id, stream.history.last, config.chains)
-    overlay_feed = OverlayFeed(feed, replicator, places=checkpoints, taken_in_s=config.dial_s)
-    stream.is_there = overlay_feed.is_there
+        checkpoints = ChainCheckpoints(path, stream.source_id, stream.history.last_number, config.chains)
+    overlay_feed = OverlayFeed(feed, replicator, checkpoints=checkpoints, store_timeout_s=config.dial_s)
+    stream.is_overlay_reachable = overlay_feed.is_available
     return overlay_feed

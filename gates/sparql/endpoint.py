@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from triplewire.broker.errors import MalformedRequest
 from triplewire.broker.rights import Scope
-from triplewire.gates.http.prepared import Operation
-from triplewire.gates.http.request import FORM, HttpRequest
+from triplewire.gates.http.prepared import PreparedOperation
+from triplewire.gates.http.request import FORM_TYPE, HttpRequest
 from triplewire.gates.http.response import HttpResponse
 
-from .query import QueryGate, asks_for_description, describe, query_of
+from .query import QueryGate, asks_for_description, query_from_parameters, send_service_description
 from .update import SPARQL_UPDATE, UpdateGate
 
 METHODS = ("GET", "HEAD", "POST", "OPTIONS")
@@ -29,29 +29,29 @@ class EndpointGate:
         """
         if request.method == "POST" and request.media_type == SPARQL_UPDATE:
             await self._update_gate.serve(request, response)
-        elif request.method == "POST" and request.media_type == FORM:
-            await self._form(request, response)
+        elif request.method == "POST" and request.media_type == FORM_TYPE:
+            await self._serve_form(request, response)
         elif asks_for_description(request):
-            request.access.need(Scope.QUERY)
-            await describe(request, response, updates=True)
+            request.access.require_scope(Scope.QUERY)
+            await send_service_description(request, response, accepts_updates=True)
         elif "update" in request.parameters():
             raise MalformedRequest("an update must be sent by POST, not in the URL (SPARQL 1.1 Protocol 2.2)")
         else:
             await self._query_gate.serve(request, response)
 
-    def prepare(self, request: HttpRequest) -> Operation | None:
+    def prepare(self, request: HttpRequest) -> PreparedOperation | None:
         """Return the fast-path operation of the query or update gate, or None for a form, which may be either."""
         if request.method == "POST" and request.media_type == SPARQL_UPDATE:
             return self._update_gate.prepare(request)
-        if request.method == "POST" and request.media_type == FORM:
+        if request.method == "POST" and request.media_type == FORM_TYPE:
             return None
         return None if "update" in request.parameters() else self._query_gate.prepare(request)
 
-    async def _form(self, request: HttpRequest, response: HttpResponse) -> None:
-        form = await request.form()
+    async def _serve_form(self, request: HttpRequest, response: HttpResponse) -> None:
+        form = await request.read_form()
         if "update" in form and "query" in form:
             raise MalformedRequest("the form has both query and update; only one is allowed")
         if "update" in form:
-            await self._update_gate.form(form, request, response)
+            await self._update_gate.serve_form(form, request, response)
         else:
-            await self._query_gate.answer(request, response, query_of(form, request.access))
+            await self._query_gate.serve_query(request, response, query_from_parameters(form, request.access))

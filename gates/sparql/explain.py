@@ -34,6 +34,6 @@ class ExplainGate:
             BrokerError: The request is not a valid query request, or the query is too complex.
         """
         query = await read_query(request)
-        with request.holding("queries"):
+        with request.hold_quota("queries"):
             explanation = await self._explain(query)
         await response.send(200, "application/json", json.dumps(explanation, ensure_ascii=False).encode())

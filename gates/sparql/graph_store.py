@@ -18,26 +18,26 @@ from uuid import uuid4
 import pyoxigraph
 from pyoxigraph import NamedNode, RdfFormat
 
-from triplewire.broker.engine.answer import Answer
+from triplewire.broker.engine.result_stream import ResultStream
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import Forbidden, GraphNotFound, MalformedRequest, MethodNotAllowed
 from triplewire.broker.model import GraphEdit, GraphWrite, Query
-from triplewire.broker.rights import DEFAULT, Scope
-from triplewire.broker.wire.documents import Document, documents_of, to_nquads, to_ntriples
-from triplewire.broker.wire.media import N_QUADS, TRIG, AnswerFormat, negotiate
+from triplewire.broker.rights import DEFAULT_GRAPH, Scope
+from triplewire.broker.wire.documents import RdfDocument, extract_documents, to_nquads, to_ntriples
+from triplewire.broker.wire.media import N_QUADS, TRIG, ResponseFormat, negotiate
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import HttpResponse
 
-from .idempotency import compute_fingerprint, read_key, replay_headers
+from .idempotency import build_replay_headers, compute_fingerprint, read_idempotency_key
 from .query import QueryGate
-from .update import Writes, told_sequence
+from .update import WriteExecutor, get_visible_sequence
 
 log = logging.getLogger("triplewire.gates.sparql")
 
 METHODS = ("GET", "HEAD", "PUT", "POST", "DELETE", "OPTIONS")
 _DATASET_FORMATS = (N_QUADS, TRIG)
 _DATASET_MEDIA_TYPES = frozenset(
-    name for format_ in _DATASET_FORMATS for name in (format_.media_type, *format_.names)
+    name for format_ in _DATASET_FORMATS for name in (format_.media_type, *format_.aliases)
 )
 _MAX_INLINE_PARSE_BYTES = 16 * 1024
 _IRI_SCHEME = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:")
@@ -52,14 +52,14 @@ class GraphStoreGate:
     def __init__(
         self,
         scheduler: Scheduler,
-        write_executor: Writes,
+        write_executor: WriteExecutor,
         query_gate: QueryGate,
         path: str,
         *,
-        union: bool = False,
+        union_default_graph: bool = False,
     ) -> None:
         """Serve `path`. With `union_default_graph`, the default graph is the union of all graphs."""
-        self._has_union_default_graph = union
+        self._has_union_default_graph = union_default_graph
         self._scheduler = scheduler
         self._write_executor = write_executor
         self._query_gate = query_gate
@@ -75,7 +75,7 @@ class GraphStoreGate:
             raise MethodNotAllowed(
                 f"{request.method} is not a method of the Graph Store Protocol", allow=METHODS
             )
-        request.access.need(Scope.QUERY if request.method in {"GET", "HEAD"} else Scope.UPDATE)
+        request.access.require_scope(Scope.QUERY if request.method in {"GET", "HEAD"} else Scope.UPDATE)
         names_graph, graph = self._identify_graph(request)
         if request.method in {"GET", "HEAD"}:
             if names_graph:
@@ -83,21 +83,23 @@ class GraphStoreGate:
             else:
                 query = Query(
                     build_all_quads_query(union_default_graph=self._has_union_default_graph),
-                    readable=request.access.rights.read,
+                    readable_graphs=request.access.rights.read,
                 )
                 format_ = negotiate(request.header("accept"), _DATASET_FORMATS)
-                await self._query_gate.answer(request, response, query, partial(QuadsBody, format_=format_))
+                await self._query_gate.serve_query(
+                    request, response, query, partial(QuadsBody, format_=format_)
+                )
         elif request.method == "DELETE":
             if not names_graph:
                 raise MalformedRequest("which graph? give ?graph=IRI or ?default")
             await self._drop_graph(request, response, graph)
         else:
-            await self._store(request, response, graph, names_graph=names_graph)
+            await self._store_document(request, response, graph, names_graph=names_graph)
 
     def _identify_graph(self, request: HttpRequest) -> tuple[bool, str | None]:
         """Return whether the request names a graph, and its IRI or None for the default graph (Graph Store Protocol, 4)."""
         parameters = request.parameters()
-        graph, is_default = parameters.one("graph"), "default" in parameters
+        graph, is_default = parameters.get_single("graph"), "default" in parameters
         if graph is not None and is_default:
             raise MalformedRequest("graph and default are both given; only one is allowed")
         if graph is not None:
@@ -110,7 +112,7 @@ class GraphStoreGate:
 
     async def _send_graph(self, request: HttpRequest, response: HttpResponse, graph: str | None) -> None:
         rights = request.access.rights
-        if not rights.may_read(graph or DEFAULT):
+        if not rights.may_read(graph or DEFAULT_GRAPH):
             raise Forbidden(
                 f"this client may not read {_describe_graph(graph)}"
             )  # even if the graph does not exist
@@ -120,17 +122,17 @@ class GraphStoreGate:
             if not await self._scheduler.has_graph(graph):
                 raise GraphNotFound(f"there is no graph <{graph:.200}>")
             sparql = f"CONSTRUCT {{ ?s ?p ?o }} WHERE {{ GRAPH <{graph}> {{ ?s ?p ?o }} }}"
-        await self._query_gate.answer(request, response, Query(sparql, readable=rights.read))
+        await self._query_gate.serve_query(request, response, Query(sparql, readable_graphs=rights.read))
 
-    async def _store(
+    async def _store_document(
         self, request: HttpRequest, response: HttpResponse, graph: str | None, *, names_graph: bool
     ) -> None:
         edit, rights = GraphEdit(request.method), request.access.rights
         target = f"graph {graph or ''}" if names_graph else "store"
         if not names_graph and request.media_type in _DATASET_MEDIA_TYPES:
             quads, fingerprint = await self._read_body(request, target, request.url, to_nquads)
-            await self._write(
-                GraphWrite(edit, None, quads, rights, whole=True), fingerprint, request, response
+            await self._apply_write(
+                GraphWrite(edit, None, quads, rights, is_whole_dataset=True), fingerprint, request, response
             )
             return
         if not names_graph:
@@ -142,30 +144,36 @@ class GraphStoreGate:
             graph = f"{request.url.rstrip('/')}/{uuid4()}"
         triples, fingerprint = await self._read_body(request, target, graph or request.url, to_ntriples)
         write = GraphWrite(edit, graph, triples, rights)
-        await self._write(write, fingerprint, request, response, location=None if names_graph else graph)
+        await self._apply_write(
+            write, fingerprint, request, response, location=None if names_graph else graph
+        )
 
     async def _drop_graph(self, request: HttpRequest, response: HttpResponse, graph: str | None) -> None:
         rights = request.access.rights
         fingerprint = compute_fingerprint((request.method, graph or ""))
         try:
-            await self._write(
+            await self._apply_write(
                 GraphWrite(GraphEdit.DROP, graph, rights=rights), fingerprint, request, response
             )
         except GraphNotFound:
-            if rights.may_read(graph or DEFAULT):
+            if rights.may_read(graph or DEFAULT_GRAPH):
                 raise
             await response.send(204, None)  # do not reveal that the graph does not exist
 
     async def _read_body(
-        self, request: HttpRequest, target: str, base: str, convert: Callable[[list[Document], str, int], str]
+        self,
+        request: HttpRequest,
+        target: str,
+        base: str,
+        convert: Callable[[list[RdfDocument], str, int], str],
     ) -> tuple[str, str]:
         """Return the converted body, and the fingerprint of the request if it has an idempotency key."""
-        body = await request.body()
+        body = await request.read_body()
         content_type, nesting = request.header("content-type"), request.limits.nesting
-        has_key = read_key(request) is not None
+        has_key = read_idempotency_key(request) is not None
 
         def read() -> tuple[str, str]:
-            documents = documents_of(body, content_type)
+            documents = extract_documents(body, content_type)
             # Multipart boundaries and the labels of converted blank nodes differ between retries; the documents don't
             parts = [part for document in documents for part in (document.format.media_type, document.data)]
             fingerprint = compute_fingerprint((request.method, target, *parts)) if has_key else ""
@@ -173,7 +181,7 @@ class GraphStoreGate:
 
         return await asyncio.to_thread(read) if len(body) > _MAX_INLINE_PARSE_BYTES else read()
 
-    async def _write(
+    async def _apply_write(
         self,
         write: GraphWrite,
         fingerprint: str,
@@ -182,21 +190,25 @@ class GraphStoreGate:
         location: str | None = None,
     ) -> None:
         """Apply a write and respond. `location` is the name of the graph, if the broker has generated it."""
-        key = read_key(request)
+        key = read_idempotency_key(request)
         if key is not None:
             write = key.attach(write, request.access, fingerprint)
         started_at = time.perf_counter()
         updated = await self._write_executor.submit(write, bulk=request.is_bulk)
         assert updated is not None
         milliseconds = (time.perf_counter() - started_at) * 1e3
-        log.info("graph %s ok %.1fms, %d notifications", write.edit.value, milliseconds, updated.notified)
+        log.info(
+            "graph %s ok %.1fms, %d notifications", write.edit.value, milliseconds, updated.notified_count
+        )
         is_forwarded = key is not None and key.forwarded_fingerprint is not None
         if updated.replayed and (location or is_forwarded):
             location = updated.graph  # the name that the first request generated
-        headers = replay_headers(updated) + ([("Location", location)] if location else [])
+        headers = build_replay_headers(updated) + ([("Location", location)] if location else [])
         rights = request.access.rights
-        created = updated.created and rights.may_read(write.graph or DEFAULT)
-        await response.send(201 if created else 204, None, b"", headers, told_sequence(updated, rights.read))
+        created = updated.created and rights.may_read(write.graph or DEFAULT_GRAPH)
+        await response.send(
+            201 if created else 204, None, b"", headers, get_visible_sequence(updated, rights.read)
+        )
 
 
 def _describe_graph(graph: str | None) -> str:
@@ -225,24 +237,24 @@ class QuadsBody:
     The conversion relies on TSV and TriG having the same syntax for terms.
     """
 
-    compressed = False
+    is_compressed = False
 
-    def __init__(self, results: Answer, format_: AnswerFormat) -> None:
+    def __init__(self, results: ResultStream, format_: ResponseFormat) -> None:
         assert isinstance(format_.writer, RdfFormat)
         self.format = format_
         self._writer = format_.writer
-        self._answer = results
+        self._results = results
 
     @property
-    def whole(self) -> bytes | None:
+    def complete_body(self) -> bytes | None:
         """The complete document if it is small, or None if it must be streamed."""
-        rows = self._answer.whole
+        rows = self._results.complete_body
         return None if rows is None else self._serialize_rows(rows.partition(b"\n")[2])
 
     async def chunks(self) -> AsyncIterator[bytes]:
         """Yield the document in chunks, converting only complete rows."""
         partial_row, is_in_header = b"", True
-        async for chunk in self._answer.chunks():
+        async for chunk in self._results.chunks():
             rows, newline, partial_row = (partial_row + chunk).rpartition(b"\n")
             if is_in_header and newline:
                 rows, is_in_header = (rows + newline).partition(b"\n")[2], False

@@ -15,12 +15,12 @@ from typing import NamedTuple, TypeVar
 from urllib.parse import quote, unquote
 
 from triplewire.broker.errors import MalformedRequest
-from triplewire.broker.model import GraphWrite, Update, Updated
+from triplewire.broker.model import GraphWrite, Update, UpdateResult
 from triplewire.broker.rights import Access, Scope
 from triplewire.gates.http.request import HttpRequest
-from triplewire.gates.http.response import REPLAYED
+from triplewire.gates.http.response import REPLAYED_HEADER
 
-KEY = "Idempotency-Key"
+KEY_HEADER = "Idempotency-Key"
 FORWARDED_KEY_HEADER = "Triplewire-Forwarded-Key"
 MAX_KEY_CHARS = 255
 
@@ -46,12 +46,12 @@ class RequestKey(NamedTuple):
         """
         sender = access.client
         if self.forwarded_fingerprint is not None:
-            access.need(Scope.ADMIN)
+            access.require_scope(Scope.ADMIN)
             sender, fingerprint = self.forwarded_sender, self.forwarded_fingerprint
         return replace(write, key=self.text, sender=sender, fingerprint=fingerprint)
 
 
-def read_key(request: HttpRequest) -> RequestKey | None:
+def read_idempotency_key(request: HttpRequest) -> RequestKey | None:
     """Return the key of a request, which may be in quotes, or None if it has no key.
 
     Raises:
@@ -65,7 +65,7 @@ def read_key(request: HttpRequest) -> RequestKey | None:
         text = _ESCAPE.sub(r"\1", string[1])
     if not (0 < len(text) <= MAX_KEY_CHARS and text.isascii() and text.isprintable()):
         raise MalformedRequest(
-            f"the {KEY} must have 1 to {MAX_KEY_CHARS} printable ASCII characters, as a UUID has, not {value!r:.100}"
+            f"the {KEY_HEADER} must have 1 to {MAX_KEY_CHARS} printable ASCII characters, as a UUID has, not {value!r:.100}"
         )
     forwarded = request.header("triplewire-forwarded-key")
     if forwarded is None:
@@ -76,12 +76,15 @@ def read_key(request: HttpRequest) -> RequestKey | None:
     return RequestKey(text, unquote(parts[2]), parts[1] or "")
 
 
-def forwarding_headers(write: Update | GraphWrite) -> dict[str, str]:
+def build_forwarding_headers(write: Update | GraphWrite) -> dict[str, str]:
     """Return the headers that pass the key of a write on to another broker."""
     if not write.key:
         return {}
     escaped = write.key.replace("\\", "\\\\").replace('"', '\\"')
-    return {KEY: f'"{escaped}"', FORWARDED_KEY_HEADER: f"{write.fingerprint};{quote(write.sender, safe='')}"}
+    return {
+        KEY_HEADER: f'"{escaped}"',
+        FORWARDED_KEY_HEADER: f"{write.fingerprint};{quote(write.sender, safe='')}",
+    }
 
 
 def compute_fingerprint(parts: Iterable[str | bytes]) -> str:
@@ -100,6 +103,6 @@ def fingerprint_update(update: Update) -> str:
     return compute_fingerprint(("update", update.sparql, *graphs))
 
 
-def replay_headers(updated: Updated) -> list[tuple[str, str]]:
+def build_replay_headers(updated: UpdateResult) -> list[tuple[str, str]]:
     """Return the header that marks the response to a repeated request, if the request is one."""
-    return [(REPLAYED, "true")] if updated.replayed else []
+    return [(REPLAYED_HEADER, "true")] if updated.replayed else []

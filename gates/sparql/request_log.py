@@ -5,14 +5,14 @@ from __future__ import annotations
 import asyncio
 import logging
 
-from triplewire.broker.telemetry.logs import put_down, write_waiting
+from triplewire.broker.telemetry.logs import flush_buffered, log_buffered
 
 log = logging.getLogger("triplewire.gates.sparql")
 
 _FLUSH_DELAY_S = 0.02
 
 
-def tell(message: str, *args: object) -> None:
+def log_request(message: str, *args: object) -> None:
     """Log a message like `log.info`, but buffered. Call this only on the event loop."""
-    if put_down(log, message, args):
-        asyncio.get_running_loop().call_later(_FLUSH_DELAY_S, write_waiting)
+    if log_buffered(log, message, args):
+        asyncio.get_running_loop().call_later(_FLUSH_DELAY_S, flush_buffered)

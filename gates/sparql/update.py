@@ -12,17 +12,17 @@ from typing import Protocol
 
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import MalformedRequest, MethodNotAllowed, UnsupportedMediaType
-from triplewire.broker.model import QuadDelta, Request, Update, Updated
-from triplewire.broker.rights import Access, Graphs, Scope
-from triplewire.broker.wire.marked_text import MARK
-from triplewire.broker.wire.results import count_quads, encode_quad_delta
-from triplewire.gates.http.parameters import Parameters
-from triplewire.gates.http.prepared import Later, Operation
-from triplewire.gates.http.request import FORM, HttpRequest
-from triplewire.gates.http.response import JSON_TYPE, HttpResponse, Reply
+from triplewire.broker.model import CoreRequest, QuadDelta, Update, UpdateResult
+from triplewire.broker.rights import Access, GraphSet, Scope
+from triplewire.broker.wire.results import encode_quad_counts, encode_quad_delta
+from triplewire.broker.wire.text_files import BOM
+from triplewire.gates.http.parameters import UrlParameters
+from triplewire.gates.http.prepared import PendingResult, PreparedOperation
+from triplewire.gates.http.request import FORM_TYPE, HttpRequest
+from triplewire.gates.http.response import JSON_TYPE, GateReply, HttpResponse
 
-from .idempotency import fingerprint_update, read_key, replay_headers
-from .request_log import tell
+from .idempotency import build_replay_headers, fingerprint_update, read_idempotency_key
+from .request_log import log_request
 
 SPARQL_UPDATE = "application/sparql-update"
 _MAX_INLINE_FINGERPRINT_CHARS = 256 * 1024
@@ -33,17 +33,17 @@ _REPLAYED_BODY = b'{"response": {"body": "Update done", "isJson": false}, "repla
 _DONE_BODY_WITH_COUNT = b'{"response": {"body": "Update done, %d notifications", "isJson": false}}'
 
 
-class Writes(Protocol):
+class WriteExecutor(Protocol):
     """The component that applies writes: the local scheduler, or a forwarder to the leader."""
 
-    async def submit(self, request: Request, *, bulk: bool = False) -> Updated | None:
+    async def submit(self, request: CoreRequest, *, bulk: bool = False) -> UpdateResult | None:
         """Apply a write and return its result. If a BrokerError is raised, no data has changed."""
 
 
 class UpdateGate:
     """The gate of the update path."""
 
-    def __init__(self, write_executor: Writes) -> None:
+    def __init__(self, write_executor: WriteExecutor) -> None:
         self._write_executor = write_executor
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
@@ -54,50 +54,55 @@ class UpdateGate:
         """
         await self._apply_update(await read_update(request), request, response)
 
-    async def form(self, form: Parameters, request: HttpRequest, response: HttpResponse) -> None:
+    async def serve_form(self, form: UrlParameters, request: HttpRequest, response: HttpResponse) -> None:
         """Apply the update in a form that has already been read, and respond like `serve`."""
         await self._apply_update(update_from_form(form, request.access), request, response)
 
-    def prepare(self, request: HttpRequest) -> Operation | None:
+    def prepare(self, request: HttpRequest) -> PreparedOperation | None:
         """Return the fast-path operation for updates, unless they have low priority or are forwarded to another broker."""
         scheduler = self._write_executor
         if request.method != "POST" or request.is_bulk or not isinstance(scheduler, Scheduler):
             return None
-        if request.media_type not in {SPARQL_UPDATE, FORM}:
+        if request.media_type not in {SPARQL_UPDATE, FORM_TYPE}:
             return None
         is_form, key, encode_quads = (
-            request.media_type == FORM,
-            read_key(request),
+            request.media_type == FORM_TYPE,
+            read_idempotency_key(request),
             _choose_quad_encoder(request),
         )
-        using_graphs, using_named_graphs = _graphs(request.parameters())
+        using_graphs, using_named_graphs = _get_using_graphs(request.parameters())
 
-        def execute(body: bytes, access: Access, may_queue: bool) -> Reply | Later[Reply] | None:
+        def execute(
+            body: bytes, access: Access, may_queue: bool
+        ) -> GateReply | PendingResult[GateReply] | None:
             if is_form:
-                update = update_from_form(request.form_in(body), access)
+                update = update_from_form(request.parse_form(body), access)
             else:
                 update = Update(
-                    request.decoded(body).removeprefix(MARK), using_graphs, using_named_graphs, access.rights
+                    request.decode_body(body).removeprefix(BOM),
+                    using_graphs,
+                    using_named_graphs,
+                    access.rights,
                 )
             if key is not None:
                 update = key.attach(update, access, fingerprint_update(update))
             started_at = time.perf_counter()
-            updated = scheduler.at_once(update)
+            updated = scheduler.try_update_inline(update)
             if updated is not None:
                 return _build_response(updated, access.rights.read, encode_quads, started_at)
             if not may_queue:
                 return None
-            outcome = scheduler.queue(update)
-            return Later(
+            outcome = scheduler.enqueue_update(update)
+            return PendingResult(
                 outcome,
                 lambda: _build_response(outcome.result(), access.rights.read, encode_quads, started_at),
             )
 
-        return Operation(Scope.UPDATE, execute)
+        return PreparedOperation(Scope.UPDATE, execute)
 
     async def _apply_update(self, update: Update, request: HttpRequest, response: HttpResponse) -> None:
-        request.access.need(Scope.UPDATE)
-        key, encode_quads = read_key(request), _choose_quad_encoder(request)
+        request.access.require_scope(Scope.UPDATE)
+        key, encode_quads = read_idempotency_key(request), _choose_quad_encoder(request)
         if key is not None:
             if len(update.sparql) > _MAX_INLINE_FINGERPRINT_CHARS:
                 fingerprint = await asyncio.to_thread(fingerprint_update, update)
@@ -110,35 +115,35 @@ class UpdateGate:
 
 
 def _build_response(
-    updated: Updated | None,
-    readable_graphs: Graphs,
+    updated: UpdateResult | None,
+    readable_graphs: GraphSet,
     encode_quads: Callable[[QuadDelta], str] | None,
     started_at: float,
-) -> Reply:
+) -> GateReply:
     """Log an update and build its response, omitting graphs that the client may not read."""
     assert updated is not None, "an update has a reply"
     delta, notification_count, took_ms = (
         updated.delta,
-        updated.notified,
+        updated.notified_count,
         (time.perf_counter() - started_at) * 1e3,
     )
     if delta is None:
-        tell("update ok %.1fms quads unknown, %d notifications", took_ms, notification_count)
+        log_request("update ok %.1fms quads unknown, %d notifications", took_ms, notification_count)
     else:
         sizes = len(delta.inserted), len(delta.deleted)
-        tell("update ok %.1fms +%d -%d quads, %d notifications", took_ms, *sizes, notification_count)
+        log_request("update ok %.1fms +%d -%d quads, %d notifications", took_ms, *sizes, notification_count)
     # The number of notifications would reveal changes that the client may not read
     body = _DONE_BODY if readable_graphs is not None else _DONE_BODY_WITH_COUNT % notification_count
     if updated.replayed:
         body = _REPLAYED_BODY
-    headers = replay_headers(updated)
+    headers = build_replay_headers(updated)
     if encode_quads is not None and delta is not None:
-        body = b'%b, "quads": %b}' % (body[:-1], encode_quads(delta.seen_by(readable_graphs)).encode())
+        body = b'%b, "quads": %b}' % (body[:-1], encode_quads(delta.restricted_to(readable_graphs)).encode())
         headers.append(("Preference-Applied", "return=representation"))
-    return Reply(200, JSON_TYPE, body, headers, told_sequence(updated, readable_graphs))
+    return GateReply(200, JSON_TYPE, body, headers, get_visible_sequence(updated, readable_graphs))
 
 
-def told_sequence(updated: Updated, readable_graphs: Graphs) -> int | None:
+def get_visible_sequence(updated: UpdateResult, readable_graphs: GraphSet) -> int | None:
     """Return the sequence number of an update's journal record, if the client may read every graph.
 
     Only an update that changed data has a record, so the number would reveal changes that other clients may not
@@ -156,13 +161,13 @@ def _choose_quad_encoder(request: HttpRequest) -> Callable[[QuadDelta], str] | N
     Raises:
         MalformedRequest: The URL's parameters are invalid.
     """
-    quads_parameter = request.parameters().one("quads")
+    quads_parameter = request.parameters().get_single("quads")
     if (
         quads_parameter is None
         and "return=representation" not in (request.header("prefer") or "").replace(" ", "").lower()
     ):
         return None
-    return count_quads if quads_parameter == "count" else encode_quad_delta
+    return encode_quad_counts if quads_parameter == "count" else encode_quad_delta
 
 
 async def read_update(request: HttpRequest) -> Update:
@@ -176,30 +181,30 @@ async def read_update(request: HttpRequest) -> Update:
     if request.method != "POST":
         raise MethodNotAllowed(f"{request.method} is not allowed for an update; use POST", allow=METHODS)
     if request.media_type == SPARQL_UPDATE:
-        return _dataset(await request.text(), request.parameters(), request.access)
-    if request.media_type == FORM:
-        return update_from_form(await request.form(), request.access)
+        return _build_update(await request.read_text(), request.parameters(), request.access)
+    if request.media_type == FORM_TYPE:
+        return update_from_form(await request.read_form(), request.access)
     raise UnsupportedMediaType(
-        f"an update is posted as {SPARQL_UPDATE} or {FORM}, not as {request.media_type or 'nothing'!s:.100}"
+        f"an update is posted as {SPARQL_UPDATE} or {FORM_TYPE}, not as {request.media_type or 'nothing'!s:.100}"
     )
 
 
-def update_from_form(form: Parameters, access: Access) -> Update:
+def update_from_form(form: UrlParameters, access: Access) -> Update:
     """Build the update in a form, restricted to the rights of `access`.
 
     Raises:
         MalformedRequest: The form does not contain exactly one update.
     """
-    sparql = form.one("update")
+    sparql = form.get_single("update")
     if sparql is None:
         hint = "; query belongs on the query path" if "query" in form else ""
         raise MalformedRequest(f"the parameter update is missing{hint}")
-    return _dataset(sparql, form, access)
+    return _build_update(sparql, form, access)
 
 
-def _dataset(sparql: str, parameters: Parameters, access: Access) -> Update:
-    return Update(sparql.removeprefix(MARK), *_graphs(parameters), access.rights)
+def _build_update(sparql: str, parameters: UrlParameters, access: Access) -> Update:
+    return Update(sparql.removeprefix(BOM), *_get_using_graphs(parameters), access.rights)
 
 
-def _graphs(parameters: Parameters) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    return parameters.all("using-graph-uri"), parameters.all("using-named-graph-uri")
+def _get_using_graphs(parameters: UrlParameters) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    return parameters.get_all("using-graph-uri"), parameters.get_all("using-named-graph-uri")

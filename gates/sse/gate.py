@@ -20,21 +20,33 @@ import math
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import MethodNotAllowed, NotAcceptable
-from triplewire.broker.model import Failure, Message, Notification, Query, Resume, Subscribe
+from triplewire.broker.model import (
+    Failure,
+    Notification,
+    Query,
+    ResumePoint,
+    SubscribeRequest,
+    SubscriberMessage,
+)
 from triplewire.broker.rights import Scope
 from triplewire.broker.security.authority import Authority
-from triplewire.broker.wire.media import essence
-from triplewire.broker.wire.subscribe import Renewed, utf8
+from triplewire.broker.wire.media import bare_media_type
+from triplewire.broker.wire.subscribe import RenewedMessage, json_to_utf8
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import HttpResponse
 from triplewire.gates.sparql.query import read_query
-from triplewire.gates.subscribers.connections import Connection, Connections
-from triplewire.gates.subscribers.leases import Leases, outbox_for
-from triplewire.gates.subscribers.outbox import Batch, Outbox, SlowSubscriber, TakenOver
+from triplewire.gates.subscribers.connections import SubscriberConnection, SubscriberConnections
+from triplewire.gates.subscribers.leases import SubscriptionLeases, create_send_queue
+from triplewire.gates.subscribers.send_queue import (
+    BoundedSendQueue,
+    MessageBatch,
+    ResumedElsewhere,
+    SlowSubscriber,
+)
 
 log = logging.getLogger("triplewire.gates.sse")
 
-EVENT_STREAM = "text/event-stream"
+EVENT_STREAM_TYPE = "text/event-stream"
 METHODS = ("GET", "POST", "OPTIONS")
 _NO_BUFFERING_HEADERS = (
     ("Cache-Control", "no-store"),
@@ -42,7 +54,7 @@ _NO_BUFFERING_HEADERS = (
 )
 
 
-class EventGate:
+class ServerSentEventsGate:
     """The gate of the subscribe path for clients that accept `text/event-stream`."""
 
     def __init__(
@@ -51,9 +63,9 @@ class EventGate:
         limits: LimitsConfig,
         authority: Authority,
         heartbeat_interval_s: float,
-        connections: Connections | None = None,
+        connections: SubscriberConnections | None = None,
     ) -> None:
-        self._connections = connections or Connections()
+        self._connections = connections or SubscriberConnections()
         self._authority = authority
         self._scheduler = scheduler
         self._limits = limits
@@ -68,50 +80,50 @@ class EventGate:
         if request.method not in METHODS:
             raise MethodNotAllowed(f"{request.method} is not allowed for a subscription", allow=METHODS)
         accept = request.header("accept") or ""
-        if not any(essence(part) == EVENT_STREAM for part in accept.split(",")):
+        if not any(bare_media_type(part) == EVENT_STREAM_TYPE for part in accept.split(",")):
             raise NotAcceptable(
                 "subscribe here with a WebSocket, or with Accept: text/event-stream and ?query=..."
             )
-        request.access.need(Scope.SUBSCRIBE)
+        request.access.require_scope(Scope.SUBSCRIBE)
         query = await read_query(request)
-        with request.holding("subscriptions"):
-            await self._serve(query, request, response)
+        with request.hold_quota("subscriptions"):
+            await self._run_subscription(query, request, response)
 
-    async def _serve(self, query: Query, request: HttpRequest, response: HttpResponse) -> None:
+    async def _run_subscription(self, query: Query, request: HttpRequest, response: HttpResponse) -> None:
         access = request.access
         # The client cannot send a new token on this connection, so the stream ends as soon as it is told to renew.
-        send_queue, leases = outbox_for(self._authority, self._limits, math.inf)
-        subscriber = self._scheduler.join(leases or send_queue)
+        send_queue, leases = create_send_queue(self._authority, self._limits, math.inf)
+        subscriber = self._scheduler.add_subscriber(leases or send_queue)
         try:
-            alias = request.parameters().one("alias")
+            alias = request.parameters().get_single("alias")
             resumable = self._limits.resume_s > 0
             resume = _parse_last_event_id(request)
             if leases is not None:
-                leases.ask(access, alias, query)
-            subscribe = Subscribe(query, subscriber, alias, resumable, resume, access.client)
+                leases.expect_subscription(access, alias, query)
+            subscribe = SubscribeRequest(query, subscriber, alias, resumable, resume, access.client)
             if not await self._await_initial_results(subscribe, request):
                 return
             log.info("subscriber %d opened", subscriber)
-            await response.start(200, f"{EVENT_STREAM}; charset=utf-8", _NO_BUFFERING_HEADERS)
-            registry_entry = Connection(
+            await response.start(200, f"{EVENT_STREAM_TYPE}; charset=utf-8", _NO_BUFFERING_HEADERS)
+            registry_entry = SubscriberConnection(
                 subscriber, "events", request.address, send_queue, lambda: access.client, request.abort
             )
             self._connections.add(registry_entry)
             try:
-                await self._follow(request, response, send_queue, leases)
+                await self._stream_events(request, response, send_queue, leases)
             finally:
                 self._connections.remove(subscriber)
         finally:
             # HTTP has no closing handshake, so any client that disconnects may resume.
-            self._scheduler.leave(subscriber, lost=True)
+            self._scheduler.remove_subscriber(subscriber, lost=True)
             if leases is not None:
                 leases.close()
             log.info("subscriber %d closed", subscriber)
 
-    async def _await_initial_results(self, subscribe: Subscribe, request: HttpRequest) -> bool:
+    async def _await_initial_results(self, subscribe: SubscribeRequest, request: HttpRequest) -> bool:
         """Submit the subscribe request and wait for its initial results. Return False if the client disconnects first."""
         subscribe_task = asyncio.ensure_future(self._scheduler.submit(subscribe))
-        disconnect_task = asyncio.create_task(request.gone())
+        disconnect_task = asyncio.create_task(request.wait_for_disconnect())
         try:
             await asyncio.wait((subscribe_task, disconnect_task), return_when=asyncio.FIRST_COMPLETED)
         finally:
@@ -123,24 +135,28 @@ class EventGate:
         subscribe_task.result()
         return True
 
-    async def _follow(
-        self, request: HttpRequest, response: HttpResponse, send_queue: Outbox, leases: Leases | None
+    async def _stream_events(
+        self,
+        request: HttpRequest,
+        response: HttpResponse,
+        send_queue: BoundedSendQueue,
+        leases: SubscriptionLeases | None,
     ) -> None:
         write_lock = asyncio.Lock()
 
-        async def send(batch: Batch) -> None:
+        async def send(batch: MessageBatch) -> None:
             ends_with_failure = isinstance(batch[-1][0], Failure)
             # Data that waits for a slow client must not reach it after its token has expired.
-            timeout_s = None if ends_with_failure or leases is None else leases.left_s
+            timeout_s = None if ends_with_failure or leases is None else leases.seconds_until_expiry
             async with asyncio.timeout(timeout_s), write_lock:
-                await response.chunk(b"".join([_encode_event(message, text) for message, text in batch]))
+                await response.send_chunk(b"".join([_encode_event(message, text) for message, text in batch]))
             if ends_with_failure:
                 send_queue.finish()  # the only subscription has ended, or is waiting for a new token
 
         tasks = [
             asyncio.create_task(send_queue.run(send)),
             asyncio.create_task(self._send_heartbeats(response, write_lock)),
-            asyncio.create_task(request.gone()),
+            asyncio.create_task(request.wait_for_disconnect()),
         ]
         try:
             done, pending = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
@@ -152,7 +168,7 @@ class EventGate:
             if isinstance(error, SlowSubscriber | TimeoutError):
                 log.warning("closing a slow subscriber: %s", error)
                 request.abort()
-            elif isinstance(error, TakenOver):
+            elif isinstance(error, ResumedElsewhere):
                 request.abort()
             elif error is not None:
                 raise error
@@ -165,20 +181,20 @@ class EventGate:
         while True:
             await asyncio.sleep(self._heartbeat_interval_s)
             async with asyncio.timeout(self._limits.send_s), write_lock:
-                await response.chunk(b": still here\n\n")
+                await response.send_chunk(b": still here\n\n")
 
 
-def _parse_last_event_id(request: HttpRequest) -> Resume | None:
+def _parse_last_event_id(request: HttpRequest) -> ResumePoint | None:
     """Return the position from which the client wants to resume, or None if it sent no valid event ID."""
-    event_id = request.header("last-event-id") or request.parameters().one("last-event-id") or ""
+    event_id = request.header("last-event-id") or request.parameters().get_single("last-event-id") or ""
     spuid, separator, sequence = event_id.rpartition("#")
     if not separator or not (sequence.isascii() and sequence.isdigit()):
         return None
-    return Resume(spuid, int(sequence)) if len(sequence) < 20 else None
+    return ResumePoint(spuid, int(sequence)) if len(sequence) < 20 else None
 
 
-def _encode_event(message: Message | Renewed, text: bytes) -> bytes:
+def _encode_event(message: SubscriberMessage | RenewedMessage, text: bytes) -> bytes:
     if isinstance(message, Notification):
-        return b"id: %b#%d\ndata: %b\n\n" % (utf8(message.spuid), message.sequence, text)
+        return b"id: %b#%d\ndata: %b\n\n" % (json_to_utf8(message.spuid), message.sequence, text)
     event_type = b"error" if isinstance(message, Failure) else b"message"
     return b"event: %b\ndata: %b\n\n" % (event_type, text)

@@ -9,19 +9,19 @@ from typing import Any
 
 from fastapi import APIRouter, Request, Response
 
-from triplewire.broker.config import StreamConfig, build
+from triplewire.broker.config import StreamConfig, build_section
 from triplewire.broker.errors import ConfigError, MalformedRequest, RequestTooLarge
 from triplewire.broker.rights import Scope
-from triplewire.broker.wire.depth import json_of
-from triplewire.gates.http.router import authorized
-from triplewire.gates.oauth.answers import answer, answering
+from triplewire.broker.wire.depth import parse_untrusted_json
+from triplewire.gates.http.router import require_scope
+from triplewire.gates.oauth.responses import build_json_response, with_error_responses
 
-from .directory import LD_JSON, PATH, Directory
-from .hub import Hub
+from .directory import DIRECTORY_PATH, LD_JSON, StreamDirectory
+from .hub import StreamHub
 
 log = logging.getLogger("triplewire.gates.stream")
 
-_SECURE = "/secure"
+_SECURE_PREFIX = "/secure"
 _MAX_BODY_BYTES = 64 * 1024
 _DIRECTORY_RESPONSES: dict[int | str, dict[str, Any]] = {
     200: {"content": {LD_JSON: {"schema": {"type": "object"}}, "text/html": {"schema": {"type": "string"}}}}
@@ -32,26 +32,26 @@ class StreamAdministration:
     """Handlers that list, create and remove streams. They expect the router's `Access` in the request's scope."""
 
     def __init__(
-        self, hub: Hub, directory: Directory, stream_port_url: Callable[[str | None, str], str]
+        self, hub: StreamHub, directory: StreamDirectory, stream_port_url: Callable[[str | None, str], str]
     ) -> None:
         """Create the handlers. `stream_port_url` maps a request's host name and scheme to the stream port's URL."""
         self._hub = hub
         self._directory = directory
-        self._place = stream_port_url
+        self._stream_port_url = stream_port_url
 
     def router(self) -> APIRouter:
         """Return the routes for the FastAPI application."""
         router = APIRouter(tags=["streams"])
         for path, method, handler in (
-            (PATH, "GET", self.directory),
-            (PATH, "POST", self.add),
-            (f"{PATH}/{{name}}", "DELETE", self.remove),
-            (PATH, "HEAD", self.directory),
+            (DIRECTORY_PATH, "GET", self.directory),
+            (DIRECTORY_PATH, "POST", self.add),
+            (f"{DIRECTORY_PATH}/{{name}}", "DELETE", self.remove),
+            (DIRECTORY_PATH, "HEAD", self.directory),
         ):
-            for prefix in ("", _SECURE):
+            for prefix in ("", _SECURE_PREFIX):
                 router.add_api_route(
                     f"{prefix}{path}",
-                    answering(handler),
+                    with_error_responses(handler),
                     methods=[method],
                     name=f"streams_{handler.__name__}",
                     description=handler.__doc__,
@@ -63,9 +63,11 @@ class StreamAdministration:
 
     async def directory(self, request: Request) -> Response:
         """List the streams, as an HTML page for browsers and otherwise as JSON-LD (DCAT)."""
-        access = authorized(request.scope, Scope.SUBSCRIBE)
-        body, media_type = self._directory.page(
-            self._place(request.url.hostname, request.url.scheme), request.headers.get("accept", ""), access
+        access = require_scope(request.scope, Scope.SUBSCRIBE)
+        body, media_type = self._directory.render(
+            self._stream_port_url(request.url.hostname, request.url.scheme),
+            request.headers.get("accept", ""),
+            access,
         )
         return Response(
             body,
@@ -79,16 +81,16 @@ class StreamAdministration:
 
     async def add(self, request: Request) -> Response:
         """Create a stream that exists until the broker stops. The body has `name` and the settings of [streams.NAME]."""
-        access = authorized(request.scope, Scope.ADMIN)
+        access = require_scope(request.scope, Scope.ADMIN)
         name, config = _parse_stream_definition(await _read_body(request))
         self._hub.add(name, config)
         log.info("%r created stream %s", access.client, name)
         summary = {"name": name, "kept": "in memory only: it is not there after a restart"}
-        return answer(summary | asdict(config), 201)
+        return build_json_response(summary | asdict(config), 201)
 
     async def remove(self, request: Request) -> Response:
         """Remove a stream. A stream that is defined in the settings returns at the next start."""
-        access = authorized(request.scope, Scope.ADMIN)
+        access = require_scope(request.scope, Scope.ADMIN)
         name = request.path_params["name"]
         await self._hub.remove(name)
         log.info("%r removed stream %.100s", access.client, name)
@@ -106,13 +108,13 @@ async def _read_body(request: Request) -> str:
 
 def _parse_stream_definition(text: str) -> tuple[str, StreamConfig]:
     try:
-        document = json_of(text)
+        document = parse_untrusted_json(text)
     except ValueError as error:
         raise MalformedRequest(f"the body is not JSON: {error}") from error
     if not isinstance(document, dict) or not isinstance(document.get("name"), str):
         raise MalformedRequest('the body must be a JSON object with the member "name"')
     name = document.pop("name")
     try:
-        return name, build(StreamConfig, document, f"streams.{name:.100}")
+        return name, build_section(StreamConfig, document, f"streams.{name:.100}")
     except ConfigError as error:
         raise MalformedRequest(str(error)) from error

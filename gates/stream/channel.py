@@ -31,96 +31,96 @@ from typing import Any, NamedTuple, TypeAlias, cast
 from triplewire.broker.config import LimitsConfig, StreamConfig, StreamGateConfig
 from triplewire.broker.errors import BrokerError, EngineError
 from triplewire.broker.wire.items import Item
-from triplewire.gates.quotas import Opened as Countable
+from triplewire.gates.quotas import QuotaResource as Countable
 
-from .entry import Entry
+from .entry import StreamEntry
 
 _LENGTH_PREFIX = struct.Struct("!I")
 
 
 @dataclass(frozen=True, slots=True)
-class Begin:
+class StartWorker:
     """Message that starts a worker's server, with the settings, listening addresses and tracker URLs."""
 
     config: StreamGateConfig
     limits: LimitsConfig
     addresses: tuple[tuple[int, tuple[Any, ...]], ...]  # family and address
-    open: bool
+    is_auth_disabled: bool
     trackers: tuple[str, ...] = ()
 
 
-class Opened(NamedTuple):
+class StreamOpened(NamedTuple):
     """Message that gives a worker a copy of a stream and its history."""
 
     name: str
     config: StreamConfig
     source_id: str
-    entries: tuple[Entry, ...]
-    sent: int
-    last: int
-    sign_of_life_s: float
+    entries: tuple[StreamEntry, ...]
+    last_sent_number: int
+    last_number: int
+    heartbeat_interval_s: float
 
 
-class ItemsAdded(NamedTuple):
+class EventsAdded(NamedTuple):
     """Message with newly accepted events, in order. Some may already have been part of `StreamOpened`."""
 
     name: str
-    entries: tuple[Entry, ...]
+    entries: tuple[StreamEntry, ...]
 
 
 class BatchSent(NamedTuple):
     """Message that tells a worker to send its pending events up to `last_number` as one batch."""
 
     name: str
-    last: int
+    last_number: int
 
 
-class Closed(NamedTuple):
+class StreamClosed(NamedTuple):
     """Message that a stream has ended."""
 
     name: str
 
 
-class Absent(NamedTuple):
+class IsolatedStreams(NamedTuple):
     """Message with the complete set of streams that are cut off from their overlay (`Feed.is_isolated`)."""
 
     names: frozenset[str]
 
 
-class Changed(NamedTuple):
+class AccessChanged(NamedTuple):
     """Message that a token was revoked or permissions have changed."""
 
 
-class Refuse(NamedTuple):
+class RefuseClients(NamedTuple):
     """Message that tells a worker to refuse new clients. Pending events are still sent."""
 
 
-class Stop(NamedTuple):
+class StopWorker(NamedTuple):
     """Message that tells a worker to end all responses and exit."""
 
 
-class Ready(NamedTuple):
+class WorkerReady(NamedTuple):
     """Message that a worker is listening on the stream port."""
 
 
-class Took(NamedTuple):
+class SendTimeReport(NamedTuple):
     """Message with the time that a worker spent writing one batch to its consumers."""
 
     name: str
     seconds: float
 
 
-class Stats(NamedTuple):
+class WorkerStats(NamedTuple):
     """Message with a worker's current consumer counts and its totals since it started."""
 
-    consumers: int
-    shed: int
-    skipped: int
-    lanes: int = 0
-    following: tuple[tuple[str, int], ...] = ()  # only streams that have consumers
+    consumer_count: int
+    rejected_count: int
+    skipped_count: int
+    output_count: int = 0
+    consumers_by_stream: tuple[tuple[str, int], ...] = ()  # only streams that have consumers
 
 
-class Received(NamedTuple):
+class BytesReceived(NamedTuple):
     """Message that charges received bytes to a client's quota."""
 
     client: str
@@ -128,88 +128,88 @@ class Received(NamedTuple):
     size: int
 
 
-class Gave(NamedTuple):
+class ReleaseQuota(NamedTuple):
     """Message that releases a quota slot acquired by `AcquireQuotaCall`."""
 
-    what: Countable
+    resource: Countable
     client: str
     address: str | None
 
 
-class Publish(NamedTuple):
+class PublishCall(NamedTuple):
     """A worker's request to publish events. The result is a `PublishReceipt`."""
 
     name: str
-    items: tuple[Item, ...]
+    events: tuple[Item, ...]
     publisher: str
 
 
-class Authorize(NamedTuple):
+class AuthorizeCall(NamedTuple):
     """A worker's request to validate a token. The result is an `Access`."""
 
     token: str | None
 
 
-class Requested(NamedTuple):
+class ChargeRequestCall(NamedTuple):
     """A worker's request to count one HTTP request against a quota. The result is None."""
 
     client: str
     address: str | None
 
 
-class Take(NamedTuple):
+class AcquireQuotaCall(NamedTuple):
     """A worker's request to count one socket or subscription against a quota. The result is None."""
 
-    what: Countable
+    resource: Countable
     client: str
     address: str | None
 
 
-class Ask(NamedTuple):
+class CallRequest(NamedTuple):
     """Message with a worker's call to the main process, and the ID that matches it to its response."""
 
-    number: int
-    what: Question
+    call_id: int
+    call: WorkerCall
 
 
-Question: TypeAlias = Publish | Authorize | Requested | Take
+WorkerCall: TypeAlias = PublishCall | AuthorizeCall | ChargeRequestCall | AcquireQuotaCall
 
 
-class Answer(NamedTuple):
+class CallResponse(NamedTuple):
     """Message with the result or the error of a worker's call."""
 
-    number: int
+    call_id: int
     result: Any
-    error: Wrong | None = None
+    error: SerializedError | None = None
 
 
-class Wrong(NamedTuple):
+class SerializedError(NamedTuple):
     """A `BrokerError` with all of its attributes. Pickling the exception itself would keep only its message."""
 
-    kind: type[BrokerError]
+    error_class: type[BrokerError]
     description: str
     fields: dict[str, Any]
 
     @classmethod
-    def of(cls, error: BrokerError) -> Wrong:
+    def from_error(cls, error: BrokerError) -> SerializedError:
         """Capture an error without its traceback."""
         return cls(type(error), error.description, dict(vars(error)))
 
-    def error(self) -> BrokerError:
+    def to_error(self) -> BrokerError:
         """Recreate the original error, for raising it in this process."""
-        error = self.kind.__new__(self.kind, self.description)
+        error = self.error_class.__new__(self.error_class, self.description)
         error.args = (self.description,)
         vars(error).update(self.fields)
         return error
 
 
-def packed(message: object) -> bytes:
+def pack_message(message: object) -> bytes:
     """Serialize a message with its length prefix."""
     data = pickle.dumps(message, protocol=pickle.HIGHEST_PROTOCOL)
     return _LENGTH_PREFIX.pack(len(data)) + data
 
 
-class Channel(asyncio.Protocol):
+class WorkerChannel(asyncio.Protocol):
     """One end of the connection between the main process and a worker.
 
     It calls `on_message` for each message, and `on_lost` when the connection closes.
@@ -220,7 +220,7 @@ class Channel(asyncio.Protocol):
         self._on_lost = on_lost
         self._transport: asyncio.Transport | None = None
         self._read_buffer = bytearray()
-        self.unread_since: float | None = None  # loop time at which the peer stopped reading
+        self.write_paused_at: float | None = None  # loop time at which the peer stopped reading
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Store the transport of the new connection."""
@@ -233,11 +233,11 @@ class Channel(asyncio.Protocol):
 
     def pause_writing(self) -> None:
         """Record when the peer stopped reading."""
-        self.unread_since = asyncio.get_running_loop().time()
+        self.write_paused_at = asyncio.get_running_loop().time()
 
     def resume_writing(self) -> None:
         """Record that the peer is reading again."""
-        self.unread_since = None
+        self.write_paused_at = None
 
     def data_received(self, data: bytes) -> None:
         """Buffer incoming bytes and dispatch each complete message."""
@@ -253,7 +253,7 @@ class Channel(asyncio.Protocol):
 
     def send(self, message: object) -> None:
         """Queue a message for sending."""
-        self.write(packed(message))
+        self.write(pack_message(message))
 
     def write(self, data: bytes) -> None:
         """Queue the bytes of a message that `pack_message` has serialized."""
@@ -271,15 +271,15 @@ class Channel(asyncio.Protocol):
             self._transport.close()
 
 
-class Asking:
+class MainProcessCalls:
     """A worker's calls to the main process that are waiting for their responses."""
 
-    def __init__(self, channel: Channel) -> None:
+    def __init__(self, channel: WorkerChannel) -> None:
         self._channel = channel
         self._pending_calls: dict[int, asyncio.Future[Any]] = {}
         self._last_call_id = 0
 
-    async def ask(self, request: Question) -> Any:
+    async def call(self, request: WorkerCall) -> Any:
         """Send a request to the main process and return its result.
 
         Raises:
@@ -288,23 +288,23 @@ class Asking:
         self._last_call_id += 1
         call_id = self._last_call_id
         future = self._pending_calls[call_id] = asyncio.get_running_loop().create_future()
-        self._channel.send(Ask(call_id, request))
+        self._channel.send(CallRequest(call_id, request))
         try:
             return await future
         finally:
             self._pending_calls.pop(call_id, None)
 
-    def answered(self, response: Answer) -> None:
+    def resolve(self, response: CallResponse) -> None:
         """Complete the pending call that a response belongs to."""
-        future = self._pending_calls.pop(response.number, None)
+        future = self._pending_calls.pop(response.call_id, None)
         if future is None or future.done():
             return
         if response.error is None:
             future.set_result(response.result)
         else:
-            future.set_exception(response.error.error())
+            future.set_exception(response.error.to_error())
 
-    def lost(self) -> None:
+    def fail_all(self) -> None:
         """Fail all pending calls because the main process has exited."""
         for future in self._pending_calls.values():
             if not future.done():

@@ -20,7 +20,7 @@ from triplewire.broker.rights import Access
 
 from .feed import Feed
 
-PATH = "/streams"
+DIRECTORY_PATH = "/streams"
 LD_JSON = "application/ld+json"
 _MAX_LISTED_SOURCES = 100  # per stream
 _MAX_SAMPLED_EVENTS = 2048  # to find a stream's sources
@@ -56,7 +56,7 @@ _CONTENT_SECURITY_POLICY = (
 )
 
 
-class Directory:
+class StreamDirectory:
     """Renderer of the list of streams. It reads the live mapping `feeds` on every request."""
 
     def __init__(
@@ -69,9 +69,9 @@ class Directory:
         self._feeds = feeds
         self._clock = clock
         self._trackers = trackers
-        self._known: dict[str, tuple[float, dict[str, Any]]] = {}
+        self._summary_cache: dict[str, tuple[float, dict[str, Any]]] = {}
 
-    def page(self, base_url: str, accept: str, access: Access) -> tuple[bytes, str]:
+    def render(self, base_url: str, accept: str, access: Access) -> tuple[bytes, str]:
         """Return the body and media type of the list of the streams that `access` may read.
 
         `base_url` is the URL of the stream port, such as `http://localhost:8001`.
@@ -80,17 +80,18 @@ class Directory:
         summaries = [
             self._cached_summary(self._feeds[name])
             for name in sorted(self._feeds)
-            if access.rights.may_follow(name)
+            if access.rights.may_consume(name)
         ]
         if _wants_html(accept):
-            return _html(base_url, summaries).encode(), "text/html; charset=utf-8"
+            return _render_page(base_url, summaries).encode(), "text/html; charset=utf-8"
         document = {
             "@context": _JSON_LD_CONTEXT,
-            "@id": f"{base_url}{PATH}",
+            "@id": f"{base_url}{DIRECTORY_PATH}",
             "@type": "dcat:Catalog",
             "dct:title": "Streams",
             "dcat:dataset": [
-                _dataset(base_url, summary) | self._tracker_links(summary["name"]) for summary in summaries
+                _build_dataset(base_url, summary) | self._tracker_links(summary["name"])
+                for summary in summaries
             ],
         }
         return json.dumps(document, ensure_ascii=False, indent=1).encode("utf-8", "replace"), LD_JSON
@@ -105,19 +106,19 @@ class Directory:
 
     def _cached_summary(self, feed: Feed) -> dict[str, Any]:
         now = self._clock()
-        cached = self._known.get(feed.name)
+        cached = self._summary_cache.get(feed.name)
         if cached is None or not now - _SUMMARY_TTL_S < cached[0] <= now:
-            cached = self._known[feed.name] = (now, _summarize_stream(feed, now))
-            for removed_name in self._known.keys() - self._feeds.keys():
-                del self._known[removed_name]
+            cached = self._summary_cache[feed.name] = (now, _summarize_stream(feed, now))
+            for removed_name in self._summary_cache.keys() - self._feeds.keys():
+                del self._summary_cache[removed_name]
         return cached[1]
 
 
 def _summarize_stream(feed: Feed, now: float) -> dict[str, Any]:
     history = feed.history
-    entries = history.newest(_MAX_SAMPLED_EVENTS)
+    entries = history.newest_entries(_MAX_SAMPLED_EVENTS)
     oldest = next(iter(history), None)
-    sources = dict.fromkeys(entry.item.source_id for entry in reversed(entries) if entry.item.source_id)
+    sources = dict.fromkeys(entry.event.source_id for entry in reversed(entries) if entry.event.source_id)
     return {
         "name": feed.name,
         "title": feed.config.title or feed.name,
@@ -128,13 +129,13 @@ def _summarize_stream(feed: Feed, now: float) -> dict[str, Any]:
         "sources": [*sources][:_MAX_LISTED_SOURCES],
         "more_sources": max(0, len(sources) - _MAX_LISTED_SOURCES),
         "kept": len(history),
-        "since": oldest.taken_at if oldest is not None else None,
-        "newest": entries[-1].taken_at if entries else None,
+        "since": oldest.accepted_at if oldest is not None else None,
+        "newest": entries[-1].accepted_at if entries else None,
         "window_s": (feed.config.window_s, feed.config.window_most_s),
     }
 
 
-def _dataset(base_url: str, summary: dict[str, Any]) -> dict[str, Any]:
+def _build_dataset(base_url: str, summary: dict[str, Any]) -> dict[str, Any]:
     stream_url = f"{base_url}/{quote(summary['name'])}"
     dataset: dict[str, Any] = {
         "@id": stream_url,
@@ -162,8 +163,8 @@ def _dataset(base_url: str, summary: dict[str, Any]) -> dict[str, Any]:
     if summary["newest"] is not None:
         dataset["dct:temporal"] = {
             "@type": "dct:PeriodOfTime",
-            "dcat:startDate": _time(summary["since"]),
-            "dcat:endDate": _time(summary["newest"]),
+            "dcat:startDate": _format_time(summary["since"]),
+            "dcat:endDate": _format_time(summary["newest"]),
         }
     if summary["kind"] == "publish":
         dataset["tw:publish"] = {"@id": f"{stream_url}/publish"}
@@ -179,7 +180,7 @@ def _build_distribution(stream_url: str, endpoint: str, media_type: str, title: 
     }
 
 
-def _time(timestamp: float) -> str:
+def _format_time(timestamp: float) -> str:
     return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(timestamp))
 
 
@@ -189,7 +190,7 @@ def _wants_html(accept: str) -> bool:
     return html_index >= 0 and (json_index < 0 or html_index < json_index)
 
 
-def _html(base_url: str, summaries: list[dict[str, Any]]) -> str:
+def _render_page(base_url: str, summaries: list[dict[str, Any]]) -> str:
     rows = "".join(_render_row(base_url, summary) for summary in summaries)
     return (
         "<!doctype html><html lang=en><meta charset=utf-8>"
@@ -203,7 +204,7 @@ def _html(base_url: str, summaries: list[dict[str, Any]]) -> str:
 def _render_row(base_url: str, summary: dict[str, Any]) -> str:
     sources = ", ".join(escape(source) for source in summary["sources"][:5])
     unlisted_count = len(summary["sources"]) - 5 + summary["more_sources"]
-    newest = "" if summary["newest"] is None else _time(summary["newest"])
+    newest = "" if summary["newest"] is None else _format_time(summary["newest"])
     link = f"{escape(base_url)}/{quote(summary['name'])}/long-polling?past-events-limit=25&amp;non-blocking=1"
     return (
         f"<tr><td><a href='{link}'>{escape(summary['title'])}</a><td>{escape(summary['kind'])}<td>{summary['rate']}"

@@ -10,56 +10,56 @@ from __future__ import annotations
 from dataclasses import dataclass
 from functools import cached_property
 
-from triplewire.broker.wire.item_json import encode_lines
-from triplewire.broker.wire.items import Item, encode_item
+from triplewire.broker.wire.event_json import encode_lines
+from triplewire.broker.wire.items import Item, encode_event
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class StreamEntry:
     """An event with its number in the stream and the Unix time at which the stream accepted it."""
 
     number: int
-    item: Item
-    taken_at: float
+    event: Item
+    accepted_at: float
 
 
 @dataclass(frozen=True)
-class Batch:
+class EntryBatch:
     """Consecutive entries of one stream, with their encodings cached for all consumers."""
 
     stream: str
-    entries: tuple[Entry, ...]
+    entries: tuple[StreamEntry, ...]
 
     def __len__(self) -> int:
         return len(self.entries)
 
     @property
-    def first(self) -> int:
+    def first_number(self) -> int:
         """The number of the first entry. The batch must not be empty."""
         return self.entries[0].number
 
     @property
-    def last(self) -> int:
+    def last_number(self) -> int:
         """The number of the last entry. The batch must not be empty."""
         return self.entries[-1].number
 
     @cached_property
-    def plain(self) -> bytes:
+    def native_bytes(self) -> bytes:
         """The events in Ztreamy's native format, concatenated without separators."""
-        return b"".join([encode_item(entry.item) for entry in self.entries])
+        return b"".join([encode_event(entry.event) for entry in self.entries])
 
     @cached_property
-    def ldjson(self) -> bytes:
+    def ldjson_bytes(self) -> bytes:
         """The events as JSON objects, one per line, each ending with CRLF."""
-        return encode_lines([entry.item for entry in self.entries])
+        return encode_lines([entry.event for entry in self.entries])
 
     @cached_property
-    def answers(self) -> dict[tuple[bool, bool], bytes]:
+    def poll_body_cache(self) -> dict[tuple[bool, bool], bytes]:
         """The cached long-poll response bodies for this batch, keyed by (is JSON, is gzipped)."""
         return {}
 
-    def after(self, number: int) -> Batch:
+    def after(self, number: int) -> EntryBatch:
         """Return a batch of the entries after `number`. It may be empty, or be this same batch."""
-        if not self.entries or self.first > number:
+        if not self.entries or self.first_number > number:
             return self
-        return Batch(self.stream, tuple([entry for entry in self.entries if entry.number > number]))
+        return EntryBatch(self.stream, tuple([entry for entry in self.entries if entry.number > number]))

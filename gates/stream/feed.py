@@ -23,21 +23,21 @@ from typing import Generic, NamedTuple, Protocol, TypeVar
 from triplewire.broker.config import StreamConfig
 from triplewire.broker.errors import Forbidden
 from triplewire.broker.wire.items import Item
-from triplewire.gates.stream.history.history import History
+from triplewire.gates.stream.history.history import StreamHistory
 
-from .entry import Batch
+from .entry import EntryBatch
 
 _log = logging.getLogger("triplewire.gates.stream")
 T = TypeVar("T")
 
 
-class Receipt(NamedTuple):
+class PublishReceipt(NamedTuple):
     """Result of publishing: counts of accepted, duplicate and looped events, and the last assigned number or 0."""
 
-    taken: int
-    duplicates: int
-    loops: int
-    last: int
+    accepted_count: int
+    duplicate_count: int
+    loop_count: int
+    last_number: int
 
 
 class Feed(Protocol):
@@ -46,40 +46,40 @@ class Feed(Protocol):
     name: str  # as in URLs
     config: StreamConfig
     source_id: str  # appended to the Aggregator-Ids of its events
-    history: History  # includes events that wait for the next batch
+    history: StreamHistory  # includes events that wait for the next batch
 
     @property
-    def sent(self) -> int:
+    def last_sent_number(self) -> int:
         """The number of the last event that was sent in a batch, or 0."""
 
     @property
-    def sign_of_life_s(self) -> float:
+    def heartbeat_interval_s(self) -> float:
         """The longest time between two events or heartbeats sent to a consumer, or 0 if there is no guarantee."""
 
     @property
-    def absent(self) -> bool:
+    def is_isolated(self) -> bool:
         """Whether the stream has been cut off from its other relays for so long that consumers should go elsewhere."""
 
     @property
     def closed(self) -> bool:
         """Whether the stream has ended, and no longer accepts or sends events."""
 
-    def listen(self, on_batch: Callable[[Batch], None]) -> Callable[[], None]:
+    def add_batch_listener(self, on_batch: Callable[[EntryBatch], None]) -> Callable[[], None]:
         """Call `on_batch` with each batch, in order. Return a function that removes the listener."""
 
-    def listen_now(self, on_entries: Callable[[Batch], None]) -> Callable[[], None]:
+    def add_event_listener(self, on_entries: Callable[[EntryBatch], None]) -> Callable[[], None]:
         """Call `on_entries` with new events, without batching delay. Return a function that removes the listener."""
 
-    def when_closed(self, on_close: Callable[[], None]) -> Callable[[], None]:
+    def add_close_listener(self, on_close: Callable[[], None]) -> Callable[[], None]:
         """Call `on_close` once after the stream's last batch. Return a function that removes the listener."""
 
-    def followed(self, delta: int) -> None:
+    def adjust_consumer_count(self, delta: int) -> None:
         """Add `delta` to the number of the stream's consumers, which includes long polls and internal readers."""
 
-    def took(self, seconds: float) -> None:
+    def record_send_time(self, seconds: float) -> None:
         """Report how long writing a batch to consumers took. The batching window adapts to the slowest report."""
 
-    async def publish(self, events: Sequence[Item], publisher: str) -> Receipt:
+    async def publish(self, events: Sequence[Item], publisher: str) -> PublishReceipt:
         """Accept all of the events or none, and return before they are sent to consumers.
 
         Raises:
@@ -99,46 +99,46 @@ class FeedWrapper:
         self.history = feed.history
 
     @property
-    def sent(self) -> int:
+    def last_sent_number(self) -> int:
         """The number of the last event that the wrapped feed sent in a batch."""
-        return self._feed.sent
+        return self._feed.last_sent_number
 
     @property
-    def sign_of_life_s(self) -> float:
+    def heartbeat_interval_s(self) -> float:
         """The heartbeat interval of the wrapped feed."""
-        return self._feed.sign_of_life_s
+        return self._feed.heartbeat_interval_s
 
     @property
-    def absent(self) -> bool:
+    def is_isolated(self) -> bool:
         """Whether the wrapped feed is cut off from its other relays."""
-        return self._feed.absent
+        return self._feed.is_isolated
 
     @property
     def closed(self) -> bool:
         """Whether the wrapped feed has ended."""
         return self._feed.closed
 
-    def listen(self, on_batch: Callable[[Batch], None]) -> Callable[[], None]:
+    def add_batch_listener(self, on_batch: Callable[[EntryBatch], None]) -> Callable[[], None]:
         """Register a listener for batches with the wrapped feed."""
-        return self._feed.listen(on_batch)
+        return self._feed.add_batch_listener(on_batch)
 
-    def listen_now(self, on_entries: Callable[[Batch], None]) -> Callable[[], None]:
+    def add_event_listener(self, on_entries: Callable[[EntryBatch], None]) -> Callable[[], None]:
         """Register a listener for new events with the wrapped feed."""
-        return self._feed.listen_now(on_entries)
+        return self._feed.add_event_listener(on_entries)
 
-    def when_closed(self, on_close: Callable[[], None]) -> Callable[[], None]:
+    def add_close_listener(self, on_close: Callable[[], None]) -> Callable[[], None]:
         """Register a callback for the end of the wrapped feed."""
-        return self._feed.when_closed(on_close)
+        return self._feed.add_close_listener(on_close)
 
-    def followed(self, delta: int) -> None:
+    def adjust_consumer_count(self, delta: int) -> None:
         """Add `delta` to the wrapped feed's number of consumers."""
-        self._feed.followed(delta)
+        self._feed.adjust_consumer_count(delta)
 
-    def took(self, seconds: float) -> None:
+    def record_send_time(self, seconds: float) -> None:
         """Report the time for writing a batch to the wrapped feed."""
-        self._feed.took(seconds)
+        self._feed.record_send_time(seconds)
 
-    async def publish(self, events: Sequence[Item], publisher: str) -> Receipt:
+    async def publish(self, events: Sequence[Item], publisher: str) -> PublishReceipt:
         """Publish events to the wrapped feed."""
         return await self._feed.publish(events, publisher)
 
@@ -146,7 +146,7 @@ class FeedWrapper:
 class DerivedFeed(FeedWrapper):
     """A read-only stream whose events come from a source such as a join, a filter, a relay or a subscription."""
 
-    async def publish(self, events: Sequence[Item], publisher: str) -> Receipt:  # noqa: ARG002 - signature of `Feed.publish`
+    async def publish(self, events: Sequence[Item], publisher: str) -> PublishReceipt:  # noqa: ARG002 - signature of `Feed.publish`
         """Reject the events, because clients cannot publish to a derived stream.
 
         Raises:
@@ -155,7 +155,7 @@ class DerivedFeed(FeedWrapper):
         raise Forbidden(f"cannot publish to {self.name}: it is a {self.config.kind}")
 
 
-class Listeners(Generic[T]):
+class ListenerSet(Generic[T]):
     """Callbacks that are called in the order of registration. An exception in one does not affect the others.
 
     Listeners may be added or removed at any time, even during `notify`. A removed listener is not called again.
@@ -177,7 +177,7 @@ class Listeners(Generic[T]):
 
         return remove
 
-    def tell(self, value: T) -> None:
+    def notify(self, value: T) -> None:
         """Call every listener with `value`, and log any exceptions."""
         for key, listener in tuple(self._listeners.items()):
             if key in self._listeners:
@@ -191,18 +191,18 @@ class FeedListeners:
     """Mixin with the listener methods of `Feed`, for feeds that notify their listeners themselves."""
 
     def __init__(self) -> None:
-        self._batch_listeners: Listeners[Batch] = Listeners()
-        self._now_listeners: Listeners[Batch] = Listeners()
-        self._close_listeners: Listeners[None] = Listeners()
+        self._batch_listeners: ListenerSet[EntryBatch] = ListenerSet()
+        self._event_listeners: ListenerSet[EntryBatch] = ListenerSet()
+        self._close_listeners: ListenerSet[None] = ListenerSet()
 
-    def listen(self, on_batch: Callable[[Batch], None]) -> Callable[[], None]:
+    def add_batch_listener(self, on_batch: Callable[[EntryBatch], None]) -> Callable[[], None]:
         """Call `on_batch` with each batch. Return a function that removes the listener."""
         return self._batch_listeners.add(on_batch)
 
-    def listen_now(self, on_entries: Callable[[Batch], None]) -> Callable[[], None]:
+    def add_event_listener(self, on_entries: Callable[[EntryBatch], None]) -> Callable[[], None]:
         """Call `on_entries` with new events, without batching delay. Return a function that removes the listener."""
-        return self._now_listeners.add(on_entries)
+        return self._event_listeners.add(on_entries)
 
-    def when_closed(self, on_close: Callable[[], None]) -> Callable[[], None]:
+    def add_close_listener(self, on_close: Callable[[], None]) -> Callable[[], None]:
         """Call `on_close` when the stream ends. Return a function that removes the listener."""
         return self._close_listeners.add(lambda _: on_close())

@@ -14,26 +14,26 @@ from dataclasses import asdict, dataclass
 from typing import TYPE_CHECKING, Any
 
 from triplewire.broker.config import Config, StreamConfig
-from triplewire.broker.config.stream_checks import check_among, check_stream
+from triplewire.broker.config.stream_checks import check_stream, check_stream_dependencies
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import ConfigError, MalformedRequest, NotFound, RequestError, ShuttingDown
-from triplewire.gates.relay.replication import OverlayFeed, Replicator, replicated
-from triplewire.gates.stream.filters.configured import passing_of
-from triplewire.gates.stream.sources.join import JoinedSource
+from triplewire.gates.relay.replication import OverlayFeed, Replicator, replicate_stream
+from triplewire.gates.stream.filters.configured import build_configured_filter
+from triplewire.gates.stream.sources.join import JoinSource
 from triplewire.gates.stream.sources.sparql import SparqlSource
-from triplewire.gates.stream.sources.store_sink import StoredMark, StoreSink, Writes
-from triplewire.gates.subscribers.held_query import query_of
+from triplewire.gates.stream.sources.store_sink import GraphWriter, StoreCheckpoint, StoreSink
+from triplewire.gates.subscribers.internal_subscription import load_configured_query
 
-from .feed import DerivedFeed, Feed, Listeners
-from .stream import Stream, folder_of, open_stream, silence_of, totals
+from .feed import DerivedFeed, Feed, ListenerSet
+from .stream import Stream, configured_heartbeat_s, ensure_stream_folder, open_stream, sum_stream_counts
 
 if TYPE_CHECKING:
-    from triplewire.gates.stream.sources.relay import Relay
+    from triplewire.gates.stream.sources.relay import RelaySource
 
 
 log = logging.getLogger("triplewire.gates.stream")
 
-_AGAIN_S = 1.0
+_RESTART_DELAY_S = 1.0
 _DRAIN_TIMEOUT_S = 5.0  # for forwarding and storing the last events at shutdown
 # Not allowed at run time: these access the broker's machine, or would have to survive a restart.
 _STATIC_ONLY_SETTINGS = ("keep", "jsap", "python", "credentials", "ca")
@@ -44,25 +44,25 @@ _STORE_METRICS = ("stored", "store_failed", "store_missed", "store_behind")
 class _ManagedStream:
     stream: Stream
     feed: Feed  # the view for consumers and publishers
-    source: JoinedSource | SparqlSource | Relay | None = None
-    stored: StoreSink | None = None
+    source: JoinSource | SparqlSource | RelaySource | None = None
+    store_sink: StoreSink | None = None
     overlay: OverlayFeed | None = None
-    feeding: asyncio.Task[None] | None = None
-    storing: asyncio.Task[None] | None = None
-    is_ending: bool = False
+    source_task: asyncio.Task[None] | None = None
+    store_task: asyncio.Task[None] | None = None
+    is_closing: bool = False
 
 
-class Hub:
+class StreamHub:
     """Owner of all streams of a broker. It must be used on the running event loop."""
 
-    def __init__(self, config: Config, scheduler: Scheduler, writes: Writes) -> None:
+    def __init__(self, config: Config, scheduler: Scheduler, writes: GraphWriter) -> None:
         self.feeds: dict[str, Feed] = {}
         self._config = config
         self._scheduler = scheduler
         self._writes = writes
         self._replicator: Replicator | None = None
-        self._held: dict[str, _ManagedStream] = {}
-        self._change_listeners: Listeners[None] = Listeners()
+        self._streams: dict[str, _ManagedStream] = {}
+        self._change_listeners: ListenerSet[None] = ListenerSet()
         self._closed = False
 
     def open(self, replicator: Replicator | None = None) -> None:
@@ -78,11 +78,11 @@ class Hub:
         remaining = {name: stream for name, stream in self._config.streams.items() if stream.kind != "none"}
         while remaining:  # Terminates because validation rejects cycles.
             for name, stream in tuple(remaining.items()):
-                if all(other in self._held for other in stream.of):
+                if all(other in self._streams for other in stream.of):
                     self._create_stream(name, stream)
                     del remaining[name]
 
-    def when_changed(self, callback: Callable[[], None]) -> Callable[[], None]:
+    def add_change_listener(self, callback: Callable[[], None]) -> Callable[[], None]:
         """Call `callback` when a stream is added or removed. Return a function that removes the listener."""
         return self._change_listeners.add(lambda _: callback())
 
@@ -95,14 +95,14 @@ class Hub:
         """
         if self._closed:
             raise ShuttingDown("the broker is shutting down")
-        if name in self._held:
+        if name in self._streams:
             raise RequestError(f"there is a stream {name:.100} already", code="stream_exists")
         try:
             self._check_runtime_stream(name, config)
             self._create_stream(name, config)
         except ConfigError as error:
             raise MalformedRequest(str(error)) from error
-        self._change_listeners.tell(None)
+        self._change_listeners.notify(None)
 
     async def remove(self, name: str) -> None:
         """Close and remove a stream. Its history file, if any, is not deleted.
@@ -111,66 +111,66 @@ class Hub:
             NotFound: The stream does not exist.
             RequestError: Other streams are derived from it.
         """
-        managed = self._held.get(name)
-        if managed is None or managed.is_ending:
+        managed = self._streams.get(name)
+        if managed is None or managed.is_closing:
             raise NotFound(f"there is no stream {name:.100}")
         dependents = sorted(
             other
-            for other, candidate in self._held.items()
-            if name in candidate.stream.config.of and not candidate.is_ending
+            for other, candidate in self._streams.items()
+            if name in candidate.stream.config.of and not candidate.is_closing
         )
         if dependents:
             raise RequestError(f"{', '.join(dependents)} is made of {name}", code="stream_in_use")
-        managed.is_ending = True  # The name stays reserved while others may still use the stream.
+        managed.is_closing = True  # The name stays reserved while others may still use the stream.
         del self.feeds[name]
         try:
-            await _end(managed)
+            await _close_stream(managed)
         finally:
-            self._held.pop(name, None)
-        self._change_listeners.tell(None)
+            self._streams.pop(name, None)
+        self._change_listeners.notify(None)
 
-    async def leave(self) -> None:
+    async def leave_overlays(self) -> None:
         """Disconnect from the other relays. Streams with `overlay` reject events from then on."""
-        overlays = [managed.overlay for managed in self._held.values() if managed.overlay is not None]
+        overlays = [managed.overlay for managed in self._streams.values() if managed.overlay is not None]
         await asyncio.gather(*(overlay.close() for overlay in overlays))
 
     async def close(self) -> None:
         """Close all streams: send the pending events, finish storing them, and end the consumers' responses."""
         self._closed = True
-        streams, self._held = self._held, {}
+        streams, self._streams = self._streams, {}
         for managed in streams.values():  # Derived streams come later, so they receive the last events.
-            if isinstance(managed.source, JoinedSource) and managed.feeding is not None:
-                await asyncio.wait([managed.feeding], timeout=_DRAIN_TIMEOUT_S)
-            await _end(managed)
+            if isinstance(managed.source, JoinSource) and managed.source_task is not None:
+                await asyncio.wait([managed.source_task], timeout=_DRAIN_TIMEOUT_S)
+            await _close_stream(managed)
         self.feeds.clear()
 
     def health(self) -> dict[str, Any]:
         """Return the metrics for /health, in total and for each stream."""
-        stream_health = {name: _stream_health(managed) for name, managed in self._held.items()}
+        stream_health = {name: _stream_health(managed) for name, managed in self._streams.items()}
         return {
-            **totals([managed.stream for managed in self._held.values()]),
+            **sum_stream_counts([managed.stream for managed in self._streams.values()]),
             **{
                 name: sum(metrics.get(name, 0) for metrics in stream_health.values())
                 for name in _STORE_METRICS
             },
-            "not_kept": sum(bool(managed.stream.history.trouble) for managed in self._held.values()),
+            "not_kept": sum(bool(managed.stream.history.last_error) for managed in self._streams.values()),
             "of": stream_health,
         }
 
-    def trouble(self) -> str:
+    def first_error(self) -> str:
         """Describe the first stream whose history or source is failing, or return "" if all are healthy."""
-        for name, managed in self._held.items():
+        for name, managed in self._streams.items():
             source = managed.source
             # Only a source that reads from outside the hub can be unavailable.
-            source_error = "" if source is None or isinstance(source, JoinedSource) else source.trouble
-            reason = managed.stream.history.trouble or source_error
+            source_error = "" if source is None or isinstance(source, JoinSource) else source.last_error
+            reason = managed.stream.history.last_error or source_error
             if reason:
                 return f"{name}: {reason}"
         return ""
 
     def _check_runtime_stream(self, name: str, config: StreamConfig) -> None:
         check_stream(name, config)
-        check_among(name, config, self._config, self.feeds)
+        check_stream_dependencies(name, config, self._config, self.feeds)
         for setting in _STATIC_ONLY_SETTINGS:
             if getattr(config, setting):
                 raise ConfigError(f"streams.{name}.{setting} can be set in the settings only")
@@ -178,14 +178,16 @@ class Hub:
             raise ConfigError(
                 f"streams.{name}.url: a stream elsewhere can be added at run time only with authentication"
             )
-        if config.kind == "none" or len(self._held) >= self._config.stream.streams:
-            raise ConfigError(f"streams.{name}: there are {len(self._held)} streams (stream.streams)")
+        if config.kind == "none" or len(self._streams) >= self._config.stream.streams:
+            raise ConfigError(f"streams.{name}: there are {len(self._streams)} streams (stream.streams)")
 
     def _create_stream(self, name: str, config: StreamConfig) -> None:
         create_source = self._prepare_source(name, config)
-        folder = folder_of(self._config, config)
+        folder = ensure_stream_folder(self._config, config)
         loop = asyncio.get_running_loop()
-        stream = open_stream(name, config, loop, folder=folder, silence_s=silence_of(self._config, config))
+        stream = open_stream(
+            name, config, loop, folder=folder, heartbeat_after_s=configured_heartbeat_s(self._config, config)
+        )
         managed = _ManagedStream(stream, stream if config.kind == "publish" else DerivedFeed(stream))
         target: Feed = stream
         if config.store_graph:
@@ -193,46 +195,48 @@ class Hub:
             checkpoint = None
             if folder is not None:
                 owner = f"{stream.source_id} {config.store_graph}"
-                checkpoint = StoredMark(folder / f"{name}.stored", owner, stream.history.last)
+                checkpoint = StoreCheckpoint(folder / f"{name}.stored", owner, stream.history.last_number)
             elif config.overlay and self._config.store.query_endpoint:
                 log.warning(
                     "%s: after a restart, events of other relays may be stored twice or not at all", name
                 )
-            target = managed.stored = StoreSink(stream, config.store_graph, self._writes, nesting, checkpoint)
-            managed.storing = asyncio.create_task(_run_with_restart(managed.stored.run, name))
+            target = managed.store_sink = StoreSink(
+                stream, config.store_graph, self._writes, nesting, checkpoint
+            )
+            managed.store_task = asyncio.create_task(_run_with_restart(managed.store_sink.run, name))
             if config.kind == "publish":
-                managed.feed = managed.stored
+                managed.feed = managed.store_sink
         if config.overlay:
             assert self._replicator is not None  # Validation ensures that there are trackers.
-            managed.feed = managed.overlay = replicated(
+            managed.feed = managed.overlay = replicate_stream(
                 stream, managed.feed, self._replicator, self._config.relay, folder
             )
-            if managed.stored is not None:
-                managed.overlay.followed(1)  # The store counts as a permanent consumer.
+            if managed.store_sink is not None:
+                managed.overlay.adjust_consumer_count(1)  # The store counts as a permanent consumer.
         managed.source = create_source(target)
         if managed.source is not None:
-            managed.feeding = asyncio.create_task(_run_with_restart(managed.source.run, name))
-        self._held[name] = managed
+            managed.source_task = asyncio.create_task(_run_with_restart(managed.source.run, name))
+        self._streams[name] = managed
         self.feeds[name] = managed.feed
         log.info("opened stream %s (%s)", name, config.kind)
 
     def _prepare_source(
         self, name: str, config: StreamConfig
-    ) -> Callable[[Feed], JoinedSource | SparqlSource | Relay | None]:
+    ) -> Callable[[Feed], JoinSource | SparqlSource | RelaySource | None]:
         """Validate a stream's source and return a factory for it, so that errors occur before the stream is created."""
         limits = self._config.limits
         if config.kind == "subscription":
-            query = query_of(f"streams.{name}", config)
+            query = load_configured_query(f"streams.{name}", config)
             return lambda target: SparqlSource(target, query, self._scheduler, limits)
         if config.kind in {"join", "filter"}:
-            event_filter = passing_of(name, config, limits)
-            inputs = [self._held[other].feed for other in config.of]
-            return lambda target: JoinedSource(target, inputs, event_filter)
+            event_filter = build_configured_filter(name, config, limits)
+            inputs = [self._streams[other].feed for other in config.of]
+            return lambda target: JoinSource(target, inputs, event_filter)
         if config.kind == "relay":
-            from triplewire.gates.stream.sources.relay import Relay, followed  # noqa: PLC0415 - imports the client library
+            from triplewire.gates.stream.sources.relay import RelaySource, upstream_url  # noqa: PLC0415 - imports the client library
 
-            followed(name, config)
-            return lambda target: Relay(target, self._config.paths)
+            upstream_url(name, config)
+            return lambda target: RelaySource(target, self._config.paths)
         return lambda _: None
 
 
@@ -243,18 +247,18 @@ async def _run_with_restart(run: Callable[[], Any], name: str) -> None:
             await run()
         except Exception:
             log.exception("a task of stream %s failed and will be restarted", name)
-            await asyncio.sleep(_AGAIN_S)
+            await asyncio.sleep(_RESTART_DELAY_S)
         else:
             return
 
 
-async def _end(managed: _ManagedStream) -> None:
+async def _close_stream(managed: _ManagedStream) -> None:
     managed.stream.close()
-    if managed.storing is not None:  # It ends by itself after storing everything.
-        await asyncio.wait([managed.storing], timeout=_DRAIN_TIMEOUT_S)
+    if managed.store_task is not None:  # It ends by itself after storing everything.
+        await asyncio.wait([managed.store_task], timeout=_DRAIN_TIMEOUT_S)
     if managed.overlay is not None:
         await managed.overlay.close()
-    tasks = [task for task in (managed.feeding, managed.storing) if task is not None]
+    tasks = [task for task in (managed.source_task, managed.store_task) if task is not None]
     for task in tasks:
         task.cancel()
     await asyncio.gather(*tasks, return_exceptions=True)
@@ -266,25 +270,25 @@ def _stream_health(managed: _ManagedStream) -> dict[str, Any]:
         "kind": stream.config.kind,
         "taken": counts.taken,
         "kept": len(stream.history),
-        "kept_bytes": stream.history.bytes,
+        "kept_bytes": stream.history.size_bytes,
         "window_s": round(stream.window.period_s, 4),
     }
-    if stream.history.trouble:
-        health["not_kept"] = stream.history.trouble
-    if managed.stored is not None:
+    if stream.history.last_error:
+        health["not_kept"] = stream.history.last_error
+    if managed.store_sink is not None:
         health |= {
-            "stored": managed.stored.stored,
-            "store_failed": managed.stored.failed,
-            "store_missed": managed.stored.missed,
-            "store_behind": managed.stored.behind,
+            "stored": managed.store_sink.stored_count,
+            "store_failed": managed.store_sink.failed_count,
+            "store_missed": managed.store_sink.missed_count,
+            "store_behind": managed.store_sink.backlog,
         }
     if managed.overlay is not None:
-        health |= {"followers": managed.overlay.followers, **asdict(managed.overlay.counts)}
-        health["not_carried"] = managed.overlay.behind
-    if isinstance(managed.source, JoinedSource):
-        health["missed"] = managed.source.missed
+        health |= {"followers": managed.overlay.consumer_count, **asdict(managed.overlay.counts)}
+        health["not_carried"] = managed.overlay.unsent_count
+    if isinstance(managed.source, JoinSource):
+        health["missed"] = managed.source.missed_count
     elif managed.source is not None:
-        health["trouble"] = managed.source.trouble
+        health["trouble"] = managed.source.last_error
         if not isinstance(managed.source, SparqlSource):
-            health |= {"tries": managed.source.tries, "gaps": managed.source.gaps}
+            health |= {"tries": managed.source.connection_count, "gaps": managed.source.gap_count}
     return health

@@ -16,29 +16,29 @@ from http import HTTPStatus
 
 from triplewire.broker.errors import BrokerError, Overloaded, TooManyRequests
 from triplewire.broker.model import Failure
-from triplewire.broker.wire.subscribe import encode_failure, utf8
-from triplewire.gates.http.response import JSON_TYPE, error_headers
-from triplewire.gates.stream.fanout.forms import Form
+from triplewire.broker.wire.subscribe import encode_failure, json_to_utf8
+from triplewire.gates.http.response import JSON_TYPE, build_error_headers
+from triplewire.gates.stream.fanout.formats import StreamFormat
 
-CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
+CONTINUE_RESPONSE = b"HTTP/1.1 100 Continue\r\n\r\n"
 LAST_CHUNK = b"0\r\n\r\n"
 # Pages of any origin may read the responses, and must not interpret them as scripts.
-_ALWAYS = b"Access-Control-Allow-Origin: *\r\nX-Content-Type-Options: nosniff\r\n"
-_EXPOSED = "Location, Retry-After, Content-Encoding, WWW-Authenticate, Triplewire-Position"
+_COMMON_HEADERS = b"Access-Control-Allow-Origin: *\r\nX-Content-Type-Options: nosniff\r\n"
+_EXPOSED_HEADERS = "Location, Retry-After, Content-Encoding, WWW-Authenticate, Triplewire-Position"
 _GZIP_LEVEL = 6
 
 
-def chunk(data: bytes) -> bytes:
+def encode_chunk(data: bytes) -> bytes:
     """Encode data as an HTTP chunk (RFC 9112, 7.1). Empty data gives b"", never the terminating chunk."""
     return b"%x\r\n%b\r\n" % (len(data), data) if data else b""
 
 
-def stream_head(wire_format: Form, *, deflate: bool, framed: bool) -> bytes:
+def build_stream_head(wire_format: StreamFormat, *, deflate: bool, chunked: bool) -> bytes:
     """Build the head of an endless response, with headers that disable caching and proxy buffering."""
     return (
         b"HTTP/1.1 200 OK\r\n"
         + _date_header()
-        + _encode_stream_headers(wire_format.media_type, deflate, framed)
+        + _encode_stream_headers(wire_format.media_type, deflate, chunked)
     )
 
 
@@ -49,15 +49,15 @@ def _encode_stream_headers(media_type: str, deflate: bool, chunked: bool) -> byt
     if deflate:
         fields.append("Content-Encoding: deflate")
     fields += ["Cache-Control: no-store", "Vary: Accept, Accept-Encoding", "X-Accel-Buffering: no"]
-    return "".join(f"{field}\r\n" for field in fields).encode() + _ALWAYS + b"\r\n"
+    return "".join(f"{field}\r\n" for field in fields).encode() + _COMMON_HEADERS + b"\r\n"
 
 
-def with_field(head: bytes, name: str, value: str) -> bytes:
+def add_header(head: bytes, name: str, value: str) -> bytes:
     """Return an encoded response head with one more header."""
     return head.removesuffix(b"\r\n") + f"{name}: {value}\r\n\r\n".encode("latin-1", "replace")
 
 
-def whole(  # noqa: PLR0913 - the parts of a response
+def build_response(  # noqa: PLR0913 - the parts of a response
     status: int,
     body: bytes = b"",
     content_type: str | None = None,
@@ -75,10 +75,10 @@ def whole(  # noqa: PLR0913 - the parts of a response
         fields.append("Connection: close")
     fields.append(f"Content-Length: {len(body)}\r\n")
     head = "\r\n".join(fields).encode("latin-1", "replace")
-    return b"".join([head, _date_header(), _ALWAYS, b"\r\n", b"" if head_only else body])
+    return b"".join([head, _date_header(), _COMMON_HEADERS, b"\r\n", b"" if head_only else body])
 
 
-def failure(
+def build_error_response(
     error: BrokerError, *, keep_alive: bool = True, head_only: bool = False, publishing: bool = False
 ) -> bytes:
     """Build the response for an error, with SEPA's flat error object as its body.
@@ -92,14 +92,14 @@ def failure(
     """
     is_publisher_quota = publishing and isinstance(error, TooManyRequests)
     status = 503 if isinstance(error, Overloaded) and not is_publisher_quota else error.status
-    headers = [*error_headers(error), ("Access-Control-Expose-Headers", _EXPOSED)]
+    headers = [*build_error_headers(error), ("Access-Control-Expose-Headers", _EXPOSED_HEADERS)]
     if status >= 500 and not publishing:
-        return whole(status, headers=headers, keep_alive=keep_alive, head_only=head_only)
-    body = utf8(encode_failure(Failure(error.code, status, error.description)))
-    return whole(status, body, JSON_TYPE, headers, keep_alive=keep_alive, head_only=head_only)
+        return build_response(status, headers=headers, keep_alive=keep_alive, head_only=head_only)
+    body = json_to_utf8(encode_failure(Failure(error.code, status, error.description)))
+    return build_response(status, body, JSON_TYPE, headers, keep_alive=keep_alive, head_only=head_only)
 
 
-def preflight(allow: tuple[str, ...], *, keep_alive: bool = True) -> bytes:
+def build_preflight_response(allow: tuple[str, ...], *, keep_alive: bool = True) -> bytes:
     """Build the response to OPTIONS, which lists the allowed methods and permits requests from any origin."""
     headers = [
         ("Allow", ", ".join(allow)),
@@ -107,10 +107,10 @@ def preflight(allow: tuple[str, ...], *, keep_alive: bool = True) -> bytes:
         ("Access-Control-Allow-Headers", "Authorization, Content-Type, Content-Encoding, Last-Event-ID"),
         ("Access-Control-Max-Age", "600"),
     ]
-    return whole(200, headers=headers, keep_alive=keep_alive)
+    return build_response(200, headers=headers, keep_alive=keep_alive)
 
 
-def gzipped(body: bytes) -> bytes:
+def gzip_body(body: bytes) -> bytes:
     """Compress the complete body of a long-poll response."""
     return gzip.compress(body, _GZIP_LEVEL, mtime=0)
 
@@ -124,7 +124,7 @@ def _date_header_at(second: int) -> bytes:
     return f"Date: {formatdate(second, usegmt=True)}\r\n".encode()
 
 
-def hang_up(transport: asyncio.Transport) -> None:
+def half_close(transport: asyncio.Transport) -> None:
     """Close the sending side of a connection, so that the peer can still read what was written.
 
     A full close with unread input would send a reset, which can discard the last response. TLS has no

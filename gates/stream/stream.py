@@ -22,17 +22,17 @@ from uuid import uuid4
 from triplewire.broker.config import Config, StreamConfig
 from triplewire.broker.errors import Forbidden, ShuttingDown
 from triplewire.broker.telemetry import metrics
-from triplewire.broker.wire.items import STREAM_FINISHED, TEST_CONNECTION, Item, command_item, encode_item
-from triplewire.gates.stream.history.history import History
-from triplewire.gates.stream.history.kept import KeptHistory
+from triplewire.broker.wire.items import STREAM_FINISHED, TEST_CONNECTION, Item, create_command, encode_event
+from triplewire.gates.stream.history.history import StreamHistory
+from triplewire.gates.stream.history.persistent import PersistentHistory
 
-from .entry import Batch, Entry
-from .feed import FeedListeners, Receipt
-from .window import FULL_BYTES, FULL_ITEMS, Window
+from .entry import EntryBatch, StreamEntry
+from .feed import FeedListeners, PublishReceipt
+from .window import MAX_BATCH_BYTES, MAX_BATCH_EVENTS, BatchingWindow
 
 log = logging.getLogger("triplewire.gates.stream")
 
-FOLDER = "streams"  # for persistent histories, below store.data
+STREAMS_FOLDER = "streams"  # for persistent histories, below store.data
 _DEFAULT_HEARTBEAT_AFTER_S = 300.0
 _REACHABILITY_POLL_S = 1.0  # while heartbeats are suspended
 # Consumers are disconnected when heartbeats have been suspended for this many intervals.
@@ -57,63 +57,66 @@ class Stream(FeedListeners):
     def __init__(
         self,
         config: StreamConfig,
-        history: History,
+        history: StreamHistory,
         loop: asyncio.AbstractEventLoop,
         *,
         source_id: str = "",
-        silence_s: float = _DEFAULT_HEARTBEAT_AFTER_S,
+        heartbeat_after_s: float = _DEFAULT_HEARTBEAT_AFTER_S,
     ) -> None:
         super().__init__()
         self.name = history.name
         self.config = config
         self.history = history
         self.source_id = source_id or config.source_id or str(uuid4())
-        self.window = Window(config.window_s, config.window_most_s)
+        self.window = BatchingWindow(config.window_s, config.window_most_s)
         self.timer = time.perf_counter  # The event loop's clock does not advance within an iteration.
         self.counts = StreamCounts()
-        self.sent = history.last
+        self.last_sent_number = history.last_number
         self.closed = False
         # Heartbeats are suspended while the stream's other relays are unreachable.
-        self.is_there: Callable[[], bool] = lambda: True
+        self.is_overlay_reachable: Callable[[], bool] = lambda: True
         self._loop = loop
-        self._pending_entries: list[Entry] = []  # for the next batch
+        self._pending_entries: list[StreamEntry] = []  # for the next batch
         self._pending_bytes = 0
-        self._unbatched_entries: list[Entry] = []  # for the next iteration of the event loop
+        self._unbatched_entries: list[StreamEntry] = []  # for the next iteration of the event loop
         self._send_handle: asyncio.Handle | None = None
         self._is_batch_full = False
-        self._silence_s = silence_s
+        self._heartbeat_after_s = heartbeat_after_s
         self._last_batch_at = loop.time()
         self._conflict_logged_at = -math.inf
         self._unreachable_since: float | None = None  # when a due heartbeat was first withheld
-        self._silence = loop.call_later(silence_s, self._break_silence) if silence_s else None
+        self._heartbeat_timer = (
+            loop.call_later(heartbeat_after_s, self._check_heartbeat) if heartbeat_after_s else None
+        )
 
     @property
-    def sign_of_life_s(self) -> float:
+    def heartbeat_interval_s(self) -> float:
         """The longest time between two batches: the idle time before a heartbeat, plus the batching window."""
         window_s = max(self.config.window_s, self.config.window_most_s)
-        return self._silence_s + window_s if self._silence_s else 0.0
+        return self._heartbeat_after_s + window_s if self._heartbeat_after_s else 0.0
 
     @property
-    def absent(self) -> bool:
+    def is_isolated(self) -> bool:
         """Whether the other relays have been unreachable for several heartbeat intervals."""
         since = self._unreachable_since
         is_overdue = (
-            since is not None and self._loop.time() - since >= _ISOLATED_AFTER_INTERVALS * self._silence_s
+            since is not None
+            and self._loop.time() - since >= _ISOLATED_AFTER_INTERVALS * self._heartbeat_after_s
         )
-        return is_overdue and not self.is_there()
+        return is_overdue and not self.is_overlay_reachable()
 
-    def followed(self, delta: int) -> None:
+    def adjust_consumer_count(self, delta: int) -> None:
         """Ignore changes in the number of consumers. A local stream runs regardless of them."""
 
-    def took(self, seconds: float) -> None:
+    def record_send_time(self, seconds: float) -> None:
         """Report how long a worker process took to write the last batch."""
-        self.window.took(seconds)
+        self.window.record_send_time(seconds)
 
-    async def publish(self, events: Sequence[Item], publisher: str) -> Receipt:
+    async def publish(self, events: Sequence[Item], publisher: str) -> PublishReceipt:
         """Accept all of the events or none. See `accept`."""
-        return self.take(events, publisher)
+        return self.accept(events, publisher)
 
-    def take(self, events: Sequence[Item], publisher: str) -> Receipt:
+    def accept(self, events: Sequence[Item], publisher: str) -> PublishReceipt:
         """Accept all of the events or none, synchronously.
 
         An event whose ID is in the history is dropped, because publishers retry when they get no response. An
@@ -134,9 +137,9 @@ class Stream(FeedListeners):
         if entries:
             self.history.add(entries)
             self._queue_for_listeners(entries)
-        self.counts.taken += receipt.taken
-        self.counts.duplicates += receipt.duplicates
-        self.counts.loops += receipt.loops
+        self.counts.taken += receipt.accepted_count
+        self.counts.duplicates += receipt.duplicate_count
+        self.counts.loops += receipt.loop_count
         if conflicts:
             self._report_conflicts(conflicts, publisher)
         return receipt
@@ -146,33 +149,37 @@ class Stream(FeedListeners):
         if self.closed:
             return
         self.closed = True
-        for timer in (self._silence, self._send_handle):
+        for timer in (self._heartbeat_timer, self._send_handle):
             if timer is not None:
                 timer.cancel()
-        self._send_now()
-        self._send()
-        self._close_listeners.tell(None)
+        self._send_unbatched()
+        self._send_batch()
+        self._close_listeners.notify(None)
         self.history.close()
 
-    def _classify_events(self, events: Sequence[Item]) -> tuple[list[Entry], Receipt, list[Item]]:
+    def _classify_events(
+        self, events: Sequence[Item]
+    ) -> tuple[list[StreamEntry], PublishReceipt, list[Item]]:
         """Return the entries for the new events, the receipt, and the duplicates whose body differs from the original."""
         now = self.history.clock()
-        default_timestamp = timestamp(now)
-        number, loops = self.history.last, 0
-        new_entries: dict[str, Entry] = {}
+        default_timestamp = format_timestamp(now)
+        number, loops = self.history.last_number, 0
+        new_entries: dict[str, StreamEntry] = {}
         conflicts: list[Item] = []
         for event in events:
             if self.source_id in event.aggregator_ids:
                 loops += 1
                 continue
-            existing = new_entries.get(event.event_id) or self.history.entry(event.event_id)
+            existing = new_entries.get(event.event_id) or self.history.find_entry(event.event_id)
             if existing is None:
                 number += 1
-                new_entries[event.event_id] = Entry(number, self._stamp_event(event, default_timestamp), now)
-            elif existing.item.body != event.body:
+                new_entries[event.event_id] = StreamEntry(
+                    number, self._stamp_event(event, default_timestamp), now
+                )
+            elif existing.event.body != event.body:
                 conflicts.append(event)
         accepted_count = len(new_entries)
-        receipt = Receipt(
+        receipt = PublishReceipt(
             accepted_count, len(events) - accepted_count - loops, loops, number if accepted_count else 0
         )
         return [*new_entries.values()], receipt, conflicts
@@ -199,61 +206,61 @@ class Stream(FeedListeners):
             timestamp=event.timestamp if event.timestamp is not None else default_timestamp,
         )
 
-    def _queue_for_listeners(self, entries: list[Entry]) -> None:
-        if len(self._now_listeners):
+    def _queue_for_listeners(self, entries: list[StreamEntry]) -> None:
+        if len(self._event_listeners):
             if not self._unbatched_entries:
-                self._loop.call_soon(self._send_now)
+                self._loop.call_soon(self._send_unbatched)
             self._unbatched_entries += entries
         self._pending_entries += entries
-        size = sum([len(encode_item(entry.item)) for entry in entries])
+        size = sum([len(encode_event(entry.event)) for entry in entries])
         self._pending_bytes += size
         metrics.STREAM_BYTES.inc(size)
         self._schedule_batch()
 
     def _schedule_batch(self) -> None:
-        is_full = self._pending_bytes >= FULL_BYTES or len(self._pending_entries) >= FULL_ITEMS
+        is_full = self._pending_bytes >= MAX_BATCH_BYTES or len(self._pending_entries) >= MAX_BATCH_EVENTS
         if self._send_handle is not None:
             if self._is_batch_full or not is_full:
                 return
             self._send_handle.cancel()
         self._is_batch_full = is_full
         now = self._loop.time()
-        wait_s = 0.0 if is_full else self.window.due(now) - now
+        wait_s = 0.0 if is_full else self.window.due_time(now) - now
         # Even without a window, wait one iteration so that the publisher gets its response first.
         if wait_s <= 0:
-            self._send_handle = self._loop.call_soon(self._send)
+            self._send_handle = self._loop.call_soon(self._send_batch)
         else:
-            self._send_handle = self._loop.call_later(wait_s, self._send)
+            self._send_handle = self._loop.call_later(wait_s, self._send_batch)
 
-    def _send(self) -> None:
+    def _send_batch(self) -> None:
         self._send_handle = None
         if self._pending_entries:
-            batch = Batch(self.name, tuple(self._pending_entries))
+            batch = EntryBatch(self.name, tuple(self._pending_entries))
             self._pending_entries = []
             self._pending_bytes = 0
             self._last_batch_at = self._loop.time()
-            self.window.sent(self._last_batch_at, len(batch))
-            self.sent = batch.last
+            self.window.record_batch(self._last_batch_at, len(batch))
+            self.last_sent_number = batch.last_number
             self.counts.batches += 1
             started_at = self.timer()
-            self._batch_listeners.tell(batch)
-            self.window.took(self.timer() - started_at)  # includes the work for filtered feeds
+            self._batch_listeners.notify(batch)
+            self.window.record_send_time(self.timer() - started_at)  # includes the work for filtered feeds
 
-    def _send_now(self) -> None:
+    def _send_unbatched(self) -> None:
         if self._unbatched_entries:
-            batch = Batch(self.name, tuple(self._unbatched_entries))
+            batch = EntryBatch(self.name, tuple(self._unbatched_entries))
             self._unbatched_entries = []
-            self._now_listeners.tell(batch)
+            self._event_listeners.notify(batch)
 
-    def _break_silence(self) -> None:
+    def _check_heartbeat(self) -> None:
         """Send a heartbeat if the stream has been idle, because proxies and clients drop idle connections."""
         idle_s = self._loop.time() - self._last_batch_at
-        if self._pending_entries or idle_s < self._silence_s:
-            wait_s = self._silence_s - idle_s
+        if self._pending_entries or idle_s < self._heartbeat_after_s:
+            wait_s = self._heartbeat_after_s - idle_s
             self._unreachable_since = None
-        elif not self.is_there():
+        elif not self.is_overlay_reachable():
             wait_s = min(
-                _REACHABILITY_POLL_S, self._silence_s
+                _REACHABILITY_POLL_S, self._heartbeat_after_s
             )  # No heartbeat, so that consumers move to another relay.
             if self._unreachable_since is None:
                 self._unreachable_since = self._loop.time()
@@ -261,28 +268,34 @@ class Stream(FeedListeners):
         else:
             wait_s = 0.0
             self._unreachable_since = None
-            if len(self._batch_listeners) or len(self._now_listeners):
-                self._send_sign_of_life()
-        self._silence = self._loop.call_later(wait_s if wait_s > 0 else self._silence_s, self._break_silence)
+            if len(self._batch_listeners) or len(self._event_listeners):
+                self._send_heartbeat()
+        self._heartbeat_timer = self._loop.call_later(
+            wait_s if wait_s > 0 else self._heartbeat_after_s, self._check_heartbeat
+        )
 
-    def _send_sign_of_life(self) -> None:
-        entry = sign_of_life(self.history, self.history.last + 1)
+    def _send_heartbeat(self) -> None:
+        entry = create_heartbeat(self.history, self.history.last_number + 1)
         self.history.add([entry])
         self._queue_for_listeners([entry])
 
 
-def sign_of_life(history: History, number: int) -> Entry:
+def create_heartbeat(history: StreamHistory, number: int) -> StreamEntry:
     """Create a heartbeat entry whose ID identifies the current end of `history`."""
     now = history.clock()
-    return Entry(number, command_item(TEST_CONNECTION, history.sign_id(), timestamp=timestamp(now)), now)
+    return StreamEntry(
+        number,
+        create_command(TEST_CONNECTION, history.new_heartbeat_id(), timestamp=format_timestamp(now)),
+        now,
+    )
 
 
-def timestamp(seconds: float) -> str:
+def format_timestamp(seconds: float) -> str:
     """Format a Unix time for the Timestamp header: RFC 3339 with milliseconds, as in Ztreamy."""
     return datetime.fromtimestamp(seconds, UTC).isoformat(timespec="milliseconds")
 
 
-def silence_of(config: Config, stream: StreamConfig) -> float:
+def configured_heartbeat_s(config: Config, stream: StreamConfig) -> float:
     """Return the idle time in seconds after which a stream sends a heartbeat, or 0 for never.
 
     Streams in an overlay use a shorter time, so that consumers soon notice a failed relay and move to another.
@@ -298,7 +311,7 @@ def open_stream(
     loop: asyncio.AbstractEventLoop,
     *,
     folder: Path | None = None,
-    silence_s: float = _DEFAULT_HEARTBEAT_AFTER_S,
+    heartbeat_after_s: float = _DEFAULT_HEARTBEAT_AFTER_S,
 ) -> Stream:
     """Create a stream from its settings. If `config.keep` is set, its history is a file in `folder`.
 
@@ -306,21 +319,21 @@ def open_stream(
         StoreError: The history file cannot be read or written.
     """
     if config.keep and folder is not None:
-        history = KeptHistory(name, config, folder / f"{name}.items")
-        return Stream(config, history, loop, source_id=history.source_id, silence_s=silence_s)
-    return Stream(config, History(name, config), loop, silence_s=silence_s)
+        history = PersistentHistory(name, config, folder / f"{name}.items")
+        return Stream(config, history, loop, source_id=history.source_id, heartbeat_after_s=heartbeat_after_s)
+    return Stream(config, StreamHistory(name, config), loop, heartbeat_after_s=heartbeat_after_s)
 
 
-def folder_of(config: Config, stream: StreamConfig) -> Path | None:
+def ensure_stream_folder(config: Config, stream: StreamConfig) -> Path | None:
     """Create and return the folder for a stream's files, or return None if the stream is not persistent."""
     if not (stream.keep and config.store.data):
         return None
-    folder = Path(config.store.data) / FOLDER
+    folder = Path(config.store.data) / STREAMS_FOLDER
     folder.mkdir(parents=True, exist_ok=True)
     return folder
 
 
-def totals(streams: Collection[Stream]) -> dict[str, int]:
+def sum_stream_counts(streams: Collection[Stream]) -> dict[str, int]:
     """Return the number of streams, the sums of their counters, and their total number of retained events."""
     names = [field.name for field in fields(StreamCounts)]
     counts = {name: sum(getattr(stream.counts, name) for stream in streams) for name in names}

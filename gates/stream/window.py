@@ -30,15 +30,15 @@ from __future__ import annotations
 
 import math
 
-REST = 2.0
+PERIOD_TO_SEND_TIME_RATIO = 2.0
 # The measured send time decays by half in this time.
 HALF_LIFE_S = 1.0
 # A batch of this size is sent immediately. With 500 consumers it is half a gigabyte on the wire.
-FULL_BYTES = 1024 * 1024
-FULL_ITEMS = 4096
+MAX_BATCH_BYTES = 1024 * 1024
+MAX_BATCH_EVENTS = 4096
 
 
-class Window:
+class BatchingWindow:
     """Policy for when a stream sends its next batch. A maximum period below the minimum is raised to the minimum."""
 
     def __init__(self, min_period_s: float, max_period_s: float) -> None:
@@ -50,17 +50,17 @@ class Window:
         self._decayed_send_time_s = 0.0  # as of the last batch
         self._latest_send_time_s = 0.0  # slowest report since the last batch
 
-    def due(self, now: float) -> float:
+    def due_time(self, now: float) -> float:
         """Return when to send a batch whose first event arrives at `now`. A past time means immediately."""
         due_at = self._last_sent_at + self.period_s
         return due_at if self._is_quiet else max(due_at, now + self._min_period_s)
 
-    def took(self, seconds: float) -> None:
+    def record_send_time(self, seconds: float) -> None:
         """Record how long writing a batch took. If several processes report a time, the longest counts."""
         self._latest_send_time_s = max(self._latest_send_time_s, seconds)
         self._update_period()
 
-    def sent(self, now: float, event_count: int) -> None:
+    def record_batch(self, now: float, event_count: int) -> None:
         """Record that a batch of `event_count` events is sent at `now`."""
         if self._last_sent_at > -math.inf:
             decayed_s = self._decayed_send_time_s * 0.5 ** ((now - self._last_sent_at) / HALF_LIFE_S)
@@ -71,5 +71,5 @@ class Window:
         self._update_period()
 
     def _update_period(self) -> None:
-        busy_s = REST * max(self._decayed_send_time_s, self._latest_send_time_s)
+        busy_s = PERIOD_TO_SEND_TIME_RATIO * max(self._decayed_send_time_s, self._latest_send_time_s)
         self.period_s = min(max(self._min_period_s, busy_s), self._max_period_s)

@@ -9,41 +9,45 @@ from typing import Any
 
 from triplewire.broker.model import SubscriberId
 
-from .outbox import Outbox
+from .send_queue import BoundedSendQueue
 
 _STALLED_WRITE_S = 1.0  # a write that takes longer is waiting for the client to read
 
 
 @dataclass(slots=True)
-class Connection:
+class SubscriberConnection:
     """The open connection of one subscriber."""
 
     subscriber: SubscriberId
     kind: str  # "websocket" or "events"
     address: str | None
-    outbox: Outbox
-    client: Callable[[], str]  # returns the client ID in the most recent token
-    end: Callable[[], None]
-    since: float = field(default_factory=time.time)
+    send_queue: BoundedSendQueue
+    get_client_id: Callable[[], str]  # returns the client ID in the most recent token
+    disconnect: Callable[[], None]
+    connected_at: float = field(default_factory=time.time)
 
 
-class Connections:
+class SubscriberConnections:
     """The open connections of all subscribers. Use this only on the event loop."""
 
     def __init__(self) -> None:
-        self._open: dict[SubscriberId, Connection] = {}
+        self._by_subscriber: dict[SubscriberId, SubscriberConnection] = {}
 
-    def add(self, connection: Connection) -> None:
+    def add(self, connection: SubscriberConnection) -> None:
         """Register a connection that has opened."""
-        self._open[connection.subscriber] = connection
+        self._by_subscriber[connection.subscriber] = connection
 
     def remove(self, subscriber: SubscriberId) -> None:
         """Unregister the closed connection of a subscriber."""
-        del self._open[subscriber]
+        del self._by_subscriber[subscriber]
 
-    def told(self, limit: int, count_subscriptions: Callable[[SubscriberId], int]) -> list[dict[str, Any]]:
+    def describe_slowest(
+        self, limit: int, count_subscriptions: Callable[[SubscriberId], int]
+    ) -> list[dict[str, Any]]:
         """Describe up to `limit` connections as JSON objects: stalled ones first, then by the length of their backlog."""
-        backlogs = [(connection.outbox.backlog, connection) for connection in self._open.values()]
+        backlogs = [
+            (connection.send_queue.backlog, connection) for connection in self._by_subscriber.values()
+        ]
         backlogs.sort(
             key=lambda pair: (pair[0].stalled_s < _STALLED_WRITE_S, -pair[0].messages, pair[1].subscriber)
         )
@@ -51,9 +55,9 @@ class Connections:
             {
                 "id": connection.subscriber,
                 "kind": connection.kind,
-                "client": connection.client(),
+                "client": connection.get_client_id(),
                 "address": connection.address,
-                "since": connection.since,
+                "since": connection.connected_at,
                 "subscriptions": count_subscriptions(connection.subscriber),
                 "waiting": backlog.messages,
                 "stalled_s": round(backlog.stalled_s, 1),
@@ -62,9 +66,9 @@ class Connections:
             for backlog, connection in backlogs[:limit]
         ]
 
-    def end(self, subscriber: SubscriberId) -> bool:
+    def disconnect(self, subscriber: SubscriberId) -> bool:
         """Disconnect a subscriber. Return False if it is not connected."""
-        connection = self._open.get(subscriber)
+        connection = self._by_subscriber.get(subscriber)
         if connection is not None:
-            connection.end()
+            connection.disconnect()
         return connection is not None

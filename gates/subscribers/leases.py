@@ -22,19 +22,19 @@ from collections.abc import Callable, Iterable
 from typing import NamedTuple, TypeAlias
 
 from triplewire.broker.config import LimitsConfig
-from triplewire.broker.errors import Forbidden, UnitFailed, UnknownSubscription
-from triplewire.broker.model import BindingsDelta, Failure, Message, Notification, Query
-from triplewire.broker.rights import Access, Graphs, Scope
+from triplewire.broker.errors import EvaluationFailed, Forbidden, UnknownSubscription
+from triplewire.broker.model import BindingsDelta, Failure, Notification, Query, SubscriberMessage
+from triplewire.broker.rights import Access, GraphSet, Scope
 from triplewire.broker.security.authority import Authority, OpenAuthority
 from triplewire.broker.telemetry import metrics
 
-from .outbox import Outbox
-from .withholding import WithholdingOutbox
+from .send_queue import BoundedSendQueue
+from .withholding import WithholdingSendQueue
 
 _EXPIRY_NOTICE_DELAY_S = 1.0
 _MAX_TIMER_DELAY_S = 3600.0  # the system clock may be adjusted, so expiry is checked at least this often
 
-_HolderKey: TypeAlias = "tuple[str, str, Graphs]"
+_HolderKey: TypeAlias = "tuple[str, str, GraphSet]"
 _AliasAndQuery: TypeAlias = "tuple[str | None, Query]"
 
 
@@ -44,7 +44,7 @@ class _Lease(NamedTuple):
     alias: str | None
     query: Query
 
-    def failure(self, error: tuple[str, int, str], spuid: str) -> Failure:
+    def build_failure(self, error: tuple[str, int, str], spuid: str) -> Failure:
         code, status, description = error
         return Failure(code, status, description, self.alias, spuid)
 
@@ -52,13 +52,13 @@ class _Lease(NamedTuple):
 class _TokenHolder:
     """One client on one connection, with its subscriptions. A change of its readable graphs makes a new holder."""
 
-    __slots__ = ("access", "leases", "out_since", "was_told")
+    __slots__ = ("access", "expired_at", "leases", "was_notified")
 
     def __init__(self, access: Access) -> None:
         self.access = access  # from the token that expires last
         self.leases: dict[str, _Lease] = {}
-        self.out_since: float | None = None
-        self.was_told = False
+        self.expired_at: float | None = None
+        self.was_notified = False
 
 
 _TOKEN_EXPIRED_ERROR = (
@@ -67,7 +67,7 @@ _TOKEN_EXPIRED_ERROR = (
     "the token has expired: renew it to receive the changes since then",
 )
 _NOT_RENEWED_ERROR = (
-    UnitFailed.code,
+    EvaluationFailed.code,
     401,
     "the token expired and was not renewed in time (security.renew_s)",
 )
@@ -75,7 +75,7 @@ _RIGHTS_CHANGED_ERROR = (Forbidden.code, 403, "what this client may read has cha
 _SCOPE_LOST_ERROR = ("insufficient_scope", 403, f"the token has no scope {Scope.SUBSCRIBE.value} any more")
 
 
-class Leases:
+class SubscriptionLeases:
     """A wrapper around a connection's send queue that withholds and ends subscriptions whose tokens are no longer valid.
 
     Args:
@@ -89,15 +89,15 @@ class Leases:
     def __init__(
         self,
         authority: Authority,
-        send_queue: WithholdingOutbox,
+        send_queue: WithholdingSendQueue,
         renew_s: float,
         unsubscribe: Callable[[Iterable[str]], None] = lambda _: None,
         now: Callable[[], float] = time.time,
     ) -> None:
         self._authority = authority
-        self._outbox = send_queue
+        self._send_queue = send_queue
         self._renew_s = renew_s
-        self._end = unsubscribe
+        self._unsubscribe = unsubscribe
         self._now = now
         self._loop = asyncio.get_running_loop()
         self._holders: dict[_HolderKey, _TokenHolder] = {}
@@ -105,19 +105,23 @@ class Leases:
         self._notified_spuids: dict[
             _AliasAndQuery, list[str]
         ] = {}  # subscriptions whose client was told that the token expired
-        self._asked: tuple[Access, _AliasAndQuery] | None = None
+        self._pending_subscribe: tuple[Access, _AliasAndQuery] | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._stop_listening: Callable[[], None] | None = None
-        self.ended: Callable[[str], None] = lambda _: None  # called with the client ID
-        send_queue.now, send_queue.expire, send_queue.said = now, self._check_expiry, self._said
+        self.on_subscription_end: Callable[[str], None] = lambda _: None  # called with the client ID
+        send_queue.now, send_queue.on_expiry, send_queue.on_notice_sent = (
+            now,
+            self._check_expiry,
+            self._record_expiry_notice,
+        )
 
     # Requests from the client
 
-    def ask(self, access: Access, alias: str | None, query: Query) -> None:
+    def expect_subscription(self, access: Access, alias: str | None, query: Query) -> None:
         """Record a subscribe request, so that the next initial results from the core are attributed to its token."""
-        self._asked = access, (alias, query)
+        self._pending_subscribe = access, (alias, query)
 
-    def begin_anew(self, access: Access, alias: str | None, query: Query) -> None:
+    def end_replaced_subscription(self, access: Access, alias: str | None, query: Query) -> None:
         """End the expired subscription that a client replaces by subscribing again instead of renewing its token."""
         for spuid in self._notified_spuids.get((alias, query), ()):
             holder = self._holder_by_spuid[spuid]
@@ -125,7 +129,7 @@ class Leases:
                 self._end_subscriptions({spuid: None})
                 return
 
-    def renew(self, access: Access, *, knowingly: bool = False) -> None:
+    def renew(self, access: Access, *, is_explicit: bool = False) -> None:
         """Extend all subscriptions of the client of `access`, and release their withheld notifications.
 
         `is_explicit` means that the client sent a renew message, so it will not replace its expired subscriptions.
@@ -133,24 +137,24 @@ class Leases:
         for key, holder in tuple(self._holders.items()):
             if key[:2] != _get_client_identity(access):
                 continue
-            if knowingly:
+            if is_explicit:
                 self._notified_spuids = {
                     request: remaining
                     for request, spuids in self._notified_spuids.items()
                     if (remaining := [spuid for spuid in spuids if spuid not in holder.leases])
                 }
-            is_expired = holder.out_since is not None
+            is_expired = holder.expired_at is not None
             if key == _get_holder_key(access):
-                if is_expired or access.expires > holder.access.expires:
-                    holder.access, holder.out_since, holder.was_told = access, None, False
+                if is_expired or access.expires_at > holder.access.expires_at:
+                    holder.access, holder.expired_at, holder.was_notified = access, None, False
                     self._restart_timer()
                 if is_expired:
-                    metrics.RENEWED.inc()
-                    self._outbox.release(holder.leases)
+                    metrics.TOKENS_RENEWED.inc()
+                    self._send_queue.release(holder.leases)
             elif is_expired:
                 self._end_holder(holder, _RIGHTS_CHANGED_ERROR)
 
-    def check(self, spuid: str, access: Access) -> None:
+    def check_owner(self, spuid: str, access: Access) -> None:
         """Check that the client of `access` owns a subscription, and so may unsubscribe.
 
         Raises:
@@ -162,9 +166,9 @@ class Leases:
             raise UnknownSubscription(f"there is no subscription {spuid:.200} on this connection")
 
     @property
-    def left_s(self) -> float | None:
+    def seconds_until_expiry(self) -> float | None:
         """The time in seconds until the next token expires, or None if no token does."""
-        expires_at = self._outbox.until
+        expires_at = self._send_queue.expires_at
         return None if expires_at == math.inf else expires_at - self._now()
 
     def close(self) -> None:
@@ -177,47 +181,47 @@ class Leases:
         self._holders.clear()
         self._holder_by_spuid.clear()
         self._notified_spuids.clear()
-        self._outbox.until = math.inf
+        self._send_queue.expires_at = math.inf
 
     # Messages from the core: the `SendQueue` interface
 
-    def put(self, message: Message) -> None:
+    def put(self, message: SubscriberMessage) -> None:
         """Queue a message, and create or remove the lease if the message starts or ends a subscription."""
         if isinstance(message, Notification):
             if not message.sequence:
                 self._create_lease(message)
         elif message.spuid is not None:
             self._remove_lease(message.spuid)
-        self._outbox.put(message)
+        self._send_queue.put(message)
 
-    def begin(self, notification: Notification) -> None:
+    def start_resumable(self, notification: Notification) -> None:
         """Create the lease of a resumable subscription, and queue its first notification."""
         self._create_lease(notification)
-        self._outbox.begin(notification)
+        self._send_queue.start_resumable(notification)
 
     def flush(self) -> None:
         """Write the queued messages now, if the connection is idle."""
-        self._outbox.flush()
+        self._send_queue.flush()
 
     def finish(self) -> None:
         """Close the send queue to further messages."""
-        self._outbox.finish()
+        self._send_queue.finish()
 
-    def lose(self) -> frozenset[str]:
+    def mark_lost(self) -> frozenset[str]:
         """Discard the leases of a lost connection, and return the IDs of the subscriptions that can be resumed."""
         self.close()
-        return self._outbox.lose()
+        return self._send_queue.mark_lost()
 
-    def reaches(self, spuid: str, sequence: int) -> bool:
+    def can_replay_from(self, spuid: str, sequence: int) -> bool:
         """Return whether all changes of a subscription after notification `sequence` are still available."""
-        return self._outbox.reaches(spuid, sequence)
+        return self._send_queue.can_replay_from(spuid, sequence)
 
-    def hand_over(self, spuid: str, sequence: int) -> BindingsDelta | None:
+    def pop_missed_changes(self, spuid: str, sequence: int) -> BindingsDelta | None:
         """Remove a subscription, and return its changes after notification `sequence`, or None if they are not available."""
-        return self._outbox.hand_over(spuid, sequence)
+        return self._send_queue.pop_missed_changes(spuid, sequence)
 
     def _create_lease(self, notification: Notification) -> None:
-        pending, self._asked = self._asked, None
+        pending, self._pending_subscribe = self._pending_subscribe, None
         assert pending is not None
         access, lease = pending
         holder = self._holders.get(_get_holder_key(access))
@@ -234,7 +238,7 @@ class Leases:
         if holder is None:
             return
         lease = holder.leases.pop(spuid)
-        self.ended(holder.access.client)
+        self.on_subscription_end(holder.access.client)
         if not holder.leases:
             del self._holders[_get_holder_key(holder.access)]
         notified_spuids = self._notified_spuids.get(lease)
@@ -249,70 +253,73 @@ class Leases:
         """Expire, notify or end each client whose deadline has passed, and restart the timer."""
         now = self._now()
         for holder in tuple(self._holders.values()):
-            if holder.out_since is None:
-                if holder.access.expires <= now:
+            if holder.expired_at is None:
+                if holder.access.expires_at <= now:
                     self._expire_holder(holder, now)
-            elif holder.out_since + self._renew_s <= now:
+            elif holder.expired_at + self._renew_s <= now:
                 self._end_holder(holder, _NOT_RENEWED_ERROR)
-            elif holder.out_since + _EXPIRY_NOTICE_DELAY_S <= now:
-                self._tell(holder)
+            elif holder.expired_at + _EXPIRY_NOTICE_DELAY_S <= now:
+                self._notify_of_expiry(holder)
         self._restart_timer()
 
     def _revalidate_tokens(self) -> None:
         """Check every client's access again, after a revocation or a change of permissions."""
         for holder in tuple(self._holders.values()):
-            access = self._authority.still(holder.access)
+            access = self._authority.revalidate(holder.access)
             if access is None:
-                if holder.out_since is None:
+                if holder.expired_at is None:
                     self._expire_holder(holder, self._now())
-                self._tell(holder)
+                self._notify_of_expiry(holder)
             elif Scope.SUBSCRIBE not in access.scopes:
                 self._end_holder(holder, _SCOPE_LOST_ERROR)
             elif _get_holder_key(access) != _get_holder_key(holder.access):
                 self._end_holder(holder, _RIGHTS_CHANGED_ERROR)
-            elif holder.out_since is None:
+            elif holder.expired_at is None:
                 holder.access = access
         self._restart_timer()
 
     def _expire_holder(self, holder: _TokenHolder, now: float) -> None:
-        metrics.RAN_OUT.inc()
-        holder.out_since = now
-        self._outbox.withhold(
-            {spuid: lease.failure(_TOKEN_EXPIRED_ERROR, spuid) for spuid, lease in holder.leases.items()}
+        metrics.TOKENS_EXPIRED.inc()
+        holder.expired_at = now
+        self._send_queue.withhold(
+            {
+                spuid: lease.build_failure(_TOKEN_EXPIRED_ERROR, spuid)
+                for spuid, lease in holder.leases.items()
+            }
         )
 
-    def _tell(self, holder: _TokenHolder) -> None:
-        holder.was_told = True
-        self._outbox.say(tuple(holder.leases))
+    def _notify_of_expiry(self, holder: _TokenHolder) -> None:
+        holder.was_notified = True
+        self._send_queue.send_expiry_notices(tuple(holder.leases))
 
-    def _said(self, spuid: str) -> None:
+    def _record_expiry_notice(self, spuid: str) -> None:
         """Remember that the client is being told that the token of this subscription has expired."""
         self._notified_spuids.setdefault(self._holder_by_spuid[spuid].leases[spuid], []).append(spuid)
 
     def _end_holder(self, holder: _TokenHolder, error: tuple[str, int, str]) -> None:
         self._end_subscriptions(
-            {spuid: lease.failure(error, spuid) for spuid, lease in holder.leases.items()}
+            {spuid: lease.build_failure(error, spuid) for spuid, lease in holder.leases.items()}
         )
 
     def _end_subscriptions(self, failures: dict[str, Failure | None]) -> None:
         for spuid in failures:
             self._remove_lease(spuid)
-        self._outbox.drop(failures)
-        self._end(failures)
+        self._send_queue.drop(failures)
+        self._unsubscribe(failures)
 
     def _restart_timer(self) -> None:
         """Set the timer, and the send queue's deadline, to the next time at which a token or a grace period expires."""
         token_expiries = [
-            holder.access.expires for holder in self._holders.values() if holder.out_since is None
+            holder.access.expires_at for holder in self._holders.values() if holder.expired_at is None
         ]
         grace_deadlines = [
-            holder.out_since
-            + (self._renew_s if holder.was_told else min(_EXPIRY_NOTICE_DELAY_S, self._renew_s))
+            holder.expired_at
+            + (self._renew_s if holder.was_notified else min(_EXPIRY_NOTICE_DELAY_S, self._renew_s))
             for holder in self._holders.values()
-            if holder.out_since is not None
+            if holder.expired_at is not None
         ]
-        self._outbox.until = min(token_expiries, default=math.inf)
-        next_deadline = min([self._outbox.until, *grace_deadlines])
+        self._send_queue.expires_at = min(token_expiries, default=math.inf)
+        next_deadline = min([self._send_queue.expires_at, *grace_deadlines])
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
@@ -330,14 +337,14 @@ def _get_holder_key(access: Access) -> _HolderKey:
     return access.issuer, access.client, access.rights.read
 
 
-def outbox_for(
+def create_send_queue(
     authority: Authority,
     limits: LimitsConfig,
     renew_s: float,
     unsubscribe: Callable[[Iterable[str]], None] = lambda _: None,
-) -> tuple[Outbox, Leases | None]:
+) -> tuple[BoundedSendQueue, SubscriptionLeases | None]:
     """Create the send queue of a connection, and the leases that wrap it if security is enabled."""
     if isinstance(authority, OpenAuthority):
-        return Outbox(limits), None
-    send_queue = WithholdingOutbox(limits)
-    return send_queue, Leases(authority, send_queue, renew_s, unsubscribe)
+        return BoundedSendQueue(limits), None
+    send_queue = WithholdingSendQueue(limits)
+    return send_queue, SubscriptionLeases(authority, send_queue, renew_s, unsubscribe)

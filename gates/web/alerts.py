@@ -13,7 +13,7 @@ from typing import Any
 import yaml
 from prometheus_client.core import Metric
 
-from .promql import STALE_S, Evaluation, Labels, Points, parsed
+from .promql import LOOKBACK_S, Labels, Points, PromqlExpression, compile_promql
 
 _UNIT_SECONDS = {"s": 1, "m": 60, "h": 3600}
 _TEMPLATE_VARIABLE = re.compile(r"\{\{\s*\$(?:labels\.(\w+)|(value))(?:\s*\|\s*(\w+))?\s*\}\}")
@@ -25,22 +25,22 @@ class AlertRule:
     """One alert rule, with the label sets for which its expression is currently true."""
 
     name: str
-    holds: Evaluation
+    expression: PromqlExpression
     for_s: float
     severity: str
     summary: str
     description: str
-    since: dict[Labels, float] = field(default_factory=dict)
+    active_since: dict[Labels, float] = field(default_factory=dict)
     values: dict[Labels, float] = field(default_factory=dict)
 
-    def look(self, source: Alerts, now: float) -> None:
+    def evaluate(self, source: AlertEvaluator, now: float) -> None:
         """Evaluate the rule's expression at time `now`, and record since when each label set has been active."""
-        vector = self.holds(source, now)
+        vector = self.expression(source, now)
         assert isinstance(vector, dict), self.name
         self.values = vector
-        self.since = {labels: self.since.get(labels, now) for labels in vector}
+        self.active_since = {labels: self.active_since.get(labels, now) for labels in vector}
 
-    def told(self, now: float) -> list[dict[str, Any]]:
+    def list_alerts(self, now: float) -> list[dict[str, Any]]:
         """Return the rule's pending and firing alerts as JSON objects."""
         return [
             {
@@ -51,27 +51,27 @@ class AlertRule:
                 "summary": _render_annotation(self.summary, dict(labels), self.values[labels]),
                 "description": _render_annotation(self.description, dict(labels), self.values[labels]),
             }
-            for labels, since in self.since.items()
+            for labels, since in self.active_since.items()
         ]
 
 
-class Alerts:
+class AlertEvaluator:
     """Evaluator of the bundled alert rules, which retains as many metric samples as the rules need."""
 
     def __init__(
         self, collect_metrics: Callable[[], Iterable[Metric]], clock: Callable[[], float] = time.time
     ) -> None:
         self._collect_metrics = collect_metrics
-        self._now = clock
+        self._clock = clock
         self._series: dict[str, dict[Labels, deque[tuple[float, float]]]] = defaultdict(dict)
-        self._reach: dict[str, float] = {}
+        self._retention_s: dict[str, float] = {}
         self.rules = [self._compile_rule(document) for document in _load_bundled_rules()]
 
     def _compile_rule(self, document: dict[str, Any]) -> AlertRule:
         """Parse one rule of alerts.yml, and extend the retention of the metrics that it reads."""
-        expression, lookback_s = parsed(document["expr"])
+        expression, lookback_s = compile_promql(document["expr"])
         for name, span_s in lookback_s.items():
-            self._reach[name] = max(span_s, STALE_S, self._reach.get(name, 0.0))
+            self._retention_s[name] = max(span_s, LOOKBACK_S, self._retention_s.get(name, 0.0))
         duration, annotations = document.get("for", "0s"), document["annotations"]
         for_s = float(duration[:-1]) * _UNIT_SECONDS[duration[-1]]
         severity = document["labels"]["severity"]
@@ -88,30 +88,30 @@ class Alerts:
         """Return the retained samples of a metric, by label set."""
         return self._series.get(name, {})
 
-    def look(self) -> None:
+    def sample_and_evaluate(self) -> None:
         """Sample the current metrics, then evaluate all rules."""
-        now = self._now()
+        now = self._clock()
         for metric in self._collect_metrics():
             for sample in metric.samples:
-                if sample.name in self._reach:
-                    self.add(sample.name, frozenset(sample.labels.items()), now, sample.value)
-        self.judge(now)
+                if sample.name in self._retention_s:
+                    self.add_sample(sample.name, frozenset(sample.labels.items()), now, sample.value)
+        self.evaluate_rules(now)
 
-    def add(self, name: str, labels: Labels, timestamp: float, value: float) -> None:
+    def add_sample(self, name: str, labels: Labels, timestamp: float, value: float) -> None:
         """Store a sample, and drop the samples of its series that no rule needs any more."""
         points = self._series[name].setdefault(labels, deque())
         points.append((timestamp, value))
-        while points[0][0] < timestamp - self._reach[name]:
+        while points[0][0] < timestamp - self._retention_s[name]:
             points.popleft()
 
-    def judge(self, now: float) -> None:
+    def evaluate_rules(self, now: float) -> None:
         """Evaluate all rules at time `now`."""
         for rule in self.rules:
-            rule.look(self, now)
+            rule.evaluate(self, now)
 
-    def told(self) -> list[dict[str, Any]]:
+    def list_alerts(self) -> list[dict[str, Any]]:
         """Return all pending and firing alerts, the most urgent first."""
-        alerts = [alert for rule in self.rules for alert in rule.told(self._now())]
+        alerts = [alert for rule in self.rules for alert in rule.list_alerts(self._clock())]
         return sorted(alerts, key=lambda alert: (alert["state"] != "firing", alert["severity"] != "page"))
 
 

@@ -16,7 +16,7 @@ from importlib.resources.abc import Traversable
 from pathlib import PurePosixPath
 
 PATH = "/page"
-CLIENT = "/triplewire.js"  # Other sites import the JavaScript client, so its path has no hash.
+CLIENT_PATH = "/triplewire.js"  # Other sites import the JavaScript client, so its path has no hash.
 _MEDIA_TYPES = {
     ".js": "text/javascript; charset=utf-8",
     ".css": "text/css; charset=utf-8",
@@ -35,17 +35,17 @@ class Asset:
     etag: str
 
     @classmethod
-    def of(cls, name: str, content: bytes) -> Asset:
+    def from_file(cls, name: str, content: bytes) -> Asset:
         """Create an asset, deriving the media type from the file name."""
-        return cls(content, _MEDIA_TYPES[PurePosixPath(name).suffix], etag(content))
+        return cls(content, _MEDIA_TYPES[PurePosixPath(name).suffix], compute_etag(content))
 
-    def compressed(self) -> bytes:
+    def compress(self) -> bytes:
         """Return the content compressed with gzip."""
         return gzip.compress(self.content, mtime=0)
 
 
 @dataclass(frozen=True, slots=True)
-class Assets:
+class AssetBundle:
     """Static files by URL path, all under the versioned directory `base`."""
 
     base: str
@@ -53,38 +53,38 @@ class Assets:
 
 
 @cache
-def assets() -> Assets:
+def load_page_assets() -> AssetBundle:
     """Return the static files of the broker's web interface."""
-    return bundle(_read_static_files(files(__package__).joinpath("page")))
+    return build_bundle(_read_static_files(files(__package__).joinpath("page")))
 
 
-def client() -> Asset:
+def load_client_asset() -> Asset:
     """Return the JavaScript client library that other sites can import."""
-    name = CLIENT.removeprefix("/")
-    return Asset.of(name, files(__package__).joinpath("client", name).read_bytes())
+    name = CLIENT_PATH.removeprefix("/")
+    return Asset.from_file(name, files(__package__).joinpath("client", name).read_bytes())
 
 
-def open_paths() -> frozenset[str]:
+def public_paths() -> frozenset[str]:
     """Return the paths that need no token, apart from the OAuth endpoints: the page, its files and /health."""
-    return frozenset({"/", "/health", CLIENT, *assets().by_path})
+    return frozenset({"/", "/health", CLIENT_PATH, *load_page_assets().by_path})
 
 
-def bundle(named_contents: Iterable[tuple[str, bytes]]) -> Assets:
+def build_bundle(named_contents: Iterable[tuple[str, bytes]]) -> AssetBundle:
     """Bundle (file name, content) pairs under a directory named after their hash."""
     contents_by_name = dict(sorted(named_contents))
     digest = hashlib.sha256()
     for name, content in contents_by_name.items():
         digest.update(f"{name}\0{len(content)}\0".encode() + content)
     base = f"{PATH}/{digest.hexdigest()[:_HASH_LENGTH]}"
-    return Assets(
-        base, {f"{base}/{name}": Asset.of(name, content) for name, content in contents_by_name.items()}
+    return AssetBundle(
+        base, {f"{base}/{name}": Asset.from_file(name, content) for name, content in contents_by_name.items()}
     )
 
 
-def borrowed(shared_names: Iterable[str], package: str, folder: str) -> Assets:
+def bundle_with_shared_assets(shared_names: Iterable[str], package: str, folder: str) -> AssetBundle:
     """Bundle the files in another package's `folder` with the named files of the broker's web interface."""
     page = files(__package__).joinpath("page")
-    return bundle(
+    return build_bundle(
         [
             *_read_static_files(files(package).joinpath(folder)),
             *((name, page.joinpath(name).read_bytes()) for name in shared_names),
@@ -92,12 +92,12 @@ def borrowed(shared_names: Iterable[str], package: str, folder: str) -> Assets:
     )
 
 
-def etag(content: bytes) -> str:
+def compute_etag(content: bytes) -> str:
     """Return a strong entity tag for `content` (RFC 9110, 8.8.3)."""
     return f'"{hashlib.sha256(content).hexdigest()[:32]}"'
 
 
-def matches(tag: str, if_none_match: str) -> bool:
+def etag_matches(tag: str, if_none_match: str) -> bool:
     """Return whether an If-None-Match header lists `tag` (RFC 9110, 13.1.2). The wildcard `*` never matches."""
     return any(part.strip().removeprefix("W/") == tag for part in if_none_match.split(","))
 

@@ -12,7 +12,7 @@ from prometheus_client.exposition import choose_encoder
 from prometheus_client.registry import Collector
 
 
-class Exposition:
+class MetricsExporter:
     """Prometheus registry with the given collectors and the standard process, platform and GC collectors."""
 
     def __init__(self, collector: Collector, meters: Iterable[Collector] = ()) -> None:
@@ -24,9 +24,9 @@ class Exposition:
         PlatformCollector(registry=self._registry)
         GCCollector(registry=self._registry)
         self._registry.register(collector)
-        self.read = self._registry.collect
+        self.collect_all = self._registry.collect
 
-    def page(self, accept: str) -> tuple[bytes, str]:
+    def render(self, accept: str) -> tuple[bytes, str]:
         """Return the metrics in the format that an Accept header asks for, and its media type."""
         encode, content_type = choose_encoder(accept)
         return encode(self._registry), content_type
@@ -42,7 +42,7 @@ def build_info(prefix: str) -> Metric:
     return info
 
 
-def figure(name: str, description: str, value: float) -> Metric:
+def build_metric(name: str, description: str, value: float) -> Metric:
     """Return a metric with one unlabeled value: a counter if `name` ends in `_total`, otherwise a gauge."""
     family = CounterMetricFamily if name.endswith("_total") else GaugeMetricFamily
     return family(name.removesuffix("_total"), description, value=float(value))

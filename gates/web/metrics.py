@@ -12,12 +12,12 @@ from typing import Any
 from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from triplewire.broker.telemetry.health import PARTS
+from triplewire.broker.telemetry.health import HEALTH_COMPONENTS
 
-from .exposition import Exposition, build_info, figure
+from .exposition import MetricsExporter, build_info, build_metric
 
 # The metrics of a relay in an overlay, in the same form as the table below.
-RELAY_FIGURES: tuple[tuple[str, str, str], ...] = (
+RELAY_METRICS: tuple[tuple[str, str, str], ...] = (
     ("relay.members", "relay_streams", "Overlays that this relay has joined for a consumer or a publisher"),
     ("relay.links", "relay_links", "Open links to other relays"),
     ("relay.links_opened", "relay_links_opened_total", "Links opened"),
@@ -59,7 +59,7 @@ RELAY_FIGURES: tuple[tuple[str, str, str], ...] = (
     ("relay.instructions_ignored", "relay_instructions_ignored_total", "Stale tracker instructions ignored"),
 )
 # Each entry is the dotted path of a value in the broker's state, the metric's name, and its description.
-_FIGURES: tuple[tuple[str, str, str], ...] = (
+_STATE_METRICS: tuple[tuple[str, str, str], ...] = (
     ("uptime_s", "uptime_seconds", "Time since the broker started"),
     ("subscriptions", "subscriptions", "Active subscriptions"),
     ("away", "subscriptions_away", "Subscriptions of disconnected clients that can still resume"),
@@ -131,47 +131,49 @@ _FIGURES: tuple[tuple[str, str, str], ...] = (
     ("outputs.waiting", "output_messages_waiting", "Messages that outputs have not yet delivered"),
     ("inputs.taken", "input_messages_total", "Messages processed by inputs"),
     ("inputs.refused", "input_messages_refused_total", "Input messages that could not become an update"),
-    *RELAY_FIGURES,
+    *RELAY_METRICS,
 )
 
 
-class Metrics:
+class BrokerMetrics:
     """Prometheus collector for the broker's state, exported together with the collectors in `meters`."""
 
     def __init__(self, state: Callable[[], dict[str, Any]], meters: tuple[Collector, ...]) -> None:
         self._get_state = state
-        exporter = Exposition(self, meters)
-        self.page, self.read = exporter.page, exporter.read
+        exporter = MetricsExporter(self, meters)
+        self.render, self.collect_all = exporter.render, exporter.collect_all
 
     def collect(self) -> Iterator[Metric]:
         """Yield the current metrics. This is the interface of a Prometheus collector."""
         state = self._get_state()
-        yield figure("triplewire_healthy", "Whether the core responds in time", state["status"] != "stuck")
-        yield from _problems(state.get("problems"))
+        yield build_metric(
+            "triplewire_healthy", "Whether the core responds in time", state["status"] != "stuck"
+        )
+        yield from _collect_problems(state.get("problems"))
         yield build_info("triplewire_")
-        yield from _kinds(state.get("kinds", ()))
-        for path, name, description in _FIGURES:
+        yield from _collect_subscription_kinds(state.get("kinds", ()))
+        for path, name, description in _STATE_METRICS:
             value: Any = state
             for key in path.split("."):
                 value = value.get(key) if isinstance(value, dict) else None
             if value is None:
                 continue
-            yield figure(f"triplewire_{name}", description, value)
+            yield build_metric(f"triplewire_{name}", description, value)
 
 
-def _problems(problems: Container[str] | None) -> Iterator[Metric]:
+def _collect_problems(problems: Container[str] | None) -> Iterator[Metric]:
     """Yield a gauge with a sample for every part of the broker, including the healthy ones."""
     if problems is None:
         return
     gauge = GaugeMetricFamily(
         "triplewire_problem", "Whether a part of the broker has a problem", labels=["part"]
     )
-    for part in PARTS:
+    for part in HEALTH_COMPONENTS:
         gauge.add_metric([part], float(part in problems))
     yield gauge
 
 
-def _kinds(kinds: Iterable[dict[str, Any]]) -> Iterator[Metric]:
+def _collect_subscription_kinds(kinds: Iterable[dict[str, Any]]) -> Iterator[Metric]:
     """Yield the numbers of subscriptions and of distinct queries, by evaluation strategy and query form."""
     labels = ["followed", "form"]
     suffix = "by evaluation strategy and query form"

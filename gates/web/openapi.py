@@ -17,13 +17,13 @@ from fastapi.openapi.utils import get_openapi
 from fastapi.routing import APIRoute
 
 from triplewire.broker.config import PathsConfig
-from triplewire.broker.wire.media import GRAPHS, RESULTS
+from triplewire.broker.wire.media import GRAPH_FORMATS, RESULTS_FORMATS
 from triplewire.gates.http.echo import PATH as ECHO
-from triplewire.gates.http.request import FORM
+from triplewire.gates.http.request import FORM_TYPE
 from triplewire.gates.sparql.explain import PATH as EXPLAIN
 from triplewire.gates.sparql.query import SPARQL_QUERY
 from triplewire.gates.sparql.update import SPARQL_UPDATE
-from triplewire.gates.sse.gate import EVENT_STREAM
+from triplewire.gates.sse.gate import EVENT_STREAM_TYPE
 
 Document: TypeAlias = dict[str, Any]
 
@@ -49,21 +49,23 @@ _UPDATE_RESPONSE_SCHEMA: Document = {
 _COMMON_ERROR_STATUSES = (400, 401, 403, 405, 413, 415, 429, 503, 504)
 _QUERY_GRAPH_PARAMETERS = ("default-graph-uri", "named-graph-uri")
 _UPDATE_GRAPH_PARAMETERS = ("using-graph-uri", "using-named-graph-uri")
-_RESULT_MEDIA_TYPES = tuple(dict.fromkeys(format_.media_type for format_ in (*RESULTS, *GRAPHS)))
-_RDF_MEDIA_TYPES = tuple(format_.media_type for format_ in GRAPHS)
+_RESULT_MEDIA_TYPES = tuple(
+    dict.fromkeys(format_.media_type for format_ in (*RESULTS_FORMATS, *GRAPH_FORMATS))
+)
+_RDF_MEDIA_TYPES = tuple(format_.media_type for format_ in GRAPH_FORMATS)
 
 
-def serve_description(app: FastAPI, paths: PathsConfig) -> None:
+def install_openapi(app: FastAPI, paths: PathsConfig) -> None:
     """Replace FastAPI's OpenAPI document with the complete one, which is built on the first request."""
 
     @cache
     def get_document() -> Document:
-        return describe(app, paths)
+        return build_openapi(app, paths)
 
     app.openapi = get_document  # type: ignore[method-assign]  # as FastAPI's documentation recommends
 
 
-def describe(app: FastAPI, paths: PathsConfig) -> Document:
+def build_openapi(app: FastAPI, paths: PathsConfig) -> Document:
     """Build the OpenAPI document for the HTTP port.
 
     Routes with several methods are described by hand, because FastAPI would give all their operations the same ID.
@@ -115,7 +117,7 @@ def _describe_sparql_paths(paths: PathsConfig) -> Document:
         paths.subscribe: {
             "get": _build_operation(
                 "Subscribe to a query with server-sent events",
-                ok=_describe_content(_STRING_SCHEMA, EVENT_STREAM),
+                ok=_describe_content(_STRING_SCHEMA, EVENT_STREAM_TYPE),
                 parameters=[
                     _describe_parameter("query", _STRING_SCHEMA, required=True),
                     *_describe_graph_parameters(*_QUERY_GRAPH_PARAMETERS),
@@ -298,7 +300,9 @@ def _describe_content(schema: Document, *media_types: str) -> Document:
 
 def _describe_form(text_field: str, *graph_fields: str) -> Document:
     properties = {text_field: _STRING_SCHEMA} | dict.fromkeys(graph_fields, _IRI_LIST_SCHEMA)
-    return _describe_content({"type": "object", "required": [text_field], "properties": properties}, FORM)
+    return _describe_content(
+        {"type": "object", "required": [text_field], "properties": properties}, FORM_TYPE
+    )
 
 
 def _describe_graph_parameters(*names: str) -> list[Document]:

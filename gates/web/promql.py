@@ -17,10 +17,10 @@ from typing import Protocol, TypeAlias
 Labels: TypeAlias = frozenset[tuple[str, str]]
 Vector: TypeAlias = "dict[Labels, float]"
 Points: TypeAlias = "Sequence[tuple[float, float]]"
-Evaluation: TypeAlias = "Callable[[Readings, float], Vector | float]"
-RangeSelector: TypeAlias = "Callable[[Readings, float], dict[Labels, list[tuple[float, float]]]]"
+PromqlExpression: TypeAlias = "Callable[[SampleSource, float], Vector | float]"
+RangeSelector: TypeAlias = "Callable[[SampleSource, float], dict[Labels, list[tuple[float, float]]]]"
 
-STALE_S = 300.0  # as in Prometheus, a series without a sample in this period is stale
+LOOKBACK_S = 300.0  # as in Prometheus, a series without a sample in this period is stale
 _UNIT_SECONDS = {"s": 1, "m": 60, "h": 3600, "d": 86400}
 _TOKEN = re.compile(r'\s*([A-Za-z_:][\w:]*|\d+(?:\.\d+)?[smhd]?|"[^"]*"|=~|==|[-+*(){}\[\],<>=])')
 _COMPARISON_OPERATORS = {"==": operator.eq, ">": operator.gt, "<": operator.lt}
@@ -28,28 +28,28 @@ _ARITHMETIC_OPERATORS = {"+": operator.add, "-": operator.sub, "*": operator.mul
 _AGGREGATIONS: dict[str, Callable[[Iterable[float]], float]] = {"sum": sum, "max": max}
 
 
-class Readings(Protocol):
+class SampleSource(Protocol):
     """Source of time series, each a sequence of (time, value) with the oldest sample first."""
 
     def series(self, name: str) -> Mapping[Labels, Points]:
         """Return all series of a metric, by label set."""
 
 
-class Unreadable(ValueError):
+class UnsupportedPromqlError(ValueError):
     """Error for an expression that is invalid or outside the supported subset of PromQL."""
 
 
-def parsed(text: str) -> tuple[Evaluation, dict[str, float]]:
+def compile_promql(text: str) -> tuple[PromqlExpression, dict[str, float]]:
     """Compile an expression, and also return how many seconds of samples it needs of each metric.
 
     Raises:
         UnsupportedPromqlError: The expression is outside the supported subset.
     """
     parser = _PromqlParser(text)
-    expression = parser.whole()
-    if parser.next:
-        raise Unreadable(f"unexpected {parser.next!r} in {text!r}")
-    return expression, parser.reach
+    expression = parser.parse_expression()
+    if parser.lookahead:
+        raise UnsupportedPromqlError(f"unexpected {parser.lookahead!r} in {text!r}")
+    return expression, parser.lookback_s
 
 
 class _PromqlParser:
@@ -57,72 +57,72 @@ class _PromqlParser:
 
     def __init__(self, text: str) -> None:
         self._tokens = _tokenize(text)
-        self.next = next(self._tokens, "")
-        self.reach: dict[str, float] = {}
+        self.lookahead = next(self._tokens, "")
+        self.lookback_s: dict[str, float] = {}
 
-    def take(self, expected: str = "") -> str:
+    def consume(self, expected: str = "") -> str:
         """Return the next token and advance. If `expected` is given, the token must equal it."""
-        token = self.next
+        token = self.lookahead
         if expected and token != expected:
-            raise Unreadable(f"expected {expected!r}, found {token!r}")
-        self.next = next(self._tokens, "")
+            raise UnsupportedPromqlError(f"expected {expected!r}, found {token!r}")
+        self.lookahead = next(self._tokens, "")
         return token
 
-    def whole(self) -> Evaluation:
+    def parse_expression(self) -> PromqlExpression:
         left = self._parse_comparison()
-        while self.next == "and":
-            self.take()
+        while self.lookahead == "and":
+            self.consume()
             on = None
-            if self.next == "on":
-                self.take()
-                on = self._names()
+            if self.lookahead == "on":
+                self.consume()
+                on = self._parse_label_names()
             left = _build_intersection(left, self._parse_comparison(), on)
         return left
 
-    def _parse_comparison(self) -> Evaluation:
-        left = self._sum()
-        while self.next in _COMPARISON_OPERATORS:
-            left = _build_comparison(_COMPARISON_OPERATORS[self.take()], left, self._sum())
+    def _parse_comparison(self) -> PromqlExpression:
+        left = self._parse_sum()
+        while self.lookahead in _COMPARISON_OPERATORS:
+            left = _build_comparison(_COMPARISON_OPERATORS[self.consume()], left, self._parse_sum())
         return left
 
-    def _sum(self) -> Evaluation:
+    def _parse_sum(self) -> PromqlExpression:
         left = self._parse_product()
-        while self.next in {"+", "-"}:
-            left = _build_arithmetic(_ARITHMETIC_OPERATORS[self.take()], left, self._parse_product())
+        while self.lookahead in {"+", "-"}:
+            left = _build_arithmetic(_ARITHMETIC_OPERATORS[self.consume()], left, self._parse_product())
         return left
 
-    def _parse_product(self) -> Evaluation:
+    def _parse_product(self) -> PromqlExpression:
         left = self._parse_primary()
-        while self.next == "*":
-            left = _build_arithmetic(_ARITHMETIC_OPERATORS[self.take()], left, self._parse_primary())
+        while self.lookahead == "*":
+            left = _build_arithmetic(_ARITHMETIC_OPERATORS[self.consume()], left, self._parse_primary())
         return left
 
-    def _parse_primary(self) -> Evaluation:
-        if self.next == "(":
-            self.take()
-            expression = self.whole()
-            self.take(")")
+    def _parse_primary(self) -> PromqlExpression:
+        if self.lookahead == "(":
+            self.consume()
+            expression = self.parse_expression()
+            self.consume(")")
             return expression
-        if self.next[:1].isdigit():
-            number = float(self.take())
+        if self.lookahead[:1].isdigit():
+            number = float(self.consume())
             return lambda _source, _now: number
-        name = self.take()
+        name = self.consume()
         if name in _AGGREGATIONS:
             return self._parse_aggregation(name)
-        if self.next == "(":
+        if self.lookahead == "(":
             return self._parse_function_call(name)
-        series = self._parse_instant_selector(name, STALE_S)
+        series = self._parse_instant_selector(name, LOOKBACK_S)
         return lambda source, now: {labels: points[-1][1] for labels, points in series(source, now).items()}
 
-    def _parse_aggregation(self, name: str) -> Evaluation:
+    def _parse_aggregation(self, name: str) -> PromqlExpression:
         modifier, label_names = "by", frozenset[str]()
-        if self.next in {"by", "without"}:
-            modifier, label_names = self.take(), self._names()
-        self.take("(")
-        inner = self.whole()
-        self.take(")")
+        if self.lookahead in {"by", "without"}:
+            modifier, label_names = self.consume(), self._parse_label_names()
+        self.consume("(")
+        inner = self.parse_expression()
+        self.consume(")")
 
-        def evaluate(source: Readings, now: float) -> Vector:
+        def evaluate(source: SampleSource, now: float) -> Vector:
             groups = defaultdict(list)
             for labels, value in _as_vector(inner(source, now)).items():
                 groups[_project_labels(labels, label_names, keep=modifier == "by")].append(value)
@@ -130,25 +130,25 @@ class _PromqlParser:
 
         return evaluate
 
-    def _parse_function_call(self, name: str) -> Evaluation:
-        self.take("(")
+    def _parse_function_call(self, name: str) -> PromqlExpression:
+        self.consume("(")
         expression = (
             self._parse_quantile() if name == "histogram_quantile" else self._parse_range_function(name)
         )
-        self.take(")")
+        self.consume(")")
         return expression
 
-    def _parse_quantile(self) -> Evaluation:
-        quantile = float(self.take())
-        self.take(",")
-        buckets = self.whole()
+    def _parse_quantile(self) -> PromqlExpression:
+        quantile = float(self.consume())
+        self.consume(",")
+        buckets = self.parse_expression()
         return lambda source, now: _histogram_quantile(quantile, _as_vector(buckets(source, now)))
 
-    def _parse_range_function(self, name: str) -> Evaluation:
+    def _parse_range_function(self, name: str) -> PromqlExpression:
         select, span_s = self._parse_range_selector()
         reduce_points = self._parse_reducer(name, span_s)
 
-        def evaluate(source: Readings, now: float) -> Vector:
+        def evaluate(source: SampleSource, now: float) -> Vector:
             results = ((labels, reduce_points(points, now)) for labels, points in select(source, now).items())
             return {labels: result for labels, result in results if result is not None}
 
@@ -157,22 +157,22 @@ class _PromqlParser:
     def _parse_reducer(self, name: str, span_s: float) -> Callable[[Points, float], float | None]:
         """Parse a range function's remaining arguments, and return the function that reduces a range to a value."""
         if name == "predict_linear":
-            self.take(",")
-            horizon_s = float(self.take())
+            self.consume(",")
+            horizon_s = float(self.consume())
             return lambda points, now: _predict_linear(points, now + horizon_s)
         if name == "max_over_time":
             return lambda points, _now: max(value for _, value in points)
         if name in {"rate", "increase"}:
             factor = span_s if name == "increase" else 1.0
             return lambda points, _now: _compute_rate(points, factor)
-        raise Unreadable(f"unsupported function {name}")
+        raise UnsupportedPromqlError(f"unsupported function {name}")
 
     def _parse_range_selector(self) -> tuple[RangeSelector, float]:
-        name = self.take()
+        name = self.consume()
         matchers = self._parse_label_matchers()
-        self.take("[")
-        duration = self.take()
-        self.take("]")
+        self.consume("[")
+        duration = self.consume()
+        self.consume("]")
         span_s = float(duration[:-1]) * _UNIT_SECONDS[duration[-1]]
         return self._build_selector(name, matchers, span_s), span_s
 
@@ -182,9 +182,9 @@ class _PromqlParser:
     def _build_selector(
         self, name: str, matchers: list[tuple[str, re.Pattern[str]]], span_s: float
     ) -> RangeSelector:
-        self.reach[name] = max(span_s, self.reach.get(name, 0.0))
+        self.lookback_s[name] = max(span_s, self.lookback_s.get(name, 0.0))
 
-        def select(source: Readings, now: float) -> dict[Labels, list[tuple[float, float]]]:
+        def select(source: SampleSource, now: float) -> dict[Labels, list[tuple[float, float]]]:
             selected = {}
             for labels, points in source.series(name).items():
                 label_values = dict(labels)
@@ -198,21 +198,21 @@ class _PromqlParser:
 
     def _parse_label_matchers(self) -> list[tuple[str, re.Pattern[str]]]:
         matchers: list[tuple[str, re.Pattern[str]]] = []
-        if self.next != "{":
+        if self.lookahead != "{":
             return matchers
-        while self.take() != "}" and self.next != "}":
-            label, match_operator, value = self.take(), self.take(), self.take()[1:-1]
+        while self.consume() != "}" and self.lookahead != "}":
+            label, match_operator, value = self.consume(), self.consume(), self.consume()[1:-1]
             matchers.append((label, re.compile(value if match_operator == "=~" else re.escape(value))))
         return matchers
 
-    def _names(self) -> frozenset[str]:
-        self.take("(")
+    def _parse_label_names(self) -> frozenset[str]:
+        self.consume("(")
         names = set()
-        while self.next != ")":
-            names.add(self.take())
-            if self.next == ",":
-                self.take()
-        self.take(")")
+        while self.lookahead != ")":
+            names.add(self.consume())
+            if self.lookahead == ",":
+                self.consume()
+        self.consume(")")
         return frozenset(names)
 
 
@@ -221,7 +221,7 @@ def _tokenize(text: str) -> Iterator[str]:
     while offset < len(text):
         match = _TOKEN.match(text, offset)
         if match is None:
-            raise Unreadable(f"unsupported syntax at {text[offset:]!r}")
+            raise UnsupportedPromqlError(f"unsupported syntax at {text[offset:]!r}")
         yield match[1]
         offset = match.end()
 
@@ -235,13 +235,15 @@ def _project_labels(labels: Labels, names: frozenset[str], *, keep: bool) -> Lab
     return frozenset(pair for pair in labels if (pair[0] in names) == keep)
 
 
-def _build_intersection(left: Evaluation, right: Evaluation, on: frozenset[str] | None) -> Evaluation:
+def _build_intersection(
+    left: PromqlExpression, right: PromqlExpression, on: frozenset[str] | None
+) -> PromqlExpression:
     """Build the `and` operator, which keeps the samples of `left` whose labels also occur in `right`."""
 
     def key(labels: Labels) -> Labels:
         return labels if on is None else _project_labels(labels, on, keep=True)
 
-    def evaluate(source: Readings, now: float) -> Vector:
+    def evaluate(source: SampleSource, now: float) -> Vector:
         right_keys = {key(labels) for labels in _as_vector(right(source, now))}
         left_vector = _as_vector(left(source, now))
         return {labels: value for labels, value in left_vector.items() if key(labels) in right_keys}
@@ -262,8 +264,8 @@ def _match_operands(left: Vector | float, right: Vector | float) -> Iterator[tup
 
 
 def _build_comparison(
-    compare: Callable[[float, float], bool], left: Evaluation, right: Evaluation
-) -> Evaluation:
+    compare: Callable[[float, float], bool], left: PromqlExpression, right: PromqlExpression
+) -> PromqlExpression:
     return lambda source, now: {
         labels: left_value
         for labels, left_value, right_value in _match_operands(left(source, now), right(source, now))
@@ -272,8 +274,8 @@ def _build_comparison(
 
 
 def _build_arithmetic(
-    operation: Callable[[float, float], float], left: Evaluation, right: Evaluation
-) -> Evaluation:
+    operation: Callable[[float, float], float], left: PromqlExpression, right: PromqlExpression
+) -> PromqlExpression:
     return lambda source, now: {
         labels: operation(left_value, right_value)
         for labels, left_value, right_value in _match_operands(left(source, now), right(source, now))

@@ -29,11 +29,11 @@ from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import SubscriberId
 from triplewire.broker.security.authority import Authority, OpenAuthority
 from triplewire.gates.quotas import Quotas
-from triplewire.gates.subscribers.connections import Connection, Connections
-from triplewire.gates.subscribers.outbox import Batch, SlowSubscriber, TakenOver
-from triplewire.gates.tls import Certificate
+from triplewire.gates.subscribers.connections import SubscriberConnection, SubscriberConnections
+from triplewire.gates.subscribers.send_queue import MessageBatch, ResumedElsewhere, SlowSubscriber
+from triplewire.gates.tls import ServerCertificate
 
-from .session import Session
+from .session import WebSocketSession
 
 log = logging.getLogger("triplewire.gates.websocket")
 
@@ -60,15 +60,15 @@ _UPGRADE_REQUIRED_RESPONSE = (
     "HTTP/1.1 426 Upgrade Required\r\nUpgrade: websocket\r\nConnection: close\r\nContent-Type: text/plain\r\n"
     f"Content-Length: {len(_UPGRADE_REQUIRED_TEXT)}\r\n\r\n{_UPGRADE_REQUIRED_TEXT}"
 ).encode()
-_QUIET = logging.getLogger("triplewire.gates.websocket.protocol")
-_QUIET.setLevel(logging.CRITICAL)  # a client's invalid handshake is not an error of the server
+_protocol_log = logging.getLogger("triplewire.gates.websocket.protocol")
+_protocol_log.setLevel(logging.CRITICAL)  # a client's invalid handshake is not an error of the server
 
 
 async def listen(
     handler: Callable[[ServerConnection], Awaitable[None]],
     config: WebSocketConfig,
     max_bytes: int,
-    tls: Certificate | None = None,
+    tls: ServerCertificate | None = None,
 ) -> Server:
     """Open the WebSocket port, or the secure WebSocket port if `tls` is given, and pass each connection to `handler`.
 
@@ -88,16 +88,16 @@ async def listen(
         process_request=_require_upgrade,
         server_header="Triplewire",
         create_connection=_WebSocketPortConnection,
-        logger=_QUIET,
+        logger=_protocol_log,
         backlog=1024,
         **_build_connection_options(config),
         **listener_options,
     )
 
 
-def upgraded(server: Server, config: WebSocketConfig, max_bytes: int) -> ServerConnection:
+def create_upgraded_connection(server: Server, config: WebSocketConfig, max_bytes: int) -> ServerConnection:
     """Create the WebSocket connection for an upgrade on the HTTP port. The caller then feeds it the handshake request."""
-    protocol = ServerProtocol(extensions=_build_extensions(config), max_size=max_bytes, logger=_QUIET)
+    protocol = ServerProtocol(extensions=_build_extensions(config), max_size=max_bytes, logger=_protocol_log)
     return ServerConnection(protocol, server, **_build_connection_options(config))
 
 
@@ -170,7 +170,7 @@ class WebSocketGate:
         quotas: Quotas,
         renew_s: float,
         authentication_timeout_s: float = 0.0,
-        connections: Connections | None = None,
+        connections: SubscriberConnections | None = None,
     ) -> None:
         self._authentication_timeout_s = authentication_timeout_s
         self._quotas = quotas
@@ -178,26 +178,26 @@ class WebSocketGate:
         self._limits = limits
         self._authority = authority
         self._renew_s = renew_s
-        self._path = paths.subscribe
-        self._connections = connections or Connections()
+        self._subscribe_path = paths.subscribe
+        self._connections = connections or SubscriberConnections()
 
     async def handle(self, connection: ServerConnection) -> None:
         """Serve one connection until it closes."""
         try:
-            session = Session(
+            session = WebSocketSession(
                 self._scheduler,
                 self._limits,
                 self._authority,
                 self._quotas,
                 self._renew_s,
-                address=_address(connection),
+                address=_get_client_address(connection),
                 path_error=self._check_path(connection),
             )
         except BrokerError as error:
             await connection.close(1013, error.description)  # 1013: try again later
             return
         log.info("subscriber %d opened from %s", session.subscriber, connection.remote_address)
-        tasks = {asyncio.create_task(self._write(session, connection))}
+        tasks = {asyncio.create_task(self._send_queued_messages(session, connection))}
         if self._authentication_timeout_s and not isinstance(self._authority, OpenAuthority):
             tasks.add(asyncio.create_task(self._close_if_unauthenticated(session, connection)))
 
@@ -208,11 +208,11 @@ class WebSocketGate:
                 )
             )
 
-        registry_entry = Connection(
+        registry_entry = SubscriberConnection(
             session.subscriber,
             "websocket",
-            _address(connection),
-            session.outbox,
+            _get_client_address(connection),
+            session.send_queue,
             lambda: session.client,
             disconnect,
         )
@@ -253,25 +253,27 @@ class WebSocketGate:
         queue is crowded, however, keep waiting, because the next message would only fill the queue further.
         """
         await asyncio.wait((receive_task,), timeout=_MAX_IN_ORDER_WAIT_S)
-        while not receive_task.done() and self._scheduler.is_crowded and connection.state is State.OPEN:
+        while not receive_task.done() and self._scheduler.is_half_full and connection.state is State.OPEN:
             await asyncio.wait((receive_task,), timeout=_MAX_IN_ORDER_WAIT_S)
 
     def _check_path(self, connection: ServerConnection) -> str | None:
         """Return an error description if the client connected to a path other than the subscribe path."""
         path = connection.request.path.partition("?")[0] if connection.request else ""
-        if path.removeprefix("/secure").rstrip("/") == self._path:
+        if path.removeprefix("/secure").rstrip("/") == self._subscribe_path:
             return None
-        return f"subscriptions are at {self._path}, not at {path:.100}"
+        return f"subscriptions are at {self._subscribe_path}, not at {path:.100}"
 
-    async def _close_if_unauthenticated(self, session: Session, connection: ServerConnection) -> None:
+    async def _close_if_unauthenticated(
+        self, session: WebSocketSession, connection: ServerConnection
+    ) -> None:
         await asyncio.sleep(self._authentication_timeout_s)
-        if not session.is_known:
+        if not session.is_authenticated:
             await connection.close(CLOSE_UNAUTHENTICATED, "no token was sent (security.stranger_s)")
 
-    async def _write(self, session: Session, connection: ServerConnection) -> None:
+    async def _send_queued_messages(self, session: WebSocketSession, connection: ServerConnection) -> None:
         socket = _WebSocketWriter(connection, session.subscriber)
         try:
-            await session.outbox.run(socket.send, socket)
+            await session.send_queue.run(socket.send, socket)
         except ConnectionClosed:
             pass
         except SlowSubscriber as error:
@@ -279,7 +281,7 @@ class WebSocketGate:
             await _close_or_abort(
                 connection, CLOSE_SLOW_SUBSCRIBER, "the notifications were not read fast enough"
             )
-        except TakenOver:
+        except ResumedElsewhere:
             log.info("subscriber %d resumed on another connection", session.subscriber)
             connection.transport.abort()
         except Exception:
@@ -304,7 +306,7 @@ class _WebSocketWriter:
         """Whether the connection is open and its write buffer has room."""
         return self._connection.protocol.state is State.OPEN and not self._connection.paused
 
-    def write(self, batch: Batch) -> None:
+    def write(self, batch: MessageBatch) -> None:
         """Write the messages as text frames, without waiting."""
         if log.isEnabledFor(logging.DEBUG):
             for _, text in batch:
@@ -314,7 +316,7 @@ class _WebSocketWriter:
             protocol.send_text(text)
         self._connection.transport.write(b"".join(protocol.data_to_send()))
 
-    def send(self, batch: Batch) -> Awaitable[None] | None:
+    def send(self, batch: MessageBatch) -> Awaitable[None] | None:
         """Write the messages. If the buffer is full or the connection is closed, return an awaitable for the caller.
 
         The awaitable finishes when the buffer has drained, or raises ConnectionClosed.
@@ -328,7 +330,7 @@ class _WebSocketWriter:
             pass
 
 
-def _address(connection: ServerConnection) -> str | None:
+def _get_client_address(connection: ServerConnection) -> str | None:
     peer = connection.remote_address
     return peer[0] if peer else None
 

@@ -19,22 +19,22 @@ from dataclasses import replace
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import BrokerError, Overloaded, ShuttingDown
-from triplewire.broker.model import Failure, Subscribe, SubscriberId, Unsubscribe
+from triplewire.broker.model import Failure, SubscribeRequest, SubscriberId, UnsubscribeRequest
 from triplewire.broker.rights import Access, Scope
-from triplewire.broker.security.authority import Authority, access_of
+from triplewire.broker.security.authority import Authority, authenticate
 from triplewire.broker.telemetry import metrics
 from triplewire.broker.telemetry.logs import FAILURE
 from triplewire.broker.wire.subscribe import (
     ClientMessage,
     MessageError,
-    Renewed,
+    RenewedMessage,
     RenewMessage,
     SubscribeMessage,
     UnsubscribeMessage,
-    decode_client,
+    decode_client_message,
 )
-from triplewire.gates.quotas import Holdings, Quotas
-from triplewire.gates.subscribers.leases import outbox_for
+from triplewire.gates.quotas import ConnectionQuotaUsage, Quotas
+from triplewire.gates.subscribers.leases import create_send_queue
 
 log = logging.getLogger("triplewire.gates.websocket")
 
@@ -43,7 +43,7 @@ _MAX_LOGGED_QUERY_CHARS = 75  # characters of a query in the log
 _UNSUBSCRIBE_RETRY_DELAY_S = 0.25
 
 
-class Session:
+class WebSocketSession:
     """The state of one subscriber's connection. It joins the scheduler when created, and leaves it when closed."""
 
     def __init__(  # noqa: PLR0913 - one argument for each dependency
@@ -75,101 +75,107 @@ class Session:
         self._limits = limits
         self._authority = authority
         self._path_error = path_error
-        self._unsubscriber = Endings(scheduler)
-        self._held = Holdings(quotas, address)
-        self.is_known = False  # whether the client has sent a valid token
+        self._unsubscriber = BackgroundUnsubscriber(scheduler)
+        self._quota_usage = ConnectionQuotaUsage(quotas, address)
+        self.is_authenticated = False  # whether the client has sent a valid token
         self.client = ""  # the client ID in the most recent token
-        self.outbox, self._leases = outbox_for(authority, limits, renew_s, self._unsubscriber.add)
+        self.send_queue, self._leases = create_send_queue(authority, limits, renew_s, self._unsubscriber.add)
         if self._leases is not None:
-            self._leases.ended = self._held.unsubscribe
+            self._leases.on_subscription_end = self._quota_usage.release_subscription
         try:
-            self.subscriber = self._unsubscriber.subscriber = scheduler.join(self._leases or self.outbox)
+            self.subscriber = self._unsubscriber.subscriber = scheduler.add_subscriber(
+                self._leases or self.send_queue
+            )
         except BrokerError:
-            self._held.close()
+            self._quota_usage.close()
             raise
 
     async def receive(self, message: str | bytes) -> None:
         """Handle one message from the client. If it fails, queue an error message for the client."""
         if self._path_error is not None:
-            self._tell("wrong_path", 404, self._path_error, _extract_alias(message))
+            self._send_error("wrong_path", 404, self._path_error, _extract_alias(message))
             return
         if isinstance(message, bytes):
-            self._tell("JsonParseException", 400, "messages must be text frames; this one is binary", None)
+            self._send_error(
+                "JsonParseException", 400, "messages must be text frames; this one is binary", None
+            )
             return
         try:
-            request = decode_client(message)
+            request = decode_client_message(message)
         except MessageError as error:
-            self._tell(error.code, 400, str(error), error.alias)
+            self._send_error(error.code, 400, str(error), error.alias)
             return
-        log.debug("< %d %s", self.subscriber, _shown(request))
+        log.debug("< %d %s", self.subscriber, _format_for_log(request))
         try:
             await self._execute_request(request, len(message))
         except BrokerError as error:
             # SEPA's engine sends 500 here for too_many_requests. Its Java client retries 404 and 408 as timeouts.
             status = 500 if isinstance(error, Overloaded) else error.status
-            self._tell(error.code, status, error.description, request.alias)
+            self._send_error(error.code, status, error.description, request.alias)
 
     def close(self, *, lost: bool = False) -> None:
         """End the session and its subscriptions. If the connection was `lost`, the client may still resume them."""
-        self._scheduler.leave(self.subscriber, lost=lost)
+        self._scheduler.remove_subscriber(self.subscriber, lost=lost)
         self._unsubscriber.close()
-        self._held.close()
+        self._quota_usage.close()
         if self._leases is not None:
             self._leases.close()
-        self.outbox.finish()
+        self.send_queue.finish()
 
     async def _execute_request(self, request: ClientMessage, size: int) -> None:
-        access = await access_of(self._authority, request.authorization)
-        self.is_known = True
+        access = await authenticate(self._authority, request.authorization)
+        self.is_authenticated = True
         self.client = access.client
-        self._held.message(access.client, size)
-        access.need(Scope.SUBSCRIBE)
+        self._quota_usage.count_message(access.client, size)
+        access.require_scope(Scope.SUBSCRIBE)
         match request:
             case SubscribeMessage():
                 await self._subscribe(request, access)
             case UnsubscribeMessage():
                 await self._unsubscribe(request, access)
             case RenewMessage():
-                self.outbox.tell(Renewed(_seconds_until_expiry(access), request.alias))
+                self.send_queue.put_notice(RenewedMessage(_seconds_until_expiry(access), request.alias))
                 if self._leases is not None:
-                    self._leases.renew(access, knowingly=True)
+                    self._leases.renew(access, is_explicit=True)
 
     async def _subscribe(self, request: SubscribeMessage, access: Access) -> None:
         if self._leases is not None:
-            self._leases.begin_anew(access, request.alias, request.query)
+            self._leases.end_replaced_subscription(access, request.alias, request.query)
             self._leases.renew(access)
-            self._leases.ask(access, request.alias, request.query)
+            self._leases.expect_subscription(access, request.alias, request.query)
         resumable = request.resumable and self._limits.resume_s > 0
         query = (
             request.query
             if access.rights.read is None
-            else replace(request.query, readable=access.rights.read)
+            else replace(request.query, readable_graphs=access.rights.read)
         )
-        subscribe = Subscribe(query, self.subscriber, request.alias, resumable, request.resume, access.client)
-        self._held.subscribe(access.client)
+        subscribe = SubscribeRequest(
+            query, self.subscriber, request.alias, resumable, request.resume, access.client
+        )
+        self._quota_usage.acquire_subscription(access.client)
         try:
             await self._scheduler.submit(subscribe)
         except BrokerError:
-            self._held.unsubscribe(access.client)
+            self._quota_usage.release_subscription(access.client)
             raise
 
     async def _unsubscribe(self, request: UnsubscribeMessage, access: Access) -> None:
         if self._leases is not None:
             self._leases.renew(access)
-            self._leases.check(request.spuid, access)
-        await self._scheduler.submit(Unsubscribe(request.spuid, self.subscriber))
+            self._leases.check_owner(request.spuid, access)
+        await self._scheduler.submit(UnsubscribeRequest(request.spuid, self.subscriber))
         if self._leases is None:  # otherwise the leases release the quota when the subscription ends
-            self._held.unsubscribe(access.client)
+            self._quota_usage.release_subscription(access.client)
 
-    def _tell(self, code: str, status: int, description: str, alias: str | None) -> None:
+    def _send_error(self, code: str, status: int, description: str, alias: str | None) -> None:
         log.info(
             "request of subscriber %d failed: %s: %.200s", self.subscriber, code, description, extra=FAILURE
         )
-        metrics.refused("websocket", status)
-        self.outbox.put(Failure(code, status, description, alias))
+        metrics.count_error_response("websocket", status)
+        self.send_queue.put(Failure(code, status, description, alias))
 
 
-class Endings:
+class BackgroundUnsubscriber:
     """A task that ends subscriptions on the gate's initiative, and retries while the scheduler is overloaded."""
 
     def __init__(self, scheduler: Scheduler) -> None:
@@ -193,7 +199,7 @@ class Endings:
     async def _unsubscribe_queued(self) -> None:
         while self._spuids:
             try:
-                await self._scheduler.submit(Unsubscribe(self._spuids[0], self.subscriber))
+                await self._scheduler.submit(UnsubscribeRequest(self._spuids[0], self.subscriber))
             except ShuttingDown:
                 return
             except Overloaded:
@@ -204,7 +210,7 @@ class Endings:
             self._spuids.popleft()
 
 
-def _shown(request: ClientMessage) -> str:
+def _format_for_log(request: ClientMessage) -> str:
     """Describe a client's message for the log, without its token."""
     match request:
         case SubscribeMessage():
@@ -216,12 +222,12 @@ def _shown(request: ClientMessage) -> str:
 
 
 def _seconds_until_expiry(access: Access) -> int | None:
-    return None if access.expires == math.inf else max(0, int(access.expires - time.time()))
+    return None if access.expires_at == math.inf else max(0, int(access.expires_at - time.time()))
 
 
 def _extract_alias(message: str | bytes) -> str | None:
     """Return the alias in a message, by which the client matches an error to its request."""
     try:
-        return decode_client(message).alias if isinstance(message, str) else None
+        return decode_client_message(message).alias if isinstance(message, str) else None
     except MessageError as error:
         return error.alias

@@ -56,86 +56,86 @@ _DURATION = re.compile(r"(-)?P(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+)(?:\.
 _DURATION_SUFFIXES = frozenset({f"^^<{XSD}duration>", f"^^<{XSD}dayTimeDuration>"})
 
 
-class Turning(NamedTuple):
+class TimeThreshold(NamedTuple):
     """A comparison with NOW() that flips `offset_ns` nanoseconds after the timestamp in `variable`."""
 
     variable: str
-    after: int
+    offset_ns: int
 
 
-class Period(NamedTuple):
+class CalendarPeriod(NamedTuple):
     """A calendar unit (minute, hour, day, month or year) that a query reads from NOW() plus `offset_ns` nanoseconds."""
 
-    part: str
-    ahead: int
+    unit: str
+    offset_ns: int
 
 
 @dataclass(frozen=True, slots=True)
-class Clock:
+class ClockUsage:
     """All uses of NOW() in a query. The usage is predictable if it consists only of `thresholds` and `periods`."""
 
-    turnings: frozenset[Turning] = frozenset()
-    periods: frozenset[Period] = frozenset()
-    foreseen: bool = True
+    thresholds: frozenset[TimeThreshold] = frozenset()
+    periods: frozenset[CalendarPeriod] = frozenset()
+    is_predictable: bool = True
 
 
-class Compared(NamedTuple):
+class NowComparison(NamedTuple):
     """The condition `?variable operator NOW() - offset_ns`. `text` is the query's own condition in normal spelling."""
 
     variable: str
     operator: str
-    after: int
+    offset_ns: int
     text: str
 
 
 class _TimeSum(NamedTuple):
     """The value `now_factor` * NOW() + `variable_factor` * `variable` + `offset_ns` nanoseconds."""
 
-    now: int = 0
-    sign: int = 0
+    now_factor: int = 0
+    variable_factor: int = 0
     variable: str = ""
-    length: int = 0
+    offset_ns: int = 0
 
     def plus(self, other: _TimeSum, sign: int) -> _TimeSum | None:
         """Add or subtract another sum. Return None if both have a variable."""
         if self.variable and other.variable:
             return None
         return _TimeSum(
-            self.now + sign * other.now,
-            self.sign + sign * other.sign,
+            self.now_factor + sign * other.now_factor,
+            self.variable_factor + sign * other.variable_factor,
             self.variable or other.variable,
-            self.length + sign * other.length,
+            self.offset_ns + sign * other.offset_ns,
         )
 
     @property
-    def has_zero(self) -> bool:
+    def crosses_zero(self) -> bool:
         """Whether the sum is zero at exactly one time for each value of the variable."""
-        return abs(self.now) == 1 and self.sign == -self.now
+        return abs(self.now_factor) == 1 and self.variable_factor == -self.now_factor
 
 
-def clock_of(parsed: Parsed[Select]) -> Clock | None:
+def find_clock_usage(parsed: Parsed[Select]) -> ClockUsage | None:
     """Find how a query uses NOW(). Return None if it does not."""
     if not any(isinstance(node, Call) and node.name == "NOW" for node in walk(parsed.root)):
         return None
-    return _ClockUsageFinder(parsed).clock()
+    return _ClockUsageFinder(parsed).find_usage()
 
 
-def compared(parsed: Parsed[Select]) -> tuple[Compared, ...] | None:
+def find_now_comparisons(parsed: Parsed[Select]) -> tuple[NowComparison, ...] | None:
     """List the conditions of all FILTERs, if each compares a variable with NOW(). Otherwise return None."""
     conditions = []
     for node in walk(parsed.root):
         for condition in node.expression.conjuncts() if isinstance(node, Filter) else ():
             difference = _subtract_operands(condition, {})
-            if difference is None or not difference.has_zero or not isinstance(condition, Operation):
+            if difference is None or not difference.crosses_zero or not isinstance(condition, Operation):
                 return None
             (operator,) = condition.operators
             if operator not in MIRRORED_OPERATORS:
                 return None
             conditions.append(
-                Compared(
+                NowComparison(
                     difference.variable,
-                    operator if difference.sign > 0 else MIRRORED_OPERATORS[operator],
-                    -difference.now * difference.length,
+                    operator if difference.variable_factor > 0 else MIRRORED_OPERATORS[operator],
+                    -difference.now_factor * difference.offset_ns,
                     Rewriter(parsed).spelling(condition.start, condition.end),
                 )
             )
@@ -148,10 +148,10 @@ class _ClockUsageFinder:
     def __init__(self, parsed: Parsed[Select]) -> None:
         self._parsed = parsed
         self._aliases: dict[str, _TimeSum] = {}
-        self._thresholds: set[Turning] = set()
-        self._periods: set[Period] = set()
+        self._thresholds: set[TimeThreshold] = set()
+        self._periods: set[CalendarPeriod] = set()
 
-    def clock(self) -> Clock:
+    def find_usage(self) -> ClockUsage:
         nodes = list(walk(self._parsed.root))
         expressions: list[Expression] = []
         for node in nodes:
@@ -161,11 +161,11 @@ class _ClockUsageFinder:
                 expressions.append(node.expression)
         uses_are_known = [self._classify(expression) for expression in expressions]
         is_predictable = all(uses_are_known) and not self._alias_escapes(nodes)
-        return Clock(frozenset(self._thresholds), frozenset(self._periods), is_predictable)
+        return ClockUsage(frozenset(self._thresholds), frozenset(self._periods), is_predictable)
 
     def _define_alias(self, bind: Bind) -> bool:
         value = _to_time_sum(bind.expression, self._aliases)
-        if value is None or not value.now or bind.variable in self._aliases:
+        if value is None or not value.now_factor or bind.variable in self._aliases:
             return False
         self._aliases[bind.variable] = value
         return True
@@ -176,21 +176,23 @@ class _ClockUsageFinder:
             return False
         in_expressions = Counter(node.name for node in nodes if isinstance(node, Variable))
         in_text = Counter(token.text[1:] for token in self._parsed.variables)
-        return any(isinstance(node, Select) and node.star for node in nodes) or any(
+        return any(isinstance(node, Select) and node.star_span for node in nodes) or any(
             in_text[name] != in_expressions[name] + 1 for name in self._aliases
         )
 
     def _classify(self, expression: Expression) -> bool:
         """Record when the value of an expression changes with time. Return False if that is not known."""
         if (difference := _subtract_operands(expression, self._aliases)) is not None:
-            if difference.has_zero:
-                self._thresholds.add(Turning(difference.variable, -difference.now * difference.length))
-            return difference.has_zero or not difference.now
+            if difference.crosses_zero:
+                self._thresholds.add(
+                    TimeThreshold(difference.variable, -difference.now_factor * difference.offset_ns)
+                )
+            return difference.crosses_zero or not difference.now_factor
         part, time = _date_part(expression)
         value = None if time is None else _to_time_sum(time, self._aliases)
-        if value is not None and value.now == 1 and not value.variable:
+        if value is not None and value.now_factor == 1 and not value.variable:
             if part is not None:
-                self._periods.add(Period(part, value.length))
+                self._periods.add(CalendarPeriod(part, value.offset_ns))
             return True
         match expression:
             case Call("NOW"):
@@ -230,14 +232,14 @@ def _subtract_operands(expression: Expression, aliases: dict[str, _TimeSum]) -> 
 def _to_time_sum(expression: Expression, aliases: dict[str, _TimeSum]) -> _TimeSum | None:
     match expression:
         case Variable(name):
-            return aliases.get(name, _TimeSum(sign=1, variable=name))
+            return aliases.get(name, _TimeSum(variable_factor=1, variable=name))
         case Call("NOW"):
-            return _TimeSum(now=1)
+            return _TimeSum(now_factor=1)
         case Call(name, [argument]) if name in _SELECTING_FUNCTIONS:
             return _to_time_sum(argument, aliases)
         case Term(constant) if constant.kind is TermKind.STRING and constant.suffix in _DURATION_SUFFIXES:
-            length = nanoseconds(constant.text.removesuffix(constant.suffix).strip("\"'"))
-            return None if length is None else _TimeSum(length=length)
+            length = parse_duration_ns(constant.text.removesuffix(constant.suffix).strip("\"'"))
+            return None if length is None else _TimeSum(offset_ns=length)
         case Operation(operators, [first, *rest]) if operators[0] in {"+", "-"}:
             total = _to_time_sum(first, aliases)
             for operator, operand in zip(operators, rest, strict=True):
@@ -249,7 +251,7 @@ def _to_time_sum(expression: Expression, aliases: dict[str, _TimeSum]) -> _TimeS
     return None
 
 
-def nanoseconds(text: str) -> int | None:
+def parse_duration_ns(text: str) -> int | None:
     """Return the length of a duration. Return None if it has months or years, or is finer than a nanosecond."""
     match = _DURATION.fullmatch(text)
     if match is None or text[-1] in "PT":

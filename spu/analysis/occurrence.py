@@ -12,19 +12,19 @@ from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad, QueryS
 from triplewire.broker.model import GraphName, Term
 
 # None matches any term without binding it. It represents blank nodes and the inner nodes of a path.
-Place: TypeAlias = "Term | Variable | None"
+OccurrenceTerm: TypeAlias = "Term | Variable | None"
 _SIMPLE_IRI = re.compile(r"<[A-Za-z][A-Za-z0-9+.-]*:[^\\]*>")
 _SIMPLE_STRING = re.compile(r'"[^"\\]*"')
 _EMPTY_STORE = Store()
 _PLACEHOLDER_IRI = NamedNode("urn:x-triplewire:any")
 
 
-class NotUnderstood(Exception):
+class UnsupportedQuery(Exception):
     """The query uses something that the analysis does not support, so any update may affect it."""
 
 
 @dataclass(frozen=True, slots=True)
-class Graphs:
+class GraphSet:
     """The graphs in which a pattern is matched.
 
     Attributes:
@@ -34,35 +34,35 @@ class Graphs:
     """
 
     named: frozenset[NamedNode] | None
-    unnamed: bool = False
+    includes_default: bool = False
     variable: Variable | None = None
 
     @property
-    def is_one(self) -> bool:
+    def is_single_graph(self) -> bool:
         """Whether the set is one fixed graph."""
         if self.variable is not None or self.named is None:
             return False
-        return len(self.named) + self.unnamed == 1
+        return len(self.named) + self.includes_default == 1
 
     @property
-    def only(self) -> GraphName | None:
+    def single_graph(self) -> GraphName | None:
         """The graph if the set is one fixed graph, or else None."""
-        if not self.is_one:
+        if not self.is_single_graph:
             return None
-        return DefaultGraph() if self.unnamed else next(iter(self.named or ()))
+        return DefaultGraph() if self.includes_default else next(iter(self.named or ()))
 
     @property
-    def is_each(self) -> bool:
+    def is_per_named_graph(self) -> bool:
         """Whether the pattern is matched in each named graph separately, as in `GRAPH ?g`."""
-        return self.variable is not None and not self.unnamed
+        return self.variable is not None and not self.includes_default
 
     def __contains__(self, graph: NamedNode | BlankNode | DefaultGraph) -> bool:
         if isinstance(graph, DefaultGraph):
-            return self.unnamed
+            return self.includes_default
         return self.named is None or graph in self.named
 
 
-class Hop(NamedTuple):
+class LookupHop(NamedTuple):
     """One step of a key lookup, from a term to its neighbors in the data.
 
     Attributes:
@@ -72,20 +72,20 @@ class Hop(NamedTuple):
     """
 
     predicates: tuple[tuple[NamedNode | None, bool], ...]
-    repeated: bool
+    is_repeated: bool
     graph: GraphName | None
 
 
-class Walk(NamedTuple):
+class KeyLookup(NamedTuple):
     """The hops that lead from one term of a changed quad (position 0 is the subject) to the values of a key variable."""
 
-    place: int
-    hops: tuple[Hop, ...]
+    start_position: int
+    hops: tuple[LookupHop, ...]
     key: Variable
 
 
 @dataclass(frozen=True, slots=True)
-class Occurrence:
+class PatternOccurrence:
     """A triple pattern at one position in a query, with the keys by which the rows that it changes can be found.
 
     Every row that a matching quad changes agrees with the quad on `keys`, and with one of the terms that
@@ -93,32 +93,34 @@ class Occurrence:
     If the pattern has neither, any row can change.
     """
 
-    subject: Place
-    predicate: Place
-    object: Place
-    graphs: Graphs
+    subject: OccurrenceTerm
+    predicate: OccurrenceTerm
+    object: OccurrenceTerm
+    graphs: GraphSet
     keys: tuple[Variable, ...] = ()
     # The pattern is inside a path with `*`, `+` or `?`, or represents the nodes that a zero-length path matches.
-    closure: bool = False
-    existence: bool = False  # creating or dropping even an empty graph can change the results
-    blank_subject: bool = False  # only blank subjects match; DESCRIBE follows those
-    walk: Walk | None = None
+    is_in_closure: bool = False
+    depends_on_graph_existence: bool = (
+        False  # creating or dropping even an empty graph can change the results
+    )
+    has_blank_subject: bool = False  # only blank subjects match; DESCRIBE follows those
+    key_lookup: KeyLookup | None = None
 
     @property
-    def columns(self) -> tuple[Variable, ...]:
+    def all_keys(self) -> tuple[Variable, ...]:
         """The pattern's own keys and its looked-up key. If there are none, a matching quad requires full evaluation."""
-        return self.keys if self.walk is None else (*self.keys, self.walk.key)
+        return self.keys if self.key_lookup is None else (*self.keys, self.key_lookup.key)
 
     @property
-    def is_any(self) -> bool:
+    def matches_every_quad(self) -> bool:
         """Whether every quad of the pattern's graphs matches and can change any row."""
-        return not self.columns and self.subject is self.predicate is self.object is None
+        return not self.all_keys and self.subject is self.predicate is self.object is None
 
-    def bindings(self, quad: Quad) -> dict[Variable, Term] | None:
+    def match_quad(self, quad: Quad) -> dict[Variable, Term] | None:
         """Return the values that a quad gives the pattern's variables, or None if the quad does not match."""
         if quad.graph_name not in self.graphs:
             return None
-        if self.blank_subject and not isinstance(quad.subject, BlankNode):
+        if self.has_blank_subject and not isinstance(quad.subject, BlankNode):
             return None
         bindings: dict[Variable, Term] = {}
         pairs = ((self.subject, quad.subject), (self.predicate, quad.predicate), (self.object, quad.object))
@@ -132,18 +134,18 @@ class Occurrence:
             bindings[self.graphs.variable] = quad.graph_name  # type: ignore[assignment]  # `GRAPH ?g` never matches the default graph
         return bindings
 
-    def matches_graph(self, graph: NamedNode) -> bool:
+    def depends_on_graph(self, graph: NamedNode) -> bool:
         """Check whether creating or dropping this graph, even without quads, can change the results."""
-        return self.existence and graph in self.graphs
+        return self.depends_on_graph_existence and graph in self.graphs
 
-    def graph_bindings(self, graph: NamedNode) -> dict[Variable, Term] | None:
+    def match_graph(self, graph: NamedNode) -> dict[Variable, Term] | None:
         """Return the bindings for a graph that is created or dropped, or None if that cannot change the results."""
-        if not self.matches_graph(graph):
+        if not self.depends_on_graph(graph):
             return None
         return {} if self.graphs.variable is None else {self.graphs.variable: graph}
 
 
-def stored_term(text: str, base_iri: str | None) -> Term:
+def parse_canonical_term(text: str, base_iri: str | None) -> Term:
     """Parse a term without prefixed names into the store's canonical form, in which `1.50` becomes `1.5`.
 
     Raises:
@@ -153,19 +155,19 @@ def stored_term(text: str, base_iri: str | None) -> Term:
         return NamedNode(text[1:-1])
     if _SIMPLE_STRING.fullmatch(text):
         return Literal(text[1:-1])
-    return _held(text, base_iri)
+    return _canonicalize_in_store(text, base_iri)
 
 
 @lru_cache(maxsize=4096)
-def _held(text: str, base_iri: str | None) -> Term:
+def _canonicalize_in_store(text: str, base_iri: str | None) -> Term:
     try:
         solutions = _EMPTY_STORE.query(f"SELECT ({text} AS ?term) {{}}", base_iri=base_iri)
     except (SyntaxError, ValueError, RuntimeError) as error:
-        raise NotUnderstood(f"{text!r:.80} is not a term") from error
+        raise UnsupportedQuery(f"{text!r:.80} is not a term") from error
     assert isinstance(solutions, QuerySolutions), "the query is a SELECT"
     term: Term | None = next(iter(solutions))["term"]
     if term is None:
-        raise NotUnderstood(f"{text!r:.80} has no value")
+        raise UnsupportedQuery(f"{text!r:.80} has no value")
     if isinstance(term, NamedNode):
         return term
     store = Store()

@@ -15,12 +15,12 @@ from triplewire.broker.sparql.tree import (
     MIRRORED_OPERATORS,
     RDF_TYPE,
     Call,
+    Column,
     Constant,
     Expression,
     Filter,
     Group,
     InGraph,
-    Item,
     Link,
     Operation,
     Path,
@@ -35,7 +35,7 @@ from triplewire.broker.sparql.tree import (
     variables_of,
 )
 
-Change = tuple[int, int, str]
+TextEdit = tuple[int, int, str]
 
 _DUMMY_COLUMN = " (1 AS ?something)"
 _SIMPLE_AGGREGATES = frozenset({"COUNT", "SUM", "AVG", "MIN", "MAX"})
@@ -43,17 +43,17 @@ _PARAMETER_TERM_KINDS = frozenset({TermKind.IRI, TermKind.STRING, TermKind.NUMBE
 
 
 @dataclass(frozen=True, slots=True)
-class Text:
+class SlottedText:
     """A query text as a sequence of strings and slots. A slot is the index of the constant that belongs there."""
 
     parts: tuple[str | int, ...]
 
-    def filled(self, constants: Sequence[str]) -> str:
+    def fill(self, constants: Sequence[str]) -> str:
         """Return the text with these constants in its slots."""
         return "".join([part if isinstance(part, str) else constants[part] for part in self.parts])
 
 
-def cut(text: str, slots: Iterable[tuple[int, int, int]], edits: Iterable[Change]) -> Text:
+def apply_edits(text: str, slots: Iterable[tuple[int, int, int]], edits: Iterable[TextEdit]) -> SlottedText:
     """Apply edits to a text whose constants are at `slots`, each `(start, end, index)`. Slots inside an edit disappear."""
     sorted_edits = sorted(edits)
     parts: list[str | int] = []
@@ -66,81 +66,81 @@ def cut(text: str, slots: Iterable[tuple[int, int, int]], edits: Iterable[Change
         parts += (text[offset:start], replacement)
         offset = end
     parts.append(text[offset:])
-    return Text(tuple(part for part in parts if part != ""))
+    return SlottedText(tuple(part for part in parts if part != ""))
 
 
-def columns(select: Select, visible: Iterable[str]) -> tuple[str, ...]:
+def result_columns(select: Select, visible: Iterable[str]) -> tuple[str, ...]:
     """Return the names of a query's result columns in order. For `SELECT *` these are the `visible` variables."""
     match select.form:
         case "ASK":
             return ("boolean",)
         case "CONSTRUCT" | "DESCRIBE":
             return ("subject", "predicate", "object")
-    if select.star is not None:
+    if select.star_span is not None:
         return tuple(visible)
-    return tuple(item.variable for item in select.items)
+    return tuple(item.variable for item in select.columns)
 
 
-def asking(
+def edits_to_add_columns(
     select: Select,
     new_columns: tuple[str, ...],
     implicit_columns: tuple[str, ...],
-    dropped_items: Iterable[Item] = (),
-) -> list[Change]:
+    dropped_items: Iterable[Column] = (),
+) -> list[TextEdit]:
     """Return the edits that turn a query into a SELECT with additional columns.
 
     `implicit_columns` are the variables of `*` or of the CONSTRUCT template. ORDER BY is removed, because
     results are compared
     as bags. A DESCRIBE and a query with LIMIT or OFFSET are left unchanged.
     """
-    if select.sliced or select.form == "DESCRIBE":
+    if select.has_limit_or_offset or select.form == "DESCRIBE":
         return []
     new_text = "".join(f" ?{name}" for name in new_columns)
-    edits: list[Change] = [(item.start, item.end, " ") for item in dropped_items]
+    edits: list[TextEdit] = [(item.start, item.end, " ") for item in dropped_items]
     if select.order_span is not None:
         edits.append((*select.order_span, " "))
     implicit_text = "".join(f" ?{name}" for name in implicit_columns)
     if select.form == "ASK":
-        edits.append((*select.head, f" SELECT{new_text or _DUMMY_COLUMN} "))
+        edits.append((*select.head_span, f" SELECT{new_text or _DUMMY_COLUMN} "))
     elif select.form == "CONSTRUCT":
         edits.append(
             (
-                *select.head,
+                *select.head_span,
                 f" SELECT{implicit_text}{new_text}{'' if implicit_text or new_text else _DUMMY_COLUMN} ",
             )
         )
-    elif select.star is not None:
-        edits.append((*select.star, f"{implicit_text}{new_text} " if implicit_text or new_text else "*"))
+    elif select.star_span is not None:
+        edits.append((*select.star_span, f"{implicit_text}{new_text} " if implicit_text or new_text else "*"))
     else:
-        end = select.items[-1].end
+        end = select.columns[-1].end
         edits.append((end, end, f"{new_text} "))
     return edits
 
 
-class Aggregate(NamedTuple):
+class AggregateColumn(NamedTuple):
     """A result column that applies an aggregate function, named in upper case, to a variable or to `*`."""
 
     column: str
     function: str
-    of: str
+    argument: str
 
 
-def aggregates(select: Select) -> tuple[Aggregate, ...] | None:
+def find_simple_aggregates(select: Select) -> tuple[AggregateColumn, ...] | None:
     """Return the aggregate columns of a query that selects only group keys and simple aggregates.
 
     Return None if the query has anything else, such as DISTINCT, HAVING, LIMIT or an expression.
     """
-    if select.distinct or select.having or select.sliced or select.star is not None:
+    if select.distinct or select.having or select.has_limit_or_offset or select.star_span is not None:
         return None
     aggregate_columns = []
-    for item in select.items:
+    for item in select.columns:
         match item.expression:
             case None if item.variable in select.group_keys:
                 pass
             case Call("COUNT", [], distinct=False):
-                aggregate_columns.append(Aggregate(item.variable, "COUNT", "*"))
+                aggregate_columns.append(AggregateColumn(item.variable, "COUNT", "*"))
             case Call(function, [Variable(name)], distinct=False) if function in _SIMPLE_AGGREGATES:
-                aggregate_columns.append(Aggregate(item.variable, function, name))
+                aggregate_columns.append(AggregateColumn(item.variable, function, name))
             case _:
                 return None
     return (
@@ -150,7 +150,7 @@ def aggregates(select: Select) -> tuple[Aggregate, ...] | None:
     )
 
 
-def liftable(select: Select) -> list[Constant]:
+def find_parameterizable_constants(select: Select) -> list[Constant]:
     """List the constants that can become parameters: those of the mandatory triples outside sub-SELECTs, in text order.
 
     The ends of a sequence path count too. Other occurrences of the same constant can stay as they are,
@@ -169,7 +169,7 @@ def liftable(select: Select) -> list[Constant]:
     return [constants[start] for start in sorted(constants) if start >= 0]
 
 
-class Comparison(NamedTuple):
+class NumericComparison(NamedTuple):
     """The condition `?variable operator number`, where the operator is one of < <= > >= =."""
 
     variable: str
@@ -177,15 +177,15 @@ class Comparison(NamedTuple):
     constant: Constant
 
 
-def comparisons_of(expression: Expression) -> list[Comparison]:
+def find_numeric_comparisons(expression: Expression) -> list[NumericComparison]:
     """List the comparisons of a variable with a number that `&&` joins. The list is empty if there is anything else."""
     comparisons = []
     for condition in expression.conjuncts():
         match condition:
             case Operation([operator], [Variable(name), Term(number)]) if operator in MIRRORED_OPERATORS:
-                comparisons.append(Comparison(name, operator, number))
+                comparisons.append(NumericComparison(name, operator, number))
             case Operation([operator], [Term(number), Variable(name)]) if operator in MIRRORED_OPERATORS:
-                comparisons.append(Comparison(name, MIRRORED_OPERATORS[operator], number))
+                comparisons.append(NumericComparison(name, MIRRORED_OPERATORS[operator], number))
             case _:
                 return []
     return (
@@ -193,7 +193,7 @@ def comparisons_of(expression: Expression) -> list[Comparison]:
     )
 
 
-def liftable_filters(select: Select, bound: Collection[str]) -> list[Filter]:
+def find_parameterizable_filters(select: Select, bound: Collection[str]) -> list[Filter]:
     """List the top-level FILTERs that only compare `bound` variables with numbers. A query with groups has none."""
     if select.is_aggregate:
         return []
@@ -201,7 +201,7 @@ def liftable_filters(select: Select, bound: Collection[str]) -> list[Filter]:
         element
         for element in select.where.elements
         if isinstance(element, Filter)
-        and (comparisons := comparisons_of(element.expression))
+        and (comparisons := find_numeric_comparisons(element.expression))
         and all(comparison.variable in bound for comparison in comparisons)
     ]
 
@@ -230,7 +230,10 @@ def is_connected(where: Group, parameters_by_offset: Mapping[int, str]) -> bool:
     components: list[set[str]] = []
     for names in filter(
         None,
-        (_variables(triple, parameters_by_offset) | graph for triple, graph in _mandatory_triples(where)),
+        (
+            _triple_variables(triple, parameters_by_offset) | graph
+            for triple, graph in _mandatory_triples(where)
+        ),
     ):
         overlapping = [component for component in components if component & names]
         components = [component for component in components if not component & names]
@@ -238,7 +241,7 @@ def is_connected(where: Group, parameters_by_offset: Mapping[int, str]) -> bool:
     return len(components) <= 1
 
 
-def _variables(triple: Triple, parameters_by_offset: Mapping[int, str]) -> set[str]:
+def _triple_variables(triple: Triple, parameters_by_offset: Mapping[int, str]) -> set[str]:
     subject, _, object_ = triple
     constants = [node for node in (subject, object_) if isinstance(node, Constant)]
     return variables_of(triple) | {
@@ -253,13 +256,13 @@ def _is_rdf_type(path: Path) -> bool:
     return isinstance(path, Link) and isinstance(path.predicate, Constant) and path.predicate.text == RDF_TYPE
 
 
-def constant_items(select: Select) -> list[Item]:
+def find_constant_columns(select: Select) -> list[Column]:
     """List the columns of the form `("x" AS ?v)` whose variable no other expression uses."""
     used_variables = set[str]()
-    for expression in [*(item.expression for item in select.items if item.expression), *select.having]:
+    for expression in [*(item.expression for item in select.columns if item.expression), *select.having]:
         used_variables |= expression.variables
     return [
         item
-        for item in select.items
+        for item in select.columns
         if isinstance(item.expression, Term) and item.variable not in used_variables
     ]

@@ -33,9 +33,9 @@ from triplewire.broker.sparql.tree import (
     Values,
 )
 
-from .clock import Clock, Period, Turning
-from .occurrence import Occurrence
-from .template import Template
+from .clock import CalendarPeriod, ClockUsage, TimeThreshold
+from .occurrence import PatternOccurrence
+from .shape_analysis import ShapeAnalysis
 
 
 class VariableProvenance:
@@ -47,9 +47,9 @@ class VariableProvenance:
     def __init__(self, select: Select) -> None:
         self._copied_from: dict[str, set[str]] = {}  # the variables from which each variable gets its values
         self._untraceable_variables: set[str] = set()
-        self._select(select)
+        self._visit_select(select)
 
-    def of(self, name: str) -> frozenset[str] | None:
+    def trace_origins(self, name: str) -> frozenset[str] | None:
         """Return the variables from which a variable gets its values, or None if it can also have computed values."""
         origins: set[str] = set()
         pending = {name}
@@ -61,11 +61,11 @@ class VariableProvenance:
             pending |= self._copied_from.get(variable, set()) - origins
         return frozenset(origins)
 
-    def _select(self, select: Select) -> None:
+    def _visit_select(self, select: Select) -> None:
         self._visit_group(select.where)
         for expression in select.expressions:
             self._visit_expression(expression)
-        for item in select.named:
+        for item in select.named_columns:
             if item.expression is not None:
                 self._record_assignment(item.variable, item.expression)
 
@@ -77,7 +77,7 @@ class VariableProvenance:
                 self._untraceable_variables.add(variable)
 
     def _visit_expression(self, expression: Expression) -> None:
-        for group in expression.groups:
+        for group in expression.exists_groups:
             self._visit_group(group)
 
     def _visit_group(self, group: Group) -> None:  # noqa: C901 - one case for each kind of element
@@ -101,7 +101,7 @@ class VariableProvenance:
                 case Values(variables) | Service(variables):
                     self._untraceable_variables |= variables
                 case SubSelect(select):
-                    self._select(select)
+                    self._visit_select(select)
 
 
 def _find_untraceable_variables(subject: object, path: Path, object_: object) -> Iterator[str]:
@@ -124,7 +124,7 @@ def _has_repetition(path: Path) -> bool:
     return False
 
 
-class Source(NamedTuple):
+class TimestampSource(NamedTuple):
     """The subject and predicate (None for any) of the quads whose objects a query compares with NOW()."""
 
     subject: Term | None
@@ -132,7 +132,7 @@ class Source(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Timing:
+class TimeDependence:
     """The times at which a query's results can change without a write.
 
     These are the timestamps in `sources` plus each of `offsets_ns`, and the start of each of `periods`. If
@@ -140,39 +140,49 @@ class Timing:
     predictable, the results can change at any time.
     """
 
-    names: frozenset[str] = frozenset()  # the variables that bind those timestamps in triple patterns
-    sources: tuple[Source, ...] = ()
-    later: frozenset[int] = frozenset()
-    periods: frozenset[Period] = frozenset()
-    foreseen: bool = True
+    timestamp_variables: frozenset[str] = (
+        frozenset()
+    )  # the variables that bind those timestamps in triple patterns
+    sources: tuple[TimestampSource, ...] = ()
+    offsets_ns: frozenset[int] = frozenset()
+    periods: frozenset[CalendarPeriod] = frozenset()
+    is_predictable: bool = True
     # If NOW() is used outside the WHERE clause, groups can change although their solutions do not.
-    outside: bool = False
-    turnings: frozenset[Turning] = frozenset()  # the comparisons, with the variables that the query compares
+    uses_now_outside_where: bool = False
+    thresholds: frozenset[TimeThreshold] = (
+        frozenset()
+    )  # the comparisons, with the variables that the query compares
 
     @property
-    def is_by_times(self) -> bool:
+    def depends_only_on_timestamps(self) -> bool:
         """Whether time changes only the rows that belong to a stored timestamp, when that timestamp is due."""
-        return self.foreseen and not self.periods
+        return self.is_predictable and not self.periods
 
 
-def timing(usage: Clock, shape_analysis: Template | None, occurrences: Iterable[Occurrence]) -> Timing:
+def find_time_dependence(
+    usage: ClockUsage, shape_analysis: ShapeAnalysis | None, occurrences: Iterable[PatternOccurrence]
+) -> TimeDependence:
     """Find the stored timestamps that a query compares with NOW(). `shape_analysis` is None if it is not understood."""
     provenance = None if shape_analysis is None else VariableProvenance(shape_analysis.select)
     names: set[str] = set()
-    is_predictable = usage.foreseen
-    for threshold in usage.turnings:
-        origins = None if provenance is None else provenance.of(threshold.variable)
+    is_predictable = usage.is_predictable
+    for threshold in usage.thresholds:
+        origins = None if provenance is None else provenance.trace_origins(threshold.variable)
         is_predictable = is_predictable and origins is not None
         names |= origins or frozenset()
-    sources = sources_of(names, occurrences)
-    offsets_ns = frozenset(threshold.after for threshold in usage.turnings) if sources else frozenset[int]()
+    sources = find_timestamp_sources(names, occurrences)
+    offsets_ns = (
+        frozenset(threshold.offset_ns for threshold in usage.thresholds) if sources else frozenset[int]()
+    )
     outside_where = shape_analysis is None or "NOW" in shape_analysis.select.functions
-    return Timing(
-        frozenset(names), sources, offsets_ns, usage.periods, is_predictable, outside_where, usage.turnings
+    return TimeDependence(
+        frozenset(names), sources, offsets_ns, usage.periods, is_predictable, outside_where, usage.thresholds
     )
 
 
-def sources_of(names: Collection[str], occurrences: Iterable[Occurrence]) -> tuple[Source, ...]:
+def find_timestamp_sources(
+    names: Collection[str], occurrences: Iterable[PatternOccurrence]
+) -> tuple[TimestampSource, ...]:
     """Return the subjects and predicates of the patterns that have one of these variables as their object."""
     matching = (
         occurrence
@@ -181,10 +191,11 @@ def sources_of(names: Collection[str], occurrences: Iterable[Occurrence]) -> tup
     )
     return tuple(
         dict.fromkeys(
-            Source(_term(occurrence.subject), _term(occurrence.predicate)) for occurrence in matching
+            TimestampSource(_constant_or_none(occurrence.subject), _constant_or_none(occurrence.predicate))
+            for occurrence in matching
         )
     )
 
 
-def _term(term: Term | Variable | None) -> Term | None:
+def _constant_or_none(term: Term | Variable | None) -> Term | None:
     return None if isinstance(term, Variable) else term

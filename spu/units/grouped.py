@@ -21,20 +21,29 @@ from typing import NamedTuple, TypeAlias
 from pyoxigraph import Variable
 
 from triplewire.broker.errors import RequestError
-from triplewire.broker.model import Bindings, BindingsDelta, Dataset, QuadDelta, Query, QueryForm, Row, Term
-from triplewire.broker.sparql.long_texts import mentions
+from triplewire.broker.model import (
+    Bindings,
+    BindingsDelta,
+    DatasetView,
+    QuadDelta,
+    Query,
+    QueryForm,
+    Row,
+    Term,
+)
+from triplewire.broker.sparql.long_texts import contains_any
 from triplewire.broker.sparql.parser import parse_query
-from triplewire.spu.analysis.analysis import Analysis
-from triplewire.spu.cases import Case
+from triplewire.spu.analysis.analysis import QueryAnalysis
+from triplewire.spu.instances import TemplateInstance
 
-from .best import Unknown
-from .keyed import Costs
-from .reached import TouchedKeys
-from .shaped import ShapedSpu, picker
-from .totals import Group, Measures
-from .unit import Changes, Strategy
+from .key_lookup import AffectedKeyFinder
+from .keyed import EvaluationCostModel
+from .template import TemplateSpu, make_projector
+from .top_values import NeedsEvaluation
+from .totals import AggregatePlan, StoredGroup
+from .unit import EvaluationStrategy, RowFinder
 
-Key: TypeAlias = tuple[Term | None, ...]
+GroupKey: TypeAlias = tuple[Term | None, ...]
 # The change in the number of solutions for each combination of aggregated values.
 SolutionChanges: TypeAlias = Counter[Row]
 
@@ -45,151 +54,168 @@ _MAX_EAGERLY_TOTALED_GROUPS = 64
 class _GroupQuery(NamedTuple):
     """A query for groups in two forms: for all groups, and for the groups with given keys."""
 
-    whole: Query
-    query: Query
-    as_values: bool
+    all_groups: Query
+    by_key: Query
+    accepts_values: bool
 
 
-class Loaded(NamedTuple):
+class GroupedState(NamedTuple):
     """The groups of a template instance at one time, and its ordered results if the query has ORDER BY."""
 
-    groups: dict[Key, Group]
-    order: Bindings | None
+    groups: dict[GroupKey, StoredGroup]
+    ordered_results: Bindings | None
 
 
-class GroupedSpu(ShapedSpu):
+class GroupedSpu(TemplateSpu):
     """SPU for a query template with aggregates. It stores the results of each subscribed instance, group by group."""
 
-    keeps_answers = True
+    keeps_results = True
 
     def __init__(
-        self, template: Analysis, keys: tuple[Variable, ...], row_finder: Changes, parameters: tuple[str, ...]
+        self,
+        template: QueryAnalysis,
+        keys: tuple[Variable, ...],
+        row_finder: RowFinder,
+        parameters: tuple[str, ...],
     ) -> None:
         """Create the SPU. `row_finder` finds the changed solutions that `template` groups by `keys`, or only their keys."""
         super().__init__(row_finder, parameters, QueryForm.SELECT)
-        aggregates = template.aggregates
-        self._aggregate_plan = None if aggregates is None else Measures(aggregates)
-        self.is_counted = aggregates is not None and all(
+        aggregates = template.simple_aggregates
+        self._aggregate_plan = None if aggregates is None else AggregatePlan(aggregates)
+        self.has_only_counts = aggregates is not None and all(
             aggregate.function == "COUNT" for aggregate in aggregates
         )
-        self.strategy = Strategy.COUNTED if self.is_counted else Strategy.GROUPED
+        self.strategy = EvaluationStrategy.COUNTED if self.has_only_counts else EvaluationStrategy.GROUPED
         self._parameters = tuple(map(Variable, parameters))
-        self._keys = tuple(key for key in keys if key.value not in parameters)
+        self._instance_keys = tuple(key for key in keys if key.value not in parameters)
         self._all_keys = keys
-        self._given = tuple(key for key in self._keys if template.may_be_given([key]))
-        substituted = (*self._parameters, *self._given)
-        rows_query = template.asking(keys)
-        self._rows = _GroupQuery(rows_query, *template.restricted(rows_query, substituted))
-        self._totals_query = self._rows
+        self._substitutable_keys = tuple(key for key in self._instance_keys if template.can_be_keys([key]))
+        substituted = (*self._parameters, *self._substitutable_keys)
+        rows_query = template.select_with_keys(keys)
+        self._rows_query = _GroupQuery(rows_query, *template.optimize_for_keys(rows_query, substituted))
+        self._totals_query = self._rows_query
         if self._aggregate_plan is not None:
             names = [key.value for key in keys]
             group_by = f"GROUP BY {' '.join(map(str, keys))}" if names else ""
-            totals_query = template.regrouped(self._aggregate_plan.columns(names), group_by)
-            self._totals_query = _GroupQuery(totals_query, *template.restricted(totals_query, substituted))
-            self._own = len(names) + len(
+            totals_query = template.with_projection(self._aggregate_plan.build_projection(names), group_by)
+            self._totals_query = _GroupQuery(
+                totals_query, *template.optimize_for_keys(totals_query, substituted)
+            )
+            self._totals_offset = len(names) + len(
                 self._aggregate_plan.aggregates
             )  # the number of columns before the totals
-        self._kept: dict[Case, dict[Key, Group]] = {}
+        self._groups_by_instance: dict[TemplateInstance, dict[GroupKey, StoredGroup]] = {}
         # The changes of subscribed instances whose groups are still being loaded.
-        self._deferred_changes: dict[Case, dict[Key, SolutionChanges]] = {}
-        self._costs = Costs()
+        self._deferred_changes: dict[TemplateInstance, dict[GroupKey, SolutionChanges]] = {}
+        self._cost_model = EvaluationCostModel()
 
-    def leave(self, instance: Case) -> None:
+    def remove_instance(self, instance: TemplateInstance) -> None:
         """Stop computing changes for an instance, and drop its groups."""
-        super().leave(instance)
-        self._kept.pop(instance, None)
+        super().remove_instance(instance)
+        self._groups_by_instance.pop(instance, None)
         self._deferred_changes.pop(instance, None)
 
-    def load(self, query: Query, instance: Case, dataset: Dataset) -> Loaded:
+    def load(self, query: Query, instance: TemplateInstance, dataset: DatasetView) -> GroupedState:
         """Evaluate an instance's groups unless they are stored, and its ordered results if the query has ORDER BY."""
         try:
-            groups = {} if instance in self._kept else self._all(instance, dataset)
+            groups = {} if instance in self._groups_by_instance else self._load_all_groups(instance, dataset)
         except RequestError:
             dataset.evaluate(query)  # so that the error refers to the client's own text
             raise
-        is_ordered = mentions(query.sparql, "ORDER") and parse_query(query.sparql).root.order
-        return Loaded(groups, dataset.evaluate(query) if is_ordered else None)
+        is_ordered = contains_any(query.sparql, "ORDER") and parse_query(query.sparql).root.order
+        return GroupedState(groups, dataset.evaluate(query) if is_ordered else None)
 
-    def take(self, instance: Case, state: Loaded, dataset: Dataset) -> Bindings:
+    def install(self, instance: TemplateInstance, state: GroupedState, dataset: DatasetView) -> Bindings:
         """Adopt an instance's loaded groups, apply the changes since they were loaded, and return its current results."""
-        if instance not in self._kept:
-            self._kept[instance] = state.groups
-            self._change(instance, self._deferred_changes.pop(instance, {}), dataset)
-        stored_rows = [row for group in self._kept[instance].values() for row in group.rows]
-        if state.order is None:
-            return Bindings(instance.names, tuple(stored_rows))
-        return _as_told(state.order, Counter(stored_rows), {key.value for key in self._keys})
+        if instance not in self._groups_by_instance:
+            self._groups_by_instance[instance] = state.groups
+            self._update_groups(instance, self._deferred_changes.pop(instance, {}), dataset)
+        stored_rows = [row for group in self._groups_by_instance[instance].values() for row in group.rows]
+        if state.ordered_results is None:
+            return Bindings(instance.column_names, tuple(stored_rows))
+        return _order_stored_rows(
+            state.ordered_results, Counter(stored_rows), {key.value for key in self._instance_keys}
+        )
 
-    def _all(self, instance: Case, dataset: Dataset) -> dict[Key, Group]:
+    def _load_all_groups(
+        self, instance: TemplateInstance, dataset: DatasetView
+    ) -> dict[GroupKey, StoredGroup]:
         """Evaluate all groups of an instance. If there are many, the totals of each are only loaded when it first changes."""
-        groups = {} if self.is_counted else self._evaluate(self._rows, instance, [{}], dataset)
+        groups = (
+            {} if self.has_only_counts else self._evaluate_groups(self._rows_query, instance, [{}], dataset)
+        )
         return (
-            self._evaluate(self._totals_query, instance, [{}], dataset)
+            self._evaluate_groups(self._totals_query, instance, [{}], dataset)
             if len(groups) <= _MAX_EAGERLY_TOTALED_GROUPS
             else groups
         )
 
-    def after_write(self, delta: QuadDelta | None, dataset: Dataset) -> dict[Case, BindingsDelta]:
+    def after_write(
+        self, delta: QuadDelta | None, dataset: DatasetView
+    ) -> dict[TemplateInstance, BindingsDelta]:
         """Update the groups whose solutions changed, and return the change of each instance's results."""
-        if delta is None and isinstance(self.way, TouchedKeys):
+        if delta is None and isinstance(self.row_finder, AffectedKeyFinder):
             return self._reevaluate_all(dataset)
-        added_solutions, removed_solutions = self.way.after(delta, dataset)
+        added_solutions, removed_solutions = self.row_finder.after_write(delta, dataset)
         changes = {}
-        for instance, groups in self._groups(added_solutions, removed_solutions).items():
-            if instance not in self._kept:
+        for instance, groups in self._group_changed_solutions(added_solutions, removed_solutions).items():
+            if instance not in self._groups_by_instance:
                 deferred = self._deferred_changes.setdefault(instance, {})
                 for key, solutions in groups.items():
                     deferred.setdefault(key, Counter()).update(solutions)
                 continue
-            change = self._change(instance, groups, dataset)
+            change = self._update_groups(instance, groups, dataset)
             if change:
                 changes[instance] = change
         return changes
 
-    def describe(self, analysis: Analysis) -> str:
+    def describe(self, analysis: QueryAnalysis) -> str:
         """Describe how the groups are kept up to date."""
         keys = " ".join(map(str, self._all_keys))
         if analysis.group_keys is None:
-            return f"rows are stored by {keys}, and evaluated again for the keys that are {self.way.words}"
+            return f"rows are stored by {keys}, and evaluated again for the keys that are {self.row_finder.description}"
         scope = f" per {keys}" if keys else ""
-        subject = "counts" if self.is_counted else "aggregates"
-        return f"{subject}{scope} are updated from the changed solutions: {self.way.words}"
+        subject = "counts" if self.has_only_counts else "aggregates"
+        return f"{subject}{scope} are updated from the changed solutions: {self.row_finder.description}"
 
-    def _reevaluate_all(self, dataset: Dataset) -> dict[Case, BindingsDelta]:
+    def _reevaluate_all(self, dataset: DatasetView) -> dict[TemplateInstance, BindingsDelta]:
         """Evaluate all groups of all instances again, after a write whose delta is unknown."""
         changes = {}
-        for instance, stored_groups in self._kept.items():
-            new_groups = self._kept[instance] = self._all(instance, dataset)
+        for instance, stored_groups in self._groups_by_instance.items():
+            new_groups = self._groups_by_instance[instance] = self._load_all_groups(instance, dataset)
             before, after = (
                 Counter(row for group in groups.values() for row in group.rows)
                 for groups in (stored_groups, new_groups)
             )
-            if change := BindingsDelta.between(instance.names, before, after):
+            if change := BindingsDelta.between(instance.column_names, before, after):
                 changes[instance] = change
         return changes
 
-    def _groups(
+    def _group_changed_solutions(
         self, added_solutions: Counter[Row], removed_solutions: Counter[Row]
-    ) -> dict[Case, dict[Key, SolutionChanges]]:
+    ) -> dict[TemplateInstance, dict[GroupKey, SolutionChanges]]:
         """Sort the added and removed solutions by template instance and group."""
-        changes: dict[Case, dict[Key, SolutionChanges]] = {}
-        column_indexes = self.way.places
+        changes: dict[TemplateInstance, dict[GroupKey, SolutionChanges]] = {}
+        column_indexes = self.row_finder.column_indexes
         # A variable that no solution binds has no column.
-        key_indexes = [column_indexes.get(key.value, -1) for key in self._keys]
+        key_indexes = [column_indexes.get(key.value, -1) for key in self._instance_keys]
         variables = () if self._aggregate_plan is None else self._aggregate_plan.variables
         value_indexes = [column_indexes.get(name, -1) for name in variables]
         for rows, sign in ((added_solutions, 1), (removed_solutions, -1)):
             for row, count in rows.items():
                 key = tuple([None if index < 0 else row[index] for index in key_indexes])
                 value = tuple([None if index < 0 else row[index] for index in value_indexes])
-                for instance in self._cases.of(row, column_indexes):
+                for instance in self._instances.match_row(row, column_indexes):
                     changes.setdefault(instance, {}).setdefault(key, Counter())[value] += sign * count
         return changes
 
-    def _change(
-        self, instance: Case, changed_groups: dict[Key, SolutionChanges], dataset: Dataset
+    def _update_groups(
+        self,
+        instance: TemplateInstance,
+        changed_groups: dict[GroupKey, SolutionChanges],
+        dataset: DatasetView,
     ) -> BindingsDelta:
-        stored_groups = self._kept[instance]
+        stored_groups = self._groups_by_instance[instance]
         old_rows = {key: stored_groups[key].rows if key in stored_groups else () for key in changed_groups}
         keys_to_evaluate = [
             key
@@ -197,7 +223,7 @@ class GroupedSpu(ShapedSpu):
             if not self._try_update_totals(instance, key, solutions)
         ]
         if keys_to_evaluate:
-            stored_groups.update(self._now(instance, keys_to_evaluate, dataset))
+            stored_groups.update(self._reload_groups(instance, keys_to_evaluate, dataset))
         added: Counter[Row] = Counter()
         removed: Counter[Row] = Counter()
         for key, rows in old_rows.items():
@@ -207,16 +233,18 @@ class GroupedSpu(ShapedSpu):
                 removed.update(rows)
             if not group.rows:
                 del stored_groups[key]
-        return BindingsDelta(instance.names, added - removed, removed - added)
+        return BindingsDelta(instance.column_names, added - removed, removed - added)
 
-    def _try_update_totals(self, instance: Case, key: Key, solutions: SolutionChanges) -> bool:
+    def _try_update_totals(
+        self, instance: TemplateInstance, key: GroupKey, solutions: SolutionChanges
+    ) -> bool:
         """Update a group from its changed solutions. Return False if the store must evaluate the group instead."""
-        plan, stored_groups = self._aggregate_plan, self._kept[instance]
+        plan, stored_groups = self._aggregate_plan, self._groups_by_instance[instance]
         if plan is None:
             return False
         group = stored_groups.get(key)
         if group is None:
-            group = stored_groups[key] = plan.nothing()
+            group = stored_groups[key] = plan.empty_group()
         if group.size is None:
             return False
         # Apply additions first, so that no value temporarily appears to be the last one.
@@ -224,81 +252,92 @@ class GroupedSpu(ShapedSpu):
             group.size += count
             if count:
                 for totals, term in zip(group.totals, value, strict=True):
-                    totals.change(term, count)
+                    totals.update_count(term, count)
         try:
-            self._tell(instance, key, group, plan)
-        except Unknown:
+            self._compute_group_row(instance, key, group, plan)
+        except NeedsEvaluation:
             return False
         return True
 
-    def _tell(self, instance: Case, key: Key, group: Group, plan: Measures) -> None:
+    def _compute_group_row(
+        self, instance: TemplateInstance, key: GroupKey, group: StoredGroup, plan: AggregatePlan
+    ) -> None:
         """Set a group's result row from its totals, or raise NeedsEvaluation."""
-        if not group.size and self._keys:
+        if not group.size and self._instance_keys:
             group.rows = ()
             return
-        names = (*(key.value for key in self._keys), *(aggregate.column for aggregate in plan.aggregates))
-        project = picker(instance.columns, {name: index for index, name in enumerate(names)})
-        group.rows = (project((*key, *plan.results(group))),)
+        names = (
+            *(key.value for key in self._instance_keys),
+            *(aggregate.column for aggregate in plan.aggregates),
+        )
+        project = make_projector(instance.columns, {name: index for index, name in enumerate(names)})
+        group.rows = (project((*key, *plan.compute_aggregates(group))),)
 
-    def _now(self, instance: Case, group_keys: list[Key], dataset: Dataset) -> dict[Key, Group]:
+    def _reload_groups(
+        self, instance: TemplateInstance, group_keys: list[GroupKey], dataset: DatasetView
+    ) -> dict[GroupKey, StoredGroup]:
         """Evaluate these groups in the store, by key if that is cheaper. A group that no longer exists has no rows."""
         started_at = time.perf_counter()
-        if (self._given or not self._keys) and self._costs.is_worth(len(group_keys)):
-            column_indexes = [self._keys.index(key) for key in self._given]
+        if (self._substitutable_keys or not self._instance_keys) and self._cost_model.is_keyed_cheaper(
+            len(group_keys)
+        ):
+            column_indexes = [self._instance_keys.index(key) for key in self._substitutable_keys]
             key_values = dict.fromkeys(tuple([key[index] for index in column_indexes]) for key in group_keys)
-            groups = self._evaluate(
+            groups = self._evaluate_groups(
                 self._totals_query,
                 instance,
-                [dict(zip(self._given, values, strict=True)) for values in key_values],
+                [dict(zip(self._substitutable_keys, values, strict=True)) for values in key_values],
                 dataset,
             )
-            self._costs.saw_keys(len(group_keys), time.perf_counter() - started_at)
+            self._cost_model.record_keyed(len(group_keys), time.perf_counter() - started_at)
         else:
-            groups = self._evaluate(self._totals_query, instance, [{}], dataset)
-            self._costs.saw_whole(time.perf_counter() - started_at)
-        return {key: groups.get(key) or Group() for key in group_keys}
+            groups = self._evaluate_groups(self._totals_query, instance, [{}], dataset)
+            self._cost_model.record_full(time.perf_counter() - started_at)
+        return {key: groups.get(key) or StoredGroup() for key in group_keys}
 
-    def _evaluate(
+    def _evaluate_groups(
         self,
         group_query: _GroupQuery,
-        instance: Case,
+        instance: TemplateInstance,
         key_values: Sequence[Mapping[Variable, Term | None]],
-        dataset: Dataset,
-    ) -> dict[Key, Group]:
+        dataset: DatasetView,
+    ) -> dict[GroupKey, StoredGroup]:
         """Evaluate the groups with these key values. A single empty mapping selects all groups of the instance."""
-        constants = dict(zip(self._parameters, instance.constants, strict=True))
+        constants = dict(zip(self._parameters, instance.parameter_values, strict=True))
         substitutions = [{**constants, **keys} for keys in key_values]
         if substitutions[0]:
-            results = dataset.evaluate(group_query.query, substitutions, group_query.as_values)  # type: ignore[arg-type]  # keys are certainly bound
+            results = dataset.evaluate(group_query.by_key, substitutions, group_query.accepts_values)  # type: ignore[arg-type]  # keys are certainly bound
         else:
-            results = dataset.evaluate(group_query.whole)
+            results = dataset.evaluate(group_query.all_groups)
         column_indexes = {name: index for index, name in enumerate(results.vars)}
-        project = picker(instance.columns, column_indexes)
-        key_indexes = [column_indexes[key.value] for key in self._keys]
-        rows_by_key: dict[Key, list[Row]] = {}
+        project = make_projector(instance.columns, column_indexes)
+        key_indexes = [column_indexes[key.value] for key in self._instance_keys]
+        rows_by_key: dict[GroupKey, list[Row]] = {}
         for row in results.rows:
             rows_by_key.setdefault(tuple([row[index] for index in key_indexes]), []).append(row)
-        plan = None if group_query is self._rows else self._aggregate_plan
+        plan = None if group_query is self._rows_query else self._aggregate_plan
         groups = {
             key: self._build_group(tuple(map(project, group_rows)), group_rows, plan)
             for key, group_rows in rows_by_key.items()
         }
-        if not self._keys and not groups and self._aggregate_plan is not None:
-            groups[()] = self._aggregate_plan.nothing()
-            self._tell(instance, (), groups[()], self._aggregate_plan)
+        if not self._instance_keys and not groups and self._aggregate_plan is not None:
+            groups[()] = self._aggregate_plan.empty_group()
+            self._compute_group_row(instance, (), groups[()], self._aggregate_plan)
         return groups
 
-    def _build_group(self, projected_rows: tuple[Row, ...], rows: list[Row], plan: Measures | None) -> Group:
+    def _build_group(
+        self, projected_rows: tuple[Row, ...], rows: list[Row], plan: AggregatePlan | None
+    ) -> StoredGroup:
         if plan is None:
             # Sort the rows, so that equal bags compare equal as tuples.
-            return Group(
+            return StoredGroup(
                 tuple(sorted(projected_rows, key=str)) if len(projected_rows) > 1 else projected_rows
             )
         (row,) = rows
-        return plan.group(projected_rows, row[self._own :])
+        return plan.load_group(projected_rows, row[self._totals_offset :])
 
 
-def _as_told(ordered: Bindings, stored_rows: Counter[Row], keys: Collection[str]) -> Bindings:
+def _order_stored_rows(ordered: Bindings, stored_rows: Counter[Row], keys: Collection[str]) -> Bindings:
     """Put the stored rows into the order of freshly evaluated results. Rows that differ are matched by their visible keys."""
     key_indexes = [index for index, name in enumerate(ordered.vars) if name in keys]
     differing_rows: dict[Row, list[Row]] = {}

@@ -32,25 +32,25 @@ from typing import Any, NamedTuple, TypeAlias
 from pyoxigraph import Literal, NamedNode, Quad, Triple
 
 from triplewire.broker.errors import OverBudget, RequestTooLarge
-from triplewire.broker.model import Dataset, GraphName, Match, QuadDelta, Row, Term, new_bag
-from triplewire.broker.sparql.join_order import Position, pattern_score
-from triplewire.spu.analysis.analysis import BasicPattern
-from triplewire.spu.analysis.occurrence import Graphs
+from triplewire.broker.model import DatasetView, GraphName, QuadDelta, QuadMatcher, Row, Term, new_bag
+from triplewire.broker.sparql.join_order import TermBinding, pattern_score
+from triplewire.spu.analysis.analysis import BasicGraphPattern
+from triplewire.spu.analysis.occurrence import GraphSet
 
-from .unit import Strategy
+from .unit import EvaluationStrategy
 
-About: TypeAlias = dict[Term | None, list[tuple[Term, bool]]]
-Slots: TypeAlias = list[Term | None]
+SubjectProperties: TypeAlias = dict[Term | None, list[tuple[Term, bool]]]
+VariableSlots: TypeAlias = list[Term | None]
 SubjectKey: TypeAlias = tuple[Term, GraphName]
 # The changed quads of each subject: predicate, object, and the join starts that the quad can match.
 ChangedQuadsBySubject: TypeAlias = dict[SubjectKey, list[tuple[Term, Term, list["_JoinStart"]]]]
 
 # A star reads all quads of its subject at once if there are at most this many.
 _MAX_PREFETCHED_QUADS = 32
-_AT_ONCE = 1024  # changed quads per batch, if those of one subject need not be processed together
+_QUAD_BATCH_SIZE = 1024  # changed quads per batch, if those of one subject need not be processed together
 _NON_SUBJECT_TYPES = (Literal, Triple)
 # The steps that a join may take. This corresponds roughly to the core's time budget for a query.
-_STEPS, _STEP_BUDGET_PER_QUAD = 10_000, 20
+_BASE_STEP_BUDGET, _STEP_BUDGET_PER_QUAD = 10_000, 20
 
 
 class _TermOrSlot(NamedTuple):
@@ -60,7 +60,7 @@ class _TermOrSlot(NamedTuple):
     slot: int
 
 
-Pattern: TypeAlias = tuple[_TermOrSlot, _TermOrSlot, _TermOrSlot]
+_SlotPattern: TypeAlias = tuple[_TermOrSlot, _TermOrSlot, _TermOrSlot]
 
 
 class _JoinStep(NamedTuple):
@@ -69,38 +69,38 @@ class _JoinStep(NamedTuple):
     subject: _TermOrSlot
     predicate: _TermOrSlot
     object: _TermOrSlot
-    fills: tuple[tuple[int, int], ...]
-    repeats: tuple[tuple[int, int], ...]  # pairs of positions that hold the same variable
-    old: bool
-    in_star: bool  # the subject is bound and shared with other patterns, and the predicate is a constant
+    slots_to_bind: tuple[tuple[int, int], ...]
+    equal_positions: tuple[tuple[int, int], ...]  # pairs of positions that hold the same variable
+    skips_changed_quads: bool
+    is_in_star: bool  # the subject is bound and shared with other patterns, and the predicate is a constant
 
 
 class _SubjectStar(NamedTuple):
     """Two or more patterns with the same subject and constant predicates, and the join steps that follow them."""
 
-    number: int
+    first_pattern_index: int
     subject: _TermOrSlot
     # Each is a predicate with the object's term and slot. Constant objects come first.
     patterns: tuple[tuple[Term, Term | None, int], ...]
-    steps: tuple[_JoinStep, ...]
+    remaining_steps: tuple[_JoinStep, ...]
 
 
 class _JoinStart(NamedTuple):
     """A pattern at which a changed quad can start a join, the steps that follow, and the pattern's star if it has one."""
 
-    terms: tuple[tuple[int, Term], ...]
-    fills: tuple[tuple[int, int], ...]
-    repeats: tuple[tuple[int, int], ...]
-    steps: tuple[_JoinStep, ...]
+    constants: tuple[tuple[int, Term], ...]
+    slots_to_bind: tuple[tuple[int, int], ...]
+    equal_positions: tuple[tuple[int, int], ...]
+    remaining_steps: tuple[_JoinStep, ...]
     star: _SubjectStar | None
 
 
-class JoinedRows:
+class JoinRowFinder:
     """Row finder for a basic graph pattern, which joins from the changed quads and stores nothing between writes."""
 
-    strategy = Strategy.JOINED
+    strategy = EvaluationStrategy.JOINED
 
-    def __init__(self, pattern: BasicPattern, max_rows: int) -> None:
+    def __init__(self, pattern: BasicGraphPattern, max_rows: int) -> None:
         """Plan the joins for a pattern. One write may add or remove at most `max_rows` solutions."""
         names = dict.fromkeys(
             position for triple in pattern.triples for position in triple if isinstance(position, str)
@@ -108,22 +108,24 @@ class JoinedRows:
         graphs = pattern.graphs
         self._graphs = graphs
         method = "one pattern" if len(pattern.triples) == 1 else "joined from the change outwards"
-        self.words = f"{method}, no query needed"
-        self._each = graphs.is_each
+        self.description = f"{method}, no query needed"
+        self._binds_graph = graphs.is_per_named_graph
         slots = {name: slot for slot, name in enumerate(names)}
         projected_slots = {name: slot for name, slot in slots.items() if not name.startswith("_:")}
         if graphs.variable is not None:
             projected_slots[graphs.variable.value] = len(slots)
-        self.places = {name: position for position, name in enumerate(projected_slots)}
+        self.column_indexes = {name: position for position, name in enumerate(projected_slots)}
         self._project = _make_slot_projector(tuple(projected_slots.values()))
-        self._empty_slots: Slots = [None] * (len(slots) + 1)  # the last slot is for the graph
+        self._empty_slots: VariableSlots = [None] * (len(slots) + 1)  # the last slot is for the graph
         self._max_rows = max_rows
         self._removed_rows = new_bag()
-        self._prefetched: tuple[ChangedQuadsBySubject, dict[SubjectKey, About | None]] | None = None
+        self._prefetched: tuple[ChangedQuadsBySubject, dict[SubjectKey, SubjectProperties | None]] | None = (
+            None
+        )
         # The join starts that a quad can match, by its predicate. None is for patterns whose predicate is a
         # variable.
         self._starts_by_predicate: dict[Term | None, list[_JoinStart]] = {}
-        starts = _plan_join_starts([_places(triple, slots) for triple in pattern.triples])
+        starts = _plan_join_starts([_to_slot_pattern(triple, slots) for triple in pattern.triples])
         self._has_stars = any(start.star is not None for _, start in starts)
         self._single_pattern = (
             _SinglePatternMatcher(starts[0][1], graphs, projected_slots.values())
@@ -139,38 +141,38 @@ class JoinedRows:
             ]
             self._starts_by_predicate[predicate] = [*matching_starts, *starts_for_any]
 
-    def before(self, delta: QuadDelta | None, dataset: Dataset) -> None:
+    def before_write(self, delta: QuadDelta | None, dataset: DatasetView) -> None:
         """Find the solutions that the write will remove, and prefetch the stars of the inserted quads."""
         assert delta is not None, "joins are only used with a store that reports exact deltas"
-        self._removed_rows = self.having(delta.deleted, dataset) if delta.deleted else new_bag()
+        self._removed_rows = self.solutions_using(delta.deleted, dataset) if delta.deleted else new_bag()
         self._prefetched = None
         if self._has_stars and delta.inserted:
             changed = self._group_by_subject(delta.inserted)
             self._prefetched = changed, _predict_subject_properties(changed, delta.deleted, dataset.match)
 
-    def after(self, delta: QuadDelta | None, dataset: Dataset) -> tuple[Counter[Row], Counter[Row]]:
+    def after_write(self, delta: QuadDelta | None, dataset: DatasetView) -> tuple[Counter[Row], Counter[Row]]:
         """Find the solutions that the write has added, and return them with the removed ones."""
         assert delta is not None, "joins are only used with a store that reports exact deltas"
         removed, self._removed_rows = self._removed_rows, new_bag()
         prefetched, self._prefetched = self._prefetched, None
         if prefetched is None:
-            return self.having(delta.inserted, dataset) if delta.inserted else new_bag(), removed
+            return self.solutions_using(delta.inserted, dataset) if delta.inserted else new_bag(), removed
         join = _JoinSearch(dataset.match, delta.inserted, self._project, self._max_rows, prefetched[1])
         self._run_joins(prefetched[0], join)
-        return join.found, removed
+        return join.solutions, removed
 
-    def having(self, quads: AbstractSet[Quad], dataset: Dataset) -> Counter[Row]:
+    def solutions_using(self, quads: AbstractSet[Quad], dataset: DatasetView) -> Counter[Row]:
         """Return the solutions that use at least one of these quads, all of which must be in the dataset."""
         if self._single_pattern is not None:
-            return self._single_pattern.rows(quads, self._max_rows)
+            return self._single_pattern.match_quads(quads, self._max_rows)
         join = _JoinSearch(dataset.match, quads, self._project, self._max_rows, {})
-        if self._has_stars or len(quads) <= _AT_ONCE:
+        if self._has_stars or len(quads) <= _QUAD_BATCH_SIZE:
             self._run_joins(self._group_by_subject(quads), join)
         else:
             remaining = iter(quads)
-            while batch := list(islice(remaining, _AT_ONCE)):
+            while batch := list(islice(remaining, _QUAD_BATCH_SIZE)):
                 self._run_joins(self._group_by_subject(batch), join)
-        return join.found
+        return join.solutions
 
     def _group_by_subject(self, quads: Iterable[Quad]) -> ChangedQuadsBySubject:
         """Group the quads by subject and graph, omitting those whose predicate no pattern has."""
@@ -195,61 +197,66 @@ class JoinedRows:
                 for start in starts:
                     if start.star is None:
                         self._start_join((subject, predicate, object_), subject_key, start, join)
-                    elif start.star.number not in joined_stars and self._start_join(
+                    elif start.star.first_pattern_index not in joined_stars and self._start_join(
                         (subject, predicate, object_), subject_key, start, join
                     ):
-                        joined_stars.add(start.star.number)
+                        joined_stars.add(start.star.first_pattern_index)
 
     def _start_join(
         self, terms: tuple[Term, Term, Term], subject_key: SubjectKey, start: _JoinStart, join: _JoinSearch
     ) -> bool:
         """Join from a changed quad if it matches a pattern. Return whether a star has handled all quads of its subject."""
-        for position, term in start.terms:
+        for position, term in start.constants:
             if terms[position] != term:
                 return False
         subject, graph = subject_key
         slots = self._empty_slots.copy()
-        if self._each:
+        if self._binds_graph:
             slots[-1] = graph  # type: ignore[assignment]  # `GRAPH ?g` never matches the default graph
         star = start.star
-        if star is not None and (properties := join.about(subject_key)) is not None:
+        if star is not None and (properties := join.subject_properties(subject_key)) is not None:
             if star.subject.slot >= 0:
                 slots[star.subject.slot] = subject
-            join.fill(star, 0, properties, slots, graph, uses_changed_quad=False)
+            join.match_star(star, 0, properties, slots, graph, uses_changed_quad=False)
             return True
-        if start.repeats and _violates_equal_positions(terms, start.repeats):
+        if start.equal_positions and _violates_equal_positions(terms, start.equal_positions):
             return False
-        for slot, position in start.fills:
+        for slot, position in start.slots_to_bind:
             slots[slot] = terms[position]
-        join.extend(slots, start.steps, 0, graph)
+        join.extend_solution(slots, start.remaining_steps, 0, graph)
         return False
 
 
 class _SinglePatternMatcher:
     """Matcher for a query with one triple pattern, in which each matching quad is a solution and no join is needed."""
 
-    def __init__(self, start: _JoinStart, graphs: Graphs, projected_slots: Iterable[int]) -> None:
+    def __init__(self, start: _JoinStart, graphs: GraphSet, projected_slots: Iterable[int]) -> None:
         """Create the matcher. A projected slot that the pattern does not bind is the graph's."""
-        self._terms = sorted(
-            start.terms, key=lambda constant: constant[0] != 1
+        self._constants = sorted(
+            start.constants, key=lambda constant: constant[0] != 1
         )  # the predicate is the most selective
-        self._equal_positions = start.repeats
+        self._equal_positions = start.equal_positions
         self._graphs = graphs
-        self._each = graphs.is_each
+        self._binds_graph = graphs.is_per_named_graph
         self._project = _make_slot_projector(
-            tuple([dict(start.fills).get(slot, -1) for slot in projected_slots])
+            tuple([dict(start.slots_to_bind).get(slot, -1) for slot in projected_slots])
         )
 
-    def rows(self, quads: Iterable[Quad], max_rows: int) -> Counter[Row]:
+    def match_quads(self, quads: Iterable[Quad], max_rows: int) -> Counter[Row]:
         """Return one row for each matching quad, or raise RequestTooLarge if there are more than `max_rows`."""
         solutions, count = new_bag(), 0
         for quad in quads:
-            for position, term in self._terms:
+            for position, term in self._constants:
                 if quad[position] != term:
                     break
             else:
                 graph = quad.graph_name
-                terms: list[Any] = [quad.subject, quad.predicate, quad.object, graph if self._each else None]
+                terms: list[Any] = [
+                    quad.subject,
+                    quad.predicate,
+                    quad.object,
+                    graph if self._binds_graph else None,
+                ]
                 if graph not in self._graphs or (
                     self._equal_positions and _violates_equal_positions(terms, self._equal_positions)
                 ):
@@ -267,29 +274,29 @@ class _JoinSearch:
 
     def __init__(
         self,
-        match: Match,
+        match: QuadMatcher,
         changed_quads: AbstractSet[Quad],
-        project: Callable[[Slots], Row],
+        project: Callable[[VariableSlots], Row],
         max_rows: int,
-        properties_cache: dict[SubjectKey, About | None],
+        properties_cache: dict[SubjectKey, SubjectProperties | None],
     ) -> None:
         """Create the search. `properties_cache` holds the subjects whose quads were already read."""
-        self.found = new_bag()
+        self.solutions = new_bag()
         self._match = match
         self._changed_quads = changed_quads
         self._project = project
         self._max_rows = max_rows
-        self._count = 0
-        self._steps = 0
-        self._max_steps = _STEPS + _STEP_BUDGET_PER_QUAD * len(changed_quads)
+        self._row_count = 0
+        self._step_count = 0
+        self._max_steps = _BASE_STEP_BUDGET + _STEP_BUDGET_PER_QUAD * len(changed_quads)
         self._properties_cache = properties_cache
 
-    def fill(  # noqa: PLR0913, PLR0917 - the recursion passes its whole state
+    def match_star(  # noqa: PLR0913, PLR0917 - the recursion passes its whole state
         self,
         star: _SubjectStar,
         pattern_index: int,
-        properties: About,
-        slots: Slots,
+        properties: SubjectProperties,
+        slots: VariableSlots,
         graph: GraphName,
         uses_changed_quad: bool,
     ) -> None:
@@ -305,7 +312,7 @@ class _JoinSearch:
             bound_object = term if slot < 0 else slots[slot]
             if bound_object is None and len(objects) > 1:
                 for slots[slot], is_changed in objects:
-                    self.fill(
+                    self.match_star(
                         star, pattern_index, properties, slots.copy(), graph, uses_changed_quad or is_changed
                     )
                 return
@@ -319,45 +326,45 @@ class _JoinSearch:
             else:
                 return
         if uses_changed_quad:
-            self.extend(slots, star.steps, 0, graph)
+            self.extend_solution(slots, star.remaining_steps, 0, graph)
 
-    def extend(  # noqa: C901 - not split, because it runs for every step of a join
-        self, slots: Slots, steps: Sequence[_JoinStep], depth: int, graph: GraphName
+    def extend_solution(  # noqa: C901 - not split, because it runs for every step of a join
+        self, slots: VariableSlots, steps: Sequence[_JoinStep], depth: int, graph: GraphName
     ) -> None:
         """Extend a partial solution with the matches of the steps from `depth` on, and restore `slots` afterwards.
 
         Raises:
             OverBudget: The join takes too many steps for the core.
         """
-        self._steps += 1
-        if self._steps > self._max_steps:
+        self._step_count += 1
+        if self._step_count > self._max_steps:
             raise self._over_budget_error()
         if depth == len(steps):
-            self._take(slots)
+            self._add_solution(slots)
             return
         step = steps[depth]
-        if step.in_star:
+        if step.is_in_star:
             position = step.subject
             subject = position.term if position.slot < 0 else slots[position.slot]
             assert subject is not None, "the subject of a star is bound"
-            properties = self.about((subject, graph))
+            properties = self.subject_properties((subject, graph))
             if properties is not None:
                 self._extend_with_objects(properties.get(step.predicate.term, ()), slots, steps, depth, graph)
                 return
         for quad in self._find_matching_quads(step, slots, graph):
-            if step.old and quad in self._changed_quads:
+            if step.skips_changed_quads and quad in self._changed_quads:
                 continue
-            if step.fills:
+            if step.slots_to_bind:
                 terms = (quad.subject, quad.predicate, quad.object)
-                if step.repeats and _violates_equal_positions(terms, step.repeats):
+                if step.equal_positions and _violates_equal_positions(terms, step.equal_positions):
                     continue
-                for slot, quad_position in step.fills:
+                for slot, quad_position in step.slots_to_bind:
                     slots[slot] = terms[quad_position]
-            self.extend(slots, steps, depth + 1, graph)
-        for slot, _ in step.fills:
+            self.extend_solution(slots, steps, depth + 1, graph)
+        for slot, _ in step.slots_to_bind:
             slots[slot] = None
 
-    def _find_matching_quads(self, step: _JoinStep, slots: Slots, graph: GraphName) -> Iterable[Quad]:
+    def _find_matching_quads(self, step: _JoinStep, slots: VariableSlots, graph: GraphName) -> Iterable[Quad]:
         subject, predicate, object_ = [
             position.term if position.slot < 0 else slots[position.slot]
             for position in (step.subject, step.predicate, step.object)
@@ -375,7 +382,7 @@ class _JoinSearch:
         Raises:
             OverBudget: There are more matches than remaining steps.
         """
-        remaining_steps = self._max_steps - self._steps
+        remaining_steps = self._max_steps - self._step_count
         # A comprehension lets other threads take the GIL, and `list` does not.
         matches = [quad for quad in islice(quads, remaining_steps + 1)]  # noqa: C416
         if len(matches) > remaining_steps:
@@ -388,7 +395,7 @@ class _JoinSearch:
     def _extend_with_objects(
         self,
         objects: Iterable[tuple[Term, bool]],
-        slots: Slots,
+        slots: VariableSlots,
         steps: Sequence[_JoinStep],
         depth: int,
         graph: GraphName,
@@ -398,23 +405,23 @@ class _JoinSearch:
         position = step.object
         bound_object = position.term if position.slot < 0 else slots[position.slot]
         for object_, is_changed in objects:
-            if step.old and is_changed:
+            if step.skips_changed_quads and is_changed:
                 continue
             if bound_object is None:
                 slots[position.slot] = object_
             elif bound_object != object_:
                 continue
-            self.extend(slots, steps, depth + 1, graph)
+            self.extend_solution(slots, steps, depth + 1, graph)
         if bound_object is None:
             slots[position.slot] = None
 
-    def about(self, subject_key: SubjectKey) -> About | None:
+    def subject_properties(self, subject_key: SubjectKey) -> SubjectProperties | None:
         """Return a subject's objects by predicate, or None if the subject has too many quads to read at once."""
         try:
             return self._properties_cache[subject_key]
         except KeyError:
-            quads = _said(*subject_key, self._match)
-        properties: About | None = None
+            quads = _read_subject_quads(*subject_key, self._match)
+        properties: SubjectProperties | None = None
         if quads is not None:
             properties = {}
             for quad in quads:
@@ -422,12 +429,12 @@ class _JoinSearch:
         self._properties_cache[subject_key] = properties
         return properties
 
-    def _take(self, slots: Slots) -> None:
-        self._count += 1
-        if self._count > self._max_rows:
+    def _add_solution(self, slots: VariableSlots) -> None:
+        self._row_count += 1
+        if self._row_count > self._max_rows:
             raise _too_many_rows_error(self._max_rows)
         row = self._project(slots)
-        self.found[row] = self.found.get(row, 0) + 1
+        self.solutions[row] = self.solutions.get(row, 0) + 1
 
 
 def _too_many_rows_error(max_rows: int) -> RequestTooLarge:
@@ -439,19 +446,19 @@ def _violates_equal_positions(terms: Sequence[Term], equal_positions: Iterable[t
 
 
 def _predict_subject_properties(
-    changed: ChangedQuadsBySubject, deleted: AbstractSet[Quad], match: Match
-) -> dict[SubjectKey, About | None]:
+    changed: ChangedQuadsBySubject, deleted: AbstractSet[Quad], match: QuadMatcher
+) -> dict[SubjectKey, SubjectProperties | None]:
     """Compute the properties that the subjects of inserted quads will have after the write, or None if they are many.
 
     Doing this before the write is cheaper: a new subject has no quads to read yet.
     """
-    cache: dict[SubjectKey, About | None] = {}
+    cache: dict[SubjectKey, SubjectProperties | None] = {}
     for subject_key, quads in changed.items():
-        stored_quads = _said(*subject_key, match)
+        stored_quads = _read_subject_quads(*subject_key, match)
         if stored_quads is None:
             cache[subject_key] = None
             continue
-        properties: About = {}
+        properties: SubjectProperties = {}
         cache[subject_key] = properties
         for quad in stored_quads:
             if quad not in deleted:
@@ -461,7 +468,7 @@ def _predict_subject_properties(
     return cache
 
 
-def _said(subject: Term, graph: GraphName, match: Match) -> list[Quad] | None:
+def _read_subject_quads(subject: Term, graph: GraphName, match: QuadMatcher) -> list[Quad] | None:
     """Return all quads of a subject in a graph, or None if there are too many to read at once."""
     if isinstance(subject, _NON_SUBJECT_TYPES):
         return []
@@ -469,13 +476,15 @@ def _said(subject: Term, graph: GraphName, match: Match) -> list[Quad] | None:
     return quads if len(quads) <= _MAX_PREFETCHED_QUADS else None
 
 
-def _make_slot_projector(slots: tuple[int, ...]) -> Callable[[Slots], Row]:
+def _make_slot_projector(slots: tuple[int, ...]) -> Callable[[VariableSlots], Row]:
     if len(slots) > 1:
         return itemgetter(*slots)
     return lambda values: tuple([values[slot] for slot in slots])
 
 
-def _places(triple: tuple[Term | str, Term | str, Term | str], slots: dict[str, int]) -> Pattern:
+def _to_slot_pattern(
+    triple: tuple[Term | str, Term | str, Term | str], slots: dict[str, int]
+) -> _SlotPattern:
     subject, predicate, object_ = [
         _TermOrSlot(None, slots[position]) if isinstance(position, str) else _TermOrSlot(position, -1)
         for position in triple
@@ -483,10 +492,10 @@ def _places(triple: tuple[Term | str, Term | str, Term | str], slots: dict[str, 
     return subject, predicate, object_
 
 
-def _plan_join_starts(patterns: Sequence[Pattern]) -> list[tuple[Term | None, _JoinStart]]:
+def _plan_join_starts(patterns: Sequence[_SlotPattern]) -> list[tuple[Term | None, _JoinStart]]:
     """Plan a join that starts at each pattern, paired with the pattern's predicate or None if that is a variable."""
     starts: list[tuple[Term | None, _JoinStart]] = []
-    groups: dict[object, list[Pattern]] = {}
+    groups: dict[object, list[_SlotPattern]] = {}
     for index, pattern in enumerate(patterns):
         # A pattern with a variable predicate is not part of a star.
         groups.setdefault(index if pattern[1].term is None else pattern[0], []).append(pattern)
@@ -500,13 +509,15 @@ def _plan_join_starts(patterns: Sequence[Pattern]) -> list[tuple[Term | None, _J
             star_entries = [
                 (pattern[1].term, *pattern[2]) for pattern in star_patterns if pattern[1].term is not None
             ]
-            star = _SubjectStar(first_index, group[0][0], tuple(star_entries), _steps(ordered, group_indexes))
+            star = _SubjectStar(
+                first_index, group[0][0], tuple(star_entries), _plan_join_steps(ordered, group_indexes)
+            )
         for index in group_indexes:
             start_pattern = ordered[index]
             constants = tuple(
                 (position, part.term) for position, part in enumerate(start_pattern) if part.term is not None
             )
-            steps = _steps(ordered, range(index, index + 1))
+            steps = _plan_join_steps(ordered, range(index, index + 1))
             starts.append(
                 (
                     start_pattern[1].term,
@@ -517,7 +528,7 @@ def _plan_join_starts(patterns: Sequence[Pattern]) -> list[tuple[Term | None, _J
     return starts
 
 
-def _steps(patterns: Sequence[Pattern], start_indexes: range) -> tuple[_JoinStep, ...]:
+def _plan_join_steps(patterns: Sequence[_SlotPattern], start_indexes: range) -> tuple[_JoinStep, ...]:
     """Order the lookups that follow the patterns at `start_indexes`. Earlier patterns must skip changed quads."""
     bound_slots = {position.slot for index in start_indexes for position in patterns[index]}
     remaining = [index for index in range(len(patterns)) if index not in start_indexes]
@@ -556,7 +567,7 @@ def _steps(patterns: Sequence[Pattern], start_indexes: range) -> tuple[_JoinStep
 
 
 def _plan_bindings(
-    pattern: Pattern, bound_slots: set[int]
+    pattern: _SlotPattern, bound_slots: set[int]
 ) -> tuple[tuple[tuple[int, int], ...], tuple[tuple[int, int], ...]]:
     """Return the slots that a pattern binds with their positions, and the pairs of positions that must be equal."""
     positions_by_slot: dict[int, int] = {}
@@ -571,13 +582,13 @@ def _plan_bindings(
     return tuple(positions_by_slot.items()), tuple(equal_positions)
 
 
-def _selectivity_score(pattern: Pattern, bound_slots: set[int]) -> int:
+def _selectivity_score(pattern: _SlotPattern, bound_slots: set[int]) -> int:
     subject, predicate, object_ = [
-        Position.CONSTANT
+        TermBinding.CONSTANT
         if position.slot < 0
-        else Position.BOUND
+        else TermBinding.BOUND
         if position.slot in bound_slots
-        else Position.FREE
+        else TermBinding.FREE
         for position in pattern
     ]
     return pattern_score(subject, predicate, object_)

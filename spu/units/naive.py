@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections import Counter
 
-from triplewire.broker.model import Bindings, BindingsDelta, Dataset, QuadDelta, Query, Row
-from triplewire.spu.cases import ONLY_INSTANCE, Case
+from triplewire.broker.model import Bindings, BindingsDelta, DatasetView, QuadDelta, Query, Row
+from triplewire.spu.instances import ONLY_INSTANCE, TemplateInstance
 
-from .construct import StableConstruct
+from .construct_template import StableConstruct
 from .unit import Spu
 
 
@@ -21,7 +21,7 @@ class NaiveSpu(Spu):
     def __init__(self, query: Query, results: Bindings | None = None) -> None:
         """Create the SPU. Pass `results` to continue from results that subscribers already have."""
         self._query = query
-        self._stable_construct = StableConstruct.of(query)
+        self._stable_construct = StableConstruct.from_query(query)
         self._results = results
         self._result_bag: Counter[Row] | None = None  # cache of `_results.bag()`
 
@@ -30,13 +30,13 @@ class NaiveSpu(Spu):
         """The results of the latest evaluation, or None before the first."""
         return self._results
 
-    def first(self, dataset: Dataset) -> Bindings:
+    def current_results(self, dataset: DatasetView) -> Bindings:
         """Return the stored results, evaluating the query only once so that RAND() gives all subscribers the same rows."""
         if self._results is None:
             self._results = self._evaluate(dataset)
         return self._results
 
-    def after(self, delta: QuadDelta | None, dataset: Dataset) -> BindingsDelta:  # noqa: ARG002 - any delta needs a full evaluation
+    def reevaluate(self, delta: QuadDelta | None, dataset: DatasetView) -> BindingsDelta:  # noqa: ARG002 - any delta needs a full evaluation
         """Evaluate the query again, store the new results, and return how they differ from the previous ones."""
         old_results, new_results = self._results, self._evaluate(dataset)
         if old_results is not None and new_results.rows == old_results.rows:
@@ -45,19 +45,21 @@ class NaiveSpu(Spu):
         self._results, self._result_bag = new_results, new_results.bag()
         return BindingsDelta.between(new_results.vars, old_bag, self._result_bag)
 
-    def initial_results(self, query: Query, instance: Case, dataset: Dataset) -> Bindings:  # noqa: ARG002 - there is one instance
+    def initial_results(self, query: Query, instance: TemplateInstance, dataset: DatasetView) -> Bindings:  # noqa: ARG002 - there is one instance
         """Return the stored results for a new subscriber."""
-        return self.first(dataset)
+        return self.current_results(dataset)
 
-    def before(self, delta: QuadDelta | None, dataset: Dataset) -> None:
+    def before_write(self, delta: QuadDelta | None, dataset: DatasetView) -> None:
         """Do nothing, because the old results are stored."""
 
-    def after_write(self, delta: QuadDelta | None, dataset: Dataset) -> dict[Case, BindingsDelta]:
+    def after_write(
+        self, delta: QuadDelta | None, dataset: DatasetView
+    ) -> dict[TemplateInstance, BindingsDelta]:
         """Evaluate the query again, and return the change of its results if there is one."""
-        change = self.after(delta, dataset)
+        change = self.reevaluate(delta, dataset)
         return {ONLY_INSTANCE: change} if change else {}
 
-    def _evaluate(self, dataset: Dataset) -> Bindings:
+    def _evaluate(self, dataset: DatasetView) -> Bindings:
         if self._stable_construct is not None:
             return self._stable_construct.evaluate(dataset)
         return dataset.evaluate(self._query)

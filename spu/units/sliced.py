@@ -14,76 +14,82 @@ from typing import NamedTuple
 
 from pyoxigraph import Literal
 
-from triplewire.broker.model import Bindings, BindingsDelta, Dataset, QuadDelta, Query, QueryForm, Row
+from triplewire.broker.model import Bindings, BindingsDelta, DatasetView, QuadDelta, Query, QueryForm, Row
 from triplewire.broker.sparql.parser import Parsed
 from triplewire.broker.sparql.tree import Select, SortKey, Variable
-from triplewire.spu.analysis.analysis import Analysis
-from triplewire.spu.cases import Case
+from triplewire.spu.analysis.analysis import QueryAnalysis
+from triplewire.spu.instances import TemplateInstance
 
-from .best import KEPT, Best, Unknown, kind_of
-from .shaped import ShapedSpu, picker
-from .unit import Changes, Strategy
+from .template import TemplateSpu, make_projector
+from .top_values import RESERVE_SIZE, NeedsEvaluation, TopValues, kind_expression
+from .unit import EvaluationStrategy, RowFinder
 
 
-class Slice(NamedTuple):
+class OrderedLimit(NamedTuple):
     """The solution modifiers `ORDER BY` one variable and `LIMIT`."""
 
     variable: str
-    greatest: bool
+    is_descending: bool
     limit: int
 
 
-def without_slice(parsed: Parsed[Select]) -> tuple[str, Slice] | None:
+def split_ordered_limit(parsed: Parsed[Select]) -> tuple[str, OrderedLimit] | None:
     """Split a query into its text without modifiers and its modifiers, if those are ORDER BY one variable and LIMIT."""
     select = parsed.root
     if (
         select.limit is None
         or select.offset is not None
-        or select.grouped
+        or select.has_group_by
         or select.having
-        or select.values_after
+        or select.has_trailing_values
     ):
         return None
     match select.order:
         case [SortKey(Variable(name), descending)]:
-            return parsed.text[: select.where_end], Slice(name, descending, int(select.limit.text))
+            return parsed.text[: select.where_end], OrderedLimit(name, descending, int(select.limit.text))
     return None
 
 
 class SlicedState(NamedTuple):
     """The results of a query at one time, and its top rows, which are None if their values have different kinds."""
 
-    answer: Bindings
-    best: Best[Row] | None
+    results: Bindings
+    top_rows: TopValues[Row] | None
 
 
-class SlicedSpu(ShapedSpu):
+class SlicedSpu(TemplateSpu):
     """SPU that incrementally maintains the results of one query with ORDER BY and LIMIT."""
 
-    keeps_answers = True
+    keeps_results = True
 
-    def __init__(self, query: Query, ordered_limit: Slice, unlimited: Analysis, row_finder: Changes) -> None:
+    def __init__(
+        self, query: Query, ordered_limit: OrderedLimit, unlimited: QueryAnalysis, row_finder: RowFinder
+    ) -> None:
         """Create the SPU. `unlimited` is the query without modifiers but with the sort column, which `row_finder` watches."""
         super().__init__(row_finder, (), QueryForm.SELECT)
-        self.strategy = Strategy.SLICED
+        self.strategy = EvaluationStrategy.SLICED
         self._query = query
         self._ordered_limit = ordered_limit
-        order = f"{'DESC' if ordered_limit.greatest else 'ASC'}(?{ordered_limit.variable})"
-        top_rows_text = f"{unlimited.query.sparql} ORDER BY {order} LIMIT {ordered_limit.limit + KEPT}"
-        self._asked = replace(unlimited.query, sparql=top_rows_text)
-        kind = kind_of(ordered_limit.variable)
-        self._value_kinds_query = unlimited.regrouped(f"(MIN({kind}) AS ?least) (MAX({kind}) AS ?greatest)")
-        self._answer: Bindings | None = None
-        self._top_rows: Best[Row] | None = None
+        order = f"{'DESC' if ordered_limit.is_descending else 'ASC'}(?{ordered_limit.variable})"
+        top_rows_text = (
+            f"{unlimited.query.sparql} ORDER BY {order} LIMIT {ordered_limit.limit + RESERVE_SIZE}"
+        )
+        self._top_rows_query = replace(unlimited.query, sparql=top_rows_text)
+        kind = kind_expression(ordered_limit.variable)
+        self._value_kinds_query = unlimited.with_projection(
+            f"(MIN({kind}) AS ?least) (MAX({kind}) AS ?greatest)"
+        )
+        self._results: Bindings | None = None
+        self._top_rows: TopValues[Row] | None = None
         self._deferred_changes: Counter[Row] = Counter()
 
-    def load(self, query: Query, instance: Case, dataset: Dataset) -> SlicedState:
+    def load(self, query: Query, instance: TemplateInstance, dataset: DatasetView) -> SlicedState:
         """Evaluate the query and the reserve of rows that follow its results, unless the SPU already has them."""
-        if self._answer is not None:
-            return SlicedState(self._answer, None)
+        if self._results is not None:
+            return SlicedState(self._results, None)
         results = dataset.evaluate(query)
-        top_rows: Best[Row] = Best(greatest=self._ordered_limit.greatest)
-        candidates = dataset.evaluate(self._asked)
+        top_rows: TopValues[Row] = TopValues(greatest=self._ordered_limit.is_descending)
+        candidates = dataset.evaluate(self._top_rows_query)
         if candidates.rows:
             ((least, greatest),) = dataset.evaluate(self._value_kinds_query).rows
             if not isinstance(least, Literal) or least != greatest:
@@ -91,67 +97,77 @@ class SlicedSpu(ShapedSpu):
             column_indexes = {name: index for index, name in enumerate(candidates.vars)}
             sort_index, project = (
                 column_indexes[self._ordered_limit.variable],
-                picker(instance.columns, column_indexes),
+                make_projector(instance.columns, column_indexes),
             )
-            has_all_rows = len(candidates.rows) < self._ordered_limit.limit + KEPT
+            has_all_rows = len(candidates.rows) < self._ordered_limit.limit + RESERVE_SIZE
             try:
                 cutoff = None if has_all_rows else candidates.rows[-1][sort_index]
-                top_rows = Best(greatest=self._ordered_limit.greatest, kind=least.value, floor=cutoff)
+                top_rows = TopValues(
+                    greatest=self._ordered_limit.is_descending, kind=least.value, cutoff=cutoff
+                )
                 for row in candidates.rows:
-                    top_rows.change(row[sort_index], project(row), 1)
-            except Unknown:
+                    top_rows.update_count(row[sort_index], project(row), 1)
+            except NeedsEvaluation:
                 return SlicedState(results, None)
         return SlicedState(results, top_rows)
 
-    def take(self, instance: Case, state: SlicedState, dataset: Dataset) -> Bindings:
+    def install(self, instance: TemplateInstance, state: SlicedState, dataset: DatasetView) -> Bindings:
         """Adopt the loaded rows, apply the changes since they were loaded, and return the current results."""
-        if self._answer is None:
-            self._answer, self._top_rows = state
+        if self._results is None:
+            self._results, self._top_rows = state
             deferred_changes, self._deferred_changes = self._deferred_changes, Counter()
             if deferred_changes:
-                self._answer = self._now(instance, deferred_changes, dataset)
-        return self._answer
+                self._results = self._apply_row_changes(instance, deferred_changes, dataset)
+        return self._results
 
-    def after_write(self, delta: QuadDelta | None, dataset: Dataset) -> dict[Case, BindingsDelta]:
+    def after_write(
+        self, delta: QuadDelta | None, dataset: DatasetView
+    ) -> dict[TemplateInstance, BindingsDelta]:
         """Update the top rows with the changed rows, and return the change of the results."""
-        row_changes, removed = self.way.after(delta, dataset)
+        row_changes, removed = self.row_finder.after_write(delta, dataset)
         row_changes.subtract(removed)
-        if self._answer is None:
+        if self._results is None:
             self._deferred_changes.update(row_changes)
             return {}
         if not any(row_changes.values()):  # also covers a row finder that does not know its columns yet
             return {}
         changes = {}
-        for instance in self._cases.of((), {}):  # there is at most one
-            old_results, self._answer = self._answer, self._now(instance, row_changes, dataset)
-            change = BindingsDelta.between(old_results.vars, old_results.bag(), self._answer.bag())
+        for instance in self._instances.match_row((), {}):  # there is at most one
+            old_results, self._results = (
+                self._results,
+                self._apply_row_changes(instance, row_changes, dataset),
+            )
+            change = BindingsDelta.between(old_results.vars, old_results.bag(), self._results.bag())
             if change:
                 changes[instance] = change
         return changes
 
-    def describe(self, analysis: Analysis) -> str:
+    def describe(self, analysis: QueryAnalysis) -> str:
         """Describe how the top rows are kept up to date."""
         return f"the top rows are updated from the changed rows: {super().describe(analysis)}"
 
-    def _now(self, instance: Case, row_changes: Counter[Row], dataset: Dataset) -> Bindings:
+    def _apply_row_changes(
+        self, instance: TemplateInstance, row_changes: Counter[Row], dataset: DatasetView
+    ) -> Bindings:
         """Return the results after these changes of row counts, querying the store if the reserve does not suffice."""
-        current_rows = frozenset(() if self._answer is None else self._answer.rows)
+        current_rows = frozenset(() if self._results is None else self._results.rows)
         if self._top_rows is not None:
-            column_indexes = self.way.places
+            column_indexes = self.row_finder.column_indexes
             sort_index, project = (
                 column_indexes[self._ordered_limit.variable],
-                picker(instance.columns, column_indexes),
+                make_projector(instance.columns, column_indexes),
             )
             try:
                 # Apply additions first, so that no value temporarily appears to be the last one.
                 for row, count in sorted(row_changes.items(), key=itemgetter(1), reverse=True):
                     if count:
-                        self._top_rows.change(row[sort_index], project(row), count)
+                        self._top_rows.update_count(row[sort_index], project(row), count)
                 return Bindings(
-                    instance.names, tuple(self._top_rows.first(self._ordered_limit.limit, current_rows))
+                    instance.column_names,
+                    tuple(self._top_rows.best_items(self._ordered_limit.limit, current_rows)),
                 )
-            except Unknown:
+            except NeedsEvaluation:
                 pass
-        self._answer = None
+        self._results = None
         results, self._top_rows = self.load(self._query, instance, dataset)
         return results

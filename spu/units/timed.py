@@ -13,55 +13,58 @@ from collections.abc import Collection, Mapping
 
 from pyoxigraph import Literal, QuerySolutions, Store
 
-from triplewire.broker.model import Dataset, QuadDelta, Row, Term
+from triplewire.broker.model import DatasetView, QuadDelta, Row, Term
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query
-from triplewire.spu.analysis.clock import Compared
-from triplewire.spu.moments import exactly
-from triplewire.spu.numbers import OPERATORS
+from triplewire.spu.analysis.clock import NowComparison
+from triplewire.spu.deadlines import parse_exact_timestamp
+from triplewire.spu.numbers import COMPARISON_OPERATORS
 
-from .joined import JoinedRows
-from .keyed import KeyedRows
-from .unit import Strategy
+from .joined import JoinRowFinder
+from .keyed import KeyedRowFinder
+from .unit import EvaluationStrategy
 
 _EMPTY_STORE = Store()
 
 
-class TimedRows:
+class TimedRowFinder:
     """Row finder that joins a basic graph pattern and filters the rows by comparisons with NOW()."""
 
-    strategy = Strategy.JOINED
+    strategy = EvaluationStrategy.JOINED
 
     def __init__(
-        self, join_finder: JoinedRows, fallback_finder: KeyedRows, conditions: tuple[Compared, ...]
+        self,
+        join_finder: JoinRowFinder,
+        fallback_finder: KeyedRowFinder,
+        conditions: tuple[NowComparison, ...],
     ) -> None:
         """Create the finder. `fallback_finder` evaluates the whole query if a delta is unknown."""
         self._join_finder = join_finder
         self._fallback_finder = fallback_finder
         self._conditions = conditions
         self._time_before_ns = 0
-        self.places: Mapping[str, int] = join_finder.places
-        self.words = join_finder.words
+        self.column_indexes: Mapping[str, int] = join_finder.column_indexes
+        self.description = join_finder.description
 
-    def before(self, delta: QuadDelta | None, dataset: Dataset) -> None:
+    def before_write(self, delta: QuadDelta | None, dataset: DatasetView) -> None:
         """Remember the current time, and let the underlying finder read the dataset before the write."""
-        self._time_before_ns = dataset.now
-        (self._fallback_finder if delta is None else self._join_finder).before(delta, dataset)
+        self._time_before_ns = dataset.now_ns
+        (self._fallback_finder if delta is None else self._join_finder).before_write(delta, dataset)
 
-    def after(self, delta: QuadDelta | None, dataset: Dataset) -> tuple[Counter[Row], Counter[Row]]:
+    def after_write(self, delta: QuadDelta | None, dataset: DatasetView) -> tuple[Counter[Row], Counter[Row]]:
         """Return the added and removed rows that satisfy the conditions, after a write or after time has passed."""
         if delta is None:
-            changes = self._fallback_finder.after(delta, dataset)
-            self.places = self._fallback_finder.places
+            changes = self._fallback_finder.after_write(delta, dataset)
+            self.column_indexes = self._fallback_finder.column_indexes
             return changes
-        self.places = self._join_finder.places
-        if dataset.now == self._time_before_ns:
-            added, removed = self._join_finder.after(delta, dataset)
-            return self._filter_rows(added, dataset.now), self._filter_rows(removed, dataset.now)
+        self.column_indexes = self._join_finder.column_indexes
+        if dataset.now_ns == self._time_before_ns:
+            added, removed = self._join_finder.after_write(delta, dataset)
+            return self._filter_rows(added, dataset.now_ns), self._filter_rows(removed, dataset.now_ns)
         # Nothing was written. Time has passed, and the timestamps of these quads are due.
-        rows = self._join_finder.having(delta.inserted, dataset)
+        rows = self._join_finder.solutions_using(delta.inserted, dataset)
         old_rows, new_rows = (
-            self._filter_rows(rows, time_ns) for time_ns in (self._time_before_ns, dataset.now)
+            self._filter_rows(rows, time_ns) for time_ns in (self._time_before_ns, dataset.now_ns)
         )
         return new_rows - old_rows, old_rows - new_rows
 
@@ -69,19 +72,19 @@ class TimedRows:
         for condition in self._conditions:
             if not rows:
                 break
-            index = self._join_finder.places[condition.variable]
+            index = self._join_finder.column_indexes[condition.variable]
             accepted_terms = _filter_terms({row[index] for row in rows}, condition, now_ns)
             rows = Counter({row: count for row, count in rows.items() if row[index] in accepted_terms})
         return rows
 
 
-def _filter_terms(terms: Collection[Term | None], condition: Compared, now_ns: int) -> set[Term | None]:
+def _filter_terms(terms: Collection[Term | None], condition: NowComparison, now_ns: int) -> set[Term | None]:
     """Return the terms that satisfy a comparison with NOW() at the time `now_ns`."""
-    compare, threshold_ns = OPERATORS[condition.operator], now_ns - condition.after
+    compare, threshold_ns = COMPARISON_OPERATORS[condition.operator], now_ns - condition.offset_ns
     accepted: set[Term | None] = set()
     inexact_terms: list[Term] = []
     for term in terms:
-        timestamp_ns = exactly(term)
+        timestamp_ns = parse_exact_timestamp(term)
         if timestamp_ns is not None:
             if compare(timestamp_ns, threshold_ns):
                 accepted.add(term)
@@ -92,7 +95,7 @@ def _filter_terms(terms: Collection[Term | None], condition: Compared, now_ns: i
     )
 
 
-def _filter_terms_in_oxigraph(terms: list[Term], condition: Compared, now_ns: int) -> set[Term | None]:
+def _filter_terms_in_oxigraph(terms: list[Term], condition: NowComparison, now_ns: int) -> set[Term | None]:
     """Let Oxigraph select the terms that satisfy a comparison. It returns their indexes, as it may normalize a term."""
     name = condition.variable
     values = " ".join(f"({index} {term})" for index, term in enumerate(terms))

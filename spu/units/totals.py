@@ -15,18 +15,26 @@ from typing import TypeAlias
 from pyoxigraph import Literal
 
 from triplewire.broker.model import Row, Term
-from triplewire.spu.analysis.rewriting import Aggregate
+from triplewire.spu.analysis.rewriting import AggregateColumn
 
-from .best import DECIMAL, ONE, SAFE, Best, Unknown, exact, kind_of
+from .top_values import (
+    DECIMAL_SCALE,
+    MAX_SAFE_SCALED,
+    XSD_DECIMAL,
+    NeedsEvaluation,
+    TopValues,
+    kind_expression,
+    to_scaled_integer,
+)
 
-ExtremeValues: TypeAlias = Best[Term]
+ExtremeValues: TypeAlias = TopValues[Term]
 
-_SUM_FUNCTIONS, EXTREMES = frozenset({"SUM", "AVG"}), frozenset({"MIN", "MAX"})
+_SUM_FUNCTIONS, _EXTREME_FUNCTIONS = frozenset({"SUM", "AVG"}), frozenset({"MIN", "MAX"})
 _MAX_INT128 = 2**127 - 1
 _TOTALS_COLUMN_PREFIX = "size_of_group"
 
 
-class Totals:
+class RunningTotals:
     """The count, sum and extremes of one variable's values in one group.
 
     An attribute is None if the query does not need it, or if it cannot be maintained exactly.
@@ -39,74 +47,78 @@ class Totals:
         self.bound_count = 0
         self.decimal_count = 0
         self.scaled_sum = 0 if functions & _SUM_FUNCTIONS else None
-        self.least: ExtremeValues | None = Best(greatest=False) if "MIN" in functions else None
-        self.greatest: ExtremeValues | None = Best(greatest=True) if "MAX" in functions else None
+        self.least: ExtremeValues | None = TopValues(greatest=False) if "MIN" in functions else None
+        self.greatest: ExtremeValues | None = TopValues(greatest=True) if "MAX" in functions else None
 
     @classmethod
-    def measured(cls, functions: frozenset[str], column_values: Sequence[Term | None]) -> Totals:
+    def from_columns(cls, functions: frozenset[str], column_values: Sequence[Term | None]) -> RunningTotals:
         """Create totals from the values that the store returned for `totals_expressions`."""
         totals = cls(functions)
         values = iter(column_values)
         totals.bound_count = _parse_count(next(values))
         if functions & _SUM_FUNCTIONS:
             totals.scaled_sum, totals.decimal_count = _parse_sum(next(values)), _parse_count(next(values))
-        if functions & EXTREMES and totals.bound_count:
+        if functions & _EXTREME_FUNCTIONS and totals.bound_count:
             min_kind, max_kind, least, greatest = values
             kind = min_kind.value if isinstance(min_kind, Literal) and min_kind == max_kind else None
             totals.least = _load_extreme(kind, least, greatest=False)
             totals.greatest = _load_extreme(kind, greatest, greatest=True)
         return totals
 
-    def change(self, term: Term | None, count: int) -> None:
+    def update_count(self, term: Term | None, count: int) -> None:
         """Add `count` solutions with the value `term`, or remove them if `count` is negative."""
         if term is None:
             return
         self.bound_count += count
         if self.scaled_sum is not None:
             try:
-                self.scaled_sum += count * exact(term)
-            except Unknown:
+                self.scaled_sum += count * to_scaled_integer(term)
+            except NeedsEvaluation:
                 self.scaled_sum = None
             else:
-                self.decimal_count += count * (term.datatype == DECIMAL)  # type: ignore[union-attr]  # a number is a literal
-        self.least = _changed(self.least, term, count)
-        self.greatest = _changed(self.greatest, term, count)
+                self.decimal_count += count * (term.datatype == XSD_DECIMAL)  # type: ignore[union-attr]  # a number is a literal
+        self.least = _update_extreme(self.least, term, count)
+        self.greatest = _update_extreme(self.greatest, term, count)
 
-    def result(self, function: str, group_size: int) -> Term | None:
+    def compute_aggregate(self, function: str, group_size: int) -> Term | None:
         """Return an aggregate's value for a group of `group_size` solutions, or None if unbound. Raises NeedsEvaluation."""
         if function == "COUNT":
             return Literal(self.bound_count)
         if self.bound_count < group_size:
             return None  # aggregating an unbound value is an error
-        if function in EXTREMES:
+        if function in _EXTREME_FUNCTIONS:
             extreme = self.least if function == "MIN" else self.greatest
             if extreme is None:
-                raise Unknown
-            return next(iter(extreme.first(1)), None)
-        if self.scaled_sum is None or abs(self.scaled_sum) > SAFE:
-            raise Unknown
+                raise NeedsEvaluation
+            return next(iter(extreme.best_items(1)), None)
+        if self.scaled_sum is None or abs(self.scaled_sum) > MAX_SAFE_SCALED:
+            raise NeedsEvaluation
         if not self.bound_count:
             return Literal(0)
         if function == "AVG":
             return _scaled_to_literal(divide_scaled(self.scaled_sum, self.bound_count))
-        return _scaled_to_literal(self.scaled_sum) if self.decimal_count else Literal(self.scaled_sum // ONE)
+        return (
+            _scaled_to_literal(self.scaled_sum)
+            if self.decimal_count
+            else Literal(self.scaled_sum // DECIMAL_SCALE)
+        )
 
 
-def measuring(functions: frozenset[str], name: str) -> list[str]:
+def totals_expressions(functions: frozenset[str], name: str) -> list[str]:
     """Return the SPARQL expressions whose values `RunningTotals.from_columns` needs for a variable."""
     expressions = [f"COUNT(?{name})"]
     if functions & _SUM_FUNCTIONS:
         expressions.append(f"SUM(COALESCE(?{name}, 0))")
-        expressions.append(f"SUM(IF(COALESCE(DATATYPE(?{name}) = {DECIMAL}, false), 1, 0))")
-    if functions & EXTREMES:
-        kind = kind_of(name)
+        expressions.append(f"SUM(IF(COALESCE(DATATYPE(?{name}) = {XSD_DECIMAL}, false), 1, 0))")
+    if functions & _EXTREME_FUNCTIONS:
+        kind = kind_expression(name)
         expressions += [f"MIN({kind})", f"MAX({kind})", f"MIN(?{name})", f"MAX(?{name})"]
     return expressions
 
 
 def divide_scaled(total: int, count: int) -> int:
     """Divide a scaled decimal by an integer as Oxigraph does: with as many digits as fit into 128 bits, truncating."""
-    dividend, divisor, shift = abs(total), count * ONE, -18
+    dividend, divisor, shift = abs(total), count * DECIMAL_SCALE, -18
     while dividend and dividend * 10 <= _MAX_INT128:
         dividend *= 10
         shift += 1
@@ -118,10 +130,10 @@ def divide_scaled(total: int, count: int) -> int:
 
 
 def _scaled_to_literal(value: int) -> Literal:
-    integer_part, fraction = divmod(abs(value), ONE)
+    integer_part, fraction = divmod(abs(value), DECIMAL_SCALE)
     digits = f"{fraction:018}".rstrip("0")
     text = f"{integer_part}.{digits}" if digits else str(integer_part)
-    return Literal(f"-{text}" if value < 0 else text, datatype=DECIMAL)
+    return Literal(f"-{text}" if value < 0 else text, datatype=XSD_DECIMAL)
 
 
 def _parse_count(term: Term | None) -> int:
@@ -131,8 +143,8 @@ def _parse_count(term: Term | None) -> int:
 
 def _parse_sum(term: Term | None) -> int | None:
     try:
-        return exact(term)
-    except Unknown:
+        return to_scaled_integer(term)
+    except NeedsEvaluation:
         return None
 
 
@@ -140,55 +152,58 @@ def _load_extreme(kind: str | None, term: Term | None, *, greatest: bool) -> Ext
     try:
         if kind is None or term is None:
             return None
-        extreme: ExtremeValues = Best(greatest=greatest, kind=kind, floor=term)
-        extreme.change(term, term, 1)
-    except Unknown:
+        extreme: ExtremeValues = TopValues(greatest=greatest, kind=kind, cutoff=term)
+        extreme.update_count(term, term, 1)
+    except NeedsEvaluation:
         return None
     return extreme
 
 
-def _changed(extreme: ExtremeValues | None, term: Term, count: int) -> ExtremeValues | None:
+def _update_extreme(extreme: ExtremeValues | None, term: Term, count: int) -> ExtremeValues | None:
     if extreme is not None:
         try:
-            extreme.change(term, term, count)
-        except Unknown:
+            extreme.update_count(term, term, count)
+        except NeedsEvaluation:
             return None
     return extreme
 
 
 @dataclass(slots=True, eq=False)
-class Group:
+class StoredGroup:
     """The result rows of a group as subscribers have them, and its size and totals once those have been loaded."""
 
     rows: tuple[Row, ...] = ()
     size: int | None = None
-    totals: tuple[Totals, ...] = ()
+    totals: tuple[RunningTotals, ...] = ()
 
 
-class Measures:
+class AggregatePlan:
     """The running totals that a query's aggregates need, and the columns through which the store provides them."""
 
-    def __init__(self, aggregates: tuple[Aggregate, ...]) -> None:
+    def __init__(self, aggregates: tuple[AggregateColumn, ...]) -> None:
         self.aggregates = aggregates
-        self.variables = tuple(dict.fromkeys(aggregate.of for aggregate in aggregates if aggregate.of != "*"))
+        self.variables = tuple(
+            dict.fromkeys(aggregate.argument for aggregate in aggregates if aggregate.argument != "*")
+        )
         self._functions_by_variable = [
-            frozenset(aggregate.function for aggregate in aggregates if aggregate.of == name)
+            frozenset(aggregate.function for aggregate in aggregates if aggregate.argument == name)
             for name in self.variables
         ]
-        self._places = [
-            self.variables.index(aggregate.of) if aggregate.of != "*" else -1 for aggregate in aggregates
+        self._variable_indexes = [
+            self.variables.index(aggregate.argument) if aggregate.argument != "*" else -1
+            for aggregate in aggregates
         ]
 
-    def columns(self, keys: Iterable[str]) -> str:
+    def build_projection(self, keys: Iterable[str]) -> str:
         """Return a SELECT clause with the keys, the query's aggregates, the group size and the totals."""
         aggregate_columns = [
-            f"({aggregate.function}({aggregate.of if aggregate.of == '*' else f'?{aggregate.of}'}) AS ?{aggregate.column})"
+            f"({aggregate.function}({aggregate.argument if aggregate.argument == '*' else f'?{aggregate.argument}'}) AS ?{aggregate.column})"
             for aggregate in self.aggregates
         ]
         expressions = [
             text
             for name, functions in zip(self.variables, self._functions_by_variable, strict=True)
-            for text in measuring(functions, name)
+            for text in totals_expressions(functions, name)
         ]
         totals_columns = [
             f"({text} AS ?{_TOTALS_COLUMN_PREFIX}_{index})"
@@ -196,29 +211,29 @@ class Measures:
         ]
         return " ".join([*(f"?{key}" for key in keys), *aggregate_columns, *totals_columns])
 
-    def group(self, rows: tuple[Row, ...], totals_values: Row) -> Group:
+    def load_group(self, rows: tuple[Row, ...], totals_values: Row) -> StoredGroup:
         """Create a group from its result rows and the values of the columns that follow the query's aggregates."""
         size, *remaining = totals_values
         totals = []
         for functions in self._functions_by_variable:
-            width = len(measuring(functions, ""))
-            totals.append(Totals.measured(functions, remaining[:width]))
+            width = len(totals_expressions(functions, ""))
+            totals.append(RunningTotals.from_columns(functions, remaining[:width]))
             remaining = remaining[width:]
-        return Group(rows, _parse_count(size), tuple(totals))
+        return StoredGroup(rows, _parse_count(size), tuple(totals))
 
-    def nothing(self) -> Group:
+    def empty_group(self) -> StoredGroup:
         """Create a group without solutions."""
-        return Group((), 0, tuple(map(Totals, self._functions_by_variable)))
+        return StoredGroup((), 0, tuple(map(RunningTotals, self._functions_by_variable)))
 
-    def results(self, group: Group) -> tuple[Term | None, ...]:
+    def compute_aggregates(self, group: StoredGroup) -> tuple[Term | None, ...]:
         """Return the values of the query's aggregate columns for a group. Raises NeedsEvaluation."""
         if group.size is None:
-            raise Unknown
+            raise NeedsEvaluation
         return tuple(
             [
                 Literal(group.size)
                 if index < 0
-                else group.totals[index].result(aggregate.function, group.size)
-                for aggregate, index in zip(self.aggregates, self._places, strict=True)
+                else group.totals[index].compute_aggregate(aggregate.function, group.size)
+                for aggregate, index in zip(self.aggregates, self._variable_indexes, strict=True)
             ]
         )

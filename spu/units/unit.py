@@ -18,12 +18,12 @@ from collections.abc import Mapping
 from enum import Enum
 from typing import Any, Protocol
 
-from triplewire.broker.model import Bindings, BindingsDelta, Dataset, QuadDelta, Query, Row
-from triplewire.spu.analysis.analysis import Analysis
-from triplewire.spu.cases import ONLY_INSTANCE, Case
+from triplewire.broker.model import Bindings, BindingsDelta, DatasetView, QuadDelta, Query, Row
+from triplewire.spu.analysis.analysis import QueryAnalysis
+from triplewire.spu.instances import ONLY_INSTANCE, TemplateInstance
 
 
-class Strategy(Enum):
+class EvaluationStrategy(Enum):
     """The ways of keeping results up to date, as `choice.py` describes them. The values are labels in metrics."""
 
     JOINED = "joined"
@@ -47,30 +47,32 @@ class Spu(ABC):
         keeps_results: Whether `install` returns the current results, and not those of the dataset that `load` read.
     """
 
-    strategy = Strategy.FULL
-    can_begin = False
-    keeps_answers = False
+    strategy = EvaluationStrategy.FULL
+    can_load_in_background = False
+    keeps_results = False
 
     # --- writes -------------------------------------------------------------------------------------------------
 
     @abstractmethod
-    def before(self, delta: QuadDelta | None, dataset: Dataset) -> None:
+    def before_write(self, delta: QuadDelta | None, dataset: DatasetView) -> None:
         """Read the dataset before `delta` is written. The delta is None if it is unknown.
 
         If the write fails, `after_write` is not called, and the next call of this method starts afresh.
         """
 
     @abstractmethod
-    def after_write(self, delta: QuadDelta | None, dataset: Dataset) -> Mapping[Case, BindingsDelta]:
+    def after_write(
+        self, delta: QuadDelta | None, dataset: DatasetView
+    ) -> Mapping[TemplateInstance, BindingsDelta]:
         """Return the change of each instance whose results the write has changed. After an error the SPU is unusable."""
 
     # --- initial results ----------------------------------------------------------------------------------------
 
-    def initial_results(self, query: Query, instance: Case, dataset: Dataset) -> Bindings:
+    def initial_results(self, query: Query, instance: TemplateInstance, dataset: DatasetView) -> Bindings:
         """Return the current results of an instance for a new subscriber, in the query's order."""
-        return self.take(instance, self.load(query, instance, dataset), dataset)
+        return self.install(instance, self.load(query, instance, dataset), dataset)
 
-    def load(self, query: Query, instance: Case, dataset: Dataset) -> Any:
+    def load(self, query: Query, instance: TemplateInstance, dataset: DatasetView) -> Any:
         """Read the state that the SPU needs for an instance, on any thread, and return it for `install`.
 
         If `dataset` is a snapshot, the instance must have been added when the snapshot was taken.
@@ -78,7 +80,7 @@ class Spu(ABC):
         del instance
         return dataset.evaluate(query)
 
-    def take(self, instance: Case, state: Any, dataset: Dataset) -> Bindings:
+    def install(self, instance: TemplateInstance, state: Any, dataset: DatasetView) -> Bindings:
         """Adopt the state that `load` returned, and return the instance's results."""
         del instance, dataset
         assert isinstance(state, Bindings)
@@ -91,42 +93,42 @@ class Spu(ABC):
 
     # --- template instances -------------------------------------------------------------------------------------
 
-    def case_of(self, analysis: Analysis, *, shared: bool) -> Case:
+    def instance_for(self, analysis: QueryAnalysis, *, shared: bool) -> TemplateInstance:
         """Return the instance that represents an analyzed query. `shared` is true if the SPU serves a query template."""
         del analysis, shared
         return ONLY_INSTANCE
 
-    def join(self, instance: Case) -> None:  # noqa: B027 - an SPU for a single query has nothing to do
+    def add_instance(self, instance: TemplateInstance) -> None:  # noqa: B027 - an SPU for a single query has nothing to do
         """Start computing changes for an instance, which has got its first subscription."""
 
-    def leave(self, instance: Case) -> None:  # noqa: B027 - an SPU for a single query has nothing to do
+    def remove_instance(self, instance: TemplateInstance) -> None:  # noqa: B027 - an SPU for a single query has nothing to do
         """Stop computing changes for an instance, whose last subscription has ended."""
 
-    def describe(self, analysis: Analysis) -> str:
+    def describe(self, analysis: QueryAnalysis) -> str:
         """Describe in one line how the SPU evaluates the analyzed query, for `/explain`."""
         return analysis.describe_full_evaluation()
 
 
-class Changes(Protocol):
+class RowFinder(Protocol):
     """Finder of the rows that a write adds to and removes from a query's results, without storing the results.
 
     `before_write` and `after_write` are called like those of an `Spu`, and raise the same errors.
     """
 
     @property
-    def places(self) -> Mapping[str, int]:
+    def column_indexes(self) -> Mapping[str, int]:
         """The index of each variable in a row. A change of the columns replaces the mapping with a new object."""
 
     @property
-    def strategy(self) -> Strategy:
+    def strategy(self) -> EvaluationStrategy:
         """The way in which the rows are found."""
 
     @property
-    def words(self) -> str:
+    def description(self) -> str:
         """A description of how the rows are found, for `/explain`."""
 
-    def before(self, delta: QuadDelta | None, dataset: Dataset) -> None:
+    def before_write(self, delta: QuadDelta | None, dataset: DatasetView) -> None:
         """Read the dataset before `delta` is written. The delta is None if it is unknown."""
 
-    def after(self, delta: QuadDelta | None, dataset: Dataset) -> tuple[Counter[Row], Counter[Row]]:
+    def after_write(self, delta: QuadDelta | None, dataset: DatasetView) -> tuple[Counter[Row], Counter[Row]]:
         """Return the rows that the write added and the rows that it removed. A row in both bags cancels out."""

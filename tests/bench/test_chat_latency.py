@@ -17,20 +17,20 @@ import pytest
 import websockets
 from pyoxigraph import NamedNode
 from support.applications import chat_profile
-from support.benchmarks import Table, quantile
+from support.benchmarks import BenchmarkTable, quantile
 from support.following import journal
 from support.running import RunningBroker
 from support.sparql import Sparql
 
-from triplewire.conf.chat.client import Client
-from triplewire.conf.chat.messages import Listener
+from triplewire.conf.chat.client import ChatClient
+from triplewire.conf.chat.messages import ChatListener
 
 MESSAGES = int(os.environ.get("TRIPLEWIRE_MESSAGES", "1000"))
 WARM_UP = 20
 ALICE, BOB = (NamedNode(f"http://example.org/chat/user/{name}") for name in ("alice", "bob"))
 
 
-class TimingListener(Listener):
+class TimingListener(ChatListener):
     """Chat listener that records when a message arrives and when it is removed from the store."""
 
     def __init__(self):
@@ -43,7 +43,7 @@ class TimingListener(Listener):
         self.received_at = time.perf_counter()
         self.texts.append(message.text)
 
-    def on_known(self, _):
+    def on_receipt_seen(self, _):
         self.removed.set()
 
     def on_error(self, error):
@@ -54,11 +54,11 @@ async def by_chat(broker):
     """Return the seconds from sending each message to its delivery, and to its removal from the store."""
     profile, listener = chat_profile(broker), TimingListener()
     delivery_times, completion_times = [], []
-    async with Client(profile, "alice") as alice, Client(profile, "bob", listener) as bob:
+    async with ChatClient(profile, "alice") as alice, ChatClient(profile, "bob", listener) as bob:
         for number in range(MESSAGES + WARM_UP):
             listener.removed.clear()
             started_at = time.perf_counter()
-            await alice.say(bob.user, f"message {number}")
+            await alice.send_message(bob.user, f"message {number}")
             await asyncio.wait_for(listener.removed.wait(), 10)
             completion_times.append(time.perf_counter() - started_at)
             delivery_times.append(listener.received_at - started_at)
@@ -118,7 +118,7 @@ async def by_sockets(broker):
 
 @pytest.fixture(scope="module")
 def table():
-    results = Table(
+    results = BenchmarkTable(
         f"the chat, {MESSAGES:,} messages one after the other; ms from sending",
         *("clients", "store", "p50 until received", "p99", "p50 until all is done", "p99"),
     )

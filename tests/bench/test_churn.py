@@ -66,7 +66,7 @@ def test_replacement_cost_over_time(mode, tmp_path):
     def run_maintenance() -> None:
         while not stop.wait(0.25):
             store.sync()
-            store.keep()
+            store.maintain()
 
     maintainer = threading.Thread(target=run_maintenance)
     maintainer.start()
@@ -74,7 +74,7 @@ def test_replacement_cost_over_time(mode, tmp_path):
     sizes: list[float] = []
     for number in range(REPLACEMENTS):
         started_at = time.perf_counter()
-        with dataset.quiet:
+        with dataset.store_lock:
             store.apply(Update(replacement(number)))
         durations.append(time.perf_counter() - started_at)
         if number % (REPLACEMENTS // 10) == REPLACEMENTS // 10 - 1:
@@ -89,7 +89,7 @@ def test_replacement_cost_over_time(mode, tmp_path):
     print(
         f"\n{mode}: {REPLACEMENTS} replacements in {sum(durations):.0f} s, median of the first 1,000 {first:.0f} us, of the "
         f"last {last:.0f} us, ratio {last / first:.2f}; p99 {ordered[-len(durations) // 100] * 1e6:.0f} us, longest "
-        f"{ordered[-1] * 1e3:.0f} ms; {dataset.upkeep.renewals} renewals, {dataset.upkeep.snapshots} snapshots; "
+        f"{ordered[-1] * 1e3:.0f} ms; {dataset.maintenance_stats.compactions} renewals, {dataset.maintenance_stats.snapshots} snapshots; "
         f"MB {' '.join(f'{size:.0f}' for size in sizes)}; "
         f"medians of each tenth, us: {' '.join(f'{median:.0f}' for median in medians)}"
     )

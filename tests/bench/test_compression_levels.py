@@ -19,10 +19,10 @@ import zlib
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple, Self
 
-from support.benchmarks import Table
+from support.benchmarks import BenchmarkTable
 
-from triplewire.broker.wire.items import Item, encode_item
-from triplewire.gates.stream.fanout.deflate import Groups, alone
+from triplewire.broker.wire.items import Item, encode_event
+from triplewire.gates.stream.fanout.deflate import CompressionGroups, compress_standalone
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -60,7 +60,7 @@ POST = """@prefix dc: <http://purl.org/dc/elements/1.1/> .
 class FakeMembers(list[None]):
     """Stand-in for the members of a compression group."""
 
-    def take(self, others: Self) -> None:
+    def take_uncommitted(self, others: Self) -> None:
         """Move the members of another group into this one."""
         self.extend(others)
         others.clear()
@@ -94,7 +94,7 @@ def items(rng: random.Random) -> Iterator[bytes]:
             first=rng.choice(WORDS).title(),
             last=rng.choice(WORDS).title(),
         )
-        yield encode_item(
+        yield encode_event(
             Item(
                 f"{rng.randbytes(16).hex()}",
                 "b6ad6cbc-2a1e-4a1e-8a0c-5b0a40b5a3a1",
@@ -124,10 +124,10 @@ def compress_batches(plain: list[bytes], level: int) -> tuple[list[bytes], float
     """Return the compressed blocks, and the shortest compression time of several rounds."""
     durations = []
     for _ in range(ROUNDS):
-        groups: Groups[FakeMembers] = Groups(level, FakeMembers)
-        groups.newcomers().append(None)
+        groups: CompressionGroups[FakeMembers] = CompressionGroups(level, FakeMembers)
+        groups.members_for_new_consumer().append(None)
         started_at = time.thread_time()
-        blocks = [groups.blocks(batch)[0][1] for batch in plain]
+        blocks = [groups.compress(batch)[0][1] for batch in plain]
         durations.append(time.thread_time() - started_at)
     return blocks, min(durations)
 
@@ -180,7 +180,7 @@ def test_higher_levels_longer_windows_and_shared_history_compress_better() -> No
     plain = list(items(random.Random(6)))
     mean = sum(map(len, plain)) / len(plain)
     consumers = [f"ns/delivery at {count:,}" for count in CONSUMERS]
-    table = Table(
+    table = BenchmarkTable(
         f"{ITEMS} items of {mean:.0f} bytes",
         "level",
         "window s",
@@ -197,7 +197,7 @@ def test_higher_levels_longer_windows_and_shared_history_compress_better() -> No
     table.print()
     print(draw(results))
     share = {(each.level, each.window_s, each.rate): each.share for each in results}
-    unshared_share = sum(len(alone(item, 6)) for item in plain) / sum(map(len, plain))
+    unshared_share = sum(len(compress_standalone(item, 6)) for item in plain) / sum(map(len, plain))
     print(f"each item on its own, level 6: {unshared_share * 100:.1f} %")
     for rate in RATES:
         for window_s in WINDOWS_S:

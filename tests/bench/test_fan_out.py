@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 
 import psutil
 import pytest
-from support.benchmarks import Table, apart, quantile
+from support.benchmarks import BenchmarkTable, call_in_subprocess, quantile
 from support.running import RunningBroker
 
 SOCKETS = int(os.environ.get("TRIPLEWIRE_SOCKETS", "500"))
@@ -160,7 +160,7 @@ def crowd(*arguments):
 
 @pytest.fixture(scope="module")
 def table():
-    results = Table(
+    results = BenchmarkTable(
         f"one change for {SUBSCRIBERS:,} subscribers of one query on {SOCKETS:,} sockets, {UPDATES} updates",
         *("rows a change", "bytes each", "until the last has it, p50 ms", "most ms", "notifications/s"),
         "CPU us a notification",
@@ -173,7 +173,7 @@ def table():
 def test_latency_to_the_last_subscriber(rows, table):
     broker = RunningBroker.start("--set", "log.level=WARNING")
     try:
-        durations, cpu, size = apart(crowd, broker.http, broker.ws, broker.process.pid, rows)
+        durations, cpu, size = call_in_subprocess(crowd, broker.http, broker.ws, broker.process.pid, rows)
         p50 = quantile(durations, 0.5)
         each = cpu / UPDATES / SUBSCRIBERS * 1e6
         table.add(rows, size, p50 * 1e3, max(durations) * 1e3, SUBSCRIBERS / p50, f"{each:.1f}")

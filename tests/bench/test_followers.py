@@ -8,7 +8,7 @@ import statistics
 import time
 
 import httpx
-from support.following import caught_up, dataset, following
+from support.following import dataset, following, wait_until_caught_up
 from support.running import RunningBroker
 
 RATE, SECONDS = 1000, 20
@@ -51,7 +51,7 @@ async def test_follower_lag_under_load(tmp_path):
         await asyncio.gather(*(write(sensor) for sensor in range(8)), watch())
         elapsed_s = time.perf_counter() - started_at
         finished_at = time.perf_counter()
-        caught_up(leader, follower)
+        wait_until_caught_up(leader, follower)
         print(
             f"\n{done / elapsed_s:.0f} updates/s: lag median {statistics.median(lags):.3f} s, most {max(lags):.3f} s; caught up "
             f"{time.perf_counter() - finished_at:.2f} s after the last; {following(follower)['connections']} connection"

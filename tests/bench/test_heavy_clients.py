@@ -18,7 +18,7 @@ from pathlib import Path
 
 import httpx
 import pytest
-from support.benchmarks import Table, quantile
+from support.benchmarks import BenchmarkTable, quantile
 from support.running import RunningBroker
 from support.subscriber import Subscriber
 
@@ -53,7 +53,7 @@ pytestmark = pytest.mark.timeout(900)
 
 @pytest.fixture(scope="module")
 def table():
-    results = Table(
+    results = BenchmarkTable(
         "beside one heavy client", "it sends", "takes s", "others", "p99 ms", "most ms", "memory : body"
     )
     yield results

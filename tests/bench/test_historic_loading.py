@@ -18,12 +18,12 @@ from pathlib import Path
 
 import httpx
 import pytest
-from support.benchmarks import Table, quantile
+from support.benchmarks import BenchmarkTable, quantile
 from support.hand_made_parts import write_parts
-from support.probing import probing
+from support.probing import probe_update_latency
 from support.running import RunningBroker, RunningOxigraph
 
-from triplewire.clients.historic.generator import rows
+from triplewire.clients.historic.generator import generate_rows
 from triplewire.clients.historic.loading.loading import load_into_broker, load_offline
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.sparql import SparqlClient
@@ -51,15 +51,17 @@ def map_row(row):
 
 @pytest.fixture(scope="module")
 def files(tmp_path_factory):
-    records = csv.reader(islice(rows(ROWS), 1, None))
+    records = csv.reader(islice(generate_rows(ROWS), 1, None))
     lines = sorted(line.encode() for row in records for line in map_row(row))
     return write_parts(tmp_path_factory.mktemp("parts"), lines, 8)
 
 
 @pytest.mark.timeout(1800)
 def test_load_rate_and_latency_of_concurrent_updates(files, tmp_path):
-    assert files.lines == ROWS * QUADS_PER_ROW
-    table = Table(f"{ROWS:,} rows, {files.lines:,} quads", "way", "rows/s", "p50 ms", "p99 ms", "worst ms")
+    assert files.total_lines == ROWS * QUADS_PER_ROW
+    table = BenchmarkTable(
+        f"{ROWS:,} rows, {files.total_lines:,} quads", "way", "rows/s", "p50 ms", "p99 ms", "worst ms"
+    )
     unmeasured = (None,) * 3
     table.add("oxigraph load", ROWS / oxigraph_load(files, tmp_path / "theirs"), *unmeasured)
     for name, location in (
@@ -109,7 +111,7 @@ def oxigraph_serve(files, location):
                 )
             response.raise_for_status()
         elapsed_s = time.perf_counter() - started_at
-        assert count(server.query) == files.lines
+        assert count(server.query) == files.total_lines
         return elapsed_s
     finally:
         server.stop()
@@ -124,12 +126,12 @@ def load_online(files, data, *, probed):
     try:
         with SparqlClient(broker.http, settings=ClientSettings(urgency=6)) as client:
             if probed:
-                with probing(broker.http) as latencies:
+                with probe_update_latency(broker.http) as latencies:
                     loaded = load_into_broker(files, client, broker.http)
             else:
                 loaded = load_into_broker(files, client, broker.http)
-        assert loaded.lines == files.lines
-        assert count(f"{broker.http}/query") == files.lines + probed
+        assert loaded.lines == files.total_lines
+        assert count(f"{broker.http}/query") == files.total_lines + probed
         return loaded.seconds, latencies
     finally:
         broker.kill()

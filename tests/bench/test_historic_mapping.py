@@ -39,7 +39,7 @@ SPARK = """
 import json, sys, time
 from resource import RUSAGE_SELF, getrusage
 from pathlib import Path
-from triplewire.clients.historic.mapping_run import RunSettings, run
+from triplewire.clients.historic.mapping_run import RunSettings, run_mapping
 from triplewire.clients.historic.parts.parts import PartSettings
 from triplewire.clients.historic.rml.mapping import read_rml
 from triplewire.clients.historic.spark.session import spark_session
@@ -48,9 +48,9 @@ def main():
     mapping, out, warm = sys.argv[1:]
     spark = spark_session("local[2]", "bench")
     settings = RunSettings(parts=PartSettings(compression="none"))
-    run(spark, read_rml(Path(warm)), {}, out + "-warm", settings)
+    run_mapping(spark, read_rml(Path(warm)), {}, out + "-warm", settings)
     started = time.perf_counter()
-    report = run(spark, read_rml(Path(mapping)), {}, out, settings)
+    report = run_mapping(spark, read_rml(Path(mapping)), {}, out, settings)
     print(json.dumps({"s": time.perf_counter() - started, "quads": report.quads, "driver": getrusage(RUSAGE_SELF).ru_maxrss << 10}))
 
 main()

@@ -11,9 +11,9 @@ import time
 
 import pytest
 from stress.attacks import ATTACKS, SETTINGS, attacking
-from stress.peers import Listener, Publisher, Watched, room_for
+from stress.peers import BrokerProcess, Listener, Publisher, raise_open_file_limit
 from stress.test_stalled_readers import VALUES, StalledSubscriber, replace
-from support.benchmarks import Table, quantile
+from support.benchmarks import BenchmarkTable, quantile
 from support.running import RunningBroker
 
 SECONDS = float(os.environ.get("TRIPLEWIRE_HOSTILE_S", "10"))
@@ -25,7 +25,7 @@ pytestmark = pytest.mark.timeout(SECONDS * 3 + 180)
 
 @pytest.fixture(scope="module")
 def table():
-    table = Table(
+    table = BenchmarkTable(
         "an update and a query beside hostile clients",
         "clients",
         "median ms before",
@@ -40,7 +40,7 @@ def table():
 
 @pytest.fixture
 def broker():
-    room_for(max(COUNTS.values()) + 500)
+    raise_open_file_limit(max(COUNTS.values()) + 500)
     settings = (*SETTINGS, "websocket.ping_interval_s=0", "limits.outbox_messages=100", "limits.send_s=600")
     running = RunningBroker.start(*(f"--set={setting}" for setting in settings))
     yield running
@@ -66,7 +66,7 @@ def add_row(table, name, before, during, growth):
 
 @pytest.mark.parametrize("kind", COUNTS)
 async def test_latency_during_an_attack(broker, table, kind):
-    process = Watched(broker)
+    process = BrokerProcess(broker)
     async with Publisher(broker) as publisher:
         await measure(publisher, 1)  # warm up
         before, rss = await measure(publisher), process.rss
@@ -76,7 +76,7 @@ async def test_latency_during_an_attack(broker, table, kind):
 
 
 async def test_latency_with_stalled_readers(broker, table):
-    process = Watched(broker)
+    process = BrokerProcess(broker)
     async with Publisher(broker) as publisher, await Listener.open(broker.ws) as listener:
         await listener.subscribe(VALUES)
         await measure(publisher, 1)  # warm up

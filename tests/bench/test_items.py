@@ -6,9 +6,9 @@ import time
 
 import pytest
 
-from triplewire.broker.wire.item_json import LineReader, encode_lines
-from triplewire.broker.wire.item_reader import ItemReader
-from triplewire.broker.wire.items import Item, encode_item
+from triplewire.broker.wire.event_json import JsonLinesReader, encode_lines
+from triplewire.broker.wire.event_reader import EventReader
+from triplewire.broker.wire.items import Item, encode_event
 
 ITEMS = 20_000
 ROUNDS = 5
@@ -57,12 +57,12 @@ def test_event_encoding_and_parsing_rates(size):
     making, again = time_best_round(lambda: [SIZES[size](number) for number in range(ITEMS)])
     assert again == items
     seconds = time.perf_counter()
-    wire = b"".join(map(encode_item, items))
+    wire = b"".join(map(encode_event, items))
     writing = time.perf_counter() - seconds
     lines_seconds, lines = time_best_round(lambda: encode_lines(items))
-    reading, result = time_best_round(lambda: read(ItemReader(), wire))
+    reading, result = time_best_round(lambda: read(EventReader(), wire))
     assert result == items
-    reading_lines, result = time_best_round(lambda: read(LineReader(), lines))
+    reading_lines, result = time_best_round(lambda: read(JsonLinesReader(), lines))
     assert result == items
     print(f"\n{size} ({len(wire) // ITEMS} bytes), items/s:")
     for name, took in {

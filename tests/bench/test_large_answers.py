@@ -12,7 +12,16 @@ from collections import Counter
 
 import pyoxigraph
 import pytest
-from support.benchmarks import Table, Timed, apart, memory_core, peak_mb, quantile, resident_mb, subscribed
+from support.benchmarks import (
+    BenchmarkTable,
+    TimedUpdate,
+    call_in_subprocess,
+    memory_core,
+    peak_mb,
+    quantile,
+    resident_mb,
+    subscribe_on_core,
+)
 
 FEW_ROWS, MANY_ROWS = 10, int(os.environ.get("TRIPLEWIRE_ROWS", "1000000"))
 UPDATES = 200
@@ -70,14 +79,14 @@ def measure(query, rows):
     core = filled_core(rows)
     gc.collect()
     before, started_at = resident_mb(), time.perf_counter()
-    subscribed(core, PREFIX + QUERIES[query])
+    subscribe_on_core(core, PREFIX + QUERIES[query])
     first_s = time.perf_counter() - started_at
     gc.collect()
     retained_mb = resident_mb() - before
     durations = []
     deadline = time.perf_counter() + TIME_LIMIT_S
     for number in range(UPDATES):
-        timed = Timed(core, update(query, number, rows))
+        timed = TimedUpdate(core, update(query, number, rows))
         delta = timed.delta()
         assert delta.added.total() == delta.removed.total() == 1
         assert not Counter(delta.added) & Counter(delta.removed)
@@ -89,7 +98,7 @@ def measure(query, rows):
 
 @pytest.fixture(scope="module")
 def table():
-    results = Table(
+    results = BenchmarkTable(
         "an update that changes one row; times in us unless noted",
         *(
             "query",
@@ -111,7 +120,7 @@ def table():
 def test_update_cost_by_result_size(query, table):
     baseline = None
     for rows in (FEW_ROWS, MANY_ROWS):
-        durations, first_s, retained_mb, peak = apart(measure, query, rows)
+        durations, first_s, retained_mb, peak = call_in_subprocess(measure, query, rows)
         p50, p99 = (quantile(durations, share) * 1e6 for share in (0.5, 0.99))
         baseline = baseline or p50
         table.add(query, rows, len(durations), p50, p99, f"{p50 / baseline:.2f}", first_s, retained_mb, peak)

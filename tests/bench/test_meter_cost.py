@@ -16,18 +16,18 @@ from functools import partial
 from types import SimpleNamespace
 
 import pytest
-from support.benchmarks import Table
+from support.benchmarks import BenchmarkTable
 from support.scheduling import Inbox
 from support.stores import embedded
 
 from triplewire.broker.config import LimitsConfig, SchedulerConfig
 from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.scheduler import Scheduler
-from triplewire.broker.engine.subscriptions import Subscriptions
-from triplewire.broker.model import Query, Subscribe, Update
+from triplewire.broker.engine.subscriptions import SubscriptionRegistry
+from triplewire.broker.model import Query, SubscribeRequest, Update
 from triplewire.broker.telemetry import metrics
 from triplewire.broker.telemetry.metrics import Counter, Histogram
-from triplewire.spu.analysis.analysis import analyse
+from triplewire.spu.analysis.analysis import analyze_query
 
 RUNS = 800
 UPDATES = 20
@@ -82,10 +82,12 @@ async def build_scheduler():
     """Return a scheduler with one subscriber, and that subscriber's send queue."""
     limits = LimitsConfig()
     store = embedded(limits=limits)
-    analyze = partial(analyse, base_iri="http://localhost/")
-    subject = Scheduler(Core(store, Subscriptions(limits, analyse=analyze)), store, SchedulerConfig(), limits)
+    analyze = partial(analyze_query, base_iri="http://localhost/")
+    subject = Scheduler(
+        Core(store, SubscriptionRegistry(limits, analyze=analyze)), store, SchedulerConfig(), limits
+    )
     inbox = Inbox()
-    await subject.submit(Subscribe(VALUES, subject.join(inbox)))
+    await subject.submit(SubscribeRequest(VALUES, subject.add_subscriber(inbox)))
     return subject, inbox
 
 
@@ -115,7 +117,7 @@ async def compare_runs(update, first, second):
 
 
 def test_cpu_cost_of_meters():
-    table = Table(
+    table = BenchmarkTable(
         "The cost of the meters, processor time of one update",
         "update",
         "with (us)",
@@ -141,10 +143,10 @@ def test_cpu_cost_of_meters():
 
 async def test_disabled_meters_count_nothing():
     subject, _ = await build_scheduler()
-    before = metrics.INSERTED.value, metrics.ADDED_ROWS.value
+    before = metrics.QUADS_INSERTED.value, metrics.ADDED_ROWS.value
     with meters_disabled(subject):
         await subject.submit(one_value(1))
-    assert (metrics.INSERTED.value, metrics.ADDED_ROWS.value) == before
+    assert (metrics.QUADS_INSERTED.value, metrics.ADDED_ROWS.value) == before
     await subject.submit(one_value(2))
-    assert (metrics.INSERTED.value, metrics.ADDED_ROWS.value) == (before[0] + 1, before[1] + 1)
+    assert (metrics.QUADS_INSERTED.value, metrics.ADDED_ROWS.value) == (before[0] + 1, before[1] + 1)
     await subject.close()

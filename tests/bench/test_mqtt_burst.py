@@ -15,7 +15,7 @@ from pathlib import Path
 import httpx
 import paho.mqtt.client as paho
 import pytest
-from support.applications import MOSQUITTO, seen_profile
+from support.applications import MOSQUITTO, write_counter_profile
 from support.running import free_port
 
 PROGRAM = os.environ.get("TRIPLEWIRE") or str(Path(sysconfig.get_path("scripts")) / "triplewire")
@@ -74,7 +74,7 @@ def test_messages_applied_from_a_burst(tmp_path, count, settings):
     mqtt_port, http_port = free_port(), free_port()
     settings += (
         f"inputs.a.url=mqtt://127.0.0.1:{mqtt_port}/rooms/+",
-        f"inputs.a.jsap={seen_profile(tmp_path)}",
+        f"inputs.a.jsap={write_counter_profile(tmp_path)}",
         "inputs.a.id=SEEN",
     )
     options = [f"--data={tmp_path}/data", f"--http-port={http_port}", "--ws-port=0", "--stream-port=0"]

@@ -17,13 +17,13 @@ from contextlib import contextmanager
 import httpx
 import pytest
 from support.aws_delays import REGIONS, one_way_ms
-from support.benchmarks import Table, quantile
+from support.benchmarks import BenchmarkTable, quantile
 from support.overlay import STREAM
-from support.overlay_processes import ITEM_BYTES, ITEMS_S, Hosts
-from support.running_relay import figures
+from support.overlay_processes import EVENT_BYTES, EVENTS_PER_S, HostProcesses
+from support.running_relay import fetch_metrics
 from support.running_tracker import RunningTracker
 
-from triplewire.gates.relay.overlays.paths import fastest
+from triplewire.gates.relay.overlays.paths import find_shortest_routes
 
 DEGREE = 4
 HOP_MS = 0.5
@@ -99,7 +99,7 @@ class NodesWithoutConsumers:
 
     def publish(self, count, pause_s):
         for _ in range(count):
-            self._hosts.ask(0, "publish", "n00", ITEM_BYTES + AGGREGATOR_BYTES)
+            self._hosts.ask(0, "publish", "n00", EVENT_BYTES + AGGREGATOR_BYTES)
             time.sleep(pause_s)
         self.counts = {name: had + count * (name != "n00") for name, had in self.counts.items()}
         self._hosts.have(self.counts)
@@ -154,7 +154,7 @@ class RelaysWithConsumers:
 
 
 def test_publisher_node_traffic_does_not_depend_on_overlay_size():
-    table = Table(
+    table = BenchmarkTable(
         "What an item costs the publisher's node, which has no consumers itself",
         *(
             "relays",
@@ -168,7 +168,7 @@ def test_publisher_node_traffic_does_not_depend_on_overlay_size():
     )
     results = []
     for relays, consumers in ((4, 0), (16, 0), (64, 0), (4, 500), (16, 500), (64, 60)):
-        with tracker("tracker.improve_s=0") as url, Hosts(PROCESSES) as hosts:
+        with tracker("tracker.improve_s=0") as url, HostProcesses(PROCESSES) as hosts:
             group = (
                 RelaysWithConsumers(hosts, url, relays, consumers)
                 if consumers
@@ -199,7 +199,7 @@ def wait_until_stable(url, quiet_s=20.0, most_s=420.0):
     started_at = changed = time.monotonic()
     changes = None
     while (now := time.monotonic()) - changed < quiet_s and now - started_at < most_s:
-        reported = figures(f"{url}/metrics")["triplewire_tracker_changes_total"]
+        reported = fetch_metrics(f"{url}/metrics")["triplewire_tracker_changes_total"]
         if reported != changes:
             changes, changed = reported, now
         time.sleep(1)
@@ -239,7 +239,7 @@ def reported_delays_ms(url, names):
 @pytest.mark.parametrize(("count", "rounds", "most_rdp"), [(16, 6, 1.2), (64, 4, 1.12)])
 def test_delays_are_close_to_unicast_and_to_the_tracker_estimate(count, rounds, most_rdp):
     regions = assign_regions(count)
-    with tracker() as url, Hosts(PROCESSES) as hosts:
+    with tracker() as url, HostProcesses(PROCESSES) as hosts:
         hosts.grow(url, [*regions], regions, delayed=True)
         hosts.linked()
         first = httpx.get(f"{url}/latency", params={"stream": STREAM}).json()["mean_ms"]
@@ -256,13 +256,17 @@ def test_delays_are_close_to_unicast_and_to_the_tracker_estimate(count, rounds, 
     direct = {(a, b): one_way_ms(regions[a], regions[b]) for a, b in results}
     model = {}
     for name in regions:
-        paths = fastest(links.__getitem__, lambda a, b: one_way_ms(regions[a], regions[b]), name, HOP_MS)
+        paths = find_shortest_routes(
+            links.__getitem__, lambda a, b: one_way_ms(regions[a], regions[b]), name, HOP_MS
+        )
         model |= {(name, target): path.delay_ms for target, path in paths.items() if target != name}
     medians = {pair: statistics.median(delays) for pair, delays in results.items()}
     least = {pair: min(delays) for pair, delays in results.items()}
     every = [delay for delays in results.values() for delay in delays]
 
-    table = Table(f"Delays of {count} nodes in ms", "what", "mean", "p50", "p99", "RDP", "p99 : unicast")
+    table = BenchmarkTable(
+        f"Delays of {count} nodes in ms", "what", "mean", "p50", "p99", "RDP", "p99 : unicast"
+    )
     unicast = statistics.fmean(direct.values())
     rows = {
         "unicast (Table 1)": [*direct.values()],
@@ -299,12 +303,14 @@ def test_delays_are_close_to_unicast_and_to_the_tracker_estimate(count, rounds, 
 
 def test_forwarding_adds_at_most_half_a_millisecond():
     regions = dict.fromkeys(("a", "b", "c"), 0)
-    with tracker() as url, Hosts(3) as hosts:
+    with tracker() as url, HostProcesses(3) as hosts:
         hosts.grow(url, [*regions], regions)
         hosts.linked()
         hosts.ask(0, "silence", "a", "c")
         hosts.ask(0, "ready", "a")
-        table = Table("Forwarding in ms, no injected delay", "items/s", "items", "p5", "p50", "p95", "p99")
+        table = BenchmarkTable(
+            "Forwarding in ms, no injected delay", "items/s", "items", "p5", "p50", "p95", "p99"
+        )
         for per_s in (20, 200):
             published = hosts.ask(0, "flow", "a", per_s, 10)
             hosts.have({"a": 0, "b": hosts.ask(1, "counts")["b"], "c": hosts.ask(1, "counts")["b"]})
@@ -325,17 +331,17 @@ def test_forwarding_adds_at_most_half_a_millisecond():
 def test_small_events_have_little_overhead():
     """The rate and size are those of Helsinki's public transport feed."""
     seconds, regions = 25, assign_regions(16)
-    with tracker() as url, Hosts(PROCESSES) as hosts:
+    with tracker() as url, HostProcesses(PROCESSES) as hosts:
         hosts.grow(url, [*regions], regions)
         hosts.linked()
         hosts.ask(0, "ready", "n00")
-        hosts.ask(0, "flow", "n00", ITEMS_S, 1)
+        hosts.ask(0, "flow", "n00", EVENTS_PER_S, 1)
         wait_until_stable(url, 5, 60)
-        hosts.ask(0, "flow", "n00", ITEMS_S, 1)
+        hosts.ask(0, "flow", "n00", EVENTS_PER_S, 1)
         before, cpu_before = hosts.merged("counted"), hosts.all("cpu_s")
         wire_before = hosts.ask(0, "sent_bytes", "n00")
         started_at = time.perf_counter()
-        published = hosts.ask(0, "flow", "n00", ITEMS_S, seconds)
+        published = hosts.ask(0, "flow", "n00", EVENTS_PER_S, seconds)
         took_s = time.perf_counter() - started_at
         wire = hosts.ask(0, "sent_bytes", "n00") - wire_before
         after, cpu = hosts.merged("counted"), hosts.all("cpu_s")
@@ -350,18 +356,20 @@ def test_small_events_have_little_overhead():
     spent = {name: difference(counted, before[name]) for name, counted in after.items()}
     sent = spent["n00"]
     copies = sent["data_out"] / sent["published"]
-    over = sent["data_out_bytes"] / copies / sent["published_items"] - ITEM_BYTES
+    over = sent["data_out_bytes"] / copies / sent["published_items"] - EVENT_BYTES
     control = {name: group["control_out"] / group["data_out"] for name, group in spent.items()}
     pings = 2 * DEGREE * took_s / 2.0  # a ping and a pong per `ping_s`
     late = [
         1000 * (at[each] - published[each]) for name, at in times.items() if name != "n00" for each in ids
     ]
-    table = Table(f"{ITEMS_S} items/s of {ITEM_BYTES} bytes through 16 relays, {seconds} s", "what", "")
+    table = BenchmarkTable(
+        f"{EVENTS_PER_S} items/s of {EVENT_BYTES} bytes through 16 relays, {seconds} s", "what", ""
+    )
     table.add("items published a second", len(ids) / took_s)
     table.add("items a parcel", sent["published_items"] / sent["published"])
     table.add("header and signature, bytes an item and copy", over)
     table.add(
-        "the same on the wire, with frames and pings", wire / copies / sent["published_items"] - ITEM_BYTES
+        "the same on the wire, with frames and pings", wire / copies / sent["published_items"] - EVENT_BYTES
     )
     table.add("control messages : parcels sent, the worst relay", max(control.values()))
     table.add(
@@ -378,12 +386,12 @@ def test_small_events_have_little_overhead():
     assert max(control.values()) <= 0.01
 
 
-@pytest.mark.parametrize(("per_s", "parcel_s"), [(ITEMS_S, 0.005), (5_000, 0.005), (ITEMS_S, 0.0)])
+@pytest.mark.parametrize(("per_s", "parcel_s"), [(EVENTS_PER_S, 0.005), (5_000, 0.005), (EVENTS_PER_S, 0.0)])
 def test_throughput_of_one_relay(per_s, parcel_s):
     """The relay has its own process. With `parcel_s` 0, each event is signed separately."""
     seconds = 10
     regions = dict.fromkeys(("a", "b", "c", "d", "e"), 0)
-    with tracker() as url, Hosts(3) as hosts:
+    with tracker() as url, HostProcesses(3) as hosts:
         for host, name in ((0, "a"), (1, "b"), (2, "c"), (2, "d"), (2, "e")):
             hosts.ask(host, "add", url, name, regions, parcel_s=parcel_s)
         hosts.linked()
@@ -396,7 +404,9 @@ def test_throughput_of_one_relay(per_s, parcel_s):
         took_s = time.perf_counter() - started_at
         spent = difference(hosts.ask(1, "counted")["b"], before)
         busy = hosts.ask(1, "cpu_s") - busy
-    table = Table(f"One relay, {per_s:,} items/s of {ITEM_BYTES} bytes, parcel_s {parcel_s:g}", "what", "")
+    table = BenchmarkTable(
+        f"One relay, {per_s:,} items/s of {EVENT_BYTES} bytes, parcel_s {parcel_s:g}", "what", ""
+    )
     table.add("items a second", spent["items"] / took_s)
     table.add("items a parcel", spent["items"] / spent["parcels"])
     table.add("copies that came, an item", 1 + spent["duplicate_items"] / spent["items"])
@@ -414,7 +424,7 @@ def test_throughput_of_one_relay(per_s, parcel_s):
 
 def test_duplicate_count_follows_from_the_degree():
     count, each = 16, 20
-    with tracker("tracker.improve_s=0") as url, Hosts(PROCESSES) as hosts:
+    with tracker("tracker.improve_s=0") as url, HostProcesses(PROCESSES) as hosts:
         names = [f"n{number:02d}" for number in range(count)]
         for at, name in enumerate(names):
             hosts.ask(at % len(hosts), "add_relay", url, name)
@@ -436,7 +446,7 @@ def test_duplicate_count_follows_from_the_degree():
         for name in names
     }
     mean, expected = statistics.fmean(duplicates.values()), DEGREE - 2 + 2 / count
-    table = Table(f"Duplicates an item and relay, {count} relays", "what", "")
+    table = BenchmarkTable(f"Duplicates an item and relay, {count} relays", "what", "")
     table.add("as the degree says", expected)
     table.add("mean", mean)
     table.add("the least of a relay", min(duplicates.values()))

@@ -23,8 +23,16 @@ from typing import NamedTuple
 
 import pytest
 from support.aws_delays import REGIONS
-from support.benchmarks import Table
-from support.overlay_simulation import Cube, Regions, Tracker, built, flooded, largest_part, zipf
+from support.benchmarks import BenchmarkTable
+from support.overlay_simulation import (
+    AwsRegionModel,
+    CubeModel,
+    TopologySimulator,
+    build_overlay,
+    largest_component_size,
+    simulate_flood,
+    zipf_shares,
+)
 
 from triplewire.gates.relay.overlays.paths import quantile
 
@@ -55,7 +63,7 @@ def average_figures(count, *, overlays=None, tries=0, shares=None, hop_ms=0.5, *
     """Average mean delay, p99, diameter, hops and cross-region share over several overlays. Also return the range of means."""
     results = []
     for seed in range(overlays or overlay_count(count)):
-        tracker = built(Regions(count, seed=seed, shares=shares), seed=seed, **how)
+        tracker = build_overlay(AwsRegionModel(count, seed=seed, shares=shares), seed=seed, **how)
         tracker.improve(tries)
         measured = tracker.measured(hop_ms=hop_ms)
         results.append(
@@ -72,15 +80,16 @@ def average_figures(count, *, overlays=None, tries=0, shares=None, hop_ms=0.5, *
 
 
 def duplicates(count, choice):
-    tracker = built(Regions(count), choice=choice)
+    tracker = build_overlay(AwsRegionModel(count), choice=choice)
     copies = [
-        flooded(tracker.neighbours(), tracker.world.one_way_ms, node)[1] for node in tracker.world.nodes[:8]
+        simulate_flood(tracker.get_neighbors(), tracker.world.one_way_ms, node)[1]
+        for node in tracker.world.nodes[:8]
     ]
     return (statistics.fmean(copies) - (count - 1)) / count
 
 
 def test_region_aware_links_beat_the_published_algorithm_at_scale():
-    table = Table(
+    table = BenchmarkTable(
         "Delays in ms over 4 links a node, with 0.5 ms a hop",
         *(
             "nodes",
@@ -108,7 +117,7 @@ def test_region_aware_links_beat_the_published_algorithm_at_scale():
     )
     uniform, detour, unicast_figures = {}, {}, {}
     for count in SIZES:
-        unicast = Regions(count).unicast_ms()
+        unicast = AwsRegionModel(count).unicast_ms()
         direct = statistics.fmean(unicast)
         theirs, *their_range = average_figures(count, choice="uniform")
         ours, *our_range = average_figures(count)
@@ -186,7 +195,7 @@ def draw(uniform, detour, unicast_figures):
 
 
 def test_effect_of_link_exchanges_in_small_networks():
-    table = Table(
+    table = BenchmarkTable(
         "Small networks: mean and p99 in ms, and RDP",
         "nodes",
         "tries",
@@ -197,7 +206,7 @@ def test_effect_of_link_exchanges_in_small_networks():
         "unicast",
     )
     for count in (8, 16, 32, 64):
-        direct = statistics.fmean(Regions(count).unicast_ms())
+        direct = statistics.fmean(AwsRegionModel(count).unicast_ms())
         for tries in (0, count, 3 * count):
             figures, _, most = average_figures(count, overlays=4, tries=tries, knows="reports")
             table.add(count, tries, figures[0], most, figures[1], figures[0] / direct, direct)
@@ -205,7 +214,7 @@ def test_effect_of_link_exchanges_in_small_networks():
 
 
 def test_delay_by_tracker_knowledge():
-    table = Table("What is known, 512 nodes", "known", "mean", "p99", "links leaving the region")
+    table = BenchmarkTable("What is known, 512 nodes", "known", "mean", "p99", "links leaving the region")
     for known in ("labels", "reports", "delays"):
         figures, *_ = average_figures(512, knows=known)
         table.add(known, figures[0], figures[1], figures[4])
@@ -213,7 +222,7 @@ def test_delay_by_tracker_knowledge():
 
 
 def test_delay_by_degree_and_hop_cost():
-    table = Table(
+    table = BenchmarkTable(
         "Links a node, and what a hop costs: 512 nodes",
         "degree",
         "hop ms",
@@ -229,10 +238,12 @@ def test_delay_by_degree_and_hop_cost():
 
 
 def test_delay_with_uneven_or_no_regions():
-    table = Table("Other worlds, 512 nodes: mean in ms", "world", "published choice", "detour", "unicast")
-    shares = zipf(len(REGIONS))
+    table = BenchmarkTable(
+        "Other worlds, 512 nodes: mean in ms", "world", "published choice", "detour", "unicast"
+    )
+    shares = zipf_shares(len(REGIONS))
     direct = statistics.fmean(
-        statistics.fmean(Regions(512, seed=seed, shares=shares).unicast_ms())
+        statistics.fmean(AwsRegionModel(512, seed=seed, shares=shares).unicast_ms())
         for seed in range(overlay_count(512))
     )
     theirs, *_ = average_figures(512, choice="uniform", shares=shares)
@@ -241,10 +252,10 @@ def test_delay_with_uneven_or_no_regions():
         table.add(f"uneven regions, {knows} known", theirs[0], ours[0], direct)
     for name, knows in (("a cube, all far", "labels"), ("a cube, delays known", "delays")):
         means = [
-            built(Cube(512), choice=choice, knows=knows).measured().mean_ms
+            build_overlay(CubeModel(512), choice=choice, knows=knows).measured().mean_ms
             for choice in ("uniform", "detour")
         ]
-        table.add(name, *means, statistics.fmean(Cube(512).unicast_ms()))
+        table.add(name, *means, statistics.fmean(CubeModel(512).unicast_ms()))
     table.print()
 
 
@@ -252,33 +263,33 @@ def simulate_eclipse(name, *, lying=False, moved=False, choice="detour", tries=4
     """Return how often all, and at least two, of a new node's links go to attackers, who are 5 % of 512 nodes."""
     bad_links = Counter()
     rng = random.Random(4)
-    world = Regions(512, seed=4)
+    world = AwsRegionModel(512, seed=4)
     attackers = set(rng.sample(world.nodes, 26))
-    tracker = Tracker(world, choice=choice, seed=4)
+    tracker = TopologySimulator(world, choice=choice, seed=4)
     victim = next(node for node in world.nodes if node not in attackers)
     if moved:
         world.number |= dict.fromkeys(attackers, world.number[victim])
-    true = tracker.delays.between
+    true = tracker.delays.estimate_ms
 
     def between(a, b):
         """Return the delay if attackers claim to be in the victim's region."""
         return 0.1 if (a in attackers) != (b in attackers) and "victim" in {a, b} else true(a, b)
 
     if lying:
-        tracker.topology._between = between
+        tracker.topology._get_delay_ms = between
     for node in world.nodes:
         if node != victim:
             tracker.join(node)
     for _ in range(tries):
         world.number["victim"] = world.number[victim]
         tracker.join("victim")
-        bad_links[sum(peer in attackers for peer in tracker.topology.neighbours("victim"))] += 1
+        bad_links[sum(peer in attackers for peer in tracker.topology.get_neighbors("victim"))] += 1
         tracker.leave("victim")
     return name, bad_links[4] / tries, sum(count for bad, count in bad_links.items() if bad >= 2) / tries
 
 
 def test_share_of_new_nodes_eclipsed_by_attackers():
-    table = Table(
+    table = BenchmarkTable(
         "Attackers, 26 of 512: share of newcomers with", "attack", "all links bad", "two or more bad"
     )
     table.add(*simulate_eclipse("none, published choice", choice="uniform"))
@@ -289,17 +300,22 @@ def test_share_of_new_nodes_eclipsed_by_attackers():
 
 
 def test_connectivity_and_delay_under_loss_and_churn():
-    table = Table("Survivors that are still connected, 2,048 nodes", "lost", "published choice", "detour")
+    table = BenchmarkTable(
+        "Survivors that are still connected, 2,048 nodes", "lost", "published choice", "detour"
+    )
     rng = random.Random(6)
-    trackers = [built(Regions(2048, seed=6), choice=choice) for choice in ("uniform", "detour")]
+    trackers = [
+        build_overlay(AwsRegionModel(2048, seed=6), choice=choice) for choice in ("uniform", "detour")
+    ]
     for lost in (0.1, 0.2, 0.3, 0.5):
         alive = rng.sample(trackers[0].world.nodes, round(2048 * (1 - lost)))
         table.add(
-            f"{lost:.0%}", *(f"{largest_part(alive, t.neighbours()) / len(alive):.4f}" for t in trackers)
+            f"{lost:.0%}",
+            *(f"{largest_component_size(alive, t.get_neighbors()) / len(alive):.4f}" for t in trackers),
         )
     table.print()
 
-    table = Table(
+    table = BenchmarkTable(
         "Churn, 512 nodes",
         "replaced",
         "mean",
@@ -308,8 +324,8 @@ def test_connectivity_and_delay_under_loss_and_churn():
         "leaves that notified more than 4",
         "ms each",
     )
-    world = Regions(512, seed=6)
-    tracker, more, spent_s = built(world), 0, 0.0
+    world = AwsRegionModel(512, seed=6)
+    tracker, more, spent_s = build_overlay(world), 0, 0.0
     for number in range(8 * 512 + 1):
         if number % 1024 == 0:
             measured = tracker.measured()
@@ -325,15 +341,15 @@ def test_connectivity_and_delay_under_loss_and_churn():
 
 
 def test_cpu_cost_of_tracker_operations():
-    table = Table("Cost, 2,048 nodes", "what", "ms each")
+    table = BenchmarkTable("Cost, 2,048 nodes", "what", "ms each")
     for choice in ("uniform", "detour"):
         started_at = time.process_time()
-        tracker = built(Regions(2048, seed=8), choice=choice)
+        tracker = build_overlay(AwsRegionModel(2048, seed=8), choice=choice)
         table.add(f"join, {choice}", 1000 * (time.process_time() - started_at) / 2048)
     started_at = time.process_time()
     tracker.measured(sources=16)
     table.add("fastest ways from one node", 1000 * (time.process_time() - started_at) / 16)
-    small = built(Regions(64), knows="reports")
+    small = build_overlay(AwsRegionModel(64), knows="reports")
     started_at = time.process_time()
     small.improve(20)
     table.add("a try to exchange links, 64 nodes", 1000 * (time.process_time() - started_at) / 20)

@@ -6,8 +6,9 @@ import threading
 import time
 
 import httpx
+from browser.actions import PANEL, run_query
 from playwright.sync_api import expect
-from support.pages import SHEET, ask, chromium, opened
+from support.pages import chromium, open_page
 
 ROWS = 100_000
 RATE = 100
@@ -47,9 +48,9 @@ def test_frame_times_during_notifications(broker):
     values = " ".join(f"<urn:r> <urn:frames> {number} ." for number in range(ROWS))
     load = httpx.post(f"{broker.http}/update", data={"update": f"INSERT DATA {{ {values} }}"}, timeout=60)
     load.raise_for_status()
-    with chromium() as browser, opened(browser, broker.http, "query") as page:
-        ask(page, "SELECT ?value { <urn:r> <urn:frames> ?value }", "Follow")
-        size = page.locator(f"{SHEET} .size")
+    with chromium() as browser, open_page(browser, broker.http, "query") as page:
+        run_query(page, "SELECT ?value { <urn:r> <urn:frames> ?value }", "Subscribe")
+        size = page.locator(f"{PANEL} .size")
         expect(size).to_have_text(f"{ROWS} rows", timeout=60_000)
         idle = sorted(page.evaluate(MEASURE, 2))
         durations: list[float] = []
@@ -57,9 +58,9 @@ def test_frame_times_during_notifications(broker):
         publisher.start()
         frames = sorted(page.evaluate(MEASURE, SECONDS))
         publisher.join()
-        expect(page.locator(f"{SHEET} .log li").first).to_contain_text(f"#{RATE * SECONDS} ")
+        expect(page.locator(f"{PANEL} .log li").first).to_contain_text(f"#{RATE * SECONDS} ")
         expect(size).to_have_text(f"{ROWS} rows")
-        assert page.locator(f"{SHEET} .grid tr").count() < 60
+        assert page.locator(f"{PANEL} .grid tr").count() < 60
     median, p95 = frames[len(frames) // 2], frames[int(len(frames) * 0.95)]
     print(f"frames {len(frames)}, median {median:.1f} ms, 95% {p95:.1f} ms, longest {frames[-1]:.1f} ms")
     print(

@@ -14,7 +14,7 @@ from statistics import median
 import httpx
 import pytest
 import websockets
-from support.benchmarks import Table, quantile
+from support.benchmarks import BenchmarkTable, quantile
 from support.running import RunningBroker
 from support.subscriber import Subscriber
 
@@ -67,7 +67,7 @@ async def delays(broker, queries):
 
 @pytest.fixture(scope="module")
 def table():
-    results = Table(
+    results = BenchmarkTable(
         f"{SENSORS:,} sensors fall silent within {WITHIN_S:g} s", "subscriptions", "p50 ms", "p99 ms", "most"
     )
     yield results
@@ -123,7 +123,7 @@ def test_cost_of_unrelated_updates():
             for connection, each in durations.items():
                 each.extend(time_updates(connection, range(first, first + TURN)))
         assert httpx.get(f"{brokers[0].http}/units").json()["units"], "the subscription has ended"
-    results = Table(
+    results = BenchmarkTable(
         f"an update, {MANY_SENSORS:,} sensors, us", "median of", "with one", "without", "ratio", "noise"
     )
     for count in (UPDATES // 20, UPDATES):

@@ -24,6 +24,6 @@ def test_cost_of_counting_a_request():
             best = min(best, (time.perf_counter() - start) / 1000)
         return best * 1e6
 
-    both = cost(lambda: quotas.request("a", ADDRESS))
-    nothing = cost(lambda: none.request("", ADDRESS))
+    both = cost(lambda: quotas.count_request("a", ADDRESS))
+    nothing = cost(lambda: none.count_request("", ADDRESS))
     print(f"{both:.2f} us with a client and an address, {nothing:.2f} us without limits")

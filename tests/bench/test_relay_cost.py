@@ -10,15 +10,15 @@ import time
 from random import Random
 
 import pytest
-from support.benchmarks import Table
-from support.chained import CHAIN, KEY
+from support.benchmarks import BenchmarkTable
+from support.signed_batches import CHAIN, KEY
 
-from triplewire.broker.wire.items import Item, encode_item
-from triplewire.gates.relay.chains.chains import Sequencer
-from triplewire.gates.relay.chains.duplicates import Duplicates
-from triplewire.gates.relay.chains.kept import Kept
-from triplewire.gates.relay.protocol.messages import decode, encode, frames
-from triplewire.gates.relay.protocol.parcels import seal, unpack, verify
+from triplewire.broker.wire.items import Item, encode_event
+from triplewire.gates.relay.chains.batch_cache import BatchCache
+from triplewire.gates.relay.chains.duplicates import DuplicateFilter
+from triplewire.gates.relay.chains.sequencer import ChainSequencer
+from triplewire.gates.relay.protocol.messages import coalesce_messages, decode_frame, encode_message
+from triplewire.gates.relay.protocol.signed_batches import sign_batch, unpack_events, verify_batch
 
 ITEMS = 4_000
 ITEM_BYTES = 308  # as in Helsinki's public transport feed
@@ -34,7 +34,7 @@ def item(number):
         head.event_id,
         head.source_id,
         head.syntax,
-        body[: ITEM_BYTES - len(encode_item(head)) - 2],
+        body[: ITEM_BYTES - len(encode_event(head)) - 2],
         timestamp=head.timestamp,
     )
 
@@ -57,32 +57,32 @@ class StepTimer:
 
 def relay_batches(parcels):
     """Pass batches through one node. Return the time of each step, the events, and the bytes sent."""
-    duplicates, kept, sequencer = Duplicates(), Kept(64 * 2**20, 60.0), Sequencer(Random(1))
+    duplicates, kept, sequencer = DuplicateFilter(), BatchCache(64 * 2**20, 60.0), ChainSequencer(Random(1))
     clock, items, out, now = StepTimer(), [], 0, 0.0
     frames_in = [bytes(memoryview(parcel.data)) for parcel in parcels]
     clock.begin()
-    decoded = [[decode(frame)[0] for _ in range(LINKS - 1)] for frame in frames_in]
+    decoded = [[decode_frame(frame)[0] for _ in range(LINKS - 1)] for frame in frames_in]
     clock.done("read")
     fresh = []
     for copies in decoded:
         for parcel in copies:
-            if not duplicates.seen(parcel.chain, parcel.first, parcel.last):
-                duplicates.new(parcel.chain, parcel.first, parcel.last, now)
+            if not duplicates.is_duplicate(parcel.chain, parcel.first, parcel.last):
+                duplicates.mark_seen(parcel.chain, parcel.first, parcel.last, now)
                 fresh.append(parcel)
     clock.done("duplicates")
-    assert all(verify(parcel, PUBLIC) for parcel in fresh)
+    assert all(verify_batch(parcel, PUBLIC) for parcel in fresh)
     clock.done("verify")
     for parcel in fresh:
         kept.add(parcel, now)
     clock.done("keep")
     for parcel in fresh:
         for _ in range(LINKS - 1):
-            out += len(next(frames((encode(parcel),))))
+            out += len(next(coalesce_messages((encode_message(parcel),))))
     clock.done("pass on")
-    pieces = [piece for parcel in fresh for piece in sequencer.arrived(parcel, now)]
+    pieces = [piece for parcel in fresh for piece in sequencer.add_batch(parcel, now)]
     clock.done("order")
     for piece in pieces:
-        items += piece.of(unpack(piece.parcel))
+        items += piece.select_events(unpack_events(piece.batch))
     clock.done("unpack")
     return clock.spent, items, out
 
@@ -90,10 +90,11 @@ def relay_batches(parcels):
 @pytest.mark.parametrize("together", [1, 8, 100])
 def test_cpu_cost_of_relaying_an_event(together):
     sent = [item(number) for number in range(ITEMS)]
-    assert {len(encode_item(each)) for each in sent} == {ITEM_BYTES}
+    assert {len(encode_event(each)) for each in sent} == {ITEM_BYTES}
     started_at = time.thread_time()
     parcels = [
-        seal(CHAIN, first + 1, sent[first : first + together], KEY) for first in range(0, ITEMS, together)
+        sign_batch(CHAIN, first + 1, sent[first : first + together], KEY)
+        for first in range(0, ITEMS, together)
     ]
     sealing = time.thread_time() - started_at
 
@@ -104,7 +105,7 @@ def test_cpu_cost_of_relaying_an_event(together):
     assert items == sent
     assert out == (LINKS - 1) * sum(len(parcel.data) for parcel in parcels)
     overhead = sum(len(parcel.data) for parcel in parcels) / ITEMS - ITEM_BYTES
-    table = Table(
+    table = BenchmarkTable(
         f"{together} items of {ITEM_BYTES} bytes a parcel, {overhead:.1f} bytes more each, {LINKS} links",
         "step",
         "us/item",

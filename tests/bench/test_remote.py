@@ -13,7 +13,7 @@ import time
 import httpx
 import pytest
 import websockets
-from support.benchmarks import Table
+from support.benchmarks import BenchmarkTable
 from support.running import RunningBroker, RunningOxigraph
 
 UPDATES = int(os.environ.get("TRIPLEWIRE_REMOTE_UPDATES", "500"))
@@ -71,7 +71,7 @@ async def measure_alternating(kind, count, endpoint, broker, socket):
 
 @pytest.mark.parametrize("routing", [True, False], ids=["routed", "as SEPA"])
 async def test_update_overhead_over_a_remote_store(routing):
-    table = Table(
+    table = BenchmarkTable(
         f"an update over a remote endpoint, {'routed' if routing else 'as SEPA'}: ms, medians of updates that take turns",
         "update",
         "subscriptions",

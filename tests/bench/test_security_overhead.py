@@ -12,7 +12,7 @@ import psutil
 import websockets
 from pyoxigraph import NamedNode
 from support.applications import chat_profile
-from support.benchmarks import Table, quantile
+from support.benchmarks import BenchmarkTable, quantile
 from support.running import RunningBroker
 from support.secured import SecuredBroker
 
@@ -122,7 +122,7 @@ def _folder(parent, name):
 
 
 def _print(sessions, used):
-    table = Table(
+    table = BenchmarkTable(
         f"the chat, {MESSAGES:,} messages to each broker in turn; ms from sending, CPU us a message",
         *("broker", "p50 received", "p99", "p50 done", "p99", "CPU", "p50 received : open", "CPU : open"),
     )

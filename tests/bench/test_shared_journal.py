@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from support.following import rows, update
 from support.kafka import RunningKafka
-from support.sharing import Sharing
+from support.sharing import SharedDatasetCluster
 from support.wrk import load
 
 CONNECTIONS = 48
@@ -33,7 +33,7 @@ def rate(brokers, form, text):
 @pytest.mark.timeout(600)
 def test_request_rate_by_number_of_brokers(tmp_path):
     kafka = RunningKafka.start(tmp_path)
-    sharing = Sharing(kafka, "log.level=WARNING")
+    sharing = SharedDatasetCluster(kafka, "log.level=WARNING")
     try:
         writer, baseline = sharing.start(), None
         update(writer, f"INSERT DATA {{ {' '.join(f'<urn:s{n}> <urn:v> 0 .' for n in range(1000))} }}")

@@ -10,7 +10,7 @@ from support import authorities, readers
 
 from triplewire.broker.model import QuadDelta, Query
 from triplewire.broker.rights import Scope
-from triplewire.spu.analysis import analyse
+from triplewire.spu.analysis import analyze_query
 
 
 def report(name, operation, repeats):
@@ -30,17 +30,17 @@ def test_cost_of_query_analysis(name, pattern):
 
     def analyse_next():
         text = f"SELECT ?m ?t {{ {pattern.format(next(numbers))} ; :text ?t OPTIONAL {{ ?m :at ?d }} }}"
-        analyse(Query(text), None, {"": "http://example.org/"})
+        analyze_query(Query(text), None, {"": "http://example.org/"})
 
     report(f"analysis of a query of a {name}", analyse_next, 500)
 
 
 async def test_cost_of_token_lookup(tmp_path):
-    world = authorities.World(tmp_path)
+    world = authorities.SecurityHarness(tmp_path)
     token = world.tokens.issue("a", frozenset({Scope.QUERY}), 60).token
     await world.guarded.access(token)
     encoded = token.encode()  # each request brings a new string, whose hash is not cached
-    report("lookup of a known token", lambda: world.guarded.known(encoded.decode()), 10_000)
+    report("lookup of a known token", lambda: world.guarded.cached_access(encoded.decode()), 10_000)
 
 
 @pytest.mark.parametrize("size", [1, 20_000])
@@ -49,6 +49,6 @@ def test_cost_of_queueing_a_write_for_a_reader(size):
     delta = QuadDelta(frozenset([readers.quad("a", "1")]), frozenset())
     try:
         world.answer("ASK {}")
-        report(f"queueing a write for a reader of {size} quads", lambda: world.pool.told(delta), 1000)
+        report(f"queueing a write for a reader of {size} quads", lambda: world.pool.record_write(delta), 1000)
     finally:
         world.pool.close()

@@ -11,7 +11,15 @@ import time
 from dataclasses import dataclass
 
 import pytest
-from support.benchmarks import Table, Timed, apart, memory_core, quantile, resident_mb, subscribed
+from support.benchmarks import (
+    BenchmarkTable,
+    TimedUpdate,
+    call_in_subprocess,
+    memory_core,
+    quantile,
+    resident_mb,
+    subscribe_on_core,
+)
 
 from triplewire.broker.model import Query, Update
 
@@ -217,7 +225,7 @@ def measure(scenario, naive):
     gc.collect()
     before, started_at = resident_mb(), time.perf_counter()
     for number in range(scenario.count):
-        subscribed(core, scenario.query(number))
+        subscribe_on_core(core, scenario.query(number))
     subscribe_s = (time.perf_counter() - started_at) / scenario.count
     kb = (resident_mb() - before) * 1024 / scenario.count
     started_at = time.perf_counter()
@@ -226,7 +234,7 @@ def measure(scenario, naive):
     timings = []
     deadline = time.perf_counter() + TIME_LIMIT_S
     for number in range(UPDATES + WARM_UP):
-        timed = Timed(core, scenario.update(number))
+        timed = TimedUpdate(core, scenario.update(number))
         scenario.check(number, timed, core)
         timings.append((timed.core_s, timed.told_s, timed.cpu_s))
         if time.perf_counter() > deadline:
@@ -238,7 +246,7 @@ def measure(scenario, naive):
 
 @pytest.fixture(scope="module")
 def table():
-    result = Table(
+    result = BenchmarkTable(
         "one update among standing queries; times in us unless noted",
         *("queries", "standing", "unit", "updates", "core p50", "p99", "as texts p50", "p99"),
         *("CPU p99", ": alone", "to hold one", "KB each", "full gc ms"),
@@ -265,9 +273,9 @@ def test_update_cost_by_number_of_standing_queries(name, table):
     counts = [count for count in counts if count <= MAX_STANDING_QUERIES]
     naive_counts = [count for count in counts if 1 < count <= max_naive]
     runs = [*((count, False) for count in counts), *((count, True) for count in naive_counts)]
-    baseline = quantile(apart(measure, single(1), False).core, 0.5)
+    baseline = quantile(call_in_subprocess(measure, single(1), False).core, 0.5)
     for count, naive in runs:
-        result = apart(measure, scenario(count), naive)
+        result = call_in_subprocess(measure, scenario(count), naive)
         core, encoded = (
             [quantile(times, share) * 1e6 for share in (0.5, 0.99)] for times in (result.core, result.encoded)
         )

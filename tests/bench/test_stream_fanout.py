@@ -22,8 +22,8 @@ import os
 import pytest
 from bench.fanout import plots
 from bench.fanout.peers import MODES, PEERS
-from bench.fanout.runner import MOST_A_PROCESS, RESULTS, Plan, measure
-from support.benchmarks import Table
+from bench.fanout.runner import MAX_CONSUMERS_PER_PROCESS, RESULTS, Plan, measure
+from support.benchmarks import BenchmarkTable
 
 
 def env_list(name, default):
@@ -60,7 +60,9 @@ pytestmark = pytest.mark.timeout(0)
 
 def processes_for(consumers):
     """Return enough processes to stay below the open-file limit, even if connections are distributed unevenly."""
-    return WORKERS or (1 if consumers <= MOST_A_PROCESS else -(-consumers // (MOST_A_PROCESS - 2000)))
+    return WORKERS or (
+        1 if consumers <= MAX_CONSUMERS_PER_PROCESS else -(-consumers // (MAX_CONSUMERS_PER_PROCESS - 2000))
+    )
 
 
 def plans(consumers, rate, items):
@@ -69,9 +71,9 @@ def plans(consumers, rate, items):
         if reason := peer.missing():
             print(f"\n   {peer.name}: {reason}")
             continue
-        processes = processes_for(consumers) if peer.several else 1
-        if consumers > processes * MOST_A_PROCESS:
-            print(f"\n   {peer.name}: one process, at most {MOST_A_PROCESS} consumers")
+        processes = processes_for(consumers) if peer.supports_workers else 1
+        if consumers > processes * MAX_CONSUMERS_PER_PROCESS:
+            print(f"\n   {peer.name}: one process, at most {MAX_CONSUMERS_PER_PROCESS} consumers")
             continue
         for mode in SELECTED_MODES:
             if mode in peer.modes:
@@ -80,7 +82,7 @@ def plans(consumers, rate, items):
 
 def measure_all(consumers, rate, items):
     """Measure every server and mode, print the table, and return the records."""
-    table = Table(f"{consumers} consumers, {items} items at {rate:g}/s", *HEADINGS)
+    table = BenchmarkTable(f"{consumers} consumers, {items} items at {rate:g}/s", *HEADINGS)
     records = {}
     for plan in plans(consumers, rate, items):
         try:

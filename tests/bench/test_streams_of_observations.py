@@ -21,7 +21,15 @@ from pathlib import Path
 import pyoxigraph
 import pytest
 from foreign.installs import environment, python_packages
-from support.benchmarks import Table, Timed, apart, memory_core, peak_mb, quantile, subscribed
+from support.benchmarks import (
+    BenchmarkTable,
+    TimedUpdate,
+    call_in_subprocess,
+    memory_core,
+    peak_mb,
+    quantile,
+    subscribe_on_core,
+)
 
 from triplewire.broker.model import Query, Update
 
@@ -75,12 +83,12 @@ def measure_triplewire(query, bulk, count):
     core = memory_core()
     for text in preload_updates():
         core.handle(Update(text))
-    rows = subscribed(core, PREFIXES + QUERIES[query]).delta.added
+    rows = subscribe_on_core(core, PREFIXES + QUERIES[query]).delta.added
     texts = [insertion(range(at, at + bulk)) for at in range(PRELOADED, PRELOADED + count, bulk)]
     durations, cpu_s = [], 0.0
     deadline = time.perf_counter() + TIME_LIMIT_S
     for text in texts:
-        timed = Timed(core, text)
+        timed = TimedUpdate(core, text)
         durations.append(timed.told_s)
         cpu_s += timed.cpu_s
         rows.update(timed.delta().added)
@@ -172,7 +180,7 @@ def best(runs):
 
 @pytest.fixture(scope="module")
 def table():
-    result = Table(
+    result = BenchmarkTable(
         f"observations of 4 triples onto {PRELOADED:,}; the best of {RUNS} runs in turn",
         *("query", "by", "observations/s", ": Pathway's best", "CPU us each", "p50 us", "p99 us", "peak MB"),
     )
@@ -192,10 +200,10 @@ def test_observation_rates_compared_with_pathway(query, pathway, table):
     for _ in range(RUNS):
         for name, run in zip(("Pathway, autocommit", "Pathway, 1 a commit"), pathway(query), strict=True):
             runs[name].append(run)
-        runs["ours, 1 an update"].append(apart(measure_triplewire, query, 1, SINGLE))
-        runs[f"ours, {BULK} an update"].append(apart(measure_triplewire, query, BULK, STREAMED))
-        runs["stored only (pyoxigraph)"].append(apart(measure_store_only))
-    runs["re-evaluated (pyoxigraph)"] = [apart(measure_reevaluation, query)]
+        runs["ours, 1 an update"].append(call_in_subprocess(measure_triplewire, query, 1, SINGLE))
+        runs[f"ours, {BULK} an update"].append(call_in_subprocess(measure_triplewire, query, BULK, STREAMED))
+        runs["stored only (pyoxigraph)"].append(call_in_subprocess(measure_store_only))
+    runs["re-evaluated (pyoxigraph)"] = [call_in_subprocess(measure_reevaluation, query)]
     reference = max(rate for rate, *_ in runs["Pathway, autocommit"])
     for name, results in runs.items():
         rate, durations, cpu_s, peak = best(results)

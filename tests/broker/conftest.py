@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import pytest
-from support.scheduling import Running
+from support.scheduling import SchedulerHarness
 from support.stores import embedded, fill, remote
-from support.stub_endpoint import Stub
+from support.stub_endpoint import StubEndpoint
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.engine.core import Core
-from triplewire.broker.engine.subscriptions import Subscriptions
+from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 
 
 @pytest.fixture(
@@ -45,7 +45,7 @@ def memory():
 @pytest.fixture
 def stub():
     """A scripted SPARQL endpoint."""
-    endpoint = Stub()
+    endpoint = StubEndpoint()
     yield endpoint
     endpoint.close()
 
@@ -61,7 +61,7 @@ def stub_store(stub):
 @pytest.fixture
 def core(memory):
     """A core with real SPUs on an in-memory store."""
-    return Core(memory, Subscriptions(LimitsConfig(subscriptions_per_socket=50)))
+    return Core(memory, SubscriptionRegistry(LimitsConfig(subscriptions_per_socket=50)))
 
 
 @pytest.fixture
@@ -70,7 +70,7 @@ async def running():
     schedulers = []
 
     def start(limits=None, store=None, **config):
-        schedulers.append(Running(limits, store, **config))
+        schedulers.append(SchedulerHarness(limits, store, **config))
         return schedulers[-1]
 
     yield start

@@ -80,8 +80,8 @@ CODES = {
     "EngineError": ("internal_error", 500),
     "StoreError": ("store_error", 500),
     "EndpointError": ("sparql11_endpoint", 502),
-    "EndpointAway": ("sparql11_endpoint", 502),
-    "UnitFailed": ("subscription_failed", 500),
+    "EndpointUnavailable": ("sparql11_endpoint", 502),
+    "EvaluationFailed": ("subscription_failed", 500),
     "TermTooLong": ("too_large", 413),
 }
 
@@ -159,7 +159,7 @@ def test_stripping_tracebacks_frees_frame_locals(chained):
     except RequestError as caught:
         error = caught
     assert Tracked.alive == 2
-    assert errors.without_frames(error) is error
+    assert errors.strip_tracebacks(error) is error
     assert Tracked.alive == 0
     assert error.__traceback__ is None
     assert error.description == "outer"
@@ -170,4 +170,4 @@ def test_stripping_tracebacks_ends_on_cyclic_exception_chain():
     kept = errors.StoreError("kept")
     later = errors.StoreError("later")
     later.__context__, kept.__context__ = kept, later
-    assert errors.without_frames(later) is later
+    assert errors.strip_tracebacks(later) is later

@@ -76,8 +76,8 @@ def test_cached_encoding_does_not_affect_delta_equality():
         (QuadDelta(frozenset(), frozenset()), False),
         (QuadDelta(frozenset([QUAD]), frozenset()), True),
         (QuadDelta(frozenset(), frozenset([QUAD])), True),
-        (QuadDelta(frozenset(), frozenset(), created=frozenset([NamedNode("urn:g")])), True),
-        (QuadDelta(frozenset(), frozenset(), dropped=frozenset([NamedNode("urn:g")])), True),
+        (QuadDelta(frozenset(), frozenset(), created_graphs=frozenset([NamedNode("urn:g")])), True),
+        (QuadDelta(frozenset(), frozenset(), dropped_graphs=frozenset([NamedNode("urn:g")])), True),
     ],
 )
 def test_quad_delta_is_true_if_quads_or_graphs_changed(delta, true):

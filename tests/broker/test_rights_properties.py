@@ -29,7 +29,7 @@ from support.stores import embedded
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.engine.core import Core
-from triplewire.broker.engine.subscriptions import Subscriptions
+from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import (
     BindingsDelta,
@@ -38,20 +38,20 @@ from triplewire.broker.model import (
     GraphWrite,
     Notification,
     Query,
-    Subscribe,
+    SubscribeRequest,
     Update,
 )
-from triplewire.broker.rights import ALL, DEFAULT, Rights, name_of
-from triplewire.spu.analysis.analysis import analyse
+from triplewire.broker.rights import ALL_RIGHTS, DEFAULT_GRAPH, Rights, graph_key
+from triplewire.spu.analysis.analysis import analyze_query
 
 EXAMPLES = int(os.environ.get("TRIPLEWIRE_EXAMPLES", examples(300)))
 RELAXED = settings(max_examples=EXAMPLES, deadline=None, suppress_health_check=list(HealthCheck))
 SPARQL = SparqlConfig()
-NAMES = (DEFAULT, *EX_GRAPHS)
+NAMES = (DEFAULT_GRAPH, *EX_GRAPHS)
 TRIPLES = "<http://example.org/a> <http://example.org/p> <http://example.org/c> ."
 
 some_graphs = st.sets(st.sampled_from(NAMES)).map(frozenset)
-reads = st.one_of(st.just(frozenset({DEFAULT})), some_graphs, some_graphs, st.none())
+reads = st.one_of(st.just(frozenset({DEFAULT_GRAPH})), some_graphs, some_graphs, st.none())
 writes = st.one_of(some_graphs, st.none())
 rights = st.builds(Rights, reads, writes, writes)
 graph_writes = st.builds(
@@ -138,9 +138,9 @@ class World:
     def __init__(self, union):
         self.store = embedded(union_default_graph=union)
         known = partial(
-            analyse, base_iri=SPARQL.base_iri, prefixes=SPARQL.prefixes, union_default_graph=union
+            analyze_query, base_iri=SPARQL.base_iri, prefixes=SPARQL.prefixes, union_default_graph=union
         )
-        self.core = Core(self.store, Subscriptions(LimitsConfig(), analyse=known))
+        self.core = Core(self.store, SubscriptionRegistry(LimitsConfig(), analyze=known))
         self.spuids = {}
 
     def handle(self, request):
@@ -164,7 +164,7 @@ class World:
         """Return the triples of each graph."""
         found = {name: set() for name in NAMES}
         for quad in self.store.dataset.store:
-            found.setdefault(name_of(quad.graph_name), set()).add(quad.triple)
+            found.setdefault(graph_key(quad.graph_name), set()).add(quad.triple)
         return found
 
 
@@ -185,15 +185,15 @@ def _visible_to_client(outcome, may):
     _, reply, messages = outcome
     if reply is not None and reply[1] is not None:
         created, delta = reply
-        mine = delta.seen_by(may.read)
+        mine = delta.restricted_to(may.read)
         reply = (
             created,
             *(
                 Counter("_:" if "_:" in str(quad) else str(quad) for quad in quads)
                 for quads in (mine.inserted, mine.deleted)
             ),
-            mine.created,
-            mine.dropped,
+            mine.created_graphs,
+            mine.dropped_graphs,
         )
     return None, reply, messages
 
@@ -223,8 +223,8 @@ def test_client_cannot_distinguish_datasets_that_differ_in_unreadable_graphs(
             )
             continue
         if kind in {"ask", "hold"}:
-            query = Query(what, *graphs, readable=may.read)
-            request = Subscribe(query, 1) if kind == "hold" else query
+            query = Query(what, *graphs, readable_graphs=may.read)
+            request = SubscribeRequest(query, 1) if kind == "hold" else query
         elif kind == "graph":
             request = GraphWrite(what.edit, what.graph, what.triples, may)
         else:
@@ -276,8 +276,8 @@ def test_updates_never_change_graphs_without_the_right(may, data, changes):
             assert may.may_append(name) or now <= was
             assert may.may_write(name) or was <= now
         there = set(world.store.dataset.store.named_graphs())
-        assert all(may.may_append(name_of(graph)) for graph in there - graphs)
-        assert all(may.may_write(name_of(graph)) for graph in graphs - there)
+        assert all(may.may_append(graph_key(graph)) for graph in there - graphs)
+        assert all(may.may_write(graph_key(graph)) for graph in graphs - there)
 
 
 @RELAXED
@@ -291,13 +291,13 @@ def test_query_results_equal_those_of_store_with_only_readable_graphs(readable, 
             for store in (everything, only):
                 store.apply(Update(f"CREATE SILENT GRAPH <{name}>"))
     for quad in everything.dataset.store:
-        if name_of(quad.graph_name) in readable:
+        if graph_key(quad.graph_name) in readable:
             only.dataset.store.add(quad)
     for text in texts:
         if "FROM NAMED" in text and "{}" in text:
             continue  # Whether a named but empty graph exists depends on the store.
         told, must_be = (
-            _results_or_error(store, Query(text, readable=may))
+            _results_or_error(store, Query(text, readable_graphs=may))
             for store, may in ((everything, readable), (only, None))
         )
         assert told == must_be, text
@@ -319,7 +319,7 @@ def test_update_has_same_delta_as_on_store_with_only_readable_graphs(readable, d
     for block in data:
         everything.apply(Update(f"{PROLOGUE}INSERT DATA {{ {block} }}"))
     for quad in everything.dataset.store:
-        if name_of(quad.graph_name) in readable:
+        if graph_key(quad.graph_name) in readable:
             only.dataset.store.add(quad)
     named = {graph for graph in everything.dataset.store.named_graphs() if graph.value in readable}
     for graph in named:
@@ -337,10 +337,10 @@ def test_read_rights_select_the_rows_of_a_query():
     store.apply(Update("INSERT DATA { <urn:a> <urn:p> 1 GRAPH <urn:g> { <urn:a> <urn:p> 2 } }"))
     both = "SELECT ?o { { ?s ?p ?o } UNION { GRAPH ?g { ?s ?p ?o } } }"
     assert len(store.evaluate(Query(both)).rows) == 2
-    assert not store.evaluate(Query(both, readable=frozenset())).rows
-    assert len(store.evaluate(Query(both, readable=frozenset({"urn:g"}))).rows) == 1
-    assert len(store.evaluate(Query(both, readable=frozenset({DEFAULT, "urn:g"}))).rows) == 2
-    assert store.apply(Update("DELETE WHERE { ?s ?p ?o }", rights=ALL)).deleted == {
+    assert not store.evaluate(Query(both, readable_graphs=frozenset())).rows
+    assert len(store.evaluate(Query(both, readable_graphs=frozenset({"urn:g"}))).rows) == 1
+    assert len(store.evaluate(Query(both, readable_graphs=frozenset({DEFAULT_GRAPH, "urn:g"}))).rows) == 2
+    assert store.apply(Update("DELETE WHERE { ?s ?p ?o }", rights=ALL_RIGHTS)).deleted == {
         Quad(
             NamedNode("urn:a"),
             NamedNode("urn:p"),

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 from browser.actions import post_update, select_tab
-from support.npm import installed
-from support.pages import chromium, opened
+from support.npm import install_npm_packages
+from support.pages import chromium, open_page
 
-from triplewire.gates.web.assets import assets
+from triplewire.gates.web.assets import load_page_assets
 
 
 @pytest.fixture(scope="module")
@@ -27,7 +27,7 @@ def shared_page(request, browser, broker):
     """Open the page once for a module. Console errors fail the module, except its `EXPECTED_CONSOLE_ERRORS`."""
     expected = getattr(request.module, "EXPECTED_CONSOLE_ERRORS", ())
     # A time zone far from UTC reveals any accidental use of local time.
-    with opened(browser, broker.http, "query", expected=expected, timezone_id="Pacific/Auckland") as page:
+    with open_page(browser, broker.http, "query", expected=expected, timezone_id="Pacific/Auckland") as page:
         yield page
 
 
@@ -53,7 +53,7 @@ def call(shared_page):
 
     def evaluate(module, expression, *arguments):
         return shared_page.evaluate(
-            f"async arguments => {{ const it = await import('{assets().base}/{module}.js'); return ({expression}) }}",
+            f"async arguments => {{ const it = await import('{load_page_assets().base}/{module}.js'); return ({expression}) }}",
             list(arguments),
         )
 
@@ -63,5 +63,5 @@ def call(shared_page):
 @pytest.fixture(scope="session")
 def axe():
     """Return the source code of axe-core."""
-    folder = installed("axe", Path(__file__).parent / "axe")
+    folder = install_npm_packages("axe", Path(__file__).parent / "axe")
     return (folder / "node_modules" / "axe-core" / "axe.min.js").read_text(encoding="utf-8")

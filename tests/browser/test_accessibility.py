@@ -17,7 +17,7 @@ from browser.actions import (
 )
 from browser.audit import find_violations, save_screenshots
 from playwright.sync_api import expect
-from support.pages import opened
+from support.pages import open_page
 
 pytestmark = pytest.mark.slow
 HERE = Path(__file__).parent
@@ -179,7 +179,7 @@ SCENARIOS = {
 def test_no_tab_has_accessibility_violations(browser, broker, axe):
     tabs = {"Follow": "Query", "Map": "Query", "Table": "Data", "Thing": "Data"}
     violations = {}
-    with opened(browser, broker.http, viewport={"width": 1200, "height": 500}) as page:
+    with open_page(browser, broker.http, viewport={"width": 1200, "height": 500}) as page:
         for name, prepare in SCENARIOS.items():
             select_tab(page, tabs.get(name, name))
             prepare(page, broker)

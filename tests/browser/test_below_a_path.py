@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import pytest
 from browser.actions import result_cells, select_tab, subscribe
-from foreign.test_proxies import Site
+from foreign.test_proxies import ProxiedBroker
 from playwright.sync_api import expect
-from support.pages import opened
+from support.pages import open_page
 
 pytestmark = pytest.mark.slow
 
 
 def test_subscriptions_and_streams_work_under_a_path_prefix(browser, tmp_path):
-    site = Site("nginx", tmp_path, "/triplewire")
+    site = ProxiedBroker("nginx", tmp_path, "/triplewire")
     try:
-        with opened(browser, site.url, "query") as page:
+        with open_page(browser, site.url, "query") as page:
             subscribe(page, "SELECT ?o { <urn:a> <urn:p> ?o }")
             site.publish(1)
             expect(result_cells(page).first).to_have_text('"e1"')

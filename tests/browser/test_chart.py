@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from browser.actions import PANEL, query_status, run_query
 from playwright.sync_api import expect
-from support.pages import opened
+from support.pages import open_page
 
 pytestmark = pytest.mark.slow
 XSD = "PREFIX xsd: <http://www.w3.org/2001/XMLSchema#>"
@@ -85,7 +85,7 @@ def test_chart_zooms_and_exports_the_visible_range(page):
 
 
 def test_chart_text_is_readable_on_a_phone(browser, broker):
-    with opened(browser, broker.http, "query", viewport={"width": 360, "height": 640}) as page:
+    with open_page(browser, broker.http, "query", viewport={"width": 360, "height": 640}) as page:
         run_query(page, build_readings_query(3))
         text = page.locator(f"{PANEL} svg.chart text").first
         expect(text).to_be_visible()

@@ -8,7 +8,7 @@ import pytest
 from browser.actions import PANEL, query_status, result_cells, select_tab, send_update, subscribe
 from browser.audit import find_violations, save_screenshots
 from playwright.sync_api import expect
-from support.pages import opened
+from support.pages import open_page
 from support.secured import SecuredBroker
 
 pytestmark = pytest.mark.slow
@@ -25,7 +25,7 @@ def secured(tmp_path_factory):
 @pytest.fixture
 def page(browser, secured):
     """Open the secured broker's page without logging in."""
-    with opened(
+    with open_page(
         browser, secured.running.https, expected=EXPECTED_CONSOLE_ERRORS, ignore_https_errors=True
     ) as page:
         expect(page.locator("#health")).to_have_text("ok")
@@ -80,7 +80,7 @@ def test_missing_token_redirects_to_login_and_back(browser, secured):
     link = "query?sparql=SELECT+%2A+%7B+%3Fs+%3Curn%3Aled%3E+%3Fo+%7D&live=1"
     assert secured.update("INSERT DATA { <urn:a> <urn:led> 7 }").status_code == 200
     url = secured.running.https
-    with opened(browser, url, link, expected=EXPECTED_CONSOLE_ERRORS, ignore_https_errors=True) as page:
+    with open_page(browser, url, link, expected=EXPECTED_CONSOLE_ERRORS, ignore_https_errors=True) as page:
         expect(page.locator("#panel-login")).to_be_visible()
         page.get_by_label("Client ID").fill("all")
         page.get_by_label("Secret", exact=True).fill(secured.secret("all"))
@@ -118,7 +118,7 @@ def test_login_forms_are_accessible_and_reject_bad_input_but_accept_a_token(page
 def test_subscription_resumes_with_a_new_token_after_expiry(browser, tmp_path):
     with (
         SecuredBroker(tmp_path, "security.token_s=10", "security.renew_s=600") as secured,
-        opened(
+        open_page(
             browser, secured.running.https, expected=EXPECTED_CONSOLE_ERRORS, ignore_https_errors=True
         ) as page,
     ):

@@ -9,7 +9,7 @@ import pytest
 
 from triplewire.broker.sparql.lexer import tokens
 from triplewire.jsap.forced_bindings import bind
-from triplewire.jsap.lexical import XSD, form
+from triplewire.jsap.lexical import XSD, validate_lexical_form
 from triplewire.jsap.profile import Profile
 from triplewire.jsap.terms import ForcedBinding
 
@@ -53,7 +53,7 @@ def test_datatype_validation_matches_the_python_implementation(call):
 
     def validate_in_python(text, kind):
         try:
-            return form(text, XSD + kind)
+            return validate_lexical_form(text, XSD + kind)
         except ValueError:
             return None
 

@@ -12,7 +12,7 @@ from browser.actions import post_update, select_tab, subscribe
 from browser.audit import SCREENSHOTS
 from playwright.sync_api import expect
 from support.faults import until
-from support.pages import opened
+from support.pages import open_page
 from support.running import RunningBroker
 from websockets.exceptions import ConnectionClosed
 from websockets.sync.client import connect
@@ -37,7 +37,7 @@ def test_cards_and_tables_show_the_broker_metrics(page, empty_broker):
 
 
 def test_rate_and_quantiles_reflect_recent_updates(browser, broker):
-    with opened(browser, broker.http, "operations") as page:
+    with open_page(browser, broker.http, "operations") as page:
         rate = page.locator(".cards dd").first
         expect(rate).to_have_text("0 /s")
         expect(page.locator("#quantiles")).to_contain_text("p50 \u2013")
@@ -77,7 +77,7 @@ def test_slow_client_is_listed_first_and_can_be_disconnected(browser, fresh_brok
         for number in range(24):
             update = f"INSERT DATA {{ <urn:s> <urn:large> '{str(number) * 400_000}' }}"
             post_update(fresh_broker, update)
-        with opened(browser, fresh_broker.http, "operations") as page:
+        with open_page(browser, fresh_broker.http, "operations") as page:
             rows = page.locator("#connections tr")
             expect(rows).to_have_count(4)
             expect(page.locator("#connections tr.slow")).to_have_count(1)
@@ -109,7 +109,7 @@ def test_follower_shows_an_alert_when_its_leader_stops(browser, tmp_path):
     leader = RunningBroker.start("--data", str(tmp_path / "leader"), memory=False)
     follower = RunningBroker.start("--follow", leader.http, memory=False)
     try:
-        with opened(browser, follower.http, "operations") as page:
+        with open_page(browser, follower.http, "operations") as page:
             expect(page.locator("#alert-summary")).to_have_text("No problems")
             leader.stop()
             expect(page.locator(".alerts")).to_contain_text(re.compile("this broker.* leader", re.IGNORECASE))

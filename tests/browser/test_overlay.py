@@ -11,12 +11,12 @@ from browser.audit import find_violations, save_screenshots
 from playwright.sync_api import expect
 from support.aws_delays import REGIONS
 from support.faults import until
-from support.pages import opened
+from support.pages import open_page
 from support.running_tracker import FakeNodes, RunningTracker
 from support.secured import SecuredBroker
 
-from triplewire.gates.relay.overlays.paths import fastest
-from triplewire.gates.relay.tracker.routes import overlay_assets
+from triplewire.gates.relay.overlays.paths import find_shortest_routes
+from triplewire.gates.relay.tracker.routes import get_page_assets
 
 pytestmark = pytest.mark.slow
 STABLE_OVERLAY_SETTINGS = (
@@ -57,7 +57,7 @@ def traffic_nodes(tracker):
 @pytest.fixture(scope="module")
 def shared_page(browser, tracker):
     """Open the tracker's page once for the module."""
-    with opened(browser, tracker.http, viewport=VIEWPORT) as page:
+    with open_page(browser, tracker.http, viewport=VIEWPORT) as page:
         yield page
 
 
@@ -75,7 +75,7 @@ def call(shared_page):
 
     def evaluate(module, expression, *arguments):
         return shared_page.evaluate(
-            f"async arguments => {{ const it = await import('{overlay_assets().base}/{module}.js'); return ({expression}) }}",
+            f"async arguments => {{ const it = await import('{get_page_assets().base}/{module}.js'); return ({expression}) }}",
             list(arguments),
         )
 
@@ -163,7 +163,7 @@ def test_node_table_lists_every_node_with_its_neighbors(page, tracker):
 def test_diagram_updates_and_keeps_the_focus_when_a_node_leaves(browser, tracker):
     with FakeNodes(tracker.http, "following", 8, letters="x") as nodes:
         nodes.settle()
-        with opened(browser, tracker.http, "following", viewport=VIEWPORT) as page:
+        with open_page(browser, tracker.http, "following", viewport=VIEWPORT) as page:
             expect(page.locator(NODES)).to_have_count(8)
             staying, leaving = (
                 page.locator(f'{NODES}[aria-label^="{name},"]') for name in ("us-east-1-x", "eu-west-1-x")
@@ -183,7 +183,7 @@ def test_diagram_updates_and_keeps_the_focus_when_a_node_leaves(browser, tracker
 def test_selecting_a_stream_updates_the_diagram_and_the_url(browser, tracker, traffic_nodes):
     with FakeNodes(tracker.http, "another", 3, letters="y") as nodes:
         nodes.settle()
-        with opened(browser, tracker.http, viewport=VIEWPORT) as page:
+        with open_page(browser, tracker.http, viewport=VIEWPORT) as page:
             expect(page.locator(NODES)).not_to_have_count(0)
             page.get_by_label("Stream").select_option("traffic")
             expect(page.locator(NODES)).to_have_count(32)
@@ -196,7 +196,7 @@ def test_new_tracker_shows_that_it_has_no_streams_and_then_that_it_collects_link
     """While the tracker collects the relays' links, the delay is unknown and must not be shown as 0."""
     running = start_tracker("tracker.collect_s=3600")
     try:
-        with opened(browser, running.http, viewport=VIEWPORT) as page:
+        with open_page(browser, running.http, viewport=VIEWPORT) as page:
             expect(page.locator("#no-streams")).to_be_visible()
             expect(page.get_by_label("Stream")).to_be_hidden()
             with FakeNodes(running.http, "young", 3) as nodes:
@@ -231,7 +231,7 @@ def test_secured_tracker_shows_only_streams_that_the_token_permits(browser, tmp_
                     ).settle()
                 console_error = "Failed to load resource"
                 page = stack.enter_context(
-                    opened(browser, running.http, viewport=VIEWPORT, expected=(console_error,))
+                    open_page(browser, running.http, viewport=VIEWPORT, expected=(console_error,))
                 )
                 form = page.get_by_role("form", name="Token")
                 expect(form).to_be_visible()
@@ -312,7 +312,7 @@ def test_smallest_regions_are_merged_above_the_limit(call):
             for number in range(2000)
         }
     }
-    layout_module = f"(await import('{overlay_assets().base}/overlay_layout.js'))"
+    layout_module = f"(await import('{get_page_assets().base}/overlay_layout.js'))"
     summary = call(
         "overlay_graph",
         f"""await (async graph => {{
@@ -332,7 +332,7 @@ def test_mean_path_delay_matches_the_tracker(call, tracker, traffic_nodes):
     overlay = fetch_topology(tracker, "traffic")
     nodes = overlay["nodes"]
     for source in ("eu-west-1-a", "sa-east-1-b"):
-        routes = fastest(
+        routes = find_shortest_routes(
             lambda node: nodes[node]["neighbours"], lambda a, b: nodes[a]["neighbours"][b], source
         )
         others = [route.delay_ms for node, route in routes.items() if node != source]
@@ -347,7 +347,7 @@ def test_region_order_is_deterministic_and_stable(call, tracker, traffic_nodes):
     nodes = overlay["nodes"]
     reversed_overlay = overlay | {"nodes": dict(reversed(nodes.items()))}
     order = "(graph => it.orderRegions(graph.nodes, graph.links))((await import('./overlay_graph.js')).buildGraph(arguments[0]))"
-    order = order.replace("./", f"{overlay_assets().base}/")
+    order = order.replace("./", f"{get_page_assets().base}/")
     regions = call("overlay_layout", order, overlay)
     assert sorted(regions) == sorted(REGIONS)
     assert call("overlay_layout", order, reversed_overlay) == regions
@@ -380,7 +380,7 @@ def test_region_labels_fit_inside_the_diagram(call, regions, count):
             f"n{n}": {"region": f"WWWW-of-WWWWW-{n % regions:02}", "neighbours": {}} for n in range(count)
         }
     }
-    graph = f"(await import('{overlay_assets().base}/overlay_graph.js')).buildGraph(arguments[0])"
+    graph = f"(await import('{get_page_assets().base}/overlay_graph.js')).buildGraph(arguments[0])"
     outside = call(
         "overlay_diagram",
         f"""(graph => {{

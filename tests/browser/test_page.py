@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from browser.actions import select_tab
 from playwright.sync_api import expect
-from support.pages import opened
+from support.pages import open_page
 
 pytestmark = pytest.mark.slow
 TABS = ["Data", "Query", "Update", "JSAP", "Streams", "Operations"]
@@ -57,7 +57,7 @@ def test_open_broker_has_no_login_tab(page):
 
 
 def test_theme_follows_the_system_until_one_is_chosen_and_saved(browser, broker):
-    with opened(browser, broker.http, color_scheme="dark") as page:
+    with open_page(browser, broker.http, color_scheme="dark") as page:
         color = "getComputedStyle(document.body).backgroundColor"
         assert page.evaluate(color) == "rgb(20, 23, 27)"
         switch = page.locator("#theme")
@@ -75,7 +75,7 @@ def test_theme_follows_the_system_until_one_is_chosen_and_saved(browser, broker)
 
 def test_policy_blocks_inline_scripts_and_markup_from_strings(browser, broker):
     console_errors = ("Executing inline script", "Loading the script", "This document requires", "Refused to")
-    with opened(browser, broker.http, expected=console_errors) as page:
+    with open_page(browser, broker.http, expected=console_errors) as page:
         page.evaluate("""() => {
             const script = document.createElement("script");
             try { script.textContent = "window.inline = true" } catch (error) { window.stopped = String(error) }
@@ -95,7 +95,7 @@ def test_header_shows_the_broker_health_on_every_tab(page):
 
 
 def test_every_tab_fits_a_phone_screen(browser, broker):
-    with opened(browser, broker.http, viewport={"width": 360, "height": 640}) as page:
+    with open_page(browser, broker.http, viewport={"width": 360, "height": 640}) as page:
         for tab in TABS:
             select_tab(page, tab)
             assert page.evaluate("document.documentElement.scrollWidth") <= 360, tab

@@ -16,7 +16,7 @@ from browser.actions import (
     subscribe,
 )
 from playwright.sync_api import expect
-from support.pages import opened
+from support.pages import open_page
 
 pytestmark = pytest.mark.slow
 
@@ -51,7 +51,7 @@ def test_reload_restores_editor_texts_and_the_subscription(page, broker):
 
 def test_link_opens_live_results_in_another_browser(page, browser, broker):
     post_update(broker, "INSERT DATA { <urn:linked> <urn:p> 'a & b' }")
-    with opened(browser, broker.http, "query") as other:
+    with open_page(browser, broker.http, "query") as other:
         subscribe(page, "SELECT ?shared\n{ <urn:linked> <urn:p> ?shared } # + & = %")
         link = page.url
         set_editor_text(other, PANEL, "# mine")

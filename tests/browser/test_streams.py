@@ -9,7 +9,7 @@ import httpx
 import pytest
 from browser.actions import select_tab
 from playwright.sync_api import expect
-from support.pages import opened
+from support.pages import open_page
 from support.running import RunningBroker
 from support.running_tracker import RunningTracker
 
@@ -23,7 +23,7 @@ def publish(broker, body):
 
 
 def test_subscribed_stream_shows_its_events_and_rate(browser, broker):
-    with opened(browser, broker.http, "streams") as page:
+    with open_page(browser, broker.http, "streams") as page:
         expect(page.get_by_role("row", name=re.compile("events publish"))).to_be_visible()
         page.evaluate("() => { window.moment = Date.now(); Date.now = () => moment; }")
         page.get_by_role("button", name="Subscribe to events").click()
@@ -54,7 +54,7 @@ def broker_and_tracker():
 
 def test_overlay_link_opens_the_tracker_page_without_an_opener(browser, broker_and_tracker):
     broker, tracker = broker_and_tracker
-    with opened(browser, broker.http, "streams") as page:
+    with open_page(browser, broker.http, "streams") as page:
         link = page.get_by_role("link", name="Overlay of a-b")
         expect(link).to_be_visible()
         expect(page.locator("#panel-streams table a")).to_have_count(1)
@@ -91,7 +91,7 @@ def test_policy_blocks_requests_to_other_ports_of_the_host(browser, broker, fres
         return { failed: await fetch(url).then(() => false, () => true), by: await violation };
     }"""
     console_errors = ("Connecting to", "Fetch API cannot load", "Refused to connect")
-    with opened(browser, broker.http, "streams", expected=console_errors) as page:
+    with open_page(browser, broker.http, "streams", expected=console_errors) as page:
         for other_origin in (fresh_broker.http, fresh_broker.streams):
             assert page.evaluate(try_fetch, f"{other_origin}/streams") == {
                 "failed": True,
@@ -101,7 +101,7 @@ def test_policy_blocks_requests_to_other_ports_of_the_host(browser, broker, fres
 
 
 def test_streams_work_when_the_page_is_opened_under_another_host_name(browser, broker):
-    with opened(
+    with open_page(
         browser, broker.http.replace("127.0.0.1", "localhost"), "streams", expected=("http",)
     ) as page:
         page.get_by_role("button", name="Subscribe to events").click()

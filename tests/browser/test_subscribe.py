@@ -18,7 +18,7 @@ from browser.actions import (
 )
 from playwright.sync_api import expect
 from support.faults import until
-from support.pages import lasting_highlights, opened
+from support.pages import lasting_highlights, open_page
 from support.running import RunningBroker
 
 pytestmark = pytest.mark.slow
@@ -124,7 +124,7 @@ def test_resubscribe_is_retried_when_the_broker_is_busy(browser, broker):
 
         route.on_message(on_message)
 
-    with opened(browser, broker.http) as page:
+    with open_page(browser, broker.http) as page:
         page.route_web_socket("**/subscribe", intercept)
         page.reload()
         subscribe(page, "SELECT ?o { <urn:busy> <urn:p> ?o }")
@@ -141,7 +141,7 @@ def test_subscription_shows_missed_changes_after_a_broker_restart(browser, tmp_p
     running = RunningBroker.start("--data", str(tmp_path), memory=False)
     port = running.http.rpartition(":")[2]
     expected = ("Failed to load resource", "WebSocket connection")
-    with opened(browser, running.http, "query", expected=expected) as page:
+    with open_page(browser, running.http, "query", expected=expected) as page:
         subscribe(page, "SELECT ?s ?o { ?s <urn:back> ?o }")
         for number in range(3):
             post_update(

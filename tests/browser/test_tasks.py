@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from browser.actions import PANEL, query_status, result_cells, set_editor_text
 from playwright.sync_api import expect
-from support.pages import lasting_highlights, opened
+from support.pages import lasting_highlights, open_page
 
 pytestmark = pytest.mark.slow
 SCREENSHOTS = Path(__file__).parents[2] / "build" / "screenshots"
@@ -37,8 +37,8 @@ def test_csv_can_be_imported_filtered_and_watched_without_writing_sparql(browser
         for hour in range(12)
     ]
     with (
-        opened(browser, empty_broker.http, **VIEWPORT_SETTINGS) as page,
-        opened(browser, empty_broker.http) as other,
+        open_page(browser, empty_broker.http, **VIEWPORT_SETTINGS) as page,
+        open_page(browser, empty_broker.http) as other,
     ):
         import_file(page, "rooms.csv", readings_csv(*day))
         page.get_by_role("button", name="Import 36 rows").click()
@@ -65,8 +65,8 @@ def test_query_written_with_completions_can_be_shared_as_a_live_link(browser, em
     birds = """@prefix b: <https://birds.example/terms#> . @prefix ex: <http://example.org/> .
     ex:n1 a b:Nest ; b:eggCount 4 ; b:builtBy ex:wren . ex:n2 a b:Nest ; b:eggCount 2 ; b:builtBy ex:robin ."""
     with (
-        opened(browser, empty_broker.http, **VIEWPORT_SETTINGS) as page,
-        opened(browser, empty_broker.http) as other,
+        open_page(browser, empty_broker.http, **VIEWPORT_SETTINGS) as page,
+        open_page(browser, empty_broker.http) as other,
     ):
         import_file(page, "birds.ttl", birds)
         expect(page.locator("#import-status")).to_have_text("Imported birds.ttl.")

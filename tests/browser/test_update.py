@@ -5,13 +5,13 @@ from __future__ import annotations
 import pytest
 from browser.actions import send_update
 from playwright.sync_api import expect
-from support.pages import opened, until_handled
+from support.pages import open_page, until_handled
 
 pytestmark = pytest.mark.slow
 
 
 def test_update_outcome_is_shown_and_history_restores_its_text(browser, broker):
-    with opened(browser, broker.http, "update", expected=("Failed to load resource",)) as page:
+    with open_page(browser, broker.http, "update", expected=("Failed to load resource",)) as page:
         send_update(page, "INSERT DATA { <urn:one> <urn:p> 1 }")
         expect(page.locator("#update-status")).to_have_text("Done: 1 added, 0 removed, 0 notified")
         send_update(page, "DELETE DATA { <urn:oen> <urn:p> 1 }")
@@ -26,7 +26,7 @@ def test_update_outcome_is_shown_and_history_restores_its_text(browser, broker):
 
 def test_pending_update_is_not_sent_twice(browser, broker):
     sent = []
-    with opened(browser, broker.http, "update") as page:
+    with open_page(browser, broker.http, "update") as page:
         page.route("**/update*", lambda route: sent.append(route))  # noqa: PLW0108 - Playwright rejects a built-in method as a handler
         send_update(page, "INSERT { <urn:slow> <urn:id> ?id } WHERE { BIND(UUID() AS ?id) }")
         button = page.get_by_role("button", name="Send", exact=True)

@@ -6,7 +6,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from support.npm import installed
+from support.npm import install_npm_packages
 
 pytestmark = pytest.mark.slow
 
@@ -14,7 +14,7 @@ VENDOR = Path(__file__).parents[2] / "gates" / "web" / "page" / "vendor"
 
 
 def test_bundle_and_licenses_match_a_fresh_build(tmp_path):
-    folder = installed("vendor", VENDOR, "entry.mjs", "build.mjs")
+    folder = install_npm_packages("vendor", VENDOR, "entry.mjs", "build.mjs")
     subprocess.run(["node", "build.mjs", str(tmp_path)], cwd=folder, check=True, timeout=60)
     for name in ("codemirror.js", "LICENSES.txt"):
         assert (tmp_path / name).read_bytes() == (VENDOR / name).read_bytes(), (

@@ -19,7 +19,12 @@ from websockets.exceptions import ConnectionClosed
 from websockets.sync.server import serve
 
 from triplewire.broker.model import Bindings, BindingsDelta, Failure, Notification, Unsubscribed
-from triplewire.broker.wire.subscribe import SubscribeMessage, decode_client, encode_broker, encode_failure
+from triplewire.broker.wire.subscribe import (
+    SubscribeMessage,
+    decode_client_message,
+    encode_broker_message,
+    encode_failure,
+)
 
 
 @pytest.fixture(autouse=True)
@@ -101,7 +106,7 @@ class FakeBroker:
                 delta = BindingsDelta.between(new.vars, old.bag(), new.bag())
                 if delta:
                     subscription["sequence"] += 1
-                    self._tell(
+                    self._send_message(
                         connection, Notification(subscription["spuid"], None, subscription["sequence"], delta)
                     )
 
@@ -134,7 +139,7 @@ class FakeBroker:
         try:
             for text in connection:
                 with self.lock:
-                    self._handle_message(connection, decode_client(text))
+                    self._handle_message(connection, decode_client_message(text))
         except (ConnectionClosed, OSError, KeyError):
             pass
         finally:
@@ -146,7 +151,7 @@ class FakeBroker:
         subscriptions_by_id = self._sockets[connection]
         if not isinstance(message, SubscribeMessage):
             existed = subscriptions_by_id.pop(message.spuid, None) is not None
-            self._tell(
+            self._send_message(
                 connection,
                 Unsubscribed(message.spuid)
                 if existed
@@ -154,16 +159,18 @@ class FakeBroker:
             )
         elif self.refusals:
             refusal = self.refusals.popleft()
-            self._tell(connection, Failure(refusal.code, refusal.status, refusal.description, message.alias))
+            self._send_message(
+                connection, Failure(refusal.code, refusal.status, refusal.description, message.alias)
+            )
         elif not self.silent:
             spuid = f"sepa://subscription/{next(self._spuid_numbers)}"
             subscriptions_by_id[spuid] = {"spuid": spuid, "query": message.query, "sequence": 0}
             initial_results = BindingsDelta.first(self.evaluate(message.query.sparql))
-            self._tell(connection, Notification(spuid, message.alias, 0, initial_results))
+            self._send_message(connection, Notification(spuid, message.alias, 0, initial_results))
 
-    def _tell(self, connection, message) -> None:
+    def _send_message(self, connection, message) -> None:
         with contextlib.suppress(ConnectionClosed):
-            connection.send(encode_broker(message))
+            connection.send(encode_broker_message(message))
 
     def _create_handler_class(broker) -> type[BaseHTTPRequestHandler]:  # noqa: N805 - `self` is the handler in the nested class
         class Handler(BaseHTTPRequestHandler):

@@ -8,18 +8,18 @@ from pyoxigraph import NamedNode
 
 from triplewire.broker.errors import ClientError, ProfileError
 from triplewire.clients import ClientCredentials, ClientSettings, Method
-from triplewire.clients.application import Application
-from triplewire.clients.auth.credentials import Credentials, CredentialsFile
+from triplewire.clients.application import ProfileResolver
+from triplewire.clients.auth.credentials import CredentialsFile, StoredCredentials
 from triplewire.jsap import Profile
 
 
 @pytest.fixture
 def application(profile):
-    return Application(profile)
+    return ProfileResolver(profile)
 
 
 def test_named_query_gets_url_and_method_from_profile(application, fake):
-    request = application.query("VALUES", {"sensor": "ex:two"})
+    request = application.build_query("VALUES", {"sensor": "ex:two"})
 
     assert request.url == f"{fake.http}/query"
     assert request.method is Method.POST
@@ -27,7 +27,7 @@ def test_named_query_gets_url_and_method_from_profile(application, fake):
 
 
 def test_named_update_gets_url_and_method_from_profile(application, fake):
-    request = application.update("MEASURE", {"value": 7})
+    request = application.build_update("MEASURE", {"value": 7})
 
     assert request.url == f"{fake.http}/update"
     assert request.method is Method.URL_ENCODED_POST
@@ -35,16 +35,18 @@ def test_named_update_gets_url_and_method_from_profile(application, fake):
 
 
 def test_subscription_gets_websocket_url_and_same_query_text(application, fake):
-    request = application.subscription("VALUES", {})
+    request = application.build_subscription("VALUES", {})
 
     assert request.url == fake.ws
-    assert request.operation == application.query("VALUES", {}).operation
+    assert request.operation == application.build_query("VALUES", {}).operation
 
 
 def test_sparql_text_gets_prefixes_urls_and_values(application, fake):
-    query = application.query("SELECT ?v { ?s ex:value ?v }", {"s": NamedNode("http://example.org/two")})
-    update = application.update("INSERT DATA { ex:a ex:b ?c }", {"c": "it's"})
-    subscription = application.subscription("SELECT ?v { ?s ex:value ?v }", {})
+    query = application.build_query(
+        "SELECT ?v { ?s ex:value ?v }", {"s": NamedNode("http://example.org/two")}
+    )
+    update = application.build_update("INSERT DATA { ex:a ex:b ?c }", {"c": "it's"})
+    subscription = application.build_subscription("SELECT ?v { ?s ex:value ?v }", {})
 
     assert query.url == f"{fake.http}/query"
     assert "<http://example.org/two>" in query.operation.sparql
@@ -55,27 +57,27 @@ def test_sparql_text_gets_prefixes_urls_and_values(application, fake):
 
 def test_misspelled_name_raises_instead_of_being_sent_as_sparql(application):
     with pytest.raises(ProfileError, match="VALUES"):
-        application.query("VALUE", {})
+        application.build_query("VALUE", {})
     with pytest.raises(ProfileError, match="MEASURE"):
-        application.update("MEASURES", {})
+        application.build_update("MEASURES", {})
 
 
 def test_update_without_braces_is_recognized_as_sparql(application):
-    assert application.update("CLEAR ALL", {}).operation.sparql.endswith("CLEAR ALL")
+    assert application.build_update("CLEAR ALL", {}).operation.sparql.endswith("CLEAR ALL")
 
 
 def test_loaded_profile_is_not_read_again(profile):
     loaded = Profile.load(profile)
 
-    assert Application(loaded).profile is loaded
+    assert ProfileResolver(loaded).profile is loaded
 
 
 def test_profile_disables_reconnect_unless_settings_are_given(profile):
     profile.write_text(profile.read_text().replace('"reconnect": true', '"reconnect": false'))
-    application = Application(str(profile))
+    application = ProfileResolver(str(profile))
 
-    assert not application.settings(None).reconnect
-    assert application.settings(ClientSettings()).reconnect
+    assert not application.resolve_settings(None).reconnect
+    assert application.resolve_settings(ClientSettings()).reconnect
 
 
 @pytest.fixture
@@ -89,13 +91,13 @@ def secure(profile):
             "register": "https://b/register",
             "tokenRequest": "https://b/token",
         } | oauth
-        return Application(Profile.of(document))
+        return ProfileResolver(Profile.of(document))
 
     return make
 
 
 def test_profile_oauth_section_gives_credentials_for_identity(secure):
-    credentials = secure().authorization(None, "Ann", ClientSettings())
+    credentials = secure().resolve_authorization(None, "Ann", ClientSettings())
 
     assert isinstance(credentials, ClientCredentials)
     assert (credentials.identity, credentials.at) == ("Ann", "https://b/token")
@@ -104,47 +106,47 @@ def test_profile_oauth_section_gives_credentials_for_identity(secure):
 def test_explicit_authorization_overrides_profile(secure):
     given = ClientCredentials("Bob", token_url="https://c/token")
 
-    assert secure().authorization(given, "Ann", ClientSettings()) is given
-    assert secure(enable=False).authorization(None, "Ann", ClientSettings()) is None
+    assert secure().resolve_authorization(given, "Ann", ClientSettings()) is given
+    assert secure(enable=False).resolve_authorization(None, "Ann", ClientSettings()) is None
 
 
 def test_identity_without_oauth_is_used_only_if_registered_at_broker(profile, fake, caplog):
-    application = Application(profile)
-    assert application.authorization(None, "Ann", ClientSettings()) is None
+    application = ProfileResolver(profile)
+    assert application.resolve_authorization(None, "Ann", ClientSettings()) is None
     assert "identity 'Ann' is not used" in caplog.text
 
-    CredentialsFile().keep(f"{fake.http}/oauth/token", Credentials("Ann", "a", "s"))
-    credentials = application.authorization(None, "Ann", ClientSettings())
+    CredentialsFile().save(f"{fake.http}/oauth/token", StoredCredentials("Ann", "a", "s"))
+    credentials = application.resolve_authorization(None, "Ann", ClientSettings())
     assert isinstance(credentials, ClientCredentials)
     assert (credentials.identity, credentials.at) == ("Ann", f"{fake.http}/oauth/token")
 
 
 def test_identity_defaults_to_the_only_registered_one(secure, caplog):
     file = CredentialsFile()
-    assert secure().authorization(None, None, ClientSettings()) is None
+    assert secure().resolve_authorization(None, None, ClientSettings()) is None
     assert "no identity is given" in caplog.text
-    file.keep("https://b/token", Credentials("Ann", "a", "s"))
-    assert secure().authorization(None, None, ClientSettings()).identity == "Ann"
-    file.keep("https://b/token", Credentials("Bob", "b", "s"))
-    assert secure().authorization(None, None, ClientSettings()) is None
+    file.save("https://b/token", StoredCredentials("Ann", "a", "s"))
+    assert secure().resolve_authorization(None, None, ClientSettings()).identity == "Ann"
+    file.save("https://b/token", StoredCredentials("Bob", "b", "s"))
+    assert secure().resolve_authorization(None, None, ClientSettings()) is None
 
 
 def test_oauth_without_token_url_raises_profile_error(secure):
     with pytest.raises(ProfileError, match="no URL to get tokens from"):
-        secure(tokenRequest=None).authorization(None, "Ann", ClientSettings())
+        secure(tokenRequest=None).resolve_authorization(None, "Ann", ClientSettings())
 
 
 def test_keycloak_credentials_use_form_and_never_register(secure):
     """Keycloak's administrators issue the secrets."""
-    credentials = secure(provider="keycloak").authorization(None, "Ann", ClientSettings())
+    credentials = secure(provider="keycloak").resolve_authorization(None, "Ann", ClientSettings())
 
     with pytest.raises(ClientError, match="register it first"):
         credentials.token()
-    assert credentials._form
+    assert credentials._uses_form
 
 
 def test_trustall_disables_verification_with_warning_unless_settings_are_given(secure, caplog):
-    assert secure().settings(None).verify
-    assert not secure(trustall=True).settings(None).verify
+    assert secure().resolve_settings(None).verify
+    assert not secure(trustall=True).resolve_settings(None).verify
     assert caplog.text.count("oauth.trustall") == 1
-    assert secure(trustall=True).settings(ClientSettings()).verify
+    assert secure(trustall=True).resolve_settings(ClientSettings()).verify

@@ -9,7 +9,7 @@ from pyoxigraph import Literal
 from triplewire.broker.errors import BrokerRefused, ConnectionLost
 from triplewire.broker.model import Failure
 from triplewire.clients import AsyncSubscriber, ClientSettings
-from triplewire.clients.live_query import State
+from triplewire.clients.live_query import SubscriptionState
 
 SELECT = "SELECT ?n { <a:b> <a:c> ?n }"
 FAST_RECONNECT = ClientSettings(backoff_first_s=0.01, backoff_longest_s=0.05)
@@ -176,7 +176,7 @@ async def test_cancelled_subscribe_leaves_no_subscription(fake, subscriber):
 
     live = await subscriber.subscribe(SELECT)
 
-    assert live.state is State.LIVE
+    assert live.state is SubscriptionState.LIVE
     assert fake.subscriptions == 1
 
 
@@ -207,7 +207,7 @@ async def test_lost_connection_fails_subscriptions_if_reconnect_is_disabled(fake
         fake.drop()
 
         assert isinstance((await recorded.next())[1], ConnectionLost)
-        assert live.state is State.ENDED
+        assert live.state is SubscriptionState.ENDED
         await asyncio.wait({task}, timeout=30)
         await subscriber.subscribe(SELECT)
 

@@ -7,7 +7,13 @@ from pyoxigraph import Literal
 
 from triplewire.broker.errors import BrokerRefused
 from triplewire.broker.model import BindingsDelta, Notification, Query
-from triplewire.clients.callbacks import Callbacks, Changed, Ended, Failed, FirstResults
+from triplewire.clients.callbacks import (
+    Callbacks,
+    InitialResultsReceived,
+    ResultsChanged,
+    SubscriptionEnded,
+    SubscriptionFailed,
+)
 from triplewire.clients.live_query import LiveQuery
 
 ONE, TWO = Literal(1), Literal(2)
@@ -46,7 +52,7 @@ def dispatch(callbacks, kind, *parts):
 
 def test_initial_results_call_only_on_first_results(callbacks, recorded):
     """SEPA's clients do the same."""
-    dispatch(callbacks, FirstResults, notification([(ONE,), (ONE,)], sequence=0))
+    dispatch(callbacks, InitialResultsReceived, notification([(ONE,), (ONE,)], sequence=0))
 
     assert recorded == [("on_first_results", [{"x": ONE}, {"x": ONE}])]
 
@@ -55,7 +61,7 @@ def test_change_calls_on_notification_then_on_removed_then_on_added(callbacks, r
     """In this order, a dict that the callbacks maintain is correct after a value is replaced."""
     change = notification([(ONE,)], [(TWO,), (None,)])
 
-    dispatch(callbacks, Changed, change)
+    dispatch(callbacks, ResultsChanged, change)
 
     assert recorded == [
         ("on_notification", change),
@@ -65,8 +71,8 @@ def test_change_calls_on_notification_then_on_removed_then_on_added(callbacks, r
 
 
 def test_on_added_and_on_removed_are_not_called_without_rows(callbacks, recorded):
-    dispatch(callbacks, Changed, notification([(ONE,)]))
-    dispatch(callbacks, Changed, notification([], [(ONE,)]))
+    dispatch(callbacks, ResultsChanged, notification([(ONE,)]))
+    dispatch(callbacks, ResultsChanged, notification([], [(ONE,)]))
 
     assert [name for name, _ in recorded] == ["on_notification", "on_added", "on_notification", "on_removed"]
 
@@ -74,8 +80,8 @@ def test_on_added_and_on_removed_are_not_called_without_rows(callbacks, recorded
 def test_failure_calls_on_error_and_end_calls_on_unsubscribe(callbacks, recorded):
     error = BrokerRefused("sid_not_found", 500, "what?")
 
-    dispatch(callbacks, Failed, error)
-    dispatch(callbacks, Ended, "sepa://subscription/1")
+    dispatch(callbacks, SubscriptionFailed, error)
+    dispatch(callbacks, SubscriptionEnded, "sepa://subscription/1")
 
     assert recorded == [("on_error", error), ("on_unsubscribe", "sepa://subscription/1")]
 
@@ -86,7 +92,7 @@ def test_subclass_can_override_callback_methods(recorded):
         def on_added(self, rows):
             recorded.append(rows)
 
-    dispatch(Mine(), Changed, notification([(ONE,)], [(TWO,)]))
+    dispatch(Mine(), ResultsChanged, notification([(ONE,)], [(TWO,)]))
 
     assert recorded == [[{"x": ONE}]]
 
@@ -97,7 +103,7 @@ def test_keyword_callback_overrides_method(recorded):
         def on_added(self, rows):
             raise AssertionError(rows)
 
-    dispatch(Mine(on_added=recorded.append), Changed, notification([(ONE,)]))
+    dispatch(Mine(on_added=recorded.append), ResultsChanged, notification([(ONE,)]))
 
     assert recorded == [[{"x": ONE}]]
 

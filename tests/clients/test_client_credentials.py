@@ -13,7 +13,7 @@ import pytest
 from support.applications import until
 
 from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost
-from triplewire.clients.auth.credentials import Credentials, CredentialsFile
+from triplewire.clients.auth.credentials import CredentialsFile, StoredCredentials
 from triplewire.clients.client_credentials import ClientCredentials
 from triplewire.clients.settings import ClientSettings
 
@@ -240,15 +240,15 @@ def test_registering_an_already_registered_identity_raises(ann, server):
 
 def test_loser_of_registration_race_uses_stored_secret(ann, server, tmp_path):
     credentials = ann()
-    real = credentials._known_credentials
+    real = credentials._load_credentials
     looks = iter([None])
 
     def late():
         return real() if server.requests else next(looks)
 
     server.secrets["Ann"] = "s3cret"
-    CredentialsFile(tmp_path / "credentials.json").keep(TOKEN, Credentials("Ann", "Ann", "s3cret"))
-    credentials._known_credentials = late
+    CredentialsFile(tmp_path / "credentials.json").save(TOKEN, StoredCredentials("Ann", "Ann", "s3cret"))
+    credentials._load_credentials = late
 
     assert credentials.token().text == "t0ken-1"
     assert server.requests == ["register", "token"]

@@ -9,7 +9,7 @@ from pyoxigraph import Literal, NamedNode
 from triplewire.broker.errors import BrokerRefused, ConnectionLost
 from triplewire.broker.model import Bindings
 from triplewire.clients import AsyncGenericClient, GenericClient
-from triplewire.clients.live_query import State
+from triplewire.clients.live_query import SubscriptionState
 
 ONE = NamedNode("http://example.org/one")
 
@@ -56,7 +56,7 @@ def test_unsubscribe_ends_only_one_of_two_subscriptions_with_same_alias(client, 
 
     client.unsubscribe(one)
 
-    assert (one.state, other.state) == (State.ENDED, State.LIVE)
+    assert (one.state, other.state) == (SubscriptionState.ENDED, SubscriptionState.LIVE)
     assert fake.subscriptions == 1
 
 
@@ -66,7 +66,7 @@ def test_unsubscribe_ignores_subscription_of_another_client(client, profile):
 
         client.unsubscribe(live)
 
-        assert live.state is State.LIVE
+        assert live.state is SubscriptionState.LIVE
 
 
 def test_refused_query_raises(client):

@@ -9,7 +9,7 @@ from pyoxigraph import Literal
 
 from triplewire.broker.model import BindingsDelta, Query
 from triplewire.clients.callbacks import Callbacks
-from triplewire.clients.live_query import LiveQuery, State
+from triplewire.clients.live_query import LiveQuery, SubscriptionState
 
 
 @pytest.fixture
@@ -18,13 +18,13 @@ def live():
 
 
 def test_new_subscription_is_waiting_and_empty(live):
-    assert live.state is State.WAITING
+    assert live.state is SubscriptionState.WAITING
     assert live.answer == []
     assert repr(live) == "<LiveQuery 'mine' waiting for first results>"
 
 
 def test_answer_is_list_of_mappings_with_duplicates(live):
-    live.kept.apply(BindingsDelta(("x", "y"), Counter([(Literal(1), None)] * 2), Counter()))
+    live.results.apply(BindingsDelta(("x", "y"), Counter([(Literal(1), None)] * 2), Counter()))
 
     assert live.vars == ("x", "y")
     assert live.answer == [{"x": Literal(1)}, {"x": Literal(1)}]
@@ -37,7 +37,7 @@ def test_answer_can_be_read_while_another_thread_applies_deltas(live):
         number = 0
         while not stop.is_set():
             number += 1
-            live.kept.apply(
+            live.results.apply(
                 BindingsDelta(("x",), Counter([(Literal(number),)]), Counter([(Literal(number - 50),)]))
             )
 

@@ -3,9 +3,11 @@
 import pytest
 from pyoxigraph import BlankNode, Literal, NamedNode, Triple
 
-from triplewire.clients.prefixes import XSD, Prefixes
+from triplewire.clients.prefixes import XSD, TermFormatter
 
-FORMATTER = Prefixes({"ex": "http://example.org/", "exns": "http://example.org/ns#", "": "http://empty.org/"})
+FORMATTER = TermFormatter(
+    {"ex": "http://example.org/", "exns": "http://example.org/ns#", "": "http://empty.org/"}
+)
 
 
 @pytest.mark.parametrize(
@@ -31,29 +33,29 @@ FORMATTER = Prefixes({"ex": "http://example.org/", "exns": "http://example.org/n
     ],
 )
 def test_terms_are_formatted_with_prefixes(term, short):
-    assert FORMATTER.short(term) == short
+    assert FORMATTER.format(term) == short
 
 
 def test_prefixes_are_read_from_query_but_not_from_strings_or_comments():
-    prefixes = Prefixes.of(
+    prefixes = TermFormatter.from_query(
         "# PREFIX no: <http://no.org/>\n"
         'prefix a: <http://a.org/> PREFIX foaf: <http://mine.org/> SELECT ("PREFIX b: <http://b.org/>" AS ?x) {}'
     )
 
-    assert prefixes.short(NamedNode("http://a.org/x")) == "a:x"
-    assert prefixes.short(NamedNode("http://mine.org/x")) == "foaf:x"
-    assert prefixes.short(NamedNode("http://no.org/x")) == "<http://no.org/x>"
-    assert prefixes.short(NamedNode("http://b.org/x")) == "<http://b.org/x>"
+    assert prefixes.format(NamedNode("http://a.org/x")) == "a:x"
+    assert prefixes.format(NamedNode("http://mine.org/x")) == "foaf:x"
+    assert prefixes.format(NamedNode("http://no.org/x")) == "<http://no.org/x>"
+    assert prefixes.format(NamedNode("http://b.org/x")) == "<http://b.org/x>"
 
 
 @pytest.mark.parametrize("text", ["", "PREFIX", "PREFIX a:", "PREFIX a: b", "{{{{"])
 def test_invalid_query_declares_no_prefixes(text):
     """The broker reports the syntax error, so nothing is raised here."""
-    assert Prefixes.of(text).short(NamedNode("http://a.org/x")) == "<http://a.org/x>"
+    assert TermFormatter.from_query(text).format(NamedNode("http://a.org/x")) == "<http://a.org/x>"
 
 
 def test_control_characters_are_escaped():
     """Otherwise a literal could move a terminal's cursor or change its title."""
-    assert "\x1b" not in FORMATTER.short(Literal("\x1b]0;owned\x07"))
-    assert FORMATTER.short(Literal("\x9b2J")) == '"\\u009B2J"'
-    assert "\x1b" not in FORMATTER.short(Literal("\x1b[2J", datatype=NamedNode(XSD + "integer")))
+    assert "\x1b" not in FORMATTER.format(Literal("\x1b]0;owned\x07"))
+    assert FORMATTER.format(Literal("\x9b2J")) == '"\\u009B2J"'
+    assert "\x1b" not in FORMATTER.format(Literal("\x1b[2J", datatype=NamedNode(XSD + "integer")))

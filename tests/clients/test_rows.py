@@ -9,7 +9,7 @@ import pytest
 from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.model import Bindings
-from triplewire.clients.rows import Row, rows_of
+from triplewire.clients.rows import Row, results_to_rows
 
 ROW = Row(("room", "t", "limit"), (NamedNode("urn:r"), Literal(21), None))
 
@@ -35,4 +35,4 @@ def test_rows_can_be_hashed_copied_and_pickled():
 
 
 def test_results_convert_to_rows_in_order():
-    assert rows_of(Bindings(("n",), ((Literal(2),), (Literal(1),)))) == [{"n": 2}, {"n": 1}]
+    assert results_to_rows(Bindings(("n",), ((Literal(2),), (Literal(1),)))) == [{"n": 2}, {"n": 1}]

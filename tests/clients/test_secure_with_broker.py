@@ -26,7 +26,7 @@ from triplewire.clients import (
     Subscriber,
     cli,
 )
-from triplewire.clients.protocol.addresses import Addresses
+from triplewire.clients.protocol.addresses import EndpointUrls
 
 PERMISSIONS = """
 [clients.SEPATest]
@@ -104,7 +104,7 @@ def credentials(broker, settings):
     """Provide a factory of credentials. Each test has its own credentials file."""
 
     def make(identity=TEST_IDENTITY):
-        addresses = Addresses.of(broker.https)
+        addresses = EndpointUrls.from_url(broker.https)
         return ClientCredentials(identity, addresses.register, addresses.token, settings=settings)
 
     return make
@@ -217,14 +217,14 @@ async def test_async_clients_renew_tokens(profile, settings):
 def test_suspended_subscription_receives_missed_changes_as_one_notification(credentials, settings, broker):
     updater_credentials, subscriber_credentials = credentials("Ann"), credentials()
     server_is_down = threading.Event()
-    fetch_token = subscriber_credentials._fetched
+    fetch_token = subscriber_credentials._fetch_token
 
     def fetch_unless_down(refused):
         if server_is_down.is_set():
             raise ConnectionLost("the token server is away")
         return (yield from fetch_token(refused))
 
-    subscriber_credentials._fetched = fetch_unless_down
+    subscriber_credentials._fetch_token = fetch_unless_down
     recorded = []
     with (
         SparqlClient(broker.https, settings=settings, authorization=updater_credentials) as client,

@@ -15,8 +15,8 @@ from pyoxigraph import Literal
 from triplewire.broker.errors import BrokerRefused, ConnectionLost
 from triplewire.broker.model import Failure, Query
 from triplewire.clients import ClientSettings, Subscriber, connect
-from triplewire.clients.live_query import State
-from triplewire.clients.protocol.loop_thread import LOOP
+from triplewire.clients.live_query import SubscriptionState
+from triplewire.clients.protocol.loop_thread import SHARED_LOOP
 
 SELECT = "SELECT ?n { <a:b> <a:c> ?n }"
 FAST_RECONNECT = ClientSettings(backoff_first_s=0.01, backoff_longest_s=0.05)
@@ -228,7 +228,7 @@ def test_subscribe_times_out_and_subscriber_stays_usable(fake):
             with suppress(ConnectionLost):  # a busy machine can overrun the timeout
                 live = subscriber.subscribe(SELECT)
 
-        assert live.state is State.LIVE
+        assert live.state is SubscriptionState.LIVE
 
 
 def test_first_connection_failure_raises_and_can_be_retried(fake):
@@ -251,7 +251,7 @@ def test_lost_connection_fails_subscriptions_if_reconnect_is_disabled(fake, reco
         fake.drop()
 
         assert isinstance(recorded.next()[1], ConnectionLost)
-        assert live.state is State.ENDED
+        assert live.state is SubscriptionState.ENDED
         thread.join(30)
         subscriber.subscribe(SELECT)
         assert fake.subscriptions == 1
@@ -339,7 +339,7 @@ def test_close_on_the_shared_loop_does_not_deadlock(fake):
     async def collect():
         subscriber.close()
 
-    LOOP.begin(collect()).result(30)
+    SHARED_LOOP.submit(collect()).result(30)
 
     thread.join(30)
     assert not thread.is_alive()
@@ -400,7 +400,7 @@ def test_callback_can_unsubscribe_while_disconnected(fake, subscriber, recorded)
 def test_sys_exit_in_a_callback_ends_only_its_own_connection(fake, subscriber):
     live = subscriber.subscribe(SELECT, on_added=sys.exit)
     fake.update(insert(1))
-    fake.until(lambda: live.state is State.ENDED)
+    fake.until(lambda: live.state is SubscriptionState.ENDED)
 
     with Subscriber(fake.ws) as other:
         assert other.subscribe(SELECT).answer == rows_with(1)

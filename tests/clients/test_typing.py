@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from support.book_blocks import blocks_of
+from support.book_blocks import parse_fenced_blocks
 
 ROOT = Path(__file__).parents[2]
 ILL_TYPED_PROGRAM = """
@@ -41,7 +41,7 @@ def run_mypy(folder):
 @pytest.mark.slow
 @pytest.mark.timeout(400)
 def test_mypy_accepts_tutorial_and_rejects_misspellings(tmp_path):
-    for block in blocks_of((ROOT / "docs" / "building.md").read_text(encoding="utf-8")):
+    for block in parse_fenced_blocks((ROOT / "docs" / "building.md").read_text(encoding="utf-8")):
         if block.title in {"rules.py", "alarms.py", "sensor.py"}:
             (tmp_path / block.title).write_text(block.text, encoding="utf-8")
     (tmp_path / "wrong.py").write_text(ILL_TYPED_PROGRAM)

@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from support.applications import monitoring_profile, running, until
-from support.monitoring import FORMATS, MAPPINGS, PRESENT, mapped, rows
+from support.applications import monitoring_profile, run_service, until
+from support.monitoring import FORMATS, MAPPINGS, PRESENT, add_profile_mappings, rows
 from support.running import RunningBroker
 
-from triplewire.conf.monitoring.adapter import Counts, MqttAdapter
-from triplewire.conf.monitoring.topics_manager import Mapping, TopicsManager
+from triplewire.conf.monitoring.adapter import AdapterCounts, MqttAdapter
+from triplewire.conf.monitoring.topics_manager import TopicMapping, TopicsManager
 
 
 async def test_adapter_applies_mapping_only_between_its_addition_and_removal(
@@ -18,17 +18,21 @@ async def test_adapter_applies_mapping_only_between_its_addition_and_removal(
 ):
     profile = profile_for()
     adapter = MqttAdapter(profile, quick)
-    async with running(adapter.run()), mosquitto.publisher() as publish, TopicsManager(profile) as manager:
+    async with (
+        run_service(adapter.run()),
+        mosquitto.publisher() as publish,
+        TopicsManager(profile) as manager,
+    ):
         await asyncio.wait_for(adapter.link.connected.wait(), 30)
         await publish("new/topic", "1")
         await until(lambda: adapter.counts.unknown == 1)
-        await manager.add(Mapping("new/topic", "monitor:New", "unit:Percent", "monitor:Hall", "New"))
-        await until(lambda: adapter._topics.observations("new/topic"))
+        await manager.add(TopicMapping("new/topic", "monitor:New", "unit:Percent", "monitor:Hall", "New"))
+        await until(lambda: adapter._topic_index.get_observations("new/topic"))
         await publish("new/topic", "2")
         await until(lambda: adapter.counts.updates == 1)
         assert [row["value"].value for row in await rows(broker.http, PRESENT)] == ["2"]
         await manager.remove("monitor:New")
-        await until(lambda: not adapter._topics.observations("new/topic"))
+        await until(lambda: not adapter._topic_index.get_observations("new/topic"))
         await publish("new/topic", "3")
         await until(lambda: adapter.counts.unknown == 2)
     assert await rows(broker.http, "SELECT * { ?s ?p ?o }") == []
@@ -39,8 +43,8 @@ async def test_observations_sharing_a_topic_both_get_the_value(profile_for, brok
     adapter = MqttAdapter(profile, quick)
     async with TopicsManager(profile) as manager:
         for name in ("One", "Other"):
-            await manager.add(Mapping("shared", f"monitor:{name}", "unit:Percent", "monitor:Hall", name))
-    async with running(adapter.run()), mosquitto.publisher() as publish:
+            await manager.add(TopicMapping("shared", f"monitor:{name}", "unit:Percent", "monitor:Hall", name))
+    async with run_service(adapter.run()), mosquitto.publisher() as publish:
         await asyncio.wait_for(adapter.link.connected.wait(), 30)
         await publish("shared", "5")
         await until(lambda: adapter.counts.updates == 2)
@@ -64,9 +68,9 @@ async def test_messages_sent_during_broker_outage_are_applied_in_order_afterward
         broker, mosquitto.port, **{"extended.formats": FORMATS, "extended.semantic-mappings": MAPPINGS}
     )
     try:
-        await mapped(profile)
+        await add_profile_mappings(profile)
         adapter = MqttAdapter(profile, quick)
-        async with running(adapter.run()), mosquitto.publisher() as publish:
+        async with run_service(adapter.run()), mosquitto.publisher() as publish:
             await asyncio.wait_for(adapter.link.connected.wait(), 30)
             await publish("plain/0", "1")
             await until(lambda: adapter.counts.updates == 1)
@@ -88,12 +92,12 @@ async def test_rejected_update_is_counted_and_does_not_block_later_messages(
     profile_for, mosquitto, quick, caplog
 ):
     profile = profile_for(**{"updates.UPDATE_VALUE.sparql": "INSERT { ?observation ?value ?time"})
-    await mapped(profile)
+    await add_profile_mappings(profile)
     adapter = MqttAdapter(profile, quick)
-    async with running(adapter.run()), mosquitto.publisher() as publish:
+    async with run_service(adapter.run()), mosquitto.publisher() as publish:
         await asyncio.wait_for(adapter.link.connected.wait(), 30)
         await publish("plain/0", "1")
         await publish("plain/0", "2")
         await until(lambda: adapter.counts.refused == 2)
-    assert adapter.counts == Counts(messages=2, refused=2)
+    assert adapter.counts == AdapterCounts(messages=2, refused=2)
     assert caplog.text.count("rejected") == 1

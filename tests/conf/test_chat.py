@@ -6,18 +6,18 @@ import asyncio
 
 import pytest
 from pyoxigraph import NamedNode
-from support.applications import chat_profile, until, until_async
+from support.applications import chat_profile, poll_until_equal, until
 
 from triplewire.clients import AsyncConsumer, AsyncProducer, AsyncSparqlClient, ConnectionLost
-from triplewire.conf.chat.all_to_all import Tally, Totals, all_to_all
-from triplewire.conf.chat.client import Client
-from triplewire.conf.chat.messages import Listener, Message
+from triplewire.conf.chat.all_to_all import ChatTotals, CountingListener, run_all_to_all
+from triplewire.conf.chat.client import ChatClient
+from triplewire.conf.chat.messages import ChatListener, ChatMessage
 
 EVERYTHING = "SELECT * { { ?s ?p ?o } UNION { GRAPH ?g { ?s ?p ?o } } }"
 CHAT_GRAPH = "http://example.org/chat"
 
 
-class RecordingListener(Listener):
+class RecordingListener(ChatListener):
     """Listener that appends one client's events to a log shared by all clients."""
 
     def __init__(self, who: str, book: list[tuple[str, str]]) -> None:
@@ -27,11 +27,11 @@ class RecordingListener(Listener):
         self.errors: list[Exception] = []
         self.events = 0
 
-    def on_message(self, message: Message) -> None:
+    def on_message(self, message: ChatMessage) -> None:
         self.texts.append(message.text)
         self.book.append((self.who, "received"))
 
-    def on_known(self, message: NamedNode) -> None:  # noqa: ARG002 - a callback
+    def on_receipt_seen(self, message: NamedNode) -> None:  # noqa: ARG002 - a callback
         self.book.append((self.who, "knows that the sender knows"))
 
     def on_delivered(self, message: NamedNode) -> None:  # noqa: ARG002 - a callback
@@ -57,9 +57,9 @@ async def test_two_clients_produce_event_sequence_of_sepa_paper(fresh_broker):
     book: list[tuple[str, str]] = []
     anna_hears, bob_hears = RecordingListener("Anna", book), RecordingListener("Bob", book)
     profile = chat_profile(fresh_broker)
-    async with Client(profile, "Anna", anna_hears) as anna, Client(profile, "Bob", bob_hears) as bob:
+    async with ChatClient(profile, "Anna", anna_hears) as anna, ChatClient(profile, "Bob", bob_hears) as bob:
         before = await stored(fresh_broker)
-        await anna.say(bob.user, "Ciao!")
+        await anna.send_message(bob.user, "Ciao!")
         await until(lambda: len(book) == 4)
         assert book[:2] == [("Bob", "received"), ("Anna", "delivered")]
         # The last two are told by one update, on two connections.
@@ -75,9 +75,9 @@ async def test_two_clients_produce_event_sequence_of_sepa_paper(fresh_broker):
 
 async def test_store_contents_after_each_chat_step_match_sepa_paper(broker):
     profile = chat_profile(broker)
-    async with Client(profile, "Carl") as carl, Client(profile, "Dora") as dora:
+    async with ChatClient(profile, "Carl") as carl, ChatClient(profile, "Dora") as dora:
         await dora._receiver.close()  # so that nobody answers
-        await carl.say(dora.user, "Hallo")
+        await carl.send_message(dora.user, "Hallo")
         async with (
             AsyncSparqlClient(broker.http) as sparql,
             AsyncProducer(profile, "SET_RECEIVED") as received,
@@ -90,7 +90,7 @@ async def test_store_contents_after_each_chat_step_match_sepa_paper(broker):
             assert names == ["22-rdf-syntax-ns#type", "dateSent", "sender", "text", "toRecipient"]
             await received.update(message=rows[0]["m"])
             # Carl's remover hears of it and takes the message away.
-            await until_async(lambda: sparql.select(question), [])
+            await poll_until_equal(lambda: sparql.select(question), [])
         await carl.leave()
         await dora.leave()
 
@@ -99,10 +99,10 @@ async def test_identical_concurrent_messages_are_all_delivered(broker):
     profile, book = chat_profile(broker), []
     hears = RecordingListener("Bob", book)
     async with (
-        Client(profile, "Anna", RecordingListener("Anna", book)) as anna,
-        Client(profile, "Bob", hears) as bob,
+        ChatClient(profile, "Anna", RecordingListener("Anna", book)) as anna,
+        ChatClient(profile, "Bob", hears) as bob,
     ):
-        await asyncio.gather(*(anna.say(bob.user, "now") for _ in range(20)))
+        await asyncio.gather(*(anna.send_message(bob.user, "now") for _ in range(20)))
         await until(lambda: len(book) == 80)
         assert hears.texts == ["now"] * 20
         await anna.leave()
@@ -113,8 +113,8 @@ async def test_identical_concurrent_messages_are_all_delivered(broker):
 async def test_each_message_in_one_notification_is_received_and_removed(broker):
     profile, book = chat_profile(broker), []
     async with (
-        Client(profile, "Anna", RecordingListener("Anna", book)) as anna,
-        Client(profile, "Bob", RecordingListener("Bob", book)) as bob,
+        ChatClient(profile, "Anna", RecordingListener("Anna", book)) as anna,
+        ChatClient(profile, "Bob", RecordingListener("Bob", book)) as bob,
     ):
         send = f"""PREFIX schema: <http://schema.org/>
             INSERT {{ GRAPH <{CHAT_GRAPH}> {{ ?m a schema:Message ; schema:text ?t ; schema:sender {anna.user} ;
@@ -130,13 +130,13 @@ async def test_each_message_in_one_notification_is_received_and_removed(broker):
 
 async def test_offline_user_receives_messages_after_rejoining(broker):
     profile, book = chat_profile(broker), []
-    async with Client(profile, "Bob") as bob:
+    async with ChatClient(profile, "Bob") as bob:
         address = bob.user
-    async with Client(profile, "Anna", RecordingListener("Anna", book)) as anna:
-        await anna.say(address, "Are you there?")
-        await anna.say(address, "Well, later")
+    async with ChatClient(profile, "Anna", RecordingListener("Anna", book)) as anna:
+        await anna.send_message(address, "Are you there?")
+        await anna.send_message(address, "Well, later")
         hears = RecordingListener("Bob", book)
-        async with Client(profile, "Bob", hears) as bob:
+        async with ChatClient(profile, "Bob", hears) as bob:
             assert bob.user == address
             await until(lambda: len(book) == 8)
             assert sorted(hears.texts) == ["Are you there?", "Well, later"]
@@ -152,10 +152,10 @@ async def test_message_text_arrives_unchanged(broker, text):
     profile, book = chat_profile(broker), []
     hears = RecordingListener("Bob", book)
     async with (
-        Client(profile, 'An"na } #', RecordingListener("Anna", book)) as anna,
-        Client(profile, "Bob", hears) as bob,
+        ChatClient(profile, 'An"na } #', RecordingListener("Anna", book)) as anna,
+        ChatClient(profile, "Bob", hears) as bob,
     ):
-        await anna.say(bob.user, text)
+        await anna.send_message(bob.user, text)
         await until(lambda: len(book) == 4)
         assert hears.texts == [text]
         await anna.leave()
@@ -164,9 +164,9 @@ async def test_message_text_arrives_unchanged(broker, text):
 
 async def test_message_to_unregistered_user_is_not_sent(broker):
     profile = chat_profile(broker)
-    async with Client(profile, "Anna") as anna:
+    async with ChatClient(profile, "Anna") as anna:
         before = await stored(broker)
-        await anna.say(NamedNode("http://example.org/chat/user/Nobody"), "Hello?")
+        await anna.send_message(NamedNode("http://example.org/chat/user/Nobody"), "Hello?")
         assert await stored(broker) == before
         await anna.leave()
 
@@ -176,13 +176,13 @@ async def test_message_received_on_two_devices_yields_one_receipt(broker):
     first, second = RecordingListener("Bob", book), RecordingListener("Bob's telephone", book)
     heard = []
     async with (
-        Client(profile, "Anna", RecordingListener("Anna", book)) as anna,
-        Client(profile, "Bob", first) as bob,
-        Client(profile, "Bob", second),
+        ChatClient(profile, "Anna", RecordingListener("Anna", book)) as anna,
+        ChatClient(profile, "Bob", first) as bob,
+        ChatClient(profile, "Bob", second),
         AsyncConsumer(profile, "RECEIVED", on_notification=heard.append) as consumer,
     ):
         await consumer.subscribe(sender=anna.user)
-        await anna.say(bob.user, "Ciao!")
+        await anna.send_message(bob.user, "Ciao!")
         await until(lambda: len(book) == 6 and len(heard) == 2)
         assert book.count(("Anna", "delivered")) == 1
         await anna.leave()
@@ -192,15 +192,15 @@ async def test_message_received_on_two_devices_yields_one_receipt(broker):
 async def test_joining_chat_fails_when_broker_is_unreachable(broker, quick):
     profile = chat_profile(broker, **{"sparql11protocol.port": 1})
     with pytest.raises(ConnectionLost):
-        await Client(profile, "Anna", settings=quick).__aenter__()
+        await ChatClient(profile, "Anna", settings=quick).__aenter__()
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("messages", [2, pytest.param(10, marks=pytest.mark.soak)])
 async def test_all_messages_between_ten_clients_are_delivered(fresh_broker, messages):
-    totals = await all_to_all(chat_profile(fresh_broker), 10, messages)
+    totals = await run_all_to_all(chat_profile(fresh_broker), 10, messages)
     count = 10 * 9 * messages
-    assert totals == Totals(
+    assert totals == ChatTotals(
         sent=count, received=count, delivered=count, removed=count, known=count, events=4 * count
     )
     assert await stored(fresh_broker) == 0
@@ -210,14 +210,14 @@ async def test_totals_are_incomplete_when_messages_are_never_removed(fresh_broke
     profile = chat_profile(
         fresh_broker, **{"updates.REMOVE.sparql": "DELETE DATA { <urn:a> <urn:b> ?message }"}
     )
-    comes_to = Tally.comes_to
+    comes_to = CountingListener.wait_until
 
     async def comes_to_after_delivery(tally, condition, patience_s):
         await until(lambda: tally.totals.received == tally.totals.delivered == 4)
         return await comes_to(tally, condition, patience_s)
 
-    monkeypatch.setattr(Tally, "comes_to", comes_to_after_delivery)
-    totals = await all_to_all(profile, 2, 2, patience_s=0.1, settings=quick)
+    monkeypatch.setattr(CountingListener, "wait_until", comes_to_after_delivery)
+    totals = await run_all_to_all(profile, 2, 2, idle_timeout_s=0.1, settings=quick)
     assert (totals.sent, totals.received, totals.delivered) == (4, 4, 4)
     assert (totals.removed, totals.known) == (0, 0)
     assert not totals.is_complete(4)

@@ -6,7 +6,7 @@ import pytest
 from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.errors import BrokerMisbehaved
-from triplewire.conf.chat.messages import Answer, Message
+from triplewire.conf.chat.messages import ChatMessage, MessageTracker
 
 ONE, OTHER = NamedNode("urn:uuid:1"), NamedNode("urn:uuid:2")
 
@@ -22,38 +22,38 @@ def row(message: NamedNode, name: str = "Anna") -> dict:
 
 
 def test_messages_differing_only_in_iri_are_distinct():
-    answer = Answer()
-    assert [found["message"] for found in answer.added([row(ONE), row(OTHER)])] == [ONE, OTHER]
-    assert answer.removed([row(OTHER)]) == [OTHER]
+    answer = MessageTracker()
+    assert [found["message"] for found in answer.add_rows([row(ONE), row(OTHER)])] == [ONE, OTHER]
+    assert answer.remove_rows([row(OTHER)]) == [OTHER]
 
 
 def test_message_with_two_rows_appears_once():
-    answer = Answer()
-    assert len(answer.added([row(ONE), row(ONE, "Annabelle")])) == 1
-    assert answer.removed([row(ONE)]) == []
-    assert answer.removed([row(ONE, "Annabelle")]) == [ONE]
+    answer = MessageTracker()
+    assert len(answer.add_rows([row(ONE), row(ONE, "Annabelle")])) == 1
+    assert answer.remove_rows([row(ONE)]) == []
+    assert answer.remove_rows([row(ONE, "Annabelle")]) == [ONE]
 
 
 def test_replacing_a_row_does_not_report_message_again():
-    answer = Answer()
-    answer.added([row(ONE)])
-    assert answer.added([row(ONE, "Annabelle")]) == []
-    assert answer.removed([row(ONE)]) == []
+    answer = MessageTracker()
+    answer.add_rows([row(ONE)])
+    assert answer.add_rows([row(ONE, "Annabelle")]) == []
+    assert answer.remove_rows([row(ONE)]) == []
 
 
 def test_removed_message_can_reappear():
-    answer = Answer()
-    answer.added([row(ONE)])
-    answer.removed([row(ONE)])
-    assert len(answer.added([row(ONE)])) == 1
+    answer = MessageTracker()
+    answer.add_rows([row(ONE)])
+    answer.remove_rows([row(ONE)])
+    assert len(answer.add_rows([row(ONE)])) == 1
 
 
 def test_message_is_built_from_result_row():
-    message = Message.of(row(ONE))
-    assert (message.iri, message.name, message.text) == (ONE, "Anna", "Ciao!")
+    message = ChatMessage.from_row(row(ONE))
+    assert (message.iri, message.sender_name, message.text) == (ONE, "Anna", "Ciao!")
 
 
 @pytest.mark.parametrize("change", [{"message": Literal("x")}, {"text": ONE}])
 def test_row_with_wrong_term_types_is_rejected(change):
     with pytest.raises(BrokerMisbehaved, match="is not"):
-        Message.of(row(ONE) | change)
+        ChatMessage.from_row(row(ONE) | change)

@@ -11,11 +11,11 @@ from pyoxigraph import Literal, NamedNode
 from support.applications import MONITORING
 
 from triplewire.broker.errors import ProfileError
-from triplewire.conf.monitoring.formats import Formats, Reading, number
+from triplewire.conf.monitoring.formats import PayloadFormats, SensorReading, parse_number
 from triplewire.jsap import Profile
 
 XSD = "http://www.w3.org/2001/XMLSchema#"
-SHIPPED = Formats.of(Profile.load(MONITORING).extended)
+SHIPPED = PayloadFormats.from_extended(Profile.load(MONITORING).extended)
 
 
 def decimal(text: str) -> Literal:
@@ -26,8 +26,8 @@ def double(text: str) -> Literal:
     return Literal(text, datatype=NamedNode(XSD + "double"))
 
 
-def formats(*items: dict) -> Formats:
-    return Formats.of({"formats": list(items)})
+def formats(*items: dict) -> PayloadFormats:
+    return PayloadFormats.from_extended({"formats": list(items)})
 
 
 @pytest.mark.parametrize(
@@ -50,8 +50,8 @@ def formats(*items: dict) -> Formats:
     ],
 )  # fmt: skip
 def test_bundled_formats_parse_typical_sensor_payloads(topic, payload, readings):
-    found = SHIPPED.readings(topic, payload.encode())
-    assert found == [Reading(name, decimal(value)) for name, value in readings.items()]
+    found = SHIPPED.extract_readings(topic, payload.encode())
+    assert found == [SensorReading(name, decimal(value)) for name, value in readings.items()]
 
 
 @pytest.mark.parametrize(
@@ -77,12 +77,12 @@ def test_bundled_formats_parse_typical_sensor_payloads(topic, payload, readings)
     ],
 )
 def test_payload_without_number_yields_no_readings(topic, payload):
-    assert SHIPPED.readings(topic, payload) == []
+    assert SHIPPED.extract_readings(topic, payload) == []
 
 
 @given(topic=st.text(), payload=st.binary())
 def test_arbitrary_payload_never_raises(topic, payload):
-    for reading in SHIPPED.readings(topic, payload):
+    for reading in SHIPPED.extract_readings(topic, payload):
         float(reading.value.value)
 
 
@@ -92,7 +92,7 @@ def test_arbitrary_payload_never_raises(topic, payload):
     | st.decimals(allow_nan=False, allow_infinity=False)
 )
 def test_parsed_number_preserves_its_value(value):
-    literal = number(str(value))
+    literal = parse_number(str(value))
     if literal is not None:
         assert float(literal.value) == float(value)
 
@@ -117,15 +117,15 @@ def test_parsed_number_preserves_its_value(value):
     ],
 )
 def test_number_is_typed_as_decimal_or_double_by_size(written, literal):
-    assert number(written) == literal
+    assert parse_number(written) == literal
 
 
 def test_first_format_that_finds_a_number_is_used():
     special = {"topic": "a/.*", "value": "^temperature=(?<value>\\d+)$", "name": "{topic}/special"}
     found = formats(special, {"value": "(?<value>\\d+)"})
-    assert found.readings("a/b", b"temperature=5") == [Reading("a/b/special", decimal("5"))]
-    assert found.readings("a/b", b"humidity=6") == [Reading("a/b", decimal("6"))]
-    assert found.readings("b/a", b"temperature=5") == [Reading("b/a", decimal("5"))]
+    assert found.extract_readings("a/b", b"temperature=5") == [SensorReading("a/b/special", decimal("5"))]
+    assert found.extract_readings("a/b", b"humidity=6") == [SensorReading("a/b", decimal("6"))]
+    assert found.extract_readings("b/a", b"temperature=5") == [SensorReading("b/a", decimal("5"))]
 
 
 def test_reading_name_can_use_named_groups_of_topic_pattern():
@@ -134,13 +134,15 @@ def test_reading_name_can_use_named_groups_of_topic_pattern():
         "value": "(?<=:)(?<value>\\d+)",
         "name": "{kind} at {site}",
     }
-    assert formats(item).readings("home/heat", b"x:5") == [Reading("heat at home", decimal("5"))]
+    assert formats(item).extract_readings("home/heat", b"x:5") == [
+        SensorReading("heat at home", decimal("5"))
+    ]
 
 
 def test_json_path_can_index_an_array():
     item = {"json": {"{topic}": "sensors.1.t"}}
-    assert formats(item).readings("x", json.dumps({"sensors": [{"t": 1}, {"t": 2}]}).encode()) == [
-        Reading("x", decimal("2"))
+    assert formats(item).extract_readings("x", json.dumps({"sensors": [{"t": 1}, {"t": 2}]}).encode()) == [
+        SensorReading("x", decimal("2"))
     ]
 
 
@@ -167,4 +169,4 @@ def test_invalid_format_error_names_its_profile_path(item, path):
 @pytest.mark.parametrize("extended", [{}, {"formats": {}}, {"formats": ["x"]}])
 def test_formats_that_are_not_an_array_of_objects_are_rejected(extended):
     with pytest.raises(ProfileError, match="expected an array of objects"):
-        Formats.of(extended)
+        PayloadFormats.from_extended(extended)

@@ -9,7 +9,7 @@ from importlib.resources import files
 from pathlib import Path
 
 import pytest
-from support.npm import installed
+from support.npm import install_npm_packages
 
 SOURCE = Path(__file__).with_name("grafana")
 DASHBOARD = json.loads(
@@ -36,7 +36,7 @@ pytestmark = pytest.mark.slow
 @pytest.fixture(scope="module")
 def compared():
     """Return the TypeScript compiler's errors for a dashboard, which are empty if it is valid."""
-    folder = installed("grafana", SOURCE)
+    folder = install_npm_packages("grafana", SOURCE)
 
     def compare(dashboard):
         (folder / "dashboard.ts").write_text(

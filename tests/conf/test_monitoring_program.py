@@ -10,8 +10,8 @@ from contextlib import contextmanager
 import httpx
 import pytest
 from support import preloaded
-from support.applications import MONITORING, until, until_async
-from support.monitoring import PRESENT, STORED, clean, rows
+from support.applications import MONITORING, poll_until_equal, until
+from support.monitoring import PRESENT, STORED, clear_stores, rows
 
 pytestmark = pytest.mark.slow
 
@@ -24,7 +24,7 @@ TOPICS = (
 @pytest.fixture
 async def options(broker, oxigraph, mosquitto):
     """Empty all stores, and provide the command-line options that select the test's brokers."""
-    await clean(broker.http, oxigraph.url)
+    await clear_stores(broker.http, oxigraph.url)
     at_broker = ("--url", broker.http, "--ws", broker.ws)
     return at_broker, ("--mqtt", f"127.0.0.1:{mosquitto.port}", "--store-url", oxigraph.update)
 
@@ -56,7 +56,7 @@ async def test_all_command_runs_monitoring_pipeline_in_one_process(
     at_broker, elsewhere = options
     with run_in_background(tmp_path, "all", *at_broker, *elsewhere) as (out, err):
         async with mosquitto.publisher() as publish:
-            await until_async(lambda: _subscribed(mosquitto), expected=True)
+            await poll_until_equal(lambda: _subscribed(mosquitto), expected=True)
             await until(lambda: _count_subscriptions(broker) == 3)
             await publish("office/room-1/temperature", "21.5")
             await publish("office/room-2/temperature", "22.5 °C")
@@ -65,7 +65,7 @@ async def test_all_command_runs_monitoring_pipeline_in_one_process(
             await publish("servers/cpu", "web-1=54.0 db-1=61.5")
             await publish("servers/cpu", "?")
             await until(lambda: out.read_text().count("\n") == 7)
-            await until_async(lambda: _count(oxigraph.url, STORED), 7)
+            await poll_until_equal(lambda: _count(oxigraph.url, STORED), 7)
     lines = [line.split("\t") for line in out.read_text().splitlines()]
     assert {(line[0], line[2]) for line in lines} == {
         ("Office-Room-1", "21.5"),
@@ -94,12 +94,12 @@ async def test_monitoring_agents_cooperate_as_separate_processes(
         run_in_background(tmp_path, "store", *at_broker, *elsewhere) as (_, store),
     ):
         assert await run_to_completion("topics", *at_broker) == (0, "7 mappings\n", "")
-        await until_async(lambda: _subscribed(mosquitto), expected=True)
+        await poll_until_equal(lambda: _subscribed(mosquitto), expected=True)
         await until(lambda: _count_subscriptions(broker) == 3)
         async with mosquitto.publisher() as publish:
             for value in ("21.5", "21.5", "22"):
                 await publish("office/room-1/temperature", value)
-            await until_async(lambda: _count(oxigraph.url, STORED), 3)
+            await poll_until_equal(lambda: _count(oxigraph.url, STORED), 3)
             await until(lambda: values.read_text().count("\n") >= 1)
     assert "3 messages, 3 updates" in adapter.read_text()
     assert "3 stored" in store.read_text()

@@ -13,12 +13,12 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
-from support.applications import running, until
-from support.certificates import for_authority
+from support.applications import run_service, until
+from support.certificates import add_ca_extensions
 from support.requirements import program
 
 from triplewire.clients.mqtt.link import MqttLink
-from triplewire.clients.mqtt.settings import MqttSettings, Tls
+from triplewire.clients.mqtt.settings import MqttSettings, MqttTlsFiles
 
 DAY = dt.timedelta(days=1)
 
@@ -39,7 +39,7 @@ def certificate(tmp_path):
         )
         .add_extension(identifier, critical=False)
     )
-    made = for_authority(builder).sign(key, hashes.SHA256())
+    made = add_ca_extensions(builder).sign(key, hashes.SHA256())
     (tmp_path / "broker.pem").write_bytes(made.public_bytes(serialization.Encoding.PEM))
     (tmp_path / "broker.key").write_bytes(
         key.private_bytes(
@@ -52,25 +52,25 @@ def certificate(tmp_path):
 async def test_mqtt_messages_arrive_over_tls(mosquitto_with, certificate, quick):
     authority, key = certificate
     mosquitto = mosquitto_with(f"certfile {authority}", f"keyfile {key}")
-    settings = MqttSettings(host="127.0.0.1", port=mosquitto.port, tls=Tls(authority=authority))
+    settings = MqttSettings(host="127.0.0.1", port=mosquitto.port, tls=MqttTlsFiles(authority=authority))
     link = MqttLink(settings, quick)
-    async with running(link.run()):
+    async with run_service(link.run()):
         await asyncio.wait_for(link.connected.wait(), 30)
-        async with mosquitto.publisher(settings.tls.context()) as publish:
+        async with mosquitto.publisher(settings.tls.create_context()) as publish:
             for number in range(300):
                 await publish("a", str(number))
         for number in range(300):
             message = await asyncio.wait_for(link.inbox.get(), 30)
             assert message.payload == str(number).encode()
-            link.done(message)
+            link.mark_done(message)
 
 
 @pytest.mark.filterwarnings("ignore::ResourceWarning")  # paho forgets the socket of a handshake that failed
 async def test_mqtt_broker_with_untrusted_certificate_is_rejected(mosquitto_with, certificate, quick, caplog):
     authority, key = certificate
     mosquitto = mosquitto_with(f"certfile {authority}", f"keyfile {key}")
-    link = MqttLink(MqttSettings(host="127.0.0.1", port=mosquitto.port, tls=Tls()), quick)
-    async with running(link.run()):
+    link = MqttLink(MqttSettings(host="127.0.0.1", port=mosquitto.port, tls=MqttTlsFiles()), quick)
+    async with run_service(link.run()):
         await until(lambda: "CERTIFICATE_VERIFY_FAILED" in caplog.text)
     assert not link.connected.is_set()
     gc.collect()
@@ -92,7 +92,7 @@ async def test_mqtt_password_file_is_reread_at_each_connection_attempt(
     settings = MqttSettings(host="127.0.0.1", port=mosquitto.port, username="anna", password_file=str(secret))
     link = MqttLink(settings, quick)
     secret.write_text("wrong\n", encoding="utf-8")
-    async with running(link.run()):
+    async with run_service(link.run()):
         await until(lambda: "Not authorized" in caplog.text)
         secret.write_text("s3cret\n", encoding="utf-8")
         await asyncio.wait_for(link.connected.wait(), 30)

@@ -10,7 +10,7 @@ from pathlib import Path
 import httpx
 import pytest
 import yaml
-from support.following import caught_up
+from support.following import wait_until_caught_up
 from support.promtool import promtool
 from support.running import RunningBroker
 from support.subscriber import Subscriber
@@ -43,7 +43,7 @@ def shown(tmp_path_factory):
             subscriber.subscribe("SELECT * { ?s <a:b> ?o }")
             update = {"update": "INSERT DATA { <a:a> <a:b> 1 }"}
             httpx.post(f"{leader.http}/update", data=update, timeout=30).raise_for_status()
-            caught_up(leader, follower)
+            wait_until_caught_up(leader, follower)
             texts = [httpx.get(f"{broker.http}/metrics", timeout=30).text for broker in (leader, follower)]
     finally:
         follower.stop()

@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from support.applications import monitoring_profile, running, until
-from support.monitoring import FORMATS, MAPPINGS, STORED, TOPICS, mapped, observation, rows
+from support.applications import monitoring_profile, run_service, until
+from support.monitoring import FORMATS, MAPPINGS, STORED, TOPICS, add_profile_mappings, observation, rows
 from support.running import RunningBroker
 
 from triplewire.clients import AsyncProducer
-from triplewire.conf.brokers import endpoint
+from triplewire.conf.command_line import build_endpoint_member
 from triplewire.conf.monitoring import storing as storing_module
 from triplewire.conf.monitoring.adapter import MqttAdapter
 from triplewire.conf.monitoring.storing import StoringService
@@ -25,24 +25,24 @@ async def test_values_are_queued_while_history_endpoint_is_down(broker, mosquitt
         broker, mosquitto.port, url, **{"extended.formats": FORMATS, "extended.semantic-mappings": MAPPINGS}
     )
     try:
-        await mapped(profile)
+        await add_profile_mappings(profile)
         adapter, storing = MqttAdapter(profile, quick), StoringService(profile, quick)
-        async with running(adapter.run()), mosquitto.publisher() as publish:
+        async with run_service(adapter.run()), mosquitto.publisher() as publish:
             await asyncio.wait_for(adapter.link.connected.wait(), 30)
             await publish("plain/0", "1")
             await until(lambda: adapter.counts.updates == 1)
             second.stop()
-            async with running(storing.run()):
+            async with run_service(storing.run()):
                 await until(lambda: f"can't reach {url}" in caplog.text)  # the value of the moment
                 for value in range(2, 12):
                     await publish("plain/0", str(value))
                 await until(lambda: adapter.counts.updates == 11)
-                await until(lambda: storing._rows.qsize() == 10)
+                await until(lambda: storing._queued_rows.qsize() == 10)
                 second = RunningBroker.start(*port)
-                await until(lambda: storing.stored == 11)
+                await until(lambda: storing.stored_count == 11)
             again = StoringService(profile, quick)
-            async with running(again.run()):
-                await until(lambda: again.stored == 1)
+            async with run_service(again.run()):
+                await until(lambda: again.stored_count == 1)
         stored = await rows(second.http, STORED)
         assert [row["value"].value for row in stored] == [str(value) for value in range(1, 12)]
     finally:
@@ -50,47 +50,51 @@ async def test_values_are_queued_while_history_endpoint_is_down(broker, mosquitt
 
 
 async def test_queued_values_are_stored_at_shutdown(profile_for, oxigraph, mosquitto, quick, monkeypatch):
-    monkeypatch.setattr(storing_module, "_GRACE_S", 60)
+    monkeypatch.setattr(storing_module, "_DRAIN_TIMEOUT_S", 60)
     profile = profile_for()
-    await mapped(profile)
+    await add_profile_mappings(profile)
     adapter, storing = MqttAdapter(profile, quick), StoringService(profile, quick)
-    async with running(adapter.run()), mosquitto.publisher() as publish:
+    async with run_service(adapter.run()), mosquitto.publisher() as publish:
         await asyncio.wait_for(adapter.link.connected.wait(), 30)
-        async with running(storing.run()):
-            await asyncio.wait_for(storing.following.wait(), 30)
+        async with run_service(storing.run()):
+            await asyncio.wait_for(storing.subscribed.wait(), 30)
             for value in range(30):
                 await publish("plain/0", str(value))
             await until(lambda: adapter.counts.updates == 30)
-            await until(lambda: storing.stored + storing._rows.qsize() >= 29)
-    assert len(await rows(oxigraph.url, STORED)) == storing.stored >= 29
+            await until(lambda: storing.stored_count + storing._queued_rows.qsize() >= 29)
+    assert len(await rows(oxigraph.url, STORED)) == storing.stored_count >= 29
 
 
 async def test_value_rejected_by_history_endpoint_is_logged(profile_for, mosquitto, quick, caplog):
     profile = profile_for(
         **{"updates.STORE_OBSERVATION.sparql": "INSERT { ?observation ?unit ?value ; ?time"}
     )
-    await mapped(profile)
+    await add_profile_mappings(profile)
     adapter, storing = MqttAdapter(profile, quick), StoringService(profile, quick)
-    async with running(storing.run()), running(adapter.run()), mosquitto.publisher() as publish:
+    async with run_service(storing.run()), run_service(adapter.run()), mosquitto.publisher() as publish:
         await asyncio.wait_for(adapter.link.connected.wait(), 30)
         await publish("plain/0", "1")
-        await until(lambda: storing.refused == 1)
+        await until(lambda: storing.rejected_count == 1)
     assert "rejected" in caplog.text
 
 
 async def test_full_queue_does_not_block_shutdown(profile_for, quick, monkeypatch, caplog):
-    monkeypatch.setattr(storing_module, "WAITING", 2)
-    monkeypatch.setattr(storing_module, "_GRACE_S", 0.1)
-    away = {"updates.STORE_OBSERVATION.sparql11protocol": endpoint("http://127.0.0.1:1/update", "update")}
+    monkeypatch.setattr(storing_module, "MAX_QUEUED_ROWS", 2)
+    monkeypatch.setattr(storing_module, "_DRAIN_TIMEOUT_S", 0.1)
+    away = {
+        "updates.STORE_OBSERVATION.sparql11protocol": build_endpoint_member(
+            "http://127.0.0.1:1/update", "update"
+        )
+    }
     profile = profile_for(**away)
-    await mapped(profile)
+    await add_profile_mappings(profile)
     async with AsyncProducer(profile, "UPDATE_VALUE") as update:
         for topic in TOPICS:
             await update.update(observation=observation(topic), value="1", time="2030-01-01T00:00:00Z")
     storing = StoringService(profile, quick)
     task = asyncio.create_task(storing.run())
-    await until(lambda: storing._rows.full() and "can't reach" in caplog.text)
+    await until(lambda: storing._queued_rows.full() and "can't reach" in caplog.text)
     task.cancel()
     await asyncio.wait({task}, timeout=30)
     assert task.cancelled()
-    assert storing.stored == 0
+    assert storing.stored_count == 0

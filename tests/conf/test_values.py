@@ -5,11 +5,11 @@ from __future__ import annotations
 import io
 
 from pyoxigraph import Literal, NamedNode
-from support.applications import MONITORING, running, until
-from support.monitoring import mapped
+from support.applications import MONITORING, run_service, until
+from support.monitoring import add_profile_mappings
 
 from triplewire.clients import AsyncProducer
-from triplewire.conf.monitoring.values import Values
+from triplewire.conf.monitoring.values import ValuesDisplay
 from triplewire.jsap import Profile
 
 
@@ -33,11 +33,11 @@ def row(observation: str, value: str, time: str = "2030-01-01T00:00:00Z") -> dic
 
 async def test_values_are_printed_as_lines_when_output_is_not_a_terminal(profile_for):
     profile, out = profile_for(), io.StringIO()
-    await mapped(profile)
+    await add_profile_mappings(profile)
     async with AsyncProducer(profile, "UPDATE_VALUE") as update:
         observation = "monitor:plain-0"
         await update.update(observation=observation, value="20.5", time="2030-01-01T00:00:00.5Z")
-        async with running(Values(profile, out).run()):
+        async with run_service(ValuesDisplay(profile, out).run()):
             await until(lambda: "\n" in out.getvalue())
             await update.update(observation=observation, value="21", time="2030-01-01T00:00:01Z")
             await until(lambda: out.getvalue().count("\n") == 2)
@@ -49,18 +49,21 @@ async def test_values_are_printed_as_lines_when_output_is_not_a_terminal(profile
 
 async def test_values_are_shown_as_live_table_on_a_terminal(profile_for):
     profile, out = profile_for(), FakeTerminal()
-    await mapped(profile)
-    async with running(Values(profile, out).run()), AsyncProducer(profile, "UPDATE_VALUE") as update:
+    await add_profile_mappings(profile)
+    async with (
+        run_service(ValuesDisplay(profile, out).run()),
+        AsyncProducer(profile, "UPDATE_VALUE") as update,
+    ):
         await update.update(observation="monitor:plain-0", value="20.5", time="2030-01-01T00:00:00Z")
         await until(lambda: "20.5" in out.getvalue())
     assert "location" in out.getvalue()
 
 
 def test_replaced_and_removed_values_leave_the_table():
-    values = Values(Profile.load(MONITORING), FakeTerminal())
+    values = ValuesDisplay(Profile.load(MONITORING), FakeTerminal())
     values.on_first_results([row("A", "1"), row("B", "2")])
     values.on_added([row("A", "3", "2030-01-01T00:00:01Z")])
     values.on_removed([row("A", "1")])
     assert [cells[2] for cells in values._rows.values()] == ["2", "3"]
     values.on_removed([row("B", "2")])
-    assert values._table().row_count == 1
+    assert values._build_table().row_count == 1

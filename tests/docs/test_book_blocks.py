@@ -3,7 +3,12 @@
 from __future__ import annotations
 
 import pytest
-from support.book_blocks import assert_like, blocks_of, commands_of, look_at
+from support.book_blocks import (
+    assert_json_matches,
+    check_shell_block,
+    find_triplewire_commands,
+    parse_fenced_blocks,
+)
 
 PAGE = """# A page
 
@@ -18,7 +23,7 @@ triplewire query 'SELECT * { ?s ?p ?o }'
 
 
 def test_fence_language_classes_and_title_are_parsed():
-    plain, full = blocks_of(PAGE)
+    plain, full = parse_fenced_blocks(PAGE)
     assert (plain.language, plain.classes, plain.title) == ("sh", frozenset(), "")
     assert plain.text == "triplewire query 'SELECT * { ?s ?p ?o }'\n"
     assert (full.language, full.classes, full.title) == ("json", {"sent"}, "a.json")
@@ -26,7 +31,7 @@ def test_fence_language_classes_and_title_are_parsed():
 
 def test_commands_are_found_in_pipes_and_continued_lines_but_not_comments():
     text = "# triplewire serve\nexport A=1\necho x | triplewire publish URL \\\n    --source a\n"
-    assert commands_of(text) == [["triplewire", "publish", "URL", "--source", "a"]]
+    assert find_triplewire_commands(text) == [["triplewire", "publish", "URL", "--source", "a"]]
 
 
 @pytest.mark.parametrize(
@@ -40,11 +45,13 @@ def test_commands_are_found_in_pipes_and_continued_lines_but_not_comments():
 )
 def test_static_check_rejects_unknown_options_and_invalid_shell(text):
     with pytest.raises(AssertionError):
-        look_at(text)
+        check_shell_block(text)
 
 
 def test_static_check_accepts_valid_subcommand_options():
-    look_at("sudo triplewire history load --mapping m.toml --max-rejected=2% a.csv && systemctl restart x")
+    check_shell_block(
+        "sudo triplewire history load --mapping m.toml --max-rejected=2% a.csv && systemctl restart x"
+    )
 
 
 @pytest.mark.parametrize(
@@ -59,7 +66,7 @@ def test_static_check_accepts_valid_subcommand_options():
 )
 def test_json_comparison_is_exact_except_for_ellipses(actual, expected, is_like):
     if is_like:
-        assert_like(actual, expected)
+        assert_json_matches(actual, expected)
     else:
         with pytest.raises(AssertionError):
-            assert_like(actual, expected)
+            assert_json_matches(actual, expected)

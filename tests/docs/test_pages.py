@@ -6,7 +6,7 @@ import re
 from pathlib import Path
 
 import pytest
-from support.book_blocks import blocks_of
+from support.book_blocks import parse_fenced_blocks
 from support.book_pages import PageRun
 
 DOCS = Path(__file__).parents[2] / "docs"
@@ -24,7 +24,7 @@ def _parameter(path):
 
 @pytest.mark.parametrize("path", [_parameter(path) for path in PAGES])
 def test_page_examples_run_as_documented(path, tmp_path, monkeypatch):
-    blocks = blocks_of(path.read_text(encoding="utf-8"))
+    blocks = parse_fenced_blocks(path.read_text(encoding="utf-8"))
     monkeypatch.chdir(tmp_path)
     page = PageRun(tmp_path)
     try:
@@ -39,4 +39,4 @@ def test_every_code_fence_is_closed_and_has_a_language():
     for path in PAGES:
         text = path.read_text(encoding="utf-8")
         fences = re.findall(r"^\s*```", text, re.MULTILINE)
-        assert len(fences) == 2 * len(blocks_of(text)), path
+        assert len(fences) == 2 * len(parse_fenced_blocks(text)), path

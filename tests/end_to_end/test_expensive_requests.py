@@ -12,7 +12,7 @@ from urllib.parse import quote
 
 import pytest
 from support.faults import until
-from support.raw import Raw
+from support.raw import RawHttpConnection
 from support.running import RunningBroker
 from support.sparql import UPDATE, Sparql
 from support.subscriber import Subscriber, values
@@ -84,7 +84,7 @@ def test_endless_update_does_not_block_queries(tmp_path, engine, before):
     with (
         filled_broker(tmp_path, engine, *NO_LIMITS) as broker,
         Sparql(broker.http) as sparql,
-        Raw(broker.http) as writer,
+        RawHttpConnection(broker.http) as writer,
     ):
         try:
             writer.send(f"POST /update HTTP/1.1\r\nHost: x\r\nContent-Type: {UPDATE}\r\n")
@@ -126,7 +126,7 @@ def test_slow_subscribe_does_not_delay_the_next_on_the_same_socket(broker, sparq
 
 
 def test_disconnect_cancels_an_endless_subscription(broker, sparql):
-    with Subscriber(broker.ws) as client, Raw(broker.http) as events:
+    with Subscriber(broker.ws) as client, RawHttpConnection(broker.http) as events:
         client.say({"subscribe": {"sparql": ENDLESS_COUNT}})
         events.send(f"GET /subscribe?query={quote(f'{ENDLESS_COUNT} #')} HTTP/1.1\r\nHost: x\r\n")
         events.send("Accept: text/event-stream\r\n\r\n")

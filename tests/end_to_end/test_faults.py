@@ -18,7 +18,15 @@ from pathlib import Path
 import httpx
 import pytest
 from support import preloaded
-from support.faults import Asking, fill, leftovers, no_descriptors, small_disk, tracebacks, until
+from support.faults import (
+    SingleConnectionClient,
+    fill_disk,
+    find_leftover_files,
+    limit_file_descriptors,
+    logged_tracebacks,
+    small_disk,
+    until,
+)
 from support.requirements import missing
 from support.running import RunningBroker, RunningOxigraph, free_port
 
@@ -44,9 +52,9 @@ def brokers_to_stop():
 def test_connected_clients_are_served_while_file_descriptors_run_out(tmp_path, brokers_to_stop, fsync):
     broker = start_broker(tmp_path / "data", f"journal.fsync={fsync}", "journal.fsync_s=0.2")
     brokers_to_stop.append(broker)
-    with Asking(broker) as client:
+    with SingleConnectionClient(broker) as client:
         assert client.insert(0)
-        with no_descriptors(broker.process.pid):
+        with limit_file_descriptors(broker.process.pid):
             assert all(client.insert(number) for number in range(1, 20))
             until(lambda: client.health()["journal"]["unsynced_bytes"] == 0)
             assert client.health()["status"] == "degraded"
@@ -58,7 +66,7 @@ def test_connected_clients_are_served_while_file_descriptors_run_out(tmp_path, b
         until(lambda: client.health()["status"] == "ok")
         assert httpx.get(f"{broker.http}/health").is_success
         assert client.numbers() == set(range(21))
-    assert not tracebacks(broker)
+    assert not logged_tracebacks(broker)
 
 
 @pytest.mark.parametrize(
@@ -70,8 +78,8 @@ def test_full_disk_refuses_updates_and_serves_queries_until_space_is_free(
     with small_disk(tmp_path / "disk", 48) as disk:
         broker = start_broker(disk / "data", f"journal.fsync={fsync}", engine=engine)
         brokers_to_stop.append(broker)
-        with Asking(broker) as client:
-            filler = fill(disk, 6_000_000)
+        with SingleConnectionClient(broker) as client:
+            filler = fill_disk(disk, 6_000_000)
             stored_numbers, number = set(), 0
             while client.insert(number, 100_000):
                 stored_numbers.add(number)
@@ -91,13 +99,13 @@ def test_full_disk_refuses_updates_and_serves_queries_until_space_is_free(
             until(lambda: client.health()["status"] == "ok")
             assert client.insert(number, 100_000)
             assert client.numbers() == stored_numbers | {number}
-        assert not tracebacks(broker)
+        assert not logged_tracebacks(broker)
         broker.kill()
         restarted = start_broker(disk / "data", engine=engine)
-        with Asking(restarted) as client:
+        with SingleConnectionClient(restarted) as client:
             assert client.numbers() == stored_numbers | {number}
         assert restarted.stop() == 0
-        assert not leftovers(disk)
+        assert not find_leftover_files(disk)
 
 
 def test_follower_waits_for_a_leader_that_starts_late_or_stalls(tmp_path, brokers_to_stop):
@@ -113,7 +121,7 @@ def test_follower_waits_for_a_leader_that_starts_late_or_stalls(tmp_path, broker
         brokers_to_stop.append(leader)
         follower = starting.result(30)
     brokers_to_stop.insert(0, follower)
-    with Asking(leader) as client, Asking(follower) as follower_client:
+    with SingleConnectionClient(leader) as client, SingleConnectionClient(follower) as follower_client:
         assert client.insert(1)
         until(lambda: follower_client.numbers() == {1})
         until(lambda: follower_client.health()["status"] == "ok")
@@ -135,7 +143,7 @@ def test_remote_store_is_used_again_after_an_outage():
         f"--set=store.query_endpoint={url}/query", f"--set=store.update_endpoint={url}/update"
     )
     try:
-        with Asking(broker) as client:
+        with SingleConnectionClient(broker) as client:
             for number in (1, 2):
                 until(lambda: "endpoint" in client.problems())
                 assert not client.insert(0)
@@ -177,11 +185,11 @@ def test_compaction_needs_temporary_space_only_without_a_data_directory(
 ):
     """Without temporary space, the error names the folder. A kill leaves no temporary files."""
     with small_disk(tmp_path / "small", 1) as small:
-        filler = fill(small, 16_384)
+        filler = fill_disk(small, 16_384)
         data = ["--data", str(tmp_path / "data")] if persistent else []
         broker = RunningBroker.start(*data, memory=not persistent, env={"TMPDIR": str(small)})
         brokers_to_stop.append(broker)
-        with Asking(broker) as client:
+        with SingleConnectionClient(broker) as client:
 
             def replace(count):
                 for number in range(count):
@@ -205,7 +213,7 @@ def test_compaction_needs_temporary_space_only_without_a_data_directory(
             assert client.numbers() == {1, 2}
             broker.kill()
         assert [path for path in small.iterdir() if path != filler] == []
-        assert not leftovers(tmp_path / "data")
+        assert not find_leftover_files(tmp_path / "data")
 
 
 @pytest.mark.parametrize("ahead", ["+400d", pytest.param("+1h", marks=pytest.mark.soak)])
@@ -223,7 +231,7 @@ def test_clock_jump_is_reported_and_does_not_affect_later_timestamps(tmp_path, b
     }
     broker = start_broker(tmp_path / "data", env=env)
     brokers_to_stop.append(broker)
-    with Asking(broker) as client:
+    with SingleConnectionClient(broker) as client:
         assert client.insert(0)
         clock.write_text(ahead)
         assert client.insert(1)

@@ -17,7 +17,7 @@ from urllib.parse import urlsplit
 import httpx
 import pytest
 from support.running import RunningBroker
-from support.running_relay import RunningRelay, figures
+from support.running_relay import RunningRelay, fetch_metrics
 from support.running_tracker import RunningTracker
 from support.secured import SecuredBroker
 from support.strict_consumer import StrictConsumer
@@ -209,7 +209,7 @@ def test_consumers_at_every_node_get_each_event_once_in_publisher_order(
         health = httpx.get(f"{broker.http}/health").json()
         assert health["relay"]["gaps"] == 0
         assert health["streams"]["of"]["news"]["not_carried"] == 0
-        assert figures(f"{broker.http}/metrics")["triplewire_relay_links"] == 3
+        assert fetch_metrics(f"{broker.http}/metrics")["triplewire_relay_links"] == 3
 
 
 def test_broker_stores_events_published_at_a_relay_without_consumers(start_broker, start_relays):

@@ -15,7 +15,7 @@ from support.running import RunningBroker
 from support.streams import until as until_async
 from support.subscriber import values
 
-from triplewire.broker.wire.item_reader import ItemReader
+from triplewire.broker.wire.event_reader import EventReader
 from triplewire.clients import AsyncSubscriber, ClientSettings, Subscriber
 
 DUE_QUERY = "SELECT ?s { ?s <urn:due> ?t FILTER(?t <= NOW()) }"
@@ -94,7 +94,7 @@ def test_subscription_stream_has_one_event_per_due_time(start_broker):
 
     def events():
         response = httpx.get(f"{broker.streams}/due/long-polling", params=params, timeout=30)
-        return ItemReader().feed(response.content) if response.content else []
+        return EventReader().feed(response.content) if response.content else []
 
     until(events)
     insert_due_at(broker, seconds_from_now(0.3), "a")

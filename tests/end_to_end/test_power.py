@@ -9,13 +9,13 @@ from contextlib import suppress
 import httpx
 import pyoxigraph
 import pytest
-from support.faults import Asking, until
-from support.power import Power
+from support.faults import SingleConnectionClient, until
+from support.power import PowerFailureSimulator
 from support.running import RunningBroker
 
-from triplewire.broker.journal.record import decode
+from triplewire.broker.journal.record import decode_record
 from triplewire.broker.journal.recovery import recover
-from triplewire.broker.journal.segment import SegmentReader, first_sequences, segment_path
+from triplewire.broker.journal.segment import SegmentReader, list_segment_starts, segment_path
 
 pytestmark = pytest.mark.slow
 
@@ -35,7 +35,7 @@ class Writers:
             thread.start()
 
     def _write(self, broker, numbers):
-        with suppress(httpx.TransportError), Asking(broker) as client:
+        with suppress(httpx.TransportError), SingleConnectionClient(broker) as client:
             for number in numbers:
                 assert client.insert(number, 600)
                 self.acknowledged[number] = time.monotonic()
@@ -51,7 +51,7 @@ def write_and_kill(folder, count, *settings):
     Return the record of syncs, and the time at which each number was acknowledged.
     """
     folder.mkdir()
-    power = Power(folder)
+    power = PowerFailureSimulator(folder)
     broker = RunningBroker.start(
         "--data",
         str(folder / "data"),
@@ -63,7 +63,7 @@ def write_and_kill(folder, count, *settings):
         early = Writers(broker, range(count))
         early.join()
         assert len(early.acknowledged) == count
-        with Asking(broker) as client:
+        with SingleConnectionClient(broker) as client:
             until(lambda: client.health()["journal"]["unsynced_bytes"] == 0)
         late = Writers(broker, range(count, 1_000_000))
         until(lambda: len(late.acknowledged) >= 100)
@@ -89,9 +89,9 @@ def test_update_is_acknowledged_only_after_record_and_segment_name_are_synced(tm
         tmp_path / "one", 200, "journal.fsync=always", "journal.segment_bytes=50000"
     )
     data = tmp_path / "one" / "data"
-    assert len(first_sequences(data)) > 1
+    assert len(list_segment_starts(data)) > 1
     durable_at = {}
-    for first in first_sequences(data):
+    for first in list_segment_starts(data):
         path = segment_path(data, first)
         syncs = [(at, size) for at, synced, size, _ in power.syncs() if synced == str(path)]
         name_synced_at = min(at for at, _, _, names in power.syncs() if names and path.name in names)
@@ -99,7 +99,7 @@ def test_update_is_acknowledged_only_after_record_and_segment_name_are_synced(tm
         for frame in reader.frames():
             end = reader.offset
             at = min((at for at, size in syncs if size >= end), default=float("inf"))
-            durable_at[parse_number(decode(frame).inserted.decode())] = max(at, name_synced_at)
+            durable_at[parse_number(decode_record(frame).inserted.decode())] = max(at, name_synced_at)
         reader.close()
     late = {number for number, at in acknowledged.items() if durable_at[number] > at}
     assert not late
@@ -114,7 +114,7 @@ def test_synced_updates_survive_power_loss_at_any_byte(tmp_path, fsync):
     power, acknowledged = write_and_kill(tmp_path / "one", count, *settings, *busy)
     data = tmp_path / "one" / "data"
     expected = set(acknowledged if fsync == "always" else range(count))
-    last = segment_path(data, first_sequences(data)[-1])
+    last = segment_path(data, list_segment_starts(data)[-1])
     synced = max((size for _, path, size, _ in power.syncs() if path == str(last)), default=0)
     unsynced = last.stat().st_size - synced
     for surviving_bytes in sorted({0, 1, unsynced, *range(0, unsynced, max(1, unsynced // 40))}):
@@ -124,7 +124,7 @@ def test_synced_updates_survive_power_loss_at_any_byte(tmp_path, fsync):
     broker = RunningBroker.start(
         "--data", str(power.lost(data, tmp_path / "left", unsynced // 2)), memory=False
     )
-    with Asking(broker) as client:
+    with SingleConnectionClient(broker) as client:
         assert expected <= client.numbers()
         assert client.insert(1_000_000)
     assert broker.stop() == 0

@@ -7,7 +7,7 @@ from urllib.parse import quote
 
 import pytest
 from support.faults import until
-from support.raw import Raw
+from support.raw import RawHttpConnection
 from support.running import RunningBroker
 from support.sparql import Sparql
 
@@ -67,7 +67,7 @@ def test_runaway_query_blocks_no_other_client_and_ends_with_its_connection(start
     """The limit is never reached, so the query is still running when the other clients are served."""
     broker = start(query_s=600)
     with Sparql(broker.http) as sparql:
-        with Raw(broker.http) as raw:
+        with RawHttpConnection(broker.http) as raw:
             raw.send(
                 f"GET /query?query={quote(RUNAWAYS['a count over a product'])} HTTP/1.1\r\nHost: x\r\n\r\n"
             )

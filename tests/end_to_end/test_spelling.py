@@ -28,7 +28,7 @@ from pyoxigraph import (
     parse_query_results,
 )
 from support import sparql_strategies, timed_queries
-from support.clocked import PROLOGUE, SECOND, Clocked
+from support.clocked import PROLOGUE, SECOND, ManualClockCore
 from support.examples import examples
 from support.respelling import Respelled, respell
 from support.running import RunningBroker
@@ -271,17 +271,17 @@ def test_texts_of_the_whole_grammar_give_the_same_when_respelled(client, scenari
 
 @pytest.mark.parametrize("seed", range(examples(50)))
 def test_respelled_subscriptions_change_at_the_same_moments(seed):
-    rng, clocked = Random(seed), Clocked()
+    rng, clocked = Random(seed), ManualClockCore()
     for _ in range(12):
-        clocked.update(timed_queries.written(rng, clocked.now))
-    texts = [timed_queries.asked(rng) for _ in range(4)]
+        clocked.update(timed_queries.random_timed_update(rng, clocked.now))
+    texts = [timed_queries.random_timed_query(rng) for _ in range(4)]
     pairs = [
         (clocked.subscribe(text), clocked.subscribe(respell(PROLOGUE + text, rng).text))
         for text in texts
         if "[]" not in text  # the labels of constructed blank nodes depend on the names of variables
     ]
     for _ in range(15):
-        clocked.update(respell(PROLOGUE + timed_queries.written(rng, clocked.now), rng).text)
+        clocked.update(respell(PROLOGUE + timed_queries.random_timed_update(rng, clocked.now), rng).text)
         clocked.pass_to(clocked.now + rng.randrange(60 * SECOND))
         for original, respelled in pairs:
             assert respelled.bag == original.bag == clocked.fresh(original.query), respelled.query.sparql

@@ -8,7 +8,7 @@ import httpx
 import pytest
 import websockets
 from support.running import RunningBroker, free_port
-from support.stub_endpoint import Stub
+from support.stub_endpoint import StubEndpoint
 
 pytestmark = pytest.mark.slow
 EX = "PREFIX ex: <http://example.org/> "
@@ -104,7 +104,7 @@ def test_every_store_serves_every_result_format(any_broker):
 
 @pytest.mark.parametrize(("routing", "evaluations"), [("true", 1), ("false", 20)])
 async def test_routing_reevaluates_only_the_affected_query_at_a_remote_store(routing, evaluations):
-    stub = Stub()
+    stub = StubEndpoint()
     broker = RunningBroker.start(
         f"--set=store.query_endpoint={stub.url}/query",
         f"--set=store.update_endpoint={stub.url}/update",

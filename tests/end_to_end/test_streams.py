@@ -17,8 +17,8 @@ from support.strict_consumer import StrictConsumer
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 from websockets.sync.client import connect
 
-from triplewire.broker.wire.item_reader import ItemReader
-from triplewire.broker.wire.items import Item, encode_item
+from triplewire.broker.wire.event_reader import EventReader
+from triplewire.broker.wire.items import Item, encode_event
 from triplewire.clients.streams import StreamPublisher, new_item
 from triplewire.clients.streams.consumer import StreamConsumer
 
@@ -33,7 +33,9 @@ def make_reading(number: int, **fields: str) -> Item:
 
 def publish(url: str, *items: Item, **request) -> httpx.Response:
     headers = {"Content-Type": "application/ztreamy-event"} | request.pop("headers", {})
-    return httpx.post(f"{url}/publish", content=b"".join(map(encode_item, items)), headers=headers, **request)
+    return httpx.post(
+        f"{url}/publish", content=b"".join(map(encode_event, items)), headers=headers, **request
+    )
 
 
 def read_history(url: str, **parameters: str) -> list[Item]:
@@ -41,7 +43,7 @@ def read_history(url: str, **parameters: str) -> list[Item]:
     params = {"past-events-limit": "1000", "non-blocking": "1"} | parameters
     response = httpx.get(f"{url}/long-polling", params=params, timeout=30)
     assert response.status_code == 200, response.text
-    return ItemReader().feed(response.content) if response.content else []
+    return EventReader().feed(response.content) if response.content else []
 
 
 def event_ids(items: list[Item]) -> list[str]:
@@ -83,7 +85,7 @@ class ConsumerThread:
         self._thread.start()
 
     def _run(self) -> None:
-        reader = ItemReader()
+        reader = EventReader()
         with contextlib.suppress(httpx.HTTPError):
             for data in self.response.iter_raw():
                 self.items += [each for each in reader.feed(data) if each.command is None]
@@ -153,7 +155,7 @@ def test_websocket_consumer_resumes_filters_and_gets_1001_on_shutdown(workers):
             assert publish(url, make_reading(3), make_reading(4, event_type="alarm")).status_code == 200
             lines = unfiltered.recv(30).splitlines()
             assert [json.loads(line)["Event-Id"] for line in lines] == ["e3", "e4"]
-            assert event_ids(ItemReader().feed(alarms.recv(30))) == ["e4"]
+            assert event_ids(EventReader().feed(alarms.recv(30))) == ["e4"]
             assert broker.stop() == 0
             for socket in (unfiltered, alarms):
                 with pytest.raises(ConnectionClosed) as ended:
@@ -387,7 +389,7 @@ def test_publisher_faster_than_the_store_is_throttled_without_loss():
         url, refused = f"{broker.streams}/events", 0
         with httpx.Client() as client:
             for start in range(0, 2000, 50):
-                items = b"".join(encode_item(make_reading(number)) for number in range(start, start + 50))
+                items = b"".join(encode_event(make_reading(number)) for number in range(start, start + 50))
                 while True:
                     headers = {"Content-Type": "application/ztreamy-event"}
                     response = client.post(f"{url}/publish", content=items, headers=headers)
@@ -450,7 +452,7 @@ def test_event_with_invalid_rdf_body_is_refused():
     broker = RunningBroker.start()
     try:
         good, bad = (new_item("s", "text/n3", body) for body in (b"<urn:a> <urn:b> 1 .", b"<urn:a> nonsense"))
-        body = encode_item(good) + encode_item(bad)
+        body = encode_event(good) + encode_event(bad)
         for access, media, accepted in (
             ("publish", "ztreamy-event", 0),
             ("publish-cont", "ztreamy-stream", 1),

@@ -17,9 +17,9 @@ import uvicorn
 from websockets.exceptions import ConnectionClosed
 
 from triplewire.broker.config import HttpConfig, WebSocketConfig
+from triplewire.gates.http.body_budget import SharedBodyBudget
 from triplewire.gates.http.connection import ConnectionLimits, HttpConnection
-from triplewire.gates.http.held_bodies import Bodies
-from triplewire.gates.websocket.server import listen, upgraded
+from triplewire.gates.websocket.server import create_upgraded_connection, listen
 
 if TYPE_CHECKING:
     from websockets.asyncio.server import ServerConnection
@@ -51,9 +51,10 @@ async def main() -> None:
             uvicorn.Config(
                 empty_app,
                 http=partial(
-                    HttpConnection, ConnectionLimits(HttpConfig().header_timeout_s, 1000, Bodies(2**63))
+                    HttpConnection,
+                    ConnectionLimits(HttpConfig().header_timeout_s, 1000, SharedBodyBudget(2**63)),
                 ),
-                ws=lambda **_: upgraded(server, config, MAX_MESSAGE_BYTES),  # type: ignore[arg-type]
+                ws=lambda **_: create_upgraded_connection(server, config, MAX_MESSAGE_BYTES),  # type: ignore[arg-type]
                 lifespan="off",
                 log_level="critical",
             )

@@ -8,7 +8,7 @@ from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from foreign.foreigner import Foreigner
+from foreign.driver_process import DriverProcess
 from foreign.installs import HERE, environment, node_packages, python_packages
 from foreign.test_sepy import SEPY
 from support.requirements import JSAP_DATA, program
@@ -34,7 +34,7 @@ class SepyClient:
     def __init__(self, profile: dict[str, Any]) -> None:
         python = python_packages("sepy", *SEPY)
         driver = Path(__file__).with_name("sepy_driver.py")
-        self._client = Foreigner([str(python), "-W", "ignore", str(driver)], environment())
+        self._client = DriverProcess([str(python), "-W", "ignore", str(driver)], environment())
         self._client.do("open", jsap=profile)
         self.close = self._client.close
 
@@ -54,7 +54,7 @@ class SepaJsClient:
 
     def __init__(self, profile: dict[str, Any]) -> None:
         env = environment(NODE_PATH=str(node_packages("sepa-js")))
-        self._client = Foreigner([program("node"), str(HERE / "js" / "sepa_driver.cjs")], env)
+        self._client = DriverProcess([program("node"), str(HERE / "js" / "sepa_driver.cjs")], env)
         self._client.do("profile", jsap=profile)
         self.close = self._client.close
 

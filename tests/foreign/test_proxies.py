@@ -17,7 +17,7 @@ from urllib.parse import unquote
 import httpx
 import pytest
 from foreign.installs import conda_program, environment
-from support.book_blocks import blocks_of
+from support.book_blocks import parse_fenced_blocks
 from support.certificates import LocalAuthority
 from support.faults import until
 from support.requirements import program
@@ -91,7 +91,7 @@ KINDS = {
 }
 
 
-class Site:
+class ProxiedBroker:
     """Restartable broker behind a proxy, optionally under a path prefix."""
 
     def __init__(self, name: str, folder: Path, below: str = "") -> None:
@@ -105,7 +105,7 @@ class Site:
         self.start()
         page = PAGE.read_text(encoding="utf-8")
         for file in self.kind.files:
-            (text,) = [block.text for block in blocks_of(page) if block.title == file]
+            (text,) = [block.text for block in parse_fenced_blocks(page) if block.title == file]
             (folder / file).write_text(self._adapt_config(name, text, page))
         with (folder / "proxy.log").open("wb") as log:
             command = [conda_program(name) if name == "traefik" else program(name), *self.kind.command]
@@ -137,7 +137,9 @@ class Site:
         return self.kind.around.format(text)
 
     def start(self) -> None:
-        first, second = [block.text for block in blocks_of(PAGE.read_text()) if block.title == "broker.toml"]
+        first, second = [
+            block.text for block in parse_fenced_blocks(PAGE.read_text()) if block.title == "broker.toml"
+        ]
         settings = first
         if self.below:  # both have [http]
             head, stream = first.split("[stream]")
@@ -179,8 +181,8 @@ class Site:
 
 
 @pytest.fixture(params=sorted(KINDS))
-def site(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Site]:
-    proxied = Site(request.param, tmp_path)
+def site(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[ProxiedBroker]:
+    proxied = ProxiedBroker(request.param, tmp_path)
     yield proxied
     proxied.close()
 
@@ -188,7 +190,7 @@ def site(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Site]:
 class Receivers:
     """Four clients with different transports. Each records the IDs that it receives."""
 
-    def __init__(self, site: Site) -> None:
+    def __init__(self, site: ProxiedBroker) -> None:
         self.received: dict[str, list[str]] = {"consumer": [], "subscriber": [], "poll": [], "events": []}
         self.ready: set[str] = set()
         self.ended = threading.Event()
@@ -274,7 +276,7 @@ class Receivers:
 
 
 @contextmanager
-def open_receivers(site: Site) -> Iterator[Receivers]:
+def open_receivers(site: ProxiedBroker) -> Iterator[Receivers]:
     receivers = Receivers(site)
     receivers.start_receiving()
     try:
@@ -283,7 +285,7 @@ def open_receivers(site: Site) -> Iterator[Receivers]:
         receivers.close()
 
 
-def test_no_event_is_lost_or_repeated_across_idle_time_and_broker_restart(site: Site) -> None:
+def test_no_event_is_lost_or_repeated_across_idle_time_and_broker_restart(site: ProxiedBroker) -> None:
     """The idle time exceeds the proxy's timeout."""
     with open_receivers(site) as receivers:
         time.sleep(SILENCE_S)
@@ -299,7 +301,7 @@ def test_no_event_is_lost_or_repeated_across_idle_time_and_broker_restart(site: 
         assert receivers.received == {transport: ["e1", "e2", "e3"] for transport in receivers.received}
 
 
-def test_continuous_publishing_is_not_buffered(site: Site) -> None:
+def test_continuous_publishing_is_not_buffered(site: ProxiedBroker) -> None:
     received: list[str] = []
     settings = StreamSettings(ca_file=site.trust, post_s=600)  # the request outlasts the test
     with StreamConsumer(f"{site.url}/events", settings=settings) as consumer:
@@ -319,7 +321,7 @@ def test_continuous_publishing_is_not_buffered(site: Site) -> None:
 
 @pytest.mark.parametrize("name", sorted(KINDS))
 def test_broker_generates_correct_urls_under_a_path_prefix(name: str, tmp_path: Path) -> None:
-    site = Site(name, tmp_path, "/triplewire")
+    site = ProxiedBroker(name, tmp_path, "/triplewire")
     try:
         for page in (site.get("/"), site.get("")):
             (module,) = re.findall(r'<script type="module" src="([^"]+)">', page.text)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
 import pytest
-from foreign.foreigner import Foreigner, Raised
+from foreign.driver_process import DriverError, DriverProcess
 from foreign.installs import HERE, environment, node_packages, python_packages
 from support.requirements import program
 from support.secured import SecuredBroker
@@ -65,7 +65,7 @@ def values(result: dict[str, Any]) -> list[str]:
     return sorted(row["o"]["value"] for row in result["results"]["bindings"])
 
 
-def notifications_until_x(js: Foreigner, name: str) -> list[dict[str, Any]]:
+def notifications_until_x(js: DriverProcess, name: str) -> list[dict[str, Any]]:
     """Collect a subscription's notifications, up to the first that adds the value "x"."""
     notifications = [js.event(name, "notification")]
     while values(notifications[-1]["addedResults"]) != ["x"]:
@@ -73,7 +73,7 @@ def notifications_until_x(js: Foreigner, name: str) -> list[dict[str, Any]]:
     return notifications
 
 
-def clear_dataset(client: Foreigner) -> Foreigner:
+def clear_dataset(client: DriverProcess) -> DriverProcess:
     client.do("update", sparql="CLEAR ALL")
     return client
 
@@ -82,23 +82,25 @@ def clear_dataset(client: Foreigner) -> Foreigner:
 
 
 @pytest.fixture
-def unregistered(broker: SecuredBroker) -> Iterator[Foreigner]:
+def unregistered(broker: SecuredBroker) -> Iterator[DriverProcess]:
     """sepa-js client that trusts the broker's certificate authority."""
     env = environment(NODE_PATH=str(node_packages("sepa-js")), NODE_EXTRA_CA_CERTS=str(broker.authority.ca))
-    client = Foreigner([program("node"), str(HERE / "js" / "secure_driver.cjs")], env)
+    client = DriverProcess([program("node"), str(HERE / "js" / "secure_driver.cjs")], env)
     yield client
     client.close()
 
 
 @pytest.fixture
-def js(unregistered: Foreigner, jsap: dict[str, Any]) -> Foreigner:
+def js(unregistered: DriverProcess, jsap: dict[str, Any]) -> DriverProcess:
     """sepa-js client that has logged in."""
     unregistered.do("open", id=IDENTITY, secret=IDENTITY, config=jsap)
     unregistered.do("login")
     return clear_dataset(unregistered)
 
 
-def test_sepa_js_registers_logs_in_updates_and_queries(unregistered: Foreigner, jsap: dict[str, Any]) -> None:
+def test_sepa_js_registers_logs_in_updates_and_queries(
+    unregistered: DriverProcess, jsap: dict[str, Any]
+) -> None:
     """Its registration body is JSON-encoded twice."""
     assert unregistered.do("register", identity=IDENTITY, config=jsap) == IDENTITY
     assert unregistered.do("login") == 5
@@ -107,12 +109,14 @@ def test_sepa_js_registers_logs_in_updates_and_queries(unregistered: Foreigner, 
     assert values(unregistered.do("query", sparql=QUERY)) == ["x"]
 
 
-def test_sepa_js_cannot_register_an_unknown_identity(unregistered: Foreigner, jsap: dict[str, Any]) -> None:
-    with pytest.raises(Raised, match="401"):
+def test_sepa_js_cannot_register_an_unknown_identity(
+    unregistered: DriverProcess, jsap: dict[str, Any]
+) -> None:
+    with pytest.raises(DriverError, match="401"):
         unregistered.do("register", identity="a stranger", config=jsap)
 
 
-def test_sepa_js_is_notified_of_updates(js: Foreigner) -> None:
+def test_sepa_js_is_notified_of_updates(js: DriverProcess) -> None:
     js.do("subscribe", name="one", sparql=QUERY)
     assert js.event("one", "subscribed")["sequence"] == 0
     js.do("update", sparql="INSERT DATA { <a> <p> 'x' }")
@@ -122,7 +126,7 @@ def test_sepa_js_is_notified_of_updates(js: Foreigner) -> None:
     assert "unsubscribed" in js.event("one", "unsubscribed")
 
 
-def test_sepa_js_renews_an_expired_token_for_queries_and_updates(js: Foreigner) -> None:
+def test_sepa_js_renews_an_expired_token_for_queries_and_updates(js: DriverProcess) -> None:
     for number in range(2):
         time.sleep(TOKEN_EXPIRY_S)
         assert js.do("update", sparql=f"INSERT DATA {{ <a> <p> '{number}' }}")["status"] == 200
@@ -130,13 +134,13 @@ def test_sepa_js_renews_an_expired_token_for_queries_and_updates(js: Foreigner) 
         assert len(values(js.do("query", sparql=QUERY))) == number + 1
 
 
-def test_sepa_js_renews_an_expired_token_to_subscribe(js: Foreigner) -> None:
+def test_sepa_js_renews_an_expired_token_to_subscribe(js: DriverProcess) -> None:
     time.sleep(TOKEN_EXPIRY_S)
     js.do("subscribe", name="late", sparql=QUERY, alias="late")
     assert js.event("late", "subscribed")["alias"] == "late"
 
 
-def test_sepa_js_resubscribes_when_its_token_expires(js: Foreigner) -> None:
+def test_sepa_js_resubscribes_when_its_token_expires(js: DriverProcess) -> None:
     """With one subscription, sepa-js reconnects and then calls its handlers twice, which is its own defect."""
     js.do("subscribe", name="one", sparql=QUERY, alias="one")
     js.event("one", "subscribed")
@@ -150,7 +154,7 @@ def test_sepa_js_resubscribes_when_its_token_expires(js: Foreigner) -> None:
     )
 
 
-def test_sepa_js_resubscribes_on_its_shared_socket(js: Foreigner, broker: SecuredBroker) -> None:
+def test_sepa_js_resubscribes_on_its_shared_socket(js: DriverProcess, broker: SecuredBroker) -> None:
     opened = broker.running.log.count("opened from")
     for name in ("one", "two"):
         js.do("subscribe", name=name, sparql=QUERY, alias=name)
@@ -163,7 +167,7 @@ def test_sepa_js_resubscribes_on_its_shared_socket(js: Foreigner, broker: Secure
     assert broker.running.log.count("opened from") == opened + 1
 
 
-def test_sepa_js_renews_an_expired_token_to_unsubscribe(js: Foreigner) -> None:
+def test_sepa_js_renews_an_expired_token_to_unsubscribe(js: DriverProcess) -> None:
     js.do("subscribe", name="one", sparql=QUERY)
     js.event("one", "subscribed")
     time.sleep(TOKEN_EXPIRY_S - 0.5)
@@ -175,30 +179,30 @@ def test_sepa_js_renews_an_expired_token_to_unsubscribe(js: Foreigner) -> None:
 
 
 @pytest.fixture
-def sepy(jsap: dict[str, Any]) -> Iterator[Foreigner]:
+def sepy(jsap: dict[str, Any]) -> Iterator[DriverProcess]:
     python = python_packages(
         "sepy", "sepy==0.43.2.1", "requests", "setuptools<81", "websocket-client", "PyYAML"
     )
     driver = Path(__file__).with_name("sepy_driver.py")
-    client = Foreigner([str(python), "-W", "ignore", str(driver)], environment())
+    client = DriverProcess([str(python), "-W", "ignore", str(driver)], environment())
     client.do("open", jsap=jsap, client_id=IDENTITY)
     yield client
     client.close()
 
 
-def test_sepy_registers_and_logs_in_on_its_first_update(sepy: Foreigner) -> None:
+def test_sepy_registers_and_logs_in_on_its_first_update(sepy: DriverProcess) -> None:
     sepy.do("sparql_update", sparql="CLEAR ALL")
     sepy.do("sparql_update", sparql="INSERT DATA { <a> <p> 'x' }")
 
     assert values(sepy.do("sparql_query", sparql=QUERY)) == ["x"]
 
 
-def test_sepy_can_start_with_a_query(sepy: Foreigner) -> None:
+def test_sepy_can_start_with_a_query(sepy: DriverProcess) -> None:
     """sepy then swaps the registration and token URLs, so each must accept the other's request."""
     assert sepy.do("sparql_query", sparql="SELECT ?o { <nobody> <p> ?o }")["results"]["bindings"] == []
 
 
-def test_sepy_is_notified_of_updates(sepy: Foreigner) -> None:
+def test_sepy_is_notified_of_updates(sepy: DriverProcess) -> None:
     """sepy puts its token next to the subscribe object, but inside the unsubscribe object."""
     sepy.do("sparql_update", sparql="CLEAR ALL")
     spuid = sepy.do("sparql_subscribe", name="one", sparql=QUERY, alias="one")
@@ -208,10 +212,10 @@ def test_sepy_is_notified_of_updates(sepy: Foreigner) -> None:
     sepy.do("unsubscribe", spuid=spuid)
 
 
-def test_sepy_raises_once_on_an_expired_token_and_then_renews_it(sepy: Foreigner) -> None:
+def test_sepy_raises_once_on_an_expired_token_and_then_renews_it(sepy: DriverProcess) -> None:
     sepy.do("sparql_update", sparql="CLEAR ALL")
     time.sleep(TOKEN_EXPIRY_S)
-    with pytest.raises(Raised, match="TokenExpired"):
+    with pytest.raises(DriverError, match="TokenExpired"):
         sepy.do("sparql_update", sparql="INSERT DATA { <a> <p> 'x' }")
     sepy.do("sparql_update", sparql="INSERT DATA { <a> <p> 'x' }")
 

@@ -8,7 +8,7 @@ import socket
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from foreign.foreigner import Foreigner, Raised
+from foreign.driver_process import DriverError, DriverProcess
 from foreign.installs import HERE, environment, node_packages
 from support.requirements import JSAP_DATA, program
 
@@ -51,10 +51,10 @@ def modules() -> Path:
 
 
 @pytest.fixture
-def sepa(modules: Path, jsap: dict[str, Any]) -> Iterator[Foreigner]:
+def sepa(modules: Path, jsap: dict[str, Any]) -> Iterator[DriverProcess]:
     """A sepa-js client of the running broker, whose default graph has been cleared."""
     command = [program("node"), str(HERE / "js" / "sepa_driver.cjs")]
-    client = Foreigner(command, environment(NODE_PATH=str(modules)))
+    client = DriverProcess(command, environment(NODE_PATH=str(modules)))
     client.do("open", jsap=jsap)
     client.do("update", sparql="CLEAR ALL")
     yield client
@@ -80,20 +80,20 @@ def values(result: dict[str, Any], variable: str) -> list[str]:
 # The core API.
 
 
-def test_query_returns_json_results(sepa: Foreigner) -> None:
+def test_query_returns_json_results(sepa: DriverProcess) -> None:
     results = sepa.do("query", sparql=HELLO + " LIMIT 1")
     assert results["head"]["vars"] == ["said"]
     assert results["results"]["bindings"] == []
 
 
-def test_update_returns_status_200(sepa: Foreigner) -> None:
+def test_update_returns_status_200(sepa: DriverProcess) -> None:
     assert sepa.do("update", sparql="INSERT DATA { <js> <says> 'hello' }") == {
         "status": 200,
         "statusText": "OK",
     }
 
 
-def test_relative_iris_resolve_the_same_in_updates_queries_and_subscriptions(sepa: Foreigner) -> None:
+def test_relative_iris_resolve_the_same_in_updates_queries_and_subscriptions(sepa: DriverProcess) -> None:
     sepa.do("update", sparql="INSERT DATA { <hello> <from> 'js' }")
     results = sepa.do("query", sparql="select * where { ?s ?p 'js' }")
     assert results["head"]["vars"] == ["s", "p"]
@@ -103,7 +103,7 @@ def test_relative_iris_resolve_the_same_in_updates_queries_and_subscriptions(sep
     assert values(sepa.event("relative", "added"), "o") == ["js"]
 
 
-def test_subscription_starts_with_sequence_zero(sepa: Foreigner) -> None:
+def test_subscription_starts_with_sequence_zero(sepa: DriverProcess) -> None:
     alias = sepa.do("subscribe", name="first", sparql=HELLO)
     first = sepa.event("first", "subscribed")
     assert first == sepa.event("first", "notification")
@@ -113,7 +113,7 @@ def test_subscription_starts_with_sequence_zero(sepa: Foreigner) -> None:
         assert first[side] == {"head": {"vars": ["said"]}, "results": {"bindings": []}}
 
 
-def test_only_updates_that_change_results_are_notified(sepa: Foreigner) -> None:
+def test_only_updates_that_change_results_are_notified(sepa: DriverProcess) -> None:
     sepa.do("subscribe", name="hello", sparql=HELLO)
     assert sepa.event("hello", "notification")["sequence"] == 0
     sepa.do("update", sparql="INSERT DATA { <js> <says> 'hello' }")
@@ -127,7 +127,7 @@ def test_only_updates_that_change_results_are_notified(sepa: Foreigner) -> None:
 
 
 def test_unsubscribe_ends_the_subscription_and_closes_the_socket(
-    sepa: Foreigner, health: Callable[[str, int], None]
+    sepa: DriverProcess, health: Callable[[str, int], None]
 ) -> None:
     sepa.do("subscribe", name="hello", sparql=HELLO)
     spuid = sepa.event("hello", "subscribed")["spuid"]
@@ -138,7 +138,7 @@ def test_unsubscribe_ends_the_subscription_and_closes_the_socket(
     health("sockets", 0)
 
 
-def test_malformed_subscribe_emits_an_error_with_its_alias(sepa: Foreigner) -> None:
+def test_malformed_subscribe_emits_an_error_with_its_alias(sepa: DriverProcess) -> None:
     """sepa-js matches an error to its subscription only by the alias."""
     alias = sepa.do("subscribe", name="bad", sparql="SELECTED ?x WHERE { ?x ?y ?z }", alias="mine")
     error = sepa.event("bad", "error")
@@ -149,7 +149,7 @@ def test_malformed_subscribe_emits_an_error_with_its_alias(sepa: Foreigner) -> N
     assert sepa.seen("bad", "notification") == 0
 
 
-def test_malformed_subscribe_does_not_affect_others_on_the_socket(sepa: Foreigner) -> None:
+def test_malformed_subscribe_does_not_affect_others_on_the_socket(sepa: DriverProcess) -> None:
     sepa.do("subscribe", name="good", sparql=HELLO)
     sepa.event("good", "subscribed")
     sepa.do("subscribe", name="bad", sparql="SELECT ?x WHERE {", alias="bad")
@@ -162,7 +162,7 @@ def test_malformed_subscribe_does_not_affect_others_on_the_socket(sepa: Foreigne
 
 
 def test_two_subscriptions_on_one_socket_are_independent(
-    sepa: Foreigner, health: Callable[[str, int], None]
+    sepa: DriverProcess, health: Callable[[str, int], None]
 ) -> None:
     for name in ("one", "two"):
         sepa.do("subscribe", name=name, sparql=f"SELECT ?o WHERE {{ <{name}> <is> ?o }}")
@@ -190,14 +190,14 @@ def test_two_subscriptions_on_one_socket_are_independent(
 
 
 @pytest.mark.parametrize("verb", ["query", "update"])
-def test_malformed_sparql_rejects_the_promise(sepa: Foreigner, verb: str) -> None:
-    with pytest.raises(Raised, match="400") as caught:
+def test_malformed_sparql_rejects_the_promise(sepa: DriverProcess, verb: str) -> None:
+    with pytest.raises(DriverError, match="400") as caught:
         sepa.do(verb, sparql="this is { not SPARQL")
     assert '"status_code":400' in caught.value.message
     assert sepa.do("query", sparql=HELLO)["results"]["bindings"] == []
 
 
-def test_exported_client_accepts_a_configuration_per_call(sepa: Foreigner, jsap: dict[str, Any]) -> None:
+def test_exported_client_accepts_a_configuration_per_call(sepa: DriverProcess, jsap: dict[str, Any]) -> None:
     sepa.do("subscribe_at", name="hello", sparql=HELLO, config=jsap)
     sepa.event("hello", "subscribed")
     assert sepa.do("update_at", sparql="INSERT DATA { <js> <says> 'hello' }", config=jsap)["status"] == 200
@@ -209,15 +209,15 @@ def test_exported_client_accepts_a_configuration_per_call(sepa: Foreigner, jsap:
 
 
 def test_query_to_unreachable_broker_rejects_the_promise(
-    sepa: Foreigner, unreachable_jsap: dict[str, Any]
+    sepa: DriverProcess, unreachable_jsap: dict[str, Any]
 ) -> None:
-    with pytest.raises(Raised, match="ECONNREFUSED"):
+    with pytest.raises(DriverError, match="ECONNREFUSED"):
         sepa.do("query_at", sparql=HELLO, config=unreachable_jsap)
     assert sepa.do("query", sparql=HELLO)["head"]["vars"] == ["said"]
 
 
 def test_subscription_to_unreachable_broker_gets_no_notification(
-    sepa: Foreigner, unreachable_jsap: dict[str, Any]
+    sepa: DriverProcess, unreachable_jsap: dict[str, Any]
 ) -> None:
     sepa.do("subscribe_at", name="lost", sparql=HELLO, config=unreachable_jsap)
     assert sepa.do("query", sparql=HELLO)["head"]["vars"] == ["said"]
@@ -228,43 +228,43 @@ def test_subscription_to_unreachable_broker_gets_no_notification(
 
 
 @pytest.fixture
-def application(sepa: Foreigner, jsap: dict[str, Any]) -> Foreigner:
+def application(sepa: DriverProcess, jsap: dict[str, Any]) -> DriverProcess:
     """The client with a profile loaded."""
     names = sepa.do("profile", jsap=jsap | copy.deepcopy(PROFILE))
     assert names == {"producers": ["plain", "switch", "forget"], "consumers": ["everything", "state"]}
     return sepa
 
 
-def test_producer_inserts_its_triple(application: Foreigner) -> None:
+def test_producer_inserts_its_triple(application: DriverProcess) -> None:
     assert application.do("produce", id="plain")["status"] == 200
     assert values(application.do("query", sparql="SELECT ?o { <js> <is> ?o }"), "o") == ["plain"]
 
 
-def test_producer_uses_default_bindings(application: Foreigner) -> None:
+def test_producer_uses_default_bindings(application: DriverProcess) -> None:
     assert application.do("produce", id="switch")["status"] == 200
     assert values(application.do("ask", id="state"), "state") == ["off"]
 
 
-def test_producer_bindings_override_defaults(application: Foreigner) -> None:
+def test_producer_bindings_override_defaults(application: DriverProcess) -> None:
     assert (
         application.do("produce", id="switch", bindings={"lamp": "exp:lamp2", "state": "on"})["status"] == 200
     )
     assert values(application.do("ask", id="state", bindings={"lamp": "exp:lamp2"}), "state") == ["on"]
 
 
-def test_relative_iri_binding_resolves_the_same_in_update_and_query(application: Foreigner) -> None:
+def test_relative_iri_binding_resolves_the_same_in_update_and_query(application: DriverProcess) -> None:
     application.do("produce", id="switch", bindings={"lamp": "js", "state": "dim"})
     assert values(application.do("ask", id="state", bindings={"lamp": "js"}), "state") == ["dim"]
 
 
-def test_array_binding_selects_rows_for_each_value(application: Foreigner) -> None:
+def test_array_binding_selects_rows_for_each_value(application: DriverProcess) -> None:
     for lamp, state in (("exp:lamp1", "on"), ("exp:lamp2", "off"), ("exp:lamp3", "dim")):
         application.do("produce", id="switch", bindings={"lamp": lamp, "state": state})
     results = application.do("ask", id="state", bindings={"lamp": ["exp:lamp1", "exp:lamp2"]})
     assert sorted(values(results, "state")) == ["off", "on"]
 
 
-def test_consumer_gets_initial_results(application: Foreigner) -> None:
+def test_consumer_gets_initial_results(application: DriverProcess) -> None:
     application.do("produce", id="plain")
     application.do("consume", name="all", id="everything", bindings={})
     first = application.event("all", "notification")
@@ -272,21 +272,21 @@ def test_consumer_gets_initial_results(application: Foreigner) -> None:
     assert first["addedResults"]["head"]["vars"] == ["s", "p", "o"]
 
 
-def test_consumer_uses_default_bindings(application: Foreigner) -> None:
+def test_consumer_uses_default_bindings(application: DriverProcess) -> None:
     application.do("produce", id="switch")
     application.do("consume", name="lamp", id="state", bindings={})
     first = application.event("lamp", "notification")
     assert (first["sequence"], values(first["addedResults"], "state")) == (0, ["off"])
 
 
-def test_consumer_bindings_override_defaults(application: Foreigner) -> None:
+def test_consumer_bindings_override_defaults(application: DriverProcess) -> None:
     application.do("produce", id="switch")
     application.do("consume", name="lamp", id="state", bindings={"lamp": "exp:lamp2"})
     first = application.event("lamp", "notification")
     assert (first["sequence"], values(first["addedResults"], "state")) == (0, [])
 
 
-def test_consumer_is_notified_of_producer_update(application: Foreigner) -> None:
+def test_consumer_is_notified_of_producer_update(application: DriverProcess) -> None:
     assert application.do("call", id="forget")["status"] == 200
     application.do("consume", name="lamp", id="state", bindings={})
     assert application.event("lamp", "notification")["sequence"] == 0
@@ -298,7 +298,7 @@ def test_consumer_is_notified_of_producer_update(application: Foreigner) -> None
 
 
 @pytest.mark.needs_data("jsap")
-def test_sepa_chat_profile_registers_each_user_once(sepa: Foreigner, jsap: dict[str, Any]) -> None:
+def test_sepa_chat_profile_registers_each_user_once(sepa: DriverProcess, jsap: dict[str, Any]) -> None:
     chat = json.loads((JSAP_DATA / "chat.jsap").read_text(encoding="utf-8"))
     sepa.do("profile", jsap=chat | jsap)
     sepa.do("consume", name="users", id="USERS", bindings={})

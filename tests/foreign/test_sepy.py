@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from foreign.foreigner import Foreigner, Raised
+from foreign.driver_process import DriverError, DriverProcess
 from foreign.installs import environment, python_packages
 from support.requirements import JSAP_DATA
 
@@ -56,9 +56,9 @@ def python() -> Path:
 
 
 @pytest.fixture
-def sepy(python: Path, jsap: dict[str, Any]) -> Iterator[Foreigner]:
+def sepy(python: Path, jsap: dict[str, Any]) -> Iterator[DriverProcess]:
     """A sepy client of the running broker, whose default graph has been cleared."""
-    client = Foreigner(
+    client = DriverProcess(
         [str(python), "-W", "ignore", str(Path(__file__).with_name("sepy_driver.py"))], environment()
     )
     client.do("open", jsap=jsap | PROFILE)
@@ -79,19 +79,19 @@ def decimal(text: str) -> dict[str, str]:
     return literal(text) | {"datatype": "http://www.w3.org/2001/XMLSchema#decimal"}
 
 
-def next_delta(client: Foreigner, name: str) -> tuple[list[Any], list[Any]]:
+def next_delta(client: DriverProcess, name: str) -> tuple[list[Any], list[Any]]:
     received = client.event(name, "results")
     return received["added"], received["removed"]
 
 
-def test_query_all_returns_inserted_triples(sepy: Foreigner) -> None:
+def test_query_all_returns_inserted_triples(sepy: DriverProcess) -> None:
     sepy.do("sparql_update", sparql=f"INSERT DATA {{ <{PREFIX}lamp> <{PREFIX}is> 'on' }}")
     response = sepy.do("query_all")
     assert response["head"]["vars"] == ["a", "b", "c"]
     assert response["results"]["bindings"] == [{"a": uri("lamp"), "b": uri("is"), "c": literal("on")}]
 
 
-def test_results_can_be_rendered_as_a_table(sepy: Foreigner) -> None:
+def test_results_can_be_rendered_as_a_table(sepy: DriverProcess) -> None:
     sepy.do(
         "sparql_update",
         sparql=f"INSERT DATA {{ <{PREFIX}a> <{PREFIX}is> 'on' . <{PREFIX}b> <{PREFIX}is> 'off' }}",
@@ -106,45 +106,45 @@ def test_results_can_be_rendered_as_a_table(sepy: Foreigner) -> None:
     assert table.endswith("2 result(s)")
 
 
-def test_clear_empties_the_default_graph(sepy: Foreigner) -> None:
+def test_clear_empties_the_default_graph(sepy: DriverProcess) -> None:
     sepy.do("sparql_update", sparql=f"INSERT DATA {{ <{PREFIX}lamp> <{PREFIX}is> 'on' }}")
     sepy.do("clear")
     assert sepy.do("query_all")["results"]["bindings"] == []
 
 
-def test_profile_update_and_query_take_forced_bindings(sepy: Foreigner) -> None:
+def test_profile_update_and_query_take_forced_bindings(sepy: DriverProcess) -> None:
     sepy.do("update", entry="MEASURE", bindings={"sensor": PREFIX + "s1", "new": "20.50"})
     response = sepy.do("query", entry="VALUES_OF", bindings={"sensor": PREFIX + "s1"})
     assert response["results"]["bindings"] == [{"v": decimal("20.5")}]
 
 
-def test_omitted_binding_uses_its_prefixed_default(sepy: Foreigner) -> None:
+def test_omitted_binding_uses_its_prefixed_default(sepy: DriverProcess) -> None:
     sepy.do("update", entry="NAME", bindings={"label": "nobody"})
     assert sepy.do("query", entry="NAMES", bindings={})["results"]["bindings"] == [
         {"s": uri("unknown"), "n": literal("nobody")}
     ]
 
 
-def test_missing_required_binding_raises_and_writes_nothing(sepy: Foreigner) -> None:
-    with pytest.raises(Raised) as caught:
+def test_missing_required_binding_raises_and_writes_nothing(sepy: DriverProcess) -> None:
+    with pytest.raises(DriverError) as caught:
         sepy.do("update", entry="MEASURE", bindings={"sensor": PREFIX + "s1"})
     assert caught.value.kind == "KeyError"
     assert sepy.do("query_all")["results"]["bindings"] == []
 
 
-def test_non_ascii_text_round_trips(sepy: Foreigner) -> None:
+def test_non_ascii_text_round_trips(sepy: DriverProcess) -> None:
     sepy.do("sparql_update", sparql=f"INSERT DATA {{ <{PREFIX}x> <{PREFIX}says> 'გამარჯობა 🛰' }}")
     assert sepy.do("query_all")["results"]["bindings"][0]["c"] == literal("გამარჯობა 🛰")
 
 
-def test_ask_returns_a_boolean(sepy: Foreigner) -> None:
+def test_ask_returns_a_boolean(sepy: DriverProcess) -> None:
     response = sepy.do("sparql_query", sparql=f"ASK {{ <{PREFIX}x> ?p ?o }}")
     assert response["boolean"] is False
     assert "error" not in response
 
 
 def test_subscription_gets_initial_results_then_each_change(
-    sepy: Foreigner, health: Callable[[str, int], None]
+    sepy: DriverProcess, health: Callable[[str, int], None]
 ) -> None:
     sepy.do("update", entry="MEASURE", bindings={"sensor": PREFIX + "s1", "new": "1"})
     spuid = sepy.do(
@@ -168,7 +168,7 @@ def test_subscription_gets_initial_results_then_each_change(
     assert sepy.seen("s1", "results") == 0
 
 
-def test_each_handler_gets_only_its_own_rows(sepy: Foreigner, health: Callable[[str, int], None]) -> None:
+def test_each_handler_gets_only_its_own_rows(sepy: DriverProcess, health: Callable[[str, int], None]) -> None:
     ids = [
         sepy.do("subscribe", name=name, entry="VALUES_OF", alias=None, bindings={"sensor": PREFIX + name})
         for name in ("s1", "s2")
@@ -184,7 +184,7 @@ def test_each_handler_gets_only_its_own_rows(sepy: Foreigner, health: Callable[[
     health("subscriptions", 0)
 
 
-def test_default_graph_uri_may_be_a_string(sepy: Foreigner) -> None:
+def test_default_graph_uri_may_be_a_string(sepy: DriverProcess) -> None:
     graph = PREFIX + "graph"
     spuid = sepy.do(
         "sparql_subscribe",
@@ -203,8 +203,8 @@ def test_default_graph_uri_may_be_a_string(sepy: Foreigner) -> None:
     sepy.do("sparql_update", sparql=f"DROP GRAPH <{graph}>")
 
 
-def test_malformed_update_raises_with_the_error_body(sepy: Foreigner) -> None:
-    with pytest.raises(Raised) as caught:
+def test_malformed_update_raises_with_the_error_body(sepy: DriverProcess) -> None:
+    with pytest.raises(DriverError) as caught:
         sepy.do("sparql_update", sparql="INSERT DATA { <a> <b> }")
     assert caught.value.kind == "ValueError"
     error = json.loads(caught.value.message)
@@ -213,14 +213,14 @@ def test_malformed_update_raises_with_the_error_body(sepy: Foreigner) -> None:
     assert sepy.do("query_all")["results"]["bindings"] == []
 
 
-def test_malformed_query_raises_with_the_status(sepy: Foreigner) -> None:
-    with pytest.raises(Raised, match="400") as caught:
+def test_malformed_query_raises_with_the_status(sepy: DriverProcess) -> None:
+    with pytest.raises(DriverError, match="400") as caught:
         sepy.do("sparql_query", sparql="SELECT WHERE { ?s ?p")
     assert caught.value.kind == "ValueError"
     assert sepy.do("query_all")["results"]["bindings"] == []
 
 
-def test_generated_profile_connects_to_the_broker(sepy: Foreigner, jsap: dict[str, Any]) -> None:
+def test_generated_profile_connects_to_the_broker(sepy: DriverProcess, jsap: dict[str, Any]) -> None:
     sparql11 = {key: jsap["sparql11protocol"][key] for key in ("protocol", "port", "query", "update")}
     profile = sepy.do(
         "open_generated",
@@ -239,7 +239,7 @@ def test_generated_profile_connects_to_the_broker(sepy: Foreigner, jsap: dict[st
 
 
 @pytest.mark.needs_data("jsap")
-def test_sepa_chat_profile_registers_each_user_once(sepy: Foreigner, jsap: dict[str, Any]) -> None:
+def test_sepa_chat_profile_registers_each_user_once(sepy: DriverProcess, jsap: dict[str, Any]) -> None:
     profile = json.loads((JSAP_DATA / "chat.jsap").read_text(encoding="utf-8"))
     sepy.do("open", jsap=profile | jsap)
     spuid = sepy.do("subscribe", name="users", entry="USERS", alias="users", bindings={})

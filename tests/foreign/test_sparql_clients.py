@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 import httpx
 import pytest
-from foreign.foreigner import Foreigner
+from foreign.driver_process import DriverProcess
 from foreign.installs import HERE, environment, node_packages
 from foreign.sparql_stores import FUSEKI, from_maven
 from rdflib import RDF, Dataset, Graph, Literal, Namespace, URIRef
@@ -440,20 +440,20 @@ def modules() -> Path:
 
 
 @pytest.fixture(scope="module")
-def comunica(modules: Path) -> Iterator[Foreigner]:
+def comunica(modules: Path) -> Iterator[DriverProcess]:
     """A Comunica engine."""
     yield from _run_js_driver(modules, "comunica_driver.cjs")
 
 
 @pytest.fixture(scope="module")
-def fetcher(modules: Path) -> Iterator[Foreigner]:
+def fetcher(modules: Path) -> Iterator[DriverProcess]:
     """A fetcher of fetch-sparql-endpoint."""
     yield from _run_js_driver(modules, "fetcher_driver.cjs")
 
 
-def _run_js_driver(modules: Path, driver: str) -> Iterator[Foreigner]:
+def _run_js_driver(modules: Path, driver: str) -> Iterator[DriverProcess]:
     command = [program("node"), "--no-warnings", str(HERE / "js" / driver)]
-    client = Foreigner(command, environment(NODE_PATH=str(modules)))
+    client = DriverProcess(command, environment(NODE_PATH=str(modules)))
     yield client
     client.close()
 
@@ -469,14 +469,14 @@ def term_values(terms: list[dict[str, Any]]) -> list[str]:
     return [term["value"] for term in terms]
 
 
-def test_comunica_select_returns_typed_terms(comunica: Foreigner, source: Any) -> None:
+def test_comunica_select_returns_typed_terms(comunica: DriverProcess, source: Any) -> None:
     rows = comunica.do("select", sparql=NAMES_QUERY, sources=[source])
     assert term_values([row["name"] for row in rows]) == ["Anna", "Ben"]
     assert rows[0]["name"]["language"] == "en"
     assert rows[0]["who"] == {"termType": "NamedNode", "value": str(EX.anna)}
 
 
-def test_comunica_evaluates_join_optional_and_filter(comunica: Foreigner, source: Any) -> None:
+def test_comunica_evaluates_join_optional_and_filter(comunica: DriverProcess, source: Any) -> None:
     sparql = """PREFIX ex: <http://example.org/>
         SELECT ?name ?friend ?age WHERE {
           ?who ex:knows ?other ; ex:name ?name . ?other ex:name ?friend ; ex:age ?age
@@ -488,7 +488,7 @@ def test_comunica_evaluates_join_optional_and_filter(comunica: Foreigner, source
 
 
 def test_comunica_joins_two_endpoints(
-    comunica: Foreigner, broker: RunningBroker, fresh_broker: RunningBroker
+    comunica: DriverProcess, broker: RunningBroker, fresh_broker: RunningBroker
 ) -> None:
     """A query over two brokers joins rows of the one with rows of the other."""
     insert(fresh_broker, "<http://example.org/ben> <http://example.org/city> 'Brno'")
@@ -500,20 +500,20 @@ def test_comunica_joins_two_endpoints(
     assert [term_values([row["name"], row["city"]]) for row in rows] == [["Ben", "Brno"]]
 
 
-def test_comunica_ask_returns_a_boolean(comunica: Foreigner, source: Any) -> None:
+def test_comunica_ask_returns_a_boolean(comunica: DriverProcess, source: Any) -> None:
     truths = [
         comunica.do("ask", sparql=f"ASK {{ ?s <{EX.age}> {age} }}", sources=[source]) for age in (42, 43)
     ]
     assert truths == [True, False]
 
 
-def test_comunica_construct_returns_quads(comunica: Foreigner, source: Any) -> None:
+def test_comunica_construct_returns_quads(comunica: DriverProcess, source: Any) -> None:
     sparql = "PREFIX ex: <http://example.org/> CONSTRUCT { ?b ex:knownBy ?a } WHERE { ?a ex:knows ?b }"
     quads = comunica.do("construct", sparql=sparql, sources=[source])
     assert [term_values(quad) for quad in quads] == [[str(EX.ben), str(EX.knownBy), str(EX.anna)]]
 
 
-def test_comunica_update_is_applied(comunica: Foreigner, broker: RunningBroker) -> None:
+def test_comunica_update_is_applied(comunica: DriverProcess, broker: RunningBroker) -> None:
     endpoint = {"type": "sparql", "value": f"{broker.http}/sparql"}
     comunica.do(
         "update",
@@ -524,19 +524,21 @@ def test_comunica_update_is_applied(comunica: Foreigner, broker: RunningBroker) 
 
 
 @pytest.mark.parametrize("post", [False, True])
-def test_fetch_sparql_endpoint_selects_by_get_and_post(fetcher: Foreigner, endpoint: str, post: bool) -> None:
+def test_fetch_sparql_endpoint_selects_by_get_and_post(
+    fetcher: DriverProcess, endpoint: str, post: bool
+) -> None:
     rows = fetcher.do("select", sparql=NAMES_QUERY, endpoint=endpoint, post=post)
     assert rows == [{"who": str(EX.anna), "name": "Anna"}, {"who": str(EX.ben), "name": "Ben"}]
 
 
-def test_fetch_sparql_endpoint_asks_and_constructs(fetcher: Foreigner, endpoint: str) -> None:
+def test_fetch_sparql_endpoint_asks_and_constructs(fetcher: DriverProcess, endpoint: str) -> None:
     """Booleans and triples are parsed."""
     assert fetcher.do("ask", sparql="ASK { ?s ?p 42 }", endpoint=endpoint) is True
     triples = fetcher.do("construct", sparql=f"CONSTRUCT WHERE {{ ?s <{EX.knows}> ?o }}", endpoint=endpoint)
     assert triples == [[str(EX.anna), str(EX.knows), str(EX.ben)]]
 
 
-def test_fetch_sparql_endpoint_update_is_applied(fetcher: Foreigner, broker: RunningBroker) -> None:
+def test_fetch_sparql_endpoint_update_is_applied(fetcher: DriverProcess, broker: RunningBroker) -> None:
     fetcher.do("update", sparql="DELETE WHERE { ?s ?p 'Ben' }", endpoint=f"{broker.http}/update")
     assert fetcher.do("ask", sparql="ASK { ?s ?p 'Ben' }", endpoint=f"{broker.http}/query") is False
 

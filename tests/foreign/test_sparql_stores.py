@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 import pytest
 from foreign.sparql_stores import blazegraph, fuseki, rdf4j, virtuoso
 from support.remotes import remote_core
-from support.stores import EX, File, ask, remote
+from support.stores import EX, MemoryResultSink, ask, remote
 
 from triplewire.broker.errors import EndpointError
-from triplewire.broker.model import GraphEdit, GraphWrite, Query, Subscribe, Update
+from triplewire.broker.model import GraphEdit, GraphWrite, Query, SubscribeRequest, Update
 from triplewire.broker.wire.media import CSV
 
 if TYPE_CHECKING:
@@ -45,9 +45,9 @@ def check_subscriptions_and_graph_writes(store: RunningStore, **settings: str) -
     endpoint, core = remote_core(store.query, store.update, **settings)
     try:
         endpoint.apply(Update("CLEAR SILENT DEFAULT"))
-        ((_, first),) = core.handle(Subscribe(Query("SELECT ?o { <urn:a> <urn:p> ?o }"), 1)).messages
+        ((_, first),) = core.handle(SubscribeRequest(Query("SELECT ?o { <urn:a> <urn:p> ?o }"), 1)).messages
         ((_, named),) = core.handle(
-            Subscribe(Query("SELECT ?o { GRAPH <urn:g> { <urn:a> <urn:p> ?o } }"), 2)
+            SubscribeRequest(Query("SELECT ?o { GRAPH <urn:g> { <urn:a> <urn:p> ?o } }"), 2)
         ).messages
         assert not first.delta.added
         assert not named.delta.added
@@ -94,7 +94,7 @@ def test_virtuoso_row_limit_is_reported_as_an_error(virtuoso_store: RunningStore
         endpoint_default_graph=DEFAULT,
         query_method="URL_ENCODED_POST",
     )
-    core.handle(Subscribe(Query("SELECT ?o { <urn:many> <urn:p> ?o }"), 1))
+    core.handle(SubscribeRequest(Query("SELECT ?o { <urn:many> <urn:p> ?o }"), 1))
     few = " , ".join(map(str, range(50)))
     ((_, notification),) = core.handle(Update(f"INSERT DATA {{ <urn:many> <urn:p> {few} }}")).messages
     assert notification.delta.added.total() == 50
@@ -122,7 +122,7 @@ def test_fuseki_timeout_after_status_200_is_an_error(fuseki_store: RunningStore)
     endpoint.apply(Update(f"INSERT DATA {{ <urn:many> <urn:p> {numbers} }}"))
     query = Query("SELECT * { ?a <urn:p> ?b . ?c <urn:p> ?d . ?e <urn:p> ?f }")
     with pytest.raises(EndpointError):
-        endpoint.answer(query, lambda _: CSV, File())
+        endpoint.answer(query, lambda _: CSV, MemoryResultSink())
     endpoint.close()
 
 

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 import httpx
 import psutil
 import pytest
-from foreign.foreigner import Foreigner
+from foreign.driver_process import DriverProcess
 from foreign.installs import HERE, environment, install, python2, run
 from support.requirements import missing
 from support.running import RunningBroker, free_port
@@ -56,9 +56,9 @@ def command() -> tuple[list[str], dict[str, str]]:
 
 
 @pytest.fixture
-def ztreamy(command: tuple[list[str], dict[str, str]]) -> Iterator[Foreigner]:
+def ztreamy(command: tuple[list[str], dict[str, str]]) -> Iterator[DriverProcess]:
     """Ztreamy driver process."""
-    driver = Foreigner(*command)
+    driver = DriverProcess(*command)
     yield driver
     driver.close()
 
@@ -88,7 +88,7 @@ def make_driver_event(number: object, **more: Any) -> dict[str, Any]:
     return {"id": f"e{number}", "source": "src-1", "body": BODY, **more}
 
 
-def next_event_ids(ztreamy: Foreigner, name: str, count: int) -> list[str]:
+def next_event_ids(ztreamy: DriverProcess, name: str, count: int) -> list[str]:
     """Return the IDs of the next events that a Ztreamy consumer receives."""
     return [ztreamy.event(name, "item")["id"] for _ in range(count)]
 
@@ -97,7 +97,7 @@ def next_event_ids(ztreamy: Foreigner, name: str, count: int) -> list[str]:
 @pytest.mark.parametrize("plain", [False, True])
 @pytest.mark.parametrize("path", ["stream", "compressed", "priority"])
 def test_ztreamy_consumers_get_every_event_in_order(
-    ztreamy: Foreigner, path: str, plain: bool, kind: str
+    ztreamy: DriverProcess, path: str, plain: bool, kind: str
 ) -> None:
     window = [f"streams.events.{name}=0.1" for name in ("window_s", "window_most_s")]
     with run_broker(*window, "stream.silence_s=0.4") as (broker, url), StreamPublisher(url) as publisher:
@@ -130,7 +130,7 @@ def test_ztreamy_consumers_get_every_event_in_order(
 
 
 @pytest.mark.parametrize("syntax", ["text/n3", "application/json", "application/ld+json", "text/plain"])
-def test_ztreamy_parses_bodies_of_each_syntax(ztreamy: Foreigner, syntax: str) -> None:
+def test_ztreamy_parses_bodies_of_each_syntax(ztreamy: DriverProcess, syntax: str) -> None:
     body = b'{"@id": "urn:a", "urn:p": "1"}' if "json" in syntax else b'<urn:a> <urn:p> "1" .'
     with run_broker() as (broker, url), StreamPublisher(url) as publisher:
         ztreamy.do("follow", name="one", url=f"{url}/stream", kind="async")
@@ -141,7 +141,7 @@ def test_ztreamy_parses_bodies_of_each_syntax(ztreamy: Foreigner, syntax: str) -
         assert "urn:a" in received["body"]
 
 
-def test_ztreamy_long_polling_returns_events_after_last_seen(ztreamy: Foreigner) -> None:
+def test_ztreamy_long_polling_returns_events_after_last_seen(ztreamy: DriverProcess) -> None:
     with run_broker() as (_, url), StreamPublisher(url) as publisher:
         publisher.publish(make_event(1), make_event(2))
         polled = ztreamy.do("poll", url=f"{url}/long-polling", last_seen="e1")
@@ -153,7 +153,7 @@ def test_ztreamy_long_polling_returns_events_after_last_seen(ztreamy: Foreigner)
         ]
 
 
-def test_events_of_each_ztreamy_publisher_arrive_once_and_unchanged(ztreamy: Foreigner) -> None:
+def test_events_of_each_ztreamy_publisher_arrive_once_and_unchanged(ztreamy: DriverProcess) -> None:
     with run_broker() as (_, url), StreamConsumer(url, last_seen="none") as consumer:
         more = {"more": {"X-Foo": "ñ:1"}}
         assert (
@@ -177,7 +177,7 @@ def test_events_of_each_ztreamy_publisher_arrive_once_and_unchanged(ztreamy: For
         assert ztreamy.do("publish", url=f"{url}-nowhere", items=[make_driver_event(8)]) == 404
 
 
-def test_ztreamy_clients_resume_after_a_broker_restart(ztreamy: Foreigner, tmp_path: Path) -> None:
+def test_ztreamy_clients_resume_after_a_broker_restart(ztreamy: DriverProcess, tmp_path: Path) -> None:
     port = free_port()
     keep = ["streams.events.keep=true"]
     with run_broker(*keep, data=tmp_path, port=port) as (broker, url), StreamPublisher(url) as publisher:
@@ -201,7 +201,7 @@ def test_ztreamy_clients_resume_after_a_broker_restart(ztreamy: Foreigner, tmp_p
                 assert next_event_ids(ztreamy, name, 1) == [f"eon{number}"]
 
 
-def test_ztreamy_consumers_resume_after_a_worker_is_killed(ztreamy: Foreigner) -> None:
+def test_ztreamy_consumers_resume_after_a_worker_is_killed(ztreamy: DriverProcess) -> None:
     with run_broker("stream.workers=2") as (broker, url), StreamPublisher(url) as publisher:
         names = [f"follower {number}" for number in range(4)]
         for name in names:
@@ -217,7 +217,7 @@ def test_ztreamy_consumers_resume_after_a_worker_is_killed(ztreamy: Foreigner) -
                     break
 
 
-def test_events_pass_through_a_ztreamy_relay(ztreamy: Foreigner) -> None:
+def test_events_pass_through_a_ztreamy_relay(ztreamy: DriverProcess) -> None:
     port = free_port()
     with run_broker() as (broker, url), StreamPublisher(url) as publisher:
         ztreamy.do("relay", name="relay", url=f"{url}/priority", port=port)

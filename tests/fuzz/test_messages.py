@@ -10,8 +10,8 @@ import struct
 
 import pytest
 from hypothesis import strategies as st
-from support.fuzzing import MESSAGE_CHECKS, fuzz, real, spoilt, texts
-from support.raw import Raw
+from support.fuzzing import MESSAGE_CHECKS, fuzz, mutated_texts, real, texts
+from support.raw import RawHttpConnection
 from support.sparql import Sparql
 from support.subscriber import FENCE, Subscriber
 
@@ -48,7 +48,7 @@ values = st.recursive(
     leaves, lambda inner: st.one_of(st.lists(inner, max_size=3), st.dictionaries(names, inner, max_size=5))
 )
 subscribes = st.fixed_dictionaries(
-    {"sparql": st.one_of(real, spoilt(), texts)},
+    {"sparql": st.one_of(real, mutated_texts(), texts)},
     optional={
         name: st.one_of(leaves, values)
         for name in ("alias", "authorization", "default-graph-uri", "named-graph-uri", "resume")
@@ -132,7 +132,7 @@ def test_malformed_frames_do_not_affect_other_connections(broker, listener, fuzz
 
     def check(data: bytes) -> None:
         for url in (broker.ws.replace("ws", "http", 1), broker.http):
-            with Raw(url) as raw:
+            with RawHttpConnection(url) as raw:
                 raw.send(opening, data)
         assert listener.exchange({"unsubscribe": {"spuid": FENCE}})["error"] == "sid_not_found"
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 import pytest
-from support.raw import Raw, exchange
+from support.raw import RawHttpConnection, exchange
 from support.sparql import Sparql
 from support.subscriber import Subscriber
 
@@ -73,7 +73,7 @@ def test_invalid_message_gets_a_helpful_error_and_keeps_the_socket(observer, lis
 def test_request_truncated_at_any_byte_changes_nothing(low_limit_broker, observer):
     whole = bad_http.post("/update", "DROP ALL", bad_http.UPDATE)
     for end in range(len(whole)):
-        with Raw(low_limit_broker.http) as raw:
+        with RawHttpConnection(low_limit_broker.http) as raw:
             raw.send(whole[:end])
 
     assert observer.rows("SELECT ?s { ?s ?p ?o }") == [{"s": "http://ex/kept"}]

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from support.examples import examples
-from support.raw import Raw
+from support.raw import RawHttpConnection
 from support.subscriber import Subscriber
 
 FUZZ_SETTINGS = settings(
@@ -109,7 +109,7 @@ def test_arbitrary_message_gets_exactly_one_response(listener, text):
 @given(st.one_of(st.binary(), st.binary().map(lambda data: b"GET /query HTTP/1.1\r\n" + data)))
 def test_arbitrary_bytes_on_either_port_do_not_affect_other_clients(broker, sparql, data):
     for url in (broker.http, broker.ws.replace("ws", "http", 1)):
-        with Raw(url) as raw:
+        with RawHttpConnection(url) as raw:
             raw.send(data)
 
     assert sparql.ask("ASK {}")

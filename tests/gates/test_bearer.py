@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from triplewire.broker.errors import Unauthorized
-from triplewire.gates.bearer import bearer_of
+from triplewire.gates.bearer import parse_bearer_token
 
 
 @pytest.mark.parametrize(
@@ -19,7 +19,7 @@ from triplewire.gates.bearer import bearer_of
     ],
 )
 def test_bearer_scheme_in_any_case_gives_a_token_and_other_schemes_give_none(header, token):
-    assert bearer_of(header) == token
+    assert parse_bearer_token(header) == token
 
 
 @pytest.mark.parametrize(
@@ -27,5 +27,5 @@ def test_bearer_scheme_in_any_case_gives_a_token_and_other_schemes_give_none(hea
 )
 def test_malformed_bearer_token_raises_invalid_request(header):
     with pytest.raises(Unauthorized) as refused:
-        bearer_of(header)
+        parse_bearer_token(header)
     assert (refused.value.code, refused.value.status) == ("invalid_request", 401)

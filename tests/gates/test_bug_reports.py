@@ -7,7 +7,7 @@ from urllib.parse import quote
 
 import psutil
 import pytest
-from support.raw import Raw
+from support.raw import RawHttpConnection
 from support.sparql import Sparql
 from support.subscriber import Subscriber, bag, fold, values
 
@@ -112,7 +112,7 @@ def test_abandoned_result_streams_do_not_leak_memory(sparql, broker):
     process = psutil.Process(broker.process.pid)
     sizes = []
     for number in range(100):
-        with Raw(broker.http) as raw:
+        with RawHttpConnection(broker.http) as raw:
             raw.send(f"GET /query?query={query} HTTP/1.1\r\nHost: x\r\n\r\n")
             assert raw.line() == b"HTTP/1.1 200 OK\r\n"
         if number in {19, 99}:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from support.raw import Raw, exchange
+from support.raw import RawHttpConnection, exchange
 from support.running import RunningBroker
 from support.sparql import QUERY, UPDATE, Sparql
 from support.subscriber import Subscriber, values
@@ -198,7 +198,7 @@ def test_expensive_query_does_not_block_other_clients(broker, sparql):
     count = (
         f"SELECT (COUNT(*) AS ?n) {{ {' '.join(f'VALUES ?{name} {{ {digits} }}' for name in 'abcdefgh')} }}"
     )
-    with Raw(broker.http) as raw:
+    with RawHttpConnection(broker.http) as raw:
         raw.send(
             f"POST /query HTTP/1.1\r\nHost: x\r\nContent-Type: {QUERY}\r\nContent-Length: {len(count)}\r\n\r\n{count}"
         )

@@ -11,12 +11,12 @@ from support.secured import SecuredBroker
 
 from triplewire.broker.config import FollowConfig, PathsConfig, StreamConfig
 from triplewire.broker.config.overlay import RelayConfig, TrackerConfig
-from triplewire.gates.identity import tokens_at
+from triplewire.gates.identity import create_token_source
 
 
 @pytest.mark.parametrize("section", [FollowConfig, RelayConfig, StreamConfig, TrackerConfig])
 def test_section_without_an_identity_has_no_token_source(section):
-    assert tokens_at("http://localhost:8000", section(), PathsConfig()) is None
+    assert create_token_source("http://localhost:8000", section(), PathsConfig()) is None
 
 
 @pytest.mark.parametrize("section", [FollowConfig, RelayConfig, StreamConfig, TrackerConfig])
@@ -24,7 +24,7 @@ def test_login_trusts_the_configured_ca_and_stores_credentials_privately(section
     credentials_file = tmp_path / "credentials.json"
     with SecuredBroker(tmp_path, permissions='[clients.keeper]\nscopes = ["query"]\n') as broker:
         config = section(identity="keeper", credentials=str(credentials_file), ca=str(broker.authority.ca))
-        tokens = tokens_at(broker.running.https + "/", config, PathsConfig())
+        tokens = create_token_source(broker.running.https + "/", config, PathsConfig())
         assert tokens is not None
         token = asyncio.run(tokens.token_async())
         assert token.text.count(".") == 2

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import TooManyRequests
-from triplewire.gates.quotas import Holdings, Quotas
+from triplewire.gates.quotas import ConnectionQuotaUsage, Quotas
 
 LOW_LIMITS = replace(
     LimitsConfig(),
@@ -55,7 +55,7 @@ def count_allowed_requests(quotas, client, address, limit=1000):
     """Count requests until one is rejected, and return how many were allowed."""
     for number in range(limit):
         try:
-            quotas.request(client, address)
+            quotas.count_request(client, address)
         except TooManyRequests:
             return number
     return limit
@@ -69,27 +69,27 @@ def test_burst_is_allowed_and_then_the_rate_applies(clock):
     assert count_allowed_requests(quotas, "a", ADDRESS) == 1
     clock.now += 100
     assert count_allowed_requests(quotas, "a", ADDRESS) == 5
-    error = expect_rejection(quotas.request, "a", ADDRESS)
+    error = expect_rejection(quotas.count_request, "a", ADDRESS)
     assert error.description == "this client sends more than 10 requests a second (limits.client_requests_s)"
     assert (error.code, error.status, error.retry_after_s) == ("too_many_requests", 429, 1)
 
 
 def test_request_succeeds_after_waiting_for_retry_after(clock):
     quotas = Quotas(replace(CLIENT_LIMITS_ONLY, client_requests_s=0.1, client_burst=1), clock)
-    quotas.request("a", None)
+    quotas.count_request("a", None)
     clock.now += 2
-    wait = expect_rejection(quotas.request, "a", None).retry_after_s
+    wait = expect_rejection(quotas.count_request, "a", None).retry_after_s
 
     assert wait == 8
     clock.now += wait
-    quotas.request("a", None)
+    quotas.count_request("a", None)
 
 
 def test_clients_have_separate_rates_and_rejected_requests_are_free(clock):
     quotas = Quotas(CLIENT_LIMITS_ONLY, clock)
     assert count_allowed_requests(quotas, "a", ADDRESS) == 5
     for _ in range(100):
-        expect_rejection(quotas.request, "a", ADDRESS)
+        expect_rejection(quotas.count_request, "a", ADDRESS)
 
     assert count_allowed_requests(quotas, "b", ADDRESS) == 5
     clock.now += 0.1
@@ -98,13 +98,13 @@ def test_clients_have_separate_rates_and_rejected_requests_are_free(clock):
 
 def test_address_rate_covers_all_its_clients_and_its_rejections_cost_them_nothing(clock):
     quotas = Quotas(LOW_LIMITS, clock)
-    quotas.request("a", ADDRESS)
-    quotas.request("", ADDRESS)
-    error = expect_rejection(quotas.request, "b", ADDRESS)
+    quotas.count_request("a", ADDRESS)
+    quotas.count_request("", ADDRESS)
+    error = expect_rejection(quotas.count_request, "b", ADDRESS)
 
     assert "this address sends more than 4 requests a second (limits.address_requests_s)" in str(error)
     for _ in range(100):
-        expect_rejection(quotas.request, "a", ADDRESS)
+        expect_rejection(quotas.count_request, "a", ADDRESS)
     assert count_allowed_requests(quotas, "a", None) == 4
 
 
@@ -114,121 +114,121 @@ def test_default_quotas_do_not_limit_anonymous_clients(clock):
     assert count_allowed_requests(quotas, "", ADDRESS, limit=20_000) == 20_000
     for resource in ("queries", "subscriptions", "sockets"):
         for _ in range(10_000):
-            quotas.take(resource, "", ADDRESS)
-        quotas.give(resource, "", ADDRESS, 10_000)
+            quotas.acquire(resource, "", ADDRESS)
+        quotas.release(resource, "", ADDRESS, 10_000)
     assert count_allowed_requests(quotas, "a", ADDRESS, limit=20_000) == LimitsConfig().client_burst
 
 
 def test_excess_bytes_delay_the_next_request(clock):
     quotas = Quotas(CLIENT_LIMITS_ONLY, clock)
-    quotas.request("a", ADDRESS)
-    quotas.received("a", ADDRESS, 6000)
-    error = expect_rejection(quotas.request, "a", ADDRESS)
+    quotas.count_request("a", ADDRESS)
+    quotas.count_bytes("a", ADDRESS, 6000)
+    error = expect_rejection(quotas.count_request, "a", ADDRESS)
 
     assert "this client has sent more than 1000 bytes a second (limits.client_bytes_s)" in str(error)
     assert error.retry_after_s == 5
     clock.now += 5
-    quotas.request("a", ADDRESS)
-    quotas.request("b", ADDRESS)
+    quotas.count_request("a", ADDRESS)
+    quotas.count_request("b", ADDRESS)
 
 
 @pytest.mark.parametrize(("resource", "limit"), [("queries", 2), ("subscriptions", 3), ("sockets", 1)])
 def test_open_resources_are_limited_until_one_is_released(clock, resource, limit):
     quotas = Quotas(CLIENT_LIMITS_ONLY, clock)
     for _ in range(limit):
-        quotas.take(resource, "a", ADDRESS)
-    error = expect_rejection(quotas.take, resource, "a", ADDRESS)
+        quotas.acquire(resource, "a", ADDRESS)
+    error = expect_rejection(quotas.acquire, resource, "a", ADDRESS)
 
     assert error.description == (
         f"this client has {limit} {resource} open, and may have no more (limits.client_{resource})"
     )
-    quotas.take(resource, "b", ADDRESS)
-    quotas.give(resource, "a", ADDRESS)
-    quotas.take(resource, "a", ADDRESS)
-    quotas.give(resource, "a", ADDRESS, limit)
-    quotas.take(resource, "a", ADDRESS)
+    quotas.acquire(resource, "b", ADDRESS)
+    quotas.release(resource, "a", ADDRESS)
+    quotas.acquire(resource, "a", ADDRESS)
+    quotas.release(resource, "a", ADDRESS, limit)
+    quotas.acquire(resource, "a", ADDRESS)
 
 
 def test_resource_rejected_for_the_address_is_not_counted_for_the_client(clock):
     quotas = Quotas(LOW_LIMITS, clock)
-    quotas.take("queries", "a", ADDRESS)
+    quotas.acquire("queries", "a", ADDRESS)
     for _ in range(5):
-        expect_rejection(quotas.take, "queries", "a", ADDRESS)
+        expect_rejection(quotas.acquire, "queries", "a", ADDRESS)
 
-    quotas.take("queries", "a", "192.0.2.2")
-    assert "client_queries" in str(expect_rejection(quotas.take, "queries", "a", "192.0.2.3"))
+    quotas.acquire("queries", "a", "192.0.2.2")
+    assert "client_queries" in str(expect_rejection(quotas.acquire, "queries", "a", "192.0.2.3"))
 
 
 def test_context_manager_releases_its_resource_on_any_exit(clock):
     quotas = Quotas(CLIENT_LIMITS_ONLY, clock)
-    with pytest.raises(KeyError), quotas.holding("sockets", "a", ADDRESS):
+    with pytest.raises(KeyError), quotas.hold("sockets", "a", ADDRESS):
         raise KeyError
-    with quotas.holding("sockets", "a", ADDRESS):
-        with pytest.raises(TooManyRequests), quotas.holding("sockets", "a", ADDRESS):
+    with quotas.hold("sockets", "a", ADDRESS):
+        with pytest.raises(TooManyRequests), quotas.hold("sockets", "a", ADDRESS):
             pass
-        expect_rejection(quotas.take, "sockets", "a", ADDRESS)
-    quotas.take("sockets", "a", ADDRESS)
+        expect_rejection(quotas.acquire, "sockets", "a", ADDRESS)
+    quotas.acquire("sockets", "a", ADDRESS)
 
 
 def test_closing_a_connection_releases_the_resources_of_all_its_clients(clock):
     quotas = Quotas(replace(CLIENT_LIMITS_ONLY, address_sockets=2), clock)
-    usage = Holdings(quotas, ADDRESS)
+    usage = ConnectionQuotaUsage(quotas, ADDRESS)
     for client in ("a", "b", "a"):
-        usage.message(client, 10)
-        usage.subscribe(client)
-    usage.subscribe("a")
-    assert "client_subscriptions" in str(expect_rejection(usage.subscribe, "a"))
-    usage.unsubscribe("a")
-    usage.subscribe("a")
-    other_usage = Holdings(quotas, ADDRESS)
-    assert "client_sockets" in str(expect_rejection(other_usage.message, "a", 10))
-    assert "address_sockets" in str(expect_rejection(Holdings, quotas, ADDRESS))
+        usage.count_message(client, 10)
+        usage.acquire_subscription(client)
+    usage.acquire_subscription("a")
+    assert "client_subscriptions" in str(expect_rejection(usage.acquire_subscription, "a"))
+    usage.release_subscription("a")
+    usage.acquire_subscription("a")
+    other_usage = ConnectionQuotaUsage(quotas, ADDRESS)
+    assert "client_sockets" in str(expect_rejection(other_usage.count_message, "a", 10))
+    assert "address_sockets" in str(expect_rejection(ConnectionQuotaUsage, quotas, ADDRESS))
     for connection in (usage, other_usage, usage):
         connection.close()
-    usage.unsubscribe("a")
+    usage.release_subscription("a")
 
     assert quotas._clients is not None
     assert quotas._addresses is not None
-    assert not quotas._clients._busy
-    assert not quotas._addresses._busy
+    assert not quotas._clients._active_accounts
+    assert not quotas._addresses._active_accounts
 
 
 def test_messages_count_against_the_request_and_byte_rates(clock):
-    connection = Holdings(Quotas(CLIENT_LIMITS_ONLY, clock), None)
+    connection = ConnectionQuotaUsage(Quotas(CLIENT_LIMITS_ONLY, clock), None)
     for _ in range(5):
-        connection.message("a", 1)
-    assert "client_requests_s" in str(expect_rejection(connection.message, "a", 1))
+        connection.count_message("a", 1)
+    assert "client_requests_s" in str(expect_rejection(connection.count_message, "a", 1))
     clock.now += 10
-    connection.message("a", 5000)
+    connection.count_message("a", 5000)
     clock.now += 1
-    assert "client_bytes_s" in str(expect_rejection(connection.message, "a", 1))
+    assert "client_bytes_s" in str(expect_rejection(connection.count_message, "a", 1))
 
 
 def test_idle_accounts_are_evicted_but_accounts_with_open_resources_are_not(clock):
-    quotas = Quotas(LOW_LIMITS, clock, known=10)
-    quotas.take("queries", "holder", ADDRESS)
+    quotas = Quotas(LOW_LIMITS, clock, max_idle_accounts=10)
+    quotas.acquire("queries", "holder", ADDRESS)
     assert count_allowed_requests(quotas, "spent", None) == 5
     for number in range(1000):
-        quotas.request(f"c{number}", f"10.0.{number // 250}.{number % 250}")
+        quotas.count_request(f"c{number}", f"10.0.{number // 250}.{number % 250}")
 
     assert quotas._clients is not None
     assert quotas._addresses is not None
-    assert len(quotas._clients._idle) == len(quotas._addresses._idle) == 10
-    assert set(quotas._clients._busy) == {"holder"}
-    assert "address_queries" in str(expect_rejection(quotas.take, "queries", "x", ADDRESS))
-    quotas.give("queries", "holder", ADDRESS)
-    assert not quotas._clients._busy
-    assert len(quotas._clients._idle) == 10
+    assert len(quotas._clients._idle_accounts) == len(quotas._addresses._idle_accounts) == 10
+    assert set(quotas._clients._active_accounts) == {"holder"}
+    assert "address_queries" in str(expect_rejection(quotas.acquire, "queries", "x", ADDRESS))
+    quotas.release("queries", "holder", ADDRESS)
+    assert not quotas._clients._active_accounts
+    assert len(quotas._clients._idle_accounts) == 10
 
 
 def test_least_recently_used_account_is_evicted_first(clock):
-    quotas = Quotas(CLIENT_LIMITS_ONLY, clock, known=2)
+    quotas = Quotas(CLIENT_LIMITS_ONLY, clock, max_idle_accounts=2)
     assert count_allowed_requests(quotas, "a", None) == 5
-    quotas.request("b", None)
-    expect_rejection(quotas.request, "a", None)
-    quotas.request("c", None)
+    quotas.count_request("b", None)
+    expect_rejection(quotas.count_request, "a", None)
+    quotas.count_request("c", None)
 
-    expect_rejection(quotas.request, "a", None)
+    expect_rejection(quotas.count_request, "a", None)
 
 
 @given(st.lists(st.floats(0, 1), max_size=200), st.integers(1, 20), st.integers(1, 50))

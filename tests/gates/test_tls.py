@@ -17,7 +17,7 @@ from support.subscriber import Subscriber
 
 from triplewire.broker.config import TlsConfig
 from triplewire.broker.errors import ConfigError
-from triplewire.gates.tls import Certificate
+from triplewire.gates.tls import ServerCertificate
 
 QUERY = "SELECT ?o { ?s <p> ?o }"
 
@@ -57,7 +57,7 @@ def test_invalid_certificate_or_key_raises_an_error_that_names_the_settings(auth
         (tmp_path / "text", authority.key),
     ):
         with pytest.raises(ConfigError, match=r"tls\.certificate '.*' and tls\.key '.*' are not"):
-            Certificate(TlsConfig(certificate=str(certificate), key=str(key)))
+            ServerCertificate(TlsConfig(certificate=str(certificate), key=str(key)))
 
 
 def test_encrypted_key_is_rejected_without_a_prompt(authority):
@@ -70,7 +70,7 @@ def test_encrypted_key_is_rejected_without_a_prompt(authority):
         )
     )
     with pytest.raises(ConfigError, match="encrypted"):
-        Certificate(make_tls_config(authority))
+        ServerCertificate(make_tls_config(authority))
 
 
 def test_plain_and_tls_ports_serve_the_same_broker(broker, authority):

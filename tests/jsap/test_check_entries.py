@@ -8,16 +8,16 @@ from hypothesis import strategies as st
 from support.syntax_errors import key_phrase
 
 from triplewire.broker.sparql.lexer import splice
-from triplewire.jsap.check_entries import entry_problems, source_offset
-from triplewire.jsap.entries import KNOWN_NAMESPACES, entry
+from triplewire.jsap.check_entries import check_entry, to_source_offset
+from triplewire.jsap.entries import BUILTIN_NAMESPACES, read_entry
 
-NAMESPACES = {**KNOWN_NAMESPACES, "ex": "http://example.org/#"}
+NAMESPACES = {**BUILTIN_NAMESPACES, "ex": "http://example.org/#"}
 
 
 def _problems(sparql, bindings=None, *, is_update=False):
-    parsed_entry = entry("E", {"sparql": sparql, "forcedBindings": bindings or {}}, "E")
+    parsed_entry = read_entry("E", {"sparql": sparql, "forcedBindings": bindings or {}}, "E")
     return [
-        key_phrase(str(problem)) for problem in entry_problems(parsed_entry, NAMESPACES, is_update=is_update)
+        key_phrase(str(problem)) for problem in check_entry(parsed_entry, NAMESPACES, is_update=is_update)
     ]
 
 
@@ -170,6 +170,6 @@ def test_offsets_in_edited_text_map_back_to_the_source(text, steps):
     ]
     marked = splice(text, [(start, end, "#" * len(replacement)) for start, end, replacement in edits])
     source_offsets = [
-        source_offset(edits, offset) for offset, character in enumerate(marked) if character != "#"
+        to_source_offset(edits, offset) for offset, character in enumerate(marked) if character != "#"
     ]
     assert source_offsets == unchanged_offsets

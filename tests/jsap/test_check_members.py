@@ -5,15 +5,15 @@ from __future__ import annotations
 import pytest
 
 from triplewire.jsap.check import (
-    graph_problems,
-    host_problems,
-    namespace_problems,
-    oauth_problems,
-    protocol_problems,
-    subscription_problems,
-    usable_namespaces,
+    check_graphs,
+    check_host,
+    check_http_protocol,
+    check_namespaces,
+    check_oauth,
+    check_se_protocol,
+    read_usable_namespaces,
 )
-from triplewire.jsap.entries import KNOWN_NAMESPACES
+from triplewire.jsap.entries import BUILTIN_NAMESPACES
 
 
 def _strings(problems):
@@ -30,7 +30,7 @@ def _strings(problems):
     ],
 )
 def test_host_warning_unless_both_protocols_have_a_host(document, count):
-    assert len(list(host_problems(document))) == count
+    assert len(list(check_host(document))) == count
 
 
 def test_path_with_whitespace_or_without_slash_gets_a_warning():
@@ -39,7 +39,7 @@ def test_path_with_whitespace_or_without_slash_gets_a_warning():
         "sparql11protocol": {"query": {"path": "secure/query"}, "update": {"path": "/update "}},
         "sparql11seprotocol": {"availableProtocols": {"ws": {"path": " s"}}},
     }
-    problems = [*protocol_problems(document, ""), *subscription_problems(document, "")]
+    problems = [*check_http_protocol(document, ""), *check_se_protocol(document, "")]
     assert _strings(problems) == [
         "warning: sparql11protocol.query.path: 'secure/query' does not begin with /; one is added",
         "warning: sparql11protocol.update.path: '/update ' has surrounding whitespace, which is ignored",
@@ -58,8 +58,8 @@ def test_unknown_protocol_method_format_or_scheme_is_an_error():
         "sparql11seprotocol": {"protocol": "wss", "availableProtocols": {"ws": {"scheme": "http"}}},
     }
     problems = [
-        *protocol_problems(document, "queries.Q"),
-        *subscription_problems(document, "queries.Q"),
+        *check_http_protocol(document, "queries.Q"),
+        *check_se_protocol(document, "queries.Q"),
     ]
     assert _strings(problems) == [
         "error: queries.Q.sparql11protocol.protocol: 'ftp' is not one of http, https, jena_api, jena-api",
@@ -76,24 +76,24 @@ def test_invalid_graph_or_namespace_iri_is_an_error():
         "graphs": {"default-graph-uri": ["urn:a", "a b"], "graphsX": []},
         "namespaces": {"a": "urn:a", "b": "b>"},
     }
-    assert _strings(graph_problems(document, "")) == [
+    assert _strings(check_graphs(document, "")) == [
         "warning: graphs.graphsX: unknown member",
         "error: graphs.default-graph-uri: 'a b' is not an IRI: it has ' '; write it percent-encoded",
     ]
-    assert _strings(namespace_problems(document)) == [
+    assert _strings(check_namespaces(document)) == [
         "error: namespaces.b: 'b>' is not an IRI: it has '>'; write it percent-encoded"
     ]
 
 
 def test_invalid_namespace_is_replaced_by_a_placeholder():
     """The namespace is then reported once, and not at each use."""
-    usable = usable_namespaces({"namespaces": {"a": "urn:a:", "b": "b>", "c": 5}})
-    assert usable == {**KNOWN_NAMESPACES, "a": "urn:a:", "b": "urn:undeclared:b:", "c": "urn:undeclared:c:"}
-    assert usable_namespaces({"namespaces": 5}) == KNOWN_NAMESPACES
+    usable = read_usable_namespaces({"namespaces": {"a": "urn:a:", "b": "b>", "c": 5}})
+    assert usable == {**BUILTIN_NAMESPACES, "a": "urn:a:", "b": "urn:undeclared:b:", "c": "urn:undeclared:c:"}
+    assert read_usable_namespaces({"namespaces": 5}) == BUILTIN_NAMESPACES
 
 
 def test_oauth_without_token_url_gets_a_warning():
-    assert _strings(oauth_problems({"oauth": {"enable": True}})) == [
+    assert _strings(check_oauth({"oauth": {"enable": True}})) == [
         "warning: oauth: enabled, but no token URL is set"
     ]
-    assert _strings(oauth_problems({"oauth": {"enable": True, "tokenRequest": "https://h/t"}})) == []
+    assert _strings(check_oauth({"oauth": {"enable": True, "tokenRequest": "https://h/t"}})) == []

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from triplewire.broker.errors import ProfileError
-from triplewire.jsap.documents import MalformedProfile, parse, plain, read
+from triplewire.jsap.documents import MalformedProfile, copy_as_json, parse_document, read_document
 
 json_values = st.recursive(
     st.none() | st.booleans() | st.integers() | st.floats(allow_nan=False, allow_infinity=False) | st.text(),
@@ -22,17 +22,17 @@ json_values = st.recursive(
 def test_file_suffix_selects_json_or_yaml(tmp_path):
     for name in ("a.yaml", "a.yml", "a.ysap", "a.YSAP"):
         (tmp_path / name).write_text("host: here\n")
-        assert read(tmp_path / name) == {"host": "here"}
+        assert read_document(tmp_path / name) == {"host": "here"}
     for name in ("a.jsap", "a.json", "a"):
         (tmp_path / name).write_text('{"host": "here"}')
-        assert read(tmp_path / name) == {"host": "here"}
+        assert read_document(tmp_path / name) == {"host": "here"}
 
 
 def test_byte_order_mark_is_ignored(tmp_path):
     """Windows editors write a byte order mark, and PowerShell writes UTF-16."""
     for encoding in ("utf-8-sig", "utf-16"):
         (tmp_path / "a.jsap").write_bytes('{"host": "here"}'.encode(encoding))
-        assert read(tmp_path / "a.jsap") == {"host": "here"}
+        assert read_document(tmp_path / "a.jsap") == {"host": "here"}
 
 
 @pytest.mark.parametrize(
@@ -54,23 +54,23 @@ def test_byte_order_mark_is_ignored(tmp_path):
     ],
 )
 def test_yaml_scalars_get_only_json_types(written, value):
-    assert parse(f"a: {written}\n", is_yaml=True) == {"a": value}
+    assert parse_document(f"a: {written}\n", is_yaml=True) == {"a": value}
 
 
 @pytest.mark.parametrize("name", ["1", "true", "1.50", "no", "~"])
 def test_yaml_keys_are_read_as_strings(name):
-    assert parse(f"{name}: x\n", is_yaml=True) == {name: "x"}
+    assert parse_document(f"{name}: x\n", is_yaml=True) == {name: "x"}
 
 
 def test_yaml_anchors_and_merge_keys_are_resolved():
     content = "a: &a\n  x: 1\nb:\n  <<: *a\n  y: 2\n"
-    assert parse(content, is_yaml=True) == {"a": {"x": 1}, "b": {"x": 1, "y": 2}}
+    assert parse_document(content, is_yaml=True) == {"a": {"x": 1}, "b": {"x": 1, "y": 2}}
 
 
 @given(st.dictionaries(st.text(), json_values, max_size=4))
 def test_json_and_yaml_parse_to_the_same_document(document):
-    assert parse(json.dumps(document)) == document
-    assert parse(yaml.safe_dump(document), is_yaml=True) == plain(document)
+    assert parse_document(json.dumps(document)) == document
+    assert parse_document(yaml.safe_dump(document), is_yaml=True) == copy_as_json(document)
 
 
 @pytest.mark.parametrize(
@@ -84,34 +84,34 @@ def test_json_and_yaml_parse_to_the_same_document(document):
 )
 def test_syntax_error_has_line_and_column(content, is_yaml, line, column):
     with pytest.raises(MalformedProfile, match=rf"\(line {line}, column {column}\)") as raised:
-        parse(content, is_yaml=is_yaml)
+        parse_document(content, is_yaml=is_yaml)
     assert (raised.value.line, raised.value.column) == (line, column)
 
 
 @pytest.mark.parametrize("content", ["[1]", '"x"', "null", "5"])
 def test_top_level_value_other_than_object_is_rejected(content):
     with pytest.raises(ProfileError, match="expected an object"):
-        parse(content)
+        parse_document(content)
 
 
 @pytest.mark.parametrize("depth", [200, 100_000])
 def test_deep_nesting_raises_profile_error(depth):
     with pytest.raises(ProfileError, match="nested"):
-        parse('{"a": ' + "[" * depth + "]" * depth + "}")
+        parse_document('{"a": ' + "[" * depth + "]" * depth + "}")
 
 
 def test_yaml_python_tags_are_rejected():
     with pytest.raises(MalformedProfile, match="could not determine a constructor"):
-        parse("a: !!python/object/apply:os.getcwd []", is_yaml=True)
+        parse_document("a: !!python/object/apply:os.getcwd []", is_yaml=True)
 
 
 def test_recursive_yaml_alias_is_rejected():
     with pytest.raises(ProfileError, match="nested"):
-        parse("a: &a [*a]", is_yaml=True)
+        parse_document("a: &a [*a]", is_yaml=True)
 
 
 def test_unreadable_file_error_gives_the_reason(tmp_path):
     (tmp_path / "latin").write_bytes(b'{"host": "\xe9"}')
     for path, reason in (("none", "No such file"), (".", "Is a directory"), ("latin", "not in UTF-8")):
         with pytest.raises(ProfileError, match=reason):
-            read(tmp_path / path)
+            read_document(tmp_path / path)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from triplewire.broker.errors import ProfileError
-from triplewire.jsap.endpoints import Endpoint, http_endpoint, port_number, subscribe_endpoint
+from triplewire.jsap.endpoints import Endpoint, build_http_endpoint, build_subscribe_endpoint, parse_port
 
 
 @pytest.mark.parametrize(
@@ -26,7 +26,7 @@ from triplewire.jsap.endpoints import Endpoint, http_endpoint, port_number, subs
     ],
 )
 def test_http_endpoint_uses_sepa_defaults_and_normalizes_the_path(protocol, expected):
-    assert http_endpoint("query", protocol, "h") == expected
+    assert build_http_endpoint("query", protocol, "h") == expected
 
 
 @pytest.mark.parametrize(
@@ -48,38 +48,38 @@ def test_http_endpoint_uses_sepa_defaults_and_normalizes_the_path(protocol, expe
     ],
 )
 def test_subscribe_endpoint_uses_the_selected_protocol(protocol, expected):
-    assert subscribe_endpoint(protocol, "h").url == expected
+    assert build_subscribe_endpoint(protocol, "h").url == expected
 
 
 @pytest.mark.parametrize(
     ("host", "expected"), [("::1", "[::1]"), ("[::1]", "[::1]"), ("10.0.0.1", "10.0.0.1"), (" h ", "h")]
 )
 def test_host_is_stripped_and_ipv6_address_is_bracketed(host, expected):
-    assert http_endpoint("query", {}, host).url == f"http://{expected}:8000/sparql"
+    assert build_http_endpoint("query", {}, host).url == f"http://{expected}:8000/sparql"
 
 
 @pytest.mark.parametrize("host", [None, "", " "])
 def test_missing_host_raises_profile_error(host):
     with pytest.raises(ProfileError, match="host: no host is given"):
-        http_endpoint("update", {}, host)
+        build_http_endpoint("update", {}, host)
     with pytest.raises(ProfileError, match="host: no host is given"):
-        subscribe_endpoint({}, host)
+        build_subscribe_endpoint({}, host)
 
 
 @pytest.mark.parametrize("host", ["http://h", "h/x", "u@h", "a b"])
 def test_host_with_url_characters_is_rejected(host):
     with pytest.raises(ProfileError, match="not the name of a host"):
-        http_endpoint("update", {}, host)
+        build_http_endpoint("update", {}, host)
 
 
 @pytest.mark.parametrize("port", ["x", 0, -1, 65536, True, [], {}])
 def test_invalid_port_is_rejected(port):
     with pytest.raises(ProfileError, match=r"x\.port: .* is not a port"):
-        port_number(port, "x")
+        parse_port(port, "x")
 
 
 def test_unavailable_protocol_or_wrong_scheme_is_rejected():
     with pytest.raises(ProfileError, match="'mine' is not one of the availableProtocols"):
-        subscribe_endpoint({"protocol": "mine", "availableProtocols": {"ws": {}}}, "h")
+        build_subscribe_endpoint({"protocol": "mine", "availableProtocols": {"ws": {}}}, "h")
     with pytest.raises(ProfileError, match="expected ws or wss, not 'http'"):
-        subscribe_endpoint({"availableProtocols": {"ws": {"scheme": "http"}}}, "h")
+        build_subscribe_endpoint({"availableProtocols": {"ws": {"scheme": "http"}}}, "h")

@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 
 from triplewire.broker.errors import ProfileError
-from triplewire.jsap.entries import Graphs, entries, entry, namespaces, oauth
+from triplewire.jsap.entries import ProfileGraphs, read_entries, read_entry, read_namespaces, read_oauth
 from triplewire.jsap.terms import ForcedBinding
 
 
 def test_entry_is_read_with_all_its_members():
-    query = entry(
+    query = read_entry(
         "Q",
         {
             "sparql": "ASK {?s ?p ?o}",
@@ -31,7 +31,7 @@ def test_entry_is_read_with_all_its_members():
         "s": ForcedBinding("uri"),
         "o": ForcedBinding("literal", "v", "xsd:date"),
     }
-    assert query.graphs == Graphs(default=("urn:g",), named=())
+    assert query.graphs == ProfileGraphs(default=("urn:g",), named=())
     assert query.protocol == {"port": 1}
     assert query.se_protocol == {"protocol": "wss"}
     assert query.authentication == {"a": (1,)}
@@ -59,19 +59,21 @@ def test_entry_is_read_with_all_its_members():
 )
 def test_malformed_entry_error_has_the_member_path(value, path, reason):
     with pytest.raises(ProfileError, match=reason) as raised:
-        entries({"queries": {"Q": value}}, "queries")
+        read_entries({"queries": {"Q": value}}, "queries")
     assert raised.value.path == path
 
 
 def test_profile_namespaces_extend_and_override_builtin_ones():
-    known = namespaces({"namespaces": {"rdf": "urn:mine:", "ex": "urn:ex:"}})
+    known = read_namespaces({"namespaces": {"rdf": "urn:mine:", "ex": "urn:ex:"}})
     assert known["rdf"] == "urn:mine:"
     assert known["ex"] == "urn:ex:"
     assert set(known) == {"rdf", "rdfs", "owl", "xsd", "ex"}
 
 
 def test_oauth_urls_are_read_from_the_legacy_layout():
-    settings = oauth({"oauth": {"enable": True, "register": "https://h/r", "tokenRequest": "https://h/t"}})
+    settings = read_oauth(
+        {"oauth": {"enable": True, "register": "https://h/r", "tokenRequest": "https://h/t"}}
+    )
     assert (settings.enable, settings.register, settings.token, settings.provider) == (
         True,
         "https://h/r",
@@ -81,7 +83,7 @@ def test_oauth_urls_are_read_from_the_legacy_layout():
 
 
 def test_oauth_settings_are_read_from_the_current_layout():
-    settings = oauth(
+    settings = read_oauth(
         {
             "oauth": {
                 "enable": True,
@@ -105,5 +107,5 @@ def test_oauth_settings_are_read_from_the_current_layout():
 
 
 def test_oauth_is_disabled_by_default():
-    assert oauth({}).enable is False
-    assert oauth({}).token is None
+    assert read_oauth({}).enable is False
+    assert read_oauth({}).token is None

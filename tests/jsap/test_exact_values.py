@@ -13,8 +13,8 @@ import pyoxigraph as ox
 import pytest
 
 from triplewire.jsap.lexical import XSD
-from triplewire.jsap.terms import ForcedBinding, term
-from triplewire.jsap.values import value_of
+from triplewire.jsap.terms import ForcedBinding, format_term
+from triplewire.jsap.values import to_python_value
 
 INSTANT = "2026-12-24T10:00:00.123456789Z"
 THIRD = "0." + "3" * 28
@@ -25,7 +25,7 @@ def literal(text, datatype):
 
 
 def format_value(value, datatype=None):
-    return term(value, ForcedBinding(datatype=datatype and XSD + datatype), {})
+    return format_term(value, ForcedBinding(datatype=datatype and XSD + datatype), {})
 
 
 @pytest.mark.parametrize(
@@ -47,7 +47,7 @@ def format_value(value, datatype=None):
 )
 def test_exact_value_equals_python_value_and_binds_as_original_literal(text, datatype, expected):
     original = literal(text, datatype)
-    value = value_of(original)
+    value = to_python_value(original)
     for each in (value, copy.copy(value), copy.deepcopy(value), pickle.loads(pickle.dumps(value))):
         assert isinstance(each, type(expected))
         assert (each, hash(each)) == (expected, hash(expected))
@@ -57,19 +57,22 @@ def test_exact_value_equals_python_value_and_binds_as_original_literal(text, dat
 
 def test_computed_value_does_not_keep_the_literal():
     """Otherwise a changed time would be bound as the old one."""
-    instant, day = value_of(literal(INSTANT, "dateTime")), value_of(literal("2026-12-24Z", "date"))
+    instant, day = (
+        to_python_value(literal(INSTANT, "dateTime")),
+        to_python_value(literal("2026-12-24Z", "date")),
+    )
     for value, text, datatype in [
         (instant + timedelta(hours=1), "2026-12-24T11:00:00.123456Z", "dateTime"),
         (instant.replace(microsecond=0), "2026-12-24T10:00:00Z", "dateTime"),
         (day.replace(day=1), "2026-12-01", "date"),
-        (value_of(literal("PT1H", "duration")) * 2, "P0DT7200S", "dayTimeDuration"),
+        (to_python_value(literal("PT1H", "duration")) * 2, "P0DT7200S", "dayTimeDuration"),
     ]:
         assert format_value(value) == format_value(copy.copy(value)) == str(literal(text, datatype))
 
 
 def test_declared_datatype_is_respected():
     """The nanoseconds are kept where the declared datatype has room for them."""
-    instant = value_of(literal(INSTANT, "dateTime"))
+    instant = to_python_value(literal(INSTANT, "dateTime"))
     assert format_value(instant, "dateTimeStamp") == str(literal(INSTANT, "dateTimeStamp"))
     assert format_value(instant, "date") == str(literal("2026-12-24", "date"))
 
@@ -90,5 +93,5 @@ def test_nanoseconds_of_numpy_and_pandas_are_written(value, text, datatype):
 
 def test_pandas_accepts_exact_values():
     """The attribute `value` does not make pandas take them for its own types."""
-    values = [value_of(literal(INSTANT, "dateTime")), value_of(literal("PT1H", "duration"))]
+    values = [to_python_value(literal(INSTANT, "dateTime")), to_python_value(literal("PT1H", "duration"))]
     assert [pd.Series([value])[0] for value in values] == values

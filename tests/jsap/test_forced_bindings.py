@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from triplewire.broker.errors import ProfileError
-from triplewire.jsap.forced_bindings import bind, near
+from triplewire.jsap.forced_bindings import bind, suggest_names
 from triplewire.jsap.terms import UNDEF, ForcedBinding
 
 URI = {"v": ForcedBinding("uri")}
@@ -211,7 +211,7 @@ def test_variables_with_a_common_prefix_are_not_confused(variables, between):
 
 
 def test_suggestion_lists_similar_names_or_else_all_names():
-    assert near("sende", ["sender", "x"]) == "; did you mean sender?"
-    assert near("q", ["b", "a"]) == "; there are a, b"
-    assert near("qqqq", [f"n{index:02}" for index in range(12)]).endswith("n09 and 2 more")
-    assert near("q", []) == "; there are none"
+    assert suggest_names("sende", ["sender", "x"]) == "; did you mean sender?"
+    assert suggest_names("q", ["b", "a"]) == "; there are a, b"
+    assert suggest_names("qqqq", [f"n{index:02}" for index in range(12)]).endswith("n09 and 2 more")
+    assert suggest_names("q", []) == "; there are none"

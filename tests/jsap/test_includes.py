@@ -7,7 +7,7 @@ import json
 import pytest
 
 from triplewire.broker.errors import ProfileError
-from triplewire.jsap.documents import deeply, load, merged, resolved
+from triplewire.jsap.documents import deep_merge, load_document, merge_documents, resolve_includes
 
 
 @pytest.fixture
@@ -39,7 +39,7 @@ def test_included_file_overrides_scalars_entries_and_namespaces(write):
             "sparql11protocol": {"query": {"path": "/2"}},
         },
     )
-    assert load(path) == {
+    assert load_document(path) == {
         "host": "child",
         "namespaces": {"a": "urn:1", "b": "urn:2"},
         "queries": {"A": {"sparql": "2"}, "B": {"sparql": "1"}},
@@ -55,7 +55,7 @@ def test_graph_lists_of_included_files_are_united(write):
         },
         child={"graphs": {"default-graph-uri": ["urn:1", "urn:2"], "named-graph-uri": "urn:4"}},
     )
-    assert load(path)["graphs"] == {
+    assert load_document(path)["graphs"] == {
         "default-graph-uri": ["urn:1", "urn:2"],
         "using-graph-uri": ["urn:3"],
         "named-graph-uri": ["urn:4"],
@@ -67,8 +67,8 @@ def test_extended_member_is_merged_recursively(write):
         parent={"include": "child.jsap", "extended": {"a": [1], "b": {"c": 1, "d": [1]}, "e": 1}},
         child={"extended": {"a": [2], "b": {"c": 2, "d": [2]}, "f": None}},
     )
-    assert load(path)["extended"] == {"a": [1, 2], "b": {"c": 2, "d": [1, 2]}, "e": 1, "f": None}
-    assert merged({"extended": [1]}, {"extended": [2]}) == {"extended": [1, 2]}
+    assert load_document(path)["extended"] == {"a": [1, 2], "b": {"c": 2, "d": [1, 2]}, "e": 1, "f": None}
+    assert merge_documents({"extended": [1]}, {"extended": [2]}) == {"extended": [1, 2]}
 
 
 def test_later_and_nested_includes_take_precedence(write):
@@ -78,7 +78,7 @@ def test_later_and_nested_includes_take_precedence(write):
         two={"host": "two"},
         three={"host": "three", "x": 3},
     )
-    assert load(path) == {"host": "two", "x": 3}
+    assert load_document(path) == {"host": "two", "x": 3}
 
 
 def test_file_included_twice_is_not_a_cycle(write):
@@ -88,7 +88,7 @@ def test_file_included_twice_is_not_a_cycle(write):
         two={"include": "base.jsap"},
         base={"host": "base"},
     )
-    assert load(path) == {"host": "base"}
+    assert load_document(path) == {"host": "base"}
 
 
 def test_include_accepts_relative_path_absolute_path_and_file_uri(tmp_path, write):
@@ -102,12 +102,14 @@ def test_include_accepts_relative_path_absolute_path_and_file_uri(tmp_path, writ
         str(folder / "child.ysap"),
     ):
         path = write(parent={"include": name}, base={"host": "base"})
-        assert load(path) == {"host": "base", "x": 1}, name
+        assert load_document(path) == {"host": "base", "x": 1}, name
 
 
 def test_root_file_uri_falls_back_to_the_including_folder(write):
     """SEPA's own profiles use file:///queries.jsap for a file in the same folder."""
-    assert load(write(parent={"include": ["file:///child.jsap"]}, child={"host": "c"})) == {"host": "c"}
+    assert load_document(write(parent={"include": ["file:///child.jsap"]}, child={"host": "c"})) == {
+        "host": "c"
+    }
 
 
 @pytest.mark.parametrize(
@@ -123,43 +125,43 @@ def test_root_file_uri_falls_back_to_the_including_folder(write):
 def test_missing_include_error_has_its_array_index(write, name, reason):
     path = write(parent={"include": ["child.jsap", name]}, child={})
     with pytest.raises(ProfileError, match=reason) as raised:
-        load(path)
+        load_document(path)
     assert raised.value.path == "include[1]"
 
 
 def test_include_cycle_error_lists_the_cycle(write):
     path = write(a={"include": "b.jsap"}, b={"include": "c.jsap"}, c={"include": "b.jsap"})
     with pytest.raises(ProfileError, match=r"itself: b\.jsap -> c\.jsap -> b\.jsap"):
-        load(path)
+        load_document(path)
 
 
 def test_too_deep_include_chain_is_rejected(write):
     files = {f"f{index}": {"include": f"f{index + 1}.jsap"} for index in range(30)}
     with pytest.raises(ProfileError, match="files deep"):
-        load(write(**files, f30={}))
+        load_document(write(**files, f30={}))
 
 
 def test_malformed_include_error_names_the_file(tmp_path, write):
     path = write(parent={"include": "child.jsap"})
     (tmp_path / "child.jsap").write_text("{")
     with pytest.raises(ProfileError, match=r"child\.jsap is not JSON"):
-        load(path)
+        load_document(path)
 
 
 def test_document_without_base_folder_cannot_include_files():
     """The document may be untrusted, so it must not read files."""
     with pytest.raises(ProfileError, match="no folder to look for 'x'") as raised:
-        resolved({"include": "x"}, None)
+        resolve_includes({"include": "x"}, None)
     assert raised.value.path == "include[0]"
 
 
 def test_merging_an_object_with_an_array_is_an_error(write):
     path = write(parent={"include": "child.jsap", "queries": {}}, child={"queries": []})
     with pytest.raises(ProfileError, match="queries: an object in one file, an array in another"):
-        load(path)
+        load_document(path)
 
 
 def test_deep_merge_does_not_modify_its_arguments():
     parent, child = {"a": {"b": [1]}}, {"a": {"c": 1, "b": [2]}}
-    assert deeply(parent, child, append=True) == {"a": {"b": [1, 2], "c": 1}}
+    assert deep_merge(parent, child, append=True) == {"a": {"b": [1, 2], "c": 1}}
     assert (parent, child) == ({"a": {"b": [1]}}, {"a": {"c": 1, "b": [2]}})

@@ -11,9 +11,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from triplewire.jsap.check_entries import is_valid
-from triplewire.jsap.lexical import XSD, lexical
-from triplewire.jsap.terms import ForcedBinding, term
+from triplewire.jsap.check_entries import is_valid_lexical_form
+from triplewire.jsap.lexical import XSD, to_lexical_form
+from triplewire.jsap.terms import ForcedBinding, format_term
 
 
 class _Size(IntEnum):
@@ -44,8 +44,8 @@ class _Size(IntEnum):
     ],
 )
 def test_python_type_determines_the_default_datatype(value, form, datatype):
-    assert lexical(value, None) == (form, XSD + datatype)
-    assert is_valid(form, XSD + datatype)
+    assert to_lexical_form(value, None) == (form, XSD + datatype)
+    assert is_valid_lexical_form(form, XSD + datatype)
 
 
 @pytest.mark.parametrize(
@@ -65,7 +65,7 @@ def test_python_type_determines_the_default_datatype(value, form, datatype):
     ],
 )
 def test_value_is_written_for_the_declared_datatype(value, datatype, form):
-    assert lexical(value, XSD + datatype) == (form, XSD + datatype)
+    assert to_lexical_form(value, XSD + datatype) == (form, XSD + datatype)
 
 
 @pytest.mark.parametrize(
@@ -87,7 +87,7 @@ def test_value_is_written_for_the_declared_datatype(value, datatype, form):
 )
 def test_value_that_the_datatype_cannot_represent_is_rejected(value, datatype):
     with pytest.raises(ValueError, match=r"\w"):
-        lexical(value, datatype and XSD + datatype)
+        to_lexical_form(value, datatype and XSD + datatype)
 
 
 @given(
@@ -99,10 +99,10 @@ def test_value_that_the_datatype_cannot_represent_is_rejected(value, datatype):
     | st.datetimes(timezones=st.just(UTC))
 )
 def test_oxigraph_accepts_every_generated_lexical_form(value):
-    form, datatype = lexical(value, None)
+    form, datatype = to_lexical_form(value, None)
     # Oxigraph computes with integers of 64 bits. Larger ones are often identifiers, so they stay exact.
     if not (datatype == XSD + "integer" and abs(value) >= 2**63):
-        assert is_valid(form, datatype)
+        assert is_valid_lexical_form(form, datatype)
 
 
 @pytest.mark.parametrize(
@@ -123,7 +123,7 @@ def test_oxigraph_accepts_every_generated_lexical_form(value):
 def test_decimal_beyond_oxigraph_becomes_double_or_is_rounded(text, declared, form, datatype):
     """The application's decimal context has no influence."""
     with localcontext(prec=3):
-        assert lexical(Decimal(text), declared and XSD + declared) == (form, XSD + datatype)
+        assert to_lexical_form(Decimal(text), declared and XSD + declared) == (form, XSD + datatype)
 
 
 @given(
@@ -135,6 +135,6 @@ def test_oxigraph_can_compute_with_every_decimal(value):
     natural, declared = ForcedBinding(), ForcedBinding(datatype=XSD + "decimal")
     cases = [(value, natural), (value, declared), (float(value), declared), (f"{value:f}", declared)]
     for given_value, binding in cases:
-        query = f"SELECT (SUM(?v) AS ?sum) {{ VALUES ?v {{ {term(given_value, binding, {})} }} }}"
+        query = f"SELECT (SUM(?v) AS ?sum) {{ VALUES ?v {{ {format_term(given_value, binding, {})} }} }}"
         ((total,),) = list(ox.Store().query(query))
         assert float(total.value) == pytest.approx(float(value), rel=1e-15, abs=1e-18)

@@ -26,7 +26,7 @@ NAMESPACES = {"a": "urn:a:", "b": "urn:b:", "": "urn:empty:"}
     ],
 )
 def test_only_used_and_undeclared_prefixes_are_added(text, expected):
-    assert prologue.missing(text, NAMESPACES) == expected
+    assert prologue.missing_declarations(text, NAMESPACES) == expected
 
 
 @pytest.mark.parametrize(
@@ -39,23 +39,23 @@ def test_only_used_and_undeclared_prefixes_are_added(text, expected):
     ],
 )
 def test_added_declarations_are_valid_before_any_prologue(text):
-    added = prologue.missing(text, NAMESPACES)
+    added = prologue.missing_declarations(text, NAMESPACES)
     assert "\n" not in added
     Store().query(added + text)
 
 
 def test_prefix_declared_in_the_text_overrides_the_profile():
     text = "PREFIX a: <urn:mine:> SELECT (a:x AS ?x) {}"
-    assert [row[0].value for row in Store().query(prologue.missing(text, NAMESPACES) + text)] == [
-        "urn:mine:x"
-    ]
+    assert [
+        row[0].value for row in Store().query(prologue.missing_declarations(text, NAMESPACES) + text)
+    ] == ["urn:mine:x"]
 
 
 def test_prefix_declared_after_the_first_operation_is_still_added():
     text = "INSERT DATA {a:x a:y a:z} ; PREFIX a: <urn:late:> INSERT DATA {a:x a:y a:z}"
-    assert prologue.missing(text, NAMESPACES) == "PREFIX a: <urn:a:> "
-    assert prologue.declared(text) == frozenset()
-    assert prologue.declared_anywhere(text) == {"a"}
+    assert prologue.missing_declarations(text, NAMESPACES) == "PREFIX a: <urn:a:> "
+    assert prologue.leading_prefixes(text) == frozenset()
+    assert prologue.all_declared_prefixes(text) == {"a"}
 
 
 @pytest.mark.parametrize(
@@ -76,11 +76,11 @@ def test_prologue_ends_after_the_last_declaration(text, end, word):
 
 def test_invalid_namespace_is_an_error_only_if_used():
     bad = {"a": "urn:a> SELECT"}
-    assert prologue.missing("ASK {}", bad) == ""
+    assert prologue.missing_declarations("ASK {}", bad) == ""
     with pytest.raises(ProfileError, match=r"namespaces\.a: .* is not an IRI"):
-        prologue.missing("ASK {a:b ?p ?o}", bad)
+        prologue.missing_declarations("ASK {a:b ?p ?o}", bad)
 
 
 def test_used_prefix_maps_to_its_first_token():
-    token = prologue.used("SELECT * {?s a:p b:q, a:r}")["b"]
+    token = prologue.used_prefixes("SELECT * {?s a:p b:q, a:r}")["b"]
     assert (token.text, token.start) == ("b:q", 17)

@@ -7,8 +7,8 @@ from support.requirements import W3C_DATA
 
 from triplewire.broker.errors import ProfileError
 from triplewire.jsap import ForcedBinding, bind
-from triplewire.jsap.check_entries import query_fault, update_fault
-from triplewire.jsap.places import Place, read
+from triplewire.jsap.check_entries import find_query_fault, find_update_fault
+from triplewire.jsap.variable_scan import VariableRole, scan_variables
 
 QUERIES, UPDATES = sorted(W3C_DATA.rglob("*.rq")), sorted(W3C_DATA.rglob("*.ru"))
 
@@ -22,7 +22,7 @@ def _read_valid_texts(paths, find_fault):
 
 
 def _is_assigned(text, name):
-    return any(use.name == name and use.place is Place.ASSIGNED for use in read(text).uses)
+    return any(use.name == name and use.role is VariableRole.ASSIGNED for use in scan_variables(text).uses)
 
 
 def _try_bind(text, name, value):
@@ -37,20 +37,20 @@ def _try_bind(text, name, value):
 
 @pytest.mark.parametrize("value", ["urn:a", ["urn:a", "urn:b"]], ids=["one value", "several values"])
 def test_w3c_query_stays_valid_after_binding_any_variable(value):
-    texts = _read_valid_texts(QUERIES, query_fault)
+    texts = _read_valid_texts(QUERIES, find_query_fault)
     assert len(texts) > 400
     for text in texts:
-        for name in read(text).names():
+        for name in scan_variables(text).variable_names():
             bound = _try_bind(text, name, value)
             if bound is not None:
-                assert query_fault(bound) is None, bound
+                assert find_query_fault(bound) is None, bound
 
 
 def test_w3c_update_stays_valid_after_binding_any_variable():
-    texts = _read_valid_texts(UPDATES, update_fault)
+    texts = _read_valid_texts(UPDATES, find_update_fault)
     assert len(texts) > 100
     for text in texts:
-        for name in read(text).names():
+        for name in scan_variables(text).variable_names():
             if not _is_assigned(text, name):
                 bound = bind(text, {name: ForcedBinding("uri")}, {name: "urn:a"}, {})
-                assert update_fault(bound) is None, bound
+                assert find_update_fault(bound) is None, bound

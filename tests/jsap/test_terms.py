@@ -12,7 +12,7 @@ import pytest
 import rdflib
 
 from triplewire.broker.errors import ProfileError
-from triplewire.jsap.terms import UNDEF, ForcedBinding, checked, iri, term
+from triplewire.jsap.terms import UNDEF, ForcedBinding, expand_iri, format_term, validate_iri
 from triplewire.jsap.values import Iri, Text
 
 XSD = "http://www.w3.org/2001/XMLSchema#"
@@ -53,7 +53,7 @@ class _Word(StrEnum):
     ],
 )
 def test_literal_binding_escapes_strings_and_types_other_values(value, expected):
-    assert term(value, LITERAL, NAMESPACES) == expected
+    assert format_term(value, LITERAL, NAMESPACES) == expected
 
 
 @pytest.mark.parametrize(
@@ -85,7 +85,7 @@ def test_literal_binding_escapes_strings_and_types_other_values(value, expected)
     ],
 )
 def test_value_gets_the_declared_type_datatype_and_language(declared, value, expected):
-    assert term(value, declared, NAMESPACES) == expected
+    assert format_term(value, declared, NAMESPACES) == expected
 
 
 @pytest.mark.parametrize(
@@ -104,7 +104,7 @@ def test_value_gets_the_declared_type_datatype_and_language(declared, value, exp
     ],
 )
 def test_json_results_term_overrides_the_declared_type(declared, value, expected):
-    assert term(value, declared, NAMESPACES) == expected
+    assert format_term(value, declared, NAMESPACES) == expected
 
 
 @pytest.mark.parametrize(
@@ -128,9 +128,9 @@ def test_json_results_term_overrides_the_declared_type(declared, value, expected
 def test_rdflib_terms_and_numpy_scalars_keep_their_type(value, expected, declared):
     if declared is URI and isinstance(value, np.generic):
         with pytest.raises(ProfileError, match="expected a string"):
-            term(value, declared, NAMESPACES)
+            format_term(value, declared, NAMESPACES)
     else:
-        assert term(value, declared, NAMESPACES) == expected
+        assert format_term(value, declared, NAMESPACES) == expected
 
 
 @pytest.mark.parametrize(
@@ -185,7 +185,7 @@ def test_rdflib_terms_and_numpy_scalars_keep_their_type(value, expected, declare
 )
 def test_invalid_value_error_has_path_and_reason(declared, value, reason):
     with pytest.raises(ProfileError, match=reason) as raised:
-        term(value, declared, NAMESPACES, "queries.Q.forcedBindings.x")
+        format_term(value, declared, NAMESPACES, "queries.Q.forcedBindings.x")
     assert raised.value.path == "queries.Q.forcedBindings.x"
 
 
@@ -198,9 +198,9 @@ def test_binding_without_default_is_required():
 
 
 def test_iri_is_expanded_unbracketed_and_validated():
-    assert iri("ex:a", NAMESPACES) == "http://example.org/#a"
-    assert iri("<ex:a>", NAMESPACES) == "ex:a"
-    assert iri("<>", NAMESPACES) == ""
-    assert checked("../a?b#c") == "../a?b#c"
+    assert expand_iri("ex:a", NAMESPACES) == "http://example.org/#a"
+    assert expand_iri("<ex:a>", NAMESPACES) == "ex:a"
+    assert expand_iri("<>", NAMESPACES) == ""
+    assert validate_iri("../a?b#c") == "../a?b#c"
     with pytest.raises(ValueError, match="percent-encoded"):
-        checked("a{b}")
+        validate_iri("a{b}")

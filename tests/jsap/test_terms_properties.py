@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from triplewire.broker.errors import ProfileError
 from triplewire.broker.sparql.lexer import tokens
 from triplewire.jsap.forced_bindings import bind
-from triplewire.jsap.terms import ForcedBinding, term
+from triplewire.jsap.terms import ForcedBinding, format_term
 
 BASE = "http://localhost/"
 NAMESPACES = {"ex": "http://example.org/#", "xsd": "http://www.w3.org/2001/XMLSchema#"}
@@ -55,7 +55,7 @@ def test_any_string_keeps_its_value_with_a_language_tag(value, language):
 @given(st.text(alphabet=st.characters(categories=["Cs", "Lu"])))
 def test_only_strings_with_a_lone_surrogate_are_rejected(value):
     try:
-        term(value, ForcedBinding(), NAMESPACES)
+        format_term(value, ForcedBinding(), NAMESPACES)
     except ProfileError:
         assert any("\ud800" <= character <= "\udfff" for character in value)
     else:

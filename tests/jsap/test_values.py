@@ -13,8 +13,8 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from triplewire.jsap.lexical import XSD, lexical
-from triplewire.jsap.values import Iri, Text, own, value_of
+from triplewire.jsap.lexical import XSD, to_lexical_form
+from triplewire.jsap.values import Iri, Text, convert_foreign_value, to_python_value
 
 
 def literal(text, datatype):
@@ -40,7 +40,7 @@ def literal(text, datatype):
     ],
 )
 def test_term_converts_to_the_matching_python_type(term, value):
-    converted = value_of(term)
+    converted = to_python_value(term)
     assert (type(converted), converted) == (type(value), value)
 
 
@@ -56,7 +56,7 @@ def test_term_converts_to_the_matching_python_type(term, value):
     ],
 )
 def test_term_without_python_equivalent_is_returned_unchanged(term):
-    assert value_of(term) == term
+    assert to_python_value(term) == term
 
 
 @given(
@@ -71,8 +71,8 @@ def test_term_without_python_equivalent_is_returned_unchanged(term):
 )
 @example(datetime(2400, 1, 1, tzinfo=UTC))
 def test_python_value_survives_a_round_trip_through_a_literal(value):
-    text, datatype = lexical(value, None)
-    converted = value_of(ox.Literal(text, datatype=ox.NamedNode(datatype)))
+    text, datatype = to_lexical_form(value, None)
+    converted = to_python_value(ox.Literal(text, datatype=ox.NamedNode(datatype)))
     assert (type(converted), converted) == (type(value), value)
 
 
@@ -85,8 +85,8 @@ def test_iri_and_text_equal_strings_and_survive_copying():
 
 
 def test_numpy_times_convert_exactly_or_are_rejected():
-    assert own(np.datetime64("2026-12-24")) == date(2026, 12, 24)
-    assert own(np.timedelta64(5, "m")) == timedelta(minutes=5)
+    assert convert_foreign_value(np.datetime64("2026-12-24")) == date(2026, 12, 24)
+    assert convert_foreign_value(np.timedelta64(5, "m")) == timedelta(minutes=5)
     for value in (np.datetime64("NaT"), np.timedelta64(1, "ps")):
         with pytest.raises(ValueError, match=r"NaT|nanosecond"):
-            own(value)
+            convert_foreign_value(value)

@@ -62,8 +62,8 @@ ALLOWED_IMPORTS: dict[str, tuple[str, ...]] = {
     "conf": ("broker.server", "clients", "jsap"),
 }
 ASYNCIO_USERS = (
-    "broker.engine.alarm",
-    "broker.engine.answer",
+    "broker.engine.tick_timer",
+    "broker.engine.result_stream",
     "broker.engine.core_thread",
     "broker.engine.query_pool",
     "broker.engine.resumable",
@@ -222,5 +222,5 @@ def test_pyspark_is_imported_only_by_the_historic_clients():
 
 def test_layer_rules_forbid_an_spu_to_import_a_gate():
     allowed = allowed_imports("spu.units.naive")
-    assert not any(is_within("gates.subscribers.outbox", part) for part in allowed)
+    assert not any(is_within("gates.subscribers.send_queue", part) for part in allowed)
     assert any(is_within("broker.model", part) for part in allowed)

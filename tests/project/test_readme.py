@@ -11,12 +11,12 @@ from pathlib import Path
 
 import httpx
 import pytest
-from support.book_blocks import blocks_of, look_at
+from support.book_blocks import check_shell_block, parse_fenced_blocks
 from support.faults import until
 
 ROOT = Path(__file__).parents[2]
 README = (ROOT / "README.md").read_text(encoding="utf-8")
-BLOCKS = blocks_of(README)
+BLOCKS = parse_fenced_blocks(README)
 RUNS = 2
 
 
@@ -77,7 +77,7 @@ def test_python_example_prints_the_documented_output_on_every_run(use_test_ports
 def test_documented_options_and_make_targets_exist():
     for candidate in BLOCKS:
         if candidate.language == "sh":
-            look_at(candidate.text.replace(".venv/bin/", ""))
+            check_shell_block(candidate.text.replace(".venv/bin/", ""))
     for target in re.findall(r"^make (\w+)", README, re.MULTILINE):
         assert re.search(rf"^{target}:", (ROOT / "Makefile").read_text(encoding="utf-8"), re.MULTILINE)
 

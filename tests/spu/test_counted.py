@@ -7,18 +7,18 @@ from functools import partial
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from support.adding_up import adds_up
+from support.accumulated_results import assert_changes_match_results
 from support.examples import examples
 from support.sparql_strategies import PROLOGUE
 
 from triplewire.broker.config import SparqlConfig
 from triplewire.broker.model import Query
-from triplewire.spu.analysis.analysis import analyse
-from triplewire.spu.units.choice import chosen
+from triplewire.spu.analysis.analysis import analyze_query
+from triplewire.spu.units.choice import choose_spu
 from triplewire.spu.units.grouped import GroupedSpu
 
 SPARQL = SparqlConfig()
-ANALYSE = partial(analyse, base_iri=SPARQL.base_iri, prefixes=SPARQL.prefixes)
+ANALYSE = partial(analyze_query, base_iri=SPARQL.base_iri, prefixes=SPARQL.prefixes)
 SHAPES = [
     "SELECT (COUNT(*) AS ?n) {{ ?m :to {who} }}",
     "SELECT (COUNT(?m) AS ?n) (COUNT( * ) AS ?all) {{ ?m :to {who} ; :text ?t }}",
@@ -55,14 +55,14 @@ changes = st.one_of(
 @settings(max_examples=examples(250), deadline=None, suppress_health_check=list(HealthCheck))
 @given(blocks, st.lists(cases, min_size=1, max_size=6), st.lists(changes, min_size=1, max_size=8))
 def test_count_notifications_add_up_as_groups_appear_and_disappear(data, texts, updates):
-    adds_up(ANALYSE, data, texts, updates)
+    assert_changes_match_results(ANALYSE, data, texts, updates)
 
 
 @pytest.mark.parametrize("shape", SHAPES)
 def test_plain_count_queries_use_the_counting_strategy(shape):
-    choice = chosen(ANALYSE(Query(PROLOGUE + shape.format(who="<urn:a>"))), ANALYSE, 1000)
-    assert isinstance(choice.unit, GroupedSpu)
-    assert choice.unit.is_counted
+    choice = choose_spu(ANALYSE(Query(PROLOGUE + shape.format(who="<urn:a>"))), ANALYSE, 1000)
+    assert isinstance(choice.spu, GroupedSpu)
+    assert choice.spu.has_only_counts
 
 
 @pytest.mark.parametrize(
@@ -76,5 +76,5 @@ def test_plain_count_queries_use_the_counting_strategy(shape):
     ],
 )
 def test_count_with_distinct_having_limit_or_expressions_is_not_counted(text):
-    choice = chosen(ANALYSE(Query(PROLOGUE + text)), ANALYSE, 1000)
-    assert choice is None or not isinstance(choice.unit, GroupedSpu) or not choice.unit.is_counted
+    choice = choose_spu(ANALYSE(Query(PROLOGUE + text)), ANALYSE, 1000)
+    assert choice is None or not isinstance(choice.spu, GroupedSpu) or not choice.spu.has_only_counts

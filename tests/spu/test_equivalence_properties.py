@@ -13,12 +13,12 @@ from support.stores import embedded
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.engine.core import Core
-from triplewire.broker.engine.subscriptions import Subscriptions
+from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.errors import BrokerError
-from triplewire.broker.model import GraphEdit, GraphWrite, Notification, Query, Subscribe, Update
+from triplewire.broker.model import GraphEdit, GraphWrite, Notification, Query, SubscribeRequest, Update
 from triplewire.broker.store.embedded import EmbeddedStore
-from triplewire.spu.analysis.analysis import analyse
-from triplewire.spu.units.construct import StableConstruct
+from triplewire.spu.analysis.analysis import analyze_query
+from triplewire.spu.units.construct_template import StableConstruct
 
 LIMITS, SPARQL = LimitsConfig(), SparqlConfig()
 WRITES = st.builds(
@@ -43,12 +43,12 @@ class ClientView:
     def __init__(self, core: Core, query: Query, subscriber: int) -> None:
         self.query = query
         self.subscriber = subscriber
-        ((_, first),) = core.handle(Subscribe(query, subscriber)).messages
+        ((_, first),) = core.handle(SubscribeRequest(query, subscriber)).messages
         assert isinstance(first, Notification)
         assert not first.delta.removed
         self.spuid, self.sequence, self.bag = first.spuid, first.sequence, Counter(first.delta.added)
 
-    def hear(self, notification: Notification) -> None:
+    def apply_notification(self, notification: Notification) -> None:
         assert notification.sequence == self.sequence + 1, "sequences have no gaps"
         assert notification.delta, "a notification is never empty"
         assert not notification.delta.added & notification.delta.removed, "no row is both added and removed"
@@ -57,17 +57,17 @@ class ClientView:
         self.bag = notification.delta.apply(self.bag)
 
 
-ANALYSE = partial(analyse, base_iri=SPARQL.base_iri, prefixes=SPARQL.prefixes)
+ANALYSE = partial(analyze_query, base_iri=SPARQL.base_iri, prefixes=SPARQL.prefixes)
 
 
 def evaluate_afresh(store: EmbeddedStore, query: Query) -> Counter:
-    construct = StableConstruct.of(query)
+    construct = StableConstruct.from_query(query)
     return (store.evaluate(query) if construct is None else construct.evaluate(store)).bag()
 
 
 def start_core(data: list[str]) -> tuple[EmbeddedStore, Core]:
     store = embedded(limits=LIMITS)
-    core = Core(store, Subscriptions(LIMITS, analyse=ANALYSE))
+    core = Core(store, SubscriptionRegistry(LIMITS, analyze=ANALYSE))
     for block in data:
         core.handle(Update(f"{PROLOGUE} INSERT DATA {{ {block} }}"))
     return store, core
@@ -95,7 +95,7 @@ def test_initial_results_plus_notifications_equal_a_new_evaluation(data, texts, 
             for subscriber, notification in outcome.messages:
                 assert isinstance(notification, Notification)
                 assert views[notification.spuid].subscriber == subscriber
-                views[notification.spuid].hear(notification)
+                views[notification.spuid].apply_notification(notification)
         for view in views.values():
             assert view.bag == evaluate_afresh(store, view.query), view.query.sparql
 
@@ -116,5 +116,5 @@ def test_late_and_early_subscribers_have_the_same_results(data, text, changes):
             messages = ()
         for _, notification in messages:
             if notification.spuid == early.spuid:
-                early.hear(notification)
+                early.apply_notification(notification)
         assert ClientView(core, query, 10 + number).bag == early.bag

@@ -10,10 +10,10 @@ from support.stores import PROLOGUE
 
 from triplewire.broker.model import Query
 from triplewire.jsap import Profile
-from triplewire.jsap.check_entries import sample_values
-from triplewire.spu.analysis.analysis import analyse
-from triplewire.spu.explanation import explain
-from triplewire.spu.units.choice import chosen
+from triplewire.jsap.check_entries import make_sample_values
+from triplewire.spu.analysis.analysis import analyze_query
+from triplewire.spu.explanation import describe_evaluation
+from triplewire.spu.units.choice import choose_spu
 from triplewire.spu.units.naive import NaiveSpu
 
 EXPECTED_EXPLANATIONS = Path(__file__).with_name("explanations.txt")
@@ -21,7 +21,7 @@ PROFILES = ("chat", "explorer", "irrigation", "notifications", "qudt.org", "sepa
 
 
 def describe(text):
-    return explain(analyse(Query(PROLOGUE + text)), analyse)
+    return describe_evaluation(analyze_query(Query(PROLOGUE + text)), analyze_query)
 
 
 @pytest.mark.parametrize(
@@ -79,8 +79,8 @@ def explain_profiles(folder):
     for name in PROFILES:
         profile = Profile.load(folder / f"{name}.jsap")
         for query_id, entry in profile.queries.items():
-            query = profile.query(query_id, sample_values(entry, profile.namespaces))
-            yield f"{name} {query_id.rpartition('/')[2]}: {explain(analyse(query), analyse)}"
+            query = profile.query(query_id, make_sample_values(entry, profile.namespaces))
+            yield f"{name} {query_id.rpartition('/')[2]}: {describe_evaluation(analyze_query(query), analyze_query)}"
 
 
 @pytest.mark.needs_data("jsap")
@@ -101,7 +101,7 @@ def test_explanations_of_sepa_application_queries_match_the_recorded_file():
     ],
 )
 def test_each_kind_of_query_has_its_strategy_label(text, word):
-    analysis = analyse(Query(PROLOGUE + text))
-    choice = chosen(analysis, analyse, 1000)
-    unit = choice.unit if choice is not None else NaiveSpu(analysis.query)
+    analysis = analyze_query(Query(PROLOGUE + text))
+    choice = choose_spu(analysis, analyze_query, 1000)
+    unit = choice.spu if choice is not None else NaiveSpu(analysis.query)
     assert unit.strategy.value == word

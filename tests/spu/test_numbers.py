@@ -10,7 +10,13 @@ from hypothesis import strategies as st
 from pyoxigraph import BlankNode, Literal, NamedNode, Quad, Store
 from support.examples import examples
 
-from triplewire.spu.numbers import OPERATORS, XSD, asked, holds, number
+from triplewire.spu.numbers import (
+    COMPARISON_OPERATORS,
+    XSD,
+    compare_in_oxigraph,
+    compare_number,
+    parse_number,
+)
 
 digits = st.one_of(
     st.integers(-20, 20).map(str),
@@ -55,7 +61,7 @@ def parse_query_number(text):
 
 
 @settings(max_examples=examples(1500), deadline=None)
-@given(literals, st.sampled_from(list(OPERATORS)), written)
+@given(literals, st.sampled_from(list(COMPARISON_OPERATORS)), written)
 @example(Literal("0.1", datatype=NamedNode(XSD + "double")), "=", "0.1")
 @example(Literal("0.1", datatype=NamedNode(XSD + "float")), "=", "0.1")
 @example(Literal("9007199254740992", datatype=NamedNode(XSD + "double")), "<", "9007199254740993")
@@ -63,19 +69,21 @@ def parse_query_number(text):
 def test_comparison_agrees_with_oxigraph_for_all_numeric_types(term, operator, text):
     assume(parse_query_number(text) is not None)
     expected = compare_in_store(term, operator, text)
-    assert holds(canonicalize(term), operator, parse_query_number(text)) == expected
-    assert asked(canonicalize(term), operator, parse_query_number(text)) == expected
+    assert compare_number(canonicalize(term), operator, parse_query_number(text)) == expected
+    assert compare_in_oxigraph(canonicalize(term), operator, parse_query_number(text)) == expected
 
 
 @pytest.mark.parametrize(
     "term", [NamedNode("urn:1"), BlankNode("b"), None, Literal("1"), Literal("1", language="en")]
 )
 def test_comparison_with_a_non_number_is_false(term):
-    assert number(term) is None
-    assert not any(holds(term, operator, parse_query_number("1")) for operator in OPERATORS)
+    assert parse_number(term) is None
+    assert not any(
+        compare_number(term, operator, parse_query_number("1")) for operator in COMPARISON_OPERATORS
+    )
 
 
 def test_infinity_is_a_number_and_nan_is_not():
     """NaN would break the order of the sorted thresholds."""
-    assert number(Literal("INF", datatype=NamedNode(XSD + "double"))).near == math.inf
-    assert number(Literal("NaN", datatype=NamedNode(XSD + "double"))) is None
+    assert parse_number(Literal("INF", datatype=NamedNode(XSD + "double"))).approximate == math.inf
+    assert parse_number(Literal("NaN", datatype=NamedNode(XSD + "double"))) is None

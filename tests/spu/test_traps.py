@@ -13,21 +13,21 @@ from dataclasses import dataclass, replace
 
 import pytest
 from pyoxigraph import BlankNode, Literal
-from support.equivalence import Disagreement, Judged
+from support.equivalence import CheckedCore, NotificationMismatch
 from support.stores import PROLOGUE
 
 from triplewire.broker.model import BindingsDelta, Query, Update
 from triplewire.spu.analysis import algebra, rewriting
-from triplewire.spu.analysis import template as templates
-from triplewire.spu.analysis.analysis import Analysis, Restricted
-from triplewire.spu.analysis.occurrence import Graphs
+from triplewire.spu.analysis import shape_analysis as templates
+from triplewire.spu.analysis.analysis import KeyedQuery, QueryAnalysis
+from triplewire.spu.analysis.occurrence import GraphSet
 from triplewire.spu.analysis.reasons import FullEvaluationReason
-from triplewire.spu.units import joined, shaped
+from triplewire.spu.query_index import QueryIndex
+from triplewire.spu.units import joined, template
 from triplewire.spu.units.grouped import GroupedSpu
-from triplewire.spu.units.joined import JoinedRows
-from triplewire.spu.units.keyed import KeyedRows
-from triplewire.spu.units.shaped import ShapedSpu
-from triplewire.spu.watching import Watching
+from triplewire.spu.units.joined import JoinRowFinder
+from triplewire.spu.units.keyed import KeyedRowFinder
+from triplewire.spu.units.template import TemplateSpu
 
 
 @dataclass(frozen=True)
@@ -44,9 +44,9 @@ class Trap:
 
 @pytest.fixture(autouse=True)
 def _no_analysis_is_kept():
-    templates.template.cache_clear()
+    templates.analyze_shape.cache_clear()
     yield
-    templates.template.cache_clear()
+    templates.analyze_shape.cache_clear()
 
 
 # --- mistakes ---------------------------------------------------------------------------------------------------
@@ -54,17 +54,17 @@ def _no_analysis_is_kept():
 
 def treat_bags_as_sets(monkeypatch):
     """Report each changed row at most once."""
-    after = JoinedRows.after
+    after = JoinRowFinder.after_write
 
     def wrong(self, delta, dataset):
         return tuple(Counter(dict.fromkeys(rows, 1)) for rows in after(self, delta, dataset))
 
-    monkeypatch.setattr(JoinedRows, "after", wrong)
+    monkeypatch.setattr(JoinRowFinder, "after_write", wrong)
 
 
 def _map_found_terms(monkeypatch, finder_class, convert):
     """Patch a row finder to convert each term of its rows before they are compared."""
-    after = finder_class.after
+    after = finder_class.after_write
 
     def wrong(self, delta, dataset):
         added, removed = [
@@ -73,64 +73,66 @@ def _map_found_terms(monkeypatch, finder_class, convert):
         ]
         return added - removed, removed - added
 
-    monkeypatch.setattr(finder_class, "after", wrong)
+    monkeypatch.setattr(finder_class, "after_write", wrong)
 
 
 def treat_unbound_as_empty_string(monkeypatch):
-    _map_found_terms(monkeypatch, KeyedRows, lambda term: Literal("") if term is None else term)
+    _map_found_terms(monkeypatch, KeyedRowFinder, lambda term: Literal("") if term is None else term)
 
 
 def treat_blank_nodes_as_equal(monkeypatch):
     _map_found_terms(
-        monkeypatch, JoinedRows, lambda term: BlankNode("b") if isinstance(term, BlankNode) else term
+        monkeypatch, JoinRowFinder, lambda term: BlankNode("b") if isinstance(term, BlankNode) else term
     )
 
 
 def allow_unsafe_keys(monkeypatch):
     """Substitute any certain variable, even if a part of the query in which it may be unbound then sees it bound."""
     monkeypatch.setattr(
-        Analysis,
-        "restricted",
-        lambda _, query, __: Restricted(query, None),
+        QueryAnalysis,
+        "optimize_for_keys",
+        lambda _, query, __: KeyedQuery(query, None),
     )
     monkeypatch.setattr(
         templates,
-        "_allowed",
-        lambda _, result, __: {name for name in result.certain if not name.startswith("_:")},
+        "_find_key_candidates",
+        lambda _, result, __: {name for name in result.certain_variables if not name.startswith("_:")},
     )
 
 
 def allow_keys_for_any_minus(monkeypatch):
     """Assume that both sides of a MINUS always share a variable."""
     allow_unsafe_keys(monkeypatch)
-    element = algebra.Reader._element
+    element = algebra.PatternCollector._visit_element
 
     def wrong(self, element_, result, context, given):
         element(self, element_, result, context, given)
-        result.reasons.pop(FullEvaluationReason.DISJOINT_MINUS, None)
+        result.full_evaluation_reasons.pop(FullEvaluationReason.DISJOINT_MINUS, None)
 
-    monkeypatch.setattr(algebra.Reader, "_element", wrong)
+    monkeypatch.setattr(algebra.PatternCollector, "_visit_element", wrong)
 
 
 def allow_uncertain_keys(monkeypatch):
     """Use variables as keys even if some solutions do not bind them."""
-    monkeypatch.setattr(algebra.Found, "keep", lambda *_: None)
-    monkeypatch.setattr(templates, "_allowed", lambda _, result, __: set(result.visible))
+    monkeypatch.setattr(algebra.GroupAnalysis, "restrict_keys", lambda *_: None)
+    monkeypatch.setattr(
+        templates, "_find_key_candidates", lambda _, result, __: set(result.visible_variables)
+    )
 
 
 def omit_key_columns(monkeypatch):
     """Do not add the keys to the columns of the evaluated query."""
-    monkeypatch.setattr(Analysis, "asking", lambda self, _: self.query)
+    monkeypatch.setattr(QueryAnalysis, "select_with_keys", lambda self, _: self.query)
 
 
 def leak_key_columns(monkeypatch):
     """Send the added key columns to subscribers."""
-    monkeypatch.setattr(shaped, "picker", lambda *_: lambda row: row)
+    monkeypatch.setattr(template, "make_projector", lambda *_: lambda row: row)
 
 
 def drop_blank_node_keys(monkeypatch):
     """Ignore key values with blank nodes, which VALUES cannot express."""
-    keys_of = KeyedRows._keys_of
+    keys_of = KeyedRowFinder._find_key_values
 
     def wrong(self, delta, dataset):
         result = keys_of(self, delta, dataset)
@@ -138,20 +140,24 @@ def drop_blank_node_keys(monkeypatch):
             keys for keys in result if not any(isinstance(term, BlankNode) for term in keys.values())
         ]
 
-    monkeypatch.setattr(KeyedRows, "_keys_of", wrong)
+    monkeypatch.setattr(KeyedRowFinder, "_find_key_values", wrong)
 
 
 def sort_star_columns(monkeypatch):
     """Order the columns of `SELECT *` alphabetically, as Oxigraph does."""
-    columns = rewriting.columns
-    monkeypatch.setattr(rewriting, "columns", lambda select, visible: columns(select, tuple(sorted(visible))))
+    columns = rewriting.result_columns
+    monkeypatch.setattr(
+        rewriting, "result_columns", lambda select, visible: columns(select, tuple(sorted(visible)))
+    )
 
 
 def count_rows_per_changed_quad(monkeypatch):
     """Report a solution once for each of its changed quads."""
-    steps = joined._steps
+    steps = joined._plan_join_steps
     monkeypatch.setattr(
-        joined, "_steps", lambda *args: tuple(step._replace(old=False) for step in steps(*args))
+        joined,
+        "_plan_join_steps",
+        lambda *args: tuple(step._replace(skips_changed_quads=False) for step in steps(*args)),
     )
 
 
@@ -160,14 +166,14 @@ def count_rows_per_key(monkeypatch):
 
     def wrong(self, dataset):
         bag = Counter()
-        for keys in self._keys:
+        for keys in self._key_values:
             query, as_values = self._restricted(tuple(keys))
             answer = dataset.evaluate(query, [keys], as_values)
-            self.places = {name: index for index, name in enumerate(answer.vars)}
+            self.column_indexes = {name: index for index, name in enumerate(answer.vars)}
             bag.update(answer.rows)
         return bag
 
-    monkeypatch.setattr(KeyedRows, "_evaluate", wrong)
+    monkeypatch.setattr(KeyedRowFinder, "_evaluate_rows", wrong)
 
 
 def assume_removed_row_was_last(monkeypatch):
@@ -181,27 +187,27 @@ def assume_removed_row_was_last(monkeypatch):
             ("boolean",), Counter([after]) - Counter([before]), Counter([before]) - Counter([after])
         )
 
-    monkeypatch.setattr(ShapedSpu, "_flipped", wrong)
+    monkeypatch.setattr(TemplateSpu, "_update_ask_result", wrong)
 
 
 def ignore_distinct(monkeypatch):
     """Treat every solution as a row."""
-    monkeypatch.setattr(Analysis, "is_plain", property(lambda _: True))
+    monkeypatch.setattr(QueryAnalysis, "has_one_row_per_solution", property(lambda _: True))
 
 
 def ignore_vanished_groups(monkeypatch):
     """Update only the groups that the store still returns."""
-    now = GroupedSpu._now
+    now = GroupedSpu._reload_groups
 
     def wrong(self, instance, keys, dataset):
         return {key: group for key, group in now(self, instance, keys, dataset).items() if group.rows}
 
-    monkeypatch.setattr(GroupedSpu, "_now", wrong)
+    monkeypatch.setattr(GroupedSpu, "_reload_groups", wrong)
 
 
 def keep_empty_groups(monkeypatch):
     """Keep a group without solutions, with a count of 0."""
-    tell = GroupedSpu._tell
+    tell = GroupedSpu._compute_group_row
 
     def wrong(self, instance, key, group, measures):
         size = group.size
@@ -209,28 +215,30 @@ def keep_empty_groups(monkeypatch):
         tell(self, instance, key, group, measures)
         group.size = size
 
-    monkeypatch.setattr(GroupedSpu, "_tell", wrong)
+    monkeypatch.setattr(GroupedSpu, "_compute_group_row", wrong)
 
 
 def ignore_empty_graphs(monkeypatch):
     """Ignore graphs that are created or dropped without quads."""
-    touched = Watching.touched
+    touched = QueryIndex.find_affected
     monkeypatch.setattr(
-        Watching,
-        "touched",
-        lambda self, delta: touched(self, replace(delta, created=frozenset(), dropped=frozenset())),
+        QueryIndex,
+        "find_affected",
+        lambda self, delta: touched(
+            self, replace(delta, created_graphs=frozenset(), dropped_graphs=frozenset())
+        ),
     )
 
 
 def join_within_one_graph(monkeypatch):
     """Join only within the changed quad's graph, even if the default graph is a union."""
-    monkeypatch.setattr(Graphs, "is_one", property(lambda self: self.variable is None))
+    monkeypatch.setattr(GraphSet, "is_single_graph", property(lambda self: self.variable is None))
 
 
 # --- traps ------------------------------------------------------------------------------------------------------
 
-TEMPLATE = ShapedSpu.__name__.removesuffix("Spu")
-JOINED, KEYED = f"{TEMPLATE} of {JoinedRows.__name__}", f"{TEMPLATE} of {KeyedRows.__name__}"
+TEMPLATE = TemplateSpu.__name__.removesuffix("Spu")
+JOINED, KEYED = f"{TEMPLATE} of {JoinRowFinder.__name__}", f"{TEMPLATE} of {KeyedRowFinder.__name__}"
 GROUPED = "Grouped"
 TRAPS = [
     Trap(
@@ -382,7 +390,7 @@ each_trap = pytest.mark.parametrize("trap", TRAPS, ids=lambda trap: trap.name)
 
 def run_trap(trap: Trap, unit: str | None = None) -> None:
     """Subscribe to a trap's query, and compare with `NaiveSpu` after each update."""
-    judged = Judged(union=trap.union)
+    judged = CheckedCore(union=trap.union)
     assert judged.take(Query(PROLOGUE + trap.query))
     if unit is not None:
         (kind,) = [entry.kind for entry in judged._held.values()]
@@ -401,5 +409,5 @@ def test_spu_agrees_with_naive_spu_on_the_trap(trap):
 @each_trap
 def test_equivalence_check_detects_the_deliberate_mistake(trap, monkeypatch):
     trap.mistake(monkeypatch)
-    with pytest.raises(Disagreement):
+    with pytest.raises(NotificationMismatch):
         run_trap(trap, trap.unit)

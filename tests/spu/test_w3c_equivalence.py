@@ -19,15 +19,23 @@ from random import Random
 
 import pytest
 from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad, RdfFormat, parse
-from support.equivalence import Disagreement, Gone, Judged, Step, Tally, reproduction, shrunk
+from support.equivalence import (
+    CheckedCore,
+    CoverageCounts,
+    NotificationMismatch,
+    Step,
+    UnsubscribeStep,
+    format_reproduction,
+    shrink_steps,
+)
 from support.examples import examples
-from support.random_updates import Updates, block, wishes
-from w3c.manifests import Case, Data, cases, path_of
+from support.random_updates import UpdateGenerator, block, find_wanted_patterns
+from w3c.manifests import DatasetFiles, W3cCase, cases, path_of
 
 from triplewire.broker.model import Query, Update
 from triplewire.broker.sparql.lexer import splice, tokens
-from triplewire.spu.units.joined import JoinedRows
-from triplewire.spu.units.shaped import ShapedSpu
+from triplewire.spu.units.joined import JoinRowFinder
+from triplewire.spu.units.template import TemplateSpu
 
 CASES = [case for case in cases("QueryEvaluationTest", "CSVResultFormatTest") if "/service/" not in case.name]
 SHARD_COUNT = 4
@@ -48,18 +56,18 @@ pytestmark = [
 
 @pytest.mark.parametrize("share", range(SHARD_COUNT))
 def test_subscriptions_agree_with_naive_spu_on_w3c_data(share):
-    tally, failures = Tally(), []
+    tally, failures = CoverageCounts(), []
     datasets = _group_cases_by_dataset()[share::SHARD_COUNT]
     next_report = _PROGRESS_INTERVAL
     for turn in count():
         for number, (data, dataset_cases) in enumerate(datasets):
             rng = Random(f"{SEED} {share} {turn} {number}")
-            judged = Judged(tally, union=rng.random() < 0.2)
+            judged = CheckedCore(tally, union=rng.random() < 0.2)
             try:
                 _run_dataset(judged, rng, data, dataset_cases)
-            except Disagreement:
-                smaller = shrunk(judged.steps, union=judged.union)
-                failures.append(reproduction(smaller, union=judged.union))
+            except NotificationMismatch:
+                smaller = shrink_steps(judged.steps, union=judged.union)
+                failures.append(format_reproduction(smaller, union=judged.union))
             finally:
                 judged.store.close()
             if len(failures) == _MAX_FAILURES:
@@ -74,20 +82,22 @@ def test_subscriptions_agree_with_naive_spu_on_w3c_data(share):
     assert tally.pairs.total() >= PAIRS / SHARD_COUNT
     assert tally.changed.total() > tally.pairs.total() / 20
     assert {kind.unit.partition(" ")[0].strip(",") for kind, changed in tally.changed.items() if changed} >= {
-        ShapedSpu.__name__.removesuffix("Spu"),
+        TemplateSpu.__name__.removesuffix("Spu"),
         "Naive",
     }
 
 
-def _group_cases_by_dataset() -> list[tuple[Data, list[Case]]]:
+def _group_cases_by_dataset() -> list[tuple[DatasetFiles, list[W3cCase]]]:
     """Return each dataset with its test cases."""
-    items: dict[Data, list[Case]] = {}
+    items: dict[DatasetFiles, list[W3cCase]] = {}
     for case in CASES:
         items.setdefault(case.data, []).append(case)
     return list(items.items())
 
 
-def _run_dataset(judged: Judged, rng: Random, data: Data, dataset_cases: Sequence[Case]) -> None:
+def _run_dataset(
+    judged: CheckedCore, rng: Random, data: DatasetFiles, dataset_cases: Sequence[W3cCase]
+) -> None:
     quads = list(_read_quads(data))
     if len(quads) > _MAX_QUADS:
         quads = rng.sample(quads, _MAX_QUADS)
@@ -103,25 +113,25 @@ def _run_dataset(judged: Judged, rng: Random, data: Data, dataset_cases: Sequenc
     wanted, subscribed = [], []
     for query in queries:
         analysis = judged.analyse(query)
-        if analysis.volatile:
+        if analysis.volatility_reasons:
             continue  # its results differ at each evaluation
         if rng.random() < 0.8 and not judged.take(query):
             continue  # the replaced constant made the query invalid
         subscribed.append(query)
-        wanted += wishes(analysis, named)
+        wanted += find_wanted_patterns(analysis, named)
     if not subscribed:
         return
-    updates = Updates(rng, quads, wanted)
+    updates = UpdateGenerator(rng, quads, wanted)
     for _ in range(UPDATES_PER_DATASET):
         present = sorted(judged.store.dataset.store, key=str)
         judged.take(updates.any(present) if len(present) < 3 * _MAX_QUADS else Update("CLEAR ALL"))
         if rng.random() < 0.4:
             judged.take(rng.choice(subscribed))  # a late or a duplicate subscriber
         if rng.random() < 0.2 and judged.queries:
-            judged.take(Gone(rng.choice(judged.queries)))
+            judged.take(UnsubscribeStep(rng.choice(judged.queries)))
 
 
-def _query_variants(case: Case, rng: Random, quads: Sequence[Quad]) -> Iterator[Query]:
+def _query_variants(case: W3cCase, rng: Random, quads: Sequence[Quad]) -> Iterator[Query]:
     """Yield a case's query, and variants of it with other constants."""
     text = case.based_text
     yield Query(text)
@@ -152,7 +162,7 @@ def _random_constant(kind: str, rng: Random, quads: Sequence[Quad]) -> str:
     return str(rng.choice([*terms, NamedNode("http://example.org/missing")]))
 
 
-def _read_quads(data: Data) -> Iterator[Quad]:
+def _read_quads(data: DatasetFiles) -> Iterator[Quad]:
     for iri, graph in [*((iri, None) for iri in data.default), *((file, name) for name, file in data.named)]:
         path = path_of(iri)
         name = DefaultGraph() if graph is None else NamedNode(graph)
@@ -170,24 +180,24 @@ def _build_insert(quads: Sequence[Quad]) -> Update:
 
 
 def test_wrong_spu_is_detected_and_shrunk_to_a_few_steps(monkeypatch):
-    after = JoinedRows.after
+    after = JoinRowFinder.after_write
 
     def forgetful(self, delta, dataset):
         added, _ = after(self, delta, dataset)
         return added, Counter()
 
-    monkeypatch.setattr(JoinedRows, "after", forgetful)
+    monkeypatch.setattr(JoinRowFinder, "after_write", forgetful)
     steps = _find_first_failure()
     assert len(steps) <= 4
-    assert "told nothing" in reproduction(steps)
+    assert "told nothing" in format_reproduction(steps)
 
 
 def _find_first_failure() -> list[Step]:
     """Return the shrunk steps of the first disagreement."""
     for number, (data, dataset_cases) in enumerate(_group_cases_by_dataset()):
-        judged = Judged()
+        judged = CheckedCore()
         try:
             _run_dataset(judged, Random(number), data, dataset_cases)
-        except Disagreement:
-            return shrunk(judged.steps)
+        except NotificationMismatch:
+            return shrink_steps(judged.steps)
     raise AssertionError("nothing disagrees")

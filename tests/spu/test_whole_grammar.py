@@ -13,14 +13,20 @@ import re
 from random import Random
 
 import pytest
-from support.equivalence import Disagreement, Judged, Tally, reproduction, shrunk
+from support.equivalence import (
+    CheckedCore,
+    CoverageCounts,
+    NotificationMismatch,
+    format_reproduction,
+    shrink_steps,
+)
 from support.examples import examples
 from support.sparql_strategies import PROLOGUE
 from support.stores import EX
 
 from triplewire.broker.errors import SparqlSyntaxError
 from triplewire.broker.model import Query, Update
-from triplewire.broker.rights import DEFAULT
+from triplewire.broker.rights import DEFAULT_GRAPH
 
 EXAMPLES = int(os.environ.get("TRIPLEWIRE_EXAMPLES", examples(500)))
 XSD = "http://www.w3.org/2001/XMLSchema#"
@@ -81,7 +87,7 @@ DATASETS = [
     *[{}] * 6,
     {"default_graphs": (G, H)},
     {"default_graphs": (G,), "named_graphs": (H,)},
-    {"readable": frozenset({DEFAULT, G})},
+    {"readable": frozenset({DEFAULT_GRAPH, G})},
     {"readable": frozenset({G, H})},
 ]
 _RECURSIVE_RULES, _MAX_DEPTH = {"PATH", "TEST", "NUMBER", "PART", "GROUP"}, 7
@@ -97,7 +103,7 @@ def expand_rule(rng, name, depth=0):
 def run_query(tally, rng, text):
     """Compare a query and a variant with other constants over random data and updates. Return whether it was accepted."""
     union, dataset = rng.choice([False, False, True]), rng.choice(DATASETS)
-    judged = Judged(tally, union=union)
+    judged = CheckedCore(tally, union=union)
     variant = re.sub(r":[abcd]\b", lambda _: expand_rule(rng, "THING"), text)
     variant = re.sub(r"(?<=[<>=] )\d\b", lambda _: expand_rule(rng, "N"), variant)
     data = " ".join(expand_rule(rng, "QUAD") for _ in range(rng.choice([4, 15, 25])))
@@ -108,8 +114,8 @@ def run_query(tally, rng, text):
         judged.take(Query(PROLOGUE + variant, **dataset))
         for _ in range(20):
             judged.take(Update(PROLOGUE + expand_rule(rng, "UPDATE")))
-    except Disagreement:
-        pytest.fail(reproduction(shrunk(judged.steps, union=union), union=union), pytrace=False)
+    except NotificationMismatch:
+        pytest.fail(format_reproduction(shrink_steps(judged.steps, union=union), union=union), pytrace=False)
     except SparqlSyntaxError:
         pytest.fail(f"the subscription was accepted, but the query is invalid: {text}")
     finally:
@@ -118,7 +124,7 @@ def run_query(tally, rng, text):
 
 
 def test_subscriptions_agree_with_naive_spu_on_generated_queries():
-    tally = Tally()
+    tally = CoverageCounts()
     for rng in map(Random, range(EXAMPLES)):
         run_query(tally, rng, expand_rule(rng, "QUERY"))
     assert tally.changed.total() > EXAMPLES
@@ -135,11 +141,11 @@ def test_subscriptions_agree_with_naive_spu_on_generated_queries():
     ],
 )
 def test_subscriptions_agree_with_naive_spu_on_rarely_generated_queries(text):
-    assert all(run_query(Tally(), rng, text) for rng in map(Random, range(5)))
+    assert all(run_query(CoverageCounts(), rng, text) for rng in map(Random, range(5)))
 
 
 @pytest.mark.parametrize(
     "text", ["SELECT * { :a :v ?v } GROUP BY ?v", "ASK { ?s :v 1 ; :t ?t } GROUP BY ?s HAVING(COUNT(*) > 1)"]
 )
 def test_query_that_the_store_rejects_is_refused_although_its_template_is_valid(text):
-    assert not run_query(Tally(), Random(1), text)
+    assert not run_query(CoverageCounts(), Random(1), text)

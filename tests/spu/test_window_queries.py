@@ -15,7 +15,7 @@ An observation leaves a window of three seconds when it is three seconds old.
 from __future__ import annotations
 
 import pytest
-from support.clocked import SECOND, START, Clocked, at
+from support.clocked import SECOND, START, ManualClockCore, time_literal
 
 STREAM = [
     (0, ":a1 :by :A ; :value 5"),
@@ -62,12 +62,12 @@ QUERIES = {
 @pytest.mark.parametrize("name", QUERIES)
 def test_window_query_has_the_expected_results_each_second(name):
     text, expected = QUERIES[name]
-    clocked = Clocked()
+    clocked = ManualClockCore()
     clocked.update(f"INSERT DATA {{ {PLACES} }}")
     view = clocked.subscribe(text)
     for second, rows in enumerate(expected):
         clocked.pass_to(START + second * SECOND)
         for observed, what in STREAM:
             if observed == second:
-                clocked.update(f"INSERT DATA {{ {what} ; :at {at(second)} }}")
+                clocked.update(f"INSERT DATA {{ {what} ; :at {time_literal(second)} }}")
         assert sorted(" ".join(term.value for term in row) for row in view.bag.elements()) == rows, second

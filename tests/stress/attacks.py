@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from stress.peers import room_for
+from stress.peers import raise_open_file_limit
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -30,7 +30,7 @@ SETTINGS = (
 @contextmanager
 def attacking(broker: RunningBroker, kind: str, count: int) -> Iterator[dict[str, int]]:
     """Keep `count` attackers active during the block. Afterwards, the yielded dict counts the responses they got."""
-    room_for(count + 500)
+    raise_open_file_limit(count + 500)
     program = Path(__file__).with_name("attackers.py")
     command = [sys.executable, "-P", str(program), kind, broker.http, broker.ws, str(count)]
     responses: dict[str, int] = {}

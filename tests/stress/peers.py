@@ -43,10 +43,10 @@ class Listener:
 
     def __init__(self, connection: PingCountingConnection) -> None:
         self.connection = connection
-        self.heard: list[dict[str, Any]] = []  # notifications, as their inner objects
+        self.notifications: list[dict[str, Any]] = []  # notifications, as their inner objects
         self.errors: list[dict[str, Any]] = []
         self.unsubscribed: list[str] = []
-        self.largest = 0
+        self.largest_message_size = 0
         self.closed_with: int | None = None
         self._reading = asyncio.create_task(self._read())
 
@@ -77,17 +77,19 @@ class Listener:
 
     async def subscribe(self, sparql: str, alias: str = "only") -> dict[str, Any]:
         """Subscribe and return the initial results."""
-        start_index = len(self.heard)
+        start_index = len(self.notifications)
         await self.send(sparql, alias)
         await until(
             lambda: (
-                any(self._is_first(notification, alias) for notification in self.heard[start_index:])
+                any(self._is_first(notification, alias) for notification in self.notifications[start_index:])
                 or self.errors
             )
         )
         assert not self.errors, self.errors
         return next(
-            notification for notification in self.heard[start_index:] if self._is_first(notification, alias)
+            notification
+            for notification in self.notifications[start_index:]
+            if self._is_first(notification, alias)
         )
 
     @staticmethod
@@ -100,13 +102,13 @@ class Listener:
         await until(lambda: spuid in self.unsubscribed or self.errors)
         assert not self.errors, self.errors
 
-    async def hears(self, count: int) -> None:
+    async def wait_for_notifications(self, count: int) -> None:
         """Wait for `count` notifications in total, and assert that there are no more."""
         start_index = len(self.errors)
         await until(
-            lambda: len(self.heard) >= count or len(self.errors) > start_index or self._reading.done()
+            lambda: len(self.notifications) >= count or len(self.errors) > start_index or self._reading.done()
         )
-        assert len(self.heard) == count, (self.errors, self.closed_with)
+        assert len(self.notifications) == count, (self.errors, self.closed_with)
 
     async def close(self) -> None:
         """Close the connection with a close handshake."""
@@ -116,10 +118,10 @@ class Listener:
     async def _read(self) -> None:
         try:
             async for text in self.connection:
-                self.largest = max(self.largest, len(text))
+                self.largest_message_size = max(self.largest_message_size, len(text))
                 message = json.loads(text)
                 if "notification" in message:
-                    self.heard.append(message["notification"])
+                    self.notifications.append(message["notification"])
                 elif "unsubscribed" in message:
                     self.unsubscribed.append(message["unsubscribed"]["spuid"])
                 else:
@@ -182,7 +184,7 @@ class Publisher:
         counters: dict[str, Any] = response.json()
         return counters
 
-    async def holds(self, timeout_s: float = TIMEOUT_S, **expected: int) -> None:
+    async def wait_for_health(self, timeout_s: float = TIMEOUT_S, **expected: int) -> None:
         """Wait until the fields of `/health` have the expected values."""
         deadline = time.monotonic() + timeout_s
         while True:
@@ -224,7 +226,7 @@ async def until(condition: Callable[[], object], timeout_s: float = TIMEOUT_S) -
 # Raw TCP, for behavior that client libraries do not allow.
 
 
-def room_for(descriptors: int) -> None:
+def raise_open_file_limit(descriptors: int) -> None:
     """Raise the limit of open files to `descriptors`, or skip the test if the system forbids that."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft != resource.RLIM_INFINITY and soft < descriptors:
@@ -274,7 +276,7 @@ def event_request(http: str, sparql: str) -> bytes:
     return f"GET {path} HTTP/1.1\r\nHost: {netloc}\r\nAccept: text/event-stream\r\n\r\n".encode()
 
 
-def plug(url: str, *, receive_buffer: int | None = None) -> socket.socket:
+def connect_socket(url: str, *, receive_buffer: int | None = None) -> socket.socket:
     """Connect a TCP socket. A small receive buffer makes it fill up quickly."""
     sock = socket.socket()
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -301,7 +303,7 @@ def read_until(sock: socket.socket, mark: bytes) -> bytes:
     return data
 
 
-class Watched:
+class BrokerProcess:
     """Memory and file descriptor usage of a broker process."""
 
     def __init__(self, broker: RunningBroker) -> None:
@@ -322,7 +324,7 @@ class Watched:
         connections = self._process.net_connections(kind="tcp")
         return sum(connection.status == psutil.CONN_CLOSE_WAIT for connection in connections)
 
-    async def comes_back_to(self, descriptors: int, timeout_s: float = TIMEOUT_S) -> None:
+    async def wait_for_descriptors(self, descriptors: int, timeout_s: float = TIMEOUT_S) -> None:
         """Wait until at most `descriptors` file descriptors are open."""
         deadline = time.monotonic() + timeout_s
         while self.descriptors > descriptors:

@@ -13,7 +13,12 @@ import time
 
 import pytest
 from support import preloaded
-from support.archives import archived, broker_at, fill, told
+from support.archives import (
+    read_archive_rows,
+    read_journal_rows,
+    send_sample_updates,
+    start_persistent_broker,
+)
 from support.histories import QUICK
 from support.spark import shared_session, write_worker_launcher
 
@@ -54,7 +59,7 @@ def has_caught_up(data, out):
     checkpoint = out / "live/00000001/checkpoint"
     batches = sorted(int(path.name) for path in (checkpoint / "commits").iterdir() if path.name.isdigit())
     offset = json.loads((checkpoint / "offsets" / str(batches[-1])).read_text().splitlines()[-1])
-    return offset["sequence"] == max(row[0] for row in told(data))
+    return offset["sequence"] == max(row[0] for row in read_journal_rows(data))
 
 
 @pytest.mark.timeout(900)
@@ -66,13 +71,13 @@ def test_archive_equals_journal_after_archiver_is_killed_and_restarted(
     monkeypatch.setenv("PYSPARK_PYTHON", write_worker_launcher(tmp_path))
     data, out = tmp_path / "data", tmp_path / "out"
     rng = random.Random(7)
-    with broker_at(data) as broker:
+    with start_persistent_broker(data) as broker:
         done = threading.Event()
 
         def write_updates():
             number = 0
             while not done.is_set():
-                fill(broker, 5, first=number)
+                send_sample_updates(broker, 5, first=number)
                 number += 5
                 done.wait(1)
 
@@ -104,4 +109,6 @@ def test_archive_equals_journal_after_archiver_is_killed_and_restarted(
     process.terminate()
     errors = process.communicate(timeout=300)[1]
     assert process.returncode == 0, errors
-    assert archived(Archive(shared_session(tmp_path_factory), str(out)).changes()) == told(data)
+    assert read_archive_rows(
+        Archive(shared_session(tmp_path_factory), str(out)).read_changes()
+    ) == read_journal_rows(data)

@@ -14,18 +14,18 @@ from typing import TYPE_CHECKING
 
 import pytest
 from stress.peers import (
+    BrokerProcess,
     Listener,
     Publisher,
-    Watched,
     close_all,
+    connect_socket,
     event_request,
     fold,
     handshake,
     open_listeners,
-    plug,
+    raise_open_file_limit,
     read_until,
     reset,
-    room_for,
     subscribe_frame,
     text_frame,
     until,
@@ -84,7 +84,7 @@ async def test_stalled_readers_are_disconnected_in_bounded_memory_and_others_mis
     start: Callable[..., RunningBroker],
 ) -> None:
     broker = start("limits.outbox_bytes=1000000", "limits.send_s=3")
-    broker_process = Watched(broker)
+    broker_process = BrokerProcess(broker)
     async with Publisher(broker) as publisher:
         listeners = await open_listeners(broker.ws, 10)
         for listener in listeners:
@@ -95,7 +95,7 @@ async def test_stalled_readers_are_disconnected_in_bounded_memory_and_others_mis
             (websocket_url_on_http_port(broker), True),
             (broker.http, False),
         ] * 5:
-            sock = plug(url, receive_buffer=4096)
+            sock = connect_socket(url, receive_buffer=4096)
             if opening:
                 sock.sendall(handshake(url))
                 read_until(sock, b"\r\n\r\n")
@@ -103,24 +103,24 @@ async def test_stalled_readers_are_disconnected_in_bounded_memory_and_others_mis
             else:
                 sock.sendall(event_request(broker.http, QUERY))
             stalled.append(sock)
-        await publisher.holds(subscriptions=25, sockets=25)
+        await publisher.wait_for_health(subscriptions=25, sockets=25)
 
         before, max_growth = broker_process.rss, 0
         text = "x" * 20_000
         for n in range(400):  # 8 MB per client: more than the kernel buffers and send queue hold
             await publisher.update(build_update(f"{n} {text}"))
-            await listeners[0].hears(n + 2)
+            await listeners[0].wait_for_notifications(n + 2)
             max_growth = max(max_growth, broker_process.rss - before)
-        await asyncio.gather(*(listener.hears(401) for listener in listeners))
+        await asyncio.gather(*(listener.wait_for_notifications(401) for listener in listeners))
         now = await publisher.rows(QUERY)
-        assert all(list(fold(listener.heard).values()) == [now] for listener in listeners)
-        await publisher.holds(subscriptions=10, sockets=10)
+        assert all(list(fold(listener.notifications).values()) == [now] for listener in listeners)
+        await publisher.wait_for_health(subscriptions=10, sockets=10)
         # 15 send queues of 1 MB, a message in each transport, and temporary memory for encoding.
         assert max_growth < 80_000_000
         for sock in stalled:
             sock.close()
         await close_all(listeners)
-        await publisher.holds(subscriptions=0, sockets=0)
+        await publisher.wait_for_health(subscriptions=0, sockets=0)
 
 
 @pytest.fixture
@@ -163,15 +163,15 @@ async def test_stopped_client_is_dropped_by_the_ping_timeout(
 ) -> None:
     """A stopped process keeps its connection but answers no ping. Both ports drop it."""
     broker = start("websocket.ping_interval_s=1", "websocket.ping_timeout_s=2", "websocket.close_timeout_s=1")
-    broker_process = Watched(broker)
+    broker_process = BrokerProcess(broker)
     async with Publisher(broker) as publisher:
         await publisher.health()
         before = broker_process.descriptors
         for url in (broker.ws, websocket_url_on_http_port(broker)):
             process = await asyncio.to_thread(start_subscriber_process, url)
             process.send_signal(signal.SIGSTOP)
-        await publisher.holds(subscriptions=0, sockets=0)
-        await broker_process.comes_back_to(before)
+        await publisher.wait_for_health(subscriptions=0, sockets=0)
+        await broker_process.wait_for_descriptors(before)
 
 
 async def test_idle_subscribers_stay_connected_and_get_the_next_notification(
@@ -189,20 +189,20 @@ async def test_idle_subscribers_stay_connected_and_get_the_next_notification(
         listeners = [await Listener.open(url) for url in (broker.ws, websocket_url_on_http_port(broker))]
         for listener in listeners:
             await listener.subscribe(QUERY)
-        with plug(broker.http) as stream:
+        with connect_socket(broker.http) as stream:
             stream.sendall(event_request(broker.http, QUERY))
             await asyncio.to_thread(read_until, stream, b'"sequence":0')
             comments = b""
             while comments.count(b"\n\n") < 20:  # four seconds, longer than each timeout
                 comments += await asyncio.to_thread(read_until, stream, b"\n")
             await until(lambda: all(listener.connection.pings >= 20 for listener in listeners))
-            await publisher.holds(subscriptions=3, sockets=3)
+            await publisher.wait_for_health(subscriptions=3, sockets=3)
             await publisher.update(build_update("at last"))
             await asyncio.to_thread(read_until, stream, b'"sequence":1')
         for listener in listeners:
-            await listener.hears(2)
+            await listener.wait_for_notifications(2)
         await close_all(listeners)
-        await publisher.holds(subscriptions=0, sockets=0)
+        await publisher.wait_for_health(subscriptions=0, sockets=0)
 
 
 # Clients that vanish
@@ -212,36 +212,36 @@ async def test_reset_in_the_middle_of_a_message_affects_only_that_client(
     start: Callable[..., RunningBroker],
 ) -> None:
     broker = start()
-    broker_process = Watched(broker)
+    broker_process = BrokerProcess(broker)
     async with Publisher(broker) as publisher, await Listener.open(broker.ws) as healthy:
         await healthy.subscribe(QUERY)
         await publisher.health()
         before = broker_process.descriptors
         for url in (broker.ws, websocket_url_on_http_port(broker)):
-            sending = plug(url)
+            sending = connect_socket(url)
             sending.sendall(handshake(url))
             read_until(sending, b"\r\n\r\n")
             sending.sendall(text_frame("x" * 100_000)[:5_000])
-            receiving = plug(url, receive_buffer=4096)
+            receiving = connect_socket(url, receive_buffer=4096)
             receiving.sendall(handshake(url))
             read_until(receiving, b"\r\n\r\n")
             receiving.sendall(subscribe_frame(QUERY))
             read_until(receiving, b'"sequence":0')
-            await publisher.holds(subscriptions=2, sockets=3)
+            await publisher.wait_for_health(subscriptions=2, sockets=3)
             await publisher.update(build_update("x" * 3_000_000))
             assert len(await asyncio.to_thread(receiving.recv, 1000)) > 0
             reset(sending)
             reset(receiving)
-            await publisher.holds(subscriptions=1, sockets=1)
+            await publisher.wait_for_health(subscriptions=1, sockets=1)
             await publisher.update(build_update("y"))
-        with plug(broker.http) as posting:
+        with connect_socket(broker.http) as posting:
             posting.sendall(
                 b"POST /update HTTP/1.1\r\nHost: x\r\nContent-Type: application/sparql-update\r\n"
             )
             posting.sendall(b"Content-Length: 1000\r\n\r\nINSERT DATA {")
             reset(posting)
-        await healthy.hears(5)
-        await broker_process.comes_back_to(before)
+        await healthy.wait_for_notifications(5)
+        await broker_process.wait_for_descriptors(before)
 
 
 async def test_resubscribing_after_resets_during_updates_gives_consistent_results(
@@ -262,31 +262,31 @@ async def test_resubscribing_after_resets_during_updates_gives_consistent_result
         for _ in range(20):
             listener = await Listener.open(broker.ws)
             await listener.subscribe("SELECT ?s ?n WHERE { ?s <urn:n> ?n }")
-            await until(lambda received=listener.heard: len(received) > 10)
-            fold(listener.heard)
+            await until(lambda received=listener.notifications: len(received) > 10)
+            fold(listener.notifications)
             listener.connection.transport.abort()
         listener = await Listener.open(broker.ws)
         await listener.subscribe("SELECT ?s ?n WHERE { ?s <urn:n> ?n }")
         ended = True
         written = sum([await task for task in writing])
-        await until(lambda: [rows.total() for rows in fold(listener.heard).values()] == [written])
-        assert list(fold(listener.heard).values()) == [
+        await until(lambda: [rows.total() for rows in fold(listener.notifications).values()] == [written])
+        assert list(fold(listener.notifications).values()) == [
             await publisher.rows("SELECT ?s ?n WHERE { ?s <urn:n> ?n }")
         ]
         await listener.close()
-        await publisher.holds(subscriptions=0, sockets=0)
+        await publisher.wait_for_health(subscriptions=0, sockets=0)
 
 
 @sizes(400, 5000)
 async def test_short_lived_clients_leak_no_resources(start: Callable[..., RunningBroker], count: int) -> None:
     broker = start()
-    broker_process = Watched(broker)
+    broker_process = BrokerProcess(broker)
     counter = iter(range(10_000_000))
 
     def come_and_go() -> None:
         n = next(counter)
         url = (broker.ws, websocket_url_on_http_port(broker))[n % 2]
-        with plug(url) as sock:
+        with connect_socket(url) as sock:
             sock.sendall(handshake(url))
             read_until(sock, b"\r\n\r\n")
             sock.sendall(subscribe_frame(QUERY))
@@ -306,9 +306,9 @@ async def test_short_lived_clients_leak_no_resources(start: Callable[..., Runnin
         for number in range(10):
             await run_in_threads(count // 10, come_and_go)
             await publisher.update(build_update(str(number)))
-        await publisher.holds(subscriptions=1, sockets=1)
-        await broker_process.comes_back_to(before)
-        await healthy.hears(11)
+        await publisher.wait_for_health(subscriptions=1, sockets=1)
+        await broker_process.wait_for_descriptors(before)
+        await healthy.wait_for_notifications(11)
         assert broker_process.rss - memory < 50_000_000
 
 
@@ -317,7 +317,7 @@ async def test_connections_reset_at_any_stage_leak_no_resources(
     start: Callable[..., RunningBroker], count: int
 ) -> None:
     broker = start()
-    broker_process = Watched(broker)
+    broker_process = BrokerProcess(broker)
     event = event_request(broker.http, QUERY)
     ends = [
         (broker.ws, b""),
@@ -335,7 +335,7 @@ async def test_connections_reset_at_any_stage_leak_no_resources(
 
     def hang_up() -> None:
         for url, data in ends * 5:
-            sock = plug(url)
+            sock = connect_socket(url)
             if data:
                 sock.sendall(data)
             reset(sock)
@@ -346,9 +346,9 @@ async def test_connections_reset_at_any_stage_leak_no_resources(
         before, memory = broker_process.descriptors, broker_process.rss
         await run_in_threads(count // (5 * len(ends)), hang_up, at_once=8)
         await publisher.update(build_update("still there"))
-        await healthy.hears(2)
-        await publisher.holds(subscriptions=1, sockets=1)
-        await broker_process.comes_back_to(before)
+        await healthy.wait_for_notifications(2)
+        await publisher.wait_for_health(subscriptions=1, sockets=1)
+        await broker_process.wait_for_descriptors(before)
         assert broker_process.rss - memory < 50_000_000
 
 
@@ -356,21 +356,21 @@ async def test_connections_reset_at_any_stage_leak_no_resources(
 async def test_silent_connections_are_closed_after_the_header_timeout(
     start: Callable[..., RunningBroker], count: int
 ) -> None:
-    room_for(count + 1000)
+    raise_open_file_limit(count + 1000)
     broker = start("http.header_timeout_s=3", "websocket.open_timeout_s=3", "websocket.close_timeout_s=1")
-    broker_process = Watched(broker)
+    broker_process = BrokerProcess(broker)
     async with Publisher(broker) as publisher, await Listener.open(broker.ws) as healthy:
         await healthy.subscribe(QUERY)
         await publisher.health()
         before = broker_process.descriptors
-        silent = [plug(url) for _ in range(count // 2) for url in (broker.http, broker.ws)]
+        silent = [connect_socket(url) for _ in range(count // 2) for url in (broker.http, broker.ws)]
         await publisher.update(build_update("meanwhile"))
-        await healthy.hears(2)
+        await healthy.wait_for_notifications(2)
         await until(lambda: all(map(is_readable, silent)))
-        await broker_process.comes_back_to(before)
+        await broker_process.wait_for_descriptors(before)
         for sock in silent:
             sock.close()
-        await publisher.holds(subscriptions=1, sockets=1)
+        await publisher.wait_for_health(subscriptions=1, sockets=1)
 
 
 def test_trickling_headers_do_not_extend_the_header_timeout(start: Callable[..., RunningBroker]) -> None:
@@ -382,7 +382,7 @@ def test_trickling_headers_do_not_extend_the_header_timeout(start: Callable[...,
             sock.sendall(bytes([byte]))
             time.sleep(0.05)
 
-    with plug(broker.http) as sock, pytest.raises(ConnectionError):
+    with connect_socket(broker.http) as sock, pytest.raises(ConnectionError):
         trickle(sock)
 
 
@@ -398,7 +398,7 @@ async def test_half_closed_connections_and_incomplete_requests_are_closed(
         "websocket.ping_interval_s=1",
         "websocket.ping_timeout_s=1",
     )
-    broker_process = Watched(broker)
+    broker_process = BrokerProcess(broker)
     query = b"GET /query?query=ASK%7B%7D HTTP/1.1\r\nHost: x\r\n\r\n"
     half = b"POST /query HTTP/1.1\r\nHost: x\r\nContent-Type: application/sparql-query\r\nContent-Length: 99\r\n\r\nASK"
     # URL, bytes to send, and whether to shut down the writing side afterwards
@@ -422,13 +422,13 @@ async def test_half_closed_connections_and_incomplete_requests_are_closed(
         before = broker_process.descriptors
         sockets = []
         for url, data, closed in cases * 5:
-            sock = plug(url)
+            sock = connect_socket(url)
             sock.sendall(data)
             if closed:
                 sock.shutdown(socket.SHUT_WR)
             sockets.append(sock)
-        await broker_process.comes_back_to(before)
-        await publisher.holds(subscriptions=0, sockets=0)
+        await broker_process.wait_for_descriptors(before)
+        await publisher.wait_for_health(subscriptions=0, sockets=0)
         assert broker_process.waiting_to_close == 0
         for sock in sockets:
             sock.close()
@@ -441,7 +441,7 @@ async def test_half_closed_connections_and_incomplete_requests_are_closed(
 async def test_updates_reach_the_right_subscriptions_on_many_sockets(
     start: Callable[..., RunningBroker], count: int
 ) -> None:
-    room_for(1500)
+    raise_open_file_limit(1500)
     broker = start()
     sockets, private, shared = count, 10, 10
 
@@ -455,12 +455,12 @@ async def test_updates_reach_the_right_subscriptions_on_many_sockets(
                 await listener.send(private_query(number, n), f"mine:{n}")
             for n in range(shared):
                 await listener.send(f"SELECT ?v WHERE {{ <urn:ours:{n}> <urn:v> ?v }}", f"ours:{n}")
-        await asyncio.gather(*(listener.hears(private + shared) for listener in listeners))
-        await publisher.holds(subscriptions=sockets * (private + shared), sockets=sockets)
+        await asyncio.gather(*(listener.wait_for_notifications(private + shared) for listener in listeners))
+        await publisher.wait_for_health(subscriptions=sockets * (private + shared), sockets=sockets)
 
         await publisher.update("INSERT DATA { <urn:mine:123:7> <urn:v> 'for one' }")
-        await listeners[123].hears(private + shared + 1)
-        received = listeners[123].heard[-1]
+        await listeners[123].wait_for_notifications(private + shared + 1)
+        received = listeners[123].notifications[-1]
         assert received["sequence"] == 1
         assert [row["v"]["value"] for row in received["addedResults"]["results"]["bindings"]] == ["for one"]
 
@@ -470,12 +470,14 @@ async def test_updates_reach_the_right_subscriptions_on_many_sockets(
         triples += [f"<urn:ours:{n}> <urn:v> 'all'" for n in range(shared)]
         await publisher.update(f"INSERT DATA {{ {' . '.join(triples)} }}")
         expected = [2 * (private + shared) + (number == 123) for number in range(sockets)]
-        await asyncio.gather(*(one.hears(count) for one, count in zip(listeners, expected, strict=True)))
+        await asyncio.gather(
+            *(one.wait_for_notifications(count) for one, count in zip(listeners, expected, strict=True))
+        )
         for number, listener in enumerate(listeners):
-            row_counts = [sum(rows.values()) for rows in fold(listener.heard).values()]
+            row_counts = [sum(rows.values()) for rows in fold(listener.notifications).values()]
             assert sorted(row_counts) == [1] * (private + shared - (number == 123)) + [2] * (number == 123)
         await close_all(listeners)
-        await publisher.holds(subscriptions=0, sockets=0)
+        await publisher.wait_for_health(subscriptions=0, sockets=0)
 
 
 def test_connection_over_the_socket_limit_is_refused_until_others_close(
@@ -484,11 +486,11 @@ def test_connection_over_the_socket_limit_is_refused_until_others_close(
     broker = start("limits.sockets=20", "websocket.close_timeout_s=1")
     opened = []
     for _ in range(20):
-        sock = plug(broker.ws)
+        sock = connect_socket(broker.ws)
         sock.sendall(handshake(broker.ws))
         read_until(sock, b"\r\n\r\n")
         opened.append(sock)
-    with plug(broker.ws) as late:
+    with connect_socket(broker.ws) as late:
         late.sendall(handshake(broker.ws))
         data = b""
         while chunk := late.recv(4096):
@@ -501,7 +503,7 @@ def test_connection_over_the_socket_limit_is_refused_until_others_close(
     deadline = time.monotonic() + 30
     while True:
         try:
-            with plug(broker.ws) as again:
+            with connect_socket(broker.ws) as again:
                 again.sendall(handshake(broker.ws) + subscribe_frame(QUERY))
                 read_until(again, b'"sequence":0')
             break

@@ -13,11 +13,18 @@ import httpx
 import pyspark
 import pytest
 from support.hand_made_parts import observations, write_parts
-from support.histories import MAPPING, QUICK, dump, executors, run, started
+from support.histories import (
+    MAPPING,
+    QUICK,
+    dump_default_graph,
+    find_spark_executors,
+    run,
+    run_history_in_background,
+)
 from support.plain_mapping import plain_mapping
 from support.running import RunningBroker
 
-from triplewire.clients.historic.generator import rows
+from triplewire.clients.historic.generator import generate_rows
 from triplewire.clients.historic.mappings import read_mapping
 
 ROWS = int(os.environ.get("TRIPLEWIRE_ROWS", "5000"))
@@ -41,9 +48,11 @@ def run_broker(data, port=0):
 def inputs(tmp_path_factory):
     """Write rows and a mapping; return their folder and the triples that plain Python makes of them."""
     folder = tmp_path_factory.mktemp("inputs")
-    (folder / "rows.csv").write_text("".join(rows(ROWS)))
+    (folder / "rows.csv").write_text("".join(generate_rows(ROWS)))
     (folder / "mapping.ttl").write_text(MAPPING)
-    lines, rejected = plain_mapping(list(csv.DictReader(rows(ROWS))), read_mapping(folder / "mapping.ttl"))
+    lines, rejected = plain_mapping(
+        list(csv.DictReader(generate_rows(ROWS))), read_mapping(folder / "mapping.ttl")
+    )
     assert (len(lines), rejected) == (2 * ROWS, [])
     return folder, sorted(line.encode() for line in lines)
 
@@ -75,23 +84,23 @@ def test_import_completes_after_driver_and_executor_are_killed_during_mapping(in
     monkeypatch.setenv("SPARK_HOME", str(Path(pyspark.__file__).parent))
 
     with run_broker(tmp_path / "data") as broker:
-        with started(tmp_path, *load_arguments(folder, broker)) as process:
+        with run_history_in_background(tmp_path, *load_arguments(folder, broker)) as process:
             wait_for(lambda: list((tmp_path / "state").rglob("_temporary")) or process.poll() is not None)
             assert process.poll() is None
             process.kill()
             process.wait()
-        assert not dump(broker.http)
-        with started(
+        assert not dump_default_graph(broker.http)
+        with run_history_in_background(
             tmp_path, *load_arguments(folder, broker, "--master", "local-cluster[2,1,1024]")
         ) as process:
-            wait_for(lambda: executors(process.pid) or process.poll() is not None)
+            wait_for(lambda: find_spark_executors(process.pid) or process.poll() is not None)
             since = time.time()  # the first run may have left temporary folders behind
             wait_for(lambda: is_writing_parts(tmp_path / "state", since) or process.poll() is not None)
             assert process.poll() is None
-            os.kill(executors(process.pid)[0], signal.SIGKILL)
+            os.kill(find_spark_executors(process.pid)[0], signal.SIGKILL)
             errors = process.communicate(timeout=TIMEOUT_S)[1]
             assert process.returncode == 0, errors
-        assert dump(broker.http) == expected
+        assert dump_default_graph(broker.http) == expected
 
 
 def is_writing_parts(state_folder, since):
@@ -110,7 +119,7 @@ def test_load_resumes_after_driver_is_killed_with_or_without_broker(tmp_path):
             port = httpx.URL(broker.http).port
             # The driver saves its progress after the first chunk, before it sends the second.
             target = count_triples(broker) + CHUNK_LINES
-            with started(tmp_path, *parts_arguments(files, broker)) as process:
+            with run_history_in_background(tmp_path, *parts_arguments(files, broker)) as process:
                 wait_for(lambda target=target: count_triples(broker) > target or process.poll() is not None)
                 assert process.poll() is None
                 if victims == "both":
@@ -121,7 +130,7 @@ def test_load_resumes_after_driver_is_killed_with_or_without_broker(tmp_path):
         result = run(tmp_path, *parts_arguments(files, broker), timeout=TIMEOUT_S)
         assert result.returncode == 0, result.stderr
         assert "loaded before" in result.stderr
-        assert dump(broker.http) == sorted_triples(lines)
+        assert dump_default_graph(broker.http) == sorted_triples(lines)
 
 
 def test_load_continues_after_broker_is_killed_and_restarted(tmp_path):
@@ -129,14 +138,14 @@ def test_load_continues_after_broker_is_killed_and_restarted(tmp_path):
     files = write_parts(tmp_path / "parts", lines, 4, gzipped=True)
     with run_broker(tmp_path / "data") as broker:
         port = httpx.URL(broker.http).port
-        with started(tmp_path, *parts_arguments(files, broker)) as process:
+        with run_history_in_background(tmp_path, *parts_arguments(files, broker)) as process:
             wait_for(lambda: count_triples(broker) or process.poll() is not None)
             assert process.poll() is None
             broker.kill()
             with run_broker(tmp_path / "data", port) as restarted:
                 errors = process.communicate(timeout=TIMEOUT_S)[1]
                 assert process.returncode == 0, errors
-                assert dump(restarted.http) == sorted_triples(lines)
+                assert dump_default_graph(restarted.http) == sorted_triples(lines)
 
 
 def parts_arguments(files, broker):

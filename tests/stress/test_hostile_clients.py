@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING
 import pytest
 from stress.attackers import bomb
 from stress.attacks import ATTACKS, SETTINGS, attacking
-from stress.peers import Publisher, Watched
-from support.raw import Raw
+from stress.peers import BrokerProcess, Publisher
+from support.raw import RawHttpConnection
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -40,7 +40,7 @@ async def test_other_clients_are_served_during_an_attack(
     start: Callable[..., RunningBroker], kind: str
 ) -> None:
     broker = start(*SETTINGS)
-    broker_process = Watched(broker)
+    broker_process = BrokerProcess(broker)
     async with Publisher(broker) as publisher:
         await update_and_query(publisher)
         rss, descriptors = broker_process.rss, broker_process.descriptors
@@ -48,8 +48,8 @@ async def test_other_clients_are_served_during_an_attack(
             await update_and_query(publisher)
             assert broker_process.rss - rss < 400_000_000
         assert not responses.keys() & {"200", "201", "204", "500"}
-        await publisher.holds(status="ok", sockets=0)
-        await broker_process.comes_back_to(descriptors + 5)
+        await publisher.wait_for_health(status="ok", sockets=0)
+        await broker_process.wait_for_descriptors(descriptors + 5)
 
 
 def read_peak_memory(broker: RunningBroker) -> int:
@@ -67,7 +67,7 @@ def test_gzip_bomb_is_refused_in_bounded_memory(start: Callable[..., RunningBrok
     )
     sent = bomb()
     before = read_peak_memory(broker)
-    with Raw(broker.http) as raw:
+    with RawHttpConnection(broker.http) as raw:
         raw.send(f"POST {path} HTTP/1.1\r\nHost: x\r\nContent-Encoding: gzip\r\nContent-Type: {media}\r\n")
         raw.send(f"Content-Length: {len(sent)}\r\n\r\n", sent)
         status, _, body = raw.response("POST")

@@ -66,11 +66,11 @@ async def test_concurrent_subscriptions_each_get_initial_results_once(
         listeners = await open_subscribed_listeners(
             subscribe_url(broker, port), [ALL_QUERY, query_for("a"), query_for("b")] * N
         )
-        await publisher.holds(subscriptions=3 * N, sockets=3 * N)
-        assert [len(listener.heard) for listener in listeners] == [1] * (3 * N)
-        assert len({listener.heard[0]["spuid"] for listener in listeners}) == 3 * N
+        await publisher.wait_for_health(subscriptions=3 * N, sockets=3 * N)
+        assert [len(listener.notifications) for listener in listeners] == [1] * (3 * N)
+        assert len({listener.notifications[0]["spuid"] for listener in listeners}) == 3 * N
         await close_all(listeners)
-        await publisher.holds(subscriptions=0, sockets=0)
+        await publisher.wait_for_health(subscriptions=0, sockets=0)
 
 
 @pytest.mark.parametrize("port", ["ws", "http"])
@@ -82,10 +82,10 @@ async def test_every_subscriber_is_notified_of_every_update(
     async with Publisher(broker) as publisher:
         listeners = await open_subscribed_listeners(subscribe_url(broker, port), [query_for("a")] * N)
         await asyncio.gather(*(publish(publisher, update_for("a"), N) for _ in range(N)))
-        await asyncio.gather(*(listener.hears(1 + N * N) for listener in listeners))
-        assert sum(len(listener.heard) for listener in listeners) == N + N**3
+        await asyncio.gather(*(listener.wait_for_notifications(1 + N * N) for listener in listeners))
+        assert sum(len(listener.notifications) for listener in listeners) == N + N**3
         current_rows = await publisher.rows(query_for("a"))
-        assert [list(fold(listener.heard).values()) for listener in listeners] == [[current_rows]] * N
+        assert [list(fold(listener.notifications).values()) for listener in listeners] == [[current_rows]] * N
         await close_all(listeners)
 
 
@@ -102,8 +102,8 @@ async def test_malformed_updates_cause_no_notifications(start: Callable[..., Run
         refused = asyncio.gather(*(publish_malformed(publisher) for _ in range(N)))
         await asyncio.gather(*(publish(publisher, update_for("a"), N) for _ in range(N)))
         assert await refused == [[400] * N] * N
-        await asyncio.gather(*(listener.hears(1 + N * N) for listener in listeners))
-        assert sum(len(listener.heard) for listener in listeners) == N + N**3
+        await asyncio.gather(*(listener.wait_for_notifications(1 + N * N) for listener in listeners))
+        assert sum(len(listener.notifications) for listener in listeners) == N + N**3
         await close_all(listeners)
 
 
@@ -118,12 +118,14 @@ async def test_subscribers_are_notified_only_of_matching_updates(start: Callable
             *(publish(publisher, update_for(name), N) for name in ("a", "b") for _ in range(N))
         )
         expected = [1 + 2 * N * N] * N + [1 + N * N] * (2 * N)
-        await asyncio.gather(*(one.hears(count) for one, count in zip(listeners, expected, strict=True)))
-        assert sum(len(listener.heard) for listener in listeners) == 4 * N**3 + 3 * N
+        await asyncio.gather(
+            *(one.wait_for_notifications(count) for one, count in zip(listeners, expected, strict=True))
+        )
+        assert sum(len(listener.notifications) for listener in listeners) == 4 * N**3 + 3 * N
         for listener, query in zip(
             listeners, [ALL_QUERY] * N + [query_for("a")] * N + [query_for("b")] * N, strict=True
         ):
-            assert list(fold(listener.heard).values()) == [await publisher.rows(query)]
+            assert list(fold(listener.notifications).values()) == [await publisher.rows(query)]
         await close_all(listeners)
 
 
@@ -141,14 +143,14 @@ async def test_megabyte_of_initial_results_arrives_as_one_message(
             await publisher.update(
                 f"INSERT {{ GRAPH {GRAPH} {{ _:s <urn:huge> '{n:03}{lorem}' }} }} WHERE {{}}"
             )
-        await before.hears(101)
+        await before.wait_for_notifications(101)
         async with await Listener.open(broker.ws) as after:
             first = await after.subscribe(huge)
             rows = first["addedResults"]["results"]["bindings"]
             assert Counter(row["z"]["value"] for row in rows) == Counter(f"{n:03}{lorem}" for n in range(100))
-            assert after.largest > 900_000
-            assert len(after.heard) == 1
-            assert list(fold(after.heard).values()) == list(fold(before.heard).values())
+            assert after.largest_message_size > 900_000
+            assert len(after.notifications) == 1
+            assert list(fold(after.notifications).values()) == list(fold(before.notifications).values())
         await before.close()
 
 
@@ -159,26 +161,28 @@ async def test_subscribing_during_updates_misses_no_change(start: Callable[..., 
     async def come_and_go(listener: Listener) -> None:
         first = await listener.subscribe(ALL_QUERY, "first")
         await listener.unsubscribe(first["spuid"])
-        count = sum(received["spuid"] == first["spuid"] for received in listener.heard)
+        count = sum(received["spuid"] == first["spuid"] for received in listener.notifications)
         await listener.subscribe(ALL_QUERY, "second")
-        assert sum(received["spuid"] == first["spuid"] for received in listener.heard) == count
+        assert sum(received["spuid"] == first["spuid"] for received in listener.notifications) == count
 
     async with Publisher(broker) as publisher:
         listeners = await open_listeners(broker.ws, 40)
         racing = [publish(publisher, update_for(f"race{n}"), 50) for n in range(10)]
         await asyncio.gather(*racing, *(come_and_go(listener) for listener in listeners))
-        await publisher.holds(subscriptions=40, sockets=40)
+        await publisher.wait_for_health(subscriptions=40, sockets=40)
         await publisher.update(update_for("last"))
         current_rows = await publisher.rows(ALL_QUERY)
         assert sum(current_rows.values()) == 11
         for listener in listeners:
             spuid = next(
-                received["spuid"] for received in listener.heard if received.get("alias") == "second"
+                received["spuid"] for received in listener.notifications if received.get("alias") == "second"
             )
-            await until(lambda received=listener.heard, spuid=spuid: fold(received)[spuid] == current_rows)
-            assert len(fold(listener.heard)) == 2
+            await until(
+                lambda received=listener.notifications, spuid=spuid: fold(received)[spuid] == current_rows
+            )
+            assert len(fold(listener.notifications)) == 2
         await close_all(listeners)
-        await publisher.holds(subscriptions=0, sockets=0)
+        await publisher.wait_for_health(subscriptions=0, sockets=0)
 
 
 async def test_thousand_updates_give_thousand_notifications_in_order(
@@ -193,13 +197,13 @@ async def test_thousand_updates_give_thousand_notifications_in_order(
                 f"DELETE {{ ?c <urn:is> ?old }} INSERT {{ ?c <urn:is> {n} }} "
                 "WHERE { BIND(<urn:counter> AS ?c) OPTIONAL { ?c <urn:is> ?old } }"
             )
-        await listener.hears(1001)
+        await listener.wait_for_notifications(1001)
         values = [
             received["addedResults"]["results"]["bindings"][0]["n"]["value"]
-            for received in listener.heard[1:]
+            for received in listener.notifications[1:]
         ]
         assert values == [str(n) for n in range(1000)]
-        (results,) = fold(listener.heard).values()
+        (results,) = fold(listener.notifications).values()
         assert results.total() == 1
 
 
@@ -220,15 +224,15 @@ async def test_deleting_and_inserting_the_same_triple_causes_no_notification(
         first = await listener.subscribe(VAIMEE)
         assert first["addedResults"]["results"]["bindings"] == []
         await publisher.update(update)
-        await listener.hears(2)
-        received = listener.heard[1]
+        await listener.wait_for_notifications(2)
+        received = listener.notifications[1]
         assert [row["x"]["value"] for row in received["addedResults"]["results"]["bindings"]] == ["urn:SV"]
         assert received["removedResults"]["results"]["bindings"] == []
         for _ in range(10):
             await publisher.update(update)
         await publisher.update(f'INSERT DATA {{ GRAPH {GRAPH} {{ <urn:other> <urn:PV> "ვაიმეე" }} }}')
-        await listener.hears(3)
-        assert listener.heard[2]["sequence"] == 2
+        await listener.wait_for_notifications(3)
+        assert listener.notifications[2]["sequence"] == 2
 
 
 async def test_subscriber_sees_every_concurrent_increment(start: Callable[..., RunningBroker]) -> None:
@@ -240,9 +244,10 @@ async def test_subscriber_sees_every_concurrent_increment(start: Callable[..., R
         await publisher.update("INSERT DATA { <urn:c> <urn:n> 0 }")
         await listener.subscribe("SELECT ?n WHERE { <urn:c> <urn:n> ?n }")
         await asyncio.gather(*(publish(publisher, add_one, 25) for _ in range(8)))
-        await listener.hears(201)
+        await listener.wait_for_notifications(201)
         values = [
-            received["addedResults"]["results"]["bindings"][0]["n"]["value"] for received in listener.heard
+            received["addedResults"]["results"]["bindings"][0]["n"]["value"]
+            for received in listener.notifications
         ]
         assert values == [str(n) for n in range(201)]
 
@@ -256,5 +261,5 @@ async def test_concurrent_clearing_and_filling_does_not_deadlock(start: Callable
         filling = [publish(publisher, f"INSERT DATA {{ GRAPH {GRAPH} {{ {fill} }} }}", 20) for _ in range(8)]
         await asyncio.gather(*clearing, *filling)
         current_rows = await publisher.rows(ALL_QUERY)
-        await until(lambda: list(fold(listener.heard).values()) == [current_rows])
+        await until(lambda: list(fold(listener.notifications).values()) == [current_rows])
         assert current_rows.total() in {0, 50}

@@ -16,9 +16,17 @@ from pathlib import Path
 
 import httpx
 import pytest
-from support.faults import Asking, fill, leftovers, no_descriptors, small_disk, tracebacks, until
+from support.faults import (
+    SingleConnectionClient,
+    fill_disk,
+    find_leftover_files,
+    limit_file_descriptors,
+    logged_tracebacks,
+    small_disk,
+    until,
+)
 from support.running import RunningBroker
-from support.subscriber import Folded, Subscriber, bag
+from support.subscriber import AccumulatedResults, Subscriber, bag
 
 pytestmark = pytest.mark.soak
 
@@ -39,7 +47,7 @@ class Writer(threading.Thread):
     def __init__(self, broker, writer):
         super().__init__()
         self.acknowledged, self.refused, self.should_stop = 0, 0, False
-        self._client, self._writer = Asking(broker, TIMEOUT_S), writer
+        self._client, self._writer = SingleConnectionClient(broker, TIMEOUT_S), writer
 
     def run(self):
         number = 0
@@ -65,7 +73,7 @@ def paused(pid):
 
 @contextmanager
 def filled_disk(disk):
-    filler = fill(disk)
+    filler = fill_disk(disk)
     try:
         yield
     finally:
@@ -81,18 +89,20 @@ class LeaderAndFollower:
         self.leader = RunningBroker.start("--data", str(disk / "data"), *settings, memory=False)
         self.follower = RunningBroker.start("--follow", self.leader.http, memory=False)
         self.brokers = (self.leader, self.follower)
-        self.clients = [self._stack.enter_context(Asking(broker, TIMEOUT_S)) for broker in self.brokers]
+        self.clients = [
+            self._stack.enter_context(SingleConnectionClient(broker, TIMEOUT_S)) for broker in self.brokers
+        ]
         self.subscribers = [
             self._stack.enter_context(Subscriber(broker.ws, ping_interval=None)) for broker in self.brokers
         ]
-        self.tracked_results = [Folded() for _ in self.subscribers]
+        self.tracked_results = [AccumulatedResults() for _ in self.subscribers]
         for subscriber, tracked in zip(self.subscribers, self.tracked_results, strict=True):
             tracked.hear(subscriber.subscribe(QUERY))
 
     def faults(self):
         """Return a context manager for each possible fault."""
         pids = [broker.process.pid for broker in self.brokers]
-        return [filled_disk(self.disk), *map(no_descriptors, pids), *map(paused, pids)]
+        return [filled_disk(self.disk), *map(limit_file_descriptors, pids), *map(paused, pids)]
 
     def is_healthy(self):
         """Check that both brokers report status `ok`, serve requests and accept new connections."""
@@ -157,7 +167,9 @@ def test_leader_and_follower_recover_from_random_faults_without_loss(tmp_path, e
                 pair.apply_notifications()
                 sizes.append(pair.resident_mb())
                 if len(sizes) % 100 == 0:  # fail early in a long run
-                    assert not any(map(tracebacks, pair.brokers)), list(map(tracebacks, pair.brokers))
+                    assert not any(map(logged_tracebacks, pair.brokers)), list(
+                        map(logged_tracebacks, pair.brokers)
+                    )
         finally:
             for writer in writers:
                 writer.should_stop = True
@@ -171,7 +183,7 @@ def test_leader_and_follower_recover_from_random_faults_without_loss(tmp_path, e
         print(f"\n{engine}: {len(sizes)} faults, {updates} updates, MB {early} and in the end {sizes[-1]}")
         assert all(now < before + 50 for now, before in zip(sizes[-1], early, strict=True))
         for broker in pair.brokers:
-            assert not tracebacks(broker), f"seed {SEED}"
+            assert not logged_tracebacks(broker), f"seed {SEED}"
         pair.leader.kill()
         RunningBroker.start("--data", str(disk / "data"), *settings, memory=False).stop()
-        assert not leftovers(disk)
+        assert not find_leftover_files(disk)

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, Any, Self
 
 import pytest
 from stress.peers import (
+    BrokerProcess,
     Publisher,
-    Watched,
     close_all,
+    connect_socket,
     fold,
     handshake,
     open_listeners,
-    plug,
     subscribe_frame,
     until,
 )
@@ -39,20 +39,20 @@ class StalledSubscriber:
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader = reader
         self._writer = writer
-        self.heard: list[dict[str, Any]] = []
+        self.notifications: list[dict[str, Any]] = []
         self._reading: asyncio.Task[None] | None = None
 
     @classmethod
     async def open(cls, url: str) -> Self:
         """Subscribe, read the initial results, and stop reading."""
-        sock = plug(url, receive_buffer=16384)
+        sock = connect_socket(url, receive_buffer=16384)
         sock.setblocking(False)
         reader, writer = await asyncio.open_connection(sock=sock, limit=16384)
         writer.write(handshake(url))
         await reader.readuntil(b"\r\n\r\n")
         writer.write(subscribe_frame(VALUES))
         self = cls(reader, writer)
-        self.heard.append(await self._read_notification())
+        self.notifications.append(await self._read_notification())
         return self
 
     def wake(self) -> None:
@@ -67,7 +67,7 @@ class StalledSubscriber:
 
     async def _read(self) -> None:
         while True:
-            self.heard.append(await self._read_notification())
+            self.notifications.append(await self._read_notification())
 
     async def _read_notification(self) -> dict[str, Any]:
         first, length = await self._reader.readexactly(2)
@@ -97,7 +97,7 @@ async def test_stalled_readers_block_no_other_client_and_catch_up(
     start: Callable[..., RunningBroker],
 ) -> None:
     broker = start("limits.outbox_messages=100", "websocket.ping_interval_s=0", "limits.send_s=600")
-    broker_process = Watched(broker)
+    broker_process = BrokerProcess(broker)
     async with Publisher(broker) as publisher:
         others = await open_listeners(broker.ws, 3)
         for other in others:
@@ -107,23 +107,23 @@ async def test_stalled_readers_block_no_other_client_and_catch_up(
         for number in range(UPDATES):
             await publisher.update(replace(number))
             if (number + 1) % SENSORS == 0:
-                await asyncio.gather(*(other.hears(number + 2) for other in others))
+                await asyncio.gather(*(other.wait_for_notifications(number + 2) for other in others))
                 assert broker_process.rss - before < 100_000_000
 
         rows = await publisher.rows(VALUES)
         for stalled in stalled_clients:
             stalled.wake()
         await until(
-            lambda: all(has_value(stalled.heard[-1], UPDATES - 1) for stalled in stalled_clients), 180
+            lambda: all(has_value(stalled.notifications[-1], UPDATES - 1) for stalled in stalled_clients), 180
         )
         for client in (*stalled_clients, *others):
-            assert list(fold(client.heard).values()) == [rows]
-        counts = [len(stalled.heard) for stalled in stalled_clients]
+            assert list(fold(client.notifications).values()) == [rows]
+        counts = [len(stalled.notifications) for stalled in stalled_clients]
         assert max(counts) < UPDATES
-        await publisher.holds(subscriptions=READERS + 3, sockets=READERS + 3)
+        await publisher.wait_for_health(subscriptions=READERS + 3, sockets=READERS + 3)
 
         await publisher.update(replace(0))  # now each change is a message again
-        await until(lambda: [len(stalled.heard) - 1 for stalled in stalled_clients] == counts)
+        await until(lambda: [len(stalled.notifications) - 1 for stalled in stalled_clients] == counts)
         await asyncio.gather(*(stalled.close() for stalled in stalled_clients))
         await close_all(others)
-        await publisher.holds(subscriptions=0, sockets=0)
+        await publisher.wait_for_health(subscriptions=0, sockets=0)

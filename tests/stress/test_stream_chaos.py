@@ -22,10 +22,10 @@ from urllib.parse import urlsplit
 import httpx
 import psutil
 import pytest
-from stress.peers import room_for, until
+from stress.peers import raise_open_file_limit, until
 
 from triplewire.broker.errors import ConnectionLost
-from triplewire.broker.wire.item_reader import ItemReader
+from triplewire.broker.wire.event_reader import EventReader
 from triplewire.broker.wire.items import Item
 from triplewire.clients.streams import AsyncStreamPublisher
 
@@ -147,7 +147,7 @@ def read_history_ids(url: str) -> list[str]:
     """Return the event IDs in the stream's history."""
     params = {"past-events-limit": HISTORY, "non-blocking": 1}
     response = httpx.get(f"{url}/long-polling", params=params, timeout=30, trust_env=False)
-    return [item.event_id for item in ItemReader().feed(response.content)]
+    return [item.event_id for item in EventReader().feed(response.content)]
 
 
 async def wait_for_stream_health(
@@ -168,7 +168,7 @@ async def wait_for_stream_health(
 async def test_well_behaved_consumers_get_every_event_once_in_order(
     start: Callable[..., RunningBroker], kills: int
 ) -> None:
-    room_for(4000)
+    raise_open_file_limit(4000)
     broker = start(*SETTINGS)
     processes = StreamProcesses(broker)
     url = f"{broker.streams}/events"

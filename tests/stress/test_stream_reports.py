@@ -19,11 +19,20 @@ from typing import TYPE_CHECKING, Any, Self
 
 import httpx
 import pytest
-from stress.peers import Watched, address, handshake, plug, read_until, reset, room_for, until
+from stress.peers import (
+    BrokerProcess,
+    address,
+    connect_socket,
+    handshake,
+    raise_open_file_limit,
+    read_until,
+    reset,
+    until,
+)
 from websockets.asyncio.client import connect
 
-from triplewire.broker.wire.item_reader import ItemReader
-from triplewire.broker.wire.items import FOLLOWED, Item, encode_item
+from triplewire.broker.wire.event_reader import EventReader
+from triplewire.broker.wire.items import CONSUMER_LIMITS, Item, encode_event
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -58,7 +67,7 @@ class Publisher:
 
     async def post(self, *items: Item) -> int:
         """Publish events and return the status code."""
-        body = b"".join(map(encode_item, items))
+        body = b"".join(map(encode_event, items))
         return (
             await self._client.post(f"{self.url}/publish", content=body, headers=EVENT_HEADERS)
         ).status_code
@@ -113,7 +122,7 @@ class RecordingConsumer:
         await asyncio.gather(self._task, self._writer.wait_closed(), return_exceptions=True)
 
     async def _read(self) -> None:
-        items = ItemReader(FOLLOWED)
+        items = EventReader(CONSUMER_LIMITS)
         while size := int(await self._reader.readline() or b"0", 16):
             data = (await self._reader.readexactly(size + 2))[:-2]
             for each in items.feed(self._inflating.decompress(data) if self._inflating else data):
@@ -141,23 +150,23 @@ async def test_stalled_consumers_use_bounded_memory(start: Callable[..., Running
     """
     broker = start("stream.unread_bytes=65536", "streams.events.history_bytes=4194304")
     count = 40
-    room_for(1000)
+    raise_open_file_limit(1000)
     async with (
         Publisher(broker) as publisher,
         open_consumers(publisher.url, *["stream", "compressed"] * 10) as good,
     ):
-        stalled = [plug(broker.streams, receive_buffer=16384) for _ in range(count)]
+        stalled = [connect_socket(broker.streams, receive_buffer=16384) for _ in range(count)]
         for sock in stalled:
             sock.sendall(b"GET /events/stream HTTP/1.1\r\nHost: x\r\n\r\n")
         await publisher.wait_for_consumers(count + len(good))
         await publisher.publish(make_event("first", 32 * 1024))
-        before, sent = Watched(broker).rss, 1
+        before, sent = BrokerProcess(broker).rss, 1
         while sent * 32 * 1024 <= 12 * MIB * SCALE:
             await publisher.publish(*(make_event(sent + offset, 32 * 1024) for offset in range(5)))
             sent += 5
             await until(lambda sent=sent: all(len(each.ids) == sent for each in good))
         # The history, 64 KiB per stalled consumer, and allocator overhead. Without a bound it is over 300 MiB.
-        grown = Watched(broker).rss - before
+        grown = BrokerProcess(broker).rss - before
         for sock in stalled:
             sock.close()
         assert grown < 4 * MIB + count * 2 * 65536 + 40 * MIB
@@ -170,22 +179,22 @@ async def test_clients_that_leave_before_the_response_leak_no_slots(
     """fastapi#1342, starlette#1775, OSMO PR#1317, stemdeck#513: connections that were reset early were never freed."""
     broker = start("stream.header_timeout_s=1")
     url = f"{broker.streams}/events/stream"
-    broker_process = Watched(broker)
+    broker_process = BrokerProcess(broker)
     async with Publisher(broker) as publisher:
         await publisher.open_connections()
         before = broker_process.descriptors
         plain = b"GET /events/compressed?last-seen=x HTTP/1.1\r\nHost: x\r\n\r\n"
         for number in range(int(1500 * SCALE)):
-            sock = plug(url)
+            sock = connect_socket(url)
             sock.sendall((plain, handshake(url), plain[:20])[number % 3])
             reset(sock)
             if number % 200 == 0:
                 await publisher.publish(make_event(number))
-        half = [plug(url) for _ in range(50)]
+        half = [connect_socket(url) for _ in range(50)]
         for sock in half:
             sock.sendall(plain[:20])
         await publisher.wait_for_consumers(0)
-        await broker_process.comes_back_to(before)
+        await broker_process.wait_for_descriptors(before)
         for sock in half:
             sock.close()
         async with open_consumers(publisher.url, "stream") as (consumer,):
@@ -197,8 +206,8 @@ async def test_pings_leak_no_memory(start: Callable[..., RunningBroker]) -> None
     """nchan#181, #675: each ping to each subscriber leaked memory."""
     broker = start("stream.silence_s=0.05")
     count = 300
-    room_for(2 * count + 200)
-    broker_process = Watched(broker)
+    raise_open_file_limit(2 * count + 200)
+    broker_process = BrokerProcess(broker)
     async with Publisher(broker) as publisher, AsyncExitStack() as stack:
         url = publisher.url.replace("http", "ws")
         paths = ["stream", "compressed", "priority"]
@@ -219,7 +228,7 @@ async def test_pings_leak_no_memory(start: Callable[..., RunningBroker]) -> None
 async def test_publishing_without_consumers_uses_bounded_memory(start: Callable[..., RunningBroker]) -> None:
     """nchan#623, #529: messages without subscribers piled up."""
     broker = start("streams.events.history_items=1000")
-    broker_process = Watched(broker)
+    broker_process = BrokerProcess(broker)
     async with Publisher(broker) as publisher:
         levels = []
         for round_ in range(int(100 * SCALE)):
@@ -238,7 +247,7 @@ async def test_delivery_stays_reliable_after_limits_are_hit(start: Callable[...,
         async with open_consumers(publisher.url, *["stream"] * 30) as connected:
             refused = []
             for _ in range(20):
-                sock = plug(broker.streams)
+                sock = connect_socket(broker.streams)
                 sock.sendall(b"GET /events/stream HTTP/1.1\r\nHost: x\r\n\r\n")
                 refused.append(read_until(sock, b"\r\n\r\n"))
                 sock.close()
@@ -325,7 +334,7 @@ async def test_stopped_consumer_is_disconnected_after_the_send_timeout(
     The peer's kernel still acknowledges packets, so only `limits.send_s` detects that it reads nothing.
     """
     broker = start("limits.send_s=2", "stream.unread_bytes=65536")
-    broker_process = Watched(broker)
+    broker_process = BrokerProcess(broker)
     async with Publisher(broker) as publisher:
         await publisher.open_connections()
         before = broker_process.descriptors
@@ -341,7 +350,7 @@ async def test_stopped_consumer_is_disconnected_after_the_send_timeout(
             for number in range(40):
                 await publisher.publish(make_event(number, 500_000))
             await publisher.wait_for_consumers(0)
-            await broker_process.comes_back_to(before)
+            await broker_process.wait_for_descriptors(before)
         finally:
             client.send_signal(signal.SIGCONT)
             client.wait(30)
@@ -354,15 +363,15 @@ async def test_silent_and_half_closed_connections_leak_no_descriptors(
     """uvicorn#1192, socketio#83, faye-websocket-node#19: such connections stayed open until EMFILE."""
     broker = start("stream.header_timeout_s=2")
     count = 3000
-    room_for(count + 500)
-    broker_process = Watched(broker)
+    raise_open_file_limit(count + 500)
+    broker_process = BrokerProcess(broker)
     async with Publisher(broker) as publisher:
         await publisher.open_connections()
         before = broker_process.descriptors
         with ExitStack() as sockets:
             silent = []
             for number in range(count):
-                sock = sockets.enter_context(plug(broker.streams))
+                sock = sockets.enter_context(connect_socket(broker.streams))
                 if number % 3 == 0:
                     sock.close()  # stays in CLOSE_WAIT unless the broker reads
                 else:
@@ -371,7 +380,7 @@ async def test_silent_and_half_closed_connections_leak_no_descriptors(
             for sock in silent:
                 while sock.recv(4096):  # until the broker closes the connection
                     pass
-            await broker_process.comes_back_to(before)
+            await broker_process.wait_for_descriptors(before)
             assert broker_process.waiting_to_close == 0
 
 

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 PROGRAM = ("-P", "-m", "triplewire.clients", "mcp")
 
 
-class Agent:
+class McpAgent:
     """MCP client that calls tools and reads resources as JSON."""
 
     def __init__(self, client: Client) -> None:
@@ -47,15 +47,15 @@ class Agent:
 
 
 @asynccontextmanager
-async def over_stdio(*arguments: str, **client: Any) -> AsyncIterator[Agent]:
+async def connect_over_stdio(*arguments: str, **client: Any) -> AsyncIterator[McpAgent]:
     """Start `triplewire mcp` as a child process, and yield an agent connected to it."""
     program = StdioServerParameters(command=sys.executable, args=[*PROGRAM, *arguments])
     async with Client(stdio_client(program), **client) as connected:
-        yield Agent(connected)
+        yield McpAgent(connected)
 
 
 @contextmanager
-def listening(*arguments: str) -> Iterator[str]:
+def run_mcp_server(*arguments: str) -> Iterator[str]:
     """Run `triplewire mcp` on a free port, yield its URL, and check that it exits cleanly."""
     command = [sys.executable, *PROGRAM, "--transport", "http", "--port", "0", *arguments]
     with preloaded.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
@@ -72,11 +72,11 @@ def listening(*arguments: str) -> Iterator[str]:
 
 
 @asynccontextmanager
-async def over_http(url: str, token: str | None = None, **client: Any) -> AsyncIterator[Agent]:
+async def connect_over_http(url: str, token: str | None = None, **client: Any) -> AsyncIterator[McpAgent]:
     """Yield an agent that connects over HTTP with a bearer token."""
     headers = {"Authorization": f"Bearer {token}"} if token is not None else {}
     async with (
         httpx2.AsyncClient(headers=headers, timeout=30) as http,
         Client(streamable_http_client(url, http_client=http), **client) as connected,
     ):
-        yield Agent(connected)
+        yield McpAgent(connected)

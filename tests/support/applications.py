@@ -15,7 +15,7 @@ from pathlib import Path
 
 import aiomqtt
 
-from triplewire.conf.brokers import endpoint, overrides
+from triplewire.conf.command_line import build_broker_overrides, build_endpoint_member
 from triplewire.jsap import Profile
 
 from .running import free_port
@@ -39,7 +39,7 @@ _SEEN = {
 }
 
 
-def seen_profile(folder: Path) -> Path:
+def write_counter_profile(folder: Path) -> Path:
     """Write a profile whose SEEN update adds `by` to the counter of `room`, so that a duplicate update is visible."""
     path = folder / "seen.jsap"
     path.write_text(json.dumps(_SEEN), encoding="utf-8")
@@ -110,7 +110,7 @@ class Mosquitto:
 
 def chat_profile(broker, **more) -> Profile:
     """Load the chat profile with the address of a test broker."""
-    return Profile.load(CHAT, overrides={**overrides(broker.http, broker.ws), **more})
+    return Profile.load(CHAT, overrides={**build_broker_overrides(broker.http, broker.ws), **more})
 
 
 def monitoring_profile(
@@ -118,15 +118,15 @@ def monitoring_profile(
 ) -> Profile:
     """Load the monitoring profile with the addresses of the test's brokers."""
     members = {
-        **overrides(broker.http, broker.ws),
+        **build_broker_overrides(broker.http, broker.ws),
         "extended.mqtt": {"host": "127.0.0.1", "port": mqtt_port},
-        "updates.STORE_OBSERVATION.sparql11protocol": endpoint(store_url, "update"),
+        "updates.STORE_OBSERVATION.sparql11protocol": build_endpoint_member(store_url, "update"),
     }
     return Profile.load(MONITORING, overrides={**members, **more})
 
 
 @asynccontextmanager
-async def running(work):
+async def run_service(work):
     """Run a service in the background during the block; an error in the service fails the test."""
     task = asyncio.create_task(work)
     try:
@@ -143,10 +143,10 @@ async def until(condition, timeout_s: float = 30.0) -> None:
     async def asked():
         return bool(condition())
 
-    await until_async(asked, True, timeout_s)
+    await poll_until_equal(asked, True, timeout_s)
 
 
-async def until_async(question, expected, timeout_s: float = 30.0) -> None:
+async def poll_until_equal(question, expected, timeout_s: float = 30.0) -> None:
     """Call an async function repeatedly until it returns the expected value."""
     deadline = time.monotonic() + timeout_s
     answer = await question()

@@ -6,7 +6,7 @@ import contextlib
 import time
 
 from triplewire.broker.journal.inspection import dump
-from triplewire.clients.historic.journal.change_rows import rows_of
+from triplewire.clients.historic.journal.change_rows import iter_change_rows
 
 from .following import journal, update
 from .running import RunningBroker
@@ -15,7 +15,7 @@ COLUMNS = ("sequence", "time", "client", "added", "graph", "subject", "predicate
 
 
 @contextlib.contextmanager
-def broker_at(directory, *arguments):
+def start_persistent_broker(directory, *arguments):
     """Start a broker that stores its journal in `directory`."""
     broker = RunningBroker.start("--data", str(directory), *arguments, memory=False)
     try:
@@ -25,7 +25,7 @@ def broker_at(directory, *arguments):
             broker.stop()
 
 
-def fill(broker, count, first=0):
+def send_sample_updates(broker, count, first=0):
     """Send `count` updates of three quads each: a replaced value, a new quad, and a quad in a named graph."""
     for number in range(first, first + count):
         update(
@@ -35,16 +35,16 @@ def fill(broker, count, first=0):
         )
 
 
-def told(directory, after=0):
+def read_journal_rows(directory, after=0):
     """Read the rows of a journal with the broker's own journal reader."""
     return sorted(
         (row.sequence, row.time_ms, row.client, row.added, *((term or "") for term in row.quad))
         for record in dump(directory, after)
-        for row in rows_of(record)
+        for row in iter_change_rows(record)
     )
 
 
-def archived(frame):
+def read_archive_rows(frame):
     """Read the rows of an archive in the same form as `read_journal_rows`."""
     return sorted(
         (

@@ -13,17 +13,28 @@ from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed, InvalidHandshake
 
 from support.overlay import STREAM, until
-from triplewire.gates.relay.node.links import NODE, SUBPROTOCOL
-from triplewire.gates.relay.protocol.messages import Certified, Join, Message, decode, encode
-from triplewire.gates.relay.protocol.parcels import Parcel, chain_name, prove, seal
+from triplewire.gates.relay.node.links import NODE_HEADER, SUBPROTOCOL
+from triplewire.gates.relay.protocol.messages import (
+    CertificateMessage,
+    JoinMessage,
+    LinkMessage,
+    decode_frame,
+    encode_message,
+)
+from triplewire.gates.relay.protocol.signed_batches import (
+    SignedBatch,
+    create_key_proof,
+    derive_chain_id,
+    sign_batch,
+)
 from triplewire.gates.relay.protocol.statuses import (
-    Instructions,
-    Neighbour,
-    Status,
+    Neighbor,
+    NodeStatus,
     StatusLimits,
     StreamStatus,
+    TrackerInstructions,
 )
-from triplewire.gates.relay.protocol.tickets import encoded
+from triplewire.gates.relay.protocol.tickets import encode_base64url
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -37,7 +48,7 @@ _HEARTBEAT_S = 0.25
 
 def connect_link(url: str, name: str, ticket: str | None) -> connect:
     """Open a link to `url` as the node `name`. Await the result, or use it with `async with`."""
-    headers = {NODE: name} | ({"Authorization": f"Bearer {ticket}"} if ticket is not None else {})
+    headers = {NODE_HEADER: name} | ({"Authorization": f"Bearer {ticket}"} if ticket is not None else {})
     return connect(
         url,
         additional_headers=headers,
@@ -56,13 +67,13 @@ class AttackerLink:
     def __init__(self, peer: str, socket: ClientConnection) -> None:
         self.peer = peer
         self.socket = socket
-        self.heard: list[Message] = []
+        self.heard: list[LinkMessage] = []
         self._task = asyncio.create_task(self._receive_messages())
 
     async def _receive_messages(self) -> None:
         with suppress(ConnectionClosed):
             async for frame in self.socket:
-                self.heard += decode(frame)
+                self.heard += decode_frame(frame)
 
     @property
     def is_open(self) -> bool:
@@ -70,18 +81,18 @@ class AttackerLink:
         return not self._task.done()
 
     @property
-    def parcels(self) -> list[Parcel]:
+    def parcels(self) -> list[SignedBatch]:
         """The flooded batches that have arrived."""
-        return [message for message in self.heard if isinstance(message, Parcel)]
+        return [message for message in self.heard if isinstance(message, SignedBatch)]
 
     @property
     def tokens(self) -> list[str]:
         """The tokens of the certificates that have arrived."""
-        return [message.token for message in self.heard if isinstance(message, Certified)]
+        return [message.token for message in self.heard if isinstance(message, CertificateMessage)]
 
-    async def say(self, *messages: Message) -> None:
+    async def say(self, *messages: LinkMessage) -> None:
         """Send messages in one frame, unless the link has closed."""
-        await self.raw(b"".join(map(encode, messages)))
+        await self.raw(b"".join(map(encode_message, messages)))
 
     async def raw(self, frame: bytes | str) -> None:
         """Send arbitrary bytes or text as one frame."""
@@ -114,11 +125,11 @@ class Attacker:
         self.name = name
         self.key = Ed25519PrivateKey.generate()
         self.public = self.key.public_key().public_bytes_raw()
-        self.chain = chain_name(STREAM, name, self.public)
+        self.chain = derive_chain_id(STREAM, name, self.public)
         self.token = ""
         self.wires: dict[str, AttackerLink] = {}
         self._opened: list[AttackerLink] = []
-        self.names: dict[str, Neighbour] = {}
+        self.names: dict[str, Neighbor] = {}
         self.told: StreamInstructions | None = None
         self.publishes = False
         self.dials: Callable[[str], bool] = lambda _: True
@@ -155,7 +166,9 @@ class Attacker:
     def _shares(self, peer: str) -> bool:
         wire = self.wires.get(peer)
         return (
-            wire is not None and wire.is_open and any(isinstance(neighbor, Join) for neighbor in wire.heard)
+            wire is not None
+            and wire.is_open
+            and any(isinstance(neighbor, JoinMessage) for neighbor in wire.heard)
         )
 
     async def certified(self) -> str:
@@ -164,9 +177,9 @@ class Attacker:
         await until(lambda: self.token, 30, "the tracker gives it no certificate")
         return self.token
 
-    def parcel(self, first: int, items: list[Any], **overrides: Any) -> Parcel:
+    def parcel(self, first: int, items: list[Any], **overrides: Any) -> SignedBatch:
         """Sign a batch of the attacker's chain with its key, unless `chain` or `key` is overridden."""
-        return seal(overrides.get("chain", self.chain), first, items, overrides.get("key", self.key))
+        return sign_batch(overrides.get("chain", self.chain), first, items, overrides.get("key", self.key))
 
     async def dial(self, peer: str, ticket: str | None = None, *, as_name: str | None = None) -> AttackerLink:
         """Open another link to a node that the tracker has assigned."""
@@ -179,10 +192,10 @@ class Attacker:
     async def share(self, peer: str) -> AttackerLink:
         """Open another link, and send JOIN over it with the newest ticket."""
         wire = await self.dial(peer)
-        await wire.say(Join(STREAM, self.names[peer].ticket))
+        await wire.say(JoinMessage(STREAM, self.names[peer].ticket))
         return wire
 
-    def status(self, **says: Any) -> Status:
+    def status(self, **says: Any) -> NodeStatus:
         """Build the attacker's next status for the tracker."""
         self._number += 1
         epoch, counter = self._taken
@@ -190,8 +203,11 @@ class Attacker:
         # Report links to other attackers too, since they do not contradict that.
         linked |= {peer: self._rtt_ms for peer in self.names if peer.startswith("a")}
         said = {"neighbours": linked, "publishes": self.publishes, "consumers": 1} | self._says | says
-        proven = {"key": encoded(self.public), "proof": encoded(prove(STREAM, self.name, self.key))}
-        return Status(
+        proven = {
+            "key": encode_base64url(self.public),
+            "proof": encode_base64url(create_key_proof(STREAM, self.name, self.key)),
+        }
+        return NodeStatus(
             node=self.name,
             instance=self._instance,
             number=self._number,
@@ -215,7 +231,7 @@ class Attacker:
         while True:
             response = await self.put()
             if response.is_success:
-                instructions = Instructions.read(response.content, StatusLimits())
+                instructions = TrackerInstructions.parse(response.content, StatusLimits())
                 if (told := instructions.streams.get(STREAM)) is not None:
                     self.told, self.token = told, told.certificate
                     self._taken = (instructions.epoch, told.counter)

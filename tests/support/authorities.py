@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING
 from jwt.api_jws import PyJWS
 
 from triplewire.broker.config import SecurityConfig
-from triplewire.broker.security.guarded import Guarded
-from triplewire.broker.security.keys import Keys
+from triplewire.broker.security.keys import SigningKeyStore
 from triplewire.broker.security.permissions import Permissions
-from triplewire.broker.security.tokens import Tokens
+from triplewire.broker.security.token_authority import TokenAuthority
+from triplewire.broker.security.tokens import TokenIssuer
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -24,7 +24,7 @@ ISSUER, AUDIENCE = "https://broker.example:8443", "triplewire"
 
 
 @dataclass
-class Clock:
+class ManualEpochClock:
     """Wall clock, in seconds since the epoch, that the test sets."""
 
     now: float = 1_800_000_000.0
@@ -34,7 +34,7 @@ class Clock:
 
 
 @dataclass
-class Revoked:
+class FakeRevocations:
     """In-memory substitute for the revocations in `clients.db`."""
 
     tokens: set[str] = field(default_factory=set)
@@ -44,17 +44,17 @@ class Revoked:
         return jti in self.tokens or issued_at <= self.clients.get(client_id, -1)
 
 
-class World:
+class SecurityHarness:
     """Security components of a broker, without the broker."""
 
     def __init__(self, directory: Path, algorithm: str = "ES256", provider=None, **settings):
-        self.clock = Clock()
+        self.clock = ManualEpochClock()
         self.config = SecurityConfig(algorithm=algorithm, **settings)
-        self.keys = Keys(directory, self.config, self.clock)
-        self.tokens = Tokens(self.keys, ISSUER, AUDIENCE, self.clock)
+        self.keys = SigningKeyStore(directory, self.config, self.clock)
+        self.tokens = TokenIssuer(self.keys, ISSUER, AUDIENCE, self.clock)
         self.permissions = Permissions()
-        self.revoked = Revoked()
-        self.guarded = Guarded(self.tokens, self.permissions, self.revoked, provider, now=self.clock)
+        self.revoked = FakeRevocations()
+        self.guarded = TokenAuthority(self.tokens, self.permissions, self.revoked, provider, now=self.clock)
 
     def claims(self, **others):
         """Return the claims of a valid token, with overrides; None omits a claim."""
@@ -80,12 +80,12 @@ class World:
         return PyJWS().encode(payload, key.private, headers=header)
 
 
-def segment(content) -> str:
+def encode_jwt_segment(content) -> str:
     content = content if isinstance(content, bytes) else json.dumps(content).encode()
     return urlsafe_b64encode(content).rstrip(b"=").decode()
 
 
-def by_secret(header, claims, secret: bytes) -> str:
+def sign_with_hmac(header, claims, secret: bytes) -> str:
     """Build a token that is signed with an HMAC secret."""
-    signed = f"{segment(header)}.{segment(claims)}"
-    return f"{signed}.{segment(hmac.digest(secret, signed.encode(), hashlib.sha256))}"
+    signed = f"{encode_jwt_segment(header)}.{encode_jwt_segment(claims)}"
+    return f"{signed}.{encode_jwt_segment(hmac.digest(secret, signed.encode(), hashlib.sha256))}"

@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING, Any
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.engine.core import Core
-from triplewire.broker.engine.subscriptions import Subscriptions
-from triplewire.broker.model import Query, Subscribe, Update
-from triplewire.broker.wire.subscribe import encode_broker
-from triplewire.spu.analysis.analysis import analyse
+from triplewire.broker.engine.subscriptions import SubscriptionRegistry
+from triplewire.broker.model import Query, SubscribeRequest, Update
+from triplewire.broker.wire.subscribe import encode_broker_message
+from triplewire.spu.analysis.analysis import analyze_query
 
 from .stores import embedded
 
@@ -30,18 +30,18 @@ _PAGE_MB = resource.getpagesize() / 2**20
 def memory_core(*, naive=False):
     """Create a core with an empty in-memory store. A `naive` core reevaluates every query after each update."""
     sparql = SparqlConfig()
-    known = None if naive else partial(analyse, base_iri=sparql.base_iri, prefixes=sparql.prefixes)
+    known = None if naive else partial(analyze_query, base_iri=sparql.base_iri, prefixes=sparql.prefixes)
     limits = LimitsConfig(subscriptions_per_socket=10**7)
-    return Core(embedded(limits=limits), Subscriptions(limits, analyse=known))
+    return Core(embedded(limits=limits), SubscriptionRegistry(limits, analyze=known))
 
 
-def subscribed(core, text, subscriber=1):
+def subscribe_on_core(core, text, subscriber=1):
     """Subscribe to a query, and return the first notification."""
-    ((_, told),) = core.handle(Subscribe(Query(text), subscriber)).messages
+    ((_, told),) = core.handle(SubscribeRequest(Query(text), subscriber)).messages
     return told
 
 
-class Timed:
+class TimedUpdate:
     """Timing of one update: seconds until the core finishes, and until all notifications are serialized.
 
     `cpu_s` is this thread's CPU time including serialization, which other processes on a busy machine do not inflate.
@@ -51,7 +51,7 @@ class Timed:
         began, busy = time.perf_counter(), time.thread_time()
         self.messages = core.handle(Update(text)).messages
         self.core_s = time.perf_counter() - began
-        self.texts = [encode_broker(message) for _, message in self.messages]
+        self.texts = [encode_broker_message(message) for _, message in self.messages]
         self.told_s = time.perf_counter() - began
         self.cpu_s = time.thread_time() - busy
 
@@ -77,7 +77,7 @@ def peak_mb():
     return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1024
 
 
-def apart(function: Callable[..., Any], *arguments: Any) -> Any:
+def call_in_subprocess(function: Callable[..., Any], *arguments: Any) -> Any:
     """Call a function in a separate process and return its result, so that measurements do not affect each other.
 
     Raises:
@@ -106,7 +106,7 @@ def apart(function: Callable[..., Any], *arguments: Any) -> Any:
     return result
 
 
-class Table:
+class BenchmarkTable:
     """Table of benchmark results, printed with aligned columns."""
 
     def __init__(self, title: str, *headings: str) -> None:

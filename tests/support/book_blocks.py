@@ -11,13 +11,13 @@ from typing import Any
 import click
 
 from triplewire.clients.cli import cli
-from triplewire.clients.commands.help import commands_below
+from triplewire.clients.commands.help import load_commands
 
 _FENCE = re.compile(r"^```(?:(\w+)|\{([^}]*)\})\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
 
 @dataclass(frozen=True, slots=True)
-class Block:
+class FencedBlock:
     """Fenced code block with its language, classes, title and content."""
 
     language: str
@@ -26,33 +26,33 @@ class Block:
     text: str
 
 
-def blocks_of(markdown: str) -> list[Block]:
+def parse_fenced_blocks(markdown: str) -> list[FencedBlock]:
     """Return the fenced code blocks of a Markdown page in order."""
     found = []
     for language, attributes, text in _FENCE.findall(markdown):
         classes = re.findall(r"\.(\w+)", re.sub(r'"[^"]*"', "", attributes)) if attributes else [language]
         title = re.search(r'title="([^"]*)"', attributes)
-        found.append(Block(classes[0], frozenset(classes[1:]), title.group(1) if title else "", text))
+        found.append(FencedBlock(classes[0], frozenset(classes[1:]), title.group(1) if title else "", text))
     return found
 
 
-def assert_like(came: Any, expected: Any) -> None:
+def assert_json_matches(came: Any, expected: Any) -> None:
     """Assert that a JSON value equals the expected one, in which `…` matches anything."""
     if isinstance(expected, dict):
         assert came.keys() == expected.keys(), came
         for name, value in expected.items():
-            assert_like(came[name], value)
+            assert_json_matches(came[name], value)
     elif isinstance(expected, list):
         assert len(came) == len(expected), came
         for one, other in zip(came, expected, strict=True):
-            assert_like(one, other)
+            assert_json_matches(one, other)
     elif isinstance(expected, str) and "…" in expected:
         assert re.fullmatch(".*".join(map(re.escape, expected.split("…"))), came), came
     else:
         assert came == expected
 
 
-def commands_of(text: str) -> list[list[str]]:
+def find_triplewire_commands(text: str) -> list[list[str]]:
     """Return the words of each `triplewire` command in a shell script."""
     found = []
     for line in text.replace("\\\n", " ").splitlines():
@@ -62,15 +62,15 @@ def commands_of(text: str) -> list[list[str]]:
     return found
 
 
-def look_at(text: str) -> None:
+def check_shell_block(text: str) -> None:
     """Check that bash can parse a script, and that its `triplewire` commands and options exist."""
     read = subprocess.run(["bash", "-n", "-c", text], capture_output=True, text=True, check=False)
     assert read.returncode == 0, read.stderr
-    for line in commands_of(text):
+    for line in find_triplewire_commands(text):
         words = line[1:]
         command: click.Command = cli
-        while isinstance(command, click.Group) and words and words[0] in dict(commands_below(command)):
-            command = dict(commands_below(command))[words.pop(0)]
+        while isinstance(command, click.Group) and words and words[0] in dict(load_commands(command)):
+            command = dict(load_commands(command))[words.pop(0)]
         there = {
             name for parameter in command.params for name in (*parameter.opts, *parameter.secondary_opts)
         }

@@ -41,7 +41,7 @@ from websockets.sync.client import ClientConnection, connect
 from triplewire.broker.config import load
 
 from .applications import MOSQUITTO, Mosquitto
-from .book_blocks import Block, assert_like, commands_of, look_at
+from .book_blocks import FencedBlock, assert_json_matches, check_shell_block, find_triplewire_commands
 from .requirements import missing
 from .running import RunningBroker, free_port
 from .spark import SMALL_JOBS
@@ -86,7 +86,7 @@ class PageRun:
     _following: list[subprocess.Popen[bytes]] = field(default_factory=list)
     _outputs: list[Path] = field(default_factory=list)
 
-    def run(self, block: Block) -> None:
+    def run(self, block: FencedBlock) -> None:
         """Execute a code block, and raise AssertionError if the outcome differs from the page."""
         assert block.language in LANGUAGES, f"nothing is known of fences in {block.language}"
         getattr(self, f"_{block.language}")(block)
@@ -101,62 +101,66 @@ class PageRun:
         for port in reversed([*self.brokers]):
             self._end(port)
 
-    def _sh(self, block: Block) -> None:
+    def _sh(self, block: FencedBlock) -> None:
         if "elsewhere" in block.classes:
-            look_at(block.text)
+            check_shell_block(block.text)
         elif block.text.startswith("triplewire serve"):
-            for command in commands_of(block.text):
+            for command in find_triplewire_commands(block.text):
                 self._serve(command[2:])
         elif block.text.startswith("mosquitto -p"):
             if MOSQUITTO is None:
                 missing("the program mosquitto")
             self._open.callback(Mosquitto(self.directory, port=self.ports[1883]).stop)
         elif block.text.startswith(("triplewire tracker", "triplewire relay")):
-            for command in commands_of(block.text):
+            for command in find_triplewire_commands(block.text):
                 self._start_tracker_or_relay(command)
         else:
             self._start(["bash", "-c", self._with_exports(block)], follows="follows" in block.classes)
 
-    def _python(self, block: Block) -> None:
+    def _python(self, block: FencedBlock) -> None:
         program = self.directory / (block.title or f"block-{len(self._outputs)}.py")
         # The examples wait ten seconds for a notification, which a busy machine can exceed.
-        source = self._here(block.text).replace(".get(timeout=10)", f".get(timeout={_WAIT_S})")
+        source = self._substitute_addresses(block.text).replace(
+            ".get(timeout=10)", f".get(timeout={_WAIT_S})"
+        )
         program.write_text(source, encoding="utf-8")
         if "file" not in block.classes:
             self._start([sys.executable, "-P", "-u", str(program)], follows="follows" in block.classes)
 
-    def _sparql(self, block: Block) -> None:
+    def _sparql(self, block: FencedBlock) -> None:
         kind = "update" if _UPDATE.search(block.text) else "query"
         answer = httpx.post(f"{self._main().http}/{kind}", data={kind: block.text}, timeout=_WAIT_S)
         assert answer.status_code == 200, (block.text, answer.text)
 
-    def _json(self, block: Block) -> None:
+    def _json(self, block: FencedBlock) -> None:
         said = json.loads(block.text)
         if "sent" in block.classes:
             self._on_socket().send(block.text.replace("sepa://subscription/…", self.spuid))
         elif "received" in block.classes:
             self._received(said)
         elif block.title:
-            (self.directory / block.title).write_text(self._here(block.text), encoding="utf-8")
+            (self.directory / block.title).write_text(
+                self._substitute_addresses(block.text), encoding="utf-8"
+            )
 
-    def _toml(self, block: Block) -> None:
+    def _toml(self, block: FencedBlock) -> None:
         tomllib.loads(block.text)
         path = self.directory / (block.title or "block.toml")
-        path.write_text(self._here(block.text), encoding="utf-8")
+        path.write_text(self._substitute_addresses(block.text), encoding="utf-8")
         if "settings" in block.classes:
             load(path, environment={})
 
-    def _html(self, block: Block) -> None:
+    def _html(self, block: FencedBlock) -> None:
         path = self.directory / block.title
-        path.write_text(self._here(block.text), encoding="utf-8")
+        path.write_text(self._substitute_addresses(block.text), encoding="utf-8")
         self.shown = self._open.enter_context(headless_chromium()).new_page()
         self.shown.on("pageerror", lambda error: self.problems.append(str(error)))
         self.shown.goto(path.as_uri())
 
-    def _text(self, block: Block) -> None:
+    def _text(self, block: FencedBlock) -> None:
         if "output" not in block.classes:
             return
-        for line in filter(str.strip, self._here(block.text).splitlines()):
+        for line in filter(str.strip, self._substitute_addresses(block.text).splitlines()):
             pattern = re.compile(".*".join(map(re.escape, line.strip().split("…"))))
             deadline = time.monotonic() + _WAIT_S
             while not pattern.search(said := self._said()):
@@ -173,7 +177,7 @@ class PageRun:
             if argument in _PORTS:
                 declared[argument] = int(next(rest))
             else:
-                given.append(self._here(argument))
+                given.append(self._substitute_addresses(argument))
         self._end(declared["--http-port"])
         memory = not {"--data", "--follow"} & set(given)
         broker = RunningBroker.start("--https-port", "0", "--wss-port", "0", *given, memory=memory)
@@ -191,7 +195,7 @@ class PageRun:
             if argument in declared:
                 declared[argument] = int(next(rest))
             else:
-                given.append(self._here(argument))
+                given.append(self._substitute_addresses(argument))
         free = dict.fromkeys(declared, "0")
         words = [*command[:2], *given, *(word for pair in free.items() for word in pair)]
         output = self.directory / f"output-{len(self._outputs)}.txt"
@@ -214,7 +218,7 @@ class PageRun:
         assert 8000 in self.brokers, "no step has started a broker"
         return self.brokers[8000]
 
-    def _here(self, text: str) -> str:
+    def _substitute_addresses(self, text: str) -> str:
         """Replace the documented addresses in a text with those of the running brokers."""
 
         def free(found: re.Match[str]) -> str:
@@ -222,11 +226,11 @@ class PageRun:
 
         return re.sub(r'(localhost:|127\.0\.0\.1:|"port": |"localhost", )(\d+)\b', free, text)
 
-    def _with_exports(self, block: Block) -> str:
+    def _with_exports(self, block: FencedBlock) -> str:
         exports = self.directory / "exports.sh"
         before = f". {exports}\n" if exports.exists() else ""
         after = "" if "follows" in block.classes else f"\nexport -p | grep -v {_OUR_URL} > {exports}"
-        return f"set -e\n{before}{self._here(block.text)}{after}"
+        return f"set -e\n{before}{self._substitute_addresses(block.text)}{after}"
 
     def _start(self, command: list[str], *, follows: bool, ends: bool = True) -> None:
         output = self.directory / f"output-{len(self._outputs)}.txt"
@@ -288,7 +292,7 @@ class PageRun:
     def _received(self, expected: Any) -> None:
         came = json.loads(self._on_socket().recv(timeout=_WAIT_S))
         self.spuid = came.get("notification", {}).get("spuid", self.spuid)
-        assert_like(came, expected)
+        assert_json_matches(came, expected)
 
 
 @contextmanager

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 
-class Overlay:
+class InProcessOverlay:
     """Fake network that delivers each node's published items to the sinks of all other nodes, in order."""
 
     def __init__(self):
@@ -34,21 +34,21 @@ class FakeCarrier:
         self.fails = []
         self.hold = None  # optional event that `publish` waits for
 
-    def carry(self, stream, sink, places=None):
+    def add_stream(self, stream, sink, places=None):
         self.sinks[stream] = sink
         self.places[stream] = places
 
-    async def drop(self, stream):
+    async def remove_stream(self, stream):
         self.dropped.append(stream)
 
-    def follow(self, stream, followers):
+    def set_consumer_count(self, stream, followers):
         self.told.append((stream, followers))
 
-    async def ready(self, _):
+    async def prepare_publishing(self, _):
         if self.refuses is not None:
             raise self.refuses
 
-    def is_there(self, _):
+    def is_available(self, _):
         return self.there
 
     async def publish(self, stream, items):
@@ -61,7 +61,7 @@ class FakeCarrier:
             raise failure
         for other in self.overlay.nodes if self.overlay else ():
             if other is not self and stream in other.sinks:
-                await other.sinks[stream].take(items, "p")
+                await other.sinks[stream].accept_events(items, "p")
 
     def health(self):
         return {}

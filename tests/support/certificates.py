@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 _DAY = dt.timedelta(days=1)
 
 
-def for_authority(builder: x509.CertificateBuilder) -> x509.CertificateBuilder:
+def add_ca_extensions(builder: x509.CertificateBuilder) -> x509.CertificateBuilder:
     """Add the extensions that Python 3.13 clients require in a CA certificate."""
     rights = ("key_cert_sign", "crl_sign", "digital_signature")
     others = (
@@ -44,7 +44,7 @@ class LocalAuthority:
         self.key = directory / "server.key"
         self._key = ec.generate_private_key(ec.SECP256R1())
         self._name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "Triplewire's tests")])
-        made = for_authority(self._builder(self._name, self._key.public_key()))
+        made = add_ca_extensions(self._builder(self._name, self._key.public_key()))
         self._made = made.sign(self._key, hashes.SHA256())
         self.ca.write_bytes(self._made.public_bytes(serialization.Encoding.PEM))
         self.certify()

@@ -11,7 +11,7 @@ from . import preloaded
 
 
 @contextmanager
-def running(*arguments):
+def run_cli_process(*arguments):
     """Run `triplewire` with the given arguments during the block, and stop it with SIGINT."""
     command = [sys.executable, "-P", "-m", "triplewire.clients", *arguments]
     with preloaded.Popen(

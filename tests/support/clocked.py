@@ -7,12 +7,12 @@ from functools import partial
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.engine.core import Core
-from triplewire.broker.engine.subscriptions import Subscriptions
+from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.engine.timetable import Timetable
-from triplewire.broker.model import Notification, Query, Subscribe, Tick, Update
-from triplewire.broker.sparql.now import written
-from triplewire.spu.analysis.analysis import analyse
-from triplewire.spu.units.construct import StableConstruct
+from triplewire.broker.model import ClockTick, Notification, Query, SubscribeRequest, Update
+from triplewire.broker.sparql.now import format_now_literal
+from triplewire.spu.analysis.analysis import analyze_query
+from triplewire.spu.units.construct_template import StableConstruct
 
 from .stores import embedded
 
@@ -20,7 +20,7 @@ SECOND = 10**9
 START = 1_800_000_000 * SECOND  # 2027-01-15T08:00:00Z
 PROLOGUE = "PREFIX : <http://example.org/> PREFIX xsd: <http://www.w3.org/2001/XMLSchema#> "
 SPARQL = SparqlConfig()
-ANALYSE = partial(analyse, base_iri=SPARQL.base_iri, prefixes=SPARQL.prefixes)
+ANALYSE = partial(analyze_query, base_iri=SPARQL.base_iri, prefixes=SPARQL.prefixes)
 
 
 class AccumulatedSubscription:
@@ -42,21 +42,21 @@ class AccumulatedSubscription:
         self.told.append(told)
 
 
-class Clocked:
+class ManualClockCore:
     """Broker core whose current time, `now`, is set by the test."""
 
     def __init__(self, every_s: float = 10.0) -> None:
         self.now = START
         self.store = embedded()
-        self.subscriptions = Subscriptions(
-            LimitsConfig(), analyse=ANALYSE, timetable=Timetable(lambda: self.now, every_s)
+        self.subscriptions = SubscriptionRegistry(
+            LimitsConfig(), analyze=ANALYSE, timetable=Timetable(lambda: self.now, every_s)
         )
         self.core = Core(self.store, self.subscriptions)
         self.held: dict[str, AccumulatedSubscription] = {}
 
     def subscribe(self, text: str) -> AccumulatedSubscription:
         query = Query(PROLOGUE + text)
-        ((_, first),) = self.core.handle(Subscribe(query, 1)).messages
+        ((_, first),) = self.core.handle(SubscribeRequest(query, 1)).messages
         found = self.held[first.spuid] = AccumulatedSubscription(query, first)
         return found
 
@@ -66,8 +66,8 @@ class Clocked:
     def pass_to(self, now: int, *, set_back: bool = False) -> int:
         """Advance the clock to `now`, waking the core whenever it asks, and return the number of wakeups."""
         self.now, ticks = now, 0
-        while set_back or (self.core.next_tick is not None and self.core.next_tick <= now):
-            self._hear(self.core.handle(Tick(set_back)))
+        while set_back or (self.core.next_tick_ns is not None and self.core.next_tick_ns <= now):
+            self._hear(self.core.handle(ClockTick(set_back)))
             set_back, ticks = False, ticks + 1
             assert ticks < 1000, "it is never done"
         return ticks
@@ -78,11 +78,11 @@ class Clocked:
 
     def fresh(self, query: Query) -> Counter:
         """Evaluate a query at the current time."""
-        self.store.now = self.now
-        construct = StableConstruct.of(query)
+        self.store.now_ns = self.now
+        construct = StableConstruct.from_query(query)
         return (self.store.evaluate(query) if construct is None else construct.evaluate(self.store)).bag()
 
 
-def at(seconds: float) -> str:
+def time_literal(seconds: float) -> str:
     """Return the SPARQL literal for the time `seconds` after the start."""
-    return written(START + round(seconds * SECOND))
+    return format_now_literal(START + round(seconds * SECOND))

@@ -18,7 +18,7 @@ from .quiet_server import QuietServer
 PROTOBUF = "application/x-protobuf"
 
 
-class Collector:
+class SpanCollector:
     """OTLP collector on a free local port that responds with `status`."""
 
     def __init__(self, status: int = 200) -> None:

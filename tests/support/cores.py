@@ -6,7 +6,7 @@ from collections import Counter
 
 from pyoxigraph import Literal
 
-from triplewire.broker.model import Bindings, BindingsDelta, Query, Subscribe, Update
+from triplewire.broker.model import Bindings, BindingsDelta, Query, SubscribeRequest, Update
 
 from .stores import PROLOGUE
 
@@ -14,7 +14,7 @@ ALL = Query(f"{PROLOGUE}SELECT ?o {{ ?s :p ?o }}")
 NEVER = Query(f"{PROLOGUE}SELECT ?o {{ ?s :never ?o }}")
 
 
-class Double:
+class ScriptedUnit:
     """Fake processing unit that fails on demand and records its calls."""
 
     def __init__(self, query):
@@ -46,7 +46,7 @@ def insert(*values):
 
 def subscribe(core, query=ALL, subscriber=1, alias=None):
     """Subscribe to a query on a core, and return the first notification."""
-    outcome = core.handle(Subscribe(query, subscriber, alias))
+    outcome = core.handle(SubscribeRequest(query, subscriber, alias))
     assert outcome.reply is None
     ((told, message),) = outcome.messages
     assert told == subscriber

@@ -10,7 +10,7 @@ if TYPE_CHECKING:
 
 
 @contextmanager
-def counting(**meters: Any) -> Iterator[dict[str, float]]:
+def measure_metric_increases(**meters: Any) -> Iterator[dict[str, float]]:
     """Yield a dict that, after the block, maps each metric name to its increase during the block."""
 
     def now() -> dict[str, float]:

@@ -62,7 +62,7 @@ def examples(count=100):
 
 
 @dataclass
-class World:
+class ModelDataset:
     """Pure Python model of the dataset that Oxigraph must contain after the same changes."""
 
     quads: frozenset[Quad] = frozenset()
@@ -81,16 +81,16 @@ class World:
             frozenset(dropped),
         )
 
-    def after(self, delta: QuadDelta) -> World:
+    def after(self, delta: QuadDelta) -> ModelDataset:
         """Return the dataset that results from applying a delta."""
         implied = {quad.graph_name for quad in delta.inserted if quad.graph_name != DefaultGraph()}
-        return World(
+        return ModelDataset(
             (self.quads - delta.deleted) | delta.inserted,
-            (self.graphs - delta.dropped) | delta.created | implied,
+            (self.graphs - delta.dropped_graphs) | delta.created_graphs | implied,
         )
 
     @classmethod
-    def of(cls, store: pyoxigraph.Store) -> World:
+    def of(cls, store: pyoxigraph.Store) -> ModelDataset:
         """Copy the contents of a store into a model dataset."""
         return cls(frozenset(store), frozenset(store.named_graphs()))
 
@@ -100,7 +100,7 @@ class ChangeHistory:
     """Sequence of deltas with the dataset after each; `worlds[0]` is empty."""
 
     deltas: list[QuadDelta] = field(default_factory=list)
-    worlds: list[World] = field(default_factory=lambda: [World()])
+    worlds: list[ModelDataset] = field(default_factory=lambda: [ModelDataset()])
 
     def add(self, delta: QuadDelta) -> None:
         """Append a delta and the resulting dataset."""
@@ -154,7 +154,7 @@ def record(journal, deltas, store=None, *, client="tester", now=1000.0):
         journal.append(delta, client, now + number)
         if store is not None:
             write_delta(store, delta)
-        journal.settle()
+        journal.commit_last()
 
 
 @contextlib.contextmanager

@@ -17,19 +17,19 @@ from typing import NamedTuple
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.engine.core import Core
-from triplewire.broker.engine.subscriptions import Subscriptions
+from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import (
     BindingsDelta,
     GraphWrite,
     Notification,
     Query,
-    Subscribe,
-    Unsubscribe,
+    SubscribeRequest,
+    UnsubscribeRequest,
     Update,
 )
-from triplewire.spu.analysis.analysis import analyse
-from triplewire.spu.explanation import explained
+from triplewire.spu.analysis.analysis import analyze_query
+from triplewire.spu.explanation import describe_spu
 from triplewire.spu.units.naive import NaiveSpu
 
 from .stores import embedded
@@ -38,17 +38,17 @@ LIMITS, SPARQL = LimitsConfig(), SparqlConfig()
 _ORDERED = re.compile(r"ORDER\s+BY", re.IGNORECASE)
 
 
-class Disagreement(AssertionError):
+class NotificationMismatch(AssertionError):
     """Failure raised when a notification differs from the reference evaluator's result."""
 
 
-class Gone(NamedTuple):
+class UnsubscribeStep(NamedTuple):
     """Test step in which one subscriber of a query unsubscribes."""
 
     query: Query
 
 
-Step = Query | Update | GraphWrite | Gone
+Step = Query | Update | GraphWrite | UnsubscribeStep
 
 
 class UnitKind(NamedTuple):
@@ -60,7 +60,7 @@ class UnitKind(NamedTuple):
 
 
 @dataclass
-class Tally:
+class CoverageCounts:
     """Counts of the checked pairs of a query and an update. Rejected updates are not counted."""
 
     pairs: Counter[UnitKind] = field(default_factory=Counter)
@@ -81,13 +81,13 @@ class Tally:
         return "\n".join(lines)
 
 
-class _AffectedUnitRecorder(Subscriptions):
+class _AffectedUnitRecorder(SubscriptionRegistry):
     """Recorder of the processing units that the core considered affected."""
 
     met: frozenset[int] = frozenset()
 
-    def touched(self, delta):
-        found = super().touched(delta)
+    def find_affected_groups(self, delta):
+        found = super().find_affected_groups(delta)
         self.met = frozenset(map(id, found))
         return found
 
@@ -102,19 +102,19 @@ class _CheckedQuery:
     sequences: dict[str, int]
 
 
-class Judged:
+class CheckedCore:
     """Broker core whose notifications are checked against reference evaluators."""
 
-    def __init__(self, tally: Tally | None = None, *, union: bool = False) -> None:
+    def __init__(self, tally: CoverageCounts | None = None, *, union: bool = False) -> None:
         """Create the core. With `union`, the default graph is the union of all graphs."""
-        self.tally = Tally() if tally is None else tally
+        self.tally = CoverageCounts() if tally is None else tally
         self.union = union
         self.steps: list[Step] = []
         self.store = embedded(union_default_graph=union)
         self.analyse = partial(
-            analyse, base_iri=SPARQL.base_iri, prefixes=SPARQL.prefixes, union_default_graph=union
+            analyze_query, base_iri=SPARQL.base_iri, prefixes=SPARQL.prefixes, union_default_graph=union
         )
-        self._subscriptions = _AffectedUnitRecorder(LIMITS, analyse=self.analyse)
+        self._subscriptions = _AffectedUnitRecorder(LIMITS, analyze=self.analyse)
         self._core = Core(self.store, self._subscriptions)
         self._held: dict[Query, _CheckedQuery] = {}
 
@@ -133,7 +133,7 @@ class Judged:
         match step:
             case Query():
                 return self._subscribe(step)
-            case Gone(query):
+            case UnsubscribeStep(query):
                 return self._leave(query)
         return self._write(step)
 
@@ -141,36 +141,36 @@ class Judged:
         held = self._held.get(query)
         judge = NaiveSpu(query) if held is None else held.judge
         try:
-            ((_, told),) = self._core.handle(Subscribe(query, 1)).messages
+            ((_, told),) = self._core.handle(SubscribeRequest(query, 1)).messages
         except BrokerError as error:
             with suppress(BrokerError):
-                NaiveSpu(query).first(self.store)
-                raise Disagreement(f"{query} was refused: {error}") from error
+                NaiveSpu(query).current_results(self.store)
+                raise NotificationMismatch(f"{query} was refused: {error}") from error
             return False
         assert isinstance(told, Notification)
         self._check_first(query, told.delta)
         if held is None:
-            unit, _ = self._subscriptions.unit_of(query)
+            unit, _ = self._subscriptions.find_or_create_group(query)
             kind = _classify_unit(self.analyse(query), unit)
             held = self._held[query] = _CheckedQuery(judge, id(unit), kind, {})
-            judge.first(self.store)
+            judge.current_results(self.store)
         held.sequences[told.spuid] = told.sequence
         return True
 
     def _check_first(self, query: Query, told: BindingsDelta) -> None:
-        fresh = NaiveSpu(query).first(self.store)
+        fresh = NaiveSpu(query).current_results(self.store)
         self.tally.firsts += 1
         if told.vars != fresh.vars or told.added != fresh.bag() or told.removed:
-            raise Disagreement(f"first results of {query}\ntold {told}\nmust be {fresh}")
+            raise NotificationMismatch(f"first results of {query}\ntold {told}\nmust be {fresh}")
         if _ORDERED.search(query.sparql) and list(told.added) != list(dict.fromkeys(fresh.rows)):
-            raise Disagreement(f"the order of {query}\ntold {told}\nmust be {fresh}")
+            raise NotificationMismatch(f"the order of {query}\ntold {told}\nmust be {fresh}")
 
     def _leave(self, query: Query) -> bool:
         held = self._held.get(query)
         if held is None:
             return False
         spuid, _ = held.sequences.popitem()
-        self._core.handle(Unsubscribe(spuid, 1))
+        self._core.handle(UnsubscribeRequest(spuid, 1))
         if not held.sequences:
             del self._held[query]
         return True
@@ -184,19 +184,19 @@ class Judged:
             accepted, messages = False, ()
         told = {message.spuid: message for _, message in messages}
         if len(told) != len(messages):
-            raise Disagreement("somebody was told twice")
+            raise NotificationMismatch("somebody was told twice")
         for query, held in list(self._held.items()):
             self._judge(query, held, told, counts=accepted)
         if told:
-            raise Disagreement(f"told to nobody: {told}")
+            raise NotificationMismatch(f"told to nobody: {told}")
         return accepted
 
     def _judge(self, query: Query, held: _CheckedQuery, told: dict, *, counts: bool) -> None:
         messages = {spuid: told.pop(spuid, None) for spuid in held.sequences}
         try:
-            expected = held.judge.after(None, self.store)
+            expected = held.judge.reevaluate(None, self.store)
         except BrokerError:
-            self._give_up(query, messages)
+            self._drop_failed_query(query, messages)
             return
         for spuid, message in messages.items():
             held.sequences[spuid] = _check_message(message, expected, held.sequences[spuid], query, held.kind)
@@ -205,13 +205,13 @@ class Judged:
             self.tally.touched[held.kind] += held.unit in self._subscriptions.met
             self.tally.changed[held.kind] += bool(expected)
 
-    def _give_up(self, query: Query, messages: dict) -> None:
+    def _drop_failed_query(self, query: Query, messages: dict) -> None:
         """Stop checking a query that the reference evaluator can no longer evaluate."""
         self.tally.beyond += 1
         del self._held[query]
         for spuid, message in messages.items():
             if message is None or isinstance(message, Notification):
-                self._core.handle(Unsubscribe(spuid, 1))
+                self._core.handle(UnsubscribeRequest(spuid, 1))
 
 
 def _check_message(message, expected: BindingsDelta, sequence: int, query: Query, kind: UnitKind) -> int:
@@ -219,29 +219,29 @@ def _check_message(message, expected: BindingsDelta, sequence: int, query: Query
     about = f"{query}\nserved by {kind}"
     if message is None:
         if expected:
-            raise Disagreement(f"{about}\ntold nothing\nmust be {expected}")
+            raise NotificationMismatch(f"{about}\ntold nothing\nmust be {expected}")
         return sequence
     if not isinstance(message, Notification):
-        raise Disagreement(f"{about}\nended: {message}\nmust be {expected}")
+        raise NotificationMismatch(f"{about}\nended: {message}\nmust be {expected}")
     told = message.delta
     same = (told.vars, told.added, told.removed) == (expected.vars, expected.added, expected.removed)
     if not expected or not same:
-        raise Disagreement(f"{about}\ntold {told}\nmust be {expected}")
+        raise NotificationMismatch(f"{about}\ntold {told}\nmust be {expected}")
     if message.sequence != sequence + 1:
-        raise Disagreement(f"{about}\nsequence {message.sequence} after {sequence}")
+        raise NotificationMismatch(f"{about}\nsequence {message.sequence} after {sequence}")
     return message.sequence
 
 
 def _classify_unit(analysis, held) -> UnitKind:
     unit = held.unit
-    way = getattr(unit, "way", None)
+    way = getattr(unit, "row_finder", None)
     name = type(unit).__name__.removesuffix("Spu")
     if way is not None:
         name += f" of {type(way).__name__}"
     if held.key != analysis.query:
         name += ", shared"
     form = "-" if analysis.form is None else analysis.form.value
-    return UnitKind(form, name, _generalize_explanation(explained(held.analysis, unit)))
+    return UnitKind(form, name, _generalize_explanation(describe_spu(held.analysis, unit)))
 
 
 def _generalize_explanation(words: str) -> str:
@@ -256,18 +256,18 @@ def _generalize_explanation(words: str) -> str:
 
 def replay_steps(steps: list[Step], *, union: bool = False) -> str | None:
     """Replay steps on a new core, and return the description of the mismatch, if any."""
-    judged = Judged(union=union)
+    judged = CheckedCore(union=union)
     try:
         for step in steps:
             judged.take(step)
-    except Disagreement as error:
+    except NotificationMismatch as error:
         return str(error)
     finally:
         judged.store.close()
     return None
 
 
-def shrunk(steps: list[Step], *, union: bool = False, within_s: float = 20) -> list[Step]:
+def shrink_steps(steps: list[Step], *, union: bool = False, within_s: float = 20) -> list[Step]:
     """Remove steps and inserted triples for as long as the mismatch still occurs."""
     deadline = time.monotonic() + within_s
     found = [part for step in steps for part in _split_update(step)]
@@ -295,7 +295,7 @@ def _split_update(step: Step) -> list[Step]:
     return [Update(line) for line in step.sparql.splitlines()[1:]]
 
 
-def reproduction(steps: list[Step], *, union: bool = False) -> str:
+def format_reproduction(steps: list[Step], *, union: bool = False) -> str:
     """Format the steps and their outcome as a failure report."""
     lines = [f"union_default_graph = {union}"] if union else []
     for step in steps:

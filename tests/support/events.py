@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True)
-class Event:
+class ReceivedEvent:
     """One server-sent event or comment."""
 
     name: str = "message"
@@ -49,26 +49,26 @@ class EventStream:
         """Close the connection."""
         self._context.__exit__(None, None, None)
 
-    def __iter__(self) -> Iterator[Event]:
+    def __iter__(self) -> Iterator[ReceivedEvent]:
         return self._events
 
-    def next(self) -> Event:
+    def next(self) -> ReceivedEvent:
         """Read the next event or comment."""
         return next(self._events)
 
-    def next_event(self) -> Event:
+    def next_event(self) -> ReceivedEvent:
         """Read the next event, skipping comments."""
         return next(event for event in self._events if event.comment is None)
 
     @staticmethod
-    def _read(lines: Iterator[str]) -> Iterator[Event]:
+    def _read(lines: Iterator[str]) -> Iterator[ReceivedEvent]:
         fields: dict[str, str] = {}
         for line in lines:
             if line:
                 name, _, value = line.partition(":")
                 fields[{"": "comment", "event": "name"}.get(name, name)] = value.removeprefix(" ")
             elif fields:
-                yield Event(**fields)
+                yield ReceivedEvent(**fields)
                 fields = {}
 
 

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from triplewire.gates.relay.protocol.messages import decode
+from triplewire.gates.relay.protocol.messages import decode_frame
 
 
 class FakeLink:
     """A link that records all messages sent over it in `said`."""
 
-    waiting_bytes = 0
+    queued_bytes = 0
     rtt_ms = 7.0
 
     def __init__(self, peer):
@@ -18,10 +18,10 @@ class FakeLink:
 
     def send(self, message):
         """Decode and record a message."""
-        self.said += decode(message)
+        self.said += decode_frame(message)
         self.bytes += len(message)
 
-    send_parcel = send
+    send_batch = send
 
     def of(self, kind):
         """Return the recorded messages of one class."""

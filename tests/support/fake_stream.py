@@ -13,9 +13,9 @@ from http.server import BaseHTTPRequestHandler
 from typing import Self
 from urllib.parse import parse_qs, urlsplit
 
-from triplewire.broker.wire.item_json import decode_json
-from triplewire.broker.wire.item_reader import ItemReader
-from triplewire.broker.wire.items import Item, ItemError, encode_item
+from triplewire.broker.wire.event_json import decode_json
+from triplewire.broker.wire.event_reader import EventReader
+from triplewire.broker.wire.items import Item, ItemError, encode_event
 
 from .quiet_server import QuietServer
 
@@ -71,7 +71,7 @@ class FakeStream:
             new = [item for item in items if item.event_id not in known]
             self.items.extend(new)
             if live and new:
-                self.send(b"".join(map(encode_item, new)))
+                self.send(b"".join(map(encode_event, new)))
 
     def send(self, data: bytes) -> None:
         """Send raw bytes to all consumers."""
@@ -168,7 +168,7 @@ class FakeStream:
                 handler.send_header("Content-Encoding", "deflate")
             handler.end_headers()
             if last_seen is not None:
-                follower.send(b"".join(map(encode_item, self._after(last_seen))))
+                follower.send(b"".join(map(encode_event, self._after(last_seen))))
             self._followers.append(follower)
         follower.over.wait(60)
         handler.close_connection = True
@@ -185,7 +185,7 @@ class FakeStream:
             if handler.headers["Content-Type"] == "application/json":
                 items = decode_json(body)
             else:
-                reader = ItemReader()
+                reader = EventReader()
                 items = reader.feed(body) if body else []
                 reader.finish()
         except ItemError as error:

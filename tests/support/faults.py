@@ -30,7 +30,7 @@ def small_disk(folder, megabytes):
         subprocess.run(["umount", "--lazy", folder], check=True)
 
 
-def fill(disk, left=0):
+def fill_disk(disk, left=0):
     """Create a file that leaves only `left` bytes free. Delete the file to free the space."""
     filler = disk / "filler"
     free = os.statvfs(disk)
@@ -40,7 +40,7 @@ def fill(disk, left=0):
 
 
 @contextlib.contextmanager
-def no_descriptors(pid, spare=0):
+def limit_file_descriptors(pid, spare=0):
     """Allow a process to open only `spare` more files for the duration of the block."""
     soft, hard = resource.prlimit(pid, resource.RLIMIT_NOFILE)
     most = max(int(each.name) for each in Path(f"/proc/{pid}/fd").iterdir()) + 1
@@ -51,7 +51,7 @@ def no_descriptors(pid, spare=0):
         resource.prlimit(pid, resource.RLIMIT_NOFILE, (soft, hard))
 
 
-class Asking:
+class SingleConnectionClient:
     """Client that reuses one connection, which a broker without free file descriptors can still serve."""
 
     def __init__(self, broker, timeout=30):
@@ -95,7 +95,7 @@ def until(condition, within_s=SOON_S, what=lambda: "it does not hold"):
     return time.monotonic() - began
 
 
-def tracebacks(broker):
+def logged_tracebacks(broker):
     """Return the broker's log messages that contain a traceback."""
     return [
         message
@@ -104,7 +104,7 @@ def tracebacks(broker):
     ]
 
 
-def leftovers(folder):
+def find_leftover_files(folder):
     """List the files in `folder` that should have been deleted."""
     return [
         path for path in Path(folder).rglob("*") if path.suffix in {".draft", ".kept"} or "tmp" in path.name

@@ -49,7 +49,7 @@ def journal(broker):
     return httpx.get(f"{broker.http}/health", timeout=30).json()["journal"]
 
 
-def caught_up(leader, follower, within_s=30.0):
+def wait_until_caught_up(leader, follower, within_s=30.0):
     """Wait until the follower has reached the leader's latest journal record."""
     deadline = time.monotonic() + within_s
     while following(follower)["sequence"] < journal(leader)["last_sequence"]:

@@ -24,14 +24,19 @@ from triplewire.broker.model import Query
 from triplewire.broker.sparql.guard import check_query, check_update
 from triplewire.broker.sparql.lexer import tokens
 from triplewire.broker.sparql.prologue import Prologue
-from triplewire.broker.sparql.shapes import shape
-from triplewire.broker.sparql.texts import own_dataset, query_form
-from triplewire.broker.update.operations import OperationReader
-from triplewire.broker.update.possible_changes import CandidateReader
-from triplewire.broker.wire.depth import json_of
-from triplewire.broker.wire.subscribe import MessageError, decode_broker, decode_client, encode_client
-from triplewire.spu.analysis.analysis import analyse
-from triplewire.spu.analysis.foreign import analyse_foreign
+from triplewire.broker.sparql.shapes import split_shape
+from triplewire.broker.sparql.texts import query_form, read_dataset_clauses
+from triplewire.broker.update.operations import OperationParser
+from triplewire.broker.update.possible_changes import ChangePredictor
+from triplewire.broker.wire.depth import parse_untrusted_json
+from triplewire.broker.wire.subscribe import (
+    MessageError,
+    decode_broker_message,
+    decode_client_message,
+    encode_client_message,
+)
+from triplewire.spu.analysis.analysis import analyze_query
+from triplewire.spu.analysis.remote import analyze_remote
 
 from .examples import examples
 
@@ -200,7 +205,7 @@ real = st.one_of(
 
 
 @st.composite
-def spoilt(draw):
+def mutated_texts(draw):
     """Generate a valid text with several mutations: deleted parts, duplicated parts and inserted words."""
     text = draw(real)
     for _ in range(draw(st.integers(1, 4))):
@@ -211,7 +216,7 @@ def spoilt(draw):
     return text
 
 
-texts = st.one_of(st.text(), words, repeated, spoilt())
+texts = st.one_of(st.text(), words, repeated, mutated_texts())
 
 
 def fuzz(strategy, check, seconds: float) -> int:
@@ -257,9 +262,9 @@ def check_tokens(text: str) -> None:
 
 def check_shape(text: str) -> None:
     """Check that filling a text's shape with its constants reproduces the text."""
-    found = shape(text)
+    found = split_shape(text)
     if found is not None:
-        assert found[0].filled(found[1]) == text
+        assert found[0].fill(found[1]) == text
 
 
 def check_guard(text: str) -> None:
@@ -286,16 +291,19 @@ def check_analysis(text: str) -> None:
     query = Query(text)
     query_form(text)
     with suppress(RequestError):
-        own_dataset(text, Prologue.shared(BASE, PREFIXES))
-    for analysis in (analyse(query, BASE, PREFIXES), analyse_foreign(query, BASE, PREFIXES)):
-        assert analysis.explain_rows()
+        read_dataset_clauses(text, Prologue.shared(BASE, PREFIXES))
+    for analysis in (analyze_query(query, BASE, PREFIXES), analyze_remote(query, BASE, PREFIXES)):
+        assert analysis.describe_keys()
 
 
 def check_operations(text: str) -> None:
     """Check that parsing an update and estimating its changes never fail unexpectedly."""
-    for reader in (OperationReader(PREFIXES, BASE), CandidateReader(PREFIXES, BASE, graphs_apart=True)):
+    for reader in (
+        OperationParser(PREFIXES, BASE),
+        ChangePredictor(PREFIXES, BASE, is_default_graph_separate=True),
+    ):
         try:
-            _ = reader.read(text) if isinstance(reader, OperationReader) else reader.update(text)
+            _ = reader.parse(text) if isinstance(reader, OperationParser) else reader.predict_update(text)
         except (RequestError, SyntaxError):  # the store translates Oxigraph's refusal of a term
             continue
 
@@ -303,10 +311,10 @@ def check_operations(text: str) -> None:
 def check_message(text: str) -> None:
     """Check that a client message either survives a round trip or raises an error with a code."""
     try:
-        said = decode_client(text)
+        said = decode_client_message(text)
     except MessageError:
         return
-    again = decode_client(encode_client(said))
+    again = decode_client_message(encode_client_message(said))
     # Serializing adds the scheme to a token, so an invalid token may not survive the round trip.
     assert replace(again, authorization="") == replace(said, authorization="")
 
@@ -314,7 +322,7 @@ def check_message(text: str) -> None:
 def check_json(text: str) -> None:
     """Check that the JSON front end rejects what the JSON parser rejects, and input that exceeds the limits."""
     try:
-        found = json_of(text)
+        found = parse_untrusted_json(text)
     except QueryTooComplex:
         return
     except ValueError:
@@ -329,7 +337,7 @@ def check_json(text: str) -> None:
 def check_broker_message(text: str) -> None:
     """Check that a broker message either parses or raises a protocol error."""
     with suppress(ProtocolError):
-        decode_broker(text)
+        decode_broker_message(text)
 
 
 TEXT_CHECKS = (check_tokens, check_shape, check_guard, check_analysis, check_operations)

@@ -11,7 +11,7 @@ from pathlib import Path
 import httpx
 
 from . import preloaded
-from .book_blocks import blocks_of
+from .book_blocks import parse_fenced_blocks
 from .spark import SMALL_JOBS
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -30,10 +30,10 @@ MAPPING = """
 """
 
 
-def documented(beginning):
+def find_documented_block(beginning):
     """Return the code block in the documentation that starts with `beginning`."""
     pages = (ROOT / "docs" / "use" / "import.md", ROOT / "conf" / "historic" / "README.md")
-    blocks = [block for page in pages for block in blocks_of(page.read_text(encoding="utf-8"))]
+    blocks = [block for page in pages for block in parse_fenced_blocks(page.read_text(encoding="utf-8"))]
     (found,) = (block.text for block in blocks if block.text.startswith(beginning))
     return found
 
@@ -57,7 +57,7 @@ def run(folder, *arguments, **more):
 
 
 @contextmanager
-def started(folder, *arguments):
+def run_history_in_background(folder, *arguments):
     """Run `triplewire history` during the block, and kill it afterwards if it is still running."""
     with preloaded.Popen(
         [*COMMAND, *map(str, arguments)],
@@ -73,7 +73,7 @@ def started(folder, *arguments):
             process.kill()
 
 
-def executors(pid):
+def find_spark_executors(pid):
     """Return the Spark executor processes that descend from a process."""
     return [
         child
@@ -104,7 +104,7 @@ def _read_command_line(pid):
         return ""
 
 
-def dump(url):
+def dump_default_graph(url):
     """Return the sorted contents of a broker's default graph."""
     response = httpx.get(
         f"{url}/rdf-graph-store?default", headers={"Accept": "application/n-triples"}, timeout=60

@@ -4,7 +4,14 @@ from __future__ import annotations
 
 from hypothesis import strategies as st
 
-from triplewire.broker.wire.items import COMMAND, COMMANDS, KNOWN, TEST, Item, encode_item
+from triplewire.broker.wire.items import (
+    COMMAND_SYNTAX,
+    COMMANDS,
+    STANDARD_HEADER_FIELDS,
+    TEST_SYNTAX,
+    Item,
+    encode_event,
+)
 
 _UNFIT = {chr(code) for code in (*range(9), *range(10, 32), *range(0x7F, 0xA0), 0x2028, 0x2029)}
 characters = st.characters(exclude_categories=["Cs"], exclude_characters=_UNFIT)
@@ -14,7 +21,7 @@ values = st.one_of(
 ).map(lambda value: value.strip(" \t"))
 ids = values.filter(bool)
 aggregator_ids = st.lists(ids.map(lambda value: value.replace(",", "")).filter(bool), max_size=3).map(tuple)
-_reserved = {name.lower() for name in (*KNOWN, "Body")}
+_reserved = {name.lower() for name in (*STANDARD_HEADER_FIELDS, "Body")}
 names = st.one_of(
     st.sampled_from(["X-Foo", "X-Float-Timestamp", "x", "@id", "Aggregator-Id", "é"]),
     st.from_regex(r"[A-Za-z][A-Za-z0-9-]{0,8}", fullmatch=True),
@@ -28,7 +35,7 @@ syntaxes = st.sampled_from(
         "text/plain; charset=utf-8",
         'a/b;x="y\\"; z" ; v=1',
         "application/vnd.x+json",
-        TEST,
+        TEST_SYNTAX,
     ]
 )
 bodies = st.one_of(
@@ -54,7 +61,7 @@ def items(draw, *, syntax=syntaxes, body=bodies) -> Item:
     }
     if draw(st.integers(0, 5)) == 0:
         name = draw(st.sampled_from(sorted(COMMANDS)))
-        return Item(draw(ids), draw(values), COMMAND, name.encode(), **common)
+        return Item(draw(ids), draw(values), COMMAND_SYNTAX, name.encode(), **common)
     return Item(draw(ids), draw(ids), draw(syntax), draw(body), **common)
 
 
@@ -62,14 +69,14 @@ streams = st.lists(items(), max_size=4)
 
 
 @st.composite
-def pieces(draw, data: bytes) -> list[bytes]:
+def random_chunks(draw, data: bytes) -> list[bytes]:
     """Split bytes into chunks at arbitrary positions."""
     cuts = sorted(draw(st.lists(st.integers(0, len(data)), max_size=8)))
     return [data[start:end] for start, end in zip([0, *cuts], [*cuts, len(data)], strict=True)]
 
 
 _parts = [
-    *[f"{name}:".encode() for name in (*KNOWN, "Body", "X-Foo")],
+    *[f"{name}:".encode() for name in (*STANDARD_HEADER_FIELDS, "Body", "X-Foo")],
     *(
         b"event-id: a",
         b" a",
@@ -93,7 +100,7 @@ _parts = [
 @st.composite
 def corrupted_streams(draw) -> bytes:
     """Generate serialized items with several mutations: deleted, duplicated and inserted bytes."""
-    data = b"".join(map(encode_item, draw(streams)))
+    data = b"".join(map(encode_event, draw(streams)))
     for _ in range(draw(st.integers(1, 3))):
         start = draw(st.integers(0, len(data)))
         end = draw(st.integers(start, min(start + 10, len(data))))

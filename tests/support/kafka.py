@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING
 from foreign.installs import environment, run
 
 from support.requirements import missing, program
-from triplewire.clients.historic.errors import NoJava
-from triplewire.clients.historic.spark.java import java_home
+from triplewire.clients.historic.errors import JavaNotFound
+from triplewire.clients.historic.spark.java import find_java_home
 
 from .running import free_port
 
@@ -68,7 +68,7 @@ ssl.truststore.location={ca}
 _API_VERSIONS = b"\0\0\0\x0a\0\x12\0\0\0\0\0\x01\xff\xff"
 
 
-def jars() -> Path:
+def require_kafka_jars() -> Path:
     """Return the folder with Kafka's jars, or skip the test if they are unavailable."""
     place = _CACHE / f"kafka-{VERSION}"
     _CACHE.mkdir(parents=True, exist_ok=True)
@@ -141,12 +141,12 @@ class RunningKafka:
 
 def _java_command() -> list[str]:
     try:
-        home = java_home()
-    except NoJava as error:
+        home = find_java_home()
+    except JavaNotFound as error:
         missing(str(error))
     java = "java" if home is None else str(Path(home, "bin", "java"))
     options = ["-Xmx400m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
-    return [java, *options, "-cp", f"{jars()}/*"]
+    return [java, *options, "-cp", f"{require_kafka_jars()}/*"]
 
 
 def _start_kafka(folder: Path, port: int) -> subprocess.Popen[bytes]:

@@ -91,7 +91,7 @@ def is_compatible(expression: str) -> bool:
     return any(all(part in COMPATIBLE for part in side.split(" AND ")) for side in expression.split(" OR "))
 
 
-def needed() -> dict[str, set[str]]:
+def runtime_dependencies() -> dict[str, set[str]]:
     """Map each package that users may install to the extras that require it; "" means no extra.
 
     Raises:
@@ -132,10 +132,10 @@ def _requirements_for_extra(package: Distribution, extra: str) -> list[Requireme
     return made
 
 
-def table() -> str:
+def render_third_party_page() -> str:
     """Return the expected content of THIRD_PARTY.md."""
     rows = ["| Package | Licence | Comes with |", "|---|---|---|"]
-    for name, extras in sorted(needed().items()):
+    for name, extras in sorted(runtime_dependencies().items()):
         place = "Triplewire" if "" in extras else ", ".join(f"`[{extra}]`" for extra in sorted(extras))
         rows.append(f"| {name} | {licence(distribution(name))} | {place} |")
     apart = [f"`{name}` has in it: {why}." for name, (_, why) in sorted(APART.items())]
@@ -158,4 +158,4 @@ def _list_vendored_code() -> list[str]:
 
 
 if __name__ == "__main__":
-    print(table(), end="")
+    print(render_third_party_page(), end="")

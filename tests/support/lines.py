@@ -15,5 +15,5 @@ def delta(added=(), removed=()):
     return BindingsDelta(VARS, Counter((Literal(n),) for n in added), Counter((Literal(n),) for n in removed))
 
 
-def told(sequence, change=None):
+def make_line_notification(sequence, change=None):
     return Notification("s", "a", sequence, change or delta([sequence]))

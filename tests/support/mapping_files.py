@@ -10,7 +10,7 @@ from triplewire.clients.historic.mappings import read_mapping
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from triplewire.clients.historic.plan import Mapping
+    from triplewire.clients.historic.plan import MappingPlan
 
 PREFIXES = """
 @prefix rml: <http://w3id.org/rml/> .
@@ -28,14 +28,14 @@ JSON = (
 )
 
 
-def rml(directory: Path, text: str) -> Mapping:
+def rml(directory: Path, text: str) -> MappingPlan:
     """Write an RML document with the usual prefixes added, and return its mapping plan."""
     path = directory / "mapping.ttl"
     path.write_text(PREFIXES + dedent(text), encoding="utf-8")
     return read_mapping(path)
 
 
-def form(directory: Path, text: str) -> Mapping:
+def form(directory: Path, text: str) -> MappingPlan:
     """Write an observation form, and return its mapping plan."""
     path = directory / "form.toml"
     path.write_text(dedent(text), encoding="utf-8")

@@ -38,7 +38,7 @@ WRITERS = {
 TOPICS = [f"{kind}/{number}" for kind in WRITERS for number in range(5)]
 
 
-def named(topic: str) -> str:
+def reading_name(topic: str) -> str:
     """Return the name that the formats give to a reading from `topic`."""
     return f"{topic}/sensor" if topic.startswith("shared") else topic
 
@@ -48,7 +48,7 @@ def observation(topic: str) -> str:
 
 
 MAPPINGS = {
-    named(topic): {
+    reading_name(topic): {
         "observation": observation(topic),
         "unit": "unit:DegreeCelsius",
         "location": "monitor:Hall",
@@ -64,7 +64,7 @@ def message(topic: str, number: int) -> tuple[str, str]:
     return topic, WRITERS[topic.partition("/")[0]](value)
 
 
-async def mapped(profile: Profile) -> None:
+async def add_profile_mappings(profile: Profile) -> None:
     """Add all topic mappings of a profile to the broker."""
     async with TopicsManager(profile) as manager:
         await manager.add_all()
@@ -76,7 +76,7 @@ async def rows(url: str, query: str) -> list:
         return await client.select(query)
 
 
-async def clean(*urls: str) -> None:
+async def clear_stores(*urls: str) -> None:
     """Empty the stores at the given base URLs."""
     for url in urls:
         async with AsyncSparqlClient(f"{url}/") as client:

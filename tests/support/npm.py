@@ -12,7 +12,7 @@ from .requirements import program
 BUILD = Path(__file__).parents[2] / "build" / "npm"
 
 
-def installed(name: str, source: Path, *files: str) -> Path:
+def install_npm_packages(name: str, source: Path, *files: str) -> Path:
     """Install the lock file of `source` into the folder `name`, copy `files` there, and return the folder."""
     npm = program("npm")
     folder = BUILD / name

@@ -13,7 +13,7 @@ from pyoxigraph import Literal
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.model import BindingsDelta, Notification, Unsubscribed
 from triplewire.broker.wire.results import decode_delta
-from triplewire.gates.subscribers.outbox import Outbox
+from triplewire.gates.subscribers.send_queue import BoundedSendQueue
 
 VARS = ("x", "y")
 terms = st.none() | st.integers(0, 2).map(Literal)
@@ -46,7 +46,7 @@ class SubscriptionModel:
 class OutboxMachine(RuleBasedStateMachine):
     """State machine with two resumable and two ordinary subscriptions over slow, unreliable connections."""
 
-    make = Outbox
+    make = BoundedSendQueue
 
     @initialize(
         messages=st.integers(1, 4),
@@ -106,7 +106,7 @@ class OutboxMachine(RuleBasedStateMachine):
         first = Notification(
             self.spuid(name), f"{name} {self.generation}", 0, BindingsDelta(VARS, rows.copy(), Counter())
         )
-        (self.outbox.begin if name in "ab" else self.outbox.put)(first)
+        (self.outbox.start_resumable if name in "ab" else self.outbox.put)(first)
 
     def put(self, name, delta):
         self.core_sequence[name] += 1
@@ -156,7 +156,7 @@ class OutboxMachine(RuleBasedStateMachine):
         """Break the connection, losing everything that the client has not read."""
         self.running.cancel()
         self.turn(2)
-        kept = self.outbox.lose()
+        kept = self.outbox.mark_lost()
         self.away = {spuid[0] for spuid in kept}
         assert not self.away & {"c", "d"}
 
@@ -169,8 +169,12 @@ class OutboxMachine(RuleBasedStateMachine):
         back = []
         for name in "ab":
             client, spuid = self.clients[name], f"{name}{was}"
-            if name in kept and client.sequence is not None and before.reaches(spuid, client.sequence):
-                back.append((name, before.hand_over(spuid, client.sequence)))
+            if (
+                name in kept
+                and client.sequence is not None
+                and before.can_replay_from(spuid, client.sequence)
+            ):
+                back.append((name, before.pop_missed_changes(spuid, client.sequence)))
         resumed = {name for name, _ in back}
         self.generation += 1
         for name in "abcd":
@@ -179,7 +183,9 @@ class OutboxMachine(RuleBasedStateMachine):
         for name, change in back:
             client = self.clients[name]
             client.alias = f"{name} {self.generation}"
-            self.outbox.begin(Notification(self.spuid(name), client.alias, client.sequence + 1, change))
+            self.outbox.start_resumable(
+                Notification(self.spuid(name), client.alias, client.sequence + 1, change)
+            )
 
     @precondition(lambda self: self.away is None)
     @rule(name=names | plain)
@@ -208,7 +214,7 @@ class OutboxMachine(RuleBasedStateMachine):
             if self.away is not None:
                 self.comes_back()
             self.read_all()
-            assert self.outbox._bytes == 0
+            assert self.outbox._queued_bytes == 0
             self.running.cancel()
             self.turn(2)
             self.loop.close()

@@ -11,7 +11,7 @@ from pyoxigraph import Literal
 from triplewire.broker.model import BindingsDelta, Notification
 
 if TYPE_CHECKING:
-    from triplewire.gates.subscribers.outbox import Outbox
+    from triplewire.gates.subscribers.send_queue import BoundedSendQueue
 
 SPUID = "sepa://subscription/1"
 
@@ -30,7 +30,9 @@ def step(sequence: int, spuid: str = SPUID) -> Notification:
     return Notification(spuid, None, sequence, BindingsDelta(("x",), came, went))
 
 
-async def sent_by(outbox: Outbox, together: list[int] | None = None) -> list[tuple[object, bytes]]:
+async def drain_outbox(
+    outbox: BoundedSendQueue, together: list[int] | None = None
+) -> list[tuple[object, bytes]]:
     """Collect an outbox's messages until it finishes, recording each batch size in `together`."""
     sent: list[tuple[object, bytes]] = []
 

@@ -14,10 +14,10 @@ from functools import partial
 from support.aws_delays import REGIONS, one_way_ms
 from triplewire.broker.config import Config
 from triplewire.broker.config.overlay import RelayConfig, TrackerConfig
-from triplewire.broker.server.tracker import running
+from triplewire.broker.server.tracker import serve_tracker
 from triplewire.broker.wire.items import Item
-from triplewire.gates.relay.node.link import Link
-from triplewire.gates.relay.node.node import Node
+from triplewire.gates.relay.node.link import RelayLink
+from triplewire.gates.relay.node.node import RelayNode
 
 STREAM = "news"
 _numbers = itertools.count(1)
@@ -38,7 +38,7 @@ async def until(condition, within_s: float = 60.0, what: str = "") -> None:
 
 
 @dataclass
-class Recorder:
+class RecordingSink:
     """A sink that records events and gaps. If `may_take` is set, the sink waits for it like a slow store."""
 
     ids: list[str] = field(default_factory=list)
@@ -47,7 +47,7 @@ class Recorder:
     times: dict[str, float] = field(default_factory=dict)
     may_take: asyncio.Event | None = None
 
-    async def take(self, events, publisher):
+    async def accept_events(self, events, publisher):
         if self.may_take is not None:
             await self.may_take.wait()
         now = time.perf_counter()
@@ -56,13 +56,13 @@ class Recorder:
             self.times[item.event_id] = now
         self.publishers.add(publisher)
 
-    async def missing(self, chain, publisher, first, last):
+    async def report_gap(self, chain, publisher, first, last):
         self.publishers.add(publisher)
         self.gaps.append((chain, first, last))
 
 
 @dataclass
-class Network:
+class NetworkImpairment:
     """The delays and losses of one node's links. The delays are those measured between AWS regions."""
 
     here: int
@@ -79,7 +79,7 @@ class Network:
         return peer in self.silent or (self.lost > 0 and self.rng.random() < self.lost)
 
 
-class ImpairedLink(Link):
+class ImpairedLink(RelayLink):
     """A link that delays its messages and loses batches as `network` decides. Messages stay in order."""
 
     def __init__(self, network, *arguments):
@@ -97,9 +97,9 @@ class ImpairedLink(Link):
     def _is_drained(self):
         return super()._is_drained and not self._delayed_messages
 
-    def send_parcel(self, message):
+    def send_batch(self, message):
         if not self._network.loses(self.peer):
-            super().send_parcel(message)
+            super().send_batch(message)
 
     def _enqueue(self, message, **options):
         enqueue = partial(super()._enqueue, message, **options)
@@ -121,18 +121,18 @@ async def tracker(**settings):
     """Run a tracker on this event loop, and provide its URL."""
     defaults = {"port": 0, "collect_s": 0.0}
     config = Config(tracker=TrackerConfig(**{**defaults, **settings}))
-    async with running(config, clock=asyncio.get_running_loop().time) as server:
+    async with serve_tracker(config, clock=asyncio.get_running_loop().time) as server:
         yield server.url
 
 
-class Overlay:
+class LocalOverlay:
     """Nodes of one stream, all in this process. `async with` closes the remaining nodes."""
 
     def __init__(self, *trackers: str, delayed: bool = False, lost: float = 0.0, **settings) -> None:
         self.trackers = trackers
-        self.nodes: dict[str, Node] = {}
-        self.sinks: dict[str, Recorder] = {}
-        self.networks: dict[str, Network] = {}
+        self.nodes: dict[str, RelayNode] = {}
+        self.sinks: dict[str, RecordingSink] = {}
+        self.networks: dict[str, NetworkImpairment] = {}
         self._regions: dict[str, int] = {}
         self._delayed = delayed
         self._lost = lost
@@ -144,11 +144,15 @@ class Overlay:
     async def __aexit__(self, *_):
         await asyncio.gather(*(node.close() for node in self.nodes.values()))
 
-    async def add(self, name: str, *, follows: bool = True, region: int | None = None, **settings) -> Node:
+    async def add(
+        self, name: str, *, follows: bool = True, region: int | None = None, **settings
+    ) -> RelayNode:
         """Start a node that has the stream, with one consumer if `follows` is true."""
         region_index = len(self._regions) % len(REGIONS) if region is None else region
         self._regions[name] = region_index
-        network = Network(region_index, self._regions, self._lost, self._delayed, rng=random.Random(name))
+        network = NetworkImpairment(
+            region_index, self._regions, self._lost, self._delayed, rng=random.Random(name)
+        )
         config = RelayConfig(
             **{
                 "trackers": self.trackers,
@@ -159,12 +163,12 @@ class Overlay:
                 **settings,
             }
         )
-        node = Node(config, create_link=partial(ImpairedLink, network))
-        sink = Recorder()
-        node.carry(STREAM, sink)
+        node = RelayNode(config, create_link=partial(ImpairedLink, network))
+        sink = RecordingSink()
+        node.add_stream(STREAM, sink)
         await node.start("http://127.0.0.1:1")
         if follows:
-            node.follow(STREAM, 1)
+            node.set_consumer_count(STREAM, 1)
         self.nodes[name], self.sinks[name], self.networks[name] = node, sink, network
         return node
 
@@ -176,13 +180,13 @@ class Overlay:
 
     def degrees(self) -> dict[str, int]:
         """Return each node's number of neighbors in the stream."""
-        return {name: len(neighbours_of(node)) for name, node in self.nodes.items()}
+        return {name: len(neighbors_of(node)) for name, node in self.nodes.items()}
 
     async def linked(self, degree: int = 4, within_s: float = 60.0) -> None:
         """Wait until all nodes have their full degree, with links that both ends agree on."""
 
         def settled():
-            neighbours = {name: set(neighbours_of(node)) for name, node in self.nodes.items()}
+            neighbours = {name: set(neighbors_of(node)) for name, node in self.nodes.items()}
             expected_degree = min(degree, len(neighbours) - 1)
             is_symmetric = all(
                 name in neighbours.get(peer, ()) for name, peers in neighbours.items() for peer in peers
@@ -196,39 +200,39 @@ class Overlay:
     async def lose(self, name: str) -> None:
         """Remove a node as if it had crashed: its sockets are aborted, and the tracker is not told."""
         node = self.nodes.pop(name)
-        await cut(node)
+        await crash_node(node)
 
     def received(self, among=None) -> dict[str, int]:
         """Return the number of events in each node's sink."""
         return {name: len(self.sinks[name].ids) for name in (among or self.nodes)}
 
 
-def neighbours_of(node: Node) -> dict:
+def neighbors_of(node: RelayNode) -> dict:
     """Return the links over which the node shares the stream, by peer."""
-    return node._members[STREAM].forwarding.neighbours
+    return node._memberships[STREAM].forwarder.neighbors
 
 
-async def cut(node: Node) -> None:
+async def crash_node(node: RelayNode) -> None:
     """Stop a node as if its process had been killed."""
-    node._closed = True
+    node._is_closed = True
     tasks = [
         *node._tasks,
-        *node._origins._asked.values(),
-        *node._links._dialling.values(),
-        *node._tracked._tasks,
+        *node._origin_requester._request_tasks.values(),
+        *node._links._dial_tasks.values(),
+        *node._trackers._tasks,
     ]
-    for client in node._tracked._talks.values():
+    for client in node._trackers._clients.values():
         tasks += client._tasks
         client._tasks = []
-    node._links._closed = True
+    node._links._is_closed = True
     for link in node._links:
-        link.cut()
+        link.abort()
     for task in tasks:
         task.cancel()
     await asyncio.gather(*tasks, return_exceptions=True)
     if node._links._server is not None:
         node._links._server.close()
         await node._links._server.wait_closed()
-    await node._tracked._http.aclose()
-    for member in node._members.values():
-        await member.forwarding.close()
+    await node._trackers._http.aclose()
+    for member in node._memberships.values():
+        await member.forwarder.close()

@@ -23,28 +23,28 @@ from urllib.parse import urlsplit
 import httpx
 
 from support.aws_delays import REGIONS
-from support.overlay import STREAM, ImpairedLink, Network, Recorder, neighbours_of, until
+from support.overlay import STREAM, ImpairedLink, NetworkImpairment, RecordingSink, neighbors_of, until
 from triplewire.broker.config import Config, StreamConfig, StreamGateConfig
 from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.server import relay as relaying
-from triplewire.broker.wire.item_reader import ItemReader
-from triplewire.broker.wire.items import FOLLOWED, Item, encode_item
-from triplewire.gates.relay.node.node import Node
+from triplewire.broker.wire.event_reader import EventReader
+from triplewire.broker.wire.items import CONSUMER_LIMITS, Item, encode_event
+from triplewire.gates.relay.node.node import RelayNode
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from multiprocessing.connection import Connection
 
 # The event size and rate of Helsinki's public transport feed.
-ITEM_BYTES = 308
-ITEMS_S = 653
+EVENT_BYTES = 308
+EVENTS_PER_S = 653
 _STEP_S = 0.002  # between the bursts of a steady flow
 _CONNECT_BATCH_SIZE = 100  # consumers that connect at the same time
 _BYTES_SENT_FORMAT = struct.Struct("@Q")
 _BYTES_SENT_OFFSET = 200  # tcpi_bytes_sent in Linux' struct tcp_info
 
 
-def item(source: str, number: int, size: int = ITEM_BYTES) -> Item:
+def make_event(source: str, number: int, size: int = EVENT_BYTES) -> Item:
     """Return an event with the given number that is `size` bytes long on the wire."""
     head = Item(f"{source}-{number:07d}", source, "text/turtle", b"", timestamp="2026-01-01T00:00:00.000Z")
     body = b"<a> <b> <c> .\n" * (size // 14)
@@ -52,10 +52,10 @@ def item(source: str, number: int, size: int = ITEM_BYTES) -> Item:
         head.event_id,
         source,
         head.syntax,
-        body[: size - len(encode_item(head)) - (2 if size < 1000 else 3)],
+        body[: size - len(encode_event(head)) - (2 if size < 1000 else 3)],
         timestamp=head.timestamp,
     )
-    assert len(encode_item(event)) == size
+    assert len(encode_event(event)) == size
     return event
 
 
@@ -69,7 +69,7 @@ class RawConsumer(asyncio.Protocol):
         self.transport: asyncio.Transport | None = None
         self._path = path
         self._head: bytes | None = b""
-        self._reader = ItemReader(FOLLOWED)
+        self._reader = EventReader(CONSUMER_LIMITS)
 
     @property
     def follows(self) -> bool:
@@ -99,9 +99,9 @@ class OverlayHost:
     """The bare nodes, complete relays and consumers of one process, each by name."""
 
     def __init__(self) -> None:
-        self.nodes: dict[str, Node] = {}
-        self.sinks: dict[str, Recorder] = {}
-        self.networks: dict[str, Network] = {}
+        self.nodes: dict[str, RelayNode] = {}
+        self.sinks: dict[str, RecordingSink] = {}
+        self.networks: dict[str, NetworkImpairment] = {}
         self.relays: dict[str, tuple[str, str]] = {}  # URLs of the stream and of the link port's pages
         self.consumers: dict[str, list[RawConsumer]] = {}
         self._numbers: dict[str, int] = {}
@@ -122,12 +122,15 @@ class OverlayHost:
     ) -> None:
         """Start a node with one consumer. `regions` must list all nodes that will ever join."""
         region_index = regions[name]
-        network = Network(region_index, dict(regions), delayed=delayed, rng=random.Random(name))
+        network = NetworkImpairment(region_index, dict(regions), delayed=delayed, rng=random.Random(name))
         relay = {"trackers": (tracker,), "node": name, "port": 0, "region": REGIONS[region_index], **settings}
-        node, sink = Node(RelayConfig(**relay), create_link=partial(ImpairedLink, network)), Recorder()
-        node.carry(STREAM, sink)
+        node, sink = (
+            RelayNode(RelayConfig(**relay), create_link=partial(ImpairedLink, network)),
+            RecordingSink(),
+        )
+        node.add_stream(STREAM, sink)
         await node.start("http://127.0.0.1:1")
-        node.follow(STREAM, 1)
+        node.set_consumer_count(STREAM, 1)
         self.nodes[name], self.sinks[name], self.networks[name] = node, sink, network
 
     async def add_relay(self, tracker: str, name: str, **settings: Any) -> None:
@@ -136,7 +139,7 @@ class OverlayHost:
         config = Config(
             relay=relay, streams={STREAM: StreamConfig(overlay=True)}, stream=StreamGateConfig(port=0)
         )
-        places = (await self._stack.enter_async_context(relaying.running(config))).places
+        places = (await self._stack.enter_async_context(relaying.serve_relay(config))).addresses
         pages = "http" + places.links.removeprefix("ws").removesuffix("/links")
         self.relays[name] = (f"http://{places.stream}/{STREAM}", pages)
 
@@ -146,20 +149,20 @@ class OverlayHost:
 
     async def neighbours(self) -> dict[str, list[str]]:
         """Return each node's neighbors in the stream."""
-        return {name: sorted(neighbours_of(node)) for name, node in self.nodes.items()}
+        return {name: sorted(neighbors_of(node)) for name, node in self.nodes.items()}
 
     async def ready(self, *names: str) -> None:
         """Wait until the named nodes may publish."""
         for name in names:
-            await self.nodes[name].ready(STREAM)
+            await self.nodes[name].prepare_publishing(STREAM)
 
-    def _next(self, name: str, size: int = ITEM_BYTES) -> Item:
+    def _next_event(self, name: str, size: int = EVENT_BYTES) -> Item:
         number = self._numbers[name] = self._numbers.get(name, 0) + 1
-        return item(name, number, size)
+        return make_event(name, number, size)
 
-    async def publish(self, name: str, size: int = ITEM_BYTES) -> tuple[str, float]:
+    async def publish(self, name: str, size: int = EVENT_BYTES) -> tuple[str, float]:
         """Publish one event at a node, and return its ID and the time of publishing."""
-        created = self._next(name, size)
+        created = self._next_event(name, size)
         at = time.perf_counter()
         await self.nodes[name].publish(STREAM, [created])
         return created.event_id, at
@@ -170,7 +173,7 @@ class OverlayHost:
         started_at = time.perf_counter()
         while (elapsed_s := time.perf_counter() - started_at) < seconds:
             while len(published) < elapsed_s * per_s:
-                created = self._next(name)
+                created = self._next_event(name)
                 published[created.event_id] = time.perf_counter()
                 task = asyncio.create_task(node.publish(STREAM, [created]))
                 publishing.add(task)
@@ -184,10 +187,10 @@ class OverlayHost:
         assert self._http is not None
         posted = []
         for _ in range(count):
-            created = self._next(name)
+            created = self._next_event(name)
             response = await self._http.post(
                 f"{self.relays[name][0]}/publish",
-                content=encode_item(created),
+                content=encode_event(created),
                 headers={"Content-Type": "application/ztreamy-event"},
             )
             assert response.status_code == 200, response.text
@@ -217,13 +220,13 @@ class OverlayHost:
 
     async def counted(self) -> dict[str, dict[str, int]]:
         """Return each node's counters."""
-        return {name: asdict(node.counted) for name, node in self.nodes.items()}
+        return {name: asdict(node.counters) for name, node in self.nodes.items()}
 
     async def figures(self) -> dict[str, dict[str, float]]:
         """Return the values of each relay's `/metrics`."""
-        return {name: await self._figures(pages) for name, (_, pages) in self.relays.items()}
+        return {name: await self._fetch_metrics(pages) for name, (_, pages) in self.relays.items()}
 
-    async def _figures(self, pages: str) -> dict[str, float]:
+    async def _fetch_metrics(self, pages: str) -> dict[str, float]:
         assert self._http is not None
         page = await self._http.get(f"{pages}/metrics")
         assert page.status_code == 200, page.text
@@ -281,7 +284,7 @@ class OverlayHost:
         await asyncio.sleep(0)
 
 
-class Hosts:
+class HostProcesses:
     """Processes that each run an `OverlayHost`, whose methods are called by name. `with` ends the processes."""
 
     def __init__(self, count: int) -> None:

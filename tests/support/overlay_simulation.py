@@ -7,8 +7,13 @@ from collections import Counter
 from dataclasses import dataclass
 from heapq import heappop, heappush
 
-from triplewire.gates.relay.overlays.delays import Delays
-from triplewire.gates.relay.overlays.paths import fastest, figures, hops, quantile
+from triplewire.gates.relay.overlays.delays import DelayEstimator
+from triplewire.gates.relay.overlays.paths import (
+    compute_delay_statistics,
+    count_hops,
+    find_shortest_routes,
+    quantile,
+)
 from triplewire.gates.relay.overlays.topology import Topology
 
 from .aws_delays import REGIONS, one_way_ms
@@ -16,7 +21,7 @@ from .aws_delays import REGIONS, one_way_ms
 HOP_MS = 0.5  # forwarding delay of a node
 
 
-class Regions:
+class AwsRegionModel:
     """Nodes in the AWS regions, spread evenly or by `shares`, and named in the order in which they join."""
 
     def __init__(self, count, *, seed=0, shares=None):
@@ -74,7 +79,7 @@ class Regions:
         return sorted(means)
 
 
-class Cube:
+class CubeModel:
     """Nodes without clusters, placed at random in a cube with the same mean delay as the AWS regions."""
 
     def __init__(self, count, *, seed=0, mean_ms=68.0):
@@ -107,7 +112,7 @@ class OverlayMeasurement:
     means_ms: list[float]
 
 
-class Tracker:
+class TopologySimulator:
     """The part of a tracker that places nodes: a `Topology` and its knowledge of delays.
 
     `knows` is "labels" for region names only, "reports" for link measurements too, or "delays" for the true
@@ -116,10 +121,10 @@ class Tracker:
 
     def __init__(self, world, *, knows="labels", **options):
         self.world = world
-        self.delays = Delays()
+        self.delays = DelayEstimator()
         self.knows = knows
         self._reported = {}
-        between = self.delays.between if knows != "delays" else self.true_ms
+        between = self.delays.estimate_ms if knows != "delays" else self.true_ms
         self.topology = Topology(between, **options)
 
     def true_ms(self, a, b):
@@ -128,18 +133,20 @@ class Tracker:
 
     def join(self, node):
         """Add a node, and return the number of nodes whose neighbors changed."""
-        self.delays.place(node, self.world.region(node))
+        self.delays.set_region(node, self.world.region(node))
         return self._handle_changes(self.topology.join(node))
 
     def leave(self, node):
         changed = self.topology.leave(node)
-        self.delays.forget(node)
+        self.delays.remove_node(node)
         self._reported.pop(node, None)
         return self._handle_changes(changed)
 
     def improve(self, times):
         """Run `times` rounds of link exchanges, and return how many succeeded."""
-        return sum(self._handle_changes(self.topology.improve(HOP_MS).changed) > 0 for _ in range(times))
+        return sum(
+            self._handle_changes(self.topology.improve(HOP_MS).changed_nodes) > 0 for _ in range(times)
+        )
 
     def _handle_changes(self, changed):
         if self.knows == "reports":
@@ -148,24 +155,24 @@ class Tracker:
         return len(changed)
 
     def _report(self, node):
-        peers = self.topology.neighbours(node)
+        peers = self.topology.get_neighbors(node)
         for peer in self._reported.pop(node, frozenset()) - peers:
-            self.delays.cut(node, peer)
+            self.delays.remove_link(node, peer)
         self._reported[node] = peers
         for peer in sorted(peers):
             for here, there in ((node, peer), (peer, node)):
-                self.delays.report(here, there, 2 * self.true_ms(node, peer))
+                self.delays.report_rtt(here, there, 2 * self.true_ms(node, peer))
 
     def measured(self, *, hop_ms=HOP_MS, sources=256):
         """Measure the overlay's true delays from a sample of sources."""
         neighbours, delays, means, lengths = self.neighbours(), [], [], []
         for source in self.world.sources(sources):
-            routes = fastest(neighbours, self.world.one_way_ms, source, hop_ms)
+            routes = find_shortest_routes(neighbours, self.world.one_way_ms, source, hop_ms)
             reached = [route.delay_ms for node, route in routes.items() if node != source]
             assert len(reached) == len(self.topology) - 1
             means.append(sum(reached) / len(reached))
             delays += reached
-            lengths += hops(neighbours, source).values()
+            lengths += count_hops(neighbours, source).values()
         delays.sort()
         return OverlayMeasurement(
             sum(delays) / len(delays),
@@ -177,32 +184,34 @@ class Tracker:
 
     def figures(self):
         """Return the delay statistics over all nodes, using the true delays."""
-        return figures(list(self.topology), self.neighbours(), self.world.one_way_ms, HOP_MS)
+        return compute_delay_statistics(list(self.topology), self.neighbours(), self.world.one_way_ms, HOP_MS)
 
     def estimate(self):
         """Return the delay statistics that the tracker would estimate."""
-        return figures(list(self.topology), self.neighbours(), self.delays.between, HOP_MS)
+        return compute_delay_statistics(
+            list(self.topology), self.neighbours(), self.delays.estimate_ms, HOP_MS
+        )
 
     def neighbours(self):
         """Return a fast lookup of each node's neighbors, in an order that is the same in every process."""
-        lists = {node: sorted(self.topology.neighbours(node)) for node in self.topology}
+        lists = {node: sorted(self.topology.get_neighbors(node)) for node in self.topology}
         return lists.__getitem__
 
     def crossing(self):
         """Return the fraction of links between different regions."""
-        ends = [(a, b) for a in self.topology for b in self.topology.neighbours(a)]
+        ends = [(a, b) for a in self.topology for b in self.topology.get_neighbors(a)]
         return sum(self.world.region(a) != self.world.region(b) for a, b in ends) / len(ends)
 
 
-def built(world, **options):
+def build_overlay(world, **options):
     """Let all nodes of a model join one after the other, and return the simulator."""
-    tracker = Tracker(world, **options)
+    tracker = TopologySimulator(world, **options)
     for node in world.nodes:
         tracker.join(node)
     return tracker
 
 
-def flooded(neighbours, one_way_ms, source, hop_ms=HOP_MS, *, silent=frozenset()):
+def simulate_flood(neighbours, one_way_ms, source, hop_ms=HOP_MS, *, silent=frozenset()):
     """Flood one event, and return its arrival time at each node and the number of copies sent.
 
     Nodes in `silent` receive the event but do not forward it.
@@ -224,7 +233,7 @@ def flooded(neighbours, one_way_ms, source, hop_ms=HOP_MS, *, silent=frozenset()
     return arrived, copies
 
 
-def largest_part(nodes, neighbours):
+def largest_component_size(nodes, neighbours):
     """Return the size of the largest connected component among `nodes`."""
     unvisited, largest = set(nodes), 0
     while unvisited:
@@ -237,6 +246,6 @@ def largest_part(nodes, neighbours):
     return largest
 
 
-def zipf(count, power=1.0):
+def zipf_shares(count, power=1.0):
     """Return Zipf-distributed shares for `count` regions, largest first."""
     return [(rank + 1) ** -power for rank in range(count)]

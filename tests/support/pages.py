@@ -36,7 +36,7 @@ def chromium():
 
 
 @contextmanager
-def opened(browser, url, tab="", *, expected=(), **settings):
+def open_page(browser, url, tab="", *, expected=(), **settings):
     """Open `url` in a new tab. On closing, fail if the page reported any problem that is not `expected`."""
     context = browser.new_context(**settings)
     page = context.new_page()

@@ -20,20 +20,20 @@ from typing import TYPE_CHECKING, Any
 from pyoxigraph import NamedNode
 
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.lexical import genid
+from triplewire.clients.historic.lexical import skolem_iri_prefix
 from triplewire.clients.historic.plan import (
-    Constant,
-    Encoding,
-    Lookup,
-    Number,
-    Reason,
+    ConstantTerm,
+    NumberFormat,
+    PercentEncoding,
     Reference,
-    Template,
+    RejectionReason,
+    StringTemplate,
     TermType,
+    ValueLookup,
 )
 
 from .plain_moments import moment
-from .plain_terms import XSD, Broken, encoded, escaped, natural, number
+from .plain_terms import XSD, RowRejected, encode_template_value, escape_literal, natural, number
 
 if TYPE_CHECKING:
     from triplewire.clients.historic import plan
@@ -43,28 +43,30 @@ _SCHEME = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:")
 _TAG = re.compile(r"[A-Za-z]{2,3}(-[A-Za-z0-9]{1,8})*|[xXiI](-[A-Za-z0-9]{1,8})+")
 
 
-def plain_mapping(rows: Sequence[Row], mapping: plan.Mapping) -> tuple[set[str], list[tuple[int, Reason]]]:
+def plain_mapping(
+    rows: Sequence[Row], mapping: plan.MappingPlan
+) -> tuple[set[str], list[tuple[int, RejectionReason]]]:
     """Apply a single-source mapping, and return the N-Quads lines (without line endings) and the rejected rows."""
     (source,) = mapping.sources
-    lines, broken = plain_mapping_of({source.name: rows}, mapping)
+    lines, broken = map_sources({source.name: rows}, mapping)
     return lines, [(row, reason) for _, row, reason in broken]
 
 
-def plain_mapping_of(
-    rows: Mapping[str, Sequence[Row]], mapping: plan.Mapping
-) -> tuple[set[str], list[tuple[str, int, Reason]]]:
+def map_sources(
+    rows: Mapping[str, Sequence[Row]], mapping: plan.MappingPlan
+) -> tuple[set[str], list[tuple[str, int, RejectionReason]]]:
     """Apply a mapping to several sources. A rejected row is listed once for each reason."""
     lines: set[str] = set()
-    broken: list[tuple[str, int, Reason]] = []
+    broken: list[tuple[str, int, RejectionReason]] = []
     for source in mapping.sources:
         rules = [rule for rule in mapping.rules if rule.source == source.name]
         for position, row in enumerate(rows[source.name]):
-            reasons: set[Reason] = set()
+            reasons: set[RejectionReason] = set()
             joined: set[str] = set()
             # Rules with the same `given` succeed or fail together; a join needs the whole row.
-            for given in {rule.given for rule in rules}:
+            for given in {rule.preconditions for rule in rules}:
                 evaluation = _RowMapper(row, rows, mapping, set())
-                made = [(rule, evaluation.lines(rule)) for rule in rules if rule.given == given]
+                made = [(rule, evaluation.lines(rule)) for rule in rules if rule.preconditions == given]
                 reasons |= evaluation.reasons
                 if not evaluation.reasons:
                     lines |= {line for rule, found in made if rule.join is None for line in found}
@@ -79,12 +81,12 @@ def plain_mapping_of(
 class _RowMapper:
     row: Row
     rows: Mapping[str, Sequence[Row]]
-    mapping: plan.Mapping
-    reasons: set[Reason]
+    mapping: plan.MappingPlan
+    reasons: set[RejectionReason]
 
-    def lines(self, rule: plan.Rule) -> list[str]:
+    def lines(self, rule: plan.QuadRule) -> list[str]:
         """Return the quads that a rule generates from this row."""
-        if any(not self.values(given) for given in rule.given):
+        if any(not self.values(given) for given in rule.preconditions):
             return []
         before, self.reasons = (
             self.reasons,
@@ -94,15 +96,15 @@ class _RowMapper:
         if rule.graph is not None:
             parts.append(self.terms(rule.graph))
         if rule.required and not all(parts) and not self.reasons:
-            self.reasons.add(Reason.MISSING_VALUE)
+            self.reasons.add(RejectionReason.MISSING_VALUE)
         self.reasons |= before
         return [f"{' '.join(quad)} ." for quad in itertools.product(*parts)]
 
-    def objects(self, rule: plan.Rule) -> list[str]:
+    def objects(self, rule: plan.QuadRule) -> list[str]:
         if rule.join is None:
             return self.terms(rule.object)
         found: list[str] = []
-        sides = [(self.texts(child), parent) for child, parent in rule.join.on]
+        sides = [(self.texts(child), parent) for child, parent in rule.join.key_pairs]
         for row in self.rows[rule.join.parent]:
             other = _RowMapper(row, self.rows, self.mapping, set())
             if all(set(texts) & set(other.texts(parent)) for texts, parent in sides):
@@ -116,7 +118,7 @@ class _RowMapper:
         for text, datatype in self.typed(term):
             try:
                 found += self.written(term, text, datatype)
-            except Broken as broken:
+            except RowRejected as broken:
                 self.reasons.add(broken.args[0])
         return found
 
@@ -124,83 +126,93 @@ class _RowMapper:
         if term.type is TermType.IRI:
             yield f"<{self.iri(text, term.base)}>"
         elif term.type is TermType.BLANK:
-            yield f"<{genid(self.mapping.base_iri)}{encoded(text, Encoding.IRI)}>"
+            yield f"<{skolem_iri_prefix(self.mapping.base_iri)}{encode_template_value(text, PercentEncoding.IRI)}>"
         elif term.language is not None:
             for tag in self.texts(term.language):
                 if not _TAG.fullmatch(tag):
-                    raise Broken(Reason.BAD_LANGUAGE_TAG)
-                yield f'"{escaped(text)}"@{tag}'
+                    raise RowRejected(RejectionReason.BAD_LANGUAGE_TAG)
+                yield f'"{escape_literal(text)}"@{tag}'
         else:
             datatypes = [datatype]
             if term.datatype is not None:
-                expression = Constant(term.datatype) if isinstance(term.datatype, str) else term.datatype
-                datatypes = [self.iri(found, term.base) for found in self.texts(expression, Encoding.IRI)]
+                expression = ConstantTerm(term.datatype) if isinstance(term.datatype, str) else term.datatype
+                datatypes = [
+                    self.iri(found, term.base) for found in self.texts(expression, PercentEncoding.IRI)
+                ]
             for iri in datatypes:
-                yield f'"{escaped(text)}"' + ("" if iri in (None, f"{XSD}string") else f"^^<{iri}>")
+                yield f'"{escape_literal(text)}"' + ("" if iri in (None, f"{XSD}string") else f"^^<{iri}>")
 
     def iri(self, text: str, base: str | None) -> str:
         full = text if _SCHEME.match(text) else (base or self.mapping.base_iri) + text
         try:
             return NamedNode(full).value
         except ValueError:
-            raise Broken(Reason.BAD_IRI) from None
+            raise RowRejected(RejectionReason.BAD_IRI) from None
 
     def typed(self, term: plan.TermMap) -> list[tuple[str, str | None]]:
         """Evaluate a term map's expression into texts, each with the datatype from the source or the conversion."""
         if not isinstance(term.expression, Reference):
-            encoding = term.encoding if term.type is TermType.IRI else Encoding.NONE
+            encoding = term.encoding if term.type is TermType.IRI else PercentEncoding.NONE
             return [(text, None) for text in self.texts(term.expression, encoding)]
         datatype = term.datatype if isinstance(term.datatype, str) else None
-        return self.read(term.expression, term.reading or term.expression.reading, datatype)
+        return self.read(term.expression, term.value_format or term.expression.value_format, datatype)
 
-    def texts(self, expression: plan.Expression, encoding: Encoding = Encoding.NONE) -> list[str]:
+    def texts(
+        self, expression: plan.Expression, encoding: PercentEncoding = PercentEncoding.NONE
+    ) -> list[str]:
         """Evaluate an expression into one text for each combination of its values."""
-        if isinstance(expression, Constant):
+        if isinstance(expression, ConstantTerm):
             return [expression.value]
         if isinstance(expression, Reference):
-            return [text for text, _ in self.read(expression, expression.reading, None)]
-        if isinstance(expression, Lookup):
+            return [text for text, _ in self.read(expression, expression.value_format, None)]
+        if isinstance(expression, ValueLookup):
             table = dict(expression.table)
-            names = self.texts(expression.of)
+            names = self.texts(expression.key)
             if any(name not in table for name in names):
-                self.reasons.add(Reason.UNKNOWN_NAME)
+                self.reasons.add(RejectionReason.UNKNOWN_NAME)
             return [table[name] for name in names if name in table]
         parts = [
-            [part] if isinstance(part, str) else [encoded(text, encoding) for text in self.texts(part)]
+            [part]
+            if isinstance(part, str)
+            else [encode_template_value(text, encoding) for text in self.texts(part)]
             for part in expression.parts
         ]
         return ["".join(chosen) for chosen in itertools.product(*parts)]
 
     def read(
-        self, reference: Reference, reading: plan.Reading | None, datatype: str | None
+        self, reference: Reference, reading: plan.ValueFormat | None, datatype: str | None
     ) -> list[tuple[str, str | None]]:
         found: list[tuple[str, str | None]] = []
         for value in self.values(reference):
             try:
                 if reading is None:
                     found.append(natural(value))
-                elif isinstance(reading, Number):
+                elif isinstance(reading, NumberFormat):
                     found.append(number(value, reading, datatype))
                 else:
                     found.append((moment(value, reading), datatype or f"{XSD}dateTime"))
-            except Broken as broken:
+            except RowRejected as broken:
                 self.reasons.add(broken.args[0])
         return found
 
     def values(self, reference: Reference) -> list[Any]:
         """Return the non-null values that a reference selects."""
-        if reference.joined:
-            parts = [[part] if isinstance(part, str) else self.texts(part) for part in reference.joined]
+        if reference.joined_parts:
+            parts = [[part] if isinstance(part, str) else self.texts(part) for part in reference.joined_parts]
             return ["".join(chosen) for chosen in itertools.product(*parts)]
         if not reference.path:
             if reference.name not in self.row:
                 raise SourceError(f"there is no column {reference.name!r}")
             value = self.row[reference.name]
-            return [] if value is None or _is_missing(value, reference.missing) else [value]
+            return [] if value is None or _is_missing(value, reference.missing_markers) else [value]
         values: list[Any] = [self.row]
         for step in reference.path:
             values = [found for value in values for found in _apply_path_step(value, step)]
-        return [value for value in values if value is not None and not _is_missing(value, reference.missing)]
+        return [
+            value
+            for value in values
+            if value is not None and not _is_missing(value, reference.missing_markers)
+        ]
 
 
 def _is_missing(value: Any, missing: tuple[str, ...]) -> bool:
@@ -227,4 +239,4 @@ def _apply_path_step(value: Any, step: str | int | None) -> list[Any]:
     return [value[step]] if isinstance(value, dict) and step in value else []
 
 
-__all__ = ["Template", "plain_mapping", "plain_mapping_of"]
+__all__ = ["StringTemplate", "map_sources", "plain_mapping"]

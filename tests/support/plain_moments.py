@@ -8,13 +8,13 @@ from decimal import Decimal
 from typing import TYPE_CHECKING
 from zoneinfo import ZoneInfo
 
-from triplewire.clients.historic.execution.time_patterns import relaxed
-from triplewire.clients.historic.plan import Reason
+from triplewire.clients.historic.execution.time_patterns import relax_pattern
+from triplewire.clients.historic.plan import RejectionReason
 
-from .plain_terms import SPACE, Broken
+from .plain_terms import SPACE, RowRejected
 
 if TYPE_CHECKING:
-    from triplewire.clients.historic.plan import Moment
+    from triplewire.clients.historic.plan import TimeFormat
 
 _JAVA_ZONE = r"(?:\[[A-Za-z/_+-]+\])?"
 _ZONE = rf"(?: *(?P<X>Z|z|UTC|GMT|[+-][0-9]{{2}}(?::?[0-9]{{2}})?){_JAVA_ZONE})?"
@@ -36,30 +36,32 @@ _LETTERS = re.compile(r"'(?P<quoted>(?:[^']|'')*)'|(?P<letter>[A-Za-z])(?P=lette
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
-def moment(value: object, reading: Moment) -> str:
+def moment(value: object, reading: TimeFormat) -> str:
     """Parse a timestamp into a canonical xsd:dateTime in UTC."""
     if isinstance(value, bool) or not isinstance(value, str | int | float):
-        raise Broken(Reason.IMPOSSIBLE_TIME if isinstance(value, bool) else Reason.NOT_A_VALUE)
+        raise RowRejected(
+            RejectionReason.IMPOSSIBLE_TIME if isinstance(value, bool) else RejectionReason.NOT_A_VALUE
+        )
     text = value.strip(SPACE) if isinstance(value, str) else _plain(value)
     for format_ in reading.formats or ("",):
         found = _parse_timestamp(text, format_, reading.zone)
         if found is not None:
             return _written(found)
-    raise Broken(Reason.IMPOSSIBLE_TIME)
+    raise RowRejected(RejectionReason.IMPOSSIBLE_TIME)
 
 
 def _plain(value: float) -> str:
     try:
         return f"{Decimal(repr(value)):f}"
     except (ValueError, ArithmeticError):
-        raise Broken(Reason.IMPOSSIBLE_TIME) from None
+        raise RowRejected(RejectionReason.IMPOSSIBLE_TIME) from None
 
 
 def _parse_timestamp(text: str, format_: str, zone: str) -> datetime | None:
     try:
         if format_ in _UNITS:
             return _parse_epoch(text, format_)
-        patterns = _ISO if not format_ else [_compile_date_pattern(relaxed(format_))]
+        patterns = _ISO if not format_ else [_compile_date_pattern(relax_pattern(format_))]
         found = next((match for pattern in patterns if (match := pattern.fullmatch(text))), None)
         return None if found is None else _build_datetime(found.groupdict(), zone)
     except (ValueError, OverflowError):

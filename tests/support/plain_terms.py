@@ -7,7 +7,7 @@ import re
 from decimal import ROUND_HALF_UP, Decimal
 from urllib.parse import quote
 
-from triplewire.clients.historic.plan import Encoding, Number, Reason
+from triplewire.clients.historic.plan import NumberFormat, PercentEncoding, RejectionReason
 
 XSD = "http://www.w3.org/2001/XMLSchema#"
 SPACE = " \t\r\n"
@@ -22,11 +22,11 @@ _ECHARS = {
 }
 
 
-class Broken(Exception):
+class RowRejected(Exception):
     """Error raised when a row generates no quads; its argument is the reason."""
 
 
-def escaped(text: str) -> str:
+def escape_literal(text: str) -> str:
     """Escape a literal's text for canonical N-Quads."""
     return "".join(_ECHARS.get(c) or (f"\\u{ord(c):04X}" if _is_control(c) else c) for c in text)
 
@@ -35,11 +35,11 @@ def _is_control(c: str) -> bool:
     return c < " " or c in "\x7f\ufffe\uffff"
 
 
-def encoded(text: str, encoding: Encoding) -> str:
+def encode_template_value(text: str, encoding: PercentEncoding) -> str:
     """Percent-encode a value for use in an IRI template."""
-    if encoding is Encoding.NONE:
+    if encoding is PercentEncoding.NONE:
         return text
-    keeps = encoding is Encoding.IRI
+    keeps = encoding is PercentEncoding.IRI
     return "".join(c if keeps and is_ucschar(ord(c)) else quote(c, safe="-._~") for c in text)
 
 
@@ -74,17 +74,17 @@ def natural(value: object) -> tuple[str, str | None]:
         return double(value), f"{XSD}double"
     if isinstance(value, str):
         return value, None
-    raise Broken(Reason.NOT_A_VALUE)
+    raise RowRejected(RejectionReason.NOT_A_VALUE)
 
 
-def number(value: object, reading: Number, datatype: str | None) -> tuple[str, str]:
+def number(value: object, reading: NumberFormat, datatype: str | None) -> tuple[str, str]:
     """Parse a value as a number, and return its canonical form and datatype."""
     if isinstance(value, bool):
-        raise Broken(Reason.BAD_NUMBER)
+        raise RowRejected(RejectionReason.BAD_NUMBER)
     if isinstance(value, int | float) and not reading.factor:
         return _convert_native_number(value, datatype)
     if not isinstance(value, str | int | float):
-        raise Broken(Reason.NOT_A_VALUE)
+        raise RowRejected(RejectionReason.NOT_A_VALUE)
     text = _normalize_separators(value.strip(SPACE), reading) if isinstance(value, str) else repr(value)
     if reading.factor and re.fullmatch(r"[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]+)?", text):
         text = f"{Decimal(text) * Decimal(reading.factor):f}"
@@ -102,16 +102,16 @@ def _convert_native_number(value: float, datatype: str | None) -> tuple[str, str
         try:
             return double(float(value)), kind
         except OverflowError:
-            raise Broken(Reason.BAD_NUMBER) from None
+            raise RowRejected(RejectionReason.BAD_NUMBER) from None
     if not math.isfinite(value):
-        raise Broken(Reason.BAD_NUMBER)
+        raise RowRejected(RejectionReason.BAD_NUMBER)
     exact = Decimal(value) if isinstance(value, int) else Decimal(repr(value))
     if kind == f"{XSD}decimal":
         places = Decimal(1).scaleb(-18)
         rounded = exact if exact == exact.to_integral_value() else _round_to_places(exact, places)
         return _canonical(f"{rounded:f}"), kind
     if exact != exact.to_integral_value():
-        raise Broken(Reason.BAD_NUMBER)
+        raise RowRejected(RejectionReason.BAD_NUMBER)
     return _canonical(f"{exact:f}"), kind
 
 
@@ -119,12 +119,12 @@ def _round_to_places(exact: Decimal, places: Decimal) -> Decimal:
     return exact.quantize(places, rounding=ROUND_HALF_UP)
 
 
-def _normalize_separators(text: str, reading: Number) -> str:
+def _normalize_separators(text: str, reading: NumberFormat) -> str:
     """Rewrite a number with a decimal point and without digit group separators."""
     sign, rest = (text[0], text[1:]) if text[:1] in ("+", "-") else ("", text)
     whole, point, fraction = rest.partition(reading.decimal)
     if reading.decimal != "." and "." in rest and reading.grouping != ".":
-        raise Broken(Reason.BAD_NUMBER)
+        raise RowRejected(RejectionReason.BAD_NUMBER)
     if reading.grouping and reading.grouping in rest:
         groups = whole.split(reading.grouping)
         is_grouped = re.fullmatch("[0-9]{1,3}", groups[0]) and all(
@@ -138,7 +138,7 @@ def _normalize_separators(text: str, reading: Number) -> str:
                 re.fullmatch("[0-9]{3}", group) for group in groups[1:]
             )
         if not is_grouped:
-            raise Broken(Reason.BAD_NUMBER)
+            raise RowRejected(RejectionReason.BAD_NUMBER)
         whole = "".join(groups) + (exponent[2] if exponent is not None else "")
     return f"{sign}{whole}{'.' if point else ''}{fraction}"
 
@@ -153,16 +153,16 @@ def _double_text(text: str) -> str:
     if text in ("INF", "+INF", "-INF", "NaN"):
         return text.removeprefix("+")
     if not re.fullmatch(r"[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]+)?", text):
-        raise Broken(Reason.BAD_NUMBER)
+        raise RowRejected(RejectionReason.BAD_NUMBER)
     value = float(text)
     if math.isinf(value):
-        raise Broken(Reason.BAD_NUMBER)
+        raise RowRejected(RejectionReason.BAD_NUMBER)
     return double(value)
 
 
 def _decimal_text(text: str, pattern: str) -> str:
     if not re.fullmatch(pattern, text):
-        raise Broken(Reason.BAD_NUMBER)
+        raise RowRejected(RejectionReason.BAD_NUMBER)
     return _canonical(text)
 
 

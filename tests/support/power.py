@@ -27,7 +27,7 @@ os.fsync = noted
 """
 
 
-class Power:
+class PowerFailureSimulator:
     """Recorder of the fsync calls of a broker that is started with `env`."""
 
     def __init__(self, folder):

@@ -12,7 +12,7 @@ _CONTEXT = multiprocessing.get_context("spawn")
 
 
 @contextmanager
-def probing(url, per_s=50):
+def probe_update_latency(url, per_s=50):
     """Send updates during the block, and yield a list that afterwards contains their durations in seconds."""
     here, there = _CONTEXT.Pipe()
     process = _CONTEXT.Process(target=_probe, args=(url, 1 / per_s, there))

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
     from random import Random
 
-    from triplewire.spu.analysis.analysis import Analysis
+    from triplewire.spu.analysis.analysis import QueryAnalysis
 
 _XSD = "http://www.w3.org/2001/XMLSchema#"
 OTHER_GRAPH = NamedNode("http://example.org/other")
@@ -44,12 +44,12 @@ class WantedPattern(NamedTuple):
     graphs: tuple[NamedNode | DefaultGraph, ...]
 
 
-def wishes(analysis: Analysis, named: Sequence[NamedNode]) -> list[WantedPattern]:
+def find_wanted_patterns(analysis: QueryAnalysis, named: Sequence[NamedNode]) -> list[WantedPattern]:
     """List the patterns that an analyzed query matches, given the existing named graphs `named`."""
     found = []
     for one in analysis.occurrences:
         graphs = list(named if one.graphs.named is None else sorted(one.graphs.named, key=str))
-        if one.graphs.unnamed or not graphs:
+        if one.graphs.includes_default or not graphs:
             graphs.append(DefaultGraph())
         terms = [
             None if isinstance(place, Variable | Triple) else place
@@ -60,7 +60,7 @@ def wishes(analysis: Analysis, named: Sequence[NamedNode]) -> list[WantedPattern
     return found
 
 
-class Updates:
+class UpdateGenerator:
     """Generator of random updates."""
 
     def __init__(

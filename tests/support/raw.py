@@ -8,7 +8,7 @@ from typing import Any, Self
 from urllib.parse import urlsplit
 
 
-class Raw:
+class RawHttpConnection:
     """TCP connection that sends arbitrary bytes and parses HTTP responses."""
 
     def __init__(self, url: str, timeout_s: float = 30) -> None:
@@ -66,6 +66,6 @@ def exchange(
     url: str, *parts: str | bytes, method: str = "GET"
 ) -> tuple[int, http.client.HTTPMessage, bytes]:
     """Send bytes on a new connection, and return the response's status, headers and body."""
-    with Raw(url) as raw:
+    with RawHttpConnection(url) as raw:
         raw.send(*parts)
         return raw.response(method)

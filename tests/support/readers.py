@@ -14,9 +14,9 @@ from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad
 from triplewire.broker.dataset.delta_writer import write_delta
 from triplewire.broker.errors import DeadlineExceeded
 from triplewire.broker.model import QuadDelta
-from triplewire.broker.readers.pool import ReaderProcesses
-from triplewire.broker.readers.question import Question
-from triplewire.broker.readers.sources import ForkedStore, OpenedStore
+from triplewire.broker.readers.launchers import DiskLauncher, ForkLauncher
+from triplewire.broker.readers.pool import ReaderPool
+from triplewire.broker.readers.query import ValidatedQuery
 from triplewire.broker.runtime.threads import FairLock
 from triplewire.broker.wire.media import CSV, JSON, N_TRIPLES
 
@@ -44,7 +44,7 @@ def subject_of(name):
 
 def question(text, **options):
     """Build a query request with the prefix `:` declared."""
-    return Question(text, EX, PREFIXES, **options)
+    return ValidatedQuery(text, EX, PREFIXES, **options)
 
 
 def wanted():
@@ -84,11 +84,11 @@ class World:
         self.store = pyoxigraph.Store(str(path)) if path else pyoxigraph.Store()
         self.store.extend(quads)
         self.source = (
-            OpenedStore(path, self.quiet, lambda: self.store)
+            DiskLauncher(path, self.quiet, lambda: self.store)
             if path
-            else ForkedStore(self.quiet, lambda: self.store)
+            else ForkLauncher(self.quiet, lambda: self.store)
         )
-        self.pool = ReaderProcesses(self.source, count, memory_bytes, idle_s, pending_quads)
+        self.pool = ReaderPool(self.source, count, memory_bytes, idle_s, pending_quads)
 
     def write(self, inserted=(), deleted=(), created=(), dropped=()):
         """Apply a change to the store as the core thread does."""
@@ -99,12 +99,12 @@ class World:
     def write_delta(self, delta):
         with self.quiet:
             write_delta(self.store, delta)
-            self.pool.told(delta)
+            self.pool.record_write(delta)
 
     def answer(self, text, format_=None, check=wanted, **options):
         """Run a query in a reader process, and return the serialized results."""
         sink = File()
-        self.pool.answer(
+        self.pool.run_query(
             question(text, **options),
             lambda form: format_ or (N_TRIPLES if form.is_graph else JSON),
             sink,
@@ -118,7 +118,7 @@ class World:
 
     def processes(self):
         """Return the IDs of the live reader processes."""
-        return {process.pid for process in self.pool._living.copy()}
+        return {process.pid for process in self.pool._live_processes.copy()}
 
 
 DATA = [
@@ -171,7 +171,7 @@ class Answering:
 
     def _run(self):
         try:
-            self._world.pool.answer(question("SELECT ?s ?o { ?s :p ?o }"), lambda _: CSV, self, wanted)
+            self._world.pool.run_query(question("SELECT ?s ?o { ?s :p ?o }"), lambda _: CSV, self, wanted)
         except Exception as error:  # noqa: BLE001 - checked by the test
             self.error = error
         self._done.set()

@@ -11,13 +11,13 @@ from support.overlay import STREAM
 from support.running_relay import RunningRelay
 
 if TYPE_CHECKING:
-    from support.overlay import Overlay
+    from support.overlay import LocalOverlay
 
 
-class Relays:
+class RelayProcesses:
     """Relay processes that join an overlay whose other nodes run in this process."""
 
-    def __init__(self, overlay: Overlay) -> None:
+    def __init__(self, overlay: LocalOverlay) -> None:
         self.running: dict[str, RunningRelay] = {}
         self._overlay = overlay
         self._numbers = itertools.count(1)

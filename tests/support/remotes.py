@@ -6,8 +6,8 @@ from functools import partial
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.engine.core import Core
-from triplewire.broker.engine.subscriptions import Subscriptions
-from triplewire.spu.analysis.foreign import analyse_foreign
+from triplewire.broker.engine.subscriptions import SubscriptionRegistry
+from triplewire.spu.analysis.remote import analyze_remote
 
 from .stores import remote
 
@@ -17,9 +17,11 @@ def remote_core(query, update, **settings):
     store = remote(query, update, **settings)
     sparql = SparqlConfig()
     apart = settings.get("endpoint_graphs_apart", False)
-    known = partial(analyse_foreign, base_iri=sparql.base_iri, prefixes=sparql.prefixes, graphs_apart=apart)
-    subscriptions = Subscriptions(LimitsConfig(subscriptions_per_socket=10**6), analyse=known, exact=False)
-    store.routed_by(subscriptions.touched)
+    known = partial(analyze_remote, base_iri=sparql.base_iri, prefixes=sparql.prefixes, separate_graphs=apart)
+    subscriptions = SubscriptionRegistry(
+        LimitsConfig(subscriptions_per_socket=10**6), analyze=known, has_exact_deltas=False
+    )
+    store.set_affected_query_finder(subscriptions.find_affected_groups)
     return store, Core(store, subscriptions)
 
 
@@ -32,7 +34,7 @@ def matches_pattern(pattern, quad):
     )
 
 
-def contains(candidates, delta):
+def covers_delta(candidates, delta):
     """Return whether the estimated candidates include every quad of a delta."""
     if not all(
         any(matches_pattern(one, quad) for one in candidates.patterns)
@@ -40,4 +42,4 @@ def contains(candidates, delta):
     ):
         return False
     named = {one.graph for one in candidates.patterns if one[:3] == (None, None, None)}
-    return None in named or delta.created | delta.dropped <= candidates.graphs | named
+    return None in named or delta.created_graphs | delta.dropped_graphs <= candidates.graphs | named

@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING, Self
 
 import httpx
 
-from support.overlay import STREAM, items, neighbours_of, until
+from support.overlay import STREAM, items, neighbors_of, until
 from support.running_tracker import RunningTracker
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping
 
-    from support.overlay import Overlay
+    from support.overlay import LocalOverlay
 
 
 def group_by_source(ids: Iterable[str]) -> dict[str, list[str]]:
@@ -26,13 +26,13 @@ def group_by_source(ids: Iterable[str]) -> dict[str, list[str]]:
     return dict(ids_by_source)
 
 
-class Flow:
+class PublishingFlow:
     """Makes nodes of an overlay publish events at a steady rate, until the block ends or `stop` is called.
 
     `sent` has the event IDs by node. Each node is one source with one chain.
     """
 
-    def __init__(self, overlay: Overlay, *names: str, per_s: float = 50.0, stream: str = STREAM) -> None:
+    def __init__(self, overlay: LocalOverlay, *names: str, per_s: float = 50.0, stream: str = STREAM) -> None:
         self.sent: dict[str, list[str]] = {name: [] for name in names}
         self._overlay = overlay
         self._per_s = per_s
@@ -41,7 +41,9 @@ class Flow:
         self._tasks: list[asyncio.Task[None]] = []
 
     async def __aenter__(self) -> Self:
-        await asyncio.gather(*(self._overlay.nodes[name].ready(self._stream) for name in self.sent))
+        await asyncio.gather(
+            *(self._overlay.nodes[name].prepare_publishing(self._stream) for name in self.sent)
+        )
         self._tasks = [asyncio.create_task(self._publish(name)) for name in self.sent]
         return self
 
@@ -62,7 +64,7 @@ class Flow:
         self._stop_requested.set()
         await asyncio.gather(*self._tasks)
 
-    async def all_have(
+    async def assert_all_received(
         self,
         *more: Mapping[str, list[str]],
         late: Collection[str] = (),
@@ -94,7 +96,7 @@ class Flow:
             expected = {source: ids for source, ids in sent.items() if source != name}
             sink = overlay.sinks[name]
             received = [each for each in sink.ids if not but or each.rpartition("-")[0] != source_but]
-            check_whole(received, expected, is_late=name in late, who=name)
+            assert_complete(received, expected, is_late=name in late, who=name)
             assert not [gap for gap in sink.gaps if gap[0] != chain_but]
 
     def _get_awaited_ids(self, name: str, last_ids: Mapping[str, str]) -> list[str]:
@@ -102,7 +104,7 @@ class Flow:
         return [last for source, last in last_ids.items() if source != name and last not in times]
 
 
-def check_whole(
+def assert_complete(
     received: Iterable[str], sent: Mapping[str, list[str]], *, is_late: bool = False, who: str = ""
 ) -> None:
     """Check that all sent events of each source were received, once each and in order.
@@ -134,17 +136,17 @@ def _abbreviate(ids: list[str]) -> str:
     return f"{ids[:20]} ({len(ids)})"
 
 
-def links_of(overlay: Overlay) -> dict[str, set[str]]:
+def links_of(overlay: LocalOverlay) -> dict[str, set[str]]:
     """Return each node's neighbors in the stream, according to the node itself."""
-    return {name: set(neighbours_of(node)) for name, node in overlay.nodes.items()}
+    return {name: set(neighbors_of(node)) for name, node in overlay.nodes.items()}
 
 
-def links_lost(before: Mapping[str, set[str]], after: Mapping[str, set[str]]) -> int:
+def count_lost_links(before: Mapping[str, set[str]], after: Mapping[str, set[str]]) -> int:
     """Return how many links of `before` are missing in `after`."""
     return sum(len(peers - after.get(name, set())) for name, peers in before.items()) // 2
 
 
-def reached(links: Mapping[str, Collection[str]]) -> set[str]:
+def reachable_nodes(links: Mapping[str, Collection[str]]) -> set[str]:
     """Return the nodes that are connected to the first node of `links`."""
     visited = set([*links][:1])
     stack = [*visited]
@@ -156,7 +158,7 @@ def reached(links: Mapping[str, Collection[str]]) -> set[str]:
     return visited
 
 
-class Asked:
+class TrackerProbe:
     """Asynchronous HTTP client that reads a tracker's topology and metrics."""
 
     def __init__(self, url: str) -> None:
@@ -178,7 +180,7 @@ class Asked:
             return {}
         return {name: set(node["neighbours"]) for name, node in response.json()["nodes"].items()}
 
-    async def figures(self) -> dict[str, float]:
+    async def fetch_metrics(self) -> dict[str, float]:
         """Return the tracker's metrics that have no labels, without their common prefix."""
         lines = (await self._http.get("/metrics")).text.splitlines()
         pairs = (
@@ -189,7 +191,7 @@ class Asked:
     async def is_collecting(self) -> bool:
         """Return whether any stream is in a grace period, or the tracker does not answer."""
         try:
-            return (await self.figures())["collecting"] > 0
+            return (await self.fetch_metrics())["collecting"] > 0
         except httpx.TransportError:
             return True
 
@@ -203,7 +205,7 @@ async def soon(condition, what: str = "") -> None:
         await asyncio.sleep(0.05)
 
 
-def kill(tracker: RunningTracker) -> int:
+def kill_tracker(tracker: RunningTracker) -> int:
     """Kill a tracker process with SIGKILL, and return the port that it had."""
     tracker.process.kill()
     tracker.process.wait()

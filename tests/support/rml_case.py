@@ -30,16 +30,16 @@ from typing import Any
 from pyoxigraph import BlankNode, CanonicalizationAlgorithm, Dataset, NamedNode, Quad, RdfFormat, parse
 
 from triplewire.clients.historic.errors import HistoryError, SourceError
-from triplewire.clients.historic.lexical import genid
-from triplewire.clients.historic.plan import Mapping, Source
-from triplewire.clients.historic.references import json_path
+from triplewire.clients.historic.lexical import skolem_iri_prefix
+from triplewire.clients.historic.plan import MappingPlan, MappingSource
+from triplewire.clients.historic.references import parse_json_path
 from triplewire.clients.historic.rml.mapping import read_rml
 
-from .plain_mapping import plain_mapping_of
+from .plain_mapping import map_sources
 
 CASES = Path(__file__).parents[1] / "clients" / "historic" / "rml_cases"
 
-Evaluate = Callable[[Mapping], tuple[set[str], int]]
+Evaluate = Callable[[MappingPlan], tuple[set[str], int]]
 
 _NATURAL = (
     "older than the natural mapping: the number 10 of JSON is the text 10 there, and xsd:integer in core"
@@ -60,7 +60,7 @@ EXCEPTIONS: dict[str, str] = {
 
 
 @dataclass(frozen=True)
-class Case:
+class RmlCase:
     """RML test case: a mapping, its sources, and the expected quads or error."""
 
     set: str
@@ -84,7 +84,7 @@ class Case:
             (directory / name).write_bytes(content)
         return directory / "mapping.ttl"
 
-    def mapping(self, directory: Path) -> Mapping:
+    def mapping(self, directory: Path) -> MappingPlan:
         """Return the mapping plan for the case's files in `directory`."""
         return read_rml(self.write(directory), self.base_iri)
 
@@ -112,12 +112,12 @@ class Case:
         assert broken == self.broken_rows
 
 
-def cases() -> list[Case]:
+def cases() -> list[RmlCase]:
     """Return all RML test cases, sorted by name."""
     return [case for path in sorted(CASES.glob("*.json")) for case in _read_cases(path)]
 
 
-def _read_cases(path: Path) -> Iterator[Case]:
+def _read_cases(path: Path) -> Iterator[RmlCase]:
     document = json.loads(path.read_text(encoding="utf-8"))
     for name, files in sorted(document["cases"].items()):
         output = files.get("output")
@@ -125,16 +125,16 @@ def _read_cases(path: Path) -> Iterator[Case]:
             file: base64.b64decode(text["base64"]) if isinstance(text, dict) else text.encode()
             for file, text in files["files"].items()
         }
-        yield Case(path.stem, name, document["base_iri"], content, output, files.get("broken_rows", 0))
+        yield RmlCase(path.stem, name, document["base_iri"], content, output, files.get("broken_rows", 0))
 
 
-def plain(mapping: Mapping) -> tuple[set[str], int]:
+def evaluate_in_python(mapping: MappingPlan) -> tuple[set[str], int]:
     """Evaluate a mapping with the pure Python reference implementation."""
-    lines, broken = plain_mapping_of({source.name: rows(source) for source in mapping.sources}, mapping)
+    lines, broken = map_sources({source.name: rows(source) for source in mapping.sources}, mapping)
     return lines, len({(source, row) for source, row, _ in broken})
 
 
-def rows(source: Source) -> list[dict[str, Any]]:
+def rows(source: MappingSource) -> list[dict[str, Any]]:
     """Read the rows of a source file in pure Python.
 
     Raises:
@@ -149,10 +149,10 @@ def rows(source: Source) -> list[dict[str, Any]]:
         return list(_csv_rows(text, source))
     if source.format == "jsonl":
         return [json.loads(line) for line in text.splitlines() if line.strip()]
-    return _apply_json_iterator(json.loads(text), json_path(source.iterator))
+    return _apply_json_iterator(json.loads(text), parse_json_path(source.iterator))
 
 
-def _csv_rows(text: str, source: Source) -> Iterator[dict[str, str | None]]:
+def _csv_rows(text: str, source: MappingSource) -> Iterator[dict[str, str | None]]:
     names, *lines = csv.reader(
         io.StringIO(text, newline=""), delimiter=source.delimiter, quotechar=source.quote
     )
@@ -182,7 +182,7 @@ def _apply_iterator_step(outer: Any, step: str | int | None) -> list[Any]:
 
 def dataset(content: bytes, base_iri: str) -> Dataset:
     """Parse quads and canonicalize their blank nodes, so that isomorphic datasets compare equal."""
-    prefix = genid(base_iri)
+    prefix = skolem_iri_prefix(base_iri)
     found = Dataset(
         Quad(*(_deskolemize(term, prefix) for term in quad))
         for quad in parse(content, format=RdfFormat.N_QUADS)

@@ -11,7 +11,7 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from .running_program import RunningProgram, started
+from .running_program import RunningProgram, start_program
 
 
 def free_port() -> int:
@@ -44,7 +44,7 @@ class RunningBroker(RunningProgram):
         """Start the broker and wait until it is ready. If it exits instead, raise RuntimeError with its output."""
         command = ["--http-port", "0", "--ws-port", "0", "--stream-port", "0", "--set", "tls.stream_port=0"]
         command += ["--memory", *arguments] if memory else [*arguments]
-        found = started("serve", *command, env=env)
+        found = start_program("serve", *command, env=env)
         http, ws, https, wss, streams, streams_tls = (
             next((m.group(1) for line in found.lines if (m := re.search(pattern, line))), "")
             for pattern in (

@@ -22,7 +22,7 @@ class StartedProgram(NamedTuple):
     lines: list[str]
 
 
-def started(name: str, *arguments: str, env: dict[str, str] | None = None) -> StartedProgram:
+def start_program(name: str, *arguments: str, env: dict[str, str] | None = None) -> StartedProgram:
     """Start `triplewire NAME ...` and wait until it is ready. If it exits instead, raise RuntimeError with its output."""
     log = tempfile.NamedTemporaryFile(  # noqa: SIM115 - it outlives this function
         mode="w", suffix=".log", prefix="triplewire-", delete=False

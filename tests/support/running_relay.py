@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 import httpx
 
-from .running_program import RunningProgram, started
+from .running_program import RunningProgram, start_program
 
 
 @dataclass
@@ -25,7 +25,7 @@ class RunningRelay(RunningProgram):
         command = ["--stream-port", "0", "--link-port", "0"]
         for name in streams:
             command += ["--stream", name]
-        found = started("relay", *command, *arguments, env=env)
+        found = start_program("relay", *command, *arguments, env=env)
         streams_at, links = (
             next(m.group(1) for line in found.lines if (m := re.search(pattern, line)))
             for pattern in (r"^streams .*?(http://[^/\s]+)", r"^links +(wss?://[^/\s]+)")
@@ -39,10 +39,10 @@ class RunningRelay(RunningProgram):
 
     def figures(self) -> dict[str, float]:
         """Fetch the relay's metrics by name."""
-        return figures(f"{self.pages}/metrics")
+        return fetch_metrics(f"{self.pages}/metrics")
 
 
-def figures(url: str) -> dict[str, float]:
+def fetch_metrics(url: str) -> dict[str, float]:
     """Fetch a metrics page, and return the values of its unlabeled metrics by name."""
     page = httpx.get(url, timeout=30)
     assert page.status_code == 200, page.text

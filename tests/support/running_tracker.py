@@ -8,11 +8,11 @@ from typing import Self
 
 import httpx
 
-from triplewire.gates.relay.protocol.statuses import Instructions, StatusLimits
+from triplewire.gates.relay.protocol.statuses import StatusLimits, TrackerInstructions
 
 from .aws_delays import REGIONS, one_way_ms
-from .running_program import RunningProgram, started
-from .simulated_nodes import Simulated
+from .running_program import RunningProgram, start_program
+from .simulated_nodes import SimulatedNode
 
 _WORLD = len(REGIONS)
 _CONSUMERS = (3, 0, 120, 40, 1500, 12, 260)
@@ -27,7 +27,7 @@ class RunningTracker(RunningProgram):
     @classmethod
     def start(cls, *arguments: str, env: dict[str, str] | None = None) -> RunningTracker:
         """Start the tracker and wait until it is ready. If it exits instead, raise RuntimeError with its output."""
-        found = started("tracker", "--set", "tracker.port=0", *arguments, env=env)
+        found = start_program("tracker", "--set", "tracker.port=0", *arguments, env=env)
         return cls(
             *found, next(m.group() for line in found.lines if (m := re.search(r"http://[^/\s]+", line)))
         )
@@ -57,10 +57,10 @@ class FakeNodes:
     def __exit__(self, *_: object) -> None:
         self.http.close()
 
-    def _node(self, name: str, number: int) -> Simulated:
+    def _node(self, name: str, number: int) -> SimulatedNode:
         said = {"consumers": _CONSUMERS[number % len(_CONSUMERS)], "publishes": number == 0}
         links: dict[str, set[str]] = {self.stream: set()}
-        return Simulated(name, REGIONS[self.regions[name]], links=links, rtt_ms=self.rtt_ms, more=said)
+        return SimulatedNode(name, REGIONS[self.regions[name]], links=links, rtt_ms=self.rtt_ms, more=said)
 
     def rtt_ms(self, node: str, peer: str) -> float:
         """Return the round-trip time between the regions of two nodes."""
@@ -71,9 +71,9 @@ class FakeNodes:
         """Send a node's status to the tracker, and apply the instructions in the response."""
         headers = {"Content-Type": "application/json"}
         node = self.nodes[name]
-        answer = self.http.put(f"/nodes/{name}", content=node.status().encode(), headers=headers)
+        answer = self.http.put(f"/nodes/{name}", content=node.build_status().encode(), headers=headers)
         assert answer.status_code == 200, answer.text
-        node.take(Instructions.read(answer.content, StatusLimits()))
+        node.take(TrackerInstructions.parse(answer.content, StatusLimits()))
 
     def settle(self) -> None:
         """Exchange statuses until all nodes have confirmed their instructions, for at most five rounds."""

@@ -8,9 +8,9 @@ import threading
 from triplewire.broker.config import LimitsConfig, SchedulerConfig
 from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.scheduler import Scheduler
-from triplewire.broker.engine.subscriptions import Subscriptions
-from triplewire.broker.model import Query, Subscribe
-from triplewire.broker.wire.media import formats_of, negotiate
+from triplewire.broker.engine.subscriptions import SubscriptionRegistry
+from triplewire.broker.model import Query, SubscribeRequest
+from triplewire.broker.wire.media import formats_for_query, negotiate
 from triplewire.broker.wire.results import parse_results
 
 from .cores import ALL
@@ -20,9 +20,9 @@ DIGITS = "0 1 2 3 4 5 6 7 8 9"
 MANY = Query(f"SELECT * {{ {' '.join(f'VALUES ?{name} {{ {DIGITS} }}' for name in 'abcde')} }}")
 
 
-def choose(form):
+def choose_first_format(form):
     """Choose the first result format for a query form."""
-    return negotiate(None, formats_of(form))
+    return negotiate(None, formats_for_query(form))
 
 
 class Inbox:
@@ -43,7 +43,7 @@ class Inbox:
         self.finished = True
 
 
-class Running:
+class SchedulerHarness:
     """Running scheduler over a store whose updates a test can block."""
 
     def __init__(self, limits=None, store=None, **config):
@@ -60,7 +60,7 @@ class Running:
 
         self.store.apply = held_up
         self.order = []
-        core = Core(self.store, Subscriptions(limits))
+        core = Core(self.store, SubscriptionRegistry(limits))
         handle = core.handle
         core.handle = lambda request: (self.order.append(request), handle(request))[1]
         self.scheduler = Scheduler(core, self.store, SchedulerConfig(**config), limits)
@@ -72,15 +72,17 @@ class Running:
     async def subscribed(self, query=ALL):
         """Subscribe to a query, and return the subscriber and an inbox that contains the initial results."""
         inbox = Inbox()
-        subscriber = self.scheduler.join(inbox)
-        await self.scheduler.submit(Subscribe(query, subscriber))
+        subscriber = self.scheduler.add_subscriber(inbox)
+        await self.scheduler.submit(SubscribeRequest(query, subscriber))
         return inbox, subscriber
 
     async def whole(self, text):
         """Run a small query and return all its rows."""
-        return parse_results((await self.scheduler.query(Query(PROLOGUE + text), choose)).whole).rows
+        return parse_results(
+            (await self.scheduler.query(Query(PROLOGUE + text), choose_first_format)).complete_body
+        ).rows
 
 
-async def turn():
+async def let_tasks_start():
     """Yield to the event loop until newly created tasks have started."""
     await asyncio.sleep(0.01)

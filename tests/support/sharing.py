@@ -18,7 +18,7 @@ from .running import RunningBroker
 COUNT = "DELETE {{ :{0} :n ?o }} INSERT {{ :{0} :n ?m }} WHERE {{ :{0} :n ?o BIND(?o + 1 AS ?m) }}"
 
 
-class Sharing:
+class SharedDatasetCluster:
     """Group of brokers that share one dataset; `start` adds a broker."""
 
     def __init__(self, kafka, *settings):
@@ -65,7 +65,7 @@ class Sharing:
                 broker.stop(60)
 
 
-class Client(threading.Thread):
+class CountingClient(threading.Thread):
     """Client that increments a counter, retrying each update at any broker until one acknowledges it."""
 
     def __init__(self, sharing, name, rng, done):
@@ -104,7 +104,7 @@ class Client(threading.Thread):
             time.sleep(0.05)
 
 
-class Folded:
+class FailoverSubscription:
     """Accumulated results of a subscription that starts at the first broker and can fail over to the others."""
 
     def __init__(self, brokers, query):

@@ -8,32 +8,42 @@ from typing import TYPE_CHECKING, Any
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from triplewire.broker.config.overlay import TrackerConfig
-from triplewire.broker.rights import OPEN
-from triplewire.gates.relay.protocol.parcels import prove
-from triplewire.gates.relay.protocol.statuses import Instructions, Status, StatusLimits, StreamStatus
-from triplewire.gates.relay.protocol.tickets import TrackerKey, encoded
-from triplewire.gates.relay.tracker.tracking import Tracking
+from triplewire.broker.rights import OPEN_ACCESS
+from triplewire.gates.relay.protocol.signed_batches import create_key_proof
+from triplewire.gates.relay.protocol.statuses import (
+    NodeStatus,
+    StatusLimits,
+    StreamStatus,
+    TrackerInstructions,
+)
+from triplewire.gates.relay.protocol.tickets import TrackerKey, encode_base64url
+from triplewire.gates.relay.tracker.state import TrackerState
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
 _PRIVATE = Ed25519PrivateKey.generate()
-KEY = encoded(_PRIVATE.public_key().public_bytes_raw())
-WALL = 1_800_000_000.0
+KEY = encode_base64url(_PRIVATE.public_key().public_bytes_raw())
+WALL_CLOCK_START = 1_800_000_000.0
 
 
-def publishes(node: str, *streams: str, **fields: Any) -> dict[str, StreamStatus]:
+def publisher_statuses(node: str, *streams: str, **fields: Any) -> dict[str, StreamStatus]:
     """Return the stream statuses of a node that publishes in `streams`, all with the same key."""
     return {
-        stream: StreamStatus(publishes=True, key=KEY, proof=encoded(prove(stream, node, _PRIVATE)), **fields)
+        stream: StreamStatus(
+            publishes=True,
+            key=KEY,
+            proof=encode_base64url(create_key_proof(stream, node, _PRIVATE)),
+            **fields,
+        )
         for stream in streams
     }
 
 
-def a_status(node: str, instance: str = "i", region: str = "", **fields: Any) -> Status:
+def make_node_status(node: str, instance: str = "i", region: str = "", **fields: Any) -> NodeStatus:
     """Return a valid node status, with defaults for all fields that are not given."""
     streams = fields.pop("streams", {"S": StreamStatus()})
-    return Status(
+    return NodeStatus(
         node=node,
         instance=instance,
         region=region,
@@ -46,7 +56,7 @@ def a_status(node: str, instance: str = "i", region: str = "", **fields: Any) ->
 
 
 @dataclass
-class Simulated:
+class SimulatedNode:
     """A simulated node: its links in each stream, and the epoch and counter of its newest instructions."""
 
     name: str
@@ -56,10 +66,10 @@ class Simulated:
     taken: dict[str, tuple[str, int]] = field(default_factory=dict)
     rtt_ms: Callable[[str, str], float] = lambda _, __: 1.0
     reaches: Callable[[str, str], bool] = lambda _, __: True
-    instructed: int = 0
+    apply_instructions: int = 0
     more: dict[str, Any] = field(default_factory=dict)
 
-    def status(self) -> Status:
+    def build_status(self) -> NodeStatus:
         """Build the node's current status."""
         streams = {}
         for stream, peers in self.links.items():
@@ -69,22 +79,22 @@ class Simulated:
                 for peer in sorted(peers)
             }
             streams[stream] = StreamStatus(epoch, counter, rtt_by_peer, **self.more)
-        return a_status(self.name, self.instance, self.region, streams=streams)
+        return make_node_status(self.name, self.instance, self.region, streams=streams)
 
-    def take(self, instructions: Instructions) -> None:
+    def take(self, instructions: TrackerInstructions) -> None:
         """Apply instructions, after a round trip through their JSON encoding."""
-        parsed = Instructions.read(instructions.encode(), StatusLimits())
+        parsed = TrackerInstructions.parse(instructions.encode(), StatusLimits())
         for stream, stream_instructions in parsed.streams.items():
             epoch, counter = self.taken.get(stream, ("", 0))
             if stream_instructions.refused:
                 self.links.pop(stream, None)
             elif epoch != parsed.epoch or stream_instructions.counter >= counter:
-                self.instructed += epoch != parsed.epoch or stream_instructions.counter > counter
+                self.apply_instructions += epoch != parsed.epoch or stream_instructions.counter > counter
                 self.links[stream] = {neighbour.node for neighbour in stream_instructions.neighbours}
                 self.taken[stream] = (parsed.epoch, stream_instructions.counter)
 
 
-class World:
+class TrackerSimulation:
     """A tracker's state and its simulated nodes, on one manual clock."""
 
     def __init__(
@@ -97,28 +107,28 @@ class World:
     ) -> None:
         self.config = replace(TrackerConfig(collect_s=0.0, improve_s=0.0), **settings)
         self.now = 1000.0
-        self.nodes: dict[str, Simulated] = {}
-        self.key = TrackerKey.open(None, lambda: WALL + self.now)
+        self.nodes: dict[str, SimulatedNode] = {}
+        self.key = TrackerKey.load_or_create(None, lambda: WALL_CLOCK_START + self.now)
         self.judge = judge
         self.degree = degree
         self.tracking = self.started(seed)
 
-    def started(self, seed: int) -> Tracking:
+    def started(self, seed: int) -> TrackerState:
         """Start or restart the tracker with an empty state, and return it."""
-        self.tracking = Tracking(
+        self.tracking = TrackerState(
             self.config,
             self.key,
             now=self.now,
-            judge=self.judge,
-            degree=self.degree,
+            policy=self.judge,
+            get_degree=self.degree,
             seed=seed,
-            wall=lambda: WALL + self.now,
+            wall_clock=lambda: WALL_CLOCK_START + self.now,
         )
         return self.tracking
 
-    def join(self, name: str, *streams: str, **more: Any) -> Simulated:
+    def join(self, name: str, *streams: str, **more: Any) -> SimulatedNode:
         """Add a node to `streams`, or to S by default, and send its first status."""
-        node = self.nodes[name] = Simulated(name, **more)
+        node = self.nodes[name] = SimulatedNode(name, **more)
         node.links = {stream: set() for stream in streams or ("S",)}
         self.speak(name)
         return node
@@ -126,7 +136,7 @@ class World:
     def speak(self, name: str) -> None:
         """Send a node's status, and apply the reply."""
         node = self.nodes[name]
-        node.take(self.tracking.status(node.status(), OPEN, self.now))
+        node.take(self.tracking.handle_status(node.build_status(), OPEN_ACCESS, self.now))
 
     def die(self, name: str) -> None:
         """Remove a node without telling the tracker."""
@@ -135,10 +145,10 @@ class World:
     def step(self, seconds: float = 0.05) -> list[str]:
         """Advance the clock, push the instructions that are due, and return the notified nodes."""
         self.now += seconds
-        self.tracking.pass_time(self.now)
-        notified = [name for name in self.tracking.due(self.now) if name in self.nodes]
+        self.tracking.tick(self.now)
+        notified = [name for name in self.tracking.pop_due_nodes(self.now) if name in self.nodes]
         for name in notified:
-            instructions = self.tracking.instructions(name)
+            instructions = self.tracking.get_instructions(name)
             if instructions is not None:
                 self.nodes[name].take(instructions)
         return notified
@@ -157,7 +167,7 @@ class World:
         """Advance the clock until no notifications are pending."""
         for _ in range(100):
             self.step()
-            if not self.tracking.is_pending:
+            if not self.tracking.has_pending_notifications:
                 return
         raise AssertionError("the tracker never runs out of notifications")
 

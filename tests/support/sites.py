@@ -28,7 +28,7 @@ _BRIDGE = "lan"
 _THREADS = 8
 
 
-def trouble() -> str:
+def why_namespaces_unavailable() -> str:
     """Return the reason why network namespaces cannot be used here, or "" if they can."""
     if shutil.which("ip") is None:
         return "sites need `ip` (iproute2)"

@@ -7,7 +7,7 @@ from itertools import count
 
 from triplewire.broker.config import StreamConfig
 from triplewire.broker.wire.items import Item
-from triplewire.gates.stream.history.history import History
+from triplewire.gates.stream.history.history import StreamHistory
 from triplewire.gates.stream.stream import Stream
 
 SINCE_1970 = 1_767_225_600.0  # 2026-01-01T00:00:00Z
@@ -82,10 +82,10 @@ def item(event_id, body=b"<a> <b> <c> .", **fields):
 
 def ids(batch):
     """Return the event IDs in a batch or a list of entries."""
-    return [entry.item.event_id for entry in getattr(batch, "entries", batch)]
+    return [entry.event.event_id for entry in getattr(batch, "entries", batch)]
 
 
-class Reader:
+class BatchRecorder:
     """Stream listener that records every batch with its arrival time."""
 
     def __init__(self, stream, loop):
@@ -93,9 +93,9 @@ class Reader:
         self.closed = 0
         self._loop = loop
         self.ends = [
-            stream.listen(self._hear),
-            stream.listen_now(self.now.append),
-            stream.when_closed(self._close),
+            stream.add_batch_listener(self._hear),
+            stream.add_event_listener(self.now.append),
+            stream.add_close_listener(self._close),
         ]
 
     def _hear(self, batch):
@@ -119,18 +119,20 @@ def stream_of(loop, *, history=None, source_id="stream-1", silence_s=0.0, **sett
     """Create a stream on the given loop, without heartbeats by default."""
     config = StreamConfig(**settings)
     if history is None:
-        history = History("events", config, loop.wall)
-    stream = Stream(config, history, loop, source_id=source_id, silence_s=silence_s)
+        history = StreamHistory("events", config, loop.wall)
+    stream = Stream(config, history, loop, source_id=source_id, heartbeat_after_s=silence_s)
     stream.timer = loop.time
     return stream
 
 
 def join(feed, last_seen, limit):
     """Return the backlog for a new consumer of batches, and the entry number after which it continues."""
-    position = max(feed.sent, (last_seen is not None and feed.history.place(last_seen)) or 0)
-    return feed.history.replay(last_seen, limit, upto=feed.sent), position
+    position = max(
+        feed.last_sent_number, (last_seen is not None and feed.history.find_last_seen_number(last_seen)) or 0
+    )
+    return feed.history.replay(last_seen, limit, up_to=feed.last_sent_number), position
 
 
 def join_now(feed, last_seen, limit):
-    """Return the backlog, including the open window, and the position for a consumer that uses `listen_now`."""
-    return feed.history.replay(last_seen, limit), feed.history.last
+    """Return the backlog, including the open window, and the position for a consumer that uses `add_event_listener`."""
+    return feed.history.replay(last_seen, limit), feed.history.last_number

@@ -42,7 +42,7 @@ def ask(store, text, **graphs):
     return sorted(" ".join(getattr(term, "value", "-") for term in row) for row in found)
 
 
-class File(BytesIO):
+class MemoryResultSink(BytesIO):
     """In-memory sink for query results that never cancels the query."""
 
     def check(self):
@@ -55,8 +55,8 @@ class File(BytesIO):
         self.form, self.format = form, format_
 
 
-def written(store, text, format_):
+def serialize_query_results(store, text, format_):
     """Run a query, and return its results in the given format."""
-    sink = File()
-    store.answer(Query(PROLOGUE + text), lambda _: format_, sink)
+    sink = MemoryResultSink()
+    store.write_results(Query(PROLOGUE + text), lambda _: format_, sink)
     return sink

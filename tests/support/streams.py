@@ -15,14 +15,16 @@ if TYPE_CHECKING:
     from triplewire.gates.stream.stream import Stream
 
 
-def opened(name: str = "events", silence_s: float = 0.0, **settings) -> Stream:
+def open_memory_stream(name: str = "events", silence_s: float = 0.0, **settings) -> Stream:
     """Open a stream whose history is not persisted."""
-    return open_stream(name, StreamConfig(**settings), asyncio.get_running_loop(), silence_s=silence_s)
+    return open_stream(
+        name, StreamConfig(**settings), asyncio.get_running_loop(), heartbeat_after_s=silence_s
+    )
 
 
-def kept(stream) -> list[str]:
+def history_ids(stream) -> list[str]:
     """Return the event IDs in a stream's history."""
-    return [entry.item.event_id for entry in stream.history]
+    return [entry.event.event_id for entry in stream.history]
 
 
 async def until(condition: Callable[[], object], timeout_s: float = 30) -> None:
@@ -33,7 +35,7 @@ async def until(condition: Callable[[], object], timeout_s: float = 30) -> None:
 
 
 @contextlib.asynccontextmanager
-async def running(work: Awaitable[None]) -> AsyncIterator[asyncio.Task[None]]:
+async def run_background_task(work: Awaitable[None]) -> AsyncIterator[asyncio.Task[None]]:
     """Run a task for the duration of the block, and raise its error if it failed."""
     task = asyncio.ensure_future(work)
     await asyncio.sleep(0)

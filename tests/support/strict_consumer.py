@@ -18,8 +18,8 @@ import time
 from dataclasses import dataclass, field
 from typing import Self
 
-from .strict_http import Cut, Getting
-from .strict_reader import Dies, Received, StrictReader
+from .strict_http import ResponseTruncated, StreamingGet
+from .strict_reader import StrictlyParsedItem, StrictParseError, StrictReader
 
 
 @dataclass
@@ -29,7 +29,7 @@ class _ThirdPartyConsumer:
     url: str
     pace: float = 0.01
     timeout_s: float = 900
-    items: list[Received] = field(default_factory=list)
+    items: list[StrictlyParsedItem] = field(default_factory=list)
     requests: list[str] = field(default_factory=list)
     deaths: list[str] = field(default_factory=list)
     gave_up: int | None = None
@@ -37,7 +37,7 @@ class _ThirdPartyConsumer:
     error: BaseException | None = None  # a bug in this class, or an invalid HTTP response
 
     def __enter__(self) -> Self:
-        self._getting: Getting | None = None
+        self._getting: StreamingGet | None = None
         self._stopped = threading.Event()
         self._thread = threading.Thread(target=self._run)
         self._thread.start()
@@ -50,7 +50,7 @@ class _ThirdPartyConsumer:
         self._thread.join(30)
         assert not self._thread.is_alive()
 
-    def until(self, count: int, timeout_s: float = 30) -> list[Received]:
+    def until(self, count: int, timeout_s: float = 30) -> list[StrictlyParsedItem]:
         """Wait until `count` items have arrived, and return all items received so far."""
         self.reached(lambda: len(self.items) >= count, timeout_s)
         return list(self.items)
@@ -74,8 +74,8 @@ class _ThirdPartyConsumer:
     def _consume_one_connection(self) -> bool:
         """Read from one connection, and return whether to reconnect."""
         try:
-            self._getting = Getting(self._next_url(), self._headers(), self.timeout_s)
-        except (OSError, Cut):
+            self._getting = StreamingGet(self._next_url(), self._headers(), self.timeout_s)
+        except (OSError, ResponseTruncated):
             self.failures += 1
             return True
         self.requests.append(self._next_url())
@@ -84,7 +84,7 @@ class _ThirdPartyConsumer:
         finally:
             self._getting.close()
 
-    def _reads(self, getting: Getting) -> bool:
+    def _reads(self, getting: StreamingGet) -> bool:
         if getting.status in {301, 302, 307, 308}:
             self.url = getting.headers["location"]
             return True
@@ -104,12 +104,12 @@ class _ThirdPartyConsumer:
                     self.failures = 0
                     try:
                         feed(data)
-                    except Dies as death:
+                    except StrictParseError as death:
                         # After the callback raises, the connection stays open but items are no longer delivered.
                         self.deaths.append(str(death))
                         dead = True
             clean = True
-        except (OSError, Cut):
+        except (OSError, ResponseTruncated):
             pass  # the client reconnects
         return self._again(clean=clean)
 
@@ -199,10 +199,10 @@ class LineJsonConsumer(_ThirdPartyConsumer):
             body = document["Body"]
             self.last_id = headers["Event-Id"]
         except (ValueError, KeyError, AttributeError) as error:
-            raise Dies(f"no item in JSON: {line[:80]!r}") from error
+            raise StrictParseError(f"no item in JSON: {line[:80]!r}") from error
         if headers["Syntax"] != "ztreamy-command":
             self.items.append(
-                Received(headers, (body if isinstance(body, str) else json.dumps(body)).encode())
+                StrictlyParsedItem(headers, (body if isinstance(body, str) else json.dumps(body)).encode())
             )
 
 
@@ -234,7 +234,7 @@ class LineConsumer(_ThirdPartyConsumer):
 
 
 class _LineItemParser:
-    def __init__(self, items: list[Received]) -> None:
+    def __init__(self, items: list[StrictlyParsedItem]) -> None:
         self._items = items
         self._rest = ""
         self._headers: dict[str, str] = {}
@@ -261,7 +261,7 @@ class _LineItemParser:
         if len(line) >= missing:
             headers, body = self._headers, self._body + line[:missing]
             self._headers, self._body = {}, None
-            self._items.append(Received(headers, body.encode()))
+            self._items.append(StrictlyParsedItem(headers, body.encode()))
             if line[missing:]:
                 self._line(line[missing:]) if ended else self.feed(line[missing:].encode())
         else:
@@ -270,10 +270,10 @@ class _LineItemParser:
     def _header(self, line: str) -> None:
         if not line:
             if not self._headers:
-                raise Dies("an empty line where an item must begin")
+                raise StrictParseError("an empty line where an item must begin")
             self._body = ""
             return
         name, colon, value = line.partition(": ")
         if not colon:
-            raise Dies(f"no header: {line!r}")
+            raise StrictParseError(f"no header: {line!r}")
         self._headers[name] = value

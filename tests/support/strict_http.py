@@ -14,11 +14,11 @@ if TYPE_CHECKING:
 BITS = {"deflate": 15, "gzip": 31}
 
 
-class Cut(Exception):
+class ResponseTruncated(Exception):
     """Error raised when the connection closes before the response is complete."""
 
 
-class Getting:
+class StreamingGet:
     """Single GET request on its own connection. `status` and the lowercase `headers` are set on construction.
 
     Raises:
@@ -98,5 +98,5 @@ class Getting:
     def _more(self) -> None:
         data = self.connection.recv(65_536)
         if not data:
-            raise Cut
+            raise ResponseTruncated
         self._data += data

@@ -25,12 +25,12 @@ COMMANDS = ("Test-Connection", "Event-Source-Started", "Event-Source-Finished", 
 SYNTAX = re.compile(r"[\w.+-]+/[\w.+-]+(\s*;.*)?")
 
 
-class Dies(Exception):
+class StrictParseError(Exception):
     """Error raised for input that Ztreamy's client could not parse."""
 
 
 @dataclass(frozen=True)
-class Received:
+class StrictlyParsedItem:
     """Parsed stream item, with all its headers by name in `headers`."""
 
     headers: dict[str, str]
@@ -53,7 +53,7 @@ class StrictReader:
         self._data = b""
         self._head: dict[str, str] | None = None
 
-    def feed(self, data: bytes) -> list[Received]:
+    def feed(self, data: bytes) -> list[StrictlyParsedItem]:
         """Parse more bytes, and return the items that are now complete.
 
         Raises:
@@ -65,7 +65,7 @@ class StrictReader:
             items.append(item)
         return items
 
-    def _item(self) -> Received | None:
+    def _item(self) -> StrictlyParsedItem | None:
         if self._head is None:
             found = re.search(rb"(\A|\n)\r?\n", self._data)
             if found is None:
@@ -77,36 +77,36 @@ class StrictReader:
             return None
         body, self._data = self._data[:length], self._data[length:]
         head, self._head = self._head, None
-        return self._checked(Received(head, body))
+        return self._checked(StrictlyParsedItem(head, body))
 
     def _headers(self, block: bytes) -> dict[str, str]:
         headers: dict[str, str] = {}
         for line in block.decode().split("\n") if block else []:
             name, colon, value = line.partition(":")
             if not colon:
-                raise Dies(f"no header: {line!r}")
+                raise StrictParseError(f"no header: {line!r}")
             if name in headers and name in KNOWN:
-                raise Dies(f"duplicate header: {name}")
+                raise StrictParseError(f"duplicate header: {name}")
             headers[name] = value.strip()
         missing = {"Event-Id", "Source-Id", "Syntax"} - set(headers)
         if missing:
             # A blank line between items counts as an empty header block, and header names are case-sensitive.
-            raise Dies(f"missing headers: {sorted(missing)}")
+            raise StrictParseError(f"missing headers: {sorted(missing)}")
         if not headers.get("Body-Length", "0").isdigit():
-            raise Dies(f"Body-Length: {headers['Body-Length']!r}")
+            raise StrictParseError(f"Body-Length: {headers['Body-Length']!r}")
         return headers
 
-    def _checked(self, item: Received) -> Received:
+    def _checked(self, item: StrictlyParsedItem) -> StrictlyParsedItem:
         syntax = item.headers["Syntax"]
         if syntax == "ztreamy-command":
             if item.body.decode() not in COMMANDS:
-                raise Dies(f"unsupported command: {item.body!r}")
+                raise StrictParseError(f"unsupported command: {item.body!r}")
         elif syntax != "ztreamy-test" and SYNTAX.fullmatch(syntax) is None:
-            raise Dies(f"malformed Syntax: {syntax!r}")
+            raise StrictParseError(f"malformed Syntax: {syntax!r}")
         elif self._parses and syntax.partition(";")[0].strip() == "text/n3":
             try:
                 with warnings.catch_warnings(action="ignore"):  # rdflib's own
                     rdflib.Graph().parse(data=item.body, format="n3")
             except Exception as error:
-                raise Dies(f"text/n3 that is none: {error}") from error
+                raise StrictParseError(f"text/n3 that is none: {error}") from error
         return item

@@ -11,7 +11,7 @@ from .quiet_server import QuietServer
 ROWS = {"head": {"vars": ["x"]}, "results": {"bindings": [{"x": {"type": "literal", "value": "1"}}]}}
 
 
-class Stub:
+class StubEndpoint:
     """SPARQL endpoint that returns a scripted response and records requests.
 
     `answer` is (status, content type, text), or a function that computes these from the request body.

@@ -123,7 +123,7 @@ def bag(results: dict[str, Any]) -> Counter[str]:
     return Counter(json.dumps(row, sort_keys=True) for row in results["results"]["bindings"])
 
 
-class Folded:
+class AccumulatedResults:
     """Query results accumulated from notifications, whose sequence numbers must have no gaps."""
 
     def __init__(self) -> None:
@@ -144,7 +144,7 @@ class Folded:
 
 def fold(notifications: list[dict[str, Any]]) -> Counter[str]:
     """Return the query results that a sequence of notifications adds up to."""
-    folded = Folded()
+    folded = AccumulatedResults()
     for notification in notifications:
         folded.hear(notification)
     return folded.rows

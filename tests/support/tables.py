@@ -8,18 +8,18 @@ from typing import NamedTuple
 
 from pyspark.sql import functions as F  # noqa: N812 - the conventional alias
 
-from triplewire.clients.historic.parts.quarantine import numbered
+from triplewire.clients.historic.parts.quarantine import add_line_numbers
 from triplewire.clients.historic.plan import (
-    Constant,
-    Mapping,
+    ConstantTerm,
+    MappingPlan,
+    MappingSource,
+    QuadRule,
     Reference,
-    Rule,
-    Source,
-    Template,
+    StringTemplate,
     TermMap,
     TermType,
 )
-from triplewire.clients.historic.sources.sources import table_of
+from triplewire.clients.historic.sources.sources import open_table
 
 
 class SourceRow(NamedTuple):
@@ -32,10 +32,12 @@ class SourceRow(NamedTuple):
     raw: str
 
 
-def found(spark, path, format_, **more):
+def read_source_rows(spark, path, format_, **more):
     """Read all rows of a source except headers, ordered by file and line."""
-    table = table_of(spark, Source("s", str(path), format_, **more))
-    frame = numbered(table.frame, table).withColumn("cells", F.to_json("row", {"ignoreNullFields": "false"}))
+    table = open_table(spark, MappingSource("s", str(path), format_, **more))
+    frame = add_line_numbers(table.frame, table).withColumn(
+        "cells", F.to_json("row", {"ignoreNullFields": "false"})
+    )
     rows = [
         SourceRow(
             PurePosixPath(row.file).name,
@@ -54,12 +56,12 @@ BY_NUMBER = ("http://e/", Reference("n"))
 
 def literals(*names, subject=BY_NUMBER, source="s"):
     """Build one rule per column or path that emits the value as a naturally typed literal of `urn:NAME`."""
-    made = TermMap(Template(subject), TermType.IRI)
+    made = TermMap(StringTemplate(subject), TermType.IRI)
     return tuple(
-        Rule(
+        QuadRule(
             source,
             made,
-            TermMap(Constant(f"urn:{name.name if isinstance(name, Reference) else name}"), TermType.IRI),
+            TermMap(ConstantTerm(f"urn:{name.name if isinstance(name, Reference) else name}"), TermType.IRI),
             TermMap(name if isinstance(name, Reference) else Reference(name), TermType.LITERAL),
         )
         for name in names
@@ -68,4 +70,4 @@ def literals(*names, subject=BY_NUMBER, source="s"):
 
 def mapping_of(path, format_, *rules, **more):
     """Build a mapping with a single source named `s`."""
-    return Mapping((Source("s", str(path), format_, **more),), rules, "http://base/")
+    return MappingPlan((MappingSource("s", str(path), format_, **more),), rules, "http://base/")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from .clocked import SECOND, START, at
+from .clocked import SECOND, START, time_literal
 
 if TYPE_CHECKING:
     from random import Random
@@ -44,7 +44,7 @@ QUERIES = [
 ]
 
 
-def asked(rng: Random) -> str:
+def random_timed_query(rng: Random) -> str:
     """Generate a query with a random time span, sometimes with the comparison reversed."""
     text, span = rng.choice(QUERIES), rng.choice(SPANS)
     kind = rng.choice(["duration", "dayTimeDuration"])
@@ -54,7 +54,9 @@ def asked(rng: Random) -> str:
 
 def time(rng: Random, now: int) -> str:
     """Generate a time near `now`, in one of the forms that sensors use."""
-    text = at((now - START) / SECOND + rng.choice([0, 1, 10, rng.uniform(-200, 200), -86400.5, 50400]))
+    text = time_literal(
+        (now - START) / SECOND + rng.choice([0, 1, 10, rng.uniform(-200, 200), -86400.5, 50400])
+    )
     match rng.randrange(8):
         case 0:
             return text.replace("Z", "")
@@ -69,7 +71,7 @@ def time(rng: Random, now: int) -> str:
     return text
 
 
-def written(rng: Random, now: int) -> str:
+def random_timed_update(rng: Random, now: int) -> str:
     """Generate an update that affects the timed queries."""
     sensor, observation = rng.choice(SENSORS), f":o{rng.randrange(12)}"
     match rng.randrange(6):

@@ -8,7 +8,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler
 
-from triplewire.broker.wire.subscribe import decode_broker
+from triplewire.broker.wire.subscribe import decode_broker_message
 
 from .quiet_server import QuietServer
 
@@ -27,7 +27,7 @@ class ReceivedWebhook:
     @property
     def told(self):
         """Return the notification in the request body."""
-        return decode_broker(self.body)
+        return decode_broker_message(self.body)
 
 
 @dataclass
@@ -92,7 +92,7 @@ class WebhookServer:
             time.sleep(0.01)
 
 
-def folded(notifications) -> Counter:
+def accumulate_notifications(notifications) -> Counter:
     """Add up notifications into results, asserting that no absent row is removed."""
     rows = Counter()
     for told in notifications:
@@ -101,7 +101,7 @@ def folded(notifications) -> Counter:
     return rows
 
 
-def once(came):
+def deduplicate_notifications(came):
     """Return the requests' notifications without repeated IDs, as a deduplicating receiver sees them."""
     seen = {}
     for each in came:

@@ -31,7 +31,7 @@ def as_update(body: str) -> str:
     return f"INSERT {{ <a> <b> <c> }} WHERE {{ {body} }}"
 
 
-def largest(family: Family, passes: Callable[[str], bool], most: int = 1024) -> int:
+def find_largest_accepted_size(family: Family, passes: Callable[[str], bool], most: int = 1024) -> int:
     """Find the largest size at which a family's text passes, assuming that all larger sizes fail."""
     low, step = 0, 1
     while low + step <= most and passes(family(low + step)):

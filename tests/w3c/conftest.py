@@ -6,21 +6,21 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from w3c.endpoints import Engine, Gate
+from w3c.endpoints import BareEngine, HttpEndpoint
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
 
 @pytest.fixture(scope="module")
-def gate(broker) -> Iterator[Gate]:
+def gate(broker) -> Iterator[HttpEndpoint]:
     """Keep-alive connection to the broker's SPARQL endpoint."""
-    gate = Gate(broker.http)
+    gate = HttpEndpoint(broker.http)
     yield gate
     gate.close()
 
 
 @pytest.fixture(scope="session")
-def engine() -> Engine:
+def engine() -> BareEngine:
     """Oxigraph as a library, without the broker."""
-    return Engine()
+    return BareEngine()

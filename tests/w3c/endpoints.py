@@ -11,8 +11,8 @@ from urllib.parse import quote, urlsplit
 
 from pyoxigraph import NamedNode, Store
 
-from w3c.manifests import Data, path_of
-from w3c.results import MEDIA_TYPES, NOT_SPARQL, Answer, decode, evaluated
+from w3c.manifests import DatasetFiles, path_of
+from w3c.results import MEDIA_TYPES, NOT_SPARQL, ResultTable, convert_engine_results, decode_response
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -24,7 +24,7 @@ ALL_QUADS_QUERY = """SELECT ?subject ?predicate ?object ?graph WHERE {
 JSON = MEDIA_TYPES[".srj"]
 
 
-class Verdict(Enum):
+class SyntaxVerdict(Enum):
     """Outcome of a syntax check. The broker may refuse a disabled feature before it parses the text."""
 
     SPARQL = "SPARQL"
@@ -33,7 +33,7 @@ class Verdict(Enum):
 
 
 @dataclass(frozen=True)
-class Reply:
+class HttpReply:
     """HTTP response, with header names in lower case."""
 
     status: int
@@ -65,15 +65,15 @@ class Reply:
         return self.status == 400 and self.error == "parsing failed"
 
 
-class Refused(Exception):
+class RequestRefused(Exception):
     """Error for an unsuccessful HTTP response."""
 
-    def __init__(self, reply: Reply) -> None:
+    def __init__(self, reply: HttpReply) -> None:
         super().__init__(f"{reply.status} {reply.body[:500]!r}")
         self.reply = reply
 
 
-class Gate:
+class HttpEndpoint:
     """Client of a broker's SPARQL endpoint, on one keep-alive connection."""
 
     query_path, update_path, both_path, store_path = "/query", "/update", "/sparql", "/rdf-graph-store"
@@ -81,14 +81,14 @@ class Gate:
     def __init__(self, url: str) -> None:
         self.url = url
         self._connection = http.client.HTTPConnection(urlsplit(url).netloc, timeout=30)
-        self._loaded_data: Data | None = None
+        self._loaded_data: DatasetFiles | None = None
 
     def close(self) -> None:
         self._connection.close()
 
     def send(
         self, method: str, target: str, body: bytes | None = None, headers: Iterable[tuple[str, str]] = ()
-    ) -> Reply:
+    ) -> HttpReply:
         """Send a request with exactly the given headers, plus Content-Length if there is a body."""
         self._loaded_data = None
         connection = self._connection
@@ -100,13 +100,13 @@ class Gate:
         connection.endheaders(body)
         response = connection.getresponse()
         response_headers = {name.lower(): value for name, value in response.getheaders()}
-        return Reply(response.status, response_headers, response.read())
+        return HttpReply(response.status, response_headers, response.read())
 
-    def post(self, path: str, text: str, content_type: str, accept: str = JSON) -> Reply:
+    def post(self, path: str, text: str, content_type: str, accept: str = JSON) -> HttpReply:
         """POST a query or update directly (SPARQL Protocol, 2.1.3 and 2.2.2)."""
         return self.send("POST", path, text.encode(), [("Content-Type", content_type), ("Accept", accept)])
 
-    def load_dataset(self, data: Data) -> None:
+    def load_dataset(self, data: DatasetFiles) -> None:
         """Replace the dataset with `data`, unless `data` is loaded already."""
         if data == self._loaded_data:
             return
@@ -125,75 +125,75 @@ class Gate:
             body = f"@base <{file}> .\n{body}"
         else:
             body = body.replace("<rdf:RDF", f'<rdf:RDF xml:base="{file}"', 1)
-        expect(self.send(method, target, body.encode(), [("Content-Type", media_type)]))
+        require_success(self.send(method, target, body.encode(), [("Content-Type", media_type)]))
 
-    def query(self, text: str, accept: str) -> Answer:
+    def query(self, text: str, accept: str) -> ResultTable:
         loaded_data = self._loaded_data
         reply = self.post(self.query_path, text, QUERY, accept)
         self._loaded_data = loaded_data
         if reply.is_syntax_error:
             return NOT_SPARQL
-        expect(reply)
-        return decode(reply.body, reply.content_type)
+        require_success(reply)
+        return decode_response(reply.body, reply.content_type)
 
     def update(self, text: str) -> None:
-        expect(self.post(self.update_path, text, UPDATE))
+        require_success(self.post(self.update_path, text, UPDATE))
 
-    def check_syntax(self, text: str, *, update: bool) -> Verdict:
+    def check_syntax(self, text: str, *, update: bool) -> SyntaxVerdict:
         """Send a text and classify the response. Raise RequestRefused for a 400 with an unexpected code."""
         reply = self.post(*(self.update_path, text, UPDATE) if update else (self.query_path, text, QUERY))
         if reply.is_syntax_error:
-            return Verdict.NOT_SPARQL
+            return SyntaxVerdict.NOT_SPARQL
         if reply.status == 400 and reply.error == "unsupported":
-            return Verdict.UNSUPPORTED
+            return SyntaxVerdict.UNSUPPORTED
         if reply.status == 400 and reply.error not in {"query_failed", "update_failed"}:
-            raise Refused(reply)
-        return Verdict.SPARQL
+            raise RequestRefused(reply)
+        return SyntaxVerdict.SPARQL
 
-    def all_quads(self) -> Answer:
+    def all_quads(self) -> ResultTable:
         """Return all quads of the dataset."""
         return self.query(ALL_QUADS_QUERY, JSON)
 
 
-def expect(reply: Reply) -> Reply:
+def require_success(reply: HttpReply) -> HttpReply:
     """Return the reply if it is successful, and raise RequestRefused otherwise."""
     if not reply.succeeded:
-        raise Refused(reply)
+        raise RequestRefused(reply)
     return reply
 
 
-class Engine:
+class BareEngine:
     """Oxigraph as a library, to show whether a failure comes from the engine or from the broker."""
 
     def __init__(self) -> None:
         self._store = Store()
 
-    def load_dataset(self, data: Data) -> None:
+    def load_dataset(self, data: DatasetFiles) -> None:
         self._store.update("DROP ALL")
         for file in data.default:
             self._store.load(path=path_of(file), base_iri=file)
         for name, file in data.named:
             self._store.load(path=path_of(file), base_iri=file, to_graph=NamedNode(name))
 
-    def query(self, text: str, accept: str) -> Answer:
+    def query(self, text: str, accept: str) -> ResultTable:
         try:
-            return evaluated(self._store.query(text), accept)
+            return convert_engine_results(self._store.query(text), accept)
         except SyntaxError:
             return NOT_SPARQL
 
     def update(self, text: str) -> None:
         self._store.update(text)
 
-    def check_syntax(self, text: str, *, update: bool) -> Verdict:
+    def check_syntax(self, text: str, *, update: bool) -> SyntaxVerdict:
         """Return whether the engine parses the text. Evaluation errors are ignored."""
         try:
             (self._store.update if update else self._store.query)(text, base_iri="http://localhost/")
         except SyntaxError:
-            return Verdict.NOT_SPARQL
+            return SyntaxVerdict.NOT_SPARQL
         except (RuntimeError, OSError):
             pass
-        return Verdict.SPARQL
+        return SyntaxVerdict.SPARQL
 
-    def all_quads(self) -> Answer:
+    def all_quads(self) -> ResultTable:
         """Return all quads of the dataset."""
         return self.query(ALL_QUADS_QUERY, JSON)

@@ -9,13 +9,13 @@ from urllib.parse import urljoin
 
 from pyoxigraph import Literal
 
-from w3c.manifests import MF, UT, Data, manifests
-from w3c.results import BOOLEAN, Answer, check, decode
+from w3c.manifests import MF, UT, DatasetFiles, manifests
+from w3c.results import BOOLEAN, ResultTable, assert_same_results, decode_response
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from w3c.endpoints import Gate, Reply
+    from w3c.endpoints import HttpEndpoint, HttpReply
     from w3c.manifests import Manifest, Term
 
 CNT = "http://www.w3.org/2011/content#"
@@ -50,7 +50,7 @@ class Exchange:
     graph: str | None = None
     location: str | None = None  # the variable that receives the Location header
 
-    def assert_response(self, reply: Reply, variables: dict[str, str], base: str) -> None:
+    def assert_response(self, reply: HttpReply, variables: dict[str, str], base: str) -> None:
         """Assert that the reply has the expected status, format and content."""
         summary = f"{self.method} {self.target}: {reply.status} {reply.content_type} {reply.body[:300]!r}"
         assert any(_status_matches(reply.status, status) for status in self.statuses), (
@@ -59,12 +59,17 @@ class Exchange:
         if self.format is not None:
             assert reply.media_type in FORMATS[self.format], summary
         if self.boolean is not None:
-            check(decode(reply.body, reply.content_type), Answer(BOOLEAN, ((Literal(self.boolean),),)))
+            assert_same_results(
+                decode_response(reply.body, reply.content_type),
+                ResultTable(BOOLEAN, ((Literal(self.boolean),),)),
+            )
         if self.media_type is not None:
             assert reply.media_type == self.media_type, summary
         if self.graph is not None:
             expected = substitute(self.graph, variables).encode()
-            check(decode(reply.body, reply.content_type, base), decode(expected, TURTLE, base))
+            assert_same_results(
+                decode_response(reply.body, reply.content_type, base), decode_response(expected, TURTLE, base)
+            )
         if self.location is not None:
             assert "location" in reply.headers, summary
 
@@ -78,10 +83,10 @@ class Dialogue:
     """Protocol test: an initial dataset and a sequence of exchanges."""
 
     name: str
-    data: Data
+    data: DatasetFiles
     exchanges: tuple[Exchange, ...]
 
-    def play(self, gate: Gate, target: Callable[[Exchange], str], variables: dict[str, str]) -> None:
+    def play(self, gate: HttpEndpoint, target: Callable[[Exchange], str], variables: dict[str, str]) -> None:
         """Send the requests and check the responses. `target` returns the path of an exchange."""
         gate.load_dataset(self.data)
         for exchange in self.exchanges:

@@ -40,7 +40,7 @@ ORDER_BY = re.compile(r"ORDER\s+BY", re.IGNORECASE)
 
 
 @dataclass(frozen=True)
-class Data:
+class DatasetFiles:
     """Dataset given as files: those of the default graph, and (name, file) pairs for named graphs."""
 
     default: tuple[str, ...] = ()
@@ -48,7 +48,7 @@ class Data:
 
 
 @dataclass(frozen=True)
-class Case:
+class W3cCase:
     """One test of a manifest.
 
     `sparql` and `result` are IRIs of files; for an update, `result` is a dataset. With `lax`, duplicates are
@@ -59,8 +59,8 @@ class Case:
     name: str
     kind: str
     sparql: str
-    data: Data = Data()
-    result: str | Data | None = None
+    data: DatasetFiles = DatasetFiles()
+    result: str | DatasetFiles | None = None
     lax: bool = False
     services: tuple[tuple[str, str], ...] = ()
 
@@ -120,14 +120,14 @@ class Manifest:
         kinds = [kind.value.rpartition("#")[2] for kind in self.objects(test, RDF + "type")]
         return next(kind for kind in kinds if "Test" in kind)
 
-    def case(self, test: Term) -> Case:
+    def case(self, test: Term) -> W3cCase:
         action, result = self.first_object(test, MF + "action"), self.first_object(test, MF + "result")
         name, kind = self.name(test), self.kind(test)
         if "Syntax" in kind:
-            return Case(name, kind, action.value)
+            return W3cCase(name, kind, action.value)
         if kind == "UpdateEvaluationTest":
             request = self.text(action, UT + "request")
-            return Case(name, kind, request, self.data(action, UT), self.data(result, UT))
+            return W3cCase(name, kind, request, self.data(action, UT), self.data(result, UT))
         query, data = self.text(action, QT + "query"), self.data(action, QT)
         named = tuple(dict.fromkeys(data.named + _graphs_in_from_clauses(query)))
         lax = self.text(test, MF + "resultCardinality") == MF + "LaxCardinality"
@@ -135,14 +135,14 @@ class Manifest:
             (self.text(service, QT + "endpoint"), self.text(service, QT + "data"))
             for service in self.objects(action, QT + "serviceData")
         )
-        return Case(name, kind, query, Data(data.default, named), result.value, lax, services)
+        return W3cCase(name, kind, query, DatasetFiles(data.default, named), result.value, lax, services)
 
-    def data(self, node: Term, vocabulary: str) -> Data:
+    def data(self, node: Term, vocabulary: str) -> DatasetFiles:
         default = tuple(file.value for file in self.objects(node, vocabulary + "data"))
         named = tuple(
             self._named(graph, vocabulary) for graph in self.objects(node, vocabulary + "graphData")
         )
-        return Data(default, named)
+        return DatasetFiles(default, named)
 
     def _named(self, graph: Term, vocabulary: str) -> tuple[str, str]:
         if isinstance(graph, NamedNode):
@@ -168,7 +168,7 @@ def manifests(pattern: str = "*/*/manifest.ttl") -> list[Manifest]:
 
 
 @cache
-def cases(*kinds: str) -> list[Case]:
+def cases(*kinds: str) -> list[W3cCase]:
     """Return all tests of the given kinds."""
     return [
         manifest.case(test)

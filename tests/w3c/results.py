@@ -62,12 +62,12 @@ SELECT * WHERE {
 Row: TypeAlias = tuple[object, ...]
 
 
-class Disagreement(AssertionError):
+class ResultsDiffer(AssertionError):
     """Error for well-formed results that differ from the expected results."""
 
 
 @dataclass(frozen=True)
-class Answer:
+class ResultTable:
     """Query results. `ordered` and `columns_ordered` make the order of rows and variables significant."""
 
     variables: tuple[str, ...]
@@ -77,22 +77,22 @@ class Answer:
 
 
 # The result for a text with a syntax error.
-NOT_SPARQL = Answer(("not SPARQL",), ())
+NOT_SPARQL = ResultTable(("not SPARQL",), ())
 
 
-def check(actual: Answer, expected: Answer, *, lax: bool = False) -> None:
+def assert_same_results(actual: ResultTable, expected: ResultTable, *, lax: bool = False) -> None:
     """Raise ResultsDiffer if the results differ. With `lax`, duplicates are ignored."""
     if set(actual.variables) != set(expected.variables) or (
         expected.columns_ordered and actual.variables != expected.variables
     ):
-        raise Disagreement(f"variables: got {actual.variables}, expected {expected.variables}")
+        raise ResultsDiffer(f"variables: got {actual.variables}, expected {expected.variables}")
     left, right = _normalize_rows(actual, expected.variables), _normalize_rows(expected, expected.variables)
     if expected.ordered:
         left, right = list(number_rows(left)), list(number_rows(right))
     if lax:
         left, right = list(set(left)), list(set(right))
     if not isomorphic(left, right):
-        raise Disagreement(f"rows: got {_format_rows(left)}\nexpected {_format_rows(right)}")
+        raise ResultsDiffer(f"rows: got {_format_rows(left)}\nexpected {_format_rows(right)}")
 
 
 def number_rows(rows: Iterable[Row]) -> Iterable[Row]:
@@ -100,7 +100,7 @@ def number_rows(rows: Iterable[Row]) -> Iterable[Row]:
     return ((position, *row) for position, row in enumerate(rows))
 
 
-def _normalize_rows(answer: Answer, variables: tuple[str, ...]) -> list[Row]:
+def _normalize_rows(answer: ResultTable, variables: tuple[str, ...]) -> list[Row]:
     positions = [answer.variables.index(name) for name in variables]
     return [tuple(normalize_term(row[position]) for position in positions) for row in answer.rows]
 
@@ -130,23 +130,23 @@ def normalize_term(term: object) -> object:
     return term
 
 
-def read(iri: str) -> Answer:
+def read_expected(iri: str) -> ResultTable:
     """Read the expected results from a file of the suites."""
     path = path_of(iri)
     media_type = MEDIA_TYPES[path.suffix]
     if path.suffix not in {".ttl", ".rdf"}:
-        return decode(path.read_bytes(), media_type)
+        return decode_response(path.read_bytes(), media_type)
     store = Store()
     store.load(path=path, base_iri=iri, format=RdfFormat.from_media_type(media_type))
     results = list(store.query(RESULT_SET))
     return _read_result_set(results) if results else graph(store)
 
 
-def _read_result_set(results: list) -> Answer:
+def _read_result_set(results: list) -> ResultTable:
     """Read a result set in DAWG's RDF vocabulary. `rs:index`, if present, orders the rows."""
     head = tuple(dict.fromkeys(row["head"] for row in results if row["head"] is not None))
     if head and head[0].datatype.value == XSD + "boolean":
-        return Answer(BOOLEAN, (head,))
+        return ResultTable(BOOLEAN, (head,))
     variables = tuple(name.value for name in head)
     solutions: dict[object, dict[str, object]] = {}
     positions: dict[object, int] = {}
@@ -159,10 +159,10 @@ def _read_result_set(results: list) -> Answer:
                 positions[row["solution"]] = int(row["index"].value)
     order = sorted(solutions, key=lambda solution: positions.get(solution, 0))
     rows = tuple(tuple(solutions[key].get(name) for name in variables) for key in order)
-    return Answer(variables, rows, ordered=bool(positions))
+    return ResultTable(variables, rows, ordered=bool(positions))
 
 
-def decode(data: bytes, content_type: str, base: str = "http://localhost/") -> Answer:
+def decode_response(data: bytes, content_type: str, base: str = "http://localhost/") -> ResultTable:
     """Parse a response body. Relative IRIs are resolved against `base`."""
     media_type = content_type.partition(";")[0].strip().lower()
     if media_type == CSV:
@@ -172,14 +172,14 @@ def decode(data: bytes, content_type: str, base: str = "http://localhost/") -> A
         return _read_solutions(parse_query_results(data, format=format_), columns_ordered=media_type == TSV)
     format_ = RdfFormat.from_media_type(media_type)
     if format_ is None:
-        raise Disagreement(f"an answer of type {content_type!r}")
+        raise ResultsDiffer(f"an answer of type {content_type!r}")
     return graph(parse(data, format=format_, base_iri=base))
 
 
-def _read_csv(text: str) -> Answer:
+def _read_csv(text: str) -> ResultTable:
     """Parse CSV results. Cells carry no term type, except `_:` for blank nodes (Results CSV, 3.2)."""
     head, *rows = csv.reader(text.splitlines())
-    return Answer(tuple(head), tuple(tuple(map(_read_cell, row)) for row in rows), columns_ordered=True)
+    return ResultTable(tuple(head), tuple(tuple(map(_read_cell, row)) for row in rows), columns_ordered=True)
 
 
 def _read_cell(text: str) -> object:
@@ -191,22 +191,24 @@ def _read_cell(text: str) -> object:
         return text
 
 
-def _read_solutions(results: QuerySolutions | QueryBoolean, *, columns_ordered: bool) -> Answer:
+def _read_solutions(results: QuerySolutions | QueryBoolean, *, columns_ordered: bool) -> ResultTable:
     if isinstance(results, QueryBoolean):
-        return Answer(BOOLEAN, ((Literal(bool(results)),),))
+        return ResultTable(BOOLEAN, ((Literal(bool(results)),),))
     variables = tuple(variable.value for variable in results.variables)
-    return Answer(variables, tuple(tuple(row) for row in results), columns_ordered=columns_ordered)
+    return ResultTable(variables, tuple(tuple(row) for row in results), columns_ordered=columns_ordered)
 
 
-def graph(triples: Iterable[Triple | Quad]) -> Answer:
+def graph(triples: Iterable[Triple | Quad]) -> ResultTable:
     """Convert triples or quads to results, ignoring graph names."""
     rows = dict.fromkeys((triple.subject, triple.predicate, triple.object) for triple in triples)
-    return Answer(TRIPLE, tuple(rows))
+    return ResultTable(TRIPLE, tuple(rows))
 
 
-def evaluated(results: QuerySolutions | QueryBoolean | QueryTriples, media_type: str) -> Answer:
+def convert_engine_results(
+    results: QuerySolutions | QueryBoolean | QueryTriples, media_type: str
+) -> ResultTable:
     """Convert the engine's results by serializing them in the format of the expected results."""
     if isinstance(results, QueryTriples):
         return graph(results)
     format_ = QueryResultsFormat.from_media_type(media_type) or QueryResultsFormat.JSON
-    return decode(results.serialize(format=format_), format_.media_type)
+    return decode_response(results.serialize(format=format_), format_.media_type)

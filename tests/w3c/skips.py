@@ -9,21 +9,21 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from w3c.results import Disagreement
+from w3c.results import ResultsDiffer
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from w3c.manifests import Case
+    from w3c.manifests import W3cCase
 
 
 @cache
-def listed() -> dict[str, str]:
+def expected_failures() -> dict[str, str]:
     """Return the reason for each expected failure, by test name."""
     return tomllib.loads(Path(__file__).with_name("skips.toml").read_text(encoding="utf-8"))
 
 
-def parametrize(cases: Iterable[Case], raises: type[Exception] = Disagreement) -> pytest.MarkDecorator:
+def parametrize(cases: Iterable[W3cCase], raises: type[Exception] = ResultsDiffer) -> pytest.MarkDecorator:
     """Parametrize a test with the cases. A listed case must fail with `raises`."""
     return pytest.mark.parametrize(
         "case", [pytest.param(case, id=case.name, marks=_marks(case.name, raises)) for case in cases]
@@ -31,13 +31,13 @@ def parametrize(cases: Iterable[Case], raises: type[Exception] = Disagreement) -
 
 
 def _marks(name: str, raises: type[Exception]) -> list[pytest.MarkDecorator]:
-    if name not in listed():
+    if name not in expected_failures():
         return []
-    return [pytest.mark.xfail(strict=True, raises=raises, reason=listed()[name])]
+    return [pytest.mark.xfail(strict=True, raises=raises, reason=expected_failures()[name])]
 
 
-def parametrize_listed(cases: Iterable[Case]) -> pytest.MarkDecorator:
+def parametrize_listed(cases: Iterable[W3cCase]) -> pytest.MarkDecorator:
     """Parametrize a test with only the listed cases."""
     return pytest.mark.parametrize(
-        "case", [pytest.param(case, id=case.name) for case in cases if case.name in listed()]
+        "case", [pytest.param(case, id=case.name) for case in cases if case.name in expected_failures()]
     )

@@ -9,9 +9,9 @@ import pytest
 from pyoxigraph import NamedNode
 from support.running import RunningBroker
 
-from w3c.endpoints import Gate, Refused
-from w3c.manifests import Data, cases
-from w3c.results import MEDIA_TYPES, Answer, check, read
+from w3c.endpoints import HttpEndpoint, RequestRefused
+from w3c.manifests import DatasetFiles, cases
+from w3c.results import MEDIA_TYPES, ResultTable, assert_same_results, read_expected
 from w3c.skips import parametrize, parametrize_listed
 
 pytestmark = pytest.mark.needs_data("w3c")
@@ -19,15 +19,15 @@ pytestmark = pytest.mark.needs_data("w3c")
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from w3c.endpoints import Engine
-    from w3c.manifests import Case
+    from w3c.endpoints import BareEngine
+    from w3c.manifests import W3cCase
 
 
 CASES = [case for case in cases("QueryEvaluationTest") if "/service/" in case.name]
 UNREACHABLE_ENDPOINTS = {"http://invalid.endpoint.org/sparql": "http://127.0.0.1:1/sparql"}
 
 
-class OxigraphServer(Gate):
+class OxigraphServer(HttpEndpoint):
     """`oxigraph serve`, with one graph for each simulated remote endpoint."""
 
     store_path = "/store"
@@ -42,20 +42,20 @@ def remote(oxigraph) -> Iterator[OxigraphServer]:
 
 
 @pytest.fixture(scope="module")
-def federating_gate() -> Iterator[Gate]:
+def federating_gate() -> Iterator[HttpEndpoint]:
     """A broker that may reach any endpoint."""
     running = RunningBroker.start("--set", "sparql.service_hosts=*")
-    gate = Gate(running.http)
+    gate = HttpEndpoint(running.http)
     yield gate
     gate.close()
     assert running.stop() == 0
 
 
-@parametrize(CASES, raises=Refused)
+@parametrize(CASES, raises=RequestRefused)
 def test_service_query_gives_the_expected_results(federating_gate, remote, case):
     answer, urls = run_case(federating_gate, remote, case)
 
-    check(restore_endpoint_names(answer, urls), read(case.result))
+    assert_same_results(restore_endpoint_names(answer, urls), read_expected(case.result))
 
 
 @parametrize_listed(CASES)
@@ -64,9 +64,11 @@ def test_expected_failure_also_fails_in_the_bare_engine(remote, engine, case):
         run_case(engine, remote, case)
 
 
-def run_case(endpoint: Gate | Engine, remote: OxigraphServer, case: Case) -> tuple[Answer, dict[str, str]]:
+def run_case(
+    endpoint: HttpEndpoint | BareEngine, remote: OxigraphServer, case: W3cCase
+) -> tuple[ResultTable, dict[str, str]]:
     """Run a test's query. Return the results, and the local URL of each remote endpoint."""
-    remote.load_dataset(Data(named=case.services))
+    remote.load_dataset(DatasetFiles(named=case.services))
     urls = UNREACHABLE_ENDPOINTS | {name: endpoint_url(remote, name) for name, _ in case.services}
     endpoint.load_dataset(case.data)
     rewrite_data(endpoint, urls)
@@ -85,7 +87,7 @@ def rewrite_text(text: str, urls: dict[str, str]) -> str:
     return text
 
 
-def rewrite_data(endpoint: Gate | Engine, urls: dict[str, str]) -> None:
+def rewrite_data(endpoint: HttpEndpoint | BareEngine, urls: dict[str, str]) -> None:
     """Replace endpoint names in the endpoint's data with their local URLs."""
     pairs = " ".join(f"(<{name}> <{url}>)" for name, url in urls.items())
     endpoint.update(
@@ -94,9 +96,9 @@ def rewrite_data(endpoint: Gate | Engine, urls: dict[str, str]) -> None:
     )
 
 
-def restore_endpoint_names(answer: Answer, urls: dict[str, str]) -> Answer:
+def restore_endpoint_names(answer: ResultTable, urls: dict[str, str]) -> ResultTable:
     """Replace local URLs in results with the original endpoint names."""
     original_names = {NamedNode(url): NamedNode(name) for name, url in urls.items()}
-    return Answer(
+    return ResultTable(
         answer.variables, tuple(tuple(original_names.get(term, term) for term in row) for row in answer.rows)
     )

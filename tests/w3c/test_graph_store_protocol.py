@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from w3c.exchanges import TURTLE, Dialogue, Exchange, dialogues
-from w3c.manifests import Data, manifests
+from w3c.manifests import DatasetFiles, manifests
 
 PROSE = "sparql11/http-rdf-update/manifest.ttl"
 
@@ -106,7 +106,7 @@ def test_requests_of_the_prose_suite_get_the_expected_responses(gate, name):
     def target(exchange: Exchange) -> str:
         return exchange.target if exchange.target.startswith("$NEW") else gate.store_path + exchange.target
 
-    dialogue = Dialogue(name, Data(), PROSE_TESTS[name])
+    dialogue = Dialogue(name, DatasetFiles(), PROSE_TESTS[name])
     dialogue.play(gate, target, {"$STORE$": gate.url + gate.store_path})
 
 

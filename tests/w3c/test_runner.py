@@ -10,8 +10,8 @@ from pyoxigraph import BlankNode, Literal, NamedNode
 from w3c.exchanges import dialogues
 from w3c.isomorphism import isomorphic
 from w3c.manifests import cases
-from w3c.results import NOT_SPARQL, XSD, Answer, Disagreement, check, decode
-from w3c.skips import listed
+from w3c.results import NOT_SPARQL, XSD, ResultsDiffer, ResultTable, assert_same_results, decode_response
+from w3c.skips import expected_failures
 
 A, B, C = BlankNode("a"), BlankNode("b"), BlankNode("c")
 X, Y = NamedNode("urn:x"), NamedNode("urn:y")
@@ -79,7 +79,7 @@ def test_bags_with_different_rows_or_structure_are_not_isomorphic(left, right):
     ],
 )
 def test_literals_with_the_same_value_are_equal(left, right):
-    check(Answer(("v",), ((left,),)), Answer(("v",), ((right,),)))
+    assert_same_results(ResultTable(("v",), ((left,),)), ResultTable(("v",), ((right,),)))
 
 
 @pytest.mark.parametrize(
@@ -94,8 +94,8 @@ def test_literals_with_the_same_value_are_equal(left, right):
     ],
 )
 def test_literals_with_different_datatype_or_text_differ(left, right):
-    with pytest.raises(Disagreement):
-        check(Answer(("v",), ((left,),)), Answer(("v",), ((right,),)))
+    with pytest.raises(ResultsDiffer):
+        assert_same_results(ResultTable(("v",), ((left,),)), ResultTable(("v",), ((right,),)))
 
 
 ROWS = ((X, Y), (Y, X))
@@ -104,44 +104,44 @@ ROWS = ((X, Y), (Y, X))
 @pytest.mark.parametrize(
     "expected",
     [
-        Answer(("s", "p"), ROWS),
-        Answer(("s", "o", "p"), ((X, Y, None), (Y, X, None))),
-        Answer(("s", "o"), ROWS[::-1], ordered=True),
-        Answer(("o", "s"), tuple(row[::-1] for row in ROWS), columns_ordered=True),
-        Answer(("s", "o"), ROWS * 2),
+        ResultTable(("s", "p"), ROWS),
+        ResultTable(("s", "o", "p"), ((X, Y, None), (Y, X, None))),
+        ResultTable(("s", "o"), ROWS[::-1], ordered=True),
+        ResultTable(("o", "s"), tuple(row[::-1] for row in ROWS), columns_ordered=True),
+        ResultTable(("s", "o"), ROWS * 2),
         NOT_SPARQL,
     ],
 )
 def test_check_detects_differences_in_variables_duplicates_and_order(expected):
-    with pytest.raises(Disagreement):
-        check(Answer(("s", "o"), ROWS), expected)
+    with pytest.raises(ResultsDiffer):
+        assert_same_results(ResultTable(("s", "o"), ROWS), expected)
 
 
 @pytest.mark.parametrize(
     "expected",
     [
-        Answer(("s", "o"), ROWS[::-1]),
-        Answer(("o", "s"), tuple(row[::-1] for row in ROWS)),
-        Answer(("s", "o"), ROWS, ordered=True, columns_ordered=True),
+        ResultTable(("s", "o"), ROWS[::-1]),
+        ResultTable(("o", "s"), tuple(row[::-1] for row in ROWS)),
+        ResultTable(("s", "o"), ROWS, ordered=True, columns_ordered=True),
     ],
 )
 def test_check_ignores_order_unless_required(expected):
-    check(Answer(("s", "o"), ROWS), expected)
+    assert_same_results(ResultTable(("s", "o"), ROWS), expected)
 
 
 def test_lax_check_ignores_only_duplicates():
-    check(Answer(("s", "o"), ROWS), Answer(("s", "o"), ROWS * 2), lax=True)
-    with pytest.raises(Disagreement):
-        check(Answer(("s", "o"), ROWS[:1]), Answer(("s", "o"), ROWS), lax=True)
+    assert_same_results(ResultTable(("s", "o"), ROWS), ResultTable(("s", "o"), ROWS * 2), lax=True)
+    with pytest.raises(ResultsDiffer):
+        assert_same_results(ResultTable(("s", "o"), ROWS[:1]), ResultTable(("s", "o"), ROWS), lax=True)
 
 
 def test_decode_rejects_an_unknown_media_type():
-    with pytest.raises(Disagreement):
-        decode(b"<html>", "text/html")
+    with pytest.raises(ResultsDiffer):
+        decode_response(b"<html>", "text/html")
 
 
 def test_csv_cells_decode_to_numbers_strings_and_blank_nodes():
-    answer = decode(b'n,t,b\r\n1.0E2,"a,b",_:x\r\n', "text/csv; charset=utf-8")
+    answer = decode_response(b'n,t,b\r\n1.0E2,"a,b",_:x\r\n', "text/csv; charset=utf-8")
 
     assert answer.variables == ("n", "t", "b")
     assert answer.rows == ((100.0, "a,b", BlankNode("x")),)
@@ -155,7 +155,7 @@ SYNTAX_KINDS = tuple(sign + syntax for sign in SIGNS for syntax in SYNTAXES)
 def test_skips_name_only_existing_query_and_syntax_tests():
     all_cases = cases("QueryEvaluationTest", "CSVResultFormatTest", *SYNTAX_KINDS)
 
-    assert set(listed()) <= {case.name for case in all_cases}
+    assert set(expected_failures()) <= {case.name for case in all_cases}
 
 
 @pytest.mark.needs_data("w3c")

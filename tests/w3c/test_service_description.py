@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from pyoxigraph import NamedNode, RdfFormat, Store
 
-from w3c.endpoints import expect
+from w3c.endpoints import require_success
 
 at_each_endpoint = pytest.mark.parametrize("endpoint", ["query_path", "both_path"])
 
@@ -67,7 +67,7 @@ def load_with_schema(document: bytes, format_: RdfFormat, base: str) -> Store:
 
 def fetch_description(gate, endpoint: str, accept: str = "text/turtle") -> Store:
     """Fetch the service description with a GET without a query."""
-    reply = expect(gate.send("GET", getattr(gate, endpoint), headers=[("Accept", accept)]))
+    reply = require_success(gate.send("GET", getattr(gate, endpoint), headers=[("Accept", accept)]))
     format_ = RdfFormat.from_media_type(reply.media_type)
     assert format_ is not None, reply.content_type
     return load_with_schema(reply.body, format_, gate.url + getattr(gate, endpoint))

@@ -6,29 +6,29 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from w3c.endpoints import Engine
+from w3c.endpoints import BareEngine
 from w3c.manifests import cases
-from w3c.results import Answer, check
+from w3c.results import ResultTable, assert_same_results
 
 if TYPE_CHECKING:
-    from w3c.manifests import Case
+    from w3c.manifests import W3cCase
 
 
 @pytest.mark.needs_data("w3c")
 @pytest.mark.parametrize("case", cases("UpdateEvaluationTest"), ids=lambda case: case.name)
 def test_update_leaves_the_expected_dataset(gate, case):
-    check(run_update(gate, case), expected_quads(case))
+    assert_same_results(run_update(gate, case), expected_quads(case))
 
 
-def run_update(endpoint, case: Case) -> Answer:
+def run_update(endpoint, case: W3cCase) -> ResultTable:
     """Load a test's data, run its update, and return the resulting quads."""
     endpoint.load_dataset(case.data)
     endpoint.update(case.based_text)
     return endpoint.all_quads()
 
 
-def expected_quads(case: Case) -> Answer:
+def expected_quads(case: W3cCase) -> ResultTable:
     """Read the expected dataset with a separate engine."""
-    reader = Engine()
+    reader = BareEngine()
     reader.load_dataset(case.result)
     return reader.all_quads()

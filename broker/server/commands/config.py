@@ -7,10 +7,12 @@ from pathlib import Path
 
 import click
 
-from triplewire.clients.commands.help import example
+from triplewire.clients.commands.help import format_examples
 
 
-@click.command(epilog=example("triplewire config > broker.toml", "triplewire config --config broker.toml"))
+@click.command(
+    epilog=format_examples("triplewire config > broker.toml", "triplewire config --config broker.toml")
+)
 @click.option(
     "--config",
     "config_path",

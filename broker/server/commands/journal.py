@@ -10,11 +10,11 @@ from pathlib import Path
 import click
 
 from triplewire.broker.journal.inspection import SegmentReport, SnapshotReport
-from triplewire.broker.journal.moment import Moment
-from triplewire.broker.journal.record import Record
-from triplewire.clients.commands.help import example
+from triplewire.broker.journal.point_in_time import PointInTime
+from triplewire.broker.journal.record import JournalRecord
+from triplewire.clients.commands.help import format_examples
 
-_directory = click.argument(
+_directory_argument = click.argument(
     "directory", metavar="DIR", type=click.Path(exists=True, file_okay=False, path_type=Path)
 )
 
@@ -24,8 +24,10 @@ def journal() -> None:
     """Verify, print, restore and back up the journal in a broker's data directory, also while it runs."""
 
 
-@journal.command(short_help="Check all files for damage", epilog=example("triplewire journal verify data"))
-@_directory
+@journal.command(
+    short_help="Check all files for damage", epilog=format_examples("triplewire journal verify data")
+)
+@_directory_argument
 def verify(directory: Path) -> int:
     """Check all snapshots and segments for damage, and list them. The exit code is 1 if one is damaged."""
     from triplewire.broker.journal import inspection  # noqa: PLC0415 - so that other commands load no engine
@@ -50,14 +52,19 @@ def _format_segment_report(report: SegmentReport) -> str:
     torn = f", and {report.torn_bytes} of an incomplete record" if report.torn_bytes else ""
     if report.problem:
         return f"segment {report.path.name}: {report.problem}"
-    records = f"records {report.first} to {report.last}" if report.last >= report.first else "no record"
+    records = (
+        f"records {report.first_sequence} to {report.last_sequence}"
+        if report.last_sequence >= report.first_sequence
+        else "no record"
+    )
     return f"segment {report.path.name}: {records}, {report.size} bytes{torn}"
 
 
 @journal.command(
-    short_help="Print the changes in order", epilog=example("triplewire journal dump data --after 1000")
+    short_help="Print the changes in order",
+    epilog=format_examples("triplewire journal dump data --after 1000"),
 )
-@_directory
+@_directory_argument
 @click.option("--after", default=0, show_default=True, metavar="N", help="Start after this record.")
 @click.option("--to", "up_to", type=int, metavar="N", help="End with this record.")
 @click.option("--format", "format_", type=click.Choice(["text", "json"]), default="text", show_default=True)
@@ -69,39 +76,39 @@ def dump(directory: Path, after: int, up_to: int | None, format_: str) -> None:
         sys.stdout.write(_format_as_text(record) if format_ == "text" else _format_as_json(record))
 
 
-def _format_record_time(record: Record) -> str:
+def _format_record_time(record: JournalRecord) -> str:
     timestamp = datetime.fromtimestamp(record.time_ms / 1000, UTC)
     return timestamp.isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
-def _format_as_text(record: Record) -> str:
+def _format_as_text(record: JournalRecord) -> str:
     author = f" by {record.client}" if record.client else ""
     parts = [f"# {record.sequence} {_format_record_time(record)}{author}\n"]
-    parts += [f"- GRAPH {graph}\n" for graph in record.dropped]
+    parts += [f"- GRAPH {graph}\n" for graph in record.dropped_graphs]
     parts += [f"- {line}\n" for line in record.deleted.decode().splitlines()]
     parts += [f"+ {line}\n" for line in record.inserted.decode().splitlines()]
-    parts += [f"+ GRAPH {graph.value}\n" for graph in record.delta().created]
+    parts += [f"+ GRAPH {graph.value}\n" for graph in record.delta().created_graphs]
     return "".join(parts)
 
 
-def _format_as_json(record: Record) -> str:
+def _format_as_json(record: JournalRecord) -> str:
     document = {
         "sequence": record.sequence,
         "time": _format_record_time(record),
         "client": record.client,
         "added": record.inserted.decode().splitlines(),
         "removed": record.deleted.decode().splitlines(),
-        "createdGraphs": sorted(graph.value for graph in record.delta().created),
-        "droppedGraphs": list(record.dropped),
+        "createdGraphs": sorted(graph.value for graph in record.delta().created_graphs),
+        "droppedGraphs": list(record.dropped_graphs),
     }
     return json.dumps(document, ensure_ascii=False) + "\n"
 
 
 @journal.command(
     short_help="Write the current or an earlier dataset to a file",
-    epilog=example("triplewire journal restore data noon.nq --at 2026-05-04T12:00:00Z"),
+    epilog=format_examples("triplewire journal restore data noon.nq --at 2026-05-04T12:00:00Z"),
 )
-@_directory
+@_directory_argument
 @click.argument("out", type=click.Path(path_type=Path))
 @click.option(
     "--at",
@@ -114,15 +121,15 @@ def restore(directory: Path, out: Path, at: str | None) -> None:
 
     result = backup.restore(directory, out, None if at is None else _parse_time_or_sequence(at))
     print(f"{out}: {result.quads} quads, as after record {result.sequence}", file=sys.stderr)
-    if result.doubt:
+    if result.clock_warning:
         print(
-            f"that may not be what you mean: {result.doubt}.  `triplewire journal dump` shows the times of all records;"
+            f"that may not be what you mean: {result.clock_warning}.  `triplewire journal dump` shows the times of all records;"
             " --at takes a record's number, too",
             file=sys.stderr,
         )
 
 
-def _parse_time_or_sequence(text: str) -> Moment:
+def _parse_time_or_sequence(text: str) -> PointInTime:
     if text.isascii() and text.isdigit() and len(text) != len("20260504"):
         return int(text)
     try:
@@ -136,9 +143,9 @@ def _parse_time_or_sequence(text: str) -> Moment:
 
 @journal.command(
     short_help="Copy the dataset while the broker runs",
-    epilog=example("triplewire journal backup data backup"),
+    epilog=format_examples("triplewire journal backup data backup"),
 )
-@_directory
+@_directory_argument
 @click.argument("out", type=click.Path(path_type=Path))
 def backup(directory: Path, out: Path) -> None:
     """Copy the dataset to a new directory, which `serve --data` can start on. The copy is verified."""

@@ -17,14 +17,14 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from triplewire.clients.commands.help import example
+from triplewire.clients.commands.help import format_examples
 
 _CA_VALIDITY_DAYS = 3650
 # Apple's clients reject certificates that are valid for longer.
 _SERVER_VALIDITY_DAYS = 825
 _BACKDATING = timedelta(hours=1)  # For clients whose clock is slow.
 _LOCAL_HOST_NAMES = ("localhost", "127.0.0.1", "::1")
-_NAME_CHARS = 64  # RFC 5280, A.1
+_MAX_COMMON_NAME_CHARS = 64  # RFC 5280, A.1
 _FILE_NAMES = ("ca.pem", "ca.key", "server.pem", "server.key")
 
 
@@ -34,7 +34,8 @@ def keys() -> None:
 
 
 @keys.command(
-    short_help="Create a certificate authority and a certificate", epilog=example("triplewire keys init tls")
+    short_help="Create a certificate authority and a certificate",
+    epilog=format_examples("triplewire keys init tls"),
 )
 @click.argument("directory", metavar="DIR", type=click.Path(file_okay=False, path_type=Path))
 @click.option(
@@ -53,7 +54,7 @@ def init(directory: Path, hosts: tuple[str, ...]) -> None:
     contents = _generate_files(names)
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     for name, content in contents.items():
-        _write(directory / name, content, private=name.endswith(".key"))
+        _create_file(directory / name, content, private=name.endswith(".key"))
     print(_format_instructions(directory.resolve(), names))
 
 
@@ -77,17 +78,17 @@ class _CertifiedKey:
 
 def _generate_files(names: list[str]) -> dict[str, bytes]:
     """Generate a certificate authority and a server certificate, and return the content of each file by name."""
-    authority = _authority()
-    server = _server(authority, names)
+    authority = _create_certificate_authority()
+    server = _create_server_certificate(authority, names)
     ca, ca_key = _encode_pem(authority)
     certificate, key = _encode_pem(server)
     return {"ca.pem": ca, "ca.key": ca_key, "server.pem": certificate + ca, "server.key": key}
 
 
-def _authority() -> _CertifiedKey:
+def _create_certificate_authority() -> _CertifiedKey:
     key = ec.generate_private_key(ec.SECP256R1())
     # A random number in the name keeps clients from confusing this authority with an earlier one.
-    name = _name(f"Triplewire {x509.random_serial_number():x}")
+    name = _to_x509_name(f"Triplewire {x509.random_serial_number():x}")
     usage = x509.KeyUsage(
         digital_signature=False,
         content_commitment=False,
@@ -101,7 +102,7 @@ def _authority() -> _CertifiedKey:
     )
     identifier = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
     certificate = (
-        _begun(name, name, key, _CA_VALIDITY_DAYS)
+        _certificate_builder(name, name, key, _CA_VALIDITY_DAYS)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(usage, critical=True)
         .add_extension(identifier, critical=False)
@@ -110,11 +111,13 @@ def _authority() -> _CertifiedKey:
     return _CertifiedKey(certificate, key)
 
 
-def _server(authority: _CertifiedKey, names: list[str]) -> _CertifiedKey:
+def _create_server_certificate(authority: _CertifiedKey, names: list[str]) -> _CertifiedKey:
     key = ec.generate_private_key(ec.SECP256R1())
     issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(authority.key.public_key())
     certificate = (
-        _begun(_name(names[0]), authority.certificate.subject, key, _SERVER_VALIDITY_DAYS)
+        _certificate_builder(
+            _to_x509_name(names[0]), authority.certificate.subject, key, _SERVER_VALIDITY_DAYS
+        )
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(
             x509.SubjectAlternativeName([_to_alternative_name(name) for name in names]), critical=False
@@ -127,7 +130,7 @@ def _server(authority: _CertifiedKey, names: list[str]) -> _CertifiedKey:
     return _CertifiedKey(certificate, key)
 
 
-def _begun(
+def _certificate_builder(
     subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePrivateKey, days: int
 ) -> x509.CertificateBuilder:
     now = datetime.now(UTC)
@@ -142,8 +145,8 @@ def _begun(
     )
 
 
-def _name(text: str) -> x509.Name:
-    return x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, text[:_NAME_CHARS])])
+def _to_x509_name(text: str) -> x509.Name:
+    return x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, text[:_MAX_COMMON_NAME_CHARS])])
 
 
 def _to_alternative_name(name: str) -> x509.GeneralName:
@@ -176,7 +179,7 @@ def _encode_pem(pair: _CertifiedKey) -> tuple[bytes, bytes]:
     return certificate, pair.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
 
 
-def _write(path: Path, content: bytes, *, private: bool) -> None:
+def _create_file(path: Path, content: bytes, *, private: bool) -> None:
     # O_EXCL refuses an existing file, and does not follow a symbolic link.
     mode = 0o600 if private else 0o644
     fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, mode)

@@ -10,17 +10,21 @@ from typing import Any, TypeVar
 
 import click
 
-from triplewire.clients.commands.common import with_options
-from triplewire.clients.commands.help import example
-from triplewire.clients.commands.streams.common import StreamAccess, checked_stream, stream_options
+from triplewire.clients.commands.common import apply_options
+from triplewire.clients.commands.help import format_examples
+from triplewire.clients.commands.streams.common import (
+    StreamAccessOptions,
+    stream_options,
+    validate_stream_url,
+)
 
-from .serve import as_overrides, config_option, ports_in_use, set_option
+from .serve import build_overrides, config_option, explain_ports_in_use, set_option
 
 C = TypeVar("C", bound="Callable[..., object]")
 
 
 @dataclass(frozen=True, slots=True)
-class Overlay:
+class OverlayOptions:
     """The command-line options that configure a relay's part in an overlay."""
 
     trackers: tuple[str, ...] = ()
@@ -37,9 +41,9 @@ class Overlay:
     settings: tuple[str, ...] = ()
 
     def __bool__(self) -> bool:
-        return self != Overlay()
+        return self != OverlayOptions()
 
-    def overrides(self, access: StreamAccess) -> list[str]:
+    def to_overrides(self, access: StreamAccessOptions) -> list[str]:
         """Convert the options to `section.key=value` settings. `access` has the relay's credentials for the trackers.
 
         Raises:
@@ -61,7 +65,7 @@ class Overlay:
             **_identity_settings(access),
             **{f"streams.{stream}.overlay": "true" for stream in self.streams},
         }
-        return as_overrides(values, self.settings)
+        return build_overrides(values, self.settings)
 
 
 def overlay_options(command: C) -> C:
@@ -69,10 +73,10 @@ def overlay_options(command: C) -> C:
 
     @functools.wraps(command)
     def with_overlay(*args: Any, **given: Any) -> object:
-        overlay = Overlay(**{name: given.pop(name) for name in Overlay.__slots__})
+        overlay = OverlayOptions(**{name: given.pop(name) for name in OverlayOptions.__slots__})
         return command(*args, overlay=overlay, **given)
 
-    options: C = with_options(_OVERLAY_OPTIONS, with_overlay)
+    options: C = apply_options(_OVERLAY_OPTIONS, with_overlay)
     return options
 
 
@@ -108,7 +112,7 @@ _OVERLAY_OPTIONS = (
 )
 
 
-@click.command(epilog=example("triplewire relay --tracker http://localhost:8003 --stream news"))
+@click.command(epilog=format_examples("triplewire relay --tracker http://localhost:8003 --stream news"))
 @stream_options
 @click.option(
     "--state",
@@ -116,10 +120,15 @@ _OVERLAY_OPTIONS = (
     help="With FROM_URL: continue after the event whose ID is in this file, and keep it up to date.",
 )
 @overlay_options
-@click.argument("from_url", required=False, callback=checked_stream)
-@click.argument("to_url", required=False, callback=checked_stream)
+@click.argument("from_url", required=False, callback=validate_stream_url)
+@click.argument("to_url", required=False, callback=validate_stream_url)
 def relay(
-    from_url: str | None, to_url: str | None, *, access: StreamAccess, state: str | None, overlay: Overlay
+    from_url: str | None,
+    to_url: str | None,
+    *,
+    access: StreamAccessOptions,
+    state: str | None,
+    overlay: OverlayOptions,
 ) -> None:
     """Run a relay, until Ctrl-C or SIGTERM: a server that shares streams with other relays and brokers.
 
@@ -131,7 +140,7 @@ def relay(
     if from_url is None or to_url is None:
         if from_url is not None or state is not None or not overlay:
             raise click.UsageError("give FROM_URL and TO_URL, or --tracker and --stream")
-        _serve(overlay, access)
+        _run_relay(overlay, access)
     elif overlay:
         raise click.UsageError("FROM_URL and TO_URL exclude the options of an overlay: --tracker and so on")
     else:
@@ -140,21 +149,21 @@ def relay(
         run_mirror(from_url, to_url, access, state)
 
 
-def _serve(overlay: Overlay, access: StreamAccess) -> None:
+def _run_relay(overlay: OverlayOptions, access: StreamAccessOptions) -> None:
     """Load the settings and run the relay until it is stopped."""
     from triplewire.broker import config  # noqa: PLC0415 - the help loads no server
     from triplewire.broker.server.relay import run  # noqa: PLC0415 - the help loads no server
 
-    settings = config.load(path=overlay.config_path, overrides=overlay.overrides(access))
+    settings = config.load(path=overlay.config_path, overrides=overlay.to_overrides(access))
     ports = {
         "--stream-port": (settings.stream.host, settings.stream.port),
         "--link-port": (settings.relay.host, settings.relay.port),
     }
-    with ports_in_use(ports):
+    with explain_ports_in_use(ports):
         run(settings)
 
 
-def _identity_settings(access: StreamAccess) -> dict[str, str | None]:
+def _identity_settings(access: StreamAccessOptions) -> dict[str, str | None]:
     options = access.access
     if options.token is not None or options.insecure:
         raise click.UsageError(

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import click
 
-from triplewire.clients.commands.help import example
+from triplewire.clients.commands.help import format_examples
 
 config_option = click.option(
     "--config",
@@ -27,7 +27,7 @@ set_option = click.option(
 )
 
 
-@click.command(epilog=example("triplewire serve --data data"))
+@click.command(epilog=format_examples("triplewire serve --data data"))
 @config_option
 @click.option(
     "--data",
@@ -103,7 +103,7 @@ def serve(  # noqa: PLR0913 - one for each option
 
     loaded = config.load(
         path=config_path,
-        overrides=as_overrides(option_values, settings),
+        overrides=build_overrides(option_values, settings),
         engine_jpar=engine_jpar,
         endpoint_jpar=endpoint_jpar,
     )
@@ -116,11 +116,11 @@ def serve(  # noqa: PLR0913 - one for each option
         ports["--https-port"] = (loaded.tls.host, loaded.tls.https_port)
         ports["--wss-port"] = (loaded.tls.host, loaded.tls.wss_port)
         ports["--set tls.stream_port"] = (loaded.tls.host, loaded.tls.stream_port)
-    with ports_in_use(ports):
+    with explain_ports_in_use(ports):
         app.run(loaded, repair=repair)
 
 
-@click.command(epilog=example("triplewire tracker --data tracker"))
+@click.command(epilog=format_examples("triplewire tracker --data tracker"))
 @config_option
 @click.option("--host", metavar="ADDRESS", help="Listen at this address.  [127.0.0.1]")
 @click.option("--port", type=int, metavar="PORT", help="Port; 0 takes any free one.  [8003]")
@@ -151,18 +151,18 @@ def tracker(  # noqa: PLR0913 - one for each option
     from triplewire.broker import config  # noqa: PLC0415 - the help loads no server
     from triplewire.broker.server.tracker import run  # noqa: PLC0415 - the help loads no server
 
-    loaded = config.load(path=config_path, overrides=as_overrides(option_values, settings))
-    with ports_in_use({"--port": (loaded.tracker.host, loaded.tracker.port)}):
+    loaded = config.load(path=config_path, overrides=build_overrides(option_values, settings))
+    with explain_ports_in_use({"--port": (loaded.tracker.host, loaded.tracker.port)}):
         run(loaded)
 
 
-def as_overrides(option_values: Mapping[str, object], settings: tuple[str, ...]) -> list[str]:
+def build_overrides(option_values: Mapping[str, object], settings: tuple[str, ...]) -> list[str]:
     """Return `section.key=value` strings for the options that were given, followed by those of --set, which win."""
     return [*(f"{path}={value}" for path, value in option_values.items() if value is not None), *settings]
 
 
 @contextmanager
-def ports_in_use(options: Mapping[str, tuple[str, int]]) -> Iterator[None]:
+def explain_ports_in_use(options: Mapping[str, tuple[str, int]]) -> Iterator[None]:
     """Turn an "address in use" error into a message that names the busy ports and their options.
 
     Args:

@@ -14,13 +14,21 @@ from typing import Any
 
 import click
 
-from triplewire.broker.config.connectors import MECHANISMS
-from triplewire.clients.commands.common import Access, access_options, url_option
-from triplewire.clients.commands.help import example
-from triplewire.clients.historic.part_files import is_local
+from triplewire.broker.config.connectors import SASL_MECHANISMS
+from triplewire.clients.commands.common import AccessOptions, access_options, url_option
+from triplewire.clients.commands.help import format_examples
+from triplewire.clients.historic.part_files import is_local_path
 
-from .archive_rows import FORMATS, write_rows
-from .options import Destination, Duration, Pace, SparkChoice, Time, pace_options, spark_options
+from .archive_rows import OUTPUT_FORMATS, write_rows
+from .options import (
+    DurationParam,
+    LoadDestination,
+    PacingOptions,
+    SparkOptions,
+    TimeParam,
+    pace_options,
+    spark_options,
+)
 
 _archive_option = click.option(
     "--archive",
@@ -33,7 +41,7 @@ _archive_option = click.option(
 
 @click.command(
     short_help="Archive a broker's changes as Parquet files",
-    epilog=example("triplewire history archive --data data --out archive --once"),
+    epilog=format_examples("triplewire history archive --data data --out archive --once"),
 )
 @url_option
 @access_options
@@ -52,13 +60,17 @@ _archive_option = click.option(
     type=click.Path(exists=True, dir_okay=False, resolve_path=True),
     help="With --kafka: file with the password of its user.",
 )
-@click.option("--sasl", type=click.Choice(MECHANISMS), help="With --kafka: the SASL mechanism.  [PLAIN]")
+@click.option("--sasl", type=click.Choice(SASL_MECHANISMS), help="With --kafka: the SASL mechanism.  [PLAIN]")
 @click.option(
     "--out", metavar="ARCHIVE", required=True, help="Write to this folder, or any path that Spark supports."
 )
 @click.option("--once", is_flag=True, help="Archive the existing changes, and exit.")
 @click.option(
-    "--every", type=Duration(), default="10s", show_default=True, help="Without --once: how often to write."
+    "--every",
+    type=DurationParam(),
+    default="10s",
+    show_default=True,
+    help="Without --once: how often to write.",
 )
 @click.option("--compact", is_flag=True, help="Merge the files of past days.")
 @click.option(
@@ -81,8 +93,8 @@ def archive(  # noqa: PLR0913, PLR0917 - one for each option
     every: timedelta,
     compact: bool,
     batch_bytes: int,
-    access: Access,
-    spark: SparkChoice,
+    access: AccessOptions,
+    spark: SparkOptions,
 ) -> None:
     """Archive a broker's journal as Parquet files, each change exactly once, until interrupted.
 
@@ -90,7 +102,7 @@ def archive(  # noqa: PLR0913, PLR0917 - one for each option
     """
     if data is not None and kafka is not None:
         raise click.UsageError("give either --data or --kafka")
-    session = spark.session()
+    session = spark.start_session()
     from triplewire.clients.historic.archive import archiving  # noqa: PLC0415 - it needs Spark
     from triplewire.clients.historic.archive.archive import Archive  # noqa: PLC0415 - it needs Spark
     from triplewire.clients.historic.journal.options import JournalOptions  # noqa: PLC0415 - slow to import
@@ -110,7 +122,7 @@ def archive(  # noqa: PLR0913, PLR0917 - one for each option
         )
     settings = archiving.ArchiveSettings(None if once else every.total_seconds(), compact, batch_bytes)
     with _stop_event_on_signal() as stopped:
-        archiving.Archiving(Archive(session, _resolve_if_local(out)), options, settings).run(stopped)
+        archiving.Archiver(Archive(session, _resolve_if_local(out)), options, settings).run(stopped)
 
 
 @contextmanager
@@ -127,12 +139,12 @@ def _stop_event_on_signal() -> Iterator[threading.Event]:
 
 
 def _resolve_if_local(path: str) -> str:
-    return str(Path(path).resolve()) if is_local(path) and "://" not in path else path
+    return str(Path(path).resolve()) if is_local_path(path) and "://" not in path else path
 
 
 @click.command(
     short_help="Print values of a time span from an archive",
-    epilog=example(
+    epilog=format_examples(
         "triplewire history query --archive archive --sensor http://example.org/kitchen --from 2026-05-01"
     ),
 )
@@ -146,14 +158,14 @@ def _resolve_if_local(path: str) -> str:
 )
 @click.option("--predicate", metavar="IRI", help="With --subject: a predicate whose value changes.")
 @click.option("--graph", metavar="IRI", help="Select from this graph only.")
-@click.option("--from", "start", type=Time(), required=True, help="Start, inclusive.")
-@click.option("--to", "end", type=Time(), default="now", show_default=True, help="End, exclusive.")
+@click.option("--from", "start", type=TimeParam(), required=True, help="Start, inclusive.")
+@click.option("--to", "end", type=TimeParam(), default="now", show_default=True, help="End, exclusive.")
 @click.option(
-    "--as-of", type=Time(), help="Select what the broker held at this time.  [everything ever observed]"
+    "--as-of", type=TimeParam(), help="Select what the broker held at this time.  [everything ever observed]"
 )
 @click.option(
     "--within",
-    type=Duration(),
+    type=DurationParam(),
     help="Maximum delay with which observations reached the broker. Other days are not read.",
 )
 @click.option(
@@ -161,9 +173,9 @@ def _resolve_if_local(path: str) -> str:
     type=click.Choice(["minute", "hour", "day"]),
     help="Print min, max, mean, count and last value of each period.",
 )
-@click.option("--format", "format_", type=click.Choice(FORMATS), default="table", show_default=True)
+@click.option("--format", "format_", type=click.Choice(OUTPUT_FORMATS), default="table", show_default=True)
 @spark_options
-def query(path: str, every: str | None, format_: str, spark: SparkChoice, **selection: Any) -> None:
+def query(path: str, every: str | None, format_: str, spark: SparkOptions, **selection: Any) -> None:
     """Print the values between two times from an archive.
 
     An observation is a subject with sosa:madeBySensor, resultTime, hasSimpleResult and observedProperty. With
@@ -175,12 +187,12 @@ def query(path: str, every: str | None, format_: str, spark: SparkChoice, **sele
         raise click.UsageError("--subject and --predicate must be given together")
     if selection["start"] >= selection["end"]:
         raise click.UsageError("--from is not before --to")
-    session = spark.session()
+    session = spark.start_session()
     from triplewire.clients.historic.archive.archive import Archive  # noqa: PLC0415 - it needs Spark
-    from triplewire.clients.historic.archive.slices import Slice, ask  # noqa: PLC0415 - it needs Spark
+    from triplewire.clients.historic.archive.slices import ArchiveSlice, query_archive  # noqa: PLC0415 - it needs Spark
 
     try:
-        results = ask(Archive(session, _resolve_if_local(path)), Slice(**selection), every)  # type: ignore[arg-type]  # click checked
+        results = query_archive(Archive(session, _resolve_if_local(path)), ArchiveSlice(**selection), every)  # type: ignore[arg-type]  # click checked
     except ValueError as error:
         raise click.UsageError(str(error)) from error
     write_rows(results.rows, results.columns, format_, sys.stdout)
@@ -188,7 +200,7 @@ def query(path: str, every: str | None, format_: str, spark: SparkChoice, **sele
 
 @click.command(
     short_help="Load hourly or daily values into a broker",
-    epilog=example("triplewire history rollup --archive archive --from 2026-05-01 --every day"),
+    epilog=format_examples("triplewire history rollup --archive archive --from 2026-05-01 --every day"),
 )
 @url_option
 @access_options
@@ -196,11 +208,11 @@ def query(path: str, every: str | None, format_: str, spark: SparkChoice, **sele
 @_archive_option
 @click.option("--sensor", metavar="IRI", help="Select one sensor.")
 @click.option("--property", metavar="IRI", help="Select one property.")
-@click.option("--from", "start", type=Time(), required=True, help="First hour or day.")
+@click.option("--from", "start", type=TimeParam(), required=True, help="First hour or day.")
 @click.option(
     "--to",
     "end",
-    type=Time(),
+    type=TimeParam(),
     default="now",
     show_default=True,
     help="End; hours and days that end later are left out.",
@@ -215,7 +227,7 @@ def query(path: str, every: str | None, format_: str, spark: SparkChoice, **sele
 )
 @click.option(
     "--grace",
-    type=Duration(),
+    type=DurationParam(),
     default="1h",
     show_default=True,
     help="How long to wait for late observations after an hour or day has ended.",
@@ -228,8 +240,8 @@ def query(path: str, every: str | None, format_: str, spark: SparkChoice, **sele
 @spark_options
 def rollup(  # noqa: PLR0913, PLR0917 - one for each option
     url: str,
-    access: Access,
-    pace: Pace,
+    access: AccessOptions,
+    pace: PacingOptions,
     path: str,
     every: str,
     statistics: tuple[str, ...],
@@ -237,36 +249,38 @@ def rollup(  # noqa: PLR0913, PLR0917 - one for each option
     base: str,
     graph: str | None,
     out: str | None,
-    spark: SparkChoice,
+    spark: SparkOptions,
     **selection: Any,
 ) -> None:
     """Load hourly or daily values of an archive into a broker, as observations with their provenance.
 
     Repeating the command changes only the values that late observations have affected.
     """
-    session = spark.session()
+    session = spark.start_session()
     from triplewire.clients.historic.archive import rollups, slices  # noqa: PLC0415 - it needs Spark
-    from triplewire.clients.historic.archive.archive import Archive, spark_errors  # noqa: PLC0415 - it needs Spark
+    from triplewire.clients.historic.archive.archive import Archive, translate_spark_errors  # noqa: PLC0415 - it needs Spark
 
     source_archive = Archive(session, _resolve_if_local(path))
-    settings = rollups.Rollup(every, "", base, statistics or rollups.STATISTICS)  # type: ignore[arg-type]  # click has checked both
+    settings = rollups.RollupSettings(every, "", base, statistics or rollups.STATISTICS)  # type: ignore[arg-type]  # click has checked both
     try:
-        with spark_errors():
+        with translate_spark_errors():
             if graph is not None:
-                slices.iri_term(graph)
-            result = rollups.rolled_up(source_archive, slices.Slice(**selection), settings, grace)
+                slices.format_iri_term(graph)
+            result = rollups.compute_rollups(
+                source_archive, slices.ArchiveSlice(**selection), settings, grace
+            )
             manifest = result.write(
-                _resolve_if_local(out) if out is not None else source_archive.files.at("rollups")
+                _resolve_if_local(out) if out is not None else source_archive.files.path_of("rollups")
             )
     except ValueError as error:
         raise click.UsageError(str(error)) from error
     if out is not None:
-        print(f"{out}: {manifest.lines:,} quads", file=sys.stderr)
+        print(f"{out}: {manifest.total_lines:,} quads", file=sys.stderr)
     else:
-        destination = Destination(url, None, None, graph, access)
+        destination = LoadDestination(url, None, None, graph, access)
         # Delete outdated results before loading, so that a rollup briefly has no result rather than two.
-        with destination.client() as client, spark_errors():
-            rollups.take_away(client, result.results(), graph)
+        with destination.create_client() as client, translate_spark_errors():
+            rollups.delete_outdated_results(client, result.iter_results(), graph)
         # Ignore the saved progress, because the broker may have lost earlier data. Sending it again is harmless.
-        destination.load(source_archive.files.at("rollups"), replace(pace, anew=True), spark)
+        destination.load(source_archive.files.path_of("rollups"), replace(pace, restart=True), spark)
     result.close()

@@ -14,9 +14,9 @@ import pyoxigraph
 from pyoxigraph import Literal, NamedNode, RdfFormat
 
 from triplewire.clients.historic.lexical import XSD
-from triplewire.clients.prefixes import escaped
+from triplewire.clients.prefixes import escape_control_characters
 
-FORMATS = ("table", "csv", "json")
+OUTPUT_FORMATS = ("table", "csv", "json")
 _WIDTH_SAMPLE_ROWS = 500  # Number of rows that determine the column widths.
 _NUMERIC_DATATYPES = {NamedNode(f"{XSD}{name}") for name in ("integer", "decimal", "double", "float")}
 
@@ -70,7 +70,7 @@ def _to_json_number(literal: Literal) -> Any:
 
 
 def _write_table(rows: Iterator[list[Any]], columns: Sequence[str], out: IO[str]) -> None:
-    texts = (["" if cell is None else escaped(str(cell)) for cell in row] for row in rows)
+    texts = (["" if cell is None else escape_control_characters(str(cell)) for cell in row] for row in rows)
     first_rows = list(islice(texts, _WIDTH_SAMPLE_ROWS))
     widths = [max(map(len, column)) for column in zip(columns, *first_rows, strict=True)]
     for row in chain([columns], first_rows, texts):

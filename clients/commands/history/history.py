@@ -8,17 +8,25 @@ from pathlib import Path
 
 import click
 
-from triplewire.clients.commands.help import example
-from triplewire.clients.historic.generator import rows
+from triplewire.clients.commands.help import format_examples
+from triplewire.clients.historic.generator import generate_rows
 from triplewire.clients.historic.mappings import read_mapping
-from triplewire.clients.historic.short_mapping.drafting import draft as drafted
+from triplewire.clients.historic.short_mapping.drafting import draft_mapping as drafted
 
 from .archive import archive, query, rollup
-from .load import load, show
-from .options import Destination, Pace, Share, SparkChoice, destination_options, pace_options, spark_options
+from .load import load, print_preview
+from .options import (
+    LoadDestination,
+    PacingOptions,
+    ShareParam,
+    SparkOptions,
+    destination_options,
+    pace_options,
+    spark_options,
+)
 from .progress import progress_bar
 
-_AT_ONCE = 1000
+_ROWS_PER_PROGRESS_UPDATE = 1000
 
 
 @click.group()
@@ -37,13 +45,13 @@ history.add_command(rollup)
 
 @history.command(
     short_help="Load the partitions of `history load --out`",
-    epilog=example("triplewire history parts parts --data data"),
+    epilog=format_examples("triplewire history parts parts --data data"),
 )
 @destination_options
 @pace_options
 @spark_options
 @click.argument("directory")
-def parts(directory: str, destination: Destination, pace: Pace, spark: SparkChoice) -> None:
+def parts(directory: str, destination: LoadDestination, pace: PacingOptions, spark: SparkOptions) -> None:
     """Load the partitions in DIRECTORY, which `history load --out` wrote, here or on a cluster.
 
     After an interruption, the same command resumes where it stopped.
@@ -53,7 +61,7 @@ def parts(directory: str, destination: Destination, pace: Pace, spark: SparkChoi
 
 @history.command(
     short_help="Write a first mapping for a CSV file",
-    epilog=example("triplewire history draft readings.csv --out readings.toml"),
+    epilog=format_examples("triplewire history draft readings.csv --out readings.toml"),
 )
 @click.option(
     "--out",
@@ -62,7 +70,7 @@ def parts(directory: str, destination: Destination, pace: Pace, spark: SparkChoi
 )
 @spark_options
 @click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
-def draft(file: Path, out: Path | None, spark: SparkChoice) -> None:
+def draft(file: Path, out: Path | None, spark: SparkOptions) -> None:
     """Write a first mapping for FILE by detecting its separator, decimal mark, header, times, units and missing-value codes.
 
     The mapping is printed, or written to --out, which must not exist. With --out, Spark then shows the first
@@ -78,12 +86,12 @@ def draft(file: Path, out: Path | None, spark: SparkChoice) -> None:
     except FileExistsError as error:
         raise click.ClickException(f"{out} already exists: name a new file") from error
     mapping = read_mapping(out)
-    show(mapping, {mapping.sources[0].name: str(file.absolute())}, spark)
+    print_preview(mapping, {mapping.sources[0].name: str(file.absolute())}, spark)
 
 
 @history.command(
     short_help="Write synthetic sensor data as CSV",
-    epilog=example("triplewire history generate --rows 2000 --broken 0.5% readings.csv"),
+    epilog=format_examples("triplewire history generate --rows 2000 --broken 0.5% readings.csv"),
 )
 @click.option(
     "--rows", "count", type=click.IntRange(min=0), required=True, metavar="N", help="Number of rows."
@@ -91,7 +99,9 @@ def draft(file: Path, out: Path | None, spark: SparkChoice) -> None:
 @click.option(
     "--seed", type=int, default=1, show_default=True, metavar="N", help="The same seed gives the same rows."
 )
-@click.option("--broken", type=Share(), default="0%", show_default=True, help="Share of rows with an error.")
+@click.option(
+    "--broken", type=ShareParam(), default="0%", show_default=True, help="Share of rows with an error."
+)
 @click.argument("out", type=click.Path(dir_okay=False, writable=True, allow_dash=True, path_type=Path))
 def generate(count: int, seed: int, broken: float, out: Path) -> None:
     """Write synthetic sensor data as CSV: station, property, value, unit, time. If OUT is -, write to standard output."""
@@ -99,8 +109,8 @@ def generate(count: int, seed: int, broken: float, out: Path) -> None:
         nullcontext(sys.stdout) if str(out) == "-" else out.open("w", encoding="utf-8", newline="") as file,
         progress_bar("writing", count, "rows") as report_progress,
     ):
-        for number, row in enumerate(rows(count, seed, broken)):
+        for number, row in enumerate(generate_rows(count, seed, broken)):
             file.write(row)
-            if number % _AT_ONCE == 0:
+            if number % _ROWS_PER_PROGRESS_UPDATE == 0:
                 report_progress(number)
         report_progress(count)

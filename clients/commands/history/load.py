@@ -12,18 +12,31 @@ from pathlib import Path
 import click
 from click.core import ParameterSource
 
-from triplewire.clients.commands.help import example
+from triplewire.clients.commands.help import format_examples
 from triplewire.clients.historic.errors import HistoryError, MappingError
 from triplewire.clients.historic.loading.loading import open_parts
-from triplewire.clients.historic.loading.resume import Inputs, bytes_of, fingerprint, short_hash, state_folder
+from triplewire.clients.historic.loading.resume import (
+    InputsFile,
+    ensure_state_folder,
+    fingerprint_inputs,
+    short_hash,
+    total_source_bytes,
+)
 from triplewire.clients.historic.mappings import read_mapping
-from triplewire.clients.historic.part_files import PartsError, is_local
-from triplewire.clients.historic.parts.report import Limit, Report, TooManyRejected
-from triplewire.clients.historic.plan import Mapping
-from triplewire.clients.prefixes import escaped
+from triplewire.clients.historic.part_files import PartsError, is_local_path
+from triplewire.clients.historic.parts.report import MappingReport, RejectionLimit, TooManyRejected
+from triplewire.clients.historic.plan import MappingPlan
+from triplewire.clients.prefixes import escape_control_characters
 
-from .options import Destination, Pace, SparkChoice, destination_options, pace_options, spark_options
-from .progress import waiting
+from .options import (
+    LoadDestination,
+    PacingOptions,
+    SparkOptions,
+    destination_options,
+    pace_options,
+    spark_options,
+)
+from .progress import show_spinner
 
 # Below this input size, starting Spark takes longer than the mapping.
 _SHORT_RUN_MAX_BYTES = 4 << 20
@@ -34,22 +47,22 @@ class _MappingJob:
     """Inputs and outputs of one mapping run. `temporary_folder` is None if the user asked for the parts with --out."""
 
     mapping_file: Path
-    mapping: Mapping
+    mapping: MappingPlan
     paths: Named[str, str]
     out: str
-    folder: Path | None
+    temporary_folder: Path | None
     quarantine: str | None
     report: Path | None
-    max_rejected: Limit
+    max_rejected: RejectionLimit
 
     @property
-    def files(self) -> list[str]:
+    def source_paths(self) -> list[str]:
         return [self.paths.get(source.name, source.path) for source in self.mapping.sources]
 
 
 @click.command(
     short_help="Map sensor files to RDF, and load them",
-    epilog=example("triplewire history load readings.csv --mapping weather.toml"),
+    epilog=format_examples("triplewire history load readings.csv --mapping weather.toml"),
 )
 @destination_options
 @pace_options
@@ -93,9 +106,9 @@ class _MappingJob:
 @click.option("--dry-run", is_flag=True, help="Show the quads of the first rows, and write nothing.")
 @click.argument("sources", nargs=-1, metavar="[SOURCE | NAME=SOURCE]...")
 def load(  # noqa: PLR0913, PLR0917 - one for each option
-    destination: Destination,
-    pace: Pace,
-    spark: SparkChoice,
+    destination: LoadDestination,
+    pace: PacingOptions,
+    spark: SparkOptions,
     mapping_file: Path,
     base: str,
     out: str | None,
@@ -114,13 +127,13 @@ def load(  # noqa: PLR0913, PLR0917 - one for each option
 
     After an interruption, the same command resumes where it stopped.
     """
-    mapping = _read(mapping_file, base)
-    paths = _paths(mapping, sources, spark)
+    mapping = _read_mapping_or_exit(mapping_file, base)
+    paths = _parse_source_arguments(mapping, sources, spark)
     if dry_run:
-        show(mapping, paths, spark)
+        print_preview(mapping, paths, spark)
         return
     if spark.is_local:
-        out, quarantine = (path and _absolute(path) for path in (out, quarantine))
+        out, quarantine = (path and _absolute_if_local(path) for path in (out, quarantine))
     temporary_folder = None
     should_load = out is None or _is_option_given("url") or _is_option_given("data")
     if out is None:
@@ -141,43 +154,45 @@ def load(  # noqa: PLR0913, PLR0917 - one for each option
         destination.load(job.out, pace, spark)
     if temporary_folder is not None:
         shutil.rmtree(job.out, ignore_errors=True)
-        Inputs(job.out, os.environ).forget()
+        InputsFile(job.out, os.environ).remove()
 
 
-def show(mapping: Mapping, paths: Named[str, str], spark: SparkChoice) -> None:
+def print_preview(mapping: MappingPlan, paths: Named[str, str], spark: SparkOptions) -> None:
     """Print the first quads to standard output, and the rows that would be rejected to standard error."""
-    session = spark.session(is_short=True)
-    from triplewire.clients.historic.mapping_run import preview  # noqa: PLC0415 - it needs Spark
+    session = spark.start_session(is_short=True)
+    from triplewire.clients.historic.mapping_run import preview_mapping  # noqa: PLC0415 - it needs Spark
 
-    with waiting("mapping"):
-        first_rows = preview(session, mapping, paths)
+    with show_spinner("mapping"):
+        first_rows = preview_mapping(session, mapping, paths)
     print(*first_rows.quads, sep="\n")
-    print(*map(escaped, first_rows.problems()), sep="\n", file=sys.stderr)
+    print(*map(escape_control_characters, first_rows.format_problems()), sep="\n", file=sys.stderr)
 
 
-def _map_unless_cached(job: _MappingJob, pace: Pace, spark: SparkChoice) -> None:
+def _map_unless_cached(job: _MappingJob, pace: PacingOptions, spark: SparkOptions) -> None:
     """Run the mapping, unless parts from the same inputs already exist."""
-    inputs = Inputs(job.out, os.environ)
-    inputs_fingerprint = fingerprint(job.mapping_file, job.files, job.mapping.base_iri, str(job.max_rejected))
-    if not pace.anew and inputs.made(inputs_fingerprint, _read_manifest_hash(job.out, spark)):
+    inputs = InputsFile(job.out, os.environ)
+    inputs_fingerprint = fingerprint_inputs(
+        job.mapping_file, job.source_paths, job.mapping.base_iri, str(job.max_rejected)
+    )
+    if not pace.restart and inputs.matches(inputs_fingerprint, _read_manifest_hash(job.out, spark)):
         print(f"mapped before: resuming with the parts in {job.out}", file=sys.stderr)
         return
-    _map(job, spark, restart=pace.anew)
-    inputs.keep(inputs_fingerprint, _read_manifest_hash(job.out, spark))
+    _run_mapping_job(job, spark, restart=pace.restart)
+    inputs.save(inputs_fingerprint, _read_manifest_hash(job.out, spark))
 
 
-def _read_manifest_hash(out: str, spark: SparkChoice) -> str:
+def _read_manifest_hash(out: str, spark: SparkOptions) -> str:
     """Return the hash of the manifest in `out`, or an empty string if there are no parts."""
     try:
-        return open_parts(out, spark.session).hash
+        return open_parts(out, spark.start_session).manifest_hash
     except PartsError:
         return ""
 
 
-def _map(job: _MappingJob, spark: SparkChoice, *, restart: bool) -> None:
-    session = spark.session(is_short=bytes_of(job.files) < _SHORT_RUN_MAX_BYTES)
+def _run_mapping_job(job: _MappingJob, spark: SparkOptions, *, restart: bool) -> None:
+    session = spark.start_session(is_short=total_source_bytes(job.source_paths) < _SHORT_RUN_MAX_BYTES)
     # Imported here, so that other commands and early errors do not need Spark.
-    from triplewire.clients.historic.mapping_run import RunSettings, run  # noqa: PLC0415
+    from triplewire.clients.historic.mapping_run import RunSettings, run_mapping  # noqa: PLC0415
     from triplewire.clients.historic.parts.parts import PartSettings  # noqa: PLC0415
 
     master = session.sparkContext.master or ""
@@ -186,42 +201,44 @@ def _map(job: _MappingJob, spark: SparkChoice, *, restart: bool) -> None:
         raise click.UsageError(
             f"executors of {master} may be elsewhere: give --out a path that all of them reach, such as hdfs://..."
         )
-    if job.folder is not None:
+    if job.temporary_folder is not None:
         # Remove the leftovers of an interrupted run or an unfinished load.
-        shutil.rmtree(job.folder, ignore_errors=True)
+        shutil.rmtree(job.temporary_folder, ignore_errors=True)
     settings = RunSettings(
-        job.quarantine, job.max_rejected, PartSettings(overwrite=restart or job.folder is not None)
+        job.quarantine, job.max_rejected, PartSettings(overwrite=restart or job.temporary_folder is not None)
     )
     try:
-        with waiting("mapping"):
-            report = run(session, job.mapping, job.paths, job.out, settings)
+        with show_spinner("mapping"):
+            report = run_mapping(session, job.mapping, job.paths, job.out, settings)
     except TooManyRejected as error:
-        _tell(error.report, job.report)
+        _write_report(error.report, job.report)
         raise
-    _tell(report, job.report)
-    if is_local(job.out):
+    _write_report(report, job.report)
+    if is_local_path(job.out):
         click.get_current_context().close()  # Stops Spark, whose memory the load may need.
 
 
-def _tell(report: Report, file: Path | None) -> None:
-    print(report.text(), file=sys.stderr)
+def _write_report(report: MappingReport, file: Path | None) -> None:
+    print(report.to_text(), file=sys.stderr)
     if file is not None:
-        text = report.text() if file.suffix == ".txt" else report.json()
+        text = report.to_text() if file.suffix == ".txt" else report.to_json()
         file.write_text(f"{text}\n", encoding="utf-8")
 
 
-def _read(file: Path, base: str) -> Mapping:
+def _read_mapping_or_exit(file: Path, base: str) -> MappingPlan:
     """Read the mapping. If it is invalid, print each problem on its own line and fail the command."""
     try:
         return read_mapping(file, base)
     except MappingError as error:
         *lines, last = str(error).splitlines()
         for line in lines:
-            print(escaped(line), file=sys.stderr)
+            print(escape_control_characters(line), file=sys.stderr)
         raise click.ClickException(last.strip()) from error
 
 
-def _paths(mapping: Mapping, sources: tuple[str, ...], spark: SparkChoice) -> dict[str, str]:
+def _parse_source_arguments(
+    mapping: MappingPlan, sources: tuple[str, ...], spark: SparkOptions
+) -> dict[str, str]:
     """Return the paths by source name. Paths without a name belong to the mapping's only source.
 
     Raises:
@@ -238,12 +255,12 @@ def _paths(mapping: Mapping, sources: tuple[str, ...], spark: SparkChoice) -> di
                     f"{source}: which of the mapping's sources? NAME=SOURCE; there are {available}"
                 )
             name, path = names[0], source
-        paths_by_name.setdefault(name, []).append(_absolute(path) if spark.is_local else path)
+        paths_by_name.setdefault(name, []).append(_absolute_if_local(path) if spark.is_local else path)
     return {name: _combine_into_glob(paths) for name, paths in paths_by_name.items()}
 
 
-def _absolute(path: str) -> str:
-    return str(Path(path).absolute()) if is_local(path) and "://" not in path else path
+def _absolute_if_local(path: str) -> str:
+    return str(Path(path).absolute()) if is_local_path(path) and "://" not in path else path
 
 
 def _combine_into_glob(paths: list[str]) -> str:
@@ -262,15 +279,17 @@ def _combine_into_glob(paths: list[str]) -> str:
     return "{" + ",".join(paths) + "}"
 
 
-def _choose_temporary_folder(mapping_file: Path, paths: Named[str, str], destination: Destination) -> Path:
+def _choose_temporary_folder(
+    mapping_file: Path, paths: Named[str, str], destination: LoadDestination
+) -> Path:
     """Return the folder that holds the parts until they are loaded. The same command gets the same folder."""
     identity = (str(mapping_file.resolve()), *sorted(paths.items()), destination.name, destination.graph)
-    return state_folder(os.environ) / f"load-{short_hash(repr(identity))}"
+    return ensure_state_folder(os.environ) / f"load-{short_hash(repr(identity))}"
 
 
-def _parse_rejection_limit(text: str) -> Limit:
+def _parse_rejection_limit(text: str) -> RejectionLimit:
     try:
-        return Limit.of(text)
+        return RejectionLimit.parse(text)
     except HistoryError as error:
         raise click.BadParameter(str(error), param_hint="--max-rejected") from error
 

@@ -16,11 +16,11 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 import click
 from pyoxigraph import NamedNode
 
-from triplewire.clients.commands.common import Access, access_options, url_option
+from triplewire.clients.commands.common import AccessOptions, access_options, url_option
 from triplewire.clients.historic.loading.loading import load_into_broker, load_offline, open_parts
 from triplewire.clients.historic.loading.online import ChunkSettings, OnlineSettings
 from triplewire.clients.historic.part_files import PartFiles
-from triplewire.clients.protocol.addresses import Addresses
+from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.sparql import SparqlClient
 
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 _DURATION_PATTERN = re.compile(r"(\d+(?:\.\d+)?)\s*(ms|s|m|h|d)", re.ASCII)
 _DURATION_UNITS = {"ms": "milliseconds", "s": "seconds", "m": "minutes", "h": "hours", "d": "days"}
-C = TypeVar("C", bound="Callable[..., object]")
+CommandT = TypeVar("CommandT", bound="Callable[..., object]")
 
 _LOAD_URGENCY = 6  # A low priority, so that other clients' updates go first.
 _DEFAULT_CHUNKS = ChunkSettings()
@@ -39,7 +39,7 @@ _DEFAULT_CHUNKS = ChunkSettings()
 _SPARK_SUBMIT_VARIABLE = "PYSPARK_GATEWAY_PORT"
 
 
-class Duration(click.ParamType):  # type: ignore[type-arg]  # generic from click 8.2 on
+class DurationParam(click.ParamType):  # type: ignore[type-arg]  # generic from click 8.2 on
     """Click type for durations such as `500ms`, `10s`, `5m`, `1h` and `2d`."""
 
     name = "duration"
@@ -57,7 +57,7 @@ class Duration(click.ParamType):  # type: ignore[type-arg]  # generic from click
             self.fail(f"{value!r} is too long", param, ctx)
 
 
-class Time(click.ParamType):  # type: ignore[type-arg]  # generic from click 8.2 on
+class TimeParam(click.ParamType):  # type: ignore[type-arg]  # generic from click 8.2 on
     """Click type for ISO 8601 times and `now`. A time without a zone is local time."""
 
     name = "time"
@@ -76,7 +76,7 @@ class Time(click.ParamType):  # type: ignore[type-arg]  # generic from click 8.2
             self.fail(f"{text!r} is not a time such as 2026-05-04T10:00:00Z or 2026-05-04", param, ctx)
 
 
-class Share(click.ParamType):  # type: ignore[type-arg]  # generic from click 8.2 on
+class ShareParam(click.ParamType):  # type: ignore[type-arg]  # generic from click 8.2 on
     """Click type for a share, written as `1%` or `0.01`."""
 
     name = "share"
@@ -94,7 +94,7 @@ class Share(click.ParamType):  # type: ignore[type-arg]  # generic from click 8.
 
 
 @dataclass(frozen=True, slots=True)
-class SparkChoice:
+class SparkOptions:
     """The Spark master and the Spark settings from the command line."""
 
     master: str
@@ -105,7 +105,7 @@ class SparkChoice:
         """Whether Spark runs on this machine, so that its executors can read local folders."""
         return self.master.startswith("local")
 
-    def session(self, *, is_short: bool = False) -> Session:
+    def start_session(self, *, is_short: bool = False) -> Session:
         """Start a Spark session that stops when the command ends. `is_short` optimizes the session for a small input.
 
         Raises:
@@ -130,64 +130,75 @@ class SparkChoice:
 
 
 @dataclass(frozen=True, slots=True)
-class Pace:
+class PacingOptions:
     """Options that control how a load shares a running broker with other clients."""
 
     chunks: ChunkSettings
     give_up_s: float
-    anew: bool
+    restart: bool
 
 
 @dataclass(frozen=True, slots=True)
-class Destination:
+class LoadDestination:
     """The target of a load: a running broker, or the data directory of a stopped broker."""
 
     url: str
     data: Path | None
     engine: str | None
     graph: str | None
-    access: Access = field(repr=False)
+    access: AccessOptions = field(repr=False)
 
     @property
     def name(self) -> str:
         """The broker's URL or the data directory."""
         return self.url if self.data is None else str(self.data)
 
-    def load(self, directory: str, pace: Pace, spark: SparkChoice) -> None:
+    def load(self, directory: str, pace: PacingOptions, spark: SparkOptions) -> None:
         """Load the parts in a directory, with a progress bar and a final summary on standard error.
 
         Raises:
             ClientError, BrokerError, JournalDamaged, OSError: The load failed. The message says what to do.
         """
-        files = open_parts(directory, spark.session)
+        files = open_parts(directory, spark.start_session)
         if self.data is None:
             self._load_online(files, pace)
         else:
             self._load_offline(files, self.data)
 
-    def client(self) -> SparqlClient:
+    def create_client(self) -> SparqlClient:
         """Create a client for the running broker, whose updates have a low priority."""
-        settings = self.access.settings(ClientSettings(urgency=_LOAD_URGENCY))
+        settings = self.access.apply_to(ClientSettings(urgency=_LOAD_URGENCY))
         return SparqlClient(
-            self.url, settings=settings, authorization=self.access.authorization(Addresses.of(self.url))
+            self.url,
+            settings=settings,
+            authorization=self.access.authorization_for(EndpointUrls.from_url(self.url)),
         )
 
-    def _load_online(self, files: PartFiles, pace: Pace) -> None:
+    def _load_online(self, files: PartFiles, pace: PacingOptions) -> None:
         settings = OnlineSettings(chunks=pace.chunks, give_up_s=pace.give_up_s, graph=self.graph)
-        with self.client() as client, progress_bar("loading", files.lines, "quads") as on_progress:
-            summary = load_into_broker(files, client, self.url, settings, anew=pace.anew, told=on_progress)
-        if summary.anew:
+        with (
+            self.create_client() as client,
+            progress_bar("loading", files.total_lines, "quads") as on_progress,
+        ):
+            summary = load_into_broker(
+                files, client, self.url, settings, restart=pace.restart, on_progress=on_progress
+            )
+        if summary.was_restarted:
             _print_status("the broker had lost acknowledged data, so everything was sent again")
-        resumed_note = f"; {summary.before:,} were loaded before" if summary.before else ""
+        resumed_note = (
+            f"; {summary.previously_loaded_lines:,} were loaded before"
+            if summary.previously_loaded_lines
+            else ""
+        )
         _print_status(
             f"{summary.lines:,} quads loaded in {_format_duration_and_rate(summary.lines, summary.seconds)}{resumed_note}"
         )
 
     def _load_offline(self, files: PartFiles, data: Path) -> None:
-        with progress_bar("loading", files.size, "bytes") as on_progress:
-            seconds = load_offline(files, data, engine=self.engine, graph=self.graph, told=on_progress)
+        with progress_bar("loading", files.total_bytes, "bytes") as on_progress:
+            seconds = load_offline(files, data, engine=self.engine, graph=self.graph, on_progress=on_progress)
         _print_status(
-            f"{files.lines:,} quads loaded into {data} in {_format_duration_and_rate(files.lines, seconds)}"
+            f"{files.total_lines:,} quads loaded into {data} in {_format_duration_and_rate(files.total_lines, seconds)}"
         )
 
 
@@ -201,10 +212,10 @@ def _print_status(text: str) -> None:
 
 def _option_group(
     name: str, build_argument: Callable[..., object], *options: Callable[..., Any]
-) -> Callable[[C], C]:
+) -> Callable[[CommandT], CommandT]:
     """Return a decorator that adds `options` to a command, and passes `build_argument(**values)` as the argument `name`."""
 
-    def decorate(command: C) -> C:
+    def decorate(command: CommandT) -> CommandT:
         @functools.wraps(command)
         def with_group(*args: Any, **kwargs: Any) -> object:
             values = {key: kwargs.pop(key) for key in inspect.signature(build_argument).parameters}
@@ -212,24 +223,24 @@ def _option_group(
 
         for option in reversed(options):
             with_group = option(with_group)
-        return cast("C", with_group)
+        return cast("CommandT", with_group)
 
     return decorate
 
 
 def _build_pacing_options(
     chunk_ms: float, chunk_least: int, chunk_most: int, give_up: float, anew: bool
-) -> Pace:
+) -> PacingOptions:
     if chunk_least > chunk_most:
         raise click.UsageError("--chunk-min is larger than --chunk-max")
-    chunks = ChunkSettings(target_s=chunk_ms / 1000, least_lines=chunk_least, most_lines=chunk_most)
-    return Pace(chunks, give_up, anew)
+    chunks = ChunkSettings(target_s=chunk_ms / 1000, min_lines=chunk_least, max_lines=chunk_most)
+    return PacingOptions(chunks, give_up, anew)
 
 
-def _build_spark_options(master: str | None, spark_conf: tuple[str, ...]) -> SparkChoice:
+def _build_spark_options(master: str | None, spark_conf: tuple[str, ...]) -> SparkOptions:
     if master is None:
         master = "" if _SPARK_SUBMIT_VARIABLE in os.environ else "local[*]"
-    return SparkChoice(master, tuple(map(_parse_spark_setting, spark_conf)))
+    return SparkOptions(master, tuple(map(_parse_spark_setting, spark_conf)))
 
 
 def _parse_spark_setting(text: str) -> tuple[str, str]:
@@ -250,7 +261,7 @@ def _validate_iri(_: click.Context, __: click.Parameter, value: str | None) -> s
 
 destination_options = _option_group(
     "destination",
-    Destination,
+    LoadDestination,
     url_option,
     access_options,
     click.option(
@@ -287,7 +298,7 @@ pace_options = _option_group(
         "chunk_least",
         metavar="N",
         type=click.IntRange(min=1),
-        default=_DEFAULT_CHUNKS.least_lines,
+        default=_DEFAULT_CHUNKS.min_lines,
         show_default=True,
         help="Smallest chunk, in quads.",
     ),
@@ -297,7 +308,7 @@ pace_options = _option_group(
         "chunk_most",
         metavar="N",
         type=click.IntRange(min=1),
-        default=_DEFAULT_CHUNKS.most_lines,
+        default=_DEFAULT_CHUNKS.max_lines,
         show_default=True,
         help="Largest chunk, in quads.",
     ),

@@ -33,7 +33,7 @@ class _RateColumn(ProgressColumn):
 
 
 @contextmanager
-def waiting(description: str) -> Iterator[None]:
+def show_spinner(description: str) -> Iterator[None]:
     """Show a spinner on a terminal while a task of unknown size runs."""
     if not sys.stderr.isatty():
         yield

@@ -11,19 +11,24 @@ from typing import Any, Final, TypeVar
 
 import click
 
-from triplewire.broker.wire.gap_items import ANY_CHAIN
-from triplewire.clients.commands.common import Access, access_options, broker_url_option, checked_by
-from triplewire.clients.prefixes import escaped
-from triplewire.clients.protocol.addresses import Addresses
+from triplewire.broker.wire.gap_markers import ANY_CHAIN
+from triplewire.clients.commands.common import (
+    AccessOptions,
+    access_options,
+    broker_url_option,
+    validation_callback,
+)
+from triplewire.clients.prefixes import escape_control_characters
+from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.protocol.authorization import Authorization
-from triplewire.clients.streams.addresses import published_url
 from triplewire.clients.streams.following import Gap
 from triplewire.clients.streams.settings import StreamSettings
+from triplewire.clients.streams.urls import publish_url
 
 C = TypeVar("C", bound="Callable[..., object]")
 _MAX_UNIX_TIME: Final = 253_402_300_799  # the end of the year 9999
 
-checked_stream = checked_by(published_url)
+validate_stream_url = validation_callback(publish_url)
 state_option = click.option(
     "--state",
     type=click.Path(dir_okay=False, writable=True),
@@ -32,10 +37,10 @@ state_option = click.option(
 
 
 @dataclass(frozen=True, slots=True)
-class StreamAccess:
+class StreamAccessOptions:
     """The credentials and TLS options of a stream command, and the URL of the broker that issues its tokens."""
 
-    access: Access = field(repr=False)
+    access: AccessOptions = field(repr=False)
     broker_url: str
 
     @property
@@ -46,7 +51,7 @@ class StreamAccess:
     @property
     def authorization(self) -> Authorization | None:
         """The source of tokens, or None if no token or identity was given."""
-        return self.access.authorization(Addresses.of(self.broker_url))
+        return self.access.authorization_for(EndpointUrls.from_url(self.broker_url))
 
 
 def stream_options(command: C) -> C:
@@ -56,8 +61,8 @@ def stream_options(command: C) -> C:
     """
 
     @functools.wraps(command)
-    def with_access(*args: Any, access: Access, broker_url: str, **given: Any) -> object:
-        return command(*args, access=StreamAccess(access, broker_url), **given)
+    def with_access(*args: Any, access: AccessOptions, broker_url: str, **given: Any) -> object:
+        return command(*args, access=StreamAccessOptions(access, broker_url), **given)
 
     broker_option: Any = broker_url_option(
         "With --identity: the broker that issues the tokens.", "broker_url"
@@ -70,7 +75,7 @@ def _format_time(seconds: int) -> str:
     return datetime.fromtimestamp(min(seconds, _MAX_UNIX_TIME), UTC).isoformat()
 
 
-def say_gap(gap: Gap) -> None:
+def report_gap(gap: Gap) -> None:
     """Print a warning that events were missed, or may have been."""
     if gap.missing is not None:
         chain, publisher, first, last = gap.missing
@@ -78,15 +83,18 @@ def say_gap(gap: Gap) -> None:
             between = f"{_format_time(first)} and {_format_time(last)}"
             print(f"triplewire: events may be missing that were published between {between}", file=sys.stderr)
             return
-        count, of_publisher = last - first + 1, f" of {escaped(publisher)}" if publisher else ""
+        count, of_publisher = (
+            last - first + 1,
+            f" of {escape_control_characters(publisher)}" if publisher else "",
+        )
         numbers = f"{first} to {last}" if first < last else str(first)
         print(
             f"triplewire: {count} {'events are' if count > 1 else 'event is'} missing: {numbers} of the chain"
-            f" {escaped(chain)}{of_publisher}",
+            f" {escape_control_characters(chain)}{of_publisher}",
             file=sys.stderr,
         )
         return
     print(
-        f"triplewire: events may be missing between {escaped(gap.last_seen)} and {escaped(gap.first.event_id)}",
+        f"triplewire: events may be missing between {escape_control_characters(gap.last_seen)} and {escape_control_characters(gap.first.event_id)}",
         file=sys.stderr,
     )

@@ -8,28 +8,30 @@ from urllib.parse import urlencode, urlsplit, urlunsplit
 
 import click
 
-from triplewire.broker.wire.item_json import encode_lines
-from triplewire.broker.wire.items import Item, encode_item
-from triplewire.clients.commands.common import is_terminal, say_lost, until_signal
-from triplewire.clients.commands.help import example
-from triplewire.clients.prefixes import escaped
-from triplewire.clients.streams.addresses import followed_url
+from triplewire.broker.wire.event_json import encode_lines
+from triplewire.broker.wire.items import Item, encode_event
+from triplewire.clients.commands.common import is_terminal, report_disconnect, run_until_signal
+from triplewire.clients.commands.help import format_examples
+from triplewire.clients.prefixes import escape_control_characters
 from triplewire.clients.streams.consumer import AsyncStreamConsumer
-from triplewire.clients.streams.filters import filters_of
+from triplewire.clients.streams.filters import build_filters
+from triplewire.clients.streams.urls import consume_url
 
-from .common import StreamAccess, checked_stream, say_gap, state_option, stream_options
+from .common import StreamAccessOptions, report_gap, state_option, stream_options, validate_stream_url
 
 
 def _parse_filters(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> list[tuple[str, str]]:
     pairs = [(name, value) for name, _, value in (text.partition("=") for text in given)]
     try:
-        filters_of(pairs)
+        build_filters(pairs)
     except ValueError as error:
         raise click.BadParameter(str(error)) from error
     return pairs
 
 
-@click.command(epilog=example("triplewire consume http://localhost:8001/events --filter event-type=alarm"))
+@click.command(
+    epilog=format_examples("triplewire consume http://localhost:8001/events --filter event-type=alarm")
+)
 @stream_options
 @click.option("--last-seen", metavar="ID", help="Start after the event with this ID.")
 @state_option
@@ -52,13 +54,13 @@ def _parse_filters(_: click.Context, __: click.Parameter, given: tuple[str, ...]
 )
 @click.option("--count", type=click.IntRange(1), metavar="N", help="Exit after N events.")
 @click.option("--region", default="", metavar="NAME", help="Your region: a tracker chooses a relay near it.")
-@click.argument("stream_url", callback=checked_stream)
-@click.argument("others", metavar="[OTHER_URL]...", nargs=-1, callback=checked_stream)
+@click.argument("stream_url", callback=validate_stream_url)
+@click.argument("others", metavar="[OTHER_URL]...", nargs=-1, callback=validate_stream_url)
 def consume(  # noqa: PLR0913 - one for each option
     stream_url: str,
     others: tuple[str, ...],
     *,
-    access: StreamAccess,
+    access: StreamAccessOptions,
     last_seen: str | None,
     state: str | None,
     filters: list[tuple[str, str]],
@@ -84,15 +86,15 @@ def consume(  # noqa: PLR0913 - one for each option
         authorization=access.authorization,
         last_seen=last_seen,
         state=state,
-        filters=filters_of(filters),
-        on_gap=say_gap,
-        on_disconnect=say_lost,
+        filters=build_filters(filters),
+        on_gap=report_gap,
+        on_disconnect=report_disconnect,
     )
-    until_signal(_print_events(consumer, form, count))
+    run_until_signal(_print_events(consumer, form, count))
 
 
 def _add_query_parameters(url: str, parameters: list[tuple[str, str]]) -> str:
-    parts = urlsplit(followed_url(url))
+    parts = urlsplit(consume_url(url))
     query = "&".join(filter(None, (parts.query, urlencode(parameters))))
     return urlunsplit((parts.scheme, parts.netloc, parts.path, query, ""))
 
@@ -112,7 +114,7 @@ async def _print_events(consumer: AsyncStreamConsumer, form: str, count: int | N
 def _encode_event(event: Item, form: str) -> bytes:
     match form:
         case "items":
-            return encode_item(event)
+            return encode_event(event)
         case "ldjson":
             return encode_lines([event])
         case _:
@@ -123,7 +125,7 @@ def _write_output(data: bytes, *, to_terminal: bool) -> None:
     if to_terminal:
         # Escape control characters, so that a publisher cannot control the terminal.
         lines = data.decode(errors="replace").replace("\r\n", "\n").split("\n")
-        text = "\n".join(map(escaped, lines))
+        text = "\n".join(map(escape_control_characters, lines))
         print(text.rstrip("\n"), end="\n\n", flush=True)
         return
     sys.stdout.buffer.write(data)

@@ -8,26 +8,26 @@ from collections.abc import Callable
 import click
 
 from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost
-from triplewire.clients.commands.common import say_lost, until_signal
-from triplewire.clients.commands.help import example
-from triplewire.clients.protocol.flows import BUSY
+from triplewire.clients.commands.common import report_disconnect, run_until_signal
+from triplewire.clients.commands.help import format_examples
+from triplewire.clients.protocol.flows import BUSY_STATUSES
 from triplewire.clients.settings import create_backoff
-from triplewire.clients.streams.addresses import followed_url
 from triplewire.clients.streams.consumer import AsyncStreamConsumer
 from triplewire.clients.streams.publisher import AsyncStreamPublisher
 from triplewire.clients.streams.settings import StreamSettings
+from triplewire.clients.streams.urls import consume_url
 
-from .common import StreamAccess, checked_stream, say_gap, state_option, stream_options
+from .common import StreamAccessOptions, report_gap, state_option, stream_options, validate_stream_url
 
 
 @click.command(
-    epilog=example("triplewire mirror http://plant.example:8001/events http://localhost:8001/events")
+    epilog=format_examples("triplewire mirror http://plant.example:8001/events http://localhost:8001/events")
 )
 @stream_options
 @state_option
-@click.argument("from_url", callback=checked_stream)
-@click.argument("to_url", callback=checked_stream)
-def mirror(from_url: str, to_url: str, *, access: StreamAccess, state: str | None) -> None:
+@click.argument("from_url", callback=validate_stream_url)
+@click.argument("to_url", callback=validate_stream_url)
+def mirror(from_url: str, to_url: str, *, access: StreamAccessOptions, state: str | None) -> None:
     """Copy the events of one stream to another as they arrive, until Ctrl-C or SIGTERM.
 
     Events keep their IDs, so a repeated event is dropped as a duplicate, and none is lost when a connection
@@ -37,29 +37,29 @@ def mirror(from_url: str, to_url: str, *, access: StreamAccess, state: str | Non
     run_mirror(from_url, to_url, access, state)
 
 
-def run_mirror(from_url: str, to_url: str, access: StreamAccess, state: str | None) -> None:
+def run_mirror(from_url: str, to_url: str, access: StreamAccessOptions, state: str | None) -> None:
     """Copy events until Ctrl-C or SIGTERM. The checkpoint advances only after the target has accepted an event."""
     settings = access.settings
     consumer = AsyncStreamConsumer(
-        followed_url(from_url, "priority"),
+        consume_url(from_url, "priority"),
         settings=settings,
         authorization=access.authorization,
         state=state,
         compressed=False,
         commands=True,
-        on_gap=say_gap,
-        on_disconnect=say_lost,
+        on_gap=report_gap,
+        on_disconnect=report_disconnect,
     )
     publisher = AsyncStreamPublisher(to_url, settings=settings, authorization=access.authorization)
 
     async def work() -> None:
         async with consumer, publisher:
-            await copy_items(consumer, publisher, settings, say_lost)
+            await copy_events(consumer, publisher, settings, report_disconnect)
 
-    until_signal(work())
+    run_until_signal(work())
 
 
-async def copy_items(
+async def copy_events(
     consumer: AsyncStreamConsumer,
     publisher: AsyncStreamPublisher,
     settings: StreamSettings,
@@ -81,7 +81,11 @@ async def copy_items(
             try:
                 await publisher.publish(*batch)
             except (ConnectionLost, BrokerRefused) as error:
-                if isinstance(error, BrokerRefused) and error.status < 500 and error.status not in BUSY:
+                if (
+                    isinstance(error, BrokerRefused)
+                    and error.status < 500
+                    and error.status not in BUSY_STATUSES
+                ):
                     raise
                 on_lost(error)
                 await asyncio.sleep(backoff.next_s())

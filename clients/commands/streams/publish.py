@@ -9,19 +9,19 @@ from typing import IO, Any
 
 import click
 
-from triplewire.broker.wire.item_reader import ItemReader
-from triplewire.broker.wire.items import PUBLISHED, Item, ItemError
-from triplewire.clients.commands.help import example
+from triplewire.broker.wire.event_reader import EventReader
+from triplewire.broker.wire.items import PUBLISHER_LIMITS, Item, ItemError
+from triplewire.clients.commands.help import format_examples
 from triplewire.clients.streams.new_items import new_item
 from triplewire.clients.streams.publisher import StreamPublisher
 
-from .common import StreamAccess, checked_stream, stream_options
+from .common import StreamAccessOptions, stream_options, validate_stream_url
 
 _READ_CHUNK_BYTES = 256 * 1024
 
 
 @click.command(
-    epilog=example("echo 21.5 | triplewire publish http://localhost:8001/events --syntax text/plain")
+    epilog=format_examples("echo 21.5 | triplewire publish http://localhost:8001/events --syntax text/plain")
 )
 @stream_options
 @click.option("--json", "as_json", is_flag=True, help="Send JSON instead of the plain event format.")
@@ -31,13 +31,13 @@ _READ_CHUNK_BYTES = 256 * 1024
 @click.option("--type", "event_type", metavar="TYPE", help="With --syntax: the Event-Type.")
 @click.option("--application", metavar="ID", help="With --syntax: the Application-Id.")
 @click.option("--lines", is_flag=True, help="With --syntax: make an event of each line, as it comes.")
-@click.argument("stream_url", callback=checked_stream)
+@click.argument("stream_url", callback=validate_stream_url)
 @click.argument("file", type=click.File("rb"), default="-")
 def publish(
     stream_url: str,
     file: IO[bytes],
     *,
-    access: StreamAccess,
+    access: StreamAccessOptions,
     as_json: bool,
     compressed: bool,
     **given: Any,
@@ -48,7 +48,7 @@ def publish(
     contains only a
     body, and the event gets a new ID and the current time.
     """
-    reader = _source(**given)
+    reader = _create_event_reader(**given)
     count = 0
     with StreamPublisher(
         stream_url,
@@ -60,33 +60,33 @@ def publish(
         try:
             # read1 returns whatever is available, so that events from a slow pipe are not delayed.
             while data := file.read1(_READ_CHUNK_BYTES):  # type: ignore[attr-defined]  # click opens it buffered
-                count += _published(publisher, reader.feed(data))
-            count += _published(publisher, reader.finish())
+                count += _publish_events(publisher, reader.feed(data))
+            count += _publish_events(publisher, reader.finish())
         except ItemError as error:
             raise click.ClickException(
-                f"{file.name}: {error}; published before that: {_counted(count)}"
+                f"{file.name}: {error}; published before that: {_format_event_count(count)}"
             ) from error
-    print(f"{_counted(count)} published", file=sys.stderr)
+    print(f"{_format_event_count(count)} published", file=sys.stderr)
 
 
-def _counted(count: int) -> str:
+def _format_event_count(count: int) -> str:
     return f"{count} event{'' if count == 1 else 's'}"
 
 
-def _published(publisher: StreamPublisher, events: list[Item]) -> int:
+def _publish_events(publisher: StreamPublisher, events: list[Item]) -> int:
     if events:
         publisher.publish(*events)
     return len(events)
 
 
-def _source(
+def _create_event_reader(
     syntax: str | None, source: str | None, event_type: str | None, application: str | None, *, lines: bool
-) -> ItemReader | Whole | Lines:
+) -> EventReader | SingleBodyReader | LineBodyReader:
     if syntax is None:
         if source is not None or event_type is not None or application is not None or lines:
             raise click.UsageError("--source, --type, --application and --lines need --syntax")
-        return ItemReader()
-    reader_class = Lines if lines else Whole
+        return EventReader()
+    reader_class = LineBodyReader if lines else SingleBodyReader
     try:
         return reader_class(
             source or socket.gethostname(), syntax, application_id=application, event_type=event_type
@@ -98,7 +98,7 @@ def _source(
 class _BodyReader:
     """Base class of readers that wrap raw bodies in events, which differ only in their ID and timestamp.
 
-    Like `ItemReader`, a reader is fed bytes as they arrive, and raises `ItemError` if they make no valid event.
+    Like `EventReader`, a reader is fed bytes as they arrive, and raises `ItemError` if they make no valid event.
     """
 
     def __init__(
@@ -109,15 +109,15 @@ class _BodyReader:
             new_item, source_id, syntax, application_id=application_id, event_type=event_type
         )
         self._create_event(b"")
-        self._rest = bytearray()
+        self._buffer = bytearray()
 
     def _append_to_buffer(self, data: bytes) -> None:
-        self._rest += data
-        if len(self._rest) > PUBLISHED.body_bytes:
-            raise ItemError(f"longer than {PUBLISHED.body_bytes} bytes", "body")
+        self._buffer += data
+        if len(self._buffer) > PUBLISHER_LIMITS.body_bytes:
+            raise ItemError(f"longer than {PUBLISHER_LIMITS.body_bytes} bytes", "body")
 
 
-class Whole(_BodyReader):
+class SingleBodyReader(_BodyReader):
     """A reader that turns its entire input into the body of one event."""
 
     def feed(self, data: bytes) -> list[Item]:
@@ -127,10 +127,10 @@ class Whole(_BodyReader):
 
     def finish(self) -> list[Item]:
         """Return the event, at the end of the input."""
-        return [self._create_event(bytes(self._rest))]
+        return [self._create_event(bytes(self._buffer))]
 
 
-class Lines(_BodyReader):
+class LineBodyReader(_BodyReader):
     """A reader that turns each non-empty line, without its LF or CRLF, into the body of an event."""
 
     def feed(self, data: bytes) -> list[Item]:
@@ -139,14 +139,14 @@ class Lines(_BodyReader):
         if not newline:
             self._append_to_buffer(data)
             return []
-        lines = bytes(self._rest + complete_lines).split(b"\n")
-        self._rest.clear()
+        lines = bytes(self._buffer + complete_lines).split(b"\n")
+        self._buffer.clear()
         self._append_to_buffer(partial_line)
-        return self._items(lines)
+        return self._events_from_lines(lines)
 
     def finish(self) -> list[Item]:
         """Return the event for an unterminated last line, if there is one."""
-        return self._items([bytes(self._rest)])
+        return self._events_from_lines([bytes(self._buffer)])
 
-    def _items(self, lines: list[bytes]) -> list[Item]:
+    def _events_from_lines(self, lines: list[bytes]) -> list[Item]:
         return [self._create_event(body) for line in lines if (body := line.removesuffix(b"\r"))]

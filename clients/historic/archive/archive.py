@@ -39,18 +39,23 @@ from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.clients.historic.errors import HistoryError
-from triplewire.clients.historic.journal.change_rows import SCHEMA
-from triplewire.clients.historic.journal.place import JournalGap, OriginAway, OriginError, Place
-from triplewire.clients.historic.spark.hadoop import Folder
+from triplewire.clients.historic.journal.change_rows import CHANGE_SCHEMA
+from triplewire.clients.historic.journal.origin import (
+    JournalGap,
+    JournalPosition,
+    JournalReadError,
+    JournalUnavailable,
+)
+from triplewire.clients.historic.spark.hadoop import HadoopFolder
 
 ARCHIVE_FORMAT: Final = 1
-LIVE_SCHEMA: Final = f"{SCHEMA}, day date"
+LIVE_SCHEMA: Final = f"{CHANGE_SCHEMA}, day date"
 COMPACTED_SCHEMA: Final = f"{LIVE_SCHEMA}, generation int"
-DAYS: Final = "days"
+DAYS_FOLDER: Final = "days"
 _MANIFEST_FOLDER: Final = "manifest"
 _MAX_MANIFESTS: Final = 5
 _MARKER_FILE: Final = "ARCHIVE"
-LOG: Final = "_spark_metadata"
+SINK_LOG_FOLDER: Final = "_spark_metadata"
 _COMPACT_LOG_SUFFIX: Final = ".compact"
 _STACK_TRACE_START: Final = re.compile(r"\n\n|\n\tat ")
 _MAX_MESSAGE_CHARS: Final = 1000  # Spark's messages can contain a whole query plan.
@@ -59,7 +64,7 @@ _TRIPLEWIRE_ERROR_LINE: Final = re.compile(r"^\s*triplewire\.[\w.]+\.(\w+): (.+)
 
 
 @dataclass(frozen=True, slots=True)
-class Manifest:
+class ArchiveManifest:
     """List of the valid generations of an archive. The field names are keys of the stored JSON.
 
     Attributes:
@@ -72,16 +77,16 @@ class Manifest:
 
     name: str
     generation: int
-    place: Place
+    place: JournalPosition
     since_ms: int
     folded: tuple[int, ...]
 
     @classmethod
-    def first(cls, position: Place, since_ms: int) -> Manifest:
+    def create_initial(cls, position: JournalPosition, since_ms: int) -> ArchiveManifest:
         """Create the manifest of a new archive, whose generation 0 has been written."""
         return cls(uuid.uuid4().urn, 1, position, since_ms, (0,))
 
-    def next(self, position: Place) -> Manifest:
+    def with_next_generation(self, position: JournalPosition) -> ArchiveManifest:
         """Return a manifest in which the live generation is compacted, and a new generation starts after `position`."""
         compacted = (*self.folded, self.generation)
         return replace(self, generation=self.generation + 1, place=position, folded=compacted)
@@ -94,7 +99,7 @@ class Manifest:
         )
 
     @classmethod
-    def decode(cls, text: str) -> Manifest:
+    def decode(cls, text: str) -> ArchiveManifest:
         """Parse a manifest from JSON.
 
         Raises:
@@ -104,7 +109,7 @@ class Manifest:
             content = json.loads(text)
             if content.pop("format") != ARCHIVE_FORMAT:
                 raise ValueError(f"the manifest's format is not {ARCHIVE_FORMAT}")
-            position, compacted = Place(**content.pop("place")), tuple(content.pop("folded"))
+            position, compacted = JournalPosition(**content.pop("place")), tuple(content.pop("folded"))
             return cls(place=position, folded=compacted, **content)
         except (KeyError, TypeError, AttributeError) as error:
             raise ValueError(f"invalid manifest: {error!r}") from error
@@ -115,34 +120,34 @@ class Archive:
 
     def __init__(self, spark: SparkSession, path: str) -> None:
         self.spark = spark
-        self.files = Folder(spark, path)
+        self.files = HadoopFolder(spark, path)
         self.path = path
 
-    def manifest(self) -> Manifest | None:
+    def read_manifest(self) -> ArchiveManifest | None:
         """Read the newest manifest, or return None if the archive does not exist yet.
 
         Raises:
             HistoryError: The manifest cannot be read.
         """
-        numbers = self.numbers(_MANIFEST_FOLDER, ".json")
+        numbers = self.list_file_numbers(_MANIFEST_FOLDER, ".json")
         if not numbers:
             return None
         name = f"{_MANIFEST_FOLDER}/{numbers[-1]:08}.json"
         try:
-            return Manifest.decode(self.files.read(name))
+            return ArchiveManifest.decode(self.files.read(name))
         except ValueError as error:
-            raise HistoryError(f"{self.files.at(name)}: {error}") from error
+            raise HistoryError(f"{self.files.path_of(name)}: {error}") from error
 
-    def begin(self) -> None:
+    def prepare_folder(self) -> None:
         """Prepare the folder for generation 0, so that it contains only the marker file.
 
         Raises:
             HistoryError: The folder contains files and is not an archive.
         """
-        if self.files.has(_MARKER_FILE):
+        if self.files.exists(_MARKER_FILE):
             # An earlier attempt was interrupted, and may have written files for a different day.
-            self.files.remove(DAYS)
-        elif self.files.names():
+            self.files.remove(DAYS_FOLDER)
+        elif self.files.list_names():
             raise HistoryError(
                 f"{self.path}: the folder is not empty and is not an archive; choose another path"
             )
@@ -151,99 +156,99 @@ class Archive:
                 _MARKER_FILE, f"An archive of a journal by Triplewire, format {ARCHIVE_FORMAT}.\n"
             )
 
-    def numbers(self, folder: str, suffix: str = "") -> list[int]:
+    def list_file_numbers(self, folder: str, suffix: str = "") -> list[int]:
         """Return the sorted numbers of the files in `folder` whose names are a number followed by `suffix`."""
-        names = [name.removesuffix(suffix) for name in self.files.names(folder) if name.endswith(suffix)]
+        names = [name.removesuffix(suffix) for name in self.files.list_names(folder) if name.endswith(suffix)]
         return sorted(int(name) for name in names if name.isdigit())
 
-    def publish(self, manifest: Manifest) -> None:
+    def publish_manifest(self, manifest: ArchiveManifest) -> None:
         """Write `manifest` as the newest manifest, and remove the oldest manifests.
 
         Raises:
             HistoryError: Another process has already written a manifest for this generation.
         """
-        numbers = self.numbers(_MANIFEST_FOLDER, ".json")
+        numbers = self.list_file_numbers(_MANIFEST_FOLDER, ".json")
         name = f"{_MANIFEST_FOLDER}/{manifest.generation:08}.json"
         if not self.files.write_new(name, manifest.encode()):
             raise HistoryError(f"{self.path}: another process writes into this archive")
         for number in numbers[: -_MAX_MANIFESTS + 1]:
             self.files.remove(f"{_MANIFEST_FOLDER}/{number:08}.json")
 
-    def whole(self) -> Manifest:
+    def require_manifest(self) -> ArchiveManifest:
         """Read the newest manifest of an archive that must exist.
 
         Raises:
             HistoryError: There is no archive at the path.
         """
-        manifest = self.manifest()
+        manifest = self.read_manifest()
         if manifest is None:
             raise HistoryError(f"{self.path}: there is no archive; `triplewire history archive` creates one")
         return manifest
 
-    def since(self) -> datetime:
+    def read_start_time(self) -> datetime:
         """Return the time at which the archive's history starts.
 
         Raises:
             HistoryError: There is no archive at the path.
         """
-        return datetime.fromtimestamp(self.whole().since_ms / 1000, UTC)
+        return datetime.fromtimestamp(self.require_manifest().since_ms / 1000, UTC)
 
-    def changes(self) -> DataFrame:
+    def read_changes(self) -> DataFrame:
         """Return every archived change exactly once, with the columns of the journal source and `day`.
 
         Raises:
             HistoryError: There is no archive at the path.
         """
-        manifest = self.whole()
-        return self.folded(manifest).unionByName(self.live(manifest))
+        manifest = self.require_manifest()
+        return self.read_compacted_rows(manifest).unionByName(self.read_live_rows(manifest))
 
-    def folded(self, manifest: Manifest) -> DataFrame:
+    def read_compacted_rows(self, manifest: ArchiveManifest) -> DataFrame:
         """Return the rows of the compacted generations."""
-        if not self.files.has(DAYS):  # The dataset was empty before the journal's first record.
+        if not self.files.exists(DAYS_FOLDER):  # The dataset was empty before the journal's first record.
             return self._create_empty_frame()
-        rows = self.spark.read.schema(COMPACTED_SCHEMA).parquet(self.files.at(DAYS))
+        rows = self.spark.read.schema(COMPACTED_SCHEMA).parquet(self.files.path_of(DAYS_FOLDER))
         return rows.filter(F.col("generation").isin(list(manifest.folded))).drop("generation")
 
-    def live(self, manifest: Manifest) -> DataFrame:
+    def read_live_rows(self, manifest: ArchiveManifest) -> DataFrame:
         """Return the rows of the live generation that the sink's log lists as committed."""
-        changes_folder = live_folder(manifest.generation) + "/changes"
-        if not self.files.names(f"{changes_folder}/{LOG}"):
+        changes_folder = live_generation_folder(manifest.generation) + "/changes"
+        if not self.files.list_names(f"{changes_folder}/{SINK_LOG_FOLDER}"):
             return self._create_empty_frame()
         reader = self.spark.read.schema(LIVE_SCHEMA)
-        names = logged_files(self.files, changes_folder)
+        names = list_relocated_files(self.files, changes_folder)
         if names is None:
-            return reader.parquet(self.files.at(changes_folder))
+            return reader.parquet(self.files.path_of(changes_folder))
         if not names:
             return self._create_empty_frame()
-        reader_with_base = reader.option("basePath", self.files.at(changes_folder))
-        return reader_with_base.parquet(*[self.files.at(f"{changes_folder}/{name}") for name in names])
+        reader_with_base = reader.option("basePath", self.files.path_of(changes_folder))
+        return reader_with_base.parquet(*[self.files.path_of(f"{changes_folder}/{name}") for name in names])
 
     def _create_empty_frame(self) -> DataFrame:
         return self.spark.createDataFrame([], LIVE_SCHEMA)
 
 
-def live_folder(generation: int) -> str:
+def live_generation_folder(generation: int) -> str:
     """Return the folder that holds a generation's files until they are compacted."""
     return f"live/{generation:08}"
 
 
-def logged_files(files: Folder, folder: str) -> list[str] | None:
+def list_relocated_files(files: HadoopFolder, folder: str) -> list[str] | None:
     """List the committed files of a sink whose folder has moved, relative to `folder`.
 
     Return None if the paths in the sink's log are still correct, so that Spark can read the log itself.
     """
-    logged_paths = _read_sink_log(files, f"{folder}/{LOG}")
+    logged_paths = _read_sink_log(files, f"{folder}/{SINK_LOG_FOLDER}")
     current_prefix = f"{urlsplit(files.uri).path}/{folder}/"
     if all(urlsplit(path).path.startswith(current_prefix) for path in logged_paths):
         return None
     return [unquote(urlsplit(path).path).rpartition(f"/{folder}/")[2] for path in logged_paths]
 
 
-def _read_sink_log(files: Folder, log_folder: str) -> list[str]:
+def _read_sink_log(files: HadoopFolder, log_folder: str) -> list[str]:
     """Return the file paths in a sink's log, starting at its newest compact file, which includes all earlier entries."""
     names_by_number = {
         int(name.removesuffix(_COMPACT_LOG_SUFFIX)): name
-        for name in files.names(log_folder)
+        for name in files.list_names(log_folder)
         if name[0].isdigit()
     }
     compact_numbers = [
@@ -263,7 +268,7 @@ def _read_sink_log(files: Folder, log_folder: str) -> list[str]:
 
 
 @contextmanager
-def spark_errors() -> Iterator[None]:
+def translate_spark_errors() -> Iterator[None]:
     """Translate the exceptions of Spark into `HistoryError`.
 
     Raises:
@@ -272,16 +277,16 @@ def spark_errors() -> Iterator[None]:
     try:
         yield
     except (PySparkException, Py4JJavaError) as error:
-        raise reason(error) from error
+        raise to_history_error(error) from error
 
 
-def reason(error: Exception) -> HistoryError:
+def to_history_error(error: Exception) -> HistoryError:
     """Recover the Triplewire error that was raised in a Spark worker, or else wrap a shortened form of Spark's message."""
     error_lines = _TRIPLEWIRE_ERROR_LINE.findall(str(error))
     if not error_lines:
         return HistoryError(_STACK_TRACE_START.split(str(error))[0][:_MAX_MESSAGE_CHARS])
     name, message = error_lines[-1]
     error_classes: dict[str, type[HistoryError]] = {
-        kind.__name__: kind for kind in (JournalGap, OriginAway, OriginError)
+        kind.__name__: kind for kind in (JournalGap, JournalUnavailable, JournalReadError)
     }
     return error_classes.get(name, HistoryError)(message)

@@ -19,12 +19,29 @@ from pyspark.sql.streaming.query import StreamingQuery
 
 from triplewire.broker.runtime.backoff import Backoff
 from triplewire.clients.historic.errors import HistoryError
-from triplewire.clients.historic.journal.change_rows import QUAD
+from triplewire.clients.historic.journal.change_rows import QUAD_COLUMNS
 from triplewire.clients.historic.journal.options import JournalOptions
-from triplewire.clients.historic.journal.place import Beginning, JournalGap, OriginAway, Place
-from triplewire.clients.historic.journal.source import BATCH_BYTES, JOURNAL, SNAPSHOT, register
+from triplewire.clients.historic.journal.origin import (
+    JournalGap,
+    JournalPosition,
+    JournalStart,
+    JournalUnavailable,
+)
+from triplewire.clients.historic.journal.source import (
+    DEFAULT_BATCH_BYTES,
+    JOURNAL_FORMAT,
+    SNAPSHOT_FORMAT,
+    register_sources,
+)
 
-from .archive import DAYS, Archive, Manifest, live_folder, reason, spark_errors
+from .archive import (
+    DAYS_FOLDER,
+    Archive,
+    ArchiveManifest,
+    live_generation_folder,
+    to_history_error,
+    translate_spark_errors,
+)
 
 log = logging.getLogger("triplewire.clients.historic")
 
@@ -50,17 +67,17 @@ class ArchiveSettings:
 
     every_s: float | None = None
     compact: bool = False
-    batch_bytes: int = BATCH_BYTES
+    batch_bytes: int = DEFAULT_BATCH_BYTES
 
 
-class Archiving:
+class Archiver:
     """Copies the changes of one journal into one archive."""
 
     def __init__(self, archive: Archive, options: JournalOptions, settings: ArchiveSettings) -> None:
         self._archive = archive
         self._options = options
         self._settings = settings
-        register(archive.spark)
+        register_sources(archive.spark)
 
     def run(self, stopped: threading.Event) -> None:
         """Archive the journal up to its current end, or continuously until `stopped` is set.
@@ -72,7 +89,7 @@ class Archiving:
             HistoryError: The journal cannot be read, or the archive cannot be written.
         """
         if self._settings.every_s is None:
-            with spark_errors():
+            with translate_spark_errors():
                 self._create_archive_if_missing()
                 self._catch_up()
             return
@@ -80,13 +97,13 @@ class Archiving:
         while not stopped.is_set():
             started_at = time.monotonic()
             try:
-                with spark_errors():
+                with translate_spark_errors():
                     self._create_archive_if_missing()
                     self._catch_up()
                     self._stream_until_compaction(stopped, self._settings.every_s)
                     if stopped.is_set():
                         self._catch_up()
-            except OriginAway as error:
+            except JournalUnavailable as error:
                 if time.monotonic() - started_at > _MAX_RETRY_DELAY_S:
                     backoff.reset()
                 delay_s = backoff.next_s()
@@ -98,9 +115,9 @@ class Archiving:
         query = self._start_streaming_query(None)
         query.awaitTermination()
         if self._settings.compact:
-            manifest = self._archive.whole()
+            manifest = self._archive.require_manifest()
             if _has_past_day(self._archive, manifest, datetime.now(UTC).date()):
-                fold(self._archive, manifest)
+                compact_live_generation(self._archive, manifest)
 
     def _stream_until_compaction(self, stopped: threading.Event, every_s: float) -> None:
         """Archive continuously until `stopped` is set or, if compaction is enabled, until the day (UTC) ends."""
@@ -117,14 +134,14 @@ class Archiving:
 
     def _start_streaming_query(self, every_s: float | None) -> StreamingQuery:
         """Start streaming into the live generation. Spark first repeats any batch that a crash interrupted."""
-        manifest = self._archive.whole()
-        source_options = self._options.texts() | {
+        manifest = self._archive.require_manifest()
+        source_options = self._options.to_spark_options() | {
             "after": str(manifest.place.sequence),
             "epoch": manifest.place.epoch,
             "batch_bytes": str(self._settings.batch_bytes),
         }
-        folder = self._archive.files.at(live_folder(manifest.generation))
-        rows = self._archive.spark.readStream.format(JOURNAL).options(**source_options).load()
+        folder = self._archive.files.path_of(live_generation_folder(manifest.generation))
+        rows = self._archive.spark.readStream.format(JOURNAL_FORMAT).options(**source_options).load()
         writer = rows.withColumn("day", F.to_date("time")).writeStream.format("parquet").partitionBy("day")
         writer = writer.option("checkpointLocation", f"{folder}/checkpoint")
         writer = writer.queryName(f"archive {manifest.name} {manifest.generation}")
@@ -137,23 +154,23 @@ class Archiving:
     def _create_archive_if_missing(self) -> None:
         """Create the archive from the broker's snapshot, and retry if the broker replaces the snapshot meanwhile."""
         for attempts_left in range(_MAX_SNAPSHOT_ATTEMPTS - 1, -1, -1):
-            if self._archive.manifest() is not None:
+            if self._archive.read_manifest() is not None:
                 return
             try:
                 self._write_initial_generation()
             except PySparkException as error:
-                if not attempts_left or not isinstance(reason(error), JournalGap):
+                if not attempts_left or not isinstance(to_history_error(error), JournalGap):
                     raise
                 log.info("the snapshot was replaced while it was being read; retrying")
                 time.sleep(_POLL_INTERVAL_S)
 
     def _write_initial_generation(self) -> None:
-        start = self._options.origin().beginning()
-        self._archive.begin()
-        rows = dataset_before(self._archive.spark, self._options, start)
+        start = self._options.create_origin().find_start()
+        self._archive.prepare_folder()
+        rows = read_initial_dataset(self._archive.spark, self._options, start)
         if rows is not None:
             write_generation(self._archive, 0, rows)
-        self._archive.publish(Manifest.first(start.place, start.time_ms))
+        self._archive.publish_manifest(ArchiveManifest.create_initial(start.position, start.time_ms))
 
 
 def write_generation(archive: Archive, generation: int, rows: DataFrame) -> None:
@@ -168,15 +185,15 @@ def write_generation(archive: Archive, generation: int, rows: DataFrame) -> None
     )
     writer = ordered.sortWithinPartitions(*_SORT_COLUMNS).write.mode("overwrite")
     writer = writer.option("partitionOverwriteMode", "dynamic").option("parquet.block.size", _ROW_GROUP_BYTES)
-    writer.partitionBy("day", "generation").parquet(archive.files.at(DAYS))
+    writer.partitionBy("day", "generation").parquet(archive.files.path_of(DAYS_FOLDER))
 
 
-def _has_past_day(archive: Archive, manifest: Manifest, today: dt.date) -> bool:
+def _has_past_day(archive: Archive, manifest: ArchiveManifest, today: dt.date) -> bool:
     """Return whether the live generation has rows of a day before `today`."""
-    return not archive.live(manifest).filter(F.col("day") < F.lit(today)).isEmpty()
+    return not archive.read_live_rows(manifest).filter(F.col("day") < F.lit(today)).isEmpty()
 
 
-def fold(archive: Archive, manifest: Manifest) -> Manifest:
+def compact_live_generation(archive: Archive, manifest: ArchiveManifest) -> ArchiveManifest:
     """Compact the live generation and return the new manifest. Its stream must be stopped, with its last batch committed.
 
     Publishing the manifest is the commit point. Files that were written before a crash are ignored and later
@@ -189,29 +206,31 @@ def fold(archive: Archive, manifest: Manifest) -> Manifest:
     position = _read_stream_position(archive, manifest)
     if position is None:
         return manifest
-    write_generation(archive, manifest.generation, archive.live(manifest))
-    next_manifest = manifest.next(position)
-    archive.publish(next_manifest)
-    for name in archive.files.names("live"):
-        if name < live_folder(manifest.generation).rpartition("/")[2]:
+    write_generation(archive, manifest.generation, archive.read_live_rows(manifest))
+    next_manifest = manifest.with_next_generation(position)
+    archive.publish_manifest(next_manifest)
+    for name in archive.files.list_names("live"):
+        if name < live_generation_folder(manifest.generation).rpartition("/")[2]:
             archive.files.remove(f"live/{name}")
     return next_manifest
 
 
-def _read_stream_position(archive: Archive, manifest: Manifest) -> Place | None:
+def _read_stream_position(archive: Archive, manifest: ArchiveManifest) -> JournalPosition | None:
     """Return the journal position of the live generation's stream, or None if the stream has written nothing."""
-    checkpoint = f"{live_folder(manifest.generation)}/checkpoint"
-    batch_numbers = archive.numbers(f"{checkpoint}/offsets")
+    checkpoint = f"{live_generation_folder(manifest.generation)}/checkpoint"
+    batch_numbers = archive.list_file_numbers(f"{checkpoint}/offsets")
     if not batch_numbers:
         return None
-    if batch_numbers[-1] not in archive.numbers(f"{checkpoint}/commits"):
+    if batch_numbers[-1] not in archive.list_file_numbers(f"{checkpoint}/commits"):
         raise HistoryError(f"{archive.path}: batch {batch_numbers[-1]} of the archive is not committed")
     # A file in Spark's offset log has a version, the batch's settings, and then one line for each source.
     offset = json.loads(archive.files.read(f"{checkpoint}/offsets/{batch_numbers[-1]}").split("\n")[2])
-    return Place.of(offset)
+    return JournalPosition.from_spark_offset(offset)
 
 
-def dataset_before(spark: SparkSession, options: JournalOptions, start: Beginning) -> DataFrame | None:
+def read_initial_dataset(
+    spark: SparkSession, options: JournalOptions, start: JournalStart
+) -> DataFrame | None:
     """Reconstruct the dataset as it was before the journal's oldest record, or return None if it was certainly empty.
 
     The quads are returned as added rows, with the `sequence` and `time` of `start`. They are computed from
@@ -222,23 +241,33 @@ def dataset_before(spark: SparkSession, options: JournalOptions, start: Beginnin
     """
     if start.snapshot is None:
         return None
-    source_options = options.texts()
-    position = start.place
-    snapshot = spark.read.format(SNAPSHOT).options(**source_options, snapshot=str(start.snapshot)).load()
-    evidence = snapshot.select(
-        *QUAD, F.lit(None).cast("bigint").alias("sequence"), F.lit(True).alias("there")
+    source_options = options.to_spark_options()
+    position = start.position
+    snapshot = (
+        spark.read.format(SNAPSHOT_FORMAT).options(**source_options, snapshot=str(start.snapshot)).load()
     )
-    if start.until > position.sequence:
-        range_options = {"after": str(position.sequence), "epoch": position.epoch, "upto": str(start.until)}
-        records = spark.read.format(JOURNAL).options(**source_options, **range_options).load()
-        evidence = evidence.unionByName(records.select(*QUAD, "sequence", (~F.col("added")).alias("there")))
+    evidence = snapshot.select(
+        *QUAD_COLUMNS, F.lit(None).cast("bigint").alias("sequence"), F.lit(True).alias("there")
+    )
+    if start.snapshot_end_sequence > position.sequence:
+        range_options = {
+            "after": str(position.sequence),
+            "epoch": position.epoch,
+            "upto": str(start.snapshot_end_sequence),
+        }
+        records = spark.read.format(JOURNAL_FORMAT).options(**source_options, **range_options).load()
+        evidence = evidence.unionByName(
+            records.select(*QUAD_COLUMNS, "sequence", (~F.col("added")).alias("there"))
+        )
     # The snapshot has the lowest priority, so its rows sort after every sequence number.
     order = F.coalesce("sequence", F.lit((1 << 63) - 1))
-    present_quads = evidence.groupBy(*QUAD).agg(F.min_by("there", order).alias("there")).filter("there")
+    present_quads = (
+        evidence.groupBy(*QUAD_COLUMNS).agg(F.min_by("there", order).alias("there")).filter("there")
+    )
     return present_quads.select(
         F.lit(position.sequence).cast("bigint").alias("sequence"),
         F.timestamp_millis(F.lit(start.time_ms)).alias("time"),
         F.lit("").alias("client"),
         F.lit(True).alias("added"),
-        *QUAD,
+        *QUAD_COLUMNS,
     ).withColumn("day", F.to_date("time"))

@@ -23,12 +23,12 @@ from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as F  # noqa: N812
 
-from triplewire.clients.historic.execution.records import TYPE
+from triplewire.clients.historic.execution.records import RDF_TYPE
 from triplewire.clients.historic.lexical import SOSA, XSD
-from triplewire.clients.historic.parts.parts import Manifest, PartSettings, write_parts
+from triplewire.clients.historic.parts.parts import PartSettings, PartsManifest, write_parts
 
 from .archive import Archive
-from .slices import EPOCH, Slice, downsampled, iri_term, values
+from .slices import EPOCH, ArchiveSlice, downsample, format_iri_term, select_values
 
 if TYPE_CHECKING:
     from triplewire.clients.sparql import SparqlClient
@@ -45,7 +45,7 @@ _OBSERVATIONS_PER_UPDATE: Final = 500
 
 
 @dataclass(frozen=True, slots=True)
-class Rollup:
+class RollupSettings:
     """Choice of the rollups to compute.
 
     Attributes:
@@ -66,9 +66,9 @@ class RollupResult:
     """Statistics of complete periods, with the settings that turn them into observations."""
 
     samples: DataFrame
-    rollup: Rollup
+    rollup: RollupSettings
 
-    def write(self, out: str) -> Manifest:
+    def write(self, out: str) -> PartsManifest:
         """Write the rollups as parts into the directory `out`, replacing any existing parts.
 
         Raises:
@@ -76,7 +76,7 @@ class RollupResult:
             ValueError: The base is not an IRI.
         """
         description = f"{self.rollup.every} {' '.join(self.rollup.statistics)}"
-        lines = rollup_lines(self.samples, self.rollup)
+        lines = build_rollup_lines(self.samples, self.rollup)
         return write_parts(
             lines, out, PartSettings(overwrite=True), mapping=description, sources=(self.rollup.archive,)
         )
@@ -85,13 +85,15 @@ class RollupResult:
         """Release the samples from Spark's cache."""
         self.samples.unpersist()
 
-    def results(self) -> Iterator[tuple[str, float]]:
+    def iter_results(self) -> Iterator[tuple[str, float]]:
         """Yield the IRI and the numeric result of each rollup observation."""
-        for row in results(self.samples, self.rollup).toLocalIterator():
+        for row in select_rollup_results(self.samples, self.rollup).toLocalIterator():
             yield row.observation, row.number
 
 
-def rolled_up(archive: Archive, selection: Slice, rollup: Rollup, grace: timedelta) -> RollupResult:
+def compute_rollups(
+    archive: Archive, selection: ArchiveSlice, rollup: RollupSettings, grace: timedelta
+) -> RollupResult:
     """Compute the periods that lie completely in `selection` and ended at least `grace` before the archive's last change.
 
     Raises:
@@ -99,29 +101,29 @@ def rolled_up(archive: Archive, selection: Slice, rollup: Rollup, grace: timedel
         ValueError: An IRI is invalid.
     """
     period = timedelta(hours=1) if rollup.every == "hour" else timedelta(days=1)
-    end = min(selection.end, last_change(archive) - grace)
+    end = min(selection.end, read_last_change_time(archive) - grace)
     complete_periods = replace(
         selection,
         start=_floor_to_period(selection.start + period - timedelta(microseconds=1), period),
         end=_floor_to_period(end, period),
     )
-    rows = values(archive.changes(), complete_periods, archive.since().date())
+    rows = select_values(archive.read_changes(), complete_periods, archive.read_start_time().date())
     # The samples are cached because a load reads them twice: to delete outdated results, and to write the parts.
     return RollupResult(
-        downsampled(rows, rollup.every).cache(), replace(rollup, archive=archive.whole().name)
+        downsample(rows, rollup.every).cache(), replace(rollup, archive=archive.require_manifest().name)
     )
 
 
-def last_change(archive: Archive) -> datetime:
+def read_last_change_time(archive: Archive) -> datetime:
     """Return the time of the archive's last change, or the archive's start time if it has no changes.
 
     Raises:
         HistoryError: There is no archive.
     """
-    changes = archive.changes()
+    changes = archive.read_changes()
     (day,) = changes.agg(F.max("day")).first() or (None,)
     if day is None:
-        return archive.since()
+        return archive.read_start_time()
     (micros,) = changes.filter(F.col("day") == F.lit(day)).agg(F.max(F.unix_micros("time"))).first() or (0,)
     return EPOCH + timedelta(microseconds=int(micros))
 
@@ -131,7 +133,7 @@ def _floor_to_period(timestamp: datetime, period: timedelta) -> datetime:
     return timestamp - (timestamp - EPOCH) % period
 
 
-def rollup_lines(samples: DataFrame, rollup: Rollup) -> DataFrame:
+def build_rollup_lines(samples: DataFrame, rollup: RollupSettings) -> DataFrame:
     """Convert the samples of `slices.downsample` to N-Triples in the column `line`. Lines may repeat.
 
     Samples of a sensor that is a blank node are omitted, because a rollup cannot refer to such a sensor.
@@ -157,23 +159,23 @@ def rollup_lines(samples: DataFrame, rollup: Rollup) -> DataFrame:
 class _RollupTerms:
     """Spark columns for the RDF terms that describe one sample."""
 
-    def __init__(self, rollup: Rollup) -> None:
+    def __init__(self, rollup: RollupSettings) -> None:
         self.base = rollup.base
-        self.archive = iri_term(rollup.archive)
-        iri_term(rollup.base)
+        self.archive = format_iri_term(rollup.archive)
+        format_iri_term(rollup.base)
         start = F.col("start")
         stop = start + F.expr(f"INTERVAL 1 {rollup.every.upper()}")
-        self.begin, self.end = _format_timestamp(start), _format_timestamp(stop)
+        self.start_time, self.end_time = _format_timestamp(start), _format_timestamp(stop)
         self._sample_key = (
             F.col("sensor"),
             F.coalesce("property", F.lit("")),
-            self.begin,
+            self.start_time,
             F.lit(rollup.every),
         )
         self.activity = self._hashed_iri("activity", *self._sample_key, F.lit(rollup.archive))
-        self.interval = self._iri_under_base(F.lit(f"interval/{rollup.every}/"), self.begin)
+        self.interval = self._iri_under_base(F.lit(f"interval/{rollup.every}/"), self.start_time)
 
-    def observation(self, statistic: Statistic) -> Column:
+    def observation_iri(self, statistic: Statistic) -> Column:
         """Return the IRI of the observation for one statistic of the sample."""
         return self._hashed_iri("rollup", *self._sample_key, F.lit(statistic))
 
@@ -183,13 +185,13 @@ class _RollupTerms:
         digest = F.substring(F.sha2(F.concat_ws("\n", *key_columns), 256), 1, _IRI_DIGEST_CHARS)
         return self._iri_under_base(F.lit(f"{kind}/"), digest)
 
-    def instant(self, text: Column) -> Column:
+    def instant_iri(self, text: Column) -> Column:
         """Return the IRI of the instant whose time is `text`."""
         return self._iri_under_base(F.lit("instant/"), text)
 
-    def procedure(self, every: str, statistic: str) -> str:
+    def procedure_iri(self, every: str, statistic: str) -> str:
         """Return the IRI of the procedure that computes `statistic` for each period."""
-        return iri_term(f"{self.base}procedure/{statistic}-of-{every}")
+        return format_iri_term(f"{self.base}procedure/{statistic}-of-{every}")
 
     def _iri_under_base(self, *parts: Column) -> Column:
         return F.concat(F.lit(f"<{self.base}"), *parts, F.lit(">"))
@@ -198,12 +200,14 @@ class _RollupTerms:
 _TripleColumns: TypeAlias = "tuple[Column, str, Column]"
 
 
-def _describe_observation(terms: _RollupTerms, rollup: Rollup, statistic: Statistic) -> list[_TripleColumns]:
-    observation = terms.observation(statistic)
-    procedure = terms.procedure(rollup.every, statistic)
+def _describe_observation(
+    terms: _RollupTerms, rollup: RollupSettings, statistic: Statistic
+) -> list[_TripleColumns]:
+    observation = terms.observation_iri(statistic)
+    procedure = terms.procedure_iri(rollup.every, statistic)
     result = _typed_literal(F.col(statistic).cast("string"), "integer" if statistic == "count" else "double")
     return [
-        (observation, TYPE, F.lit(f"<{SOSA}Observation>")),
+        (observation, RDF_TYPE, F.lit(f"<{SOSA}Observation>")),
         (observation, f"<{SOSA}madeBySensor>", F.col("sensor")),
         (
             observation,
@@ -215,28 +219,28 @@ def _describe_observation(terms: _RollupTerms, rollup: Rollup, statistic: Statis
         (observation, f"<{SOSA}hasSimpleResult>", result),
         (observation, f"<{_PROV}wasDerivedFrom>", F.lit(terms.archive)),
         (observation, f"<{_PROV}wasGeneratedBy>", terms.activity),
-        (F.lit(procedure), TYPE, F.lit(f"<{SOSA}Procedure>")),
+        (F.lit(procedure), RDF_TYPE, F.lit(f"<{SOSA}Procedure>")),
         (F.lit(procedure), _RDFS_LABEL, F.lit(f'"the {statistic} of one {rollup.every}"@en')),
     ]
 
 
 def _describe_activity(terms: _RollupTerms) -> list[_TripleColumns]:
     return [
-        (terms.activity, TYPE, F.lit(f"<{_PROV}Activity>")),
+        (terms.activity, RDF_TYPE, F.lit(f"<{_PROV}Activity>")),
         (terms.activity, f"<{_PROV}used>", F.lit(terms.archive)),
         (terms.activity, f"<{_PROV}used>", F.col("sensor")),
         (terms.activity, f"<{_OWL_TIME}hasTime>", terms.interval),
-        (F.lit(terms.archive), TYPE, F.lit(f"<{_PROV}Entity>")),
+        (F.lit(terms.archive), RDF_TYPE, F.lit(f"<{_PROV}Entity>")),
     ]
 
 
 def _describe_interval(terms: _RollupTerms) -> list[_TripleColumns]:
-    quads = [(terms.interval, TYPE, F.lit(f"<{_OWL_TIME}Interval>"))]
-    for bound, text in (("hasBeginning", terms.begin), ("hasEnd", terms.end)):
-        instant = terms.instant(text)
+    quads = [(terms.interval, RDF_TYPE, F.lit(f"<{_OWL_TIME}Interval>"))]
+    for bound, text in (("hasBeginning", terms.start_time), ("hasEnd", terms.end_time)):
+        instant = terms.instant_iri(text)
         quads += [
             (terms.interval, f"<{_OWL_TIME}{bound}>", instant),
-            (instant, TYPE, F.lit(f"<{_OWL_TIME}Instant>")),
+            (instant, RDF_TYPE, F.lit(f"<{_OWL_TIME}Instant>")),
             (instant, f"<{_OWL_TIME}inXSDDateTimeStamp>", _typed_literal(text, "dateTimeStamp")),
         ]
     return quads
@@ -250,19 +254,20 @@ def _format_timestamp(time: Column) -> Column:
     return F.date_format(time, "yyyy-MM-dd'T'HH:mm:ss'Z'")
 
 
-def results(samples: DataFrame, rollup: Rollup) -> DataFrame:
+def select_rollup_results(samples: DataFrame, rollup: RollupSettings) -> DataFrame:
     """Return the IRI and the numeric result of each rollup, for deleting results that a late observation has outdated."""
     terms = _RollupTerms(rollup)
     pairs = [
         F.struct(
-            terms.observation(statistic).alias("observation"), F.col(statistic).cast("double").alias("number")
+            terms.observation_iri(statistic).alias("observation"),
+            F.col(statistic).cast("double").alias("number"),
         )
         for statistic in rollup.statistics
     ]
     return samples.filter(F.col("sensor").startswith("<")).select(F.inline(F.array(*pairs)))
 
 
-def outdated_updates(results: Iterable[tuple[str, float]], graph: str | None) -> Iterator[str]:
+def build_outdated_result_deletes(results: Iterable[tuple[str, float]], graph: str | None) -> Iterator[str]:
     """Yield SPARQL updates that delete each stored result that differs from the new result of the same observation.
 
     The observation IRIs in `results` must be in angle brackets.
@@ -275,7 +280,9 @@ def outdated_updates(results: Iterable[tuple[str, float]], graph: str | None) ->
         yield f"DELETE {{ {block} }} WHERE {{ VALUES (?o ?new) {{ {rows} }} {block} FILTER (?old != ?new) }}"
 
 
-def take_away(client: SparqlClient, results: Iterable[tuple[str, float]], graph: str | None) -> None:
+def delete_outdated_results(
+    client: SparqlClient, results: Iterable[tuple[str, float]], graph: str | None
+) -> None:
     """Delete the rollup results that late observations have changed. Unchanged results stay and cause no notification.
 
     A rollup's IRI does not depend on its result, so the old and the new result would otherwise both be stored.
@@ -284,7 +291,7 @@ def take_away(client: SparqlClient, results: Iterable[tuple[str, float]], graph:
         BrokerRefused: The broker rejected an update.
         ConnectionLost: The broker did not respond.
     """
-    for update in outdated_updates(results, graph):
+    for update in build_outdated_result_deletes(results, graph):
         client.update(update)
 
 

@@ -26,12 +26,12 @@ from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.clients.historic.errors import HistoryError
-from triplewire.clients.historic.journal.change_rows import QUAD
+from triplewire.clients.historic.journal.change_rows import QUAD_COLUMNS
 from triplewire.clients.historic.lexical import SOSA, XSD
 
-from .archive import Archive, spark_errors
+from .archive import Archive, translate_spark_errors
 
-_MADE_BY_SENSOR, _OBSERVED_PROPERTY, _TIME, _SIMPLE_RESULT = (
+_MADE_BY_SENSOR, _OBSERVED_PROPERTY, _RESULT_TIME, _SIMPLE_RESULT = (
     f"<{SOSA}{name}>" for name in ("madeBySensor", "observedProperty", "resultTime", "hasSimpleResult")
 )
 EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
@@ -47,7 +47,7 @@ _INVALID_IRI_CHARACTER: Final = re.compile(r'[\x00-\x20<>"{}|^`\\]')
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Slice:
+class ArchiveSlice:
     """Selection of values from an archive. Times have a time zone, `start` is inclusive, and `end` is exclusive.
 
     A slice selects either observations, optionally of one `sensor` and one `property`, or the values of
@@ -72,7 +72,9 @@ class SliceResults(NamedTuple):
     rows: Iterator[Sequence[Any]]
 
 
-def ask(archive: Archive, selection: Slice, every: SamplePeriod | None = None) -> SliceResults:
+def query_archive(
+    archive: Archive, selection: ArchiveSlice, every: SamplePeriod | None = None
+) -> SliceResults:
     """Return the selected values in time order, or their statistics for each minute, hour or day.
 
     Raises:
@@ -80,26 +82,26 @@ def ask(archive: Archive, selection: Slice, every: SamplePeriod | None = None) -
             can also raise this.
         ValueError: An IRI is invalid.
     """
-    archive_start = archive.since()
+    archive_start = archive.read_start_time()
     if selection.as_of is not None and selection.as_of < archive_start:
         raise HistoryError(
             f"the archive begins at {archive_start.isoformat()}: earlier states of the dataset are unknown"
         )
-    with spark_errors():
-        rows = values(archive.changes(), selection, archive_start.date())
+    with translate_spark_errors():
+        rows = select_values(archive.read_changes(), selection, archive_start.date())
         if every is None:
             rows = rows.orderBy("time", "sequence", "observation", "value")
         else:
-            rows = downsampled(rows, every).orderBy("start", "sensor", "property")
-        return SliceResults(rows.columns, _rows(rows.toLocalIterator()))
+            rows = downsample(rows, every).orderBy("start", "sensor", "property")
+        return SliceResults(rows.columns, _translate_row_errors(rows.toLocalIterator()))
 
 
-def _rows(rows: Iterator[Sequence[Any]]) -> Iterator[Sequence[Any]]:
-    with spark_errors():
+def _translate_row_errors(rows: Iterator[Sequence[Any]]) -> Iterator[Sequence[Any]]:
+    with translate_spark_errors():
         yield from rows
 
 
-def values(changes: DataFrame, selection: Slice, archive_start_day: dt.date) -> DataFrame:
+def select_values(changes: DataFrame, selection: ArchiveSlice, archive_start_day: dt.date) -> DataFrame:
     """Return one unordered row for each selected value, with terms in N-Triples syntax.
 
     The columns are time, sensor, property, observation, value and sequence. `sequence` identifies the change
@@ -109,7 +111,7 @@ def values(changes: DataFrame, selection: Slice, archive_start_day: dt.date) -> 
         ValueError: An IRI is invalid.
     """
     if selection.graph is not None:
-        changes = changes.filter(F.col("graph") == iri_term(selection.graph))
+        changes = changes.filter(F.col("graph") == format_iri_term(selection.graph))
     if selection.as_of is not None:
         changes = changes.filter(F.col("time") <= _timestamp_literal(selection.as_of)).filter(
             F.col("day") <= _day_literal(selection.as_of)
@@ -119,7 +121,7 @@ def values(changes: DataFrame, selection: Slice, archive_start_day: dt.date) -> 
     return _select_observations(_filter_candidate_days(changes, selection, archive_start_day), selection)
 
 
-def downsampled(rows: DataFrame, every: SamplePeriod) -> DataFrame:
+def downsample(rows: DataFrame, every: SamplePeriod) -> DataFrame:
     """Compute min, max, mean, count and last value by sensor, property and UTC minute, hour or day.
 
     Values that are not finite numbers are omitted. The last value has the latest time. Ties are broken by the
@@ -127,7 +129,9 @@ def downsampled(rows: DataFrame, every: SamplePeriod) -> DataFrame:
     deterministic.
     """
     order = F.struct("time", "sequence", "observation", "value")
-    numbers = rows.withColumn("number", number_of(F.col("value"))).filter(F.col("number").isNotNull())
+    numbers = rows.withColumn("number", parse_number_literal(F.col("value"))).filter(
+        F.col("number").isNotNull()
+    )
     buckets = numbers.withColumn("start", F.date_trunc(every, "time"))
     return buckets.groupBy("start", "sensor", "property").agg(
         F.min("number").alias("min"),
@@ -138,7 +142,9 @@ def downsampled(rows: DataFrame, every: SamplePeriod) -> DataFrame:
     )
 
 
-def _filter_candidate_days(changes: DataFrame, selection: Slice, archive_start_day: dt.date) -> DataFrame:
+def _filter_candidate_days(
+    changes: DataFrame, selection: ArchiveSlice, archive_start_day: dt.date
+) -> DataFrame:
     """Keep only the days that can contain changes of the selected observations."""
     if selection.within is None:
         return changes
@@ -151,19 +157,23 @@ def _filter_candidate_days(changes: DataFrame, selection: Slice, archive_start_d
     )
 
 
-def _select_observations(changes: DataFrame, selection: Slice) -> DataFrame:
+def _select_observations(changes: DataFrame, selection: ArchiveSlice) -> DataFrame:
     quads = _select_present_quads(
-        changes.filter(F.col("predicate").isin(_MADE_BY_SENSOR, _OBSERVED_PROPERTY, _TIME, _SIMPLE_RESULT)),
+        changes.filter(
+            F.col("predicate").isin(_MADE_BY_SENSOR, _OBSERVED_PROPERTY, _RESULT_TIME, _SIMPLE_RESULT)
+        ),
         selection,
     )
     quads = quads.withColumn(
         "graph", F.coalesce("graph", F.lit(""))
     )  # A null graph would not match in a join.
-    sensors = _of(quads, _MADE_BY_SENSOR, "sensor", selection.sensor)
-    times = _of(quads, _TIME, "time").withColumn("time", moment_of(F.col("time")))
+    sensors = _select_predicate(quads, _MADE_BY_SENSOR, "sensor", selection.sensor)
+    times = _select_predicate(quads, _RESULT_TIME, "time").withColumn(
+        "time", parse_time_literal(F.col("time"))
+    )
     times = times.filter(_is_in_time_range(F.col("time"), selection))
-    results = _of(quads, _SIMPLE_RESULT, "value")
-    properties = _of(quads, _OBSERVED_PROPERTY, "property", selection.property)
+    results = _select_predicate(quads, _SIMPLE_RESULT, "value")
+    properties = _select_predicate(quads, _OBSERVED_PROPERTY, "property", selection.property)
     join_key = ["graph", "subject"]
     joined = sensors.join(times, join_key).join(results, join_key)
     joined = joined.join(properties, join_key, "inner" if selection.property is not None else "left")
@@ -185,28 +195,34 @@ def _select_observations(changes: DataFrame, selection: Slice) -> DataFrame:
     )
 
 
-def _of(quads: DataFrame, predicate: str, column_name: str, required_object: str | None = None) -> DataFrame:
+def _select_predicate(
+    quads: DataFrame, predicate: str, column_name: str, required_object: str | None = None
+) -> DataFrame:
     matching = quads.filter(F.col("predicate") == predicate)
     if required_object is not None:
-        matching = matching.filter(F.col("object") == iri_term(required_object))
+        matching = matching.filter(F.col("object") == format_iri_term(required_object))
     columns = F.col("object").alias(column_name), F.col("sequence").alias(f"{column_name}_sequence")
     return matching.select("graph", "subject", *columns)
 
 
-def _select_present_quads(changes: DataFrame, selection: Slice) -> DataFrame:
+def _select_present_quads(changes: DataFrame, selection: ArchiveSlice) -> DataFrame:
     """Return the quads that count for the selection, each with the sequence number and time of the change that added it."""
     if selection.as_of is None:
         first = [F.min(name).alias(name) for name in ("sequence", "time")]
-        return changes.filter("added").groupBy(*QUAD).agg(*first)
+        return changes.filter("added").groupBy(*QUAD_COLUMNS).agg(*first)
     last = [F.max(name).alias(name) for name in ("sequence", "time")]
-    return changes.groupBy(*QUAD).agg(F.max_by("added", "sequence").alias("added"), *last).filter("added")
+    return (
+        changes.groupBy(*QUAD_COLUMNS)
+        .agg(F.max_by("added", "sequence").alias("added"), *last)
+        .filter("added")
+    )
 
 
-def _select_replaced_values(changes: DataFrame, selection: Slice) -> DataFrame:
+def _select_replaced_values(changes: DataFrame, selection: ArchiveSlice) -> DataFrame:
     if selection.subject is not None:
-        changes = changes.filter(F.col("subject") == iri_term(selection.subject))
+        changes = changes.filter(F.col("subject") == format_iri_term(selection.subject))
     if selection.predicate is not None:
-        changes = changes.filter(F.col("predicate") == iri_term(selection.predicate))
+        changes = changes.filter(F.col("predicate") == format_iri_term(selection.predicate))
     if selection.as_of is None:
         # A value that was removed and added again appears twice.
         added = changes.filter("added").filter(
@@ -228,7 +244,7 @@ def _select_replaced_values(changes: DataFrame, selection: Slice) -> DataFrame:
     )
 
 
-def _is_in_time_range(time: Column, selection: Slice) -> Column:
+def _is_in_time_range(time: Column, selection: ArchiveSlice) -> Column:
     return (time >= _timestamp_literal(selection.start)) & (time < _timestamp_literal(selection.end))
 
 
@@ -241,20 +257,20 @@ def _day_literal(timestamp: datetime) -> Column:
     return F.lit(timestamp.astimezone(UTC).date())
 
 
-def number_of(term: Column) -> Column:
+def parse_number_literal(term: Column) -> Column:
     """Parse a literal of any datatype as a double. The result is null unless the literal is a finite decimal number."""
     text = F.regexp_extract(term, _NUMBER_LITERAL, 1)
     number = F.when(text != "", text).try_cast("double")
     return F.when(F.abs(number) < F.lit(float("inf")), number)
 
 
-def moment_of(term: Column) -> Column:
+def parse_time_literal(term: Column) -> Column:
     """Parse an xsd:dateTime or xsd:dateTimeStamp literal to the microsecond. The default zone is UTC; other terms give null."""
     text = F.regexp_replace(F.regexp_extract(term, _DATE_TIME_LITERAL, 1), _EXCESS_FRACTION_DIGITS, "$1")
     return F.when(text != "", text).try_cast("timestamp")
 
 
-def iri_term(iri: str) -> str:
+def format_iri_term(iri: str) -> str:
     """Return an IRI in N-Triples syntax.
 
     Raises:

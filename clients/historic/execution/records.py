@@ -19,54 +19,54 @@ SUBJECT: Final = "subject"
 """The subject IRI in angle brackets, or the JSON description of a rejected row, or null for a row without quads."""
 QUADS: Final = "quads"
 """The sorted, distinct quads, separated by line feeds, or null if there are none."""
-MADE: Final = "made"
+QUAD_COUNT: Final = "made"
 """The number of quads in the record."""
-TYPED: Final = "typed"
+IS_OBSERVATION: Final = "typed"
 """Whether a quad gives the subject the type sosa:Observation."""
 SENSOR: Final = "sensor"
 """The subject's sosa:madeBySensor without angle brackets, or null."""
 TIME: Final = "time"
 """The subject's sosa:resultTime in microseconds since 1970, or null."""
-ROWS: Final = "rows"
+ROW_COUNT: Final = "rows"
 """The number of source rows that the record counts for: 1 for one record of each row, and 0 for the others."""
 
-TYPE: Final = f"<{RDF}type>"
-OBSERVATION: Final = f"<{SOSA}Observation>"
-MADE_BY: Final = f"<{SOSA}madeBySensor>"
+RDF_TYPE: Final = f"<{RDF}type>"
+SOSA_OBSERVATION: Final = f"<{SOSA}Observation>"
+MADE_BY_SENSOR: Final = f"<{SOSA}madeBySensor>"
 RESULT_TIME: Final = f"<{SOSA}resultTime>"
-_ALL: Final = 2**31 - 1
+_MAX_SUBSTRING_LENGTH: Final = 2**31 - 1
 
 
 @dataclass(frozen=True, slots=True)
-class Record:
+class RecordColumns:
     """The Spark columns of one record."""
 
     subject: Column
     quads: Column
-    made: Column
-    typed: Column
+    quad_count: Column
+    is_observation: Column
     sensor: Column
     time: Column
 
-    def columns(self, row_count: Column) -> list[Column]:
+    def to_named_columns(self, row_count: Column) -> list[Column]:
         """Return the columns with their final names and types."""
         return [
             self.subject.cast("string").alias(SUBJECT),
             self.quads.cast("string").alias(QUADS),
-            self.made.cast("int").alias(MADE),
-            self.typed.cast("boolean").alias(TYPED),
+            self.quad_count.cast("int").alias(QUAD_COUNT),
+            self.is_observation.cast("boolean").alias(IS_OBSERVATION),
             self.sensor.cast("string").alias(SENSOR),
             self.time.cast("bigint").alias(TIME),
-            row_count.cast("int").alias(ROWS),
+            row_count.cast("int").alias(ROW_COUNT),
         ]
 
-    def when(self, condition: Column) -> Record:
+    def when(self, condition: Column) -> RecordColumns:
         """Return a record that has these values if `condition` is true, and nulls otherwise."""
-        return Record(*[F.when(condition, column) for column in self._list_columns()])
+        return RecordColumns(*[F.when(condition, column) for column in self._list_columns()])
 
-    def otherwise(self, other: Record) -> Record:
+    def otherwise(self, other: RecordColumns) -> RecordColumns:
         """Complete a record from `when` with the values of `other` for rows that fail the condition."""
-        return Record(
+        return RecordColumns(
             *[
                 column.otherwise(fallback)
                 for column, fallback in zip(self._list_columns(), other._list_columns(), strict=True)
@@ -74,41 +74,42 @@ class Record:
         )
 
     def _list_columns(self) -> list[Column]:
-        return [self.subject, self.quads, self.made, self.typed, self.sensor, self.time]
+        return [self.subject, self.quads, self.quad_count, self.is_observation, self.sensor, self.time]
 
 
-def rejected_record(description: Column) -> Record:
+def rejected_record(description: Column) -> RecordColumns:
     """Return the record of a row that produces no quads. `description` is a JSON object."""
     null = F.lit(None)
-    return Record(description, null, F.lit(0), null, null, null)
+    return RecordColumns(description, null, F.lit(0), null, null, null)
 
 
-def record_of(line: Column) -> Record:
+def record_from_line(line: Column) -> RecordColumns:
     """Return the record of one line of N-Quads."""
     subject = F.substring_index(line, " ", 1)
-    after_subject = F.substring(line, F.length(subject) + 2, F.lit(_ALL))
-    return Record(
+    after_subject = F.substring(line, F.length(subject) + 2, F.lit(_MAX_SUBSTRING_LENGTH))
+    return RecordColumns(
         subject,
         line,
         F.lit(1),
-        F.when(after_subject.startswith(f"{TYPE} {OBSERVATION} "), F.lit(True)),
+        F.when(after_subject.startswith(f"{RDF_TYPE} {SOSA_OBSERVATION} "), F.lit(True)),
         F.when(
-            after_subject.startswith(f"{MADE_BY} <"), F.regexp_extract(after_subject, "^[^ ]+ <([^>]*)>", 1)
+            after_subject.startswith(f"{MADE_BY_SENSOR} <"),
+            F.regexp_extract(after_subject, "^[^ ]+ <([^>]*)>", 1),
         ),
         F.when(
             after_subject.startswith(f'{RESULT_TIME} "'),
-            micros(F.regexp_extract(after_subject, '^[^ ]+ "([^"]*)"', 1)),
+            parse_epoch_micros(F.regexp_extract(after_subject, '^[^ ]+ "([^"]*)"', 1)),
         ),
     )
 
 
-def records_of(lines: DataFrame, rows: int = 0) -> DataFrame:
+def records_from_lines(lines: DataFrame, rows: int = 0) -> DataFrame:
     """Convert the column `line`, which holds N-Quads or JSON rejections, to records that each count for `rows` source rows."""
     line = F.col(LINE)
-    record = record_of(line).when(line.startswith("<")).otherwise(rejected_record(line))
-    return lines.select(*record.columns(F.lit(rows)))
+    record = record_from_line(line).when(line.startswith("<")).otherwise(rejected_record(line))
+    return lines.select(*record.to_named_columns(F.lit(rows)))
 
 
-def micros(time: Column) -> Column:
+def parse_epoch_micros(time: Column) -> Column:
     """Parse a time text to microseconds since 1970, or to null if the text is invalid."""
     return F.unix_micros(time.try_cast("timestamp"))

@@ -23,14 +23,20 @@ from pyspark.sql import functions as F  # noqa: N812
 from pyspark.sql import types as T  # noqa: N812
 
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.plan import Mapping, Moment, Reference, Template, references_in
-from triplewire.clients.historic.sources.files import shown
-from triplewire.clients.historic.sources.table import BLOCK, FILE, PLACE, Table
+from triplewire.clients.historic.plan import (
+    MappingPlan,
+    Reference,
+    StringTemplate,
+    TimeFormat,
+    list_references,
+)
+from triplewire.clients.historic.sources.files import display_path
+from triplewire.clients.historic.sources.table import BLOCK, FILE, ROW_INDEX, SourceTable
 
-from .cells import text_of
-from .moments import clocks, repeated, spelled
-from .texts import Texts
-from .time_patterns import EPOCHS
+from .cells import cell_to_string
+from .texts import TextBuilder
+from .time_patterns import EPOCH_FORMATS
+from .timestamps import is_repeated_time, normalize_time_text, parse_with_each_format
 
 _HOUR_US: Final = 3_600_000_000
 _MAX_TRANSITION_ROWS: Final = 1_000_000
@@ -40,18 +46,18 @@ _LAST_CHECKED_DAY: Final = date(2038, 1, 1).toordinal()
 
 
 @dataclass(frozen=True, slots=True)
-class Row:
+class TransitionRow:
     """A row near the end of daylight saving time: its file position, its wall-clock time, and whether that time repeats."""
 
     file: str
     block: int
-    place: int
-    shown: int
+    index: int
+    wall_time_us: int
     is_repeated: bool
     series: str = ""
 
 
-def with_repeated_hours(table: Table, mapping: Mapping) -> Table:
+def resolve_repeated_hours(table: SourceTable, mapping: MappingPlan) -> SourceTable:
     """Return the table with a column that marks the rows in the second occurrence of a repeated hour.
 
     Raises:
@@ -67,27 +73,31 @@ def with_repeated_hours(table: Table, mapping: Mapping) -> Table:
     ]
     if not any(row.is_repeated for row in rows):
         return table
-    second_hour_rows, ambiguous_rows = second_hours(rows)
+    second_hour_rows, ambiguous_rows = find_second_hour_rows(rows)
     notes = table.notes
     if ambiguous_rows:
         first = ambiguous_rows[0]
-        wall_time = datetime.fromtimestamp(first.shown / 1e6, ZoneInfo("UTC")).strftime("%Y-%m-%d %H:%M")
+        wall_time = datetime.fromtimestamp(first.wall_time_us / 1e6, ZoneInfo("UTC")).strftime(
+            "%Y-%m-%d %H:%M"
+        )
         count_phrase = "1 time is" if len(ambiguous_rows) == 1 else f"{len(ambiguous_rows):,} times are"
         notes = (
             *notes,
             f"{count_phrase} in an hour that came twice, and the order of the rows does not show which is meant: "
-            f"the first was assumed, as for {wall_time} in {shown(first.file)}",
+            f"the first was assumed, as for {wall_time} in {display_path(first.file)}",
         )
-    return replace(table, later=_is_row_in_spans(spans(rows, second_hour_rows)), notes=notes)
+    return replace(
+        table, is_second_hour=_is_row_in_spans(group_into_spans(rows, second_hour_rows)), notes=notes
+    )
 
 
-def second_hours(rows: Iterable[Row]) -> tuple[set[Row], list[Row]]:
+def find_second_hour_rows(rows: Iterable[TransitionRow]) -> tuple[set[TransitionRow], list[TransitionRow]]:
     """Return the rows in second hours, and the ambiguous rows of nights in which one of the two hours may be missing."""
-    rows_by_series: dict[tuple[str, str], list[Row]] = defaultdict(list)
-    for row in sorted(rows, key=lambda row: (row.file, row.block, row.place)):
+    rows_by_series: dict[tuple[str, str], list[TransitionRow]] = defaultdict(list)
+    for row in sorted(rows, key=lambda row: (row.file, row.block, row.index)):
         rows_by_series[row.file, row.series].append(row)
-    second_hour_rows: set[Row] = set()
-    ambiguous_rows: list[Row] = []
+    second_hour_rows: set[TransitionRow] = set()
+    ambiguous_rows: list[TransitionRow] = []
     for series_rows in rows_by_series.values():
         for night in _split_into_nights(series_rows):
             second_of_night, ambiguous_of_night = _resolve_night(night)
@@ -96,24 +106,26 @@ def second_hours(rows: Iterable[Row]) -> tuple[set[Row], list[Row]]:
     return second_hour_rows, ambiguous_rows
 
 
-def spans(rows: Iterable[Row], second_hour_rows: set[Row]) -> dict[str, list[tuple[int, int, int]]]:
+def group_into_spans(
+    rows: Iterable[TransitionRow], second_hour_rows: set[TransitionRow]
+) -> dict[str, list[tuple[int, int, int]]]:
     """Group consecutive second-hour rows into spans of (block, first index, last index), by file."""
     spans_by_file: dict[str, list[tuple[int, int, int]]] = defaultdict(list)
-    previous: Row | None = None
-    for row in sorted(rows, key=lambda row: (row.file, row.block, row.place)):
+    previous: TransitionRow | None = None
+    for row in sorted(rows, key=lambda row: (row.file, row.block, row.index)):
         if row in second_hour_rows:
-            first_index = row.place
+            first_index = row.index
             if previous in second_hour_rows and (previous.file, previous.block) == (row.file, row.block):
                 first_index = spans_by_file[row.file].pop()[1]
-            spans_by_file[row.file].append((row.block, first_index, row.place))
+            spans_by_file[row.file].append((row.block, first_index, row.index))
         previous = row
     return dict(spans_by_file)
 
 
-def _split_into_nights(rows: Sequence[Row]) -> Iterable[list[Row]]:
-    night: list[Row] = []
+def _split_into_nights(rows: Sequence[TransitionRow]) -> Iterable[list[TransitionRow]]:
+    night: list[TransitionRow] = []
     for row in rows:
-        if night and abs(row.shown - night[-1].shown) > 4 * _HOUR_US:
+        if night and abs(row.wall_time_us - night[-1].wall_time_us) > 4 * _HOUR_US:
             yield night
             night = []
         night.append(row)
@@ -121,60 +133,65 @@ def _split_into_nights(rows: Sequence[Row]) -> Iterable[list[Row]]:
         yield night
 
 
-def _resolve_night(night: list[Row]) -> tuple[list[Row], list[Row]]:
+def _resolve_night(night: list[TransitionRow]) -> tuple[list[TransitionRow], list[TransitionRow]]:
     """Return the rows of one night that are in the second hour, and the rows that may be in either hour.
 
     The file may list its newest row first.
     """
     directions = [
-        (next_row.shown > previous_row.shown) - (next_row.shown < previous_row.shown)
+        (next_row.wall_time_us > previous_row.wall_time_us)
+        - (next_row.wall_time_us < previous_row.wall_time_us)
         for previous_row, next_row in pairwise(night)
     ]
     ordered = night[::-1] if sum(directions) < 0 else night
     repeated_rows = [row for row in ordered if row.is_repeated]
     pairs = {
-        row.shown: row for previous_row, row in pairwise(repeated_rows) if row.shown == previous_row.shown
+        row.wall_time_us: row
+        for previous_row, row in pairwise(repeated_rows)
+        if row.wall_time_us == previous_row.wall_time_us
     }
     if len(pairs) > 1 and all(
-        previous_row.shown <= row.shown for previous_row, row in pairwise(repeated_rows)
+        previous_row.wall_time_us <= row.wall_time_us for previous_row, row in pairwise(repeated_rows)
     ):
-        return list(pairs.values()), [row for row in repeated_rows if row.shown not in pairs]
-    second_hour_rows: list[Row] = []
-    previous: Row | None = None
+        return list(pairs.values()), [row for row in repeated_rows if row.wall_time_us not in pairs]
+    second_hour_rows: list[TransitionRow] = []
+    previous: TransitionRow | None = None
     for row in ordered:
         if not row.is_repeated:
             previous = None
             continue
-        if second_hour_rows or (previous is not None and row.shown <= previous.shown):
+        if second_hour_rows or (previous is not None and row.wall_time_us <= previous.wall_time_us):
             second_hour_rows.append(row)
         previous = row
     return second_hour_rows, [] if second_hour_rows else repeated_rows
 
 
 def _find_repeatable_times(
-    mapping: Mapping, source: str
-) -> list[tuple[Reference, Moment, tuple[Reference, ...]]]:
+    mapping: MappingPlan, source: str
+) -> list[tuple[Reference, TimeFormat, tuple[Reference, ...]]]:
     """Find the time columns that can hold repeated times, each with the references that identify a row's series."""
-    series_by_time: dict[tuple[Reference, Moment], dict[Reference, None]] = {}
+    series_by_time: dict[tuple[Reference, TimeFormat], dict[Reference, None]] = {}
     for rule in mapping.rules:
-        if rule.source != source or not isinstance(rule.subject.expression, Template):
+        if rule.source != source or not isinstance(rule.subject.expression, StringTemplate):
             continue
-        references = references_in(rule.subject.expression)
+        references = list_references(rule.subject.expression)
         for time in references:
-            if isinstance(time.reading, Moment) and may_repeat(time.reading):
+            if isinstance(time.value_format, TimeFormat) and can_repeat(time.value_format):
                 series_references = [
-                    reference for reference in references if not isinstance(reference.reading, Moment)
+                    reference
+                    for reference in references
+                    if not isinstance(reference.value_format, TimeFormat)
                 ]
-                series_by_time.setdefault((replace(time, reading=None), time.reading), {}).update(
+                series_by_time.setdefault((replace(time, value_format=None), time.value_format), {}).update(
                     dict.fromkeys(series_references)
                 )
     return [(time, time_format, tuple(series)) for (time, time_format), series in series_by_time.items()]
 
 
 @cache
-def may_repeat(time_format: Moment) -> bool:
+def can_repeat(time_format: TimeFormat) -> bool:
     """Return whether times of this format can be ambiguous. A date counts as midnight, and an epoch count is never ambiguous."""
-    wall_time_patterns = [pattern for pattern in time_format.formats if pattern not in EPOCHS]
+    wall_time_patterns = [pattern for pattern in time_format.formats if pattern not in EPOCH_FORMATS]
     if not time_format.zone or (time_format.formats and not wall_time_patterns):
         return False
     zone = ZoneInfo(time_format.zone)
@@ -193,40 +210,43 @@ def _is_repeated_time(wall_time: datetime) -> bool:
 
 
 def _collect_transition_rows(
-    table: Table, time: Reference, time_format: Moment, series: tuple[Reference, ...]
-) -> list[Row]:
-    builder = Texts(table)
-    value, type_, _ = builder.cell(time)
+    table: SourceTable, time: Reference, time_format: TimeFormat, series: tuple[Reference, ...]
+) -> list[TransitionRow]:
+    builder = TextBuilder(table)
+    value, type_, _ = builder.read_cell(time)
     if isinstance(type_, T.TimestampType):
         return []
     wall_time = _parse_wall_time(value, type_, time_format)
-    series_keys = [text_of(*builder.cell(reference)[:2]) for reference in series]
-    frame = builder.steps.on(table.frame).select(
+    series_keys = [cell_to_string(*builder.read_cell(reference)[:2]) for reference in series]
+    frame = builder.steps.add_to(table.frame).select(
         FILE,
         BLOCK,
-        PLACE,
+        ROW_INDEX,
         wall_time.alias("clock"),
         F.concat_ws("\t", *series_keys, F.lit("")).alias("series"),
     )
     is_near = [
-        repeated(F.col("clock") + F.expr(f"INTERVAL {hours} HOUR"), time_format.zone) for hours in (-1, 0, 1)
+        is_repeated_time(F.col("clock") + F.expr(f"INTERVAL {hours} HOUR"), time_format.zone)
+        for hours in (-1, 0, 1)
     ]
     near_rows = frame.where(is_near[0] | is_near[1] | is_near[2])
     rows = near_rows.select(
-        FILE, BLOCK, PLACE, F.unix_micros("clock"), F.coalesce(is_near[1], F.lit(False)), "series"
+        FILE, BLOCK, ROW_INDEX, F.unix_micros("clock"), F.coalesce(is_near[1], F.lit(False)), "series"
     ).take(_MAX_TRANSITION_ROWS + 1)
     if len(rows) > _MAX_TRANSITION_ROWS:
         raise SourceError(
             f"{table.source.name}: more than {_MAX_TRANSITION_ROWS:,} rows are in nights when summer time ended"
         )
-    return [Row(*row) for row in rows]
+    return [TransitionRow(*row) for row in rows]
 
 
-def _parse_wall_time(value: Column, type_: T.DataType, time_format: Moment) -> Column:
+def _parse_wall_time(value: Column, type_: T.DataType, time_format: TimeFormat) -> Column:
     if not isinstance(type_, T.StringType | T.VariantType):
         return value.cast("timestamp")
-    parsed_times = clocks(spelled(text_of(value, type_), time_format), time_format)
-    return F.coalesce(*[F.when(~F.lit(parsed.is_utc), parsed.shown) for parsed in parsed_times])
+    parsed_times = parse_with_each_format(
+        normalize_time_text(cell_to_string(value, type_), time_format), time_format
+    )
+    return F.coalesce(*[F.when(~F.lit(parsed.is_utc), parsed.timestamp) for parsed in parsed_times])
 
 
 def _is_row_in_spans(spans_by_file: dict[str, list[tuple[int, int, int]]]) -> Column:
@@ -234,6 +254,6 @@ def _is_row_in_spans(spans_by_file: dict[str, list[tuple[int, int, int]]]) -> Co
 
     def contains_row(span: Column) -> Column:
         first, last = F.get(span, F.lit(1)), F.get(span, F.lit(2))
-        return (F.col(BLOCK) == F.get(span, F.lit(0))) & F.col(PLACE).between(first, last)
+        return (F.col(BLOCK) == F.get(span, F.lit(0))) & F.col(ROW_INDEX).between(first, last)
 
     return F.coalesce(F.exists(F.try_element_at(spans_column, F.col(FILE)), contains_row), F.lit(False))

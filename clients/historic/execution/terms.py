@@ -9,33 +9,35 @@ from pyspark.sql import Column
 from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.clients.historic.lexical import (
-    GROUPS,
+    IPRIVATE,
+    IPV6_GROUPS,
     IUNRESERVED,
-    LANGUAGE_TAG,
-    PRIVATE,
-    SCHEME,
+    LANGUAGE_TAG_PATTERN,
+    SCHEME_PATTERN,
     UCSCHAR,
     UNRESERVED,
 )
-from triplewire.clients.historic.plan import Encoding
+from triplewire.clients.historic.plan import PercentEncoding
 
 # These patterns are for Java. They avoid repeated groups, which overflow Java's stack on long texts.
-_NAME: Final = rf"{IUNRESERVED}!$&'()*+,;=%"
-_AUTHORITY: Final = rf"(?:[{_NAME}:]*+@)?(?:\[[0-9A-Fa-f:]++\]|[{_NAME}]*+)(?::[0-9]*+)?"
-_PATH: Final = f"[{_NAME}:@/]*+"
+_NAME_CHARACTERS: Final = rf"{IUNRESERVED}!$&'()*+,;=%"
+_AUTHORITY: Final = (
+    rf"(?:[{_NAME_CHARACTERS}:]*+@)?(?:\[[0-9A-Fa-f:]++\]|[{_NAME_CHARACTERS}]*+)(?::[0-9]*+)?"
+)
+_PATH: Final = f"[{_NAME_CHARACTERS}:@/]*+"
 
-SHAPE: Final = f"^{SCHEME}(?://{_AUTHORITY}(?:/{_PATH})?|(?!//){_PATH})(?:\\?[{_NAME}{PRIVATE}:@/?]*+)?(?:#[{_NAME}:@/?]*+)?\\z"
+IRI_SHAPE: Final = f"^{SCHEME_PATTERN}(?://{_AUTHORITY}(?:/{_PATH})?|(?!//){_PATH})(?:\\?[{_NAME_CHARACTERS}{IPRIVATE}:@/?]*+)?(?:#[{_NAME_CHARACTERS}:@/?]*+)?\\z"
 """Matches an absolute IRI (RFC 3987 2.2), without checking percent-encodings and the content of square brackets."""
 
 STRAY_PERCENT: Final = "%(?![0-9A-Fa-f]{2})"
 """Matches a percent sign that is not followed by two hexadecimal digits."""
 
 
-BAD_BRACKETS: Final = rf"^{SCHEME}//[^/?#]*\[(?!(?:{GROUPS}{{7}}|(?!(?:[^:\]]*:){{8}})(?:{GROUPS}{{0,6}})?::(?:{GROUPS}{{0,6}})?)\])"
+INVALID_IPV6_HOST: Final = rf"^{SCHEME_PATTERN}//[^/?#]*\[(?!(?:{IPV6_GROUPS}{{7}}|(?!(?:[^:\]]*:){{8}})(?:{IPV6_GROUPS}{{0,6}})?::(?:{IPV6_GROUPS}{{0,6}})?)\])"
 """Matches an invalid IPv6 host (RFC 3986 3.2.2), or one of the rare valid forms that `lexical` also rejects."""
 
 # Matches a template prefix after which no percent-encoded value can make the IRI invalid.
-_SAFE_IRI_PREFIX: Final = re.compile(rf"{SCHEME}(?://[^/?#\[\]]*/|(?!/)|/(?!/)[^/])")
+_SAFE_IRI_PREFIX: Final = re.compile(rf"{SCHEME_PATTERN}(?://[^/?#\[\]]*/|(?!/)|/(?!/)[^/])")
 _SHORT_ESCAPES: Final = (
     ("\\", "\\\\"),
     ('"', '\\"'),
@@ -46,10 +48,10 @@ _CONTROL_CHARACTERS: Final = tuple(
 )
 # Characters that N-Quads escapes and JSON does not.
 _ESCAPES_BEYOND_JSON: Final = tuple((char, f"\\u{ord(char):04X}") for char in "\x7f\ufffe\uffff")
-_ESCAPED: Final = r"[\x00-\x1F\"\\\\\x7F\uFFFE\uFFFF]"
+_NEEDS_ESCAPING: Final = r"[\x00-\x1F\"\\\\\x7F\uFFFE\uFFFF]"
 
 
-def escaped(text: Column) -> Column:
+def escape_literal(text: Column) -> Column:
     """Escape a column of texts for use between the quotes of a literal (RDF 1.2 N-Quads 3, canonical form).
 
     Most texts need no escapes, which one regular expression detects. Other texts are serialized as JSON,
@@ -57,26 +59,28 @@ def escaped(text: Column) -> Column:
     """
     json = F.to_json(F.struct(text.alias("t")))
     json_string = F.substring(json, F.lit(7), F.length(json) - 8)
-    return F.when(text.rlike(_ESCAPED), _replaced(json_string, _ESCAPES_BEYOND_JSON)).otherwise(text)
+    return F.when(text.rlike(_NEEDS_ESCAPING), _replace_each(json_string, _ESCAPES_BEYOND_JSON)).otherwise(
+        text
+    )
 
 
-def escaped_text(text: str) -> str:
+def escape_constant_literal(text: str) -> str:
     """Escape a Python string in the same way as `escape_literal` escapes a column."""
     escapes = dict(_SHORT_ESCAPES) | {char: f"\\u{ord(char):04X}" for char in _CONTROL_CHARACTERS}
     return "".join(escapes.get(char, char) for char in text)
 
 
-def encoded(text: Column, encoding: Encoding) -> Column:
+def percent_encode(text: Column, encoding: PercentEncoding) -> Column:
     """Percent-encode a value for an IRI template (R2RML 7.3).
 
     Most values need no encoding, which one regular expression detects. ASCII goes through `url_encode`, which
     implements HTML form encoding, and its three differences are corrected. A text with letters of other
     scripts is split into pieces that stay and pieces that are encoded.
     """
-    if encoding is Encoding.NONE:
+    if encoding is PercentEncoding.NONE:
         return text
     needs_no_encoding = text.rlike(rf"^[{UNRESERVED}]*\z")
-    if encoding is Encoding.URI:
+    if encoding is PercentEncoding.URI:
         return F.when(needs_no_encoding, text).otherwise(_percent_encode_all(text))
     pieces = F.regexp_extract_all(text, F.lit(f"([{UCSCHAR}]+|[^{UCSCHAR}]+)"), F.lit(1))
     encoded_pieces = F.transform(
@@ -91,31 +95,33 @@ def encoded(text: Column, encoding: Encoding) -> Column:
     )
 
 
-def resolved(text: Column, base: str) -> Column:
+def prepend_base(text: Column, base: str) -> Column:
     """Prepend the base to each text that is not an absolute IRI, without further resolution (R2RML 7.3)."""
-    return F.when(text.rlike(f"^{SCHEME}"), text).otherwise(F.concat(F.lit(base), text))
+    return F.when(text.rlike(f"^{SCHEME_PATTERN}"), text).otherwise(F.concat(F.lit(base), text))
 
 
-def is_safe_start(text: str) -> bool:
+def is_safe_iri_prefix(text: str) -> bool:
     """Return whether an IRI with this prefix stays valid when percent-encoded values and the rest of its template follow."""
     return _SAFE_IRI_PREFIX.match(text) is not None and not text.endswith(":")
 
 
-def is_bad_iri(iri: Column) -> Column:
+def is_invalid_iri(iri: Column) -> Column:
     """Return whether a text is not an absolute IRI (RFC 3987 2.2)."""
-    return ~iri.rlike(SHAPE) | iri.rlike(STRAY_PERCENT) | (iri.contains("[") & iri.rlike(BAD_BRACKETS))
+    return (
+        ~iri.rlike(IRI_SHAPE) | iri.rlike(STRAY_PERCENT) | (iri.contains("[") & iri.rlike(INVALID_IPV6_HOST))
+    )
 
 
-def is_bad_language(tag: Column) -> Column:
+def is_invalid_language_tag(tag: Column) -> Column:
     """Return whether a text does not have the syntax of a language tag (BCP 47)."""
-    return ~tag.rlike(LANGUAGE_TAG.removesuffix("$") + r"\z")
+    return ~tag.rlike(LANGUAGE_TAG_PATTERN.removesuffix("$") + r"\z")
 
 
 def _percent_encode_all(text: Column) -> Column:
-    return _replaced(F.url_encode(text), (("+", "%20"), ("*", "%2A"), ("%7E", "~")))
+    return _replace_each(F.url_encode(text), (("+", "%20"), ("*", "%2A"), ("%7E", "~")))
 
 
-def _replaced(text: Column, pairs: tuple[tuple[str, str], ...]) -> Column:
+def _replace_each(text: Column, pairs: tuple[tuple[str, str], ...]) -> Column:
     for old, new in pairs:
         text = F.replace(text, F.lit(old), F.lit(new))
     return text

@@ -10,16 +10,18 @@ _PATTERN_TOKEN: Final = re.compile(r"'(?:[^']|'')*'|([A-Za-z])\1*|[^A-Za-z']")
 # With a single letter, these fields read one or two digits, unless more digits follow directly.
 _PADDED_FIELDS: Final = frozenset(("dd", "MM", "HH", "hh", "kk"))
 _FIELD_REGEXES: Final = dict.fromkeys("yudM", "[0-9]{%s}") | dict.fromkeys("ms", "0{%s}")
-EPOCHS: Final = {"epoch_s": 0, "epoch_ms": 1, "epoch_us": 2, "epoch_ns": 3}
+EPOCH_FORMATS: Final = {"epoch_s": 0, "epoch_ms": 1, "epoch_us": 2, "epoch_ns": 3}
 """Formats that count from 1970, each with the power of 1000 that divides it into seconds."""
 
-OFFSET: Final = r"(?:Z|[+-](?:(?:0[0-9]|1[0-3])(?::?[0-5][0-9])?|14(?::?00)?))"
-_DATE: Final = "[0-9]{4}-[0-9]{1,2}-[0-9]{1,2}"
-ISO: Final = rf"^{_DATE}(?:T(?:[01]?[0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](?:\.[0-9]{{1,9}})?{OFFSET}?)?$"
+UTC_OFFSET_PATTERN: Final = r"(?:Z|[+-](?:(?:0[0-9]|1[0-3])(?::?[0-5][0-9])?|14(?::?00)?))"
+_ISO_DATE: Final = "[0-9]{4}-[0-9]{1,2}-[0-9]{1,2}"
+ISO_TIME_PATTERN: Final = (
+    rf"^{_ISO_DATE}(?:T(?:[01]?[0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](?:\.[0-9]{{1,9}})?{UTC_OFFSET_PATTERN}?)?$"
+)
 """Matches the normalized dates and times that Spark's cast accepts."""
-ISO_END_OF_DAY: Final = rf"^({_DATE}T)24(:00:00(?:\.0+)?{OFFSET}?)$"
+ISO_END_OF_DAY: Final = rf"^({_ISO_DATE}T)24(:00:00(?:\.0+)?{UTC_OFFSET_PATTERN}?)$"
 """Matches a time whose hour is 24. The two groups hold the text before and after the hour."""
-ISO_SPELLINGS: Final = (
+ISO_NORMALIZATIONS: Final = (
     (r"^([0-9]{4})/([0-9]{1,2})/", "$1-$2-"),
     (r"^([0-9]{4})([0-9]{2})([0-9]{2})(?=[Tt]|$)", "$1-$2-$3"),
     (r"^([0-9-]+)[Tt]([0-9]{2})([0-9]{2})([0-9]{2})(?![0-9])", "$1T$2:$3:$4"),
@@ -32,7 +34,7 @@ ISO_SPELLINGS: Final = (
 """Replacements, applied in order, for common variants: 2026/3/1, 20260301T063000, no seconds, a comma, UTC, a space."""
 
 
-def relaxed(pattern: str) -> str:
+def relax_pattern(pattern: str) -> str:
     """Return a pattern that reads numbers with or without a leading zero. The hour field `k` (1 to 24) becomes `H`."""
     tokens = _tokenize_pattern(pattern)
     relaxed_tokens = []
@@ -47,7 +49,7 @@ def relaxed(pattern: str) -> str:
 
 
 @cache
-def end_of_day(pattern: str) -> str | None:
+def build_end_of_day_regex(pattern: str) -> str | None:
     """Return a regular expression for texts of `pattern` whose time is 24:00, or None if the pattern has no 24-hour field.
 
     The two groups hold the text before and after the hour.

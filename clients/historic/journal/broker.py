@@ -11,23 +11,36 @@ from typing import Final
 import httpx
 
 from triplewire.broker.errors import ClientError
-from triplewire.broker.journal.feed import Beat, FeedParser, Item, SnapshotHead, record_of
-from triplewire.broker.journal.quad_lines import WRITER, rewritten
-from triplewire.broker.journal.record import Record
+from triplewire.broker.journal.feed import (
+    FeedMessage,
+    FeedParser,
+    JournalHeartbeat,
+    SnapshotHeader,
+    decode_normalized,
+)
+from triplewire.broker.journal.quad_lines import OXIGRAPH_VERSION, normalize_lines
+from triplewire.broker.journal.record import JournalRecord
 from triplewire.broker.runtime.tls import client_context
 from triplewire.clients.protocol.authorization import TokenSource
 from triplewire.clients.settings import ClientSettings
 
-from .place import Beginning, JournalGap, Origin, OriginAway, OriginError, Place
+from .origin import (
+    JournalGap,
+    JournalOrigin,
+    JournalPosition,
+    JournalReadError,
+    JournalStart,
+    JournalUnavailable,
+)
 
-RECORD_BYTES: Final = 1024 * 1024 * 1024  # A larger size can only be corrupt data.
-SILENCE_S: Final = 15.0  # The broker sends a heartbeat every second.
+MAX_RECORD_BYTES: Final = 1024 * 1024 * 1024  # A larger size can only be corrupt data.
+IDLE_TIMEOUT_S: Final = 15.0  # The broker sends a heartbeat every second.
 _RETRYABLE_STATUSES: Final = frozenset({429, 500, 502, 503, 504})
-_EPOCH, _WRITER_HEADER = "Triplewire-Epoch", "Triplewire-Writer"
-_GZIP: Final = 31
+_EPOCH_HEADER, _WRITER_HEADER = "Triplewire-Epoch", "Triplewire-Writer"
+_GZIP_WBITS: Final = 31
 
 
-class JournalBroker(Origin):
+class HttpJournalOrigin(JournalOrigin):
     """The journal of a running broker, read over HTTP.
 
     A secure broker requires the scope admin. Each connection takes one of the few slots in
@@ -35,132 +48,140 @@ class JournalBroker(Origin):
     """
 
     def __init__(self, url: str, tokens: TokenSource, settings: ClientSettings) -> None:
-        self._base = url.rstrip("/")
+        self._base_url = url.rstrip("/")
         self._tokens = tokens
         self._settings = settings
 
-    def beginning(self) -> Beginning:
+    def find_start(self) -> JournalStart:
         """Return the oldest position that the broker retains, and its newest snapshot."""
         head = self._read_snapshot_head()
-        with self._client() as client:
+        with self._create_client() as client:
             try:
-                health = client.get(f"{self._base}/health").json()
+                health = client.get(f"{self._base_url}/health").json()
             except (httpx.HTTPError, ValueError) as error:
                 raise self._connection_error(error) from error
         journal = health.get("journal", {})
         first_sequence = min(int(journal.get("first_sequence", head.sequence + 1)), head.sequence + 1)
-        position = Place(first_sequence - 1, head.epoch)
+        position = JournalPosition(first_sequence - 1, head.epoch)
         time_ms, until = self._read_first_time_and_end(position)
         # A broker without a snapshot reports an empty snapshot before record 1.
         snapshot = head.sequence if head.sequence or head.quads else None
-        return Beginning(position, time_ms, snapshot, until)
+        return JournalStart(position, time_ms, snapshot, until)
 
-    def _read_first_time_and_end(self, after: Place) -> tuple[int, int]:
+    def _read_first_time_and_end(self, after: JournalPosition) -> tuple[int, int]:
         """Return the time of the first record after a position (the current time if there is none), and the last sequence number."""
         time_ms: int | None = None
         with self._open_feed(after) as (_, messages):
             for message in messages:
                 if time_ms is None:
                     time_ms = message.time_ms
-                if isinstance(message, Beat):
+                if isinstance(message, JournalHeartbeat):
                     return time_ms, message.sequence
-        raise OriginAway(f"{self._base}: the broker ended the connection")
+        raise JournalUnavailable(f"{self._base_url}: the broker ended the connection")
 
-    def end(self, after: Place, max_bytes: int) -> Place:
+    def find_batch_end(self, after: JournalPosition, max_bytes: int) -> JournalPosition:
         """Return the end of the next batch. The records are downloaded to find the end, and again when they are read."""
         last_sequence, size = after.sequence, 0
         with self._open_feed(after) as (response, messages):
-            epoch = response.headers.get(_EPOCH, "")
+            epoch = response.headers.get(_EPOCH_HEADER, "")
             for message in messages:
-                if isinstance(message, Beat):
+                if isinstance(message, JournalHeartbeat):
                     break
                 last_sequence = message.sequence
                 size += len(message.payload)
                 if size >= max_bytes:
                     break
-        return Place(last_sequence, epoch) if last_sequence > after.sequence else after
+        return JournalPosition(last_sequence, epoch) if last_sequence > after.sequence else after
 
-    def records(self, after: Place, upto: int) -> Iterator[Record]:
+    def read_records(self, after: JournalPosition, upto: int) -> Iterator[JournalRecord]:
         """Stream the records after `after`, up to and including `upto`."""
         if after.sequence >= upto:
             return
         with self._open_feed(after) as (response, messages):
-            writer = response.headers.get(_WRITER_HEADER, WRITER)
+            writer = response.headers.get(_WRITER_HEADER, OXIGRAPH_VERSION)
             for message in messages:
-                if isinstance(message, Beat):
+                if isinstance(message, JournalHeartbeat):
                     continue
-                yield record_of(message, writer)
+                yield decode_normalized(message, writer)
                 if message.sequence >= upto:
                     return
-        raise OriginAway(f"{self._base}: the broker ended the connection before record {upto}")
+        raise JournalUnavailable(f"{self._base_url}: the broker ended the connection before record {upto}")
 
-    def snapshot_texts(self, snapshot: int, part: str) -> Iterator[bytes]:  # noqa: ARG002 - there is one part
+    def read_snapshot_part(self, snapshot: int, part: str) -> Iterator[bytes]:  # noqa: ARG002 - there is one part
         """Stream the broker's snapshot as chunks of N-Quads."""
         with self._open_snapshot() as (head, chunks):
             if head.sequence != snapshot:
                 raise JournalGap(
-                    f"{self._base}: snapshot {snapshot} has been replaced by {head.sequence}: try again"
+                    f"{self._base_url}: snapshot {snapshot} has been replaced by {head.sequence}: try again"
                 )
             yield from chunks
 
-    def _read_snapshot_head(self) -> SnapshotHead:
+    def _read_snapshot_head(self) -> SnapshotHeader:
         with self._open_snapshot() as (head, _):
             return head
 
     @contextlib.contextmanager
-    def _open_snapshot(self) -> Iterator[tuple[SnapshotHead, Iterator[bytes]]]:
-        with self._answer("/journal/snapshot", {}) as response:
-            yield snapshot_in(response.iter_raw(), self._base)
+    def _open_snapshot(self) -> Iterator[tuple[SnapshotHeader, Iterator[bytes]]]:
+        with self._stream_response("/journal/snapshot", {}) as response:
+            yield parse_snapshot_stream(response.iter_raw(), self._base_url)
 
     @contextlib.contextmanager
-    def _open_feed(self, after: Place) -> Iterator[tuple[httpx.Response, Iterator[Item]]]:
+    def _open_feed(self, after: JournalPosition) -> Iterator[tuple[httpx.Response, Iterator[FeedMessage]]]:
         parameters = {"epoch": after.epoch, "after": str(after.sequence)}
-        with self._answer("/journal", parameters) as response:
-            yield response, self._parsed(response)
+        with self._stream_response("/journal", parameters) as response:
+            yield response, self._parse_feed(response)
 
-    def _parsed(self, response: httpx.Response) -> Iterator[Item]:
-        parser = FeedParser(RECORD_BYTES)
+    def _parse_feed(self, response: httpx.Response) -> Iterator[FeedMessage]:
+        parser = FeedParser(MAX_RECORD_BYTES)
         try:
             for data in response.iter_raw():
                 yield from parser.feed(data)
         except (ValueError, SyntaxError) as error:
-            raise OriginError(f"{self._base}: the broker sent an invalid journal feed: {error}") from error
+            raise JournalReadError(
+                f"{self._base_url}: the broker sent an invalid journal feed: {error}"
+            ) from error
 
     @contextlib.contextmanager
-    def _answer(self, path: str, parameters: dict[str, str]) -> Iterator[httpx.Response]:
-        with self._client() as client:
+    def _stream_response(self, path: str, parameters: dict[str, str]) -> Iterator[httpx.Response]:
+        with self._create_client() as client:
             try:
-                with client.stream("GET", f"{self._base}{path}", params=parameters) as response:
+                with client.stream("GET", f"{self._base_url}{path}", params=parameters) as response:
                     if response.status_code == httpx.codes.GONE:
-                        raise JournalGap(f"{self._base}: {_reason(response)}: begin a new archive")
+                        raise JournalGap(
+                            f"{self._base_url}: {_read_error_description(response)}: begin a new archive"
+                        )
                     if not response.is_success:
                         error_class = (
-                            OriginAway if response.status_code in _RETRYABLE_STATUSES else OriginError
+                            JournalUnavailable
+                            if response.status_code in _RETRYABLE_STATUSES
+                            else JournalReadError
                         )
-                        raise error_class(f"{self._base}{path}: {response.status_code} {_reason(response)}")
+                        raise error_class(
+                            f"{self._base_url}{path}: {response.status_code} {_read_error_description(response)}"
+                        )
                     yield response
             except httpx.HTTPError as error:
                 raise self._connection_error(error) from error
 
-    def _client(self) -> httpx.Client:
-        timeout = httpx.Timeout(self._settings.timeout_s, read=max(SILENCE_S, self._settings.timeout_s))
-        auth = _Bearer(self._tokens, self._base)
+    def _create_client(self) -> httpx.Client:
+        timeout = httpx.Timeout(self._settings.timeout_s, read=max(IDLE_TIMEOUT_S, self._settings.timeout_s))
+        auth = _BearerTokenAuth(self._tokens, self._base_url)
         return httpx.Client(
             timeout=timeout,
             verify=client_context(self._settings.ca_file, verify=self._settings.verify),
             auth=auth,
         )
 
-    def _connection_error(self, error: Exception) -> OriginAway:
-        return OriginAway(f"{self._base}: the connection broke: {error!r:.200}")
+    def _connection_error(self, error: Exception) -> JournalUnavailable:
+        return JournalUnavailable(f"{self._base_url}: the connection broke: {error!r:.200}")
 
 
-class _Bearer(httpx.Auth):
+class _BearerTokenAuth(httpx.Auth):
     """Sends a bearer token if one is configured, and retries once with a fresh token after a 401 response."""
 
     def __init__(self, tokens: TokenSource, base: str) -> None:
         self._tokens = tokens
-        self._base = base
+        self._base_url = base
 
     def sync_auth_flow(self, request: httpx.Request) -> Iterator[httpx.Request]:  # type: ignore[override]
         try:
@@ -175,10 +196,10 @@ class _Bearer(httpx.Auth):
                 request.headers["Authorization"] = f"Bearer {fresh_token.text}"
                 yield request
         except ClientError as error:
-            raise OriginError(f"{self._base}: cannot get a token: {error}") from error
+            raise JournalReadError(f"{self._base_url}: cannot get a token: {error}") from error
 
 
-def _reason(response: httpx.Response) -> str:
+def _read_error_description(response: httpx.Response) -> str:
     body = response.read()[:300]
     try:
         return str(json.loads(body)["error_description"])
@@ -186,7 +207,7 @@ def _reason(response: httpx.Response) -> str:
         return body.decode("utf-8", "replace")
 
 
-def snapshot_in(chunks: Iterator[bytes], origin: str) -> tuple[SnapshotHead, Iterator[bytes]]:
+def parse_snapshot_stream(chunks: Iterator[bytes], origin: str) -> tuple[SnapshotHeader, Iterator[bytes]]:
     """Parse a compressed snapshot into its head and an iterator over chunks of N-Quads.
 
     Raises:
@@ -195,24 +216,24 @@ def snapshot_in(chunks: Iterator[bytes], origin: str) -> tuple[SnapshotHead, Ite
     line_chunks = _decompress_lines(chunks)
     try:
         content = json.loads(next(line_chunks))
-        head = SnapshotHead(**{**content, "graphs": tuple(content["graphs"])})
+        head = SnapshotHeader(**{**content, "graphs": tuple(content["graphs"])})
     except (StopIteration, ValueError, KeyError, TypeError) as error:
-        raise OriginError(f"{origin}: the data is not a snapshot: {error!r:.200}") from error
+        raise JournalReadError(f"{origin}: the data is not a snapshot: {error!r:.200}") from error
 
     def iter_verified_chunks() -> Iterator[bytes]:
         quad_count = 0
         for text in line_chunks:
-            yield text if head.writer == WRITER else rewritten(text)
+            yield text if head.writer == OXIGRAPH_VERSION else normalize_lines(text)
             quad_count += text.count(b"\n")
         if quad_count != head.quads:
-            raise OriginError(f"{origin}: received {quad_count} of the snapshot's {head.quads} quads")
+            raise JournalReadError(f"{origin}: received {quad_count} of the snapshot's {head.quads} quads")
 
     return head, iter_verified_chunks()
 
 
 def _decompress_lines(chunks: Iterator[bytes]) -> Iterator[bytes]:
     """Decompress concatenated gzip members, and yield chunks that end at the end of a line."""
-    decompressor = zlib.decompressobj(_GZIP)
+    decompressor = zlib.decompressobj(_GZIP_WBITS)
     partial_line = b""
     for chunk in chunks:
         data = chunk
@@ -220,13 +241,13 @@ def _decompress_lines(chunks: Iterator[bytes]) -> Iterator[bytes]:
             try:
                 text = partial_line + decompressor.decompress(data)
             except zlib.error as error:
-                raise OriginError(f"the data is not a snapshot: {error}") from error
+                raise JournalReadError(f"the data is not a snapshot: {error}") from error
             data = decompressor.unused_data
             if decompressor.eof:
-                decompressor = zlib.decompressobj(_GZIP)
+                decompressor = zlib.decompressobj(_GZIP_WBITS)
             end = text.rfind(b"\n") + 1
             partial_line = text[end:]
             if end:
                 yield text[:end]
     if partial_line:
-        raise OriginError("the snapshot is cut off")
+        raise JournalReadError("the snapshot is cut off")

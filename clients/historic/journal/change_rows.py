@@ -13,15 +13,15 @@ from typing import Final, NamedTuple
 import pyarrow as pa
 from pyoxigraph import BlankNode, NamedNode, Quad, Triple
 
-from triplewire.broker.journal.quad_lines import read_lines
-from triplewire.broker.journal.record import Record
+from triplewire.broker.journal.quad_lines import parse_quads
+from triplewire.broker.journal.record import JournalRecord
 
 # The schema in Spark's syntax. `graph` is null for the default graph.
-SCHEMA: Final = (
+CHANGE_SCHEMA: Final = (
     "sequence bigint, time timestamp, client string, added boolean, "
     "graph string, subject string, predicate string, object string"
 )
-QUAD: Final = ("graph", "subject", "predicate", "object")
+QUAD_COLUMNS: Final = ("graph", "subject", "predicate", "object")
 _ARROW_SCHEMA: Final = pa.schema(
     [
         ("sequence", pa.int64()),
@@ -64,7 +64,7 @@ class ChangeRow(NamedTuple):
     quad: QuadTexts
 
 
-def quads_of(lines: bytes) -> Iterator[QuadTexts]:
+def split_quad_lines(lines: bytes) -> Iterator[QuadTexts]:
     """Yield the terms of each quad in canonical N-Quads.
 
     Raises:
@@ -76,7 +76,7 @@ def quads_of(lines: bytes) -> Iterator[QuadTexts]:
             subject, predicate, object_, graph = match.groups()
             yield QuadTexts(graph, subject, predicate, object_)
         elif line:
-            yield from map(_quad_to_texts, read_lines(f"{line}\n".encode()))
+            yield from map(_quad_to_texts, parse_quads(f"{line}\n".encode()))
 
 
 def _quad_to_texts(quad: Quad) -> QuadTexts:
@@ -85,14 +85,14 @@ def _quad_to_texts(quad: Quad) -> QuadTexts:
     return QuadTexts(graph, str(quad.subject), str(quad.predicate), object_)
 
 
-def rows_of(record: Record) -> Iterator[ChangeRow]:
+def iter_change_rows(record: JournalRecord) -> Iterator[ChangeRow]:
     """Yield the rows of a record, removals first. A record that changes only empty graphs has no rows."""
     for added, lines in ((False, record.deleted), (True, record.inserted)):
-        for quad in quads_of(lines):
+        for quad in split_quad_lines(lines):
             yield ChangeRow(record.sequence, record.time_ms, record.client, added, quad)
 
 
-def arrow_batches(rows: Iterable[ChangeRow]) -> Iterator[pa.RecordBatch]:
+def iter_arrow_batches(rows: Iterable[ChangeRow]) -> Iterator[pa.RecordBatch]:
     """Yield the rows as Arrow batches, which Spark accepts without conversion."""
     pending_rows: list[ChangeRow] = []
     pending_bytes = 0

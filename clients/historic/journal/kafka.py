@@ -16,16 +16,28 @@ from aiokafka.errors import KafkaError, OffsetOutOfRangeError
 
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import ConfigError, StoreError
-from triplewire.broker.journal.record import Record
-from triplewire.broker.runtime.kafka import consumer_ended, reason_of
-from triplewire.clients.kafka.journal import JournalTopics, batches, bounds, record_in
-from triplewire.clients.protocol.loop_thread import LOOP
+from triplewire.broker.journal.record import JournalRecord
+from triplewire.broker.runtime.kafka import close_consumer, describe_error
+from triplewire.clients.kafka.journal import (
+    JournalTopics,
+    parse_record_message,
+    read_message_batches,
+    read_offset_range,
+)
+from triplewire.clients.protocol.loop_thread import SHARED_LOOP
 
-from .broker import snapshot_in
-from .place import Beginning, JournalGap, Origin, OriginAway, OriginError, Place
+from .broker import parse_snapshot_stream
+from .origin import (
+    JournalGap,
+    JournalOrigin,
+    JournalPosition,
+    JournalReadError,
+    JournalStart,
+    JournalUnavailable,
+)
 
 _T = TypeVar("_T")
-_ANSWER_S: Final = 30.0
+_KAFKA_TIMEOUT_S: Final = 30.0
 
 
 class _KafkaBookmark(NamedTuple):
@@ -35,11 +47,11 @@ class _KafkaBookmark(NamedTuple):
     sequence: int
     time_ms: int
 
-    def place(self) -> Place:
-        return Place(self.sequence, ":".join(map(str, self)))
+    def to_position(self) -> JournalPosition:
+        return JournalPosition(self.sequence, ":".join(map(str, self)))
 
 
-class JournalTopic(Origin):
+class KafkaJournalOrigin(JournalOrigin):
     """A journal in Kafka. The topic has one partition, and every committed record is final."""
 
     def __init__(self, config: JournalConfig) -> None:
@@ -51,39 +63,45 @@ class JournalTopic(Origin):
         try:
             self._topics = JournalTopics(config)
         except ConfigError as error:
-            raise OriginError(str(error)) from error
-        self._display_name = self._topics.address.shown
+            raise JournalReadError(str(error)) from error
+        self._display_name = self._topics.address.display_url
 
-    def beginning(self) -> Beginning:
+    def find_start(self) -> JournalStart:
         """Return the oldest position in the topic, and the snapshot that is needed if older records have expired."""
         with self._open_consumer() as consumer:
-            head = _run_blocking(self._topics.newest(consumer))
-            records = self._between(consumer, *_run_blocking(bounds(consumer, self._topics.records)))
+            head = _run_blocking(self._topics.read_latest_manifest(consumer))
+            records = self._iter_offset_range(
+                consumer, *_run_blocking(read_offset_range(consumer, self._topics.records_partition))
+            )
             first_record = next((record for _, record in records), None)
             snapshot = None if head is None else head.sequence
             if first_record is None:
-                return Beginning(Place(snapshot or 0, ""), int(time.time() * 1000), snapshot, snapshot or 0)
+                return JournalStart(
+                    JournalPosition(snapshot or 0, ""), int(time.time() * 1000), snapshot, snapshot or 0
+                )
             if first_record.sequence == 1:
-                return Beginning(Place(0, ""), first_record.time_ms, None, 0)
+                return JournalStart(JournalPosition(0, ""), first_record.time_ms, None, 0)
             if snapshot is None or snapshot < first_record.sequence - 1:
                 raise JournalGap(
                     f"{self._display_name}: no snapshot covers the changes before record {first_record.sequence}"
                 )
             until = max((record.sequence for _, record in records), default=first_record.sequence)
-            return Beginning(Place(first_record.sequence - 1, ""), first_record.time_ms, snapshot, until)
+            return JournalStart(
+                JournalPosition(first_record.sequence - 1, ""), first_record.time_ms, snapshot, until
+            )
 
-    def end(self, after: Place, max_bytes: int) -> Place:
+    def find_batch_end(self, after: JournalPosition, max_bytes: int) -> JournalPosition:
         """Return the end of the next batch. The records are fetched to find the end, and again when they are read."""
         last_position, size = after, 0
         with contextlib.closing(self._iter_records_after(after)) as records:
             for bookmark, record in records:
-                last_position = bookmark.place()
+                last_position = bookmark.to_position()
                 size += len(record.inserted) + len(record.deleted)
                 if size >= max_bytes:
                     break
         return last_position
 
-    def records(self, after: Place, upto: int) -> Iterator[Record]:
+    def read_records(self, after: JournalPosition, upto: int) -> Iterator[JournalRecord]:
         """Yield the records after `after`, up to and including `upto`."""
         if after.sequence >= upto:
             return
@@ -94,17 +112,19 @@ class JournalTopic(Origin):
                     return
         raise self._gap_error(f"it has no record {upto}")
 
-    def snapshot_texts(self, snapshot: int, part: str) -> Iterator[bytes]:  # noqa: ARG002 - there is one part
+    def read_snapshot_part(self, snapshot: int, part: str) -> Iterator[bytes]:  # noqa: ARG002 - there is one part
         """Yield the newest snapshot as chunks of N-Quads."""
         with self._open_consumer() as consumer:
-            head = _run_blocking(self._topics.newest(consumer))
+            head = _run_blocking(self._topics.read_latest_manifest(consumer))
             if head is None or head.sequence != snapshot:
                 raise JournalGap(f"{self._display_name}: snapshot {snapshot} has been replaced: try again")
-            yield from snapshot_in(
-                _iterate_blocking(self._topics.chunks(consumer, head)), self._display_name
+            yield from parse_snapshot_stream(
+                _iterate_blocking(self._topics.read_snapshot_chunks(consumer, head)), self._display_name
             )[1]
 
-    def _iter_records_after(self, after: Place) -> Generator[tuple[_KafkaBookmark, Record], None, None]:
+    def _iter_records_after(
+        self, after: JournalPosition
+    ) -> Generator[tuple[_KafkaBookmark, JournalRecord], None, None]:
         """Yield the records that currently follow a position, each with its bookmark.
 
         Raises:
@@ -117,7 +137,9 @@ class JournalTopic(Origin):
         except (TypeError, ValueError):
             raise self._gap_error("the stored position belongs to another journal") from None
         with self._open_consumer() as consumer:
-            first_offset, end_offset = _run_blocking(bounds(consumer, self._topics.records))
+            first_offset, end_offset = _run_blocking(
+                read_offset_range(consumer, self._topics.records_partition)
+            )
             if stored_bookmark.offset >= end_offset:
                 raise self._gap_error("the topic was recreated")
             start = (
@@ -126,7 +148,7 @@ class JournalTopic(Origin):
                 else first_offset
             )
             is_bookmark_verified, sequence = stored_bookmark.offset < first_offset, after.sequence
-            for bookmark, record in self._between(consumer, start, end_offset):
+            for bookmark, record in self._iter_offset_range(consumer, start, end_offset):
                 if not is_bookmark_verified and bookmark.offset >= stored_bookmark.offset:
                     if bookmark != stored_bookmark:
                         raise self._gap_error("the topic was recreated")
@@ -138,14 +160,18 @@ class JournalTopic(Origin):
                     yield bookmark, record
             # If all records have expired, only the snapshot can reveal the gap.
             if stored_bookmark.offset < first_offset and sequence == after.sequence:
-                head = _run_blocking(self._topics.newest(consumer))
+                head = _run_blocking(self._topics.read_latest_manifest(consumer))
                 if head is not None and head.sequence > sequence and head.offset <= end_offset:
                     raise self._gap_error(f"the topic no longer has record {sequence + 1} (journal.keep_s)")
 
-    def _between(self, consumer: Any, first: int, end: int) -> Iterator[tuple[_KafkaBookmark, Record]]:
-        for messages in _iterate_blocking(batches(consumer, self._topics.records, first, end)):
+    def _iter_offset_range(
+        self, consumer: Any, first: int, end: int
+    ) -> Iterator[tuple[_KafkaBookmark, JournalRecord]]:
+        for messages in _iterate_blocking(
+            read_message_batches(consumer, self._topics.records_partition, first, end)
+        ):
             for message in messages:
-                record = record_in(message)
+                record = parse_record_message(message)
                 yield _KafkaBookmark(message.offset, record.sequence, record.time_ms), record
 
     def _gap_error(self, cause: str) -> JournalGap:
@@ -154,31 +180,32 @@ class JournalTopic(Origin):
     @contextlib.contextmanager
     def _open_consumer(self) -> Iterator[Any]:
         try:
-            consumer = _run_blocking(self._topics.reader())
+            consumer = _run_blocking(self._topics.open_consumer())
             try:
                 # List all topics, because requesting them by name would create them with settings that brokers
                 # reject.
-                if not {self._topics.records.topic, self._topics.heads.topic} <= _run_blocking(
-                    consumer.topics()
-                ):
-                    raise OriginError(
+                if not {
+                    self._topics.records_partition.topic,
+                    self._topics.manifests_partition.topic,
+                } <= _run_blocking(consumer.topics()):
+                    raise JournalReadError(
                         f"{self._display_name}: no broker has its journal there (journal.topic)"
                     )
                 yield consumer
             finally:
-                LOOP.run(consumer_ended(consumer))
+                SHARED_LOOP.run(close_consumer(consumer))
         except OffsetOutOfRangeError as error:
             raise JournalGap(
                 f"{self._display_name}: records expired while they were being read: try again"
             ) from error
         except (KafkaError, OSError) as error:
-            raise OriginAway(f"{self._display_name}: {reason_of(error)}") from error
+            raise JournalUnavailable(f"{self._display_name}: {describe_error(error)}") from error
         except StoreError as error:
-            raise OriginError(error.description) from error
+            raise JournalReadError(error.description) from error
 
 
 def _run_blocking(awaitable: Awaitable[_T]) -> _T:
-    return LOOP.run(asyncio.wait_for(awaitable, _ANSWER_S))
+    return SHARED_LOOP.run(asyncio.wait_for(awaitable, _KAFKA_TIMEOUT_S))
 
 
 def _iterate_blocking(items: AsyncGenerator[_T, None]) -> Iterator[_T]:

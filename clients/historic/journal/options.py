@@ -18,13 +18,13 @@ from urllib.parse import urlsplit
 
 from triplewire.broker.config import JournalConfig
 from triplewire.clients.client_credentials import ClientCredentials
-from triplewire.clients.protocol.addresses import Addresses
-from triplewire.clients.protocol.authorization import Authorization, source_of
+from triplewire.clients.protocol.addresses import EndpointUrls
+from triplewire.clients.protocol.authorization import Authorization, as_token_source
 from triplewire.clients.settings import ClientSettings
 
-from .broker import JournalBroker
-from .directory import JournalDirectory
-from .place import Origin, OriginError
+from .broker import HttpJournalOrigin
+from .directory import DirectoryJournalOrigin
+from .origin import JournalOrigin, JournalReadError
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +43,7 @@ class JournalOptions:
     sasl: str = ""
 
     @classmethod
-    def of(cls, options: Mapping[str, str]) -> JournalOptions:
+    def from_spark_options(cls, options: Mapping[str, str]) -> JournalOptions:
         """Parse the options of a Spark source. Names are case-insensitive, and unknown options are ignored.
 
         Raises:
@@ -54,32 +54,32 @@ class JournalOptions:
         insecure = values.pop("insecure", "false") == "true"
         parsed = cls(**values, insecure=insecure)
         if bool(parsed.data) == bool(parsed.url):
-            raise OriginError("the journal's source needs one of `data` and `url`")
+            raise JournalReadError("the journal's source needs one of `data` and `url`")
         return parsed
 
-    def texts(self) -> dict[str, str]:
+    def to_spark_options(self) -> dict[str, str]:
         """Return the options as the strings that a Spark source takes."""
         values = {name: value for name, value in asdict(self).items() if value}
         return values | {"insecure": "true" if self.insecure else "false"}
 
-    def origin(self) -> Origin:
+    def create_origin(self) -> JournalOrigin:
         """Create the reader for the journal at this location."""
         if self.data:
-            return JournalDirectory(Path(self.data))
+            return DirectoryJournalOrigin(Path(self.data))
         if self.url.startswith(("kafka://", "kafka+ssl://")):
             return self._create_kafka_origin()
         settings = ClientSettings(ca_file=self.ca or None, verify=not self.insecure)
-        return JournalBroker(self.url, source_of(self._create_authorization(settings)), settings)
+        return HttpJournalOrigin(self.url, as_token_source(self._create_authorization(settings)), settings)
 
-    def _create_kafka_origin(self) -> Origin:
+    def _create_kafka_origin(self) -> JournalOrigin:
         try:
-            from .kafka import JournalTopic  # noqa: PLC0415 - needs the extra `kafka`
+            from .kafka import KafkaJournalOrigin  # noqa: PLC0415 - needs the extra `kafka`
         except ModuleNotFoundError as error:
-            raise OriginError(f"{error.name} is missing: pip install 'triplewire[kafka]'") from error
+            raise JournalReadError(f"{error.name} is missing: pip install 'triplewire[kafka]'") from error
         url, defaults = urlsplit(self.url), JournalConfig()
         topic, sasl = url.path.strip("/") or defaults.topic, self.sasl or defaults.sasl
         servers = f"{url.scheme}://{url.netloc}"
-        return JournalTopic(
+        return KafkaJournalOrigin(
             JournalConfig(kafka=servers, topic=topic, secret=self.secret, ca=self.ca, sasl=sasl)
         )
 
@@ -90,7 +90,7 @@ class JournalOptions:
             return lambda: self.token
         if not self.identity:
             return None
-        addresses = Addresses.of(self.url)
+        addresses = EndpointUrls.from_url(self.url)
         return ClientCredentials(
             self.identity,
             addresses.register,
@@ -105,4 +105,4 @@ def _read_token_file(path: str) -> str:
         with Path(path).open(encoding="utf-8") as lines:
             return lines.readline(65_536).strip()
     except (OSError, UnicodeDecodeError) as error:
-        raise OriginError(f"{path}: no token can be read: {error}") from error
+        raise JournalReadError(f"{path}: no token can be read: {error}") from error

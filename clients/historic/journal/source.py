@@ -20,17 +20,17 @@ from pyspark.sql import SparkSession
 from pyspark.sql.datasource import DataSource, DataSourceReader, DataSourceStreamReader, InputPartition
 from pyspark.sql.streaming.datasource import ReadLimit, ReadMaxBytes, SupportsTriggerAvailableNow
 
-from .change_rows import SCHEMA, ChangeRow, arrow_batches, quads_of, rows_of
+from .change_rows import CHANGE_SCHEMA, ChangeRow, iter_arrow_batches, iter_change_rows, split_quad_lines
 from .options import JournalOptions
-from .place import Origin, OriginError, Place
+from .origin import JournalOrigin, JournalPosition, JournalReadError
 
-JOURNAL: Final = "triplewire-journal"
-SNAPSHOT: Final = "triplewire-snapshot"
-BATCH_BYTES: Final = 128 * 1024 * 1024
+JOURNAL_FORMAT: Final = "triplewire-journal"
+SNAPSHOT_FORMAT: Final = "triplewire-snapshot"
+DEFAULT_BATCH_BYTES: Final = 128 * 1024 * 1024
 _UNLIMITED: Final = 1 << 62
 
 
-def register(spark: SparkSession) -> None:
+def register_sources(spark: SparkSession) -> None:
     """Register the journal source and the snapshot source with a Spark session."""
     spark.dataSource.register(JournalDataSource)
     spark.dataSource.register(SnapshotDataSource)
@@ -42,19 +42,19 @@ class JournalDataSource(DataSource):
     @classmethod
     def name(cls) -> str:
         """Return the name to pass to Spark's `format()`."""
-        return JOURNAL
+        return JOURNAL_FORMAT
 
     def schema(self) -> str:
         """Return the schema of the change rows."""
-        return SCHEMA
+        return CHANGE_SCHEMA
 
     def reader(self, schema: Any) -> JournalBatchReader:  # noqa: ARG002 - Spark's signature
         """Create the batch reader for existing records."""
         return JournalBatchReader(dict(self.options))
 
-    def streamReader(self, schema: Any) -> JournalStream:  # noqa: ARG002, N802 - Spark's signature
+    def streamReader(self, schema: Any) -> JournalStreamReader:  # noqa: ARG002, N802 - Spark's signature
         """Create the streaming reader for new records."""
-        return JournalStream(dict(self.options))
+        return JournalStreamReader(dict(self.options))
 
 
 class SnapshotDataSource(DataSource):
@@ -63,11 +63,11 @@ class SnapshotDataSource(DataSource):
     @classmethod
     def name(cls) -> str:
         """Return the name to pass to Spark's `format()`."""
-        return SNAPSHOT
+        return SNAPSHOT_FORMAT
 
     def schema(self) -> str:
         """Return the schema, which is the same as the journal source's."""
-        return SCHEMA
+        return CHANGE_SCHEMA
 
     def reader(self, schema: Any) -> SnapshotBatchReader:  # noqa: ARG002 - Spark's signature
         """Create the batch reader for the snapshot."""
@@ -83,20 +83,20 @@ class JournalBatchReader(DataSourceReader):
         Raises:
             JournalReadError: An option is missing or is not a number.
         """
-        self._options = JournalOptions.of(options)
-        self._after = first_place(options)
-        self._upto = number(options, "upto", _UNLIMITED)
+        self._options = JournalOptions.from_spark_options(options)
+        self._after = parse_start_position(options)
+        self._upto = parse_integer_option(options, "upto", _UNLIMITED)
 
     def partitions(self) -> Sequence[InputPartition]:
         """Split the requested records into partitions."""
-        origin = self._options.origin()
-        after = self._after or origin.beginning().place
-        upto = min(self._upto, origin.end(after, _UNLIMITED).sequence)
-        return [Piece(start, end) for start, end in origin.pieces(after, upto)]
+        origin = self._options.create_origin()
+        after = self._after or origin.find_start().position
+        upto = min(self._upto, origin.find_batch_end(after, _UNLIMITED).sequence)
+        return [RecordRangePartition(start, end) for start, end in origin.split_range(after, upto)]
 
     def read(self, partition: InputPartition) -> Iterator[pa.RecordBatch]:
         """Return the change rows of one partition as Arrow batches."""
-        return rows_between(self._options, partition)
+        return read_partition(self._options, partition)
 
 
 class SnapshotBatchReader(DataSourceReader):
@@ -108,21 +108,27 @@ class SnapshotBatchReader(DataSourceReader):
         Raises:
             JournalReadError: An option is missing or is not a number.
         """
-        self._options = JournalOptions.of(options)
-        self._snapshot = number(options, "snapshot")
+        self._options = JournalOptions.from_spark_options(options)
+        self._snapshot = parse_integer_option(options, "snapshot")
 
     def partitions(self) -> Sequence[InputPartition]:
         """Return one partition for each part of the snapshot."""
-        return [InputPartition(part) for part in self._options.origin().snapshot_parts(self._snapshot)]
+        return [
+            InputPartition(part) for part in self._options.create_origin().list_snapshot_parts(self._snapshot)
+        ]
 
     def read(self, partition: InputPartition) -> Iterator[pa.RecordBatch]:
         """Return the quads of one part as Arrow batches."""
-        chunks = self._options.origin().snapshot_texts(self._snapshot, partition.value)
-        rows = (ChangeRow(self._snapshot, 0, "", True, quad) for chunk in chunks for quad in quads_of(chunk))
-        return arrow_batches(rows)
+        chunks = self._options.create_origin().read_snapshot_part(self._snapshot, partition.value)
+        rows = (
+            ChangeRow(self._snapshot, 0, "", True, quad)
+            for chunk in chunks
+            for quad in split_quad_lines(chunk)
+        )
+        return iter_arrow_batches(rows)
 
 
-class JournalStream(DataSourceStreamReader, SupportsTriggerAvailableNow):
+class JournalStreamReader(DataSourceStreamReader, SupportsTriggerAvailableNow):
     """Streaming reader that starts after the record `after` of `epoch`, or at the start of the journal.
 
     A batch has about `batch_bytes` of records. Offsets are positions such as `{"sequence": 17, "epoch":
@@ -136,16 +142,16 @@ class JournalStream(DataSourceStreamReader, SupportsTriggerAvailableNow):
         Raises:
             JournalReadError: An option is missing or is not a number.
         """
-        self._options = JournalOptions.of(options)
-        self._first = first_place(options)
-        self._batch_bytes = number(options, "batch_bytes", BATCH_BYTES)
-        self._origin: Origin | None = None
-        self._last: int | None = None
-        self._now = False
+        self._options = JournalOptions.from_spark_options(options)
+        self._start_position = parse_start_position(options)
+        self._batch_bytes = parse_integer_option(options, "batch_bytes", DEFAULT_BATCH_BYTES)
+        self._origin: JournalOrigin | None = None
+        self._final_sequence: int | None = None
+        self._is_available_now = False
 
     def initialOffset(self) -> dict[str, Any]:  # noqa: N802 - Spark defines these method names
         """Return the offset at which a new query starts."""
-        return (self._first or self._at().beginning().place)._asdict()
+        return (self._start_position or self._get_origin().find_start().position)._asdict()
 
     def getDefaultReadLimit(self) -> ReadLimit:  # noqa: N802
         """Return the size limit of one batch."""
@@ -153,46 +159,52 @@ class JournalStream(DataSourceStreamReader, SupportsTriggerAvailableNow):
 
     def prepareForTriggerAvailableNow(self) -> None:  # noqa: N802
         """Limit the query to the records that exist now. Their end is looked up once the start offset is known."""
-        self._at().settle()
-        self._now = True
+        self._get_origin().wait_until_settled()
+        self._is_available_now = True
 
     def latestOffset(self, start: dict[str, Any], limit: ReadLimit) -> dict[str, Any]:  # noqa: N802
         """Return the offset at which the next batch ends, or `start` if there are no new records."""
-        after = Place.of(start)
-        if self._now and self._last is None:
-            self._last = self._options.origin().end(after, _UNLIMITED).sequence
+        after = JournalPosition.from_spark_offset(start)
+        if self._is_available_now and self._final_sequence is None:
+            self._final_sequence = self._options.create_origin().find_batch_end(after, _UNLIMITED).sequence
         max_bytes = limit.max_bytes if isinstance(limit, ReadMaxBytes) else _UNLIMITED
-        end = self._at().end(after, max_bytes)
-        if self._last is not None and end.sequence > self._last:
-            end = end._replace(sequence=max(self._last, after.sequence))
+        end = self._get_origin().find_batch_end(after, max_bytes)
+        if self._final_sequence is not None and end.sequence > self._final_sequence:
+            end = end._replace(sequence=max(self._final_sequence, after.sequence))
         return end._asdict() if end.sequence > after.sequence else start
 
     def partitions(self, start: dict[str, Any], end: dict[str, Any]) -> Sequence[InputPartition]:
         """Split the batch between two offsets into partitions."""
-        ranges = self._at().pieces(Place.of(start), Place.of(end).sequence)
-        return [Piece(after, upto) for after, upto in ranges]
+        ranges = self._get_origin().split_range(
+            JournalPosition.from_spark_offset(start), JournalPosition.from_spark_offset(end).sequence
+        )
+        return [RecordRangePartition(after, upto) for after, upto in ranges]
 
     def read(self, partition: InputPartition) -> Iterator[pa.RecordBatch]:
         """Return the change rows of one partition as Arrow batches."""
-        return rows_between(self._options, partition)
+        return read_partition(self._options, partition)
 
-    def _at(self) -> Origin:
+    def _get_origin(self) -> JournalOrigin:
         # The origin is created lazily, because Spark first serializes this reader for the executors.
         if self._origin is None:
-            self._origin = self._options.origin()
+            self._origin = self._options.create_origin()
         return self._origin
 
 
-def first_place(options: Mapping[str, str]) -> Place | None:
+def parse_start_position(options: Mapping[str, str]) -> JournalPosition | None:
     """Return the position in the options `after` and `epoch`, or None if `after` is not set.
 
     Raises:
         JournalReadError: `after` is not a number.
     """
-    return Place(number(options, "after"), options.get("epoch", "")) if "after" in options else None
+    return (
+        JournalPosition(parse_integer_option(options, "after"), options.get("epoch", ""))
+        if "after" in options
+        else None
+    )
 
 
-def number(options: Mapping[str, str], name: str, default: int | None = None) -> int:
+def parse_integer_option(options: Mapping[str, str], name: str, default: int | None = None) -> int:
     """Return the value of an option that must be a non-negative integer.
 
     Raises:
@@ -202,21 +214,21 @@ def number(options: Mapping[str, str], name: str, default: int | None = None) ->
     if text is None and default is not None:
         return default
     if text is None or not (text.isascii() and text.isdigit()):
-        raise OriginError(f"the option `{name}` must be a number, not {text!r}")
+        raise JournalReadError(f"the option `{name}` must be a number, not {text!r}")
     return int(text)
 
 
 @dataclass
-class Piece(InputPartition):
+class RecordRangePartition(InputPartition):
     """A Spark partition with the records after `after`, up to and including `upto`."""
 
-    after: Place
+    after: JournalPosition
     upto: int
 
 
-def rows_between(options: JournalOptions, partition: InputPartition) -> Iterator[pa.RecordBatch]:
+def read_partition(options: JournalOptions, partition: InputPartition) -> Iterator[pa.RecordBatch]:
     """Return the change rows of a partition as Arrow batches. This runs on an executor."""
-    if not isinstance(partition, Piece):
+    if not isinstance(partition, RecordRangePartition):
         return iter(())  # Spark passes a placeholder if there are no partitions.
-    records = options.origin().records(partition.after, partition.upto)
-    return arrow_batches(row for record in records for row in rows_of(record))
+    records = options.create_origin().read_records(partition.after, partition.upto)
+    return iter_arrow_batches(row for record in records for row in iter_change_rows(record))

@@ -18,12 +18,12 @@ from typing import TYPE_CHECKING, Final
 
 import pyarrow as pa
 
-from triplewire.broker.journal.feed import FeedParser, record_of
-from triplewire.broker.journal.record import Frame, Record
+from triplewire.broker.journal.feed import FeedParser, decode_normalized
+from triplewire.broker.journal.record import JournalRecord, RecordFrame
 
-from .broker import RECORD_BYTES
-from .change_rows import SCHEMA, arrow_batches, rows_of
-from .place import OriginError
+from .broker import MAX_RECORD_BYTES
+from .change_rows import CHANGE_SCHEMA, iter_arrow_batches, iter_change_rows
+from .origin import JournalReadError
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame
@@ -40,19 +40,21 @@ def changes_of(messages: DataFrame) -> DataFrame:
 
     A streaming frame gives a streaming frame. The Spark job fails if a message is not a journal record.
     """
-    return messages.select("value", "headers").mapInArrow(_convert_message_batches, SCHEMA)
+    return messages.select("value", "headers").mapInArrow(_convert_message_batches, CHANGE_SCHEMA)
 
 
 def _convert_message_batches(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
     messages = (message for batch in batches for message in batch.to_pylist())
     records = (_parse_record(message["value"], message["headers"] or ()) for message in messages)
-    return arrow_batches(row for record in records for row in rows_of(record))
+    return iter_arrow_batches(row for record in records for row in iter_change_rows(record))
 
 
-def _parse_record(value: bytes | None, headers: Iterable[Mapping[str, object]]) -> Record:
+def _parse_record(value: bytes | None, headers: Iterable[Mapping[str, object]]) -> JournalRecord:
     writer = next((header["value"] for header in headers if header["key"] == "writer"), b"")
     try:
-        (frame,) = (item for item in FeedParser(RECORD_BYTES).feed(value or b"") if isinstance(item, Frame))
-        return record_of(frame, writer.decode() if isinstance(writer, bytes) else "")
+        (frame,) = (
+            item for item in FeedParser(MAX_RECORD_BYTES).feed(value or b"") if isinstance(item, RecordFrame)
+        )
+        return decode_normalized(frame, writer.decode() if isinstance(writer, bytes) else "")
     except (ValueError, SyntaxError) as error:
-        raise OriginError(f"the topic has a message that is not a journal record: {error}") from error
+        raise JournalReadError(f"the topic has a message that is not a journal record: {error}") from error

@@ -36,7 +36,7 @@ class UnloadableLine(ValueError):
         self.index = index
 
 
-def insert_data(lines: Sequence[bytes], default_graph: str | None = None) -> list[bytes]:
+def build_insert_updates(lines: Sequence[bytes], default_graph: str | None = None) -> list[bytes]:
     """Build the updates that add these quads: one update for each graph, or a single update if the graphs are small.
 
     Triples without a graph go into `default_graph`.

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING
 
 from pyoxigraph import RdfFormat
 
-from triplewire.clients.historic.part_files import Fetch, PartFiles, PartsError, is_local
+from triplewire.clients.historic.part_files import FetchFile, PartFiles, PartsError, is_local_path
 
-from .online import Loaded, OnlineLoad, OnlineSettings
-from .resume import START, progress_file
+from .online import LoadSummary, OnlineLoader, OnlineSettings
+from .resume import START_POSITION, locate_progress_file
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
@@ -30,9 +30,9 @@ def open_parts(directory: str, spark: Callable[[], SparkSession] | None = None) 
     Raises:
         PartsError: The directory has no parts, or the parts are incomplete.
     """
-    if is_local(directory) or spark is None:
+    if is_local_path(directory) or spark is None:
         return PartFiles(directory)
-    return PartFiles(directory, fetch_with(spark(), directory))
+    return PartFiles(directory, create_hadoop_fetcher(spark(), directory))
 
 
 def load_into_broker(  # noqa: PLR0913 - three of them have defaults
@@ -41,19 +41,19 @@ def load_into_broker(  # noqa: PLR0913 - three of them have defaults
     url: str,
     settings: OnlineSettings | None = None,
     *,
-    anew: bool = False,
-    told: Callable[[int], None] = lambda _: None,
-) -> Loaded:
+    restart: bool = False,
+    on_progress: Callable[[int], None] = lambda _: None,
+) -> LoadSummary:
     """Load the lines that are not yet loaded into the broker at `url`. See `OnlineLoader.run` for the exceptions.
 
     `restart` ignores the saved progress. `on_progress` receives the total number of loaded lines.
     """
     settings = settings or OnlineSettings()
     destination = url if settings.graph is None else f"{url} {settings.graph}"
-    progress = progress_file(files.directory, files.hash, destination, os.environ)
-    if anew:
-        progress.keep(START)
-    return OnlineLoad(client, files, progress, settings, told=told).run()
+    progress = locate_progress_file(files.directory, files.manifest_hash, destination, os.environ)
+    if restart:
+        progress.save(START_POSITION)
+    return OnlineLoader(client, files, progress, settings, on_progress=on_progress).run()
 
 
 def load_offline(
@@ -62,7 +62,7 @@ def load_offline(
     *,
     engine: str | None = None,
     graph: str | None = None,
-    told: Callable[[int], None] = lambda _: None,
+    on_progress: Callable[[int], None] = lambda _: None,
 ) -> float:
     """Load all parts into the data directory of a stopped broker with Oxigraph's bulk loader, and return the seconds taken.
 
@@ -83,17 +83,17 @@ def load_offline(
     def count_bytes(size: int) -> None:
         nonlocal bytes_read
         bytes_read += size
-        told(bytes_read)
+        on_progress(bytes_read)
 
     with OfflineLoad(data, engine) as loader:
         try:
-            loader.load(files.stream(count_bytes), RdfFormat.N_QUADS, files.directory, graph)
+            loader.load(files.open_concatenated(count_bytes), RdfFormat.N_QUADS, files.directory, graph)
         except SyntaxError as error:
             raise PartsError(f"{files.directory}: {error}") from error
     return time.monotonic() - started_at
 
 
-def fetch_with(spark: SparkSession, directory: str) -> Fetch:
+def create_hadoop_fetcher(spark: SparkSession, directory: str) -> FetchFile:
     """Return a function that downloads a file of `directory` (HDFS, S3, ...), or raises FileNotFoundError if it is missing."""
     from py4j.protocol import Py4JJavaError  # noqa: PLC0415 - local parts are loaded without Spark
 

@@ -20,10 +20,10 @@ from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost
 from triplewire.broker.runtime.backoff import Backoff
-from triplewire.clients.historic.part_files import Part, PartFiles, PartsError
+from triplewire.clients.historic.part_files import PartEntry, PartFiles, PartsError
 
-from .insert_data import UnloadableLine, insert_data
-from .resume import START, Position, ProgressFile
+from .insert_data import UnloadableLine, build_insert_updates
+from .resume import START_POSITION, LoadPosition, ProgressFile
 
 if TYPE_CHECKING:
     from triplewire.clients.sparql import SparqlClient
@@ -47,13 +47,13 @@ class ChunkSettings:
     # Target time for the broker to apply one chunk, and so the usual longest wait of other clients. The exception
     # is when in-memory Oxigraph doubles its hash tables; a smaller chunk makes fewer tables grow at the same time.
     target_s: float = 0.007
-    least_lines: int = 50
-    most_lines: int = 10_000
-    most_bytes: int = 1_000_000  # Below the broker's default limit for one SPARQL text.
-    first_lines: int = 200
+    min_lines: int = 50
+    max_lines: int = 10_000
+    max_bytes: int = 1_000_000  # Below the broker's default limit for one SPARQL text.
+    initial_lines: int = 200
 
 
-class ChunkSize:
+class ChunkSizer:
     """Chooses the number of lines in the next chunk, so that the broker applies a chunk in about `target_s`.
 
     The broker gives other updates priority, so they wait for at most one chunk. A slow machine, long lines or
@@ -65,10 +65,10 @@ class ChunkSize:
         self._settings = settings
         self._overhead_s = overhead_s
         self._seconds_per_line: float | None = None
-        self._max_lines = settings.most_lines
-        self.lines = self._clamp_lines(settings.first_lines)
+        self._max_lines = settings.max_lines
+        self.next_lines = self._clamp_lines(settings.initial_lines)
 
-    def took(self, lines: int, seconds: float) -> None:
+    def record_duration(self, lines: int, seconds: float) -> None:
         """Adapt the chunk size after the broker acknowledged `lines` lines in `seconds`."""
         measured_per_line = max(seconds - self._overhead_s, 1e-6) / max(lines, 1)
         previous_per_line = self._seconds_per_line
@@ -78,17 +78,17 @@ class ChunkSize:
             else previous_per_line + _SMOOTHING_WEIGHT * (measured_per_line - previous_per_line)
         )
         ideal_lines = self._settings.target_s / self._seconds_per_line
-        self.lines = self._clamp_lines(
-            min(max(ideal_lines, self.lines * _MIN_SHRINK_FACTOR), self.lines * _MAX_GROWTH_FACTOR)
+        self.next_lines = self._clamp_lines(
+            min(max(ideal_lines, self.next_lines * _MIN_SHRINK_FACTOR), self.next_lines * _MAX_GROWTH_FACTOR)
         )
 
-    def too_large(self, lines: int) -> None:
+    def record_too_large(self, lines: int) -> None:
         """Lower the size limit after the broker rejected a chunk of `lines` lines as too large."""
         self._max_lines = max(lines // 2, 1)
-        self.lines = self._clamp_lines(self._max_lines)
+        self.next_lines = self._clamp_lines(self._max_lines)
 
     def _clamp_lines(self, lines: float) -> int:
-        return max(1, min(max(int(lines), self._settings.least_lines), self._max_lines))
+        return max(1, min(max(int(lines), self._settings.min_lines), self._max_lines))
 
 
 class LoadInterrupted(ConnectionLost):
@@ -101,19 +101,21 @@ class OnlineSettings:
 
     chunks: ChunkSettings = field(default_factory=ChunkSettings)
     give_up_s: float = 300.0  # How long to retry an unavailable broker.
-    keep_s: float = 0.5  # Interval between writes of the progress file. Later lines are resent after a crash.
+    save_interval_s: float = (
+        0.5  # Interval between writes of the progress file. Later lines are resent after a crash.
+    )
     graph: str | None = None  # Target graph of triples without a graph.
 
 
 @dataclass(slots=True)
-class Loaded:
+class LoadSummary:
     """Statistics of a load: lines sent, lines from an earlier run, requests, and duration."""
 
     lines: int = 0
-    before: int = 0
+    previously_loaded_lines: int = 0
     requests: int = 0
     seconds: float = 0.0
-    anew: bool = False  # The broker had lost acknowledged lines.
+    was_restarted: bool = False  # The broker had lost acknowledged lines.
 
 
 @dataclass(slots=True)
@@ -128,7 +130,7 @@ class _AcknowledgedDataLost(Exception):
     """The broker has none of the lines that it last acknowledged."""
 
 
-class OnlineLoad:
+class OnlineLoader:
     """Loads one set of parts into a running broker. `on_progress` receives the total number of loaded lines."""
 
     def __init__(  # noqa: PLR0913 - the caller creates each dependency
@@ -138,24 +140,24 @@ class OnlineLoad:
         progress: ProgressFile,
         settings: OnlineSettings,
         *,
-        told: Callable[[int], None] = lambda _: None,
+        on_progress: Callable[[int], None] = lambda _: None,
         sleep: Callable[[float], object] = time.sleep,
     ) -> None:
         self._client = client
         self._files = files
         self._progress = progress
         self._settings = settings
-        self._on_progress = told
+        self._on_progress = on_progress
         self._sleep = sleep
         self._probe_lines: deque[bytes] = deque(maxlen=_PROBE_LINE_COUNT)
         self._may_have_restarted = False  # True if the broker may have restarted since its last response.
         self._progress_saved_at = self._last_response_at = 0.0
-        self._position = START
-        self._sum = 0
-        self._chunk_sizer = ChunkSize(settings.chunks)
-        self.loaded = Loaded()
+        self._position = START_POSITION
+        self._loaded_line_count = 0
+        self._chunk_sizer = ChunkSizer(settings.chunks)
+        self.summary = LoadSummary()
 
-    def run(self) -> Loaded:
+    def run(self) -> LoadSummary:
         """Load the lines that are not yet loaded.
 
         Raises:
@@ -166,17 +168,19 @@ class OnlineLoad:
             HistoryError, OSError: The progress file cannot be used.
         """
         started_at = time.monotonic()
-        self._chunk_sizer = ChunkSize(self._settings.chunks, self._measure_request_overhead_s())
+        self._chunk_sizer = ChunkSizer(self._settings.chunks, self._measure_request_overhead_s())
         self._last_response_at = time.monotonic()
         self._position = self._progress.read()
-        self._may_have_restarted = self._position != START
+        self._may_have_restarted = self._position != START_POSITION
         finished_parts = self._files.parts[: self._position.part]
-        self.loaded.before = self._sum = sum(part.lines for part in finished_parts) + self._position.lines
-        self._on_progress(self._sum)
+        self.summary.previously_loaded_lines = self._loaded_line_count = (
+            sum(part.lines for part in finished_parts) + self._position.lines
+        )
+        self._on_progress(self._loaded_line_count)
         try:
             for _ in range(_MAX_LOAD_ATTEMPTS):
                 try:
-                    self._parts()
+                    self._load_remaining_parts()
                     break
                 except _AcknowledgedDataLost:
                     self._restart_from_beginning()
@@ -185,13 +189,13 @@ class OnlineLoad:
                     "the broker keeps losing acknowledged updates: does it run without --data?"
                 )
         finally:
-            self._progress.keep(self._position)
-        self.loaded.seconds = time.monotonic() - started_at
-        return self.loaded
+            self._progress.save(self._position)
+        self.summary.seconds = time.monotonic() - started_at
+        return self.summary
 
     def _restart_from_beginning(self) -> None:
-        self.loaded.anew, self.loaded.before = True, 0
-        self._position, self._sum, self._may_have_restarted = START, 0, False
+        self.summary.was_restarted, self.summary.previously_loaded_lines = True, 0
+        self._position, self._loaded_line_count, self._may_have_restarted = START_POSITION, 0, False
         self._probe_lines.clear()
         self._on_progress(0)
 
@@ -204,7 +208,7 @@ class OnlineLoad:
             fastest_s = min(fastest_s, time.perf_counter() - started_at)
         return fastest_s
 
-    def _parts(self) -> None:
+    def _load_remaining_parts(self) -> None:
         parts = self._files.parts
         if self._may_have_restarted and not self._position.lines and self._position.part:
             with self._files.open(parts[self._position.part - 1]) as lines:
@@ -215,7 +219,7 @@ class OnlineLoad:
         if self._may_have_restarted:
             self._verify_acknowledged_data()
 
-    def _load_part(self, number: int, part: Part, executor: ThreadPoolExecutor) -> None:
+    def _load_part(self, number: int, part: PartEntry, executor: ThreadPoolExecutor) -> None:
         with self._files.open(part) as file:
             lines = iter(file)
             self._probe_lines.extend(islice(lines, self._position.lines))
@@ -229,15 +233,15 @@ class OnlineLoad:
                     next_chunk.cancel()
                     raise
                 line_index += len(chunk.lines)
-                self._record_acknowledged(Position(number, line_index), chunk)
+                self._record_acknowledged(LoadPosition(number, line_index), chunk)
         if line_index != part.lines:
             raise PartsError(
                 f"{self._files.directory}/{part.name} has {line_index} lines, its manifest says {part.lines}"
             )
-        self._position = Position(number + 1)
+        self._position = LoadPosition(number + 1)
 
     def _wait_for_chunk(
-        self, get_result: Callable[[], _PreparedChunk | None], part: Part, line_index: int
+        self, get_result: Callable[[], _PreparedChunk | None], part: PartEntry, line_index: int
     ) -> _PreparedChunk | None:
         try:
             return get_result()
@@ -247,27 +251,29 @@ class OnlineLoad:
 
     def _prepare_next_chunk(self, lines: Iterator[bytes]) -> _PreparedChunk | None:
         """Read and convert the next chunk. This runs in a worker thread while the main thread waits for a response."""
-        max_lines, size = self._chunk_sizer.lines, 0
+        max_lines, size = self._chunk_sizer.next_lines, 0
         chunk: list[bytes] = []
         for line in islice(lines, max_lines):
             chunk.append(line)
             size += len(line)
-            if size >= self._settings.chunks.most_bytes:
+            if size >= self._settings.chunks.max_bytes:
                 break
         return self._build_chunk(chunk) if chunk else None
 
     def _build_chunk(self, lines: list[bytes]) -> _PreparedChunk:
-        return _PreparedChunk(lines, [text.decode() for text in insert_data(lines, self._settings.graph)])
+        return _PreparedChunk(
+            lines, [text.decode() for text in build_insert_updates(lines, self._settings.graph)]
+        )
 
-    def _record_acknowledged(self, position: Position, chunk: _PreparedChunk) -> None:
+    def _record_acknowledged(self, position: LoadPosition, chunk: _PreparedChunk) -> None:
         self._position = position
-        self._sum += len(chunk.lines)
-        self.loaded.lines += len(chunk.lines)
+        self._loaded_line_count += len(chunk.lines)
+        self.summary.lines += len(chunk.lines)
         self._probe_lines.extend(chunk.lines[-_PROBE_LINE_COUNT:])
-        self._on_progress(self._sum)
+        self._on_progress(self._loaded_line_count)
         now = time.monotonic()
-        if now >= self._progress_saved_at + self._settings.keep_s:
-            self._progress.keep(position)
+        if now >= self._progress_saved_at + self._settings.save_interval_s:
+            self._progress.save(position)
             self._progress_saved_at = now
 
     def _send_chunk(self, chunk: _PreparedChunk) -> None:
@@ -280,11 +286,11 @@ class OnlineLoad:
             if error.status != STATUS_TOO_LARGE or len(chunk.lines) == 1:
                 raise
             middle = len(chunk.lines) // 2
-            self._chunk_sizer.too_large(len(chunk.lines))
+            self._chunk_sizer.record_too_large(len(chunk.lines))
             self._send_chunk(self._build_chunk(chunk.lines[:middle]))
             self._send_chunk(self._build_chunk(chunk.lines[middle:]))
         else:
-            self._chunk_sizer.took(len(chunk.lines), time.perf_counter() - started_at)
+            self._chunk_sizer.record_duration(len(chunk.lines), time.perf_counter() - started_at)
 
     def _send_with_retries(self, update: str) -> None:
         backoff, first_attempt_at = Backoff(), time.monotonic()
@@ -295,7 +301,7 @@ class OnlineLoad:
                     or time.monotonic() > self._last_response_at + _RESTART_SUSPECTED_AFTER_S
                 ):
                     self._verify_acknowledged_data()
-                self.loaded.requests += 1
+                self.summary.requests += 1
                 self._client.update(update)
             except (ConnectionLost, BrokerRefused) as error:
                 if isinstance(error, BrokerRefused) and not _is_retryable_status(error.status):
@@ -332,7 +338,7 @@ class OnlineLoad:
         self._may_have_restarted = False
 
     def _describe_progress(self) -> str:
-        return f"{self._sum} of {self._files.lines} lines are loaded, the same command resumes from there"
+        return f"{self._loaded_line_count} of {self._files.total_lines} lines are loaded, the same command resumes from there"
 
 
 def _is_retryable_status(status: int) -> bool:
@@ -342,6 +348,8 @@ def _is_retryable_status(status: int) -> bool:
 
 def _build_probe_query(lines: list[bytes], graph: str | None) -> str:
     alternatives = [
-        text.decode().removeprefix("INSERT DATA ") for line in lines for text in insert_data([line], graph)
+        text.decode().removeprefix("INSERT DATA ")
+        for line in lines
+        for text in build_insert_updates([line], graph)
     ]
     return f"ASK {{ {' UNION '.join(alternatives)} }}"

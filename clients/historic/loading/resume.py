@@ -17,20 +17,20 @@ from pathlib import Path
 
 from triplewire.broker.runtime.files import write_atomically
 from triplewire.clients.historic.errors import HistoryError
-from triplewire.clients.historic.part_files import is_local, local_path
+from triplewire.clients.historic.part_files import is_local_path, to_local_path
 
 _MAX_STATE_FILE_BYTES = 64 * 1024
 
 
 @dataclass(frozen=True, slots=True)
-class Position:
+class LoadPosition:
     """Progress of a load: the number of finished parts, and of loaded lines in the next part. Both names are JSON keys."""
 
     part: int = 0
     lines: int = 0
 
 
-START = Position()
+START_POSITION = LoadPosition()
 
 
 class ProgressFile:
@@ -44,7 +44,7 @@ class ProgressFile:
         self._manifest = manifest
         self._destination = destination
 
-    def read(self) -> Position:
+    def read(self) -> LoadPosition:
         """Return the position at which to resume: the start if the file is missing or belongs to other parts.
 
         Raises:
@@ -55,7 +55,7 @@ class ProgressFile:
             with self.path.open("rb") as file:
                 text = file.read(_MAX_STATE_FILE_BYTES + 1)
         except FileNotFoundError:
-            return START
+            return START_POSITION
         try:
             document = json.loads(text)
             manifest, destination = document["manifest"], document["destination"]
@@ -66,9 +66,9 @@ class ProgressFile:
             raise HistoryError(
                 f"{self.path} is not a valid progress file for this load: remove it to start again"
             )
-        return Position(part, lines) if manifest == self._manifest else START
+        return LoadPosition(part, lines) if manifest == self._manifest else START_POSITION
 
-    def keep(self, position: Position) -> None:
+    def save(self, position: LoadPosition) -> None:
         """Replace the saved position.
 
         Raises:
@@ -78,7 +78,7 @@ class ProgressFile:
         write_atomically(self.path, f"{json.dumps(document)}\n".encode(), private=True)
 
 
-def progress_file(
+def locate_progress_file(
     directory: str, manifest: str, destination: str, environment: Mapping[str, str]
 ) -> ProgressFile:
     """Return the progress file for these parts and this destination.
@@ -89,18 +89,20 @@ def progress_file(
         OSError: The state directory cannot be created.
     """
     destination_hash = short_hash(destination)
-    if is_local(directory) and os.access(local_path(directory), os.W_OK):
+    if is_local_path(directory) and os.access(to_local_path(directory), os.W_OK):
         # Spark ignores files whose names start with a dot.
         return ProgressFile(
-            local_path(directory) / f".loading-{destination_hash}.json", manifest, destination
+            to_local_path(directory) / f".loading-{destination_hash}.json", manifest, destination
         )
     directory_hash = short_hash(directory.rstrip("/"))
     return ProgressFile(
-        state_folder(environment) / f"loading-{directory_hash}-{destination_hash}.json", manifest, destination
+        ensure_state_folder(environment) / f"loading-{directory_hash}-{destination_hash}.json",
+        manifest,
+        destination,
     )
 
 
-def state_folder(environment: Mapping[str, str]) -> Path:
+def ensure_state_folder(environment: Mapping[str, str]) -> Path:
     """Create and return Triplewire's folder in the user's state directory (XDG Base Directory Specification).
 
     Raises:
@@ -122,7 +124,7 @@ def _is_count(value: object) -> bool:
     return isinstance(value, int) and not isinstance(value, bool) and value >= 0
 
 
-def fingerprint(mapping: Path, sources: Iterable[str], *extra_texts: str) -> str:
+def fingerprint_inputs(mapping: Path, sources: Iterable[str], *extra_texts: str) -> str:
     """Return a hash of the mapping's text and of the name, size and modification time of each source file.
 
     For a remote source, only the path is hashed.
@@ -135,29 +137,29 @@ def fingerprint(mapping: Path, sources: Iterable[str], *extra_texts: str) -> str
         digest.update(f"\n{text}".encode())
     for source in sources:
         digest.update(f"\n\n{source}".encode())
-        for file in _paths(source) if is_local(source) else ():
+        for file in _expand_source_path(source) if is_local_path(source) else ():
             status = file.stat()
             digest.update(f"\n{file} {status.st_size} {status.st_mtime_ns}".encode())
     return digest.hexdigest()
 
 
-def bytes_of(sources: Iterable[str]) -> float:
+def total_source_bytes(sources: Iterable[str]) -> float:
     """Return the total size of the source files, or infinity if any source is remote."""
     total = 0.0
     for source in sources:
-        if not is_local(source):
+        if not is_local_path(source):
             return math.inf
-        total += sum(file.stat().st_size for file in _paths(source))
+        total += sum(file.stat().st_size for file in _expand_source_path(source))
     return total
 
 
-def _paths(source: str) -> Iterator[Path]:
+def _expand_source_path(source: str) -> Iterator[Path]:
     """Yield the files of a path, a folder, a glob, or a list in braces as in Hadoop's globs."""
     if source.startswith("{") and source.endswith("}"):
         for alternative in source[1:-1].split(","):
-            yield from _paths(alternative)
+            yield from _expand_source_path(alternative)
         return
-    literal_path = local_path(source)
+    literal_path = to_local_path(source)
     # An existing name is taken literally, even if it has glob characters.
     for path in [literal_path] if literal_path.exists() else map(Path, sorted(glob.glob(str(literal_path)))):  # noqa: PTH207
         for file in sorted(path.rglob("*")) if path.is_dir() else [path]:
@@ -165,14 +167,14 @@ def _paths(source: str) -> Iterator[Path]:
                 yield file
 
 
-class Inputs:
+class InputsFile:
     """File that records the inputs of the parts in one directory, so that a resumed load can skip the mapping."""
 
     def __init__(self, directory: str, environment: Mapping[str, str]) -> None:
         name = short_hash(directory.rstrip("/"))
-        self._path = state_folder(environment) / f"inputs-{name}.json"
+        self._path = ensure_state_folder(environment) / f"inputs-{name}.json"
 
-    def made(self, fingerprint: str, manifest: str) -> bool:
+    def matches(self, fingerprint: str, manifest: str) -> bool:
         """Return whether the parts with this manifest were mapped from the inputs with this fingerprint."""
         try:
             with self._path.open("rb") as file:
@@ -181,10 +183,10 @@ class Inputs:
             return False
         return bool(document == {"inputs": fingerprint, "manifest": manifest})
 
-    def keep(self, fingerprint: str, manifest: str) -> None:
+    def save(self, fingerprint: str, manifest: str) -> None:
         """Record that the parts with this manifest were mapped from the inputs with this fingerprint."""
         self._path.write_text(json.dumps({"inputs": fingerprint, "manifest": manifest}), encoding="utf-8")
 
-    def forget(self) -> None:
+    def remove(self) -> None:
         """Delete the file, after the parts have been removed."""
         self._path.unlink(missing_ok=True)

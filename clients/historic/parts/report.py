@@ -15,7 +15,7 @@ _LIMIT_PATTERN = re.compile(r"(?P<number>[0-9]+(?:\.[0-9]+)?)\s*(?P<percent>%)?"
 
 
 @dataclass(frozen=True, slots=True)
-class Coverage:
+class SensorCoverage:
     """The number of observations of one sensor, and the times (UTC) of the first and the last."""
 
     sensor: str
@@ -25,7 +25,7 @@ class Coverage:
 
 
 @dataclass(frozen=True, slots=True)
-class Report:
+class MappingReport:
     """Statistics of one mapping run. The field names are the keys of the JSON report.
 
     Attributes:
@@ -48,14 +48,14 @@ class Report:
     first: str | None = None
     last: str | None = None
     sensor_count: int = 0
-    sensors: tuple[Coverage, ...] = ()
+    sensors: tuple[SensorCoverage, ...] = ()
     quarantine: str | None = None
     parts: int = 0
     bytes: int = 0
     notes: tuple[str, ...] = ()
     examples: Mapping[str, str] = field(default_factory=dict)
 
-    def document(self) -> dict[str, Any]:
+    def to_dict(self) -> dict[str, Any]:
         """Return the report as a dictionary that can be serialized as JSON."""
         return asdict(self)
 
@@ -63,11 +63,11 @@ class Report:
         example = self.examples.get(reason)
         return [f"  {reason:<21}{count:>6,}", *([f"    {example}"] if example else [])]
 
-    def json(self) -> str:
+    def to_json(self) -> str:
         """Serialize the report as JSON."""
-        return json.dumps(self.document(), ensure_ascii=False, indent=1)
+        return json.dumps(self.to_dict(), ensure_ascii=False, indent=1)
 
-    def text(self) -> str:
+    def to_text(self) -> str:
         """Format the report as a table for the terminal."""
         lines = [
             f"rows in        {self.rows:>14,}",
@@ -94,14 +94,14 @@ class Report:
 
 
 @dataclass(frozen=True, slots=True)
-class Limit:
+class RejectionLimit:
     """Maximum number of rejected rows, as a `count` or as a `share` (0 to 1) of all rows. None means no limit."""
 
     count: int | None = None
     share: float | None = None
 
     @classmethod
-    def of(cls, text: str) -> Self:
+    def parse(cls, text: str) -> Self:
         """Parse a number of rows such as `100`, or a share such as `1%` or `0.5 %`.
 
         Raises:
@@ -134,6 +134,6 @@ class Limit:
 class TooManyRejected(HistoryError):
     """More rows were rejected than the limit allows, so nothing can be loaded. `report` describes the run."""
 
-    def __init__(self, description: str, report: Report) -> None:
+    def __init__(self, description: str, report: MappingReport) -> None:
         super().__init__(description)
         self.report = report

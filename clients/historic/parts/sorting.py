@@ -16,33 +16,33 @@ from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.clients.historic.execution.records import (
+    IS_OBSERVATION,
     LINE,
-    MADE,
+    QUAD_COUNT,
     QUADS,
-    ROWS,
+    ROW_COUNT,
     SENSOR,
     SUBJECT,
     TIME,
-    TYPED,
-    record_of,
+    record_from_line,
 )
 from triplewire.clients.historic.lexical import SOSA
 
-PART_BYTES: Final = 64 << 20
-MOST_PARTS: Final = 4096
+DEFAULT_PART_BYTES: Final = 64 << 20
+MAX_PARTS: Final = 4096
 _MAX_SAMPLED_RECORDS: Final = 200_000
 # The fraction of a source that is sampled, and the bounds on the sample's size.
 _SAMPLE_FRACTION: Final = 1e-3
 _MIN_SAMPLE_BYTES: Final = 256 << 10
 _MAX_SAMPLE_BYTES: Final = 4 << 20
 # One core processes this much so quickly that a second part would only add overhead.
-_SMALL: Final = 4 << 20
+_SMALL_INPUT_BYTES: Final = 4 << 20
 # A subject with this many distinct records in the sample may be too large to merge in memory.
-_LARGE: Final = 30
-REJECTED: Final = "rejected"
-TOLD: Final = "told"
+_LARGE_SUBJECT_RECORDS: Final = 30
+REJECTED_KIND: Final = "rejected"
+STATISTICS_KIND: Final = "told"
 """The kind of output that has one row of statistics for each subject (see `parse_subject_statistics`)."""
-NUMBERS: Final = ("lines", "bytes", "again", ROWS)
+SUMMED_COLUMNS: Final = ("lines", "bytes", "again", ROW_COUNT)
 """The subject statistics that are aggregated by summing."""
 CONFLICT: Final = "conflict"
 """Column with the subject if several rows give it different results, and null otherwise."""
@@ -52,7 +52,7 @@ _FIELD_SEPARATOR: Final = "\t"
 
 
 @dataclass(frozen=True, slots=True)
-class Sample:
+class RecordSample:
     """A sample of records, and the fraction of all records that it represents."""
 
     frame: DataFrame
@@ -60,26 +60,26 @@ class Sample:
 
 
 @dataclass(frozen=True, slots=True)
-class Shares:
+class Partitioning:
     """The sorted subjects at which each part after the first starts, and the subjects that are too large to merge."""
 
-    starts: Sequence[str] = ()
-    large: Sequence[str] = ()
+    boundaries: Sequence[str] = ()
+    large_subjects: Sequence[str] = ()
 
 
-def fraction_of(size: int) -> float:
+def choose_sample_fraction(size: int) -> float:
     """Return the fraction to sample of a source with `size` bytes, or 0 if no sample is needed."""
     return (
         0.0
-        if size < _SMALL
+        if size < _SMALL_INPUT_BYTES
         else min(max(_MIN_SAMPLE_BYTES, size * _SAMPLE_FRACTION), _MAX_SAMPLE_BYTES) / size
     )
 
 
-def shares_of(sample: Sample | None, part_bytes: int, cores: int) -> Shares:
+def plan_partitioning(sample: RecordSample | None, part_bytes: int, cores: int) -> Partitioning:
     """Choose the part boundaries from a sample. Without a sample, there is one part."""
     if sample is None:
-        return Shares()
+        return Partitioning()
     size = F.octet_length(QUADS) + 1
     sizes = sample.frame.select(SUBJECT, size.alias("size"), F.xxhash64(QUADS).alias("hash"))
     subjects, sampled_bytes = [], 0
@@ -91,13 +91,15 @@ def shares_of(sample: Sample | None, part_bytes: int, cores: int) -> Shares:
         sampled_bytes += row["size"]
         hashes_by_subject[row[SUBJECT]].add(row["hash"])
     part_count = ceil(sampled_bytes / sample.fraction / part_bytes)
-    if sampled_bytes / sample.fraction > _SMALL * cores:
+    if sampled_bytes / sample.fraction > _SMALL_INPUT_BYTES * cores:
         part_count = max(part_count, cores)
-    large_subjects = sorted(subject for subject, hashes in hashes_by_subject.items() if len(hashes) >= _LARGE)
-    return Shares(_quantiles(sorted(subjects), min(part_count, MOST_PARTS)), large_subjects)
+    large_subjects = sorted(
+        subject for subject, hashes in hashes_by_subject.items() if len(hashes) >= _LARGE_SUBJECT_RECORDS
+    )
+    return Partitioning(_choose_boundaries(sorted(subjects), min(part_count, MAX_PARTS)), large_subjects)
 
 
-def bucket(subject: Column, boundaries: Sequence[str]) -> Column:
+def find_part_number(subject: Column, boundaries: Sequence[str]) -> Column:
     """Return the number of the part that a subject belongs to, by binary search in `boundaries`."""
     return _binary_search(subject, boundaries, 0, len(boundaries))
 
@@ -113,7 +115,7 @@ def _binary_search(subject: Column, boundaries: Sequence[str], low: int, high: i
     return F.when(subject < boundaries[middle], below).otherwise(above)
 
 
-def _quantiles(subjects: list[str], count: int) -> list[str]:
+def _choose_boundaries(subjects: list[str], count: int) -> list[str]:
     if count < 2 or not subjects:
         return []
     step = len(subjects) / count
@@ -122,23 +124,23 @@ def _quantiles(subjects: list[str], count: int) -> list[str]:
     return [subject for subject in quantiles if subject > subjects[0]]
 
 
-def put_together(records: DataFrame, partitioning: Shares) -> DataFrame:
+def sort_and_merge(records: DataFrame, partitioning: Partitioning) -> DataFrame:
     """Return the output lines (`value`) and their `kind`. Within each part, the quads are in byte order."""
     records, extra_keys = _split_large_subjects(records, partitioning)
-    rejected_bucket = F.when(F.col(SUBJECT).startswith("{"), len(partitioning.starts) + 1)
+    rejected_bucket = F.when(F.col(SUBJECT).startswith("{"), len(partitioning.boundaries) + 1)
     bucketed = records.withColumn(
-        _BUCKET, rejected_bucket.otherwise(bucket(F.col(SUBJECT), partitioning.starts))
+        _BUCKET, rejected_bucket.otherwise(find_part_number(F.col(SUBJECT), partitioning.boundaries))
     )
     keys = [_BUCKET, SUBJECT, *extra_keys]
     grouped = (
-        bucketed.repartitionById(len(partitioning.starts) + 2, F.col(_BUCKET))
+        bucketed.repartitionById(len(partitioning.boundaries) + 2, F.col(_BUCKET))
         .groupBy(*keys)
         .agg(
             F.collect_set(QUADS).alias("each"),
-            F.sum(MADE).alias("total"),
-            F.sum(ROWS).alias(ROWS),
+            F.sum(QUAD_COUNT).alias("total"),
+            F.sum(ROW_COUNT).alias(ROW_COUNT),
             F.count("*").alias("times"),
-            F.max(TYPED).alias(TYPED),
+            F.max(IS_OBSERVATION).alias(IS_OBSERVATION),
             F.max(SENSOR).alias(SENSOR),
             F.max(TIME).alias(TIME),
         )
@@ -148,15 +150,17 @@ def put_together(records: DataFrame, partitioning: Shares) -> DataFrame:
     merged = _merge_distinct_quads(grouped, extra_keys)
     subject = F.col(SUBJECT)
     quads = F.struct(F.col("text").alias("value"), F.lit(QUADS).alias("kind"))
-    statistics = F.struct(_format_subject_statistics(extra_keys).alias("value"), F.lit(TOLD).alias("kind"))
-    rejected = F.struct(subject.alias("value"), F.lit(REJECTED).alias("kind"))
+    statistics = F.struct(
+        _format_subject_statistics(extra_keys).alias("value"), F.lit(STATISTICS_KIND).alias("kind")
+    )
+    rejected = F.struct(subject.alias("value"), F.lit(REJECTED_KIND).alias("kind"))
     is_rejected = subject.startswith("{")
     # Rows without quads contribute only to the row count.
     rows = F.when(is_rejected, F.array(rejected)).when(subject.isNull(), F.array(statistics))
     return merged.select(F.inline(rows.otherwise(F.array(quads, statistics))))
 
 
-def told_of(texts: DataFrame) -> DataFrame:
+def parse_subject_statistics(texts: DataFrame) -> DataFrame:
     """Parse the statistics rows that `sort_and_merge` wrote.
 
     Each row has a subject's `file`, its `lines` and `bytes` there, its duplicate quads (`again`), its source
@@ -166,24 +170,24 @@ def told_of(texts: DataFrame) -> DataFrame:
     fields = F.split("value", _FIELD_SEPARATOR)
     return texts.select(
         F.col("_metadata.file_path").alias("file"),
-        *[fields[number].cast("bigint").alias(name) for number, name in enumerate(NUMBERS)],
+        *[fields[number].cast("bigint").alias(name) for number, name in enumerate(SUMMED_COLUMNS)],
         F.timestamp_micros(F.nullif(fields[4], F.lit("")).cast("bigint")).alias(TIME),
-        (fields[5] == "1").alias(TYPED),
+        (fields[5] == "1").alias(IS_OBSERVATION),
         F.nullif(fields[6], F.lit("")).alias(SENSOR),
         F.nullif(fields[7], F.lit("")).alias(SUBJECT),
         F.nullif(fields[8], F.lit("")).alias(CONFLICT),
     )
 
 
-def _split_large_subjects(records: DataFrame, partitioning: Shares) -> tuple[DataFrame, list[str]]:
+def _split_large_subjects(records: DataFrame, partitioning: Partitioning) -> tuple[DataFrame, list[str]]:
     """Split the records of very large subjects into single lines. Return the records and the extra grouping keys."""
-    if not partitioning.large:
+    if not partitioning.large_subjects:
         return records, []
-    is_large = F.coalesce(F.col(SUBJECT).isin(list(partitioning.large)), F.lit(False))
+    is_large = F.coalesce(F.col(SUBJECT).isin(list(partitioning.large_subjects)), F.lit(False))
 
     def line_to_record(line: Column, number: Column) -> Column:
-        rows = F.when(number == 0, F.col(ROWS)).otherwise(0)
-        return F.struct(*record_of(line).columns(rows), line.alias(LINE))
+        rows = F.when(number == 0, F.col(ROW_COUNT)).otherwise(0)
+        return F.struct(*record_from_line(line).to_named_columns(rows), line.alias(LINE))
 
     unsplit = F.array(F.struct(*records.columns, F.lit("").alias(LINE)))
     split_records = F.when(is_large, F.transform(F.split(QUADS, _LINE_SEPARATOR), line_to_record)).otherwise(
@@ -207,7 +211,7 @@ def _merge_distinct_quads(grouped: DataFrame, extra_keys: list[str]) -> DataFram
     conflict = F.when(
         F.size(F.filter("sorted", lambda line: line.startswith(result_prefix))) > 1, F.col(SUBJECT)
     )
-    passed_columns = [SUBJECT, "total", ROWS, TYPED, SENSOR, TIME, *extra_keys]
+    passed_columns = [SUBJECT, "total", ROW_COUNT, IS_OBSERVATION, SENSOR, TIME, *extra_keys]
     return with_sorted.select(
         *passed_columns, text.alias("text"), lines.alias("lines"), conflict.alias(CONFLICT)
     )
@@ -219,9 +223,9 @@ def _format_subject_statistics(extra_keys: list[str]) -> Column:
         F.when(subject.isNull(), 0).otherwise(F.col("lines")),
         F.when(subject.isNull(), 0).otherwise(F.octet_length("text") + 1),
         F.when(subject.isNull(), 0).otherwise(F.col("total") - F.col("lines")),
-        F.col(ROWS),
+        F.col(ROW_COUNT),
         F.col(TIME),
-        F.col(TYPED).cast("int"),
+        F.col(IS_OBSERVATION).cast("int"),
         F.col(SENSOR),
         # A large subject has one statistics row for each line, and its name is needed to merge them.
         F.when(F.col(LINE) != "", subject) if extra_keys else F.lit(""),

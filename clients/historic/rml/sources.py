@@ -12,14 +12,14 @@ from pathlib import Path
 
 from pyoxigraph import Literal
 
-from triplewire.clients.historic.errors import Problem, near
-from triplewire.clients.historic.plan import Source
-from triplewire.clients.historic.references import json_path
+from triplewire.clients.historic.errors import MappingProblem, suggest_names
+from triplewire.clients.historic.plan import MappingSource
+from triplewire.clients.historic.references import parse_json_path
 
-from .document import Node
-from .vocabulary import word
+from .document import RmlNode
+from .vocabulary import rml_local_name
 
-_FORMULATIONS = {
+_FORMAT_BY_FORMULATION = {
     "CSV": "csv",
     "SQL2008Table": "csv",
     "JSONPath": "json",
@@ -27,36 +27,36 @@ _FORMULATIONS = {
     "Parquet": "parquet",
     "ORC": "orc",
 }
-_ENDINGS = {".jsonl": "jsonl", ".ndjson": "jsonl", ".parquet": "parquet", ".orc": "orc"}
+_FORMAT_BY_SUFFIX = {".jsonl": "jsonl", ".ndjson": "jsonl", ".parquet": "parquet", ".orc": "orc"}
 _SUFFIX_BY_COMPRESSION = {"none": "", "gzip": ".gz"}
 _PATH_ROOTS = ("MappingDirectory", "CurrentWorkingDirectory")
 
 
-class Sources:
+class LogicalSourceRegistry:
     """The sources of one mapping. Equal logical sources are merged, so that each file is read once."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
-        self._sources_by_name: dict[str, Source] = {}
+        self._sources_by_name: dict[str, MappingSource] = {}
 
-    def all(self) -> tuple[Source, ...]:
+    def list_sources(self) -> tuple[MappingSource, ...]:
         """Return the sources in the order of their first use."""
         return tuple(self._sources_by_name.values())
 
-    def of(self, triples_map: Node) -> Source:
+    def register(self, triples_map: RmlNode) -> MappingSource:
         """Parse the logical source of a triples map, and return the registered source.
 
         Raises:
             MappingProblem: The triples map does not have exactly one source, or its source is invalid.
         """
-        logical_sources = triples_map.nodes("logicalSource", "logical source")
-        logical_tables = triples_map.nodes("logicalTable", "logical source")
+        logical_sources = triples_map.get_children("logicalSource", "logical source")
+        logical_tables = triples_map.get_children("logicalTable", "logical source")
         if len(logical_sources) + len(logical_tables) != 1:
-            raise Problem(
+            raise MappingProblem(
                 f"there must be one logicalSource, and there are {len(logical_sources) + len(logical_tables)}"
             )
         source = (
-            self._table(logical_tables[0])
+            self._parse_logical_table(logical_tables[0])
             if logical_tables
             else self._parse_logical_source(logical_sources[0])
         )
@@ -64,49 +64,49 @@ class Sources:
             if existing == replace(source, name=existing.name):
                 return existing
         if source.name in self._sources_by_name:
-            raise Problem(f"{source.name} is described in two ways: give one of them another path")
+            raise MappingProblem(f"{source.name} is described in two ways: give one of them another path")
         self._sources_by_name[source.name] = source
         return source
 
-    def _table(self, node: Node) -> Source:
-        name = node.text("tableName")
+    def _parse_logical_table(self, node: RmlNode) -> MappingSource:
+        name = node.get_text("tableName")
         if name is None:
-            raise Problem("logical table: tableName is missing")
-        name = unquoted(name)
-        return Source(name, str(self._directory / f"{name}.csv"), "csv")
+            raise MappingProblem("logical table: tableName is missing")
+        name = unquote_sql_identifier(name)
+        return MappingSource(name, str(self._directory / f"{name}.csv"), "csv")
 
-    def _parse_logical_source(self, node: Node) -> Source:
-        declared_path, path, access = self._place(node)
-        dialect = access.node("csvw:dialect", "dialect") if access is not None else None
-        if dialect is not None and dialect.text("csvw:header") in ("false", "0"):
-            raise Problem("dialect: without a header no column has a name to refer to")
-        format_ = _format(node, declared_path)
+    def _parse_logical_source(self, node: RmlNode) -> MappingSource:
+        declared_path, path, access = self._resolve_path(node)
+        dialect = access.get_child("csvw:dialect", "dialect") if access is not None else None
+        if dialect is not None and dialect.get_text("csvw:header") in ("false", "0"):
+            raise MappingProblem("dialect: without a header no column has a name to refer to")
+        format_ = _parse_format(node, declared_path)
         iterator = _parse_iterator(node, format_)
-        return Source(
+        return MappingSource(
             name=declared_path if iterator in ("", "$") else f"{declared_path} {iterator}",
             path=path,
             format=format_,
             iterator=iterator,
-            delimiter=_character(dialect, "csvw:delimiter", ","),
-            quote=_character(dialect, "csvw:quoteChar", '"'),
+            delimiter=_parse_dialect_character(dialect, "csvw:delimiter", ","),
+            quote=_parse_dialect_character(dialect, "csvw:quoteChar", '"'),
             encoding=_parse_encoding(access, dialect),
             nulls=_parse_null_values(access, format_),
         )
 
-    def _place(self, node: Node) -> tuple[str, str, Node | None]:
+    def _resolve_path(self, node: RmlNode) -> tuple[str, str, RmlNode | None]:
         """Return the path as written, the resolved path, and the access description if there is one."""
-        if isinstance(node.term_of("source"), Literal):
-            declared_path, access = node.text("source") or "", None
+        if isinstance(node.get_single_term("source"), Literal):
+            declared_path, access = node.get_text("source") or "", None
             root = _PATH_ROOTS[0]
         else:
-            access = node.node("source", "source")
+            access = node.get_child("source", "source")
             if access is None:
-                raise Problem("logical source: source is missing")
-            declared_path = access.text("path") or access.text("csvw:url") or ""
+                raise MappingProblem("logical source: source is missing")
+            declared_path = access.get_text("path") or access.get_text("csvw:url") or ""
             root = self._parse_root(access)
             _check_compression(access, declared_path)
         if not declared_path:
-            raise Problem("source: there must be a path (rml:path or csvw:url)")
+            raise MappingProblem("source: there must be a path (rml:path or csvw:url)")
         if "://" in declared_path or root == _PATH_ROOTS[1]:
             return declared_path, declared_path, access
         return (
@@ -115,79 +115,84 @@ class Sources:
             access,
         )
 
-    def _parse_root(self, access: Node) -> str:
-        term = access.term_of("root")
+    def _parse_root(self, access: RmlNode) -> str:
+        term = access.get_single_term("root")
         if isinstance(term, Literal):
             return str(self._directory / term.value)
-        root = word(term.value) if term is not None else _PATH_ROOTS[0]
+        root = rml_local_name(term.value) if term is not None else _PATH_ROOTS[0]
         if root not in _PATH_ROOTS:
-            raise Problem(f"source: root must be a directory's path, or rml:{' or rml:'.join(_PATH_ROOTS)}")
+            raise MappingProblem(
+                f"source: root must be a directory's path, or rml:{' or rml:'.join(_PATH_ROOTS)}"
+            )
         return root
 
 
-def unquoted(name: str) -> str:
+def unquote_sql_identifier(name: str) -> str:
     """Remove the quotes from an SQL identifier, such as an R2RML column or table name."""
     is_quoted = len(name) > 1 and name[0] == name[-1] == '"'
     return name[1:-1].replace('""', '"') if is_quoted else name
 
 
-def _format(node: Node, path: str) -> str:
-    term = node.term_of("referenceFormulation")
+def _parse_format(node: RmlNode, path: str) -> str:
+    term = node.get_single_term("referenceFormulation")
     if term is None:
-        raise Problem("logical source: referenceFormulation is missing")
-    formulation = word(term.value)
-    format_ = _FORMULATIONS.get(formulation or "")
+        raise MappingProblem("logical source: referenceFormulation is missing")
+    formulation = rml_local_name(term.value)
+    format_ = _FORMAT_BY_FORMULATION.get(formulation or "")
     if format_ is None:
         name = formulation or term.value
-        raise Problem(
-            f"logical source: {name} is not supported, only {', '.join(_FORMULATIONS)}{near(name, _FORMULATIONS)}"
+        raise MappingProblem(
+            f"logical source: {name} is not supported, only {', '.join(_FORMAT_BY_FORMULATION)}{suggest_names(name, _FORMAT_BY_FORMULATION)}"
         )
     stem = path.removesuffix(".gz")
     return next(
-        (suffix_format for suffix, suffix_format in _ENDINGS.items() if stem.endswith(suffix)), format_
+        (suffix_format for suffix, suffix_format in _FORMAT_BY_SUFFIX.items() if stem.endswith(suffix)),
+        format_,
     )
 
 
-def _parse_iterator(node: Node, format_: str) -> str:
-    iterator = node.text("iterator") or ""
+def _parse_iterator(node: RmlNode, format_: str) -> str:
+    iterator = node.get_text("iterator") or ""
     if format_ == "json":
-        json_path(iterator or "$")
+        parse_json_path(iterator or "$")
         return iterator or "$"
     if iterator not in ("", "$"):
-        raise Problem(
+        raise MappingProblem(
             f"logical source: an iterator is not allowed for {format_}: each line or row is one record"
         )
     return ""
 
 
-def _character(dialect: Node | None, name: str, default: str) -> str:
-    character = dialect.text(name) if dialect is not None else None
+def _parse_dialect_character(dialect: RmlNode | None, name: str, default: str) -> str:
+    character = dialect.get_text(name) if dialect is not None else None
     if character is not None and len(character) != 1:
-        raise Problem(f"dialect: {name} must be one character, and is {character!r}")
+        raise MappingProblem(f"dialect: {name} must be one character, and is {character!r}")
     return character or default
 
 
-def _parse_encoding(access: Node | None, dialect: Node | None) -> str:
-    if access is not None and (term := access.term_of("encoding")) is not None:
-        return word(term.value) or term.value
-    return (dialect.text("csvw:encoding") if dialect is not None else None) or "UTF-8"
+def _parse_encoding(access: RmlNode | None, dialect: RmlNode | None) -> str:
+    if access is not None and (term := access.get_single_term("encoding")) is not None:
+        return rml_local_name(term.value) or term.value
+    return (dialect.get_text("csvw:encoding") if dialect is not None else None) or "UTF-8"
 
 
-def _parse_null_values(access: Node | None, format_: str) -> tuple[str, ...]:
+def _parse_null_values(access: RmlNode | None, format_: str) -> tuple[str, ...]:
     """Return the texts that mean null. RML-IO has no default; CSVW and plain CSV paths default to the empty string."""
-    terms = access.terms("null", "csvw:null") if access is not None else []
+    terms = access.get_terms("null", "csvw:null") if access is not None else []
     if terms and format_ in ("json", "jsonl"):
-        raise Problem("source: null is for cells of tables: JSON has its own")
-    is_rml = access is not None and bool(access.terms("path"))
+        raise MappingProblem("source: null is for cells of tables: JSON has its own")
+    is_rml = access is not None and bool(access.get_terms("path"))
     return tuple(term.value for term in terms) or (() if is_rml or format_ != "csv" else ("",))
 
 
-def _check_compression(access: Node, path: str) -> None:
-    term = access.term_of("compression")
+def _check_compression(access: RmlNode, path: str) -> None:
+    term = access.get_single_term("compression")
     if term is None:
         return
-    suffix = _SUFFIX_BY_COMPRESSION.get(word(term.value) or "")
+    suffix = _SUFFIX_BY_COMPRESSION.get(rml_local_name(term.value) or "")
     if suffix is None:
-        raise Problem(f"source: compression must be rml:none or rml:gzip, not {term.value}")
+        raise MappingProblem(f"source: compression must be rml:none or rml:gzip, not {term.value}")
     if not path.endswith(suffix):
-        raise Problem(f"source: compression is detected from the file suffix, so {path} must end in {suffix}")
+        raise MappingProblem(
+            f"source: compression is detected from the file suffix, so {path} must end in {suffix}"
+        )

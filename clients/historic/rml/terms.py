@@ -7,35 +7,35 @@ from dataclasses import dataclass, replace
 
 from pyoxigraph import BlankNode, NamedNode
 
-from triplewire.clients.historic.errors import Problem, near
-from triplewire.clients.historic.lexical import IRI, LANGUAGE_TAG, RDF, XSD
+from triplewire.clients.historic.errors import MappingProblem, suggest_names
+from triplewire.clients.historic.lexical import IRI_PATTERN, LANGUAGE_TAG_PATTERN, RDF, XSD
 from triplewire.clients.historic.plan import (
-    Constant,
-    Encoding,
+    ConstantTerm,
     Expression,
-    Moment,
-    Number,
-    Reading,
+    MappingSource,
+    NumberFormat,
+    PercentEncoding,
     Reference,
-    Source,
-    Template,
+    StringTemplate,
     TermMap,
     TermType,
+    TimeFormat,
+    ValueFormat,
 )
-from triplewire.clients.historic.references import json_path, template
+from triplewire.clients.historic.references import parse_json_path, parse_template
 
-from .document import Node
-from .sources import unquoted
-from .vocabulary import Term, word
+from .document import RmlNode
+from .sources import unquote_sql_identifier
+from .vocabulary import RmlTerm, rml_local_name
 
 _EXPRESSION_PROPERTIES = ("reference", "column", "template", "constant")
-_TERM_TYPES: dict[str, tuple[TermType, Encoding]] = {
-    "IRI": (TermType.IRI, Encoding.IRI),
-    "URI": (TermType.IRI, Encoding.URI),
-    "UnsafeIRI": (TermType.IRI, Encoding.NONE),
-    "UnsafeURI": (TermType.IRI, Encoding.NONE),
-    "BlankNode": (TermType.BLANK, Encoding.IRI),
-    "Literal": (TermType.LITERAL, Encoding.IRI),
+_TERM_TYPES: dict[str, tuple[TermType, PercentEncoding]] = {
+    "IRI": (TermType.IRI, PercentEncoding.IRI),
+    "URI": (TermType.IRI, PercentEncoding.URI),
+    "UnsafeIRI": (TermType.IRI, PercentEncoding.NONE),
+    "UnsafeURI": (TermType.IRI, PercentEncoding.NONE),
+    "BlankNode": (TermType.BLANK, PercentEncoding.IRI),
+    "Literal": (TermType.LITERAL, PercentEncoding.IRI),
 }
 # The term types that are valid in each position (RDF 1.1 Concepts 3.1, 4).
 _ALLOWED_TYPES_BY_ROLE: dict[str, tuple[TermType, ...]] = {
@@ -46,7 +46,7 @@ _ALLOWED_TYPES_BY_ROLE: dict[str, tuple[TermType, ...]] = {
     "language map": (TermType.LITERAL,),
     "datatype map": (TermType.IRI,),
 }
-_NUMBERS = {
+_NUMERIC_DATATYPES = {
     XSD + name
     for name in (
         *("integer", "decimal", "double", "float", "long", "int", "short", "byte", "nonNegativeInteger"),
@@ -59,14 +59,14 @@ _TERM_TYPE_LABELS = {TermType.IRI: "an IRI", TermType.BLANK: "a blank node", Ter
 
 
 @dataclass(frozen=True, slots=True)
-class Terms:
+class TermMapParser:
     """Parses the term maps of one triples map over `source`. R2RML column names are quoted as SQL identifiers."""
 
-    source: Source
+    source: MappingSource
     base: str | None = None
-    quoted: bool = False
+    has_sql_identifiers: bool = False
 
-    def of(self, node: Node) -> TermMap:
+    def parse(self, node: RmlNode) -> TermMap:
         """Parse a term map node: its expression, its term type, and its datatype or language.
 
         Raises:
@@ -75,165 +75,171 @@ class Terms:
         """
         name = self._find_expression_property(node)
         if name == "constant":
-            term = node.term_of("constant")
+            term = node.get_single_term("constant")
             assert term is not None, "the node has this property"
             return self._parse_constant_map(node, term)
         type_, encoding = self._parse_term_type(node, name)
         term_map = TermMap(self._parse_expression(node, name), type_, base=self.base, encoding=encoding)
-        return self._add_datatype_or_language(node, term_map) if node.part == "object map" else term_map
+        return self._add_datatype_or_language(node, term_map) if node.role == "object map" else term_map
 
-    def constant(self, term: Term, role: str) -> TermMap:
+    def parse_constant(self, term: RmlTerm, role: str) -> TermMap:
         """Return the term map for a constant or a constant shortcut in the given role.
 
         Raises:
             MappingProblem: The constant is a blank node, or is not allowed in the role.
         """
         if isinstance(term, BlankNode):
-            raise Problem(f"{role}: a constant can't be a blank node")
+            raise MappingProblem(f"{role}: a constant can't be a blank node")
         type_ = TermType.IRI if isinstance(term, NamedNode) else TermType.LITERAL
         if type_ not in _ALLOWED_TYPES_BY_ROLE[role]:
-            raise Problem(f"{role}: {term} is {_TERM_TYPE_LABELS[type_]}, which is not allowed there")
+            raise MappingProblem(f"{role}: {term} is {_TERM_TYPE_LABELS[type_]}, which is not allowed there")
         if isinstance(term, NamedNode):
-            return TermMap(Constant(term.value), type_)
-        language = Constant(term.language) if term.language else None
+            return TermMap(ConstantTerm(term.value), type_)
+        language = ConstantTerm(term.language) if term.language else None
         datatype = None if language or term.datatype.value == XSD + "string" else term.datatype.value
-        return TermMap(Constant(term.value), type_, datatype=datatype, language=language)
+        return TermMap(ConstantTerm(term.value), type_, datatype=datatype, language=language)
 
-    def join_side(self, node: Node, shortcut_name: str, map_name: str) -> Expression:
+    def parse_join_key(self, node: RmlNode, shortcut_name: str, map_name: str) -> Expression:
         """Parse one side of a join condition, such as `child` or `childMap`. The shortcut is a reference.
 
         Raises:
             MappingProblem: The side is missing or occurs twice.
         """
-        maps = node.nodes(map_name, "join map")
-        text = node.text(shortcut_name)
+        maps = node.get_children(map_name, "join map")
+        text = node.get_text(shortcut_name)
         if len(maps) + (text is not None) != 1:
-            raise Problem(f"join condition: there must be one {shortcut_name}")
+            raise MappingProblem(f"join condition: there must be one {shortcut_name}")
         if text is not None:
-            return self.reference(text)
+            return self.parse_reference(text)
         return self._parse_expression(maps[0], self._find_expression_property(maps[0]))
 
-    def reference(self, text: str) -> Reference:
+    def parse_reference(self, text: str) -> Reference:
         """Parse a column name, or a JSONPath if the source is JSON.
 
         Raises:
             MappingProblem: The JSONPath is invalid.
         """
         if self.source.format in ("json", "jsonl"):
-            return Reference(text, json_path(text))
-        return Reference(unquoted(text) if self.quoted else text)
+            return Reference(text, parse_json_path(text))
+        return Reference(unquote_sql_identifier(text) if self.has_sql_identifiers else text)
 
-    def _find_expression_property(self, node: Node) -> str:
-        names = [name for name in _EXPRESSION_PROPERTIES for _ in node.terms(name)]
+    def _find_expression_property(self, node: RmlNode) -> str:
+        names = [name for name in _EXPRESSION_PROPERTIES for _ in node.get_terms(name)]
         if len(names) > 1:
-            raise Problem(f"{node.part}: {' and '.join(names)} exclude each other")
+            raise MappingProblem(f"{node.role}: {' and '.join(names)} exclude each other")
         if not names:
             blank_node_hint = (
                 ", also for a blank node, so that loading twice changes nothing"
-                if node.terms("termType")
+                if node.get_terms("termType")
                 else ""
             )
-            raise Problem(
-                f"{node.part}: there must be a reference, a template or a constant{blank_node_hint}"
+            raise MappingProblem(
+                f"{node.role}: there must be a reference, a template or a constant{blank_node_hint}"
             )
         return names[0]
 
-    def _parse_expression(self, node: Node, name: str) -> Expression:
-        text = node.text(name) or ""
+    def _parse_expression(self, node: RmlNode, name: str) -> Expression:
+        text = node.get_text(name) or ""
         if name == "constant":
-            return Constant(text)
+            return ConstantTerm(text)
         if name == "template":
-            return template(text, self.reference)
-        return self.reference(text)
+            return parse_template(text, self.parse_reference)
+        return self.parse_reference(text)
 
-    def _parse_term_type(self, node: Node, name: str) -> tuple[TermType, Encoding]:
+    def _parse_term_type(self, node: RmlNode, name: str) -> tuple[TermType, PercentEncoding]:
         """Return the declared term type, or the default of R2RML 7.4: a literal for column or typed objects, and otherwise an IRI."""
-        declared_type = node.term_of("termType")
+        declared_type = node.get_single_term("termType")
         if declared_type is None:
-            is_typed = bool(node.terms("datatype", "datatypeMap", "language", "languageMap"))
-            is_literal = node.part == "object map" and (name != "template" or is_typed)
-            is_literal = is_literal or node.part == "language map"
-            return (TermType.LITERAL if is_literal else TermType.IRI), Encoding.IRI
-        type_and_encoding = _TERM_TYPES.get(word(declared_type.value) or "")
+            is_typed = bool(node.get_terms("datatype", "datatypeMap", "language", "languageMap"))
+            is_literal = node.role == "object map" and (name != "template" or is_typed)
+            is_literal = is_literal or node.role == "language map"
+            return (TermType.LITERAL if is_literal else TermType.IRI), PercentEncoding.IRI
+        type_and_encoding = _TERM_TYPES.get(rml_local_name(declared_type.value) or "")
         if type_and_encoding is None:
-            raise Problem(
-                f"{node.part}: {declared_type.value} is not a term type{near(declared_type.value, _TERM_TYPES)}"
+            raise MappingProblem(
+                f"{node.role}: {declared_type.value} is not a term type{suggest_names(declared_type.value, _TERM_TYPES)}"
             )
-        if type_and_encoding[0] not in _ALLOWED_TYPES_BY_ROLE[node.part]:
-            raise Problem(f"{node.part}: it can't be {_TERM_TYPE_LABELS[type_and_encoding[0]]}")
+        if type_and_encoding[0] not in _ALLOWED_TYPES_BY_ROLE[node.role]:
+            raise MappingProblem(f"{node.role}: it can't be {_TERM_TYPE_LABELS[type_and_encoding[0]]}")
         return type_and_encoding
 
-    def _parse_constant_map(self, node: Node, term: Term) -> TermMap:
-        term_map = self.constant(term, node.part)
-        declared_type = node.term_of("termType")
+    def _parse_constant_map(self, node: RmlNode, term: RmlTerm) -> TermMap:
+        term_map = self.parse_constant(term, node.role)
+        declared_type = node.get_single_term("termType")
         if (
             declared_type is not None
-            and _TERM_TYPES.get(word(declared_type.value) or "", (None,))[0] is not term_map.type
+            and _TERM_TYPES.get(rml_local_name(declared_type.value) or "", (None,))[0] is not term_map.type
         ):
-            raise Problem(
-                f"{node.part}: the constant {term} is {_TERM_TYPE_LABELS[term_map.type]}, but the term type is different"
+            raise MappingProblem(
+                f"{node.role}: the constant {term} is {_TERM_TYPE_LABELS[term_map.type]}, but the term type is different"
             )
-        return self._add_datatype_or_language(node, term_map) if node.part == "object map" else term_map
+        return self._add_datatype_or_language(node, term_map) if node.role == "object map" else term_map
 
-    def _add_datatype_or_language(self, node: Node, term_map: TermMap) -> TermMap:
+    def _add_datatype_or_language(self, node: RmlNode, term_map: TermMap) -> TermMap:
         languages: list[Expression] = [
-            *(Constant(term.value) for term in node.terms("language")),
-            *(self.of(child).expression for child in node.nodes("languageMap", "language map")),
+            *(ConstantTerm(term.value) for term in node.get_terms("language")),
+            *(self.parse(child).expression for child in node.get_children("languageMap", "language map")),
         ]
         datatypes = [
-            *(self._extract_datatype(self.constant(term, "datatype map")) for term in node.terms("datatype")),
-            *(self._extract_datatype(self.of(child)) for child in node.nodes("datatypeMap", "datatype map")),
+            *(
+                self._extract_datatype(self.parse_constant(term, "datatype map"))
+                for term in node.get_terms("datatype")
+            ),
+            *(
+                self._extract_datatype(self.parse(child))
+                for child in node.get_children("datatypeMap", "datatype map")
+            ),
         ]
         if not languages and not datatypes:
             return term_map
         if len(languages) + len(datatypes) > 1:
-            raise Problem(
+            raise MappingProblem(
                 "object map: there may be one datatype or one language, and not both (R2RML 7.5, 7.6)"
             )
         if term_map.type is not TermType.LITERAL:
-            raise Problem(
+            raise MappingProblem(
                 f"object map: it makes {_TERM_TYPE_LABELS[term_map.type]}, which has no datatype and no language"
             )
         if languages:
             (language,) = languages
-            if isinstance(language, Constant) and not re.fullmatch(LANGUAGE_TAG, language.value):
-                raise Problem(f"object map: {language.value!r} is not a language tag (BCP 47)")
+            if isinstance(language, ConstantTerm) and not re.fullmatch(LANGUAGE_TAG_PATTERN, language.value):
+                raise MappingProblem(f"object map: {language.value!r} is not a language tag (BCP 47)")
             return replace(term_map, language=language)
         return replace(
             term_map,
             datatype=datatypes[0],
-            reading=_value_format_for_datatype(term_map.expression, datatypes[0]),
+            value_format=_value_format_for_datatype(term_map.expression, datatypes[0]),
         )
 
-    def _extract_datatype(self, term_map: TermMap) -> str | Reference | Template | None:
-        if not isinstance(term_map.expression, Constant):
-            assert isinstance(term_map.expression, Reference | Template), "RML has no lookups"
+    def _extract_datatype(self, term_map: TermMap) -> str | Reference | StringTemplate | None:
+        if not isinstance(term_map.expression, ConstantTerm):
+            assert isinstance(term_map.expression, Reference | StringTemplate), "RML has no lookups"
             return term_map.expression
-        if not re.fullmatch(IRI, term_map.expression.value) and self.base is None:
-            raise Problem(f"object map: the datatype {term_map.expression.value!r} is not an IRI")
+        if not re.fullmatch(IRI_PATTERN, term_map.expression.value) and self.base is None:
+            raise MappingProblem(f"object map: the datatype {term_map.expression.value!r} is not an IRI")
         if term_map.expression.value == RDF + "langString":
-            raise Problem("object map: rdf:langString needs a language, not a datatype")
+            raise MappingProblem("object map: rdf:langString needs a language, not a datatype")
         return term_map.expression.value
 
 
 def _value_format_for_datatype(
-    expression: Expression, datatype: str | Reference | Template | None
-) -> Reading | None:
+    expression: Expression, datatype: str | Reference | StringTemplate | None
+) -> ValueFormat | None:
     """Return the format that rejects ill-typed numbers and times (R2RML 10.3). A time without a zone stays without one."""
     if not isinstance(expression, Reference) or not isinstance(datatype, str):
         return None
-    if datatype in _NUMBERS:
-        return Number()
-    return Moment(zone="") if datatype in _DATE_TIME_DATATYPES else None
+    if datatype in _NUMERIC_DATATYPES:
+        return NumberFormat()
+    return TimeFormat(zone="") if datatype in _DATE_TIME_DATATYPES else None
 
 
-def terms_of(node: Node, source: Source) -> Terms:
+def create_term_parser(node: RmlNode, source: MappingSource) -> TermMapParser:
     """Create the parser for the term maps of a triples map.
 
     Raises:
         MappingProblem: The triples map's base is not an IRI.
     """
-    base = node.text("baseIRI")
-    if base is not None and not re.fullmatch(IRI, base):
-        raise Problem(f"the baseIRI {base!r} is not an IRI")
-    return Terms(source, base, bool(node.terms("logicalTable")))
+    base = node.get_text("baseIRI")
+    if base is not None and not re.fullmatch(IRI_PATTERN, base):
+        raise MappingProblem(f"the baseIRI {base!r} is not an IRI")
+    return TermMapParser(source, base, bool(node.get_terms("logicalTable")))

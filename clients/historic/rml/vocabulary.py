@@ -11,7 +11,7 @@ from typing import TypeAlias
 
 from pyoxigraph import BlankNode, Literal, NamedNode
 
-Term: TypeAlias = NamedNode | BlankNode | Literal
+RmlTerm: TypeAlias = NamedNode | BlankNode | Literal
 
 CSVW = "http://www.w3.org/ns/csvw#"
 RML = "http://w3id.org/rml/"
@@ -33,11 +33,11 @@ _OBJECT_MAP_PROPERTIES = _TERM_MAP_PROPERTIES | {
     "languageMap",
     "inverseExpression",
 }
-OF_TRIPLES_MAPS = {"logicalSource", "logicalTable", "subjectMap", "subject", "predicateObjectMap"}
+TRIPLES_MAP_PROPERTIES = {"logicalSource", "logicalTable", "subjectMap", "subject", "predicateObjectMap"}
 """Properties that only a triples map has."""
 
-PROPERTIES: dict[str, set[str]] = {
-    "triples map": OF_TRIPLES_MAPS | {"baseIRI"},
+PROPERTIES_BY_ROLE: dict[str, set[str]] = {
+    "triples map": TRIPLES_MAP_PROPERTIES | {"baseIRI"},
     "logical source": {
         "source",
         "referenceFormulation",
@@ -60,7 +60,7 @@ PROPERTIES: dict[str, set[str]] = {
     "join map": _EXPRESSION_PROPERTIES,
 }
 
-UNSUPPORTED: dict[str, str] = {
+UNSUPPORTED_PROPERTIES: dict[str, str] = {
     "functionValue": "functions can't be called",
     "functionExecution": "functions can't be called",
     "gather": "containers and collections can't be made",
@@ -73,11 +73,11 @@ UNSUPPORTED: dict[str, str] = {
     "viewOn": "logical views can't be read",
 }
 
-IGNORED = frozenset({"inverseExpression", "sqlVersion"})
+IGNORED_PROPERTIES = frozenset({"inverseExpression", "sqlVersion"})
 """Properties that are only hints for databases (R2RML 7.7)."""
 
 
-def word(iri: str) -> str | None:
+def rml_local_name(iri: str) -> str | None:
     """Return the local name of an RML or R2RML IRI, `csvw:name` for a CSVW IRI, and None for any other IRI."""
     for namespace in _EQUIVALENT_NAMESPACES:
         if iri.startswith(namespace):

@@ -17,17 +17,17 @@ import yaml
 from pyoxigraph import BlankNode, Literal, NamedNode
 
 from triplewire.broker.sparql.prologue import WELL_KNOWN_PREFIXES
-from triplewire.clients.historic.errors import MappingError, Problem, Problems
-from triplewire.clients.historic.lexical import SCHEME
-from triplewire.clients.historic.short_mapping.names import PREFIXES, whole_iri
-from triplewire.clients.historic.short_mapping.table import Table, listed
+from triplewire.clients.historic.errors import MappingError, MappingProblem, ProblemCollector
+from triplewire.clients.historic.lexical import SCHEME_PATTERN
+from triplewire.clients.historic.short_mapping.names import DEFAULT_PREFIXES, expand_prefixed_name
+from triplewire.clients.historic.short_mapping.table import ConfigTable, as_list
 
-from .vocabulary import CSVW, RML, UNSUPPORTED, Term
+from .vocabulary import CSVW, RML, UNSUPPORTED_PROPERTIES, RmlTerm
 
-RmlTriple = tuple[Term, NamedNode, Term]
+RmlTriple = tuple[RmlTerm, NamedNode, RmlTerm]
 
-SUFFIXES: Final = frozenset((".yml", ".yaml", ".yarrrml"))
-_RDF_TYPE: Final = f"{PREFIXES['rdf']}type"
+YARRRML_SUFFIXES: Final = frozenset((".yml", ".yaml", ".yarrrml"))
+_RDF_TYPE: Final = f"{DEFAULT_PREFIXES['rdf']}type"
 _REFERENCE_PATTERN: Final = re.compile(r"\$\(((?:\\.|[^\\)])*)\)")
 _FORMULATIONS: Final = {"csv": "CSV", "jsonpath": "JSONPath", "xpath": "XPath"}
 _TERM_TYPES: Final = {"iri": "IRI", "literal": "Literal", "blank": "BlankNode"}
@@ -50,7 +50,7 @@ class _YarrrmlTriplesMap:
     subject: str
 
 
-def triples_of(text: str, file_name: str, base_iri: str) -> list[RmlTriple]:
+def yarrrml_to_triples(text: str, file_name: str, base_iri: str) -> list[RmlTriple]:
     """Translate a YARRRML document to RML triples.
 
     Raises:
@@ -63,9 +63,9 @@ def triples_of(text: str, file_name: str, base_iri: str) -> list[RmlTriple]:
         raise MappingError(f"{file_name}: invalid YAML: {' '.join(str(error).split())[:300]}") from error
     if not isinstance(content, dict):
         raise MappingError(f"{file_name}: invalid YARRRML: there must be mappings")
-    problems = Problems(file_name)
-    translator = _YarrrmlTranslator(Table(content, "", problems), problems, base_iri)
-    translator.read()
+    problems = ProblemCollector(file_name)
+    translator = _YarrrmlTranslator(ConfigTable(content, "", problems), problems, base_iri)
+    translator.translate()
     problems.raise_if_any()
     return translator.triples
 
@@ -73,47 +73,47 @@ def triples_of(text: str, file_name: str, base_iri: str) -> list[RmlTriple]:
 class _YarrrmlTranslator:
     """Reads a YARRRML document and collects the equivalent RML triples."""
 
-    def __init__(self, table: Table, problems: Problems, base_iri: str) -> None:
+    def __init__(self, table: ConfigTable, problems: ProblemCollector, base_iri: str) -> None:
         self.triples: list[RmlTriple] = []
         self._table = table
         self._problems = problems
         self._triples_map_base = base_iri
-        self._base = table.text("base") or base_iri
-        declared_prefixes = table.table("prefixes")
+        self._base = table.get_string("base") or base_iri
+        declared_prefixes = table.get_table("prefixes")
         self._prefixes = {
             **WELL_KNOWN_PREFIXES,
-            **PREFIXES,
-            **{name: declared_prefixes.text(name) for name in declared_prefixes.names()},
+            **DEFAULT_PREFIXES,
+            **{name: declared_prefixes.get_string(name) for name in declared_prefixes.accept_all_keys()},
         }
-        named_sources = table.value("sources")
+        named_sources = table.get("sources")
         self._named_sources = named_sources if isinstance(named_sources, dict) else {}
         self._triples_maps: dict[str, list[_YarrrmlTriplesMap]] = {}
 
-    def read(self) -> None:
+    def translate(self) -> None:
         """Translate all mappings of the document into `triples`."""
-        mappings = self._at(_get_aliased_value(self._table, _MAPPINGS_KEYS) or {}, "mappings")
-        tables = {name: mappings.table(name) for name in mappings.names()}
+        mappings = self._wrap_table(_get_aliased_value(self._table, _MAPPINGS_KEYS) or {}, "mappings")
+        tables = {name: mappings.get_table(name) for name in mappings.accept_all_keys()}
         for name, table in tables.items():
-            self._triples_maps[name] = table.read(
+            self._triples_maps[name] = table.try_parse(
                 "sources", partial(self._expand_triples_maps, name, table), []
             )
         for name, table in tables.items():
             for triples_map in self._triples_maps[name]:
-                self._write(triples_map, table)
-            table.value("authors")
-            table.end()
-        self._table.value("authors")
-        self._table.end()
+                self._emit_triples_map(triples_map, table)
+            table.get("authors")
+            table.reject_unknown_keys()
+        self._table.get("authors")
+        self._table.reject_unknown_keys()
 
-    def _expand_triples_maps(self, name: str, table: Table) -> list[_YarrrmlTriplesMap]:
-        subjects = listed(_get_aliased_value(table, _SUBJECT_KEYS))
+    def _expand_triples_maps(self, name: str, table: ConfigTable) -> list[_YarrrmlTriplesMap]:
+        subjects = as_list(_get_aliased_value(table, _SUBJECT_KEYS))
         if not subjects or not all(isinstance(subject, str) and subject for subject in subjects):
-            raise Problem(
+            raise MappingProblem(
                 "the mapping needs subjects that are texts: blank nodes need one, too, and functions can't be called"
             )
         sources = self._parse_sources(_get_aliased_value(table, ("sources", "source")))
         if not sources:
-            raise Problem("the mapping has no source")
+            raise MappingProblem("the mapping has no source")
         pairs = enumerate(product(sources, subjects), start=1)
         base_name = f"{self._triples_map_base}{quote(name, safe='')}"
         return [
@@ -131,16 +131,16 @@ class _YarrrmlTranslator:
             if "~" in value:
                 return [_expand_source_shorthand(value)]
             if value not in self._named_sources:
-                raise Problem(
+                raise MappingProblem(
                     f"{value!r} is not one of {', '.join(self._named_sources) or 'the named sources: there are none'}"
                 )
             definition = self._named_sources[value]
             return [
                 definition
                 if isinstance(definition, dict)
-                else _expand_source_shorthand(*listed(definition)[:2])
+                else _expand_source_shorthand(*as_list(definition)[:2])
             ]
-        entries = listed(value)
+        entries = as_list(value)
         if (
             len(entries) == 2
             and all(isinstance(entry, str) for entry in entries)
@@ -149,57 +149,63 @@ class _YarrrmlTranslator:
             return [_expand_source_shorthand(*entries)]
         return [source for entry in entries for source in self._parse_sources(entry)]
 
-    def _write(self, triples_map: _YarrrmlTriplesMap, table: Table) -> None:
+    def _emit_triples_map(self, triples_map: _YarrrmlTriplesMap, table: ConfigTable) -> None:
         self._reject_functions(table)
         self._emit_triple(
             triples_map.node,
             "logicalSource",
-            self._emit_logical_source(self._at(triples_map.source, table.at("sources"))),
+            self._emit_logical_source(self._wrap_table(triples_map.source, table.path_of("sources"))),
         )
         graphs = self._emit_iri_maps(_get_aliased_strings(table, _GRAPH_KEYS))
-        subject: dict[str, Term] = table.read(
+        subject: dict[str, RmlTerm] = table.try_parse(
             "subjects", lambda: self._translate_template(triples_map.subject, is_iri=True), {}
         )
         self._emit_triple(triples_map.node, "subjectMap", self._emit_node(**subject, graphMap=graphs))
         if self._base != self._triples_map_base:
             self._emit_triple(triples_map.node, "baseIRI", Literal(self._base))
-        for number, value in enumerate(listed(_get_aliased_value(table, _PREDICATE_OBJECT_KEYS)), start=1):
-            path = f"{table.at('predicateobjects')}[{number}]"
-            pair_table = self._at(value if isinstance(value, dict) else _expand_pair_shorthand(value), path)
-            pair_node = pair_table.read(
+        for number, value in enumerate(as_list(_get_aliased_value(table, _PREDICATE_OBJECT_KEYS)), start=1):
+            path = f"{table.path_of('predicateobjects')}[{number}]"
+            pair_table = self._wrap_table(
+                value if isinstance(value, dict) else _expand_pair_shorthand(value), path
+            )
+            pair_node = pair_table.try_parse(
                 "", partial(self._emit_predicate_object_map, triples_map, pair_table), None
             )
             if pair_node is not None:
                 self._emit_triple(triples_map.node, "predicateObjectMap", pair_node)
-            pair_table.end()
+            pair_table.reject_unknown_keys()
 
-    def _emit_logical_source(self, table: Table) -> BlankNode:
-        formulation = table.text("referenceFormulation")
+    def _emit_logical_source(self, table: ConfigTable) -> BlankNode:
+        formulation = table.get_string("referenceFormulation")
         dialect = {
-            f"csvw:{name}": Literal(text) for name in ("delimiter", "encoding") if (text := table.text(name))
+            f"csvw:{name}": Literal(text)
+            for name in ("delimiter", "encoding")
+            if (text := table.get_string(name))
         }
-        access: Term = Literal(table.text("access"))
+        access: RmlTerm = Literal(table.get_string("access"))
         if dialect:
             access = self._emit_node(**{"csvw:url": access, "csvw:dialect": self._emit_node(**dialect)})
         optional_properties = {
-            name: Literal(text) for name in ("iterator", "query") if (text := table.text(name))
+            name: Literal(text) for name in ("iterator", "query") if (text := table.get_string(name))
         }
-        table.value("type")
-        table.end()
+        table.get("type")
+        table.reject_unknown_keys()
         rml_formulation = _FORMULATIONS.get(formulation.lower(), formulation)
         return self._emit_node(
             source=access, referenceFormulation=NamedNode(RML + quote(rml_formulation)), **optional_properties
         )
 
-    def _emit_predicate_object_map(self, triples_map: _YarrrmlTriplesMap, table: Table) -> BlankNode:
+    def _emit_predicate_object_map(self, triples_map: _YarrrmlTriplesMap, table: ConfigTable) -> BlankNode:
         self._reject_functions(table)
         predicates = _get_aliased_strings(table, _PREDICATE_KEYS)
         is_type = any(text in ("a", "rdf:type", _RDF_TYPE) for text in predicates)
         predicate_maps = self._emit_iri_maps("rdf:type" if text == "a" else text for text in predicates)
         objects = []
-        for value in listed(_get_aliased_value(table, _OBJECT_KEYS)):
+        for value in as_list(_get_aliased_value(table, _OBJECT_KEYS)):
             objects += self._emit_object_maps(
-                triples_map, self._at(_expand_object_shorthand(value), table.at("objects")), is_type=is_type
+                triples_map,
+                self._wrap_table(_expand_object_shorthand(value), table.path_of("objects")),
+                is_type=is_type,
             )
         return self._emit_node(
             predicateMap=predicate_maps,
@@ -211,19 +217,19 @@ class _YarrrmlTranslator:
         return [self._emit_node(**self._translate_template(text, is_iri=True)) for text in texts]
 
     def _emit_object_maps(
-        self, triples_map: _YarrrmlTriplesMap, table: Table, *, is_type: bool
+        self, triples_map: _YarrrmlTriplesMap, table: ConfigTable, *, is_type: bool
     ) -> list[BlankNode]:
         if "mapping" in table:
             object_maps = self._emit_referencing_object_maps(triples_map, table)
-            table.end()
+            table.reject_unknown_keys()
             return object_maps
         self._reject_functions(table)
         value = _get_aliased_value(table, ("value", "v"))
         if not isinstance(value, str):
-            raise Problem("an object needs a value that is a text")
-        datatype, language = table.text("datatype"), table.text("language")
-        type_ = table.text("type", "iri" if is_type else "literal")
-        table.end()
+            raise MappingProblem("an object needs a value that is a text")
+        datatype, language = table.get_string("datatype"), table.get_string("language")
+        type_ = table.get_string("type", "iri" if is_type else "literal")
+        table.reject_unknown_keys()
         term = self._translate_template(value, is_iri=type_ == "iri")
         extra_properties: dict[str, Any] = {"termType": NamedNode(RML + _TERM_TYPES.get(type_, quote(type_)))}
         if datatype:
@@ -236,29 +242,35 @@ class _YarrrmlTranslator:
             )
         return [self._emit_node(**term, **extra_properties)]
 
-    def _emit_referencing_object_maps(self, triples_map: _YarrrmlTriplesMap, table: Table) -> list[BlankNode]:
+    def _emit_referencing_object_maps(
+        self, triples_map: _YarrrmlTriplesMap, table: ConfigTable
+    ) -> list[BlankNode]:
         """Emit object maps for the subjects of another mapping, from matching rows or, without a condition, from the same row."""
-        name = table.text("mapping")
+        name = table.get_string("mapping")
         if name not in self._triples_maps:
-            raise Problem(f"there is no mapping {name!r}")
+            raise MappingProblem(f"there is no mapping {name!r}")
         conditions = []
-        for value in listed(_get_aliased_value(table, ("condition", "conditions"))):
-            condition = self._at(value if isinstance(value, dict) else {}, table.at("condition"))
+        for value in as_list(_get_aliased_value(table, ("condition", "conditions"))):
+            condition = self._wrap_table(value if isinstance(value, dict) else {}, table.path_of("condition"))
             if _get_aliased_value(condition, _FUNCTION_KEYS) not in ("equal", "idlab-fn:equal"):
-                raise Problem("the condition of a mapping must be the function equal: others can't be called")
-            conditions.append(self._condition(listed(_get_aliased_value(condition, _PARAMETER_KEYS))))
-            condition.end()
+                raise MappingProblem(
+                    "the condition of a mapping must be the function equal: others can't be called"
+                )
+            conditions.append(
+                self._emit_join_condition(as_list(_get_aliased_value(condition, _PARAMETER_KEYS)))
+            )
+            condition.reject_unknown_keys()
         parents = self._triples_maps[name]
         if not conditions:
             parents = [parent for parent in parents if parent.source == triples_map.source] or parents
         return [self._emit_node(parentTriplesMap=parent.node, joinCondition=conditions) for parent in parents]
 
-    def _condition(self, parameters: list[Any]) -> BlankNode:
+    def _emit_join_condition(self, parameters: list[Any]) -> BlankNode:
         """Emit the join condition for `[str1, $(id)], [str2, $(other)]`. A third element names the side: subject or object."""
         if len(parameters) != 2 or not all(
             isinstance(parameter, list) and len(parameter) in (2, 3) for parameter in parameters
         ):
-            raise Problem("equal has two parameters, such as [str1, $(id)]")
+            raise MappingProblem("equal has two parameters, such as [str1, $(id)]")
         first, second = parameters
         if [*first, "s"][2] in _OBJECT_KEYS or [*second, "o"][2] in _SUBJECT_KEYS:
             first, second = second, first
@@ -268,11 +280,11 @@ class _YarrrmlTranslator:
         )
         return self._emit_node(childMap=child, parentMap=parent)
 
-    def _translate_template(self, text: str, *, is_iri: bool) -> dict[str, Term]:
+    def _translate_template(self, text: str, *, is_iri: bool) -> dict[str, RmlTerm]:
         """Translate a YARRRML template to an RML reference, template or constant."""
         prefix, colon, _ = text.partition(":")
         if colon and re.fullmatch(r"[\w.-]*", prefix) and (is_iri or prefix in self._prefixes):
-            text = whole_iri(text, self._prefixes)
+            text = expand_prefixed_name(text, self._prefixes)
         pieces = [re.sub(r"\\(.)", r"\1", piece) for piece in _REFERENCE_PATTERN.split(text)]
         if len(pieces) == 1:
             return {"constant": self._resolve_iri(pieces[0]) if is_iri else Literal(pieces[0])}
@@ -284,43 +296,43 @@ class _YarrrmlTranslator:
 
     def _resolve_iri(self, text: str) -> NamedNode:
         try:
-            return NamedNode(text if re.match(SCHEME, text) else self._base + text)
+            return NamedNode(text if re.match(SCHEME_PATTERN, text) else self._base + text)
         except ValueError as error:
-            raise Problem(f"{text!r} is not an IRI") from error
+            raise MappingProblem(f"{text!r} is not an IRI") from error
 
-    def _reject_functions(self, table: Table) -> None:
+    def _reject_functions(self, table: ConfigTable) -> None:
         """Record a problem for each key that would call a function."""
         for name in (*_FUNCTION_KEYS, "condition", "conditions"):
             if name in table:
-                table.problem(name, f"is not supported: {UNSUPPORTED['functionValue']}")
+                table.add_problem(name, f"is not supported: {UNSUPPORTED_PROPERTIES['functionValue']}")
 
-    def _at(self, values: dict[str, Any], path: str) -> Table:
-        return Table(values, path, self._problems)
+    def _wrap_table(self, values: dict[str, Any], path: str) -> ConfigTable:
+        return ConfigTable(values, path, self._problems)
 
-    def _emit_node(self, **properties: Term | list[BlankNode]) -> BlankNode:
+    def _emit_node(self, **properties: RmlTerm | list[BlankNode]) -> BlankNode:
         node = BlankNode()
         for name, terms in properties.items():
             for term in terms if isinstance(terms, list) else [terms]:
                 self._emit_triple(node, name, term)
         return node
 
-    def _emit_triple(self, subject: Term, name: str, value: Term) -> None:
+    def _emit_triple(self, subject: RmlTerm, name: str, value: RmlTerm) -> None:
         iri = CSVW + name.removeprefix("csvw:") if name.startswith("csvw:") else RML + name
         self.triples.append((subject, NamedNode(iri), value))
 
 
-def _get_aliased_value(table: Table, names: tuple[str, ...]) -> Any:
+def _get_aliased_value(table: ConfigTable, names: tuple[str, ...]) -> Any:
     """Return the value of a key that has several spellings, and record a problem if more than one is used."""
-    values = [value for name in names if (value := table.value(name)) is not None]
+    values = [value for name in names if (value := table.get(name)) is not None]
     if len(values) > 1:
-        table.problem(names[0], f"occurs {len(values)} times, in different spellings")
+        table.add_problem(names[0], f"occurs {len(values)} times, in different spellings")
     return values[0] if values else None
 
 
-def _get_aliased_strings(table: Table, names: tuple[str, ...]) -> list[str]:
-    values = listed(_get_aliased_value(table, names))
+def _get_aliased_strings(table: ConfigTable, names: tuple[str, ...]) -> list[str]:
+    values = as_list(_get_aliased_value(table, names))
     if not all(isinstance(text, str) for text in values):
-        raise Problem(f"{names[0]} must be texts")
+        raise MappingProblem(f"{names[0]} must be texts")
     return values
 
 
@@ -339,14 +351,14 @@ def _expand_pair_shorthand(value: Any) -> dict[str, Any]:
     if not isinstance(value, list) or len(value) not in (2, 3):
         return {}
     predicates, objects, *qualifiers = value
-    return {"predicates": predicates, "objects": [[object_, *qualifiers] for object_ in listed(objects)]}
+    return {"predicates": predicates, "objects": [[object_, *qualifiers] for object_ in as_list(objects)]}
 
 
 def _expand_object_shorthand(value: Any) -> dict[str, Any]:
     """Expand `[$(age), xsd:integer]`, `[$(name), en~lang]` or `$(friend)~iri` to a dictionary."""
     if isinstance(value, dict):
         return value
-    text, *qualifiers = listed(value) or [""]
+    text, *qualifiers = as_list(value) or [""]
     if isinstance(text, dict):
         return text
     expanded = {"value": text}

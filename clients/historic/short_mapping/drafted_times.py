@@ -11,7 +11,11 @@ from itertools import pairwise
 from typing import Final
 from zoneinfo import available_timezones
 
-from triplewire.clients.historic.execution.time_patterns import ISO, ISO_SPELLINGS, OFFSET
+from triplewire.clients.historic.execution.time_patterns import (
+    ISO_NORMALIZATIONS,
+    ISO_TIME_PATTERN,
+    UTC_OFFSET_PATTERN,
+)
 
 from .sheet import Sheet
 
@@ -24,7 +28,7 @@ _TIME_OF_DAY_PATTERN: Final = (
     r"(?P<fraction>[.,][0-9]+)?(?P<half> *[AaPp][Mm])?"
 )
 _DATE_TIME_REGEX: Final = re.compile(
-    rf"{_DATE_PATTERN}(?:(?P<gap>[T ]+){_TIME_OF_DAY_PATTERN}(?P<offset> ?{OFFSET})?)?"
+    rf"{_DATE_PATTERN}(?:(?P<gap>[T ]+){_TIME_OF_DAY_PATTERN}(?P<offset> ?{UTC_OFFSET_PATTERN})?)?"
 )
 _TIME_OF_DAY_REGEX: Final = re.compile(_TIME_OF_DAY_PATTERN)
 _HOUR_MINUTE: Final = re.compile(r"(?:[01][0-9]|2[0-3])[0-5][0-9]|2400")
@@ -65,26 +69,26 @@ _POSSIBLE_ZONE_ABBREVIATION: Final = re.compile(r"\b(?:UTC|[A-Z]{1,2}[SDEM]T|MES
 
 
 @dataclass(frozen=True, slots=True)
-class Times:
+class TimeColumns:
     """The columns that hold a table's times, with their format and zone. An empty `format` means ISO 8601."""
 
-    places: tuple[int, ...]
+    indexes: tuple[int, ...]
     format: str
     has_zone: bool = False
     zone: str = ""
-    is_unsure: bool = False
-    hint: str = ""
+    is_day_order_ambiguous: bool = False
+    zone_hint: str = ""
     """What the file states about its zone, if that does not identify one zone."""
 
 
-def times_of(sheet: Sheet) -> Times | None:
+def detect_time_columns(sheet: Sheet) -> TimeColumns | None:
     """Detect the time columns of a sheet and any zone that it states. Return None if it has no times."""
-    columns = [sheet.column(index) for index in range(len(sheet.names))]
+    columns = [sheet.column_cells(index) for index in range(len(sheet.names))]
     times = _detect_timestamp_columns(sheet.names, columns) or _detect_date_part_columns(sheet.names, columns)
     return times if times is None or times.has_zone else _add_detected_zone(times, sheet)
 
 
-def _detect_date_part_columns(names: Sequence[str], columns: Sequence[Sequence[str]]) -> Times | None:
+def _detect_date_part_columns(names: Sequence[str], columns: Sequence[Sequence[str]]) -> TimeColumns | None:
     """Detect times whose year, month, day, and optionally hour, minute and second are in columns with such names."""
     numeric_columns = [index for index, cells in enumerate(columns) if "".join(cells).isdigit()]
     parts: dict[str, int] = {}
@@ -93,10 +97,10 @@ def _detect_date_part_columns(names: Sequence[str], columns: Sequence[Sequence[s
         if part_index is None:
             break
         parts[letters] = part_index
-    return Times(tuple(parts.values()), " ".join(parts)) if "d" in parts else None
+    return TimeColumns(tuple(parts.values()), " ".join(parts)) if "d" in parts else None
 
 
-def _detect_timestamp_columns(names: Sequence[str], columns: Sequence[Sequence[str]]) -> Times | None:
+def _detect_timestamp_columns(names: Sequence[str], columns: Sequence[Sequence[str]]) -> TimeColumns | None:
     """Choose the column of timestamps, preferring one with a zone. A date column is combined with a time-of-day column."""
     candidates = {
         index: times
@@ -124,9 +128,9 @@ def _detect_timestamp_columns(names: Sequence[str], columns: Sequence[Sequence[s
     }
     if time_of_day_formats:
         index = _prefer_utc_column(names, list(time_of_day_formats))
-        iso_date_format = "yyyy/MM/dd" if "/" in "".join(columns[date_column.places[0]]) else "yyyy-MM-dd"
+        iso_date_format = "yyyy/MM/dd" if "/" in "".join(columns[date_column.indexes[0]]) else "yyyy-MM-dd"
         combined_format = f"{date_column.format or iso_date_format} {time_of_day_formats[index]}"
-        date_column = replace(date_column, places=(date_column.places[0], index), format=combined_format)
+        date_column = replace(date_column, indexes=(date_column.indexes[0], index), format=combined_format)
     return date_column
 
 
@@ -161,11 +165,11 @@ def _has_regular_steps(clocks: Sequence[str]) -> bool:
     return step > 0 and count > 1 and count >= _MIN_MATCHING_SHARE * steps.total()
 
 
-def _has_time_of_day(cells: Sequence[str], times: Times) -> bool:
+def _has_time_of_day(cells: Sequence[str], times: TimeColumns) -> bool:
     return times.format.startswith("epoch") or (not times.format and any(":" in cell for cell in cells))
 
 
-def _detect_column_format(index: int, cells: Sequence[str]) -> Times | None:
+def _detect_column_format(index: int, cells: Sequence[str]) -> TimeColumns | None:
     format_counts = Counter(
         time_format for cell in cells if (time_format := _detect_text_format(cell)) is not None
     )
@@ -176,26 +180,30 @@ def _detect_column_format(index: int, cells: Sequence[str]) -> Times | None:
         return None
     if time_format == _ISO_FORMAT:
         has_zone = all(
-            re.search(rf":[0-9.]+{OFFSET}$", _normalize_iso_time(cell)) for cell in cells if ":" in cell
+            re.search(rf":[0-9.]+{UTC_OFFSET_PATTERN}$", _normalize_iso_time(cell))
+            for cell in cells
+            if ":" in cell
         )
-        return Times((index,), "", has_zone=has_zone and any(":" in cell for cell in cells))
+        return TimeColumns((index,), "", has_zone=has_zone and any(":" in cell for cell in cells))
     if "?" not in time_format:
-        return Times((index,), time_format, has_zone=time_format.startswith("epoch") or "XXX" in time_format)
+        return TimeColumns(
+            (index,), time_format, has_zone=time_format.startswith("epoch") or "XXX" in time_format
+        )
     matches = [
         match for cell in cells if (match := _DATE_TIME_REGEX.fullmatch(cell)) and _is_plausible_date(match)
     ]
     is_day_first, is_ambiguous = _detect_day_first(matches)
     first, second = ("dd", "MM") if is_day_first else ("MM", "dd")
-    return Times(
+    return TimeColumns(
         (index,),
         time_format.replace("?1", first).replace("?2", second),
         "XXX" in time_format,
-        is_unsure=is_ambiguous,
+        is_day_order_ambiguous=is_ambiguous,
     )
 
 
 def _normalize_iso_time(text: str) -> str:
-    for pattern, replacement in ISO_SPELLINGS:
+    for pattern, replacement in ISO_NORMALIZATIONS:
         text = re.sub(pattern, re.sub(r"\$(\d)", r"\\g<\1>", replacement), text)
     return text
 
@@ -219,7 +227,7 @@ def _detect_text_format(text: str) -> str | None:
         )
     if re.fullmatch(r"[0-9]{8}:[0-9]{4}", text):
         return "yyyyMMdd:HHmm"
-    if re.search(ISO, _normalize_iso_time(text)):
+    if re.search(ISO_TIME_PATTERN, _normalize_iso_time(text)):
         return _ISO_FORMAT
     match = _DATE_TIME_REGEX.fullmatch(text)
     if match is None or not _is_plausible_date(match):
@@ -283,24 +291,26 @@ def _total_day_distance(matches: Sequence[re.Match[str]], day: str, month: str) 
     return sum(abs(next_day - previous_day) for previous_day, next_day in pairwise(days))
 
 
-def _add_detected_zone(times: Times, sheet: Sheet) -> Times:
+def _add_detected_zone(times: TimeColumns, sheet: Sheet) -> TimeColumns:
     """Add the zone that a header such as `Date Time, GMT-04:00`, a zone column, or the file's metadata states."""
-    candidates = [sheet.names[index] for index in times.places]
+    candidates = [sheet.names[index] for index in times.indexes]
     for index, name in enumerate(sheet.names):
         if _ZONE_COLUMN_NAME.match(name):
-            cells = set(sheet.column(index))
+            cells = set(sheet.column_cells(index))
             candidates += [name, *(cells if len(cells) == 1 else ())]
     for text in candidates:
         if zone := _parse_zone(text):
             return replace(times, zone=zone)
-    metadata_zone = next((value for name, value in sheet.facts if _ZONE_COLUMN_NAME.match(name)), "")
+    metadata_zone = next((value for name, value in sheet.metadata if _ZONE_COLUMN_NAME.match(name)), "")
     # Accept only an offset from the metadata: a place name may describe the station and not its clock.
     offset = (
         f"UTC{int(metadata_zone):+}" if re.fullmatch(r"[+-]?[0-9]{1,2}", metadata_zone) else metadata_zone
     )
     if _GMT_OFFSET.fullmatch(offset) and (zone := _parse_zone(offset)):
         return replace(times, zone=zone)
-    return replace(times, hint=next(filter(_POSSIBLE_ZONE_ABBREVIATION.search, candidates), metadata_zone))
+    return replace(
+        times, zone_hint=next(filter(_POSSIBLE_ZONE_ABBREVIATION.search, candidates), metadata_zone)
+    )
 
 
 def _parse_zone(text: str) -> str:

@@ -8,20 +8,27 @@ from pathlib import Path
 from typing import Final
 
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.plan import Mapping, Source
-from triplewire.clients.historic.sources.unpacked import unpacked
+from triplewire.clients.historic.plan import MappingPlan, MappingSource
+from triplewire.clients.historic.sources.unpacked import unpack_sources
 
-from .drafted_times import Times, times_of
-from .roles import Roles, clash_in, doubtful_in, gaps_in, is_missing, roles_of
-from .sheet import NUMBER, Sheet, sheet_of
-from .units import SYMBOLS
+from .drafted_times import TimeColumns, detect_time_columns
+from .roles import (
+    ColumnRoles,
+    detect_column_roles,
+    find_conflicting_rows,
+    find_missing_markers,
+    find_suspected_missing_code,
+    is_missing_marker,
+)
+from .sheet import NUMBER_REGEX, Sheet, read_sheet
+from .units import UNIT_IRI_BY_SYMBOL
 
 _UNIT_IN_COLUMN_NAME: Final = re.compile(
     r"^(.*?)[\s,_]*[(\[]\s*([^()\[\]]+?)\s*[)\]]\s*$|^(.*?)\s*[,;]\s*([^\s,;]+)(?:\s*\(.*\))?$"
 )
 # Symbols that are certainly units at the end of a column name, as in `Energy Wh` but not in `Phase A`.
 _UNAMBIGUOUS_SYMBOLS: Final = frozenset(
-    symbol for symbol in SYMBOLS if len(symbol) > 1 and re.search(r"[A-Z\u00b0/%]", symbol)
+    symbol for symbol in UNIT_IRI_BY_SYMBOL if len(symbol) > 1 and re.search(r"[A-Z\u00b0/%]", symbol)
 )
 # Symbols that mean these units only in a column of units.
 _UNIT_COLUMN_SYMBOLS: Final = {"C": "unit:DEG_C", "F": "unit:DEG_F"}
@@ -29,21 +36,21 @@ _COMMA_GROUPED_NUMBER: Final = re.compile(r"[+-]?[1-9][0-9]{0,2}(?:,[0-9]{3})+(?
 _POINT_GROUPED_NUMBER: Final = re.compile(r"[+-]?[1-9][0-9]{0,2}(?:\.[0-9]{3})+(?:,[0-9]+)?")
 
 
-def draft(path: Path) -> str:
+def draft_mapping(path: Path) -> str:
     """Return the TOML text of a short mapping for a CSV file.
 
     Raises:
         SourceError: The file cannot be read, or has no rows with a time and a number.
     """
-    with unpacked(Mapping((Source(path.name, str(path), "csv"),), ())) as unpacked_plan:
+    with unpack_sources(MappingPlan((MappingSource(path.name, str(path), "csv"),), ())) as unpacked_plan:
         unpacked_path = Path(unpacked_plan.sources[0].path)
-        sheet = sheet_of(
+        sheet = read_sheet(
             min(unpacked_path.iterdir(), default=unpacked_path) if unpacked_path.is_dir() else unpacked_path
         )
-    times = times_of(sheet)
+    times = detect_time_columns(sheet)
     if times is None:
         raise SourceError(f"{path}: no column has times in a known format: write the mapping by hand")
-    roles = roles_of(sheet, times.places)
+    roles = detect_column_roles(sheet, times.indexes)
     if not roles.values:
         raise SourceError(f"{path}: no column has numbers: write the mapping by hand")
     lines = [
@@ -52,12 +59,12 @@ def draft(path: Path) -> str:
         "",
         *_draft_source_section(sheet, path),
         "",
-        *_time(sheet, times),
+        *_draft_time_section(sheet, times),
     ]
     used_properties: set[str] = set()
     for index in roles.values:
         lines += ["", *_draft_observation_section(sheet, index, roles, used_properties)]
-    if conflict := clash_in(sheet, times.places, roles):
+    if conflict := find_conflicting_rows(sheet, times.indexes, roles):
         time, differing = conflict
         lines += [
             "",
@@ -66,22 +73,22 @@ def draft(path: Path) -> str:
             f"# if {time} is in the hour that comes twice in autumn, name the `zone`",
         ]
     for indexes, explanation in (
-        (roles.beside, "a row has one property"),
+        (roles.extra_values, "a row has one property"),
         (roles.empty, "the first rows have no value"),
-        (roles.rest, "they seem to have no readings"),
+        (roles.unused, "they seem to have no readings"),
     ):
         if indexes:
             lines += [
                 "",
                 f"# left out, as {explanation}: {', '.join(repr(sheet.names[index]) for index in indexes)}",
             ]
-    for index in roles.mixed:
-        example = next(filter(None, sheet.column(index)))
+    for index in roles.numbers_with_suffix:
+        example = next(filter(None, sheet.column_cells(index)))
         lines += ["", f"# left out: {sheet.names[index]!r} has text beside its numbers, such as {example!r}"]
-    if not sheet.is_whole:
+    if not sheet.is_complete:
         lines += [
             "",
-            f"# based on the first {len(sheet.rows) + len(sheet.later):,} rows: later rows may have other codes for missing values",
+            f"# based on the first {len(sheet.rows) + len(sheet.later_rows):,} rows: later rows may have other codes for missing values",
         ]
     return "\n".join(lines) + "\n"
 
@@ -107,20 +114,20 @@ def _draft_source_section(sheet: Sheet, path: Path) -> list[str]:
     return lines
 
 
-def _time(sheet: Sheet, times: Times) -> list[str]:
-    names = [sheet.names[index] for index in times.places]
+def _draft_time_section(sheet: Sheet, times: TimeColumns) -> list[str]:
+    names = [sheet.names[index] for index in times.indexes]
     if len(names) == 1:
         lines = ["[time]", f"column = {_to_toml_string(names[0])}"]
     else:
         template = " ".join("{" + re.sub(r"([{}\\])", r"\\\1", name) + "}" for name in names)
         lines = ["[time]", f"template = {_to_toml_string(template)}"]
     if times.format:
-        note = "  # or month first: the rows are ambiguous" if times.is_unsure else ""
+        note = "  # or month first: the rows are ambiguous" if times.is_day_order_ambiguous else ""
         lines.append(f"formats = [{_to_toml_string(times.format)}]{note}")
     if times.zone:
         lines.append(f"zone = {_to_toml_string(times.zone)}")
     elif not times.has_zone:
-        zone_remark = f"says {times.hint!r}: name that zone" if times.hint else "does not say"
+        zone_remark = f"says {times.zone_hint!r}: name that zone" if times.zone_hint else "does not say"
         lines.append(
             f'zone = "UTC"  # the zone of the clock, such as "Europe/Berlin": the file {zone_remark}'
         )
@@ -128,19 +135,20 @@ def _time(sheet: Sheet, times: Times) -> list[str]:
 
 
 def _draft_observation_section(
-    sheet: Sheet, index: int, roles: Roles, used_properties: set[str]
+    sheet: Sheet, index: int, roles: ColumnRoles, used_properties: set[str]
 ) -> list[str]:
     """Draft one `[[observation]]`. `used_properties` keeps the names distinct if a quantity appears in two units."""
     name = sheet.names[index]
     label, symbol = _split_name_and_unit(name)
-    if symbol not in SYMBOLS:
-        candidates = (name, *(row[index].strip(" []()") for row in sheet.below))
+    if symbol not in UNIT_IRI_BY_SYMBOL:
+        candidates = (name, *(row[index].strip(" []()") for row in sheet.unit_rows))
         keys = (f"{name} unit".casefold(), f"{name} units".casefold())
         metadata_unit = next(
-            (unit for key, unit in sheet.facts if key.casefold() in keys and not is_missing(unit)), ""
+            (unit for key, unit in sheet.metadata if key.casefold() in keys and not is_missing_marker(unit)),
+            "",
         )
         symbol = next(
-            (candidate for candidate in candidates if candidate in SYMBOLS),
+            (candidate for candidate in candidates if candidate in UNIT_IRI_BY_SYMBOL),
             _UNIT_COLUMN_SYMBOLS.get(metadata_unit.upper(), metadata_unit) or symbol,
         )
     slugs = [re.sub(r"[^\w.]+", "-", text).strip("-") for text in (label, name, f"column {index + 1}")]
@@ -148,25 +156,25 @@ def _draft_observation_section(
     used_properties.add(slug)
     property_value = (
         _to_toml_string(slug)
-        if roles.kind is None
-        else f"{{ column = {_to_toml_string(sheet.names[roles.kind])} }}"
+        if roles.property_column is None
+        else f"{{ column = {_to_toml_string(sheet.names[roles.property_column])} }}"
     )
     lines = ["[[observation]]", f"property = {property_value}", f"value = {_to_toml_string(name)}"]
-    if (unit := roles.unit_of(index)) is not None:
+    if (unit := roles.find_unit_column(index)) is not None:
         lines += _draft_unit_column(sheet, unit, index)
-    elif symbol in SYMBOLS or symbol in _UNIT_COLUMN_SYMBOLS.values():
+    elif symbol in UNIT_IRI_BY_SYMBOL or symbol in _UNIT_COLUMN_SYMBOLS.values():
         lines.append(f"unit = {_to_toml_string(symbol)}")
-    elif symbol and roles.kind is None:
+    elif symbol and roles.property_column is None:
         lines.append(
             f"# unit: the file says {symbol!r}, which is not known: write its IRI, such as unit:DEG_C"
         )
     elif possible_unit := _guess_unit_in_name(name):
         lines.append(f"# unit = {_to_toml_string(possible_unit)}, if that is what the name means")
-    lines += _draft_number_separators(sheet, sheet.column(index))
-    cells = sheet.cells(index)
-    if codes := gaps_in(cells, roles.codes):
+    lines += _draft_number_separators(sheet, sheet.column_cells(index))
+    cells = sheet.distinct_cells(index)
+    if codes := find_missing_markers(cells, roles.missing_codes):
         lines.append(f"nulls = [{', '.join(codes)}]")
-    if (code := doubtful_in(cells)) and code not in codes:
+    if (code := find_suspected_missing_code(cells)) and code not in codes:
         lines.append(
             f"# nulls = [{', '.join([*codes, code])}], if {code} means no value: it is the only negative number"
         )
@@ -179,7 +187,7 @@ def _draft_number_separators(sheet: Sheet, cells: Sequence[str]) -> list[str]:
     1,013 means a thousand if commas delimit the cells, and so does 1.013 if other numbers have a decimal comma.
     """
     with_comma, with_point = (
-        [cell for cell in cells if separator in cell and NUMBER.fullmatch(cell)] for separator in ",."
+        [cell for cell in cells if separator in cell and NUMBER_REGEX.fullmatch(cell)] for separator in ",."
     )
     if with_comma and all(map(_COMMA_GROUPED_NUMBER.fullmatch, with_comma)):
         if with_point:
@@ -191,7 +199,9 @@ def _draft_number_separators(sheet: Sheet, cells: Sequence[str]) -> list[str]:
         if with_comma:
             return ['decimal = ","', 'grouping = "."']
         other_cells = (cell.strip() for row in sheet.rows for cell in row if "," in cell)
-        if any(NUMBER.fullmatch(cell) and not _COMMA_GROUPED_NUMBER.fullmatch(cell) for cell in other_cells):
+        if any(
+            NUMBER_REGEX.fullmatch(cell) and not _COMMA_GROUPED_NUMBER.fullmatch(cell) for cell in other_cells
+        ):
             return [
                 'decimal = ","',
                 f'grouping = "."  # or neither, if {with_point[0]} has no thousands separator',
@@ -204,7 +214,7 @@ def _guess_unit_in_name(name: str) -> str:
     *words, last = re.split(r"[ _.]", name)
     return (
         last
-        if last in SYMBOLS and not last.isdigit()
+        if last in UNIT_IRI_BY_SYMBOL and not last.isdigit()
         else next((word for word in words if word in _UNAMBIGUOUS_SYMBOLS), "")
     )
 
@@ -212,9 +222,11 @@ def _guess_unit_in_name(name: str) -> str:
 def _draft_unit_column(sheet: Sheet, unit_index: int, value_index: int) -> list[str]:
     """Draft the `unit` setting for a column of units, or a comment if the column has unknown symbols."""
     name = _to_toml_string(sheet.names[unit_index])
-    rows = zip(sheet.column(unit_index), sheet.column(value_index), strict=True)
-    symbols = {cell for cell, number in rows if cell and not (is_missing(cell) and is_missing(number))}
-    nonstandard = sorted(symbols - SYMBOLS.keys())
+    rows = zip(sheet.column_cells(unit_index), sheet.column_cells(value_index), strict=True)
+    symbols = {
+        cell for cell, number in rows if cell and not (is_missing_marker(cell) and is_missing_marker(number))
+    }
+    nonstandard = sorted(symbols - UNIT_IRI_BY_SYMBOL.keys())
     if unknown := [symbol for symbol in nonstandard if symbol not in _UNIT_COLUMN_SYMBOLS]:
         examples = ", ".join(map(repr, unknown[:5]))
         return [f"# unit: the column {name} has {examples}, which are not known: give them `names`"]
@@ -228,7 +240,7 @@ def _draft_unit_column(sheet: Sheet, unit_index: int, value_index: int) -> list[
 def _split_name_and_unit(name: str) -> tuple[str, str]:
     """Split a column name such as `Temp (°C)`, `Barometer - in Hg` or `Energy Wh` into a label and a unit symbol."""
     bare_name = re.sub(r"\s*\([^()]*:[^()]*\)$", "", name)
-    for separator, symbols in ((" - ", SYMBOLS), (" ", _UNAMBIGUOUS_SYMBOLS)):
+    for separator, symbols in ((" - ", UNIT_IRI_BY_SYMBOL), (" ", _UNAMBIGUOUS_SYMBOLS)):
         label, _, symbol = bare_name.rpartition(separator)
         if label and symbol in symbols:
             return label, symbol

@@ -32,27 +32,27 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from triplewire.broker.wire.marked_text import toml_of
-from triplewire.clients.historic.errors import MappingError, Problems
-from triplewire.clients.historic.lexical import IRI, LANGUAGE_TAG, RDF, XSD
+from triplewire.broker.wire.text_files import parse_toml
+from triplewire.clients.historic.errors import MappingError, ProblemCollector
+from triplewire.clients.historic.lexical import IRI_PATTERN, LANGUAGE_TAG_PATTERN, RDF, XSD
 from triplewire.clients.historic.plan import (
-    Constant,
+    ConstantTerm,
     Expression,
-    Mapping,
-    Number,
+    MappingPlan,
+    MappingSource,
+    NumberFormat,
+    QuadRule,
     Reference,
-    Rule,
-    Source,
     TermMap,
     TermType,
     constant_iri,
 )
-from triplewire.clients.historic.references import json_path
-from triplewire.clients.historic.sources.csv_layout import WHITESPACE
+from triplewire.clients.historic.references import parse_json_path
+from triplewire.clients.historic.sources.csv_layout import WHITESPACE_DELIMITER
 
-from .names import GEO, NOTHING, PREFIXES, RDFS, Names
-from .observations import read_observations
-from .table import Table
+from .names import DEFAULT_PREFIXES, GEO, PLACEHOLDER_NAME, RDFS, NameResolver
+from .observations import parse_observations
+from .table import ConfigTable
 
 _PREFIX_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]*")
 SOURCE_FORMATS = ("csv", "json", "jsonl", "parquet", "orc", "items", "journal")
@@ -73,99 +73,105 @@ _TEXT_PROPERTIES = {"label": RDFS + "label", "comment": RDFS + "comment"}
 _NUMERIC_PROPERTIES = {"latitude": GEO + "lat", "longitude": GEO + "long", "altitude": GEO + "alt"}
 
 
-def read_observation_form(path: Path) -> Mapping:
+def read_short_mapping(path: Path) -> MappingPlan:
     """Parse the short mapping at `path` into a plan.
 
     Raises:
         MappingError: The file cannot be read or is invalid. The error lists all problems, each with its key.
     """
-    problems = Problems(str(path))
-    document = Table(_document(path), "", problems)
-    base = document.text("base")
-    if not re.fullmatch(IRI, base) or base[-1] not in "/#:":
-        document.problem("base", f"must be an IRI that ends in /, # or :, and is {base!r}")
-    source = read_source(document.table("source"), path.parent)
-    resolver = Names(base, _parse_prefixes(document.table("prefixes")), source)
-    rules = read_observations(document, resolver)
+    problems = ProblemCollector(str(path))
+    document = ConfigTable(_load_toml(path), "", problems)
+    base = document.get_string("base")
+    if not re.fullmatch(IRI_PATTERN, base) or base[-1] not in "/#:":
+        document.add_problem("base", f"must be an IRI that ends in /, # or :, and is {base!r}")
+    source = parse_source(document.get_table("source"), path.parent)
+    resolver = NameResolver(base, _parse_prefixes(document.get_table("prefixes")), source)
+    rules = parse_observations(document, resolver)
     description_sources, description_rules = _parse_descriptions(document, resolver, path.parent)
-    document.end()
+    document.reject_unknown_keys()
     problems.raise_if_any()
-    return Mapping((source, *description_sources), tuple(dict.fromkeys([*rules, *description_rules])), base)
+    return MappingPlan(
+        (source, *description_sources), tuple(dict.fromkeys([*rules, *description_rules])), base
+    )
 
 
-def _document(path: Path) -> dict[str, Any]:
+def _load_toml(path: Path) -> dict[str, Any]:
     try:
-        return toml_of(path.read_bytes())
+        return parse_toml(path.read_bytes())
     except OSError as error:
         raise MappingError(f"{path}: can't be read: {error.strerror}") from error
     except ValueError as error:
         raise MappingError(f"{path}: invalid TOML: {error}") from error
 
 
-def _parse_prefixes(table: Table) -> dict[str, str]:
-    prefixes = dict(PREFIXES)
-    for name in table.names():
-        iri = table.text(name)
+def _parse_prefixes(table: ConfigTable) -> dict[str, str]:
+    prefixes = dict(DEFAULT_PREFIXES)
+    for name in table.accept_all_keys():
+        iri = table.get_string(name)
         if not _PREFIX_NAME.fullmatch(name):
-            table.problem(name, "is not a valid prefix")
-        if not re.fullmatch(IRI, iri):
-            table.problem(name, f"must be an IRI, and is {iri!r}")
+            table.add_problem(name, "is not a valid prefix")
+        if not re.fullmatch(IRI_PATTERN, iri):
+            table.add_problem(name, f"must be an IRI, and is {iri!r}")
         prefixes[name] = iri
     return prefixes
 
 
-def read_source(table: Table, directory: Path) -> Source:
+def parse_source(table: ConfigTable, directory: Path) -> MappingSource:
     """Parse a `[source]` table. A path without a scheme is relative to `directory`."""
-    declared_path = table.text("path")
+    declared_path = table.get_string("path")
     if not declared_path:
-        table.problem("path", "is missing")
+        table.add_problem("path", "is missing")
     stem = declared_path.lower().removesuffix(".gz")
     guessed_format = next(
         (format_ for suffix, format_ in _FORMAT_BY_SUFFIX.items() if stem.endswith(suffix)), ""
     )
     if not guessed_format and "format" not in table and declared_path:
-        table.problem(
+        table.add_problem(
             "format",
             f"must be given, because the suffix of {declared_path} does not imply it: {', '.join(SOURCE_FORMATS)}",
         )
-    format_ = table.choice("format", SOURCE_FORMATS, guessed_format or "csv")
-    header = table.flag("header", default=True)
-    columns = table.texts("columns")
+    format_ = table.get_choice("format", SOURCE_FORMATS, guessed_format or "csv")
+    header = table.get_boolean("header", default=True)
+    columns = table.get_strings("columns")
     if not header and not columns:
-        table.problem("columns", "must be given where there is no header")
+        table.add_problem("columns", "must be given where there is no header")
     if header and columns:
-        table.problem("columns", "come from the header: set header = false where there is none")
-    iterator = table.text("iterator", "$" if format_ == "json" else "")
-    table.read("iterator", partial(json_path, iterator or "$"), None)
-    source = Source(
+        table.add_problem("columns", "come from the header: set header = false where there is none")
+    iterator = table.get_string("iterator", "$" if format_ == "json" else "")
+    table.try_parse("iterator", partial(parse_json_path, iterator or "$"), None)
+    source = MappingSource(
         name=declared_path,
         path=declared_path if "://" in declared_path else str(directory / declared_path),
         format=format_,
         iterator=iterator,
-        delimiter=_parse_character(table, "delimiter", "\t" if stem.endswith(".tsv") else ",", WHITESPACE),
+        delimiter=_parse_character(
+            table, "delimiter", "\t" if stem.endswith(".tsv") else ",", WHITESPACE_DELIMITER
+        ),
         quote=_parse_character(table, "quote", '"')
-        if table.text("quote", '"')
+        if table.get_string("quote", '"')
         else "",  # "" disables quoting.
-        encoding=table.text("encoding", "UTF-8"),
+        encoding=table.get_string("encoding", "UTF-8"),
         header=header,
-        multiline=table.flag("multiline", default=False),
-        nulls=table.marks("nulls", ("",) if format_ == "csv" else ()),
+        multiline=table.get_boolean("multiline", default=False),
+        nulls=table.get_scalars_as_strings("nulls", ("",) if format_ == "csv" else ()),
         columns=columns,
-        trimmed=True,
+        trim_cells=True,
     )
-    table.end()
+    table.reject_unknown_keys()
     return source
 
 
-def _parse_character(table: Table, name: str, default: str, *keywords: str) -> str:
-    character = table.text(name, default)
+def _parse_character(table: ConfigTable, name: str, default: str, *keywords: str) -> str:
+    character = table.get_string(name, default)
     if len(character) != 1 and character not in keywords:
-        table.problem(name, f"must be one character, and is {character!r}")
+        table.add_problem(name, f"must be one character, and is {character!r}")
         return default
     return character
 
 
-def _parse_descriptions(document: Table, resolver: Names, directory: Path) -> tuple[list[Source], list[Rule]]:
+def _parse_descriptions(
+    document: ConfigTable, resolver: NameResolver, directory: Path
+) -> tuple[list[MappingSource], list[QuadRule]]:
     """Return the sources and rules of all `[[description]]` tables. Problems are recorded in the document.
 
     A description adds facts about sensors, stations or other things, from the same rows or from a separate file::
@@ -177,37 +183,39 @@ def _parse_descriptions(document: Table, resolver: Names, directory: Path) -> tu
         longitude = "lon"
         source = { path = "stations.csv" }
     """
-    sources: list[Source] = []
-    rules: list[Rule] = []
-    for table in document.tables("description"):
+    sources: list[MappingSource] = []
+    rules: list[QuadRule] = []
+    for table in document.get_tables("description"):
         row_resolver = resolver
         if "source" in table:
-            source = read_source(table.table("source"), directory)
+            source = parse_source(table.get_table("source"), directory)
             if source.name == resolver.source.name:
-                table.problem("source", f"{source.name} is the mapping's main source: leave it out")
+                table.add_problem("source", f"{source.name} is the mapping's main source: leave it out")
             elif source not in sources:
                 sources.append(source)
             row_resolver = replace(resolver, source=source)
         rules += _parse_description(table, row_resolver)
-        table.end()
+        table.reject_unknown_keys()
     if len({source.name for source in sources}) < len(sources):
-        document.problem("description", "one path is described in two ways")
+        document.add_problem("description", "one path is described in two ways")
     return sources, rules
 
 
-def _parse_description(table: Table, resolver: Names) -> list[Rule]:
+def _parse_description(table: ConfigTable, resolver: NameResolver) -> list[QuadRule]:
     kinds = [name for name in _DESCRIBABLE_KINDS if name in table]
     if len(kinds) != 1:
-        table.problem(
+        table.add_problem(
             "", f"must describe one of {', '.join(_DESCRIBABLE_KINDS)}, but has {len(kinds)} of them"
         )
     name = kinds[0] if kinds else _DESCRIBABLE_KINDS[0]
-    subject = table.read(name, lambda: resolver.of(table, name), NOTHING).term
-    rule = Rule(resolver.source.name, subject, constant_iri(RDF + "type"), subject)
-    language = table.text("language")
-    if language and not re.fullmatch(LANGUAGE_TAG, language):
-        table.problem("language", f"{language!r} is not a language tag (BCP 47)")
-    types = [table.read("type", partial(resolver.iri, text), "") for text in table.texts("type")]
+    subject = table.try_parse(name, lambda: resolver.parse_name(table, name), PLACEHOLDER_NAME).term_map
+    rule = QuadRule(resolver.source.name, subject, constant_iri(RDF + "type"), subject)
+    language = table.get_string("language")
+    if language and not re.fullmatch(LANGUAGE_TAG_PATTERN, language):
+        table.add_problem("language", f"{language!r} is not a language tag (BCP 47)")
+    types = [
+        table.try_parse("type", partial(resolver.resolve_iri, text), "") for text in table.get_strings("type")
+    ]
     predicate_objects = [(RDF + "type", constant_iri(type_)) for type_ in types]
     predicate_objects += [
         (iri, _parse_text_property(table, key, resolver, language))
@@ -219,16 +227,16 @@ def _parse_description(table: Table, resolver: Names) -> list[Rule]:
         for key, iri in _NUMERIC_PROPERTIES.items()
         if key in table
     ]
-    properties = table.table("properties")
-    for key in properties.names():
+    properties = table.get_table("properties")
+    for key in properties.accept_all_keys():
         predicate_objects.append(
             (
-                properties.read(key, partial(resolver.iri, key), ""),
+                properties.try_parse(key, partial(resolver.resolve_iri, key), ""),
                 _parse_text_property(properties, key, resolver, ""),
             )
         )
     if not predicate_objects:
-        table.problem(
+        table.add_problem(
             "",
             f"has no facts: use type, {', '.join((*_TEXT_PROPERTIES, *_NUMERIC_PROPERTIES))} and properties",
         )
@@ -237,23 +245,25 @@ def _parse_description(table: Table, resolver: Names) -> list[Rule]:
     ]
 
 
-def _parse_text_property(table: Table, name: str, resolver: Names, language: str) -> TermMap:
+def _parse_text_property(table: ConfigTable, name: str, resolver: NameResolver, language: str) -> TermMap:
     """Parse a string property, which is a column name or a constant `{ text = ".." }`."""
     expression: Expression
-    if isinstance(table.value(name), dict):
-        inner = table.table(name)
-        expression = Constant(inner.text("text"))
-        inner.required("text")
-        inner.end()
+    if isinstance(table.get(name), dict):
+        inner = table.get_table(name)
+        expression = ConstantTerm(inner.get_string("text"))
+        inner.get_required("text")
+        inner.reject_unknown_keys()
     else:
-        expression = table.read(name, partial(resolver.reference, table.text(name)), Reference(""))
-    return TermMap(expression, TermType.LITERAL, language=Constant(language) if language else None)
+        expression = table.try_parse(
+            name, partial(resolver.parse_reference, table.get_string(name)), Reference("")
+        )
+    return TermMap(expression, TermType.LITERAL, language=ConstantTerm(language) if language else None)
 
 
-def _parse_numeric_property(table: Table, name: str, resolver: Names) -> TermMap:
+def _parse_numeric_property(table: ConfigTable, name: str, resolver: NameResolver) -> TermMap:
     """Parse a numeric property, which is a column name or a constant number."""
-    value = table.value(name)
+    value = table.get(name)
     if isinstance(value, int | float) and not isinstance(value, bool):
-        return TermMap(Constant(f"{Decimal(str(value)):f}"), TermType.LITERAL, datatype=XSD + "decimal")
-    column = table.read(name, partial(resolver.reference, table.text(name)), Reference(""))
-    return TermMap(column, TermType.LITERAL, datatype=XSD + "decimal", reading=Number())
+        return TermMap(ConstantTerm(f"{Decimal(str(value)):f}"), TermType.LITERAL, datatype=XSD + "decimal")
+    column = table.try_parse(name, partial(resolver.parse_reference, table.get_string(name)), Reference(""))
+    return TermMap(column, TermType.LITERAL, datatype=XSD + "decimal", value_format=NumberFormat())

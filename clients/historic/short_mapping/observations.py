@@ -11,32 +11,32 @@ from decimal import Decimal
 from typing import Any
 from urllib.parse import quote
 
-from triplewire.clients.historic.errors import Problem
-from triplewire.clients.historic.execution.time_patterns import EPOCHS
+from triplewire.clients.historic.errors import MappingProblem
+from triplewire.clients.historic.execution.time_patterns import EPOCH_FORMATS
 from triplewire.clients.historic.lexical import RDF, SOSA, XSD
 from triplewire.clients.historic.plan import (
-    Constant,
-    Lookup,
-    Moment,
-    Number,
+    ConstantTerm,
+    NumberFormat,
+    QuadRule,
     Reference,
-    Rule,
-    Template,
+    StringTemplate,
     TermMap,
     TermType,
+    TimeFormat,
+    ValueLookup,
     constant_iri,
 )
-from triplewire.clients.historic.references import template
-from triplewire.clients.historic.sources.missing import NO_NUMBERS
+from triplewire.clients.historic.references import parse_template
+from triplewire.clients.historic.sources.missing import DEFAULT_MISSING_MARKERS
 
-from .names import NOTHING, QUDT, TIME, Key, Name, Names
-from .table import Table
-from .units import SYMBOLS
+from .names import OWL_TIME, PLACEHOLDER_NAME, QUDT, IriKey, NameResolver, ResourceName
+from .table import ConfigTable
+from .units import UNIT_IRI_BY_SYMBOL
 
 _GAP_POLICIES = ("skip", "reject")
 VALUE_DATATYPES = ("double", "decimal", "integer", "boolean", "string")
 _ISO_FORMAT = "iso"
-_NUMBERS = VALUE_DATATYPES[:3]
+_NUMERIC_DATATYPES = VALUE_DATATYPES[:3]
 # A valid Spark datetime pattern has only these letters outside of quotes.
 _DATETIME_PATTERN = re.compile(r"(?:'(?:[^']|'')*'|[yuMLdHhkKmsSaEXxZzVO]|[^A-Za-z'])+")
 
@@ -45,84 +45,89 @@ _DATETIME_PATTERN = re.compile(r"(?:'(?:[^']|'')*'|[yuMLdHhkKmsSaEXxZzVO]|[^A-Za
 class _SharedObservationSettings:
     """The settings that all observations of a short mapping share."""
 
-    names: Names
+    resolver: NameResolver
     graph: TermMap | None
     time: Reference
-    moment: Moment
+    time_format: TimeFormat
     has_phenomenon_time: bool
 
 
-def read_observations(document: Table, resolver: Names) -> list[Rule]:
+def parse_observations(document: ConfigTable, resolver: NameResolver) -> list[QuadRule]:
     """Return the rules of all `[[observation]]` tables. Problems are recorded in the document."""
-    time_table = document.table("time")
+    time_table = document.get_table("time")
     shared = _SharedObservationSettings(
         resolver,
-        _parse_required_name(document, "graph", resolver).term if "graph" in document else None,
-        time_table.read("column", lambda: _parse_time_reference(time_table, resolver), Reference("")),
-        read_moment(time_table),
-        time_table.flag("phenomenon", default=False),
+        _parse_required_name(document, "graph", resolver).term_map if "graph" in document else None,
+        time_table.try_parse("column", lambda: _parse_time_reference(time_table, resolver), Reference("")),
+        parse_time_format(time_table),
+        time_table.get_boolean("phenomenon", default=False),
     )
-    time_table.end()
-    tables = document.tables("observation")
+    time_table.reject_unknown_keys()
+    tables = document.get_tables("observation")
     if not tables:
-        document.problem("observation", "is missing: each value column has one, [[observation]]")
-    rules: list[Rule] = []
-    paths_by_key: dict[Key, str] = {}
+        document.add_problem("observation", "is missing: each value column has one, [[observation]]")
+    rules: list[QuadRule] = []
+    paths_by_key: dict[IriKey, str] = {}
     for table in tables:
         observation_rules, key = _parse_observation(table, document, shared)
         if key in paths_by_key:
-            table.problem(
+            table.add_problem(
                 "property", f"gives the IRIs that {paths_by_key[key]} gives: set `name` in one of the two"
             )
         paths_by_key.setdefault(key, table.path)
         rules += observation_rules
-        table.end()
+        table.reject_unknown_keys()
     # These top-level keys are valid even if every observation overrides them.
     for name in ("sensor", "feature", "procedure", "gaps"):
-        document.value(name)
+        document.get(name)
     return rules
 
 
-def _parse_time_reference(time: Table, resolver: Names) -> Reference:
+def _parse_time_reference(time: ConfigTable, resolver: NameResolver) -> Reference:
     """Parse the time's `column`, or a `template` of several columns such as `"{day} {hour}"`."""
-    column, text = time.text("column"), time.text("template")
+    column, text = time.get_string("column"), time.get_string("template")
     if bool(column) == bool(text):
-        raise Problem("there must be a column, or a template of several")
+        raise MappingProblem("there must be a column, or a template of several")
     if column:
-        return resolver.reference(column)
-    parsed = template(text, resolver.reference)
-    if isinstance(parsed, Constant):
-        raise Problem(f"the template {text!r} has no column in it")
-    return Reference(text, joined=tuple(part for part in parsed.parts if not isinstance(part, Lookup)))
+        return resolver.parse_reference(column)
+    parsed = parse_template(text, resolver.parse_reference)
+    if isinstance(parsed, ConstantTerm):
+        raise MappingProblem(f"the template {text!r} has no column in it")
+    return Reference(
+        text, joined_parts=tuple(part for part in parsed.parts if not isinstance(part, ValueLookup))
+    )
 
 
 def _parse_observation(
-    table: Table, document: Table, shared: _SharedObservationSettings
-) -> tuple[list[Rule], Key]:
-    resolver = shared.names
+    table: ConfigTable, document: ConfigTable, shared: _SharedObservationSettings
+) -> tuple[list[QuadRule], IriKey]:
+    resolver = shared.resolver
     sensor = _parse_required_name(
         table if "sensor" in table or "sensor" not in document else document, "sensor", resolver
     )
     property_ = _parse_required_name(table, "property", resolver)
     feature = _parse_inherited_name(table, document, "feature", resolver)
     procedure = _parse_inherited_name(table, document, "procedure", resolver)
-    text = table.required("value")
-    value = table.read("value", lambda: resolver.reference(str(text)), Reference(""))
-    datatype, number_format = read_value(table)
-    missing_markers = (*NO_NUMBERS, *resolver.source.nulls) if number_format is not None else ()
-    value = replace(value, missing=tuple(dict.fromkeys((*missing_markers, *table.marks("nulls")))))
+    text = table.get_required("value")
+    value = table.try_parse("value", lambda: resolver.parse_reference(str(text)), Reference(""))
+    datatype, number_format = parse_value_format(table)
+    missing_markers = (*DEFAULT_MISSING_MARKERS, *resolver.source.nulls) if number_format is not None else ()
+    value = replace(
+        value,
+        missing_markers=tuple(dict.fromkeys((*missing_markers, *table.get_scalars_as_strings("nulls")))),
+    )
     gaps_table = table if "gaps" in table else document
-    is_required = gaps_table.choice("gaps", _GAP_POLICIES, "skip") == "reject"
+    is_required = gaps_table.get_choice("gaps", _GAP_POLICIES, "skip") == "reject"
     key = (*sensor.key, "/", *_property_key(table, property_), *_feature_key(feature, sensor))
     unit = _parse_unit(table, resolver) if "unit" in table else None
     subject = _build_timed_iri("observation/", key, shared)
-    result = TermMap(value, TermType.LITERAL, datatype=datatype, reading=number_format)
+    result = TermMap(value, TermType.LITERAL, datatype=datatype, value_format=number_format)
     linked_resources = {
         "madeBySensor": sensor,
         "observedProperty": property_,
         "hasFeatureOfInterest": feature,
     }
-    rule = Rule(
+    rule = QuadRule(
         resolver.source.name,
         subject,
         constant_iri(RDF + "type"),
@@ -135,7 +140,7 @@ def _parse_observation(
             replace(
                 rule,
                 predicate=constant_iri(SOSA + local_name),
-                object=entry.term,
+                object=entry.term_map,
                 required=local_name == "madeBySensor",
             )
             for local_name, entry in (linked_resources | {"usedProcedure": procedure}).items()
@@ -152,24 +157,28 @@ def _parse_observation(
         *(_build_phenomenon_time_rules(rule, shared) if shared.has_phenomenon_time else ()),
     ]
     preconditions = () if is_required else (value,)
-    return [replace(entry, given=preconditions) for entry in rules], key
+    return [replace(entry, preconditions=preconditions) for entry in rules], key
 
 
-def _property_key(table: Table, property_: Name) -> Key:
-    name = table.text("name")
+def _property_key(table: ConfigTable, property_: ResourceName) -> IriKey:
+    name = table.get_string("name")
     return (quote(name, safe="-._~"),) if name else property_.key
 
 
-def _feature_key(feature: Name | None, sensor: Name) -> Key:
+def _feature_key(feature: ResourceName | None, sensor: ResourceName) -> IriKey:
     """Return the feature's part of the observation IRI. It is needed if one sensor observes several features at once."""
-    if feature is None or isinstance(feature.expression, Constant) or feature.key == sensor.key:
+    if feature is None or isinstance(feature.expression, ConstantTerm) or feature.key == sensor.key:
         return ()
     return ("/", *feature.key)
 
 
 def _build_quantity_rules(
-    rule: Rule, result: TermMap, unit: Name | None, shared: _SharedObservationSettings, key: Key
-) -> Iterator[Rule]:
+    rule: QuadRule,
+    result: TermMap,
+    unit: ResourceName | None,
+    shared: _SharedObservationSettings,
+    key: IriKey,
+) -> Iterator[QuadRule]:
     """Yield the rules for a QUDT quantity with its unit. The simple result is also written, because it is easier to query."""
     if unit is None:
         return
@@ -178,70 +187,81 @@ def _build_quantity_rules(
     rule = replace(rule, subject=node)
     yield replace(rule, object=constant_iri(QUDT + "QuantityValue"))
     yield replace(rule, predicate=constant_iri(QUDT + "numericValue"), object=result)
-    yield replace(rule, predicate=constant_iri(QUDT + "unit"), object=unit.term, required=True)
+    yield replace(rule, predicate=constant_iri(QUDT + "unit"), object=unit.term_map, required=True)
 
 
-def _build_phenomenon_time_rules(rule: Rule, shared: _SharedObservationSettings) -> Iterator[Rule]:
+def _build_phenomenon_time_rules(rule: QuadRule, shared: _SharedObservationSettings) -> Iterator[QuadRule]:
     """Yield the rules for the phenomenon time, as an OWL-Time instant with one IRI for each time."""
     instant = _build_timed_iri("time", (), shared)
     yield replace(rule, predicate=constant_iri(SOSA + "phenomenonTime"), object=instant)
     rule = replace(rule, subject=instant)
-    yield replace(rule, object=constant_iri(TIME + "Instant"))
+    yield replace(rule, object=constant_iri(OWL_TIME + "Instant"))
     yield replace(
         rule,
-        predicate=constant_iri(TIME + "inXSDDateTimeStamp"),
+        predicate=constant_iri(OWL_TIME + "inXSDDateTimeStamp"),
         object=_build_time_literal(shared, "dateTimeStamp"),
     )
 
 
-def _build_timed_iri(kind: str, key: Key, shared: _SharedObservationSettings) -> TermMap:
+def _build_timed_iri(kind: str, key: IriKey, shared: _SharedObservationSettings) -> TermMap:
     """Return the term map for an IRI of the base, `kind`, `key` and the time, which is in UTC so that it is unique."""
-    parts: list[str | Reference | Lookup] = []
-    for part in (f"{shared.names.base}{kind}", *key, "/", replace(shared.time, reading=shared.moment)):
+    parts: list[str | Reference | ValueLookup] = []
+    for part in (
+        f"{shared.resolver.base}{kind}",
+        *key,
+        "/",
+        replace(shared.time, value_format=shared.time_format),
+    ):
         if isinstance(part, str) and parts and isinstance(parts[-1], str):
             parts[-1] += part
         else:
             parts.append(part)
-    return TermMap(Template(tuple(parts)), TermType.IRI)
+    return TermMap(StringTemplate(tuple(parts)), TermType.IRI)
 
 
 def _build_time_literal(shared: _SharedObservationSettings, datatype: str) -> TermMap:
-    return TermMap(shared.time, TermType.LITERAL, datatype=XSD + datatype, reading=shared.moment)
+    return TermMap(shared.time, TermType.LITERAL, datatype=XSD + datatype, value_format=shared.time_format)
 
 
-def _parse_unit(table: Table, resolver: Names) -> Name | None:
-    if table.text("datatype", "double") in ("boolean", "string"):
-        table.problem("unit", f"a {table.text('datatype')} has no unit")
-    return table.read("unit", lambda: resolver.of(table, "unit", SYMBOLS), NOTHING)
+def _parse_unit(table: ConfigTable, resolver: NameResolver) -> ResourceName | None:
+    if table.get_string("datatype", "double") in ("boolean", "string"):
+        table.add_problem("unit", f"a {table.get_string('datatype')} has no unit")
+    return table.try_parse(
+        "unit", lambda: resolver.parse_name(table, "unit", UNIT_IRI_BY_SYMBOL), PLACEHOLDER_NAME
+    )
 
 
-def _parse_inherited_name(table: Table, document: Table, name: str, resolver: Names) -> Name | None:
+def _parse_inherited_name(
+    table: ConfigTable, document: ConfigTable, name: str, resolver: NameResolver
+) -> ResourceName | None:
     for scope in (table, document):
         if name in scope:
             return _parse_required_name(scope, name, resolver)
     return None
 
 
-def _parse_required_name(table: Table, name: str, resolver: Names) -> Name:
-    return table.read(name, lambda: resolver.of(table, name), NOTHING)
+def _parse_required_name(table: ConfigTable, name: str, resolver: NameResolver) -> ResourceName:
+    return table.try_parse(name, lambda: resolver.parse_name(table, name), PLACEHOLDER_NAME)
 
 
-def read_moment(table: Table) -> Moment:
+def parse_time_format(table: ConfigTable) -> TimeFormat:
     """Parse the keys `formats` (a list or one string) and `zone`, which applies to times without an offset."""
-    formats = table.texts("formats")
-    zone = table.text("zone", "UTC")
+    formats = table.get_strings("formats")
+    zone = table.get_string("zone", "UTC")
     if formats == (_ISO_FORMAT,):
         formats = ()
     if _ISO_FORMAT in formats:
-        table.problem("formats", f'"{_ISO_FORMAT}" cannot be combined with other formats; it is the default')
+        table.add_problem(
+            "formats", f'"{_ISO_FORMAT}" cannot be combined with other formats; it is the default'
+        )
     for format_ in formats:
-        if format_ not in (*EPOCHS, _ISO_FORMAT) and not _DATETIME_PATTERN.fullmatch(format_):
-            table.problem("formats", f"{format_!r} is not a valid pattern: put literal letters in '..'")
+        if format_ not in (*EPOCH_FORMATS, _ISO_FORMAT) and not _DATETIME_PATTERN.fullmatch(format_):
+            table.add_problem("formats", f"{format_!r} is not a valid pattern: put literal letters in '..'")
     try:
         zoneinfo.ZoneInfo(zone)
     except (zoneinfo.ZoneInfoNotFoundError, ValueError, OSError):
-        table.problem("zone", f"{zone!r} is not a time zone: write a name such as Europe/Berlin or UTC")
-    return Moment(formats, zone)
+        table.add_problem("zone", f"{zone!r} is not a time zone: write a name such as Europe/Berlin or UTC")
+    return TimeFormat(formats, zone)
 
 
 def _is_valid_factor(value: Any) -> bool:
@@ -250,22 +270,24 @@ def _is_valid_factor(value: Any) -> bool:
     )
 
 
-def read_value(table: Table) -> tuple[str | None, Number | None]:
+def parse_value_format(table: ConfigTable) -> tuple[str | None, NumberFormat | None]:
     """Return the datatype of a value column and, for a numeric datatype, its number format. Other values are not parsed."""
-    name = table.choice("datatype", VALUE_DATATYPES, "double")
-    decimal = table.text("decimal", ".")
-    grouping = table.text("grouping")
+    name = table.get_choice("datatype", VALUE_DATATYPES, "double")
+    decimal = table.get_string("decimal", ".")
+    grouping = table.get_string("grouping")
     for key, text in (("decimal", decimal), ("grouping", grouping or " ")):
         if len(text) != 1 or text.isalnum() or text in "+-":
-            table.problem(key, f"must be one separator character, and is {text!r}")
+            table.add_problem(key, f"must be one separator character, and is {text!r}")
     if decimal == grouping:
-        table.problem("grouping", f"can't be {grouping!r}, which is the decimal mark")
-    factor = table.value("factor")
-    if factor is not None and (name not in _NUMBERS or not _is_valid_factor(factor)):
-        table.problem(
+        table.add_problem("grouping", f"can't be {grouping!r}, which is the decimal mark")
+    factor = table.get("factor")
+    if factor is not None and (name not in _NUMERIC_DATATYPES or not _is_valid_factor(factor)):
+        table.add_problem(
             "factor", f"must be a number other than 0, for values that are numbers, and is {factor!r}"
         )
         factor = None
-    if name in _NUMBERS:
-        return XSD + name, Number(decimal, grouping, "" if factor is None else f"{Decimal(str(factor)):f}")
+    if name in _NUMERIC_DATATYPES:
+        return XSD + name, NumberFormat(
+            decimal, grouping, "" if factor is None else f"{Decimal(str(factor)):f}"
+        )
     return (XSD + name if name != "string" else None), None

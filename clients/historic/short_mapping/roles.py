@@ -10,9 +10,13 @@ from decimal import Decimal
 from itertools import pairwise
 from typing import Final
 
-from triplewire.clients.historic.sources.missing import NO_NUMBERS, number_of, pattern_of
+from triplewire.clients.historic.sources.missing import (
+    DEFAULT_MISSING_MARKERS,
+    build_missing_pattern,
+    parse_finite_number,
+)
 
-from .sheet import NUMBER, Sheet
+from .sheet import NUMBER_REGEX, Sheet
 
 _SENSOR_COLUMN_NAME: Final = re.compile(
     r"(?i)(?:# ?)?(?:stations?(?:[ _]?(?:id|name))?|.*station number|stn|numer_sta|sensor(?:[ _]?id)?|device(?:[ _]?id)?|entity_id|host"
@@ -34,7 +38,7 @@ _NON_VALUE_COLUMN_NAME: Final = re.compile(
     r"|.*(?:[ _](?:id|cd|code|num|no|sign|number)|flag|quality|qc|attributes)"
     r"|year|month|day|hour|minute|second|hh|jahr|monat|tag|stunde|ann[\u00e9e]e|mois|jour|heure)"
 )
-_MISSING_MARKER: Final = re.compile(pattern_of(NO_NUMBERS))
+_MISSING_MARKER: Final = re.compile(build_missing_pattern(DEFAULT_MISSING_MARKERS))
 # Common codes for "no value": runs of nines (-999, 9999.9), Campbell's logger codes, ceiling codes, and 16-bit
 # limits.
 _MISSING_CODE: Final = re.compile(
@@ -48,35 +52,37 @@ _NUMERIC_IDENTIFIER: Final = re.compile(
 
 
 @dataclass(frozen=True, slots=True)
-class Roles:
+class ColumnRoles:
     """The indexes of a sheet's columns by role. `sensor` and `property_column` are None if the sheet has no such column."""
 
     values: tuple[int, ...]
     units: tuple[int, ...]
     sensor: int | None
-    kind: int | None
-    mixed: tuple[int, ...] = ()
+    property_column: int | None
+    numbers_with_suffix: tuple[int, ...] = ()
     """Columns of numbers with a suffix, such as `5.0 \u00b0C`, which cannot be parsed."""
-    beside: tuple[int, ...] = ()
+    extra_values: tuple[int, ...] = ()
     """Further numeric columns of a row that names a single property."""
     empty: tuple[int, ...] = ()
     """Columns without a value in the sampled rows."""
-    rest: tuple[int, ...] = ()
+    unused: tuple[int, ...] = ()
     """Columns of texts, flags and numeric identifiers."""
-    codes: tuple[Decimal, ...] = ()
+    missing_codes: tuple[Decimal, ...] = ()
     """The numbers that mean "no value" in this file."""
 
-    def unit_of(self, value_index: int) -> int | None:
+    def find_unit_column(self, value_index: int) -> int | None:
         """Return the unit column for a value column: the next one to its right, or else the first."""
         return next(
             (index for index in self.units if index > value_index), self.units[0] if self.units else None
         )
 
 
-def roles_of(sheet: Sheet, time_indexes: Sequence[int]) -> Roles:
+def detect_column_roles(sheet: Sheet, time_indexes: Sequence[int]) -> ColumnRoles:
     """Detect the roles of all columns except the time columns."""
     candidates = [
-        index for index in range(len(sheet.names)) if index not in time_indexes and any(sheet.column(index))
+        index
+        for index in range(len(sheet.names))
+        if index not in time_indexes and any(sheet.column_cells(index))
     ]
     values = tuple(index for index in candidates if _is_value_column(sheet, index))
     texts = [
@@ -95,31 +101,33 @@ def roles_of(sheet: Sheet, time_indexes: Sequence[int]) -> Roles:
     units = tuple(index for index in texts if _UNIT_COLUMN_NAME.fullmatch(sheet.names[index]))
     sensor = next((index for index in texts if _is_sensor_column(sheet, index, time_indexes)), None)
     numbers_with_suffix = tuple(
-        index for index in texts if all(map(_NUMBER_WITH_SUFFIX.fullmatch, filter(None, sheet.column(index))))
+        index
+        for index in texts
+        if all(map(_NUMBER_WITH_SUFFIX.fullmatch, filter(None, sheet.column_cells(index))))
     )
     used = {*values, *units, *numbers_with_suffix, *empty, sensor, property_column}
-    return Roles(
+    return ColumnRoles(
         mapped_values,
         units,
         sensor,
         property_column,
         numbers_with_suffix,
-        beside=tuple(index for index in values if index not in mapped_values),
+        extra_values=tuple(index for index in values if index not in mapped_values),
         empty=tuple(empty) if property_column is None else (),
-        rest=tuple(index for index in candidates if index not in used),
-        codes=_detect_missing_codes([sheet.cells(index) for index in mapped_values]),
+        unused=tuple(index for index in candidates if index not in used),
+        missing_codes=_detect_missing_codes([sheet.distinct_cells(index) for index in mapped_values]),
     )
 
 
 def _is_sensor_column(sheet: Sheet, index: int, time_indexes: Sequence[int]) -> bool:
     """Return whether a column names the sensor. An `id` that differs at every time identifies the row instead."""
-    name, cells = sheet.names[index], sheet.column(index)
+    name, cells = sheet.names[index], sheet.column_cells(index)
     distinct_times = {tuple(row[time_index] for time_index in time_indexes) for row in sheet.rows}
     is_row_id = all(map(str.isdigit, cells)) and 2 < len(cells) == len(set(cells)) == len(distinct_times)
     return bool(_SENSOR_COLUMN_NAME.fullmatch(name)) and not (name.casefold() == "id" and is_row_id)
 
 
-def is_missing(cell: str) -> bool:
+def is_missing_marker(cell: str) -> bool:
     """Return whether a cell has a marker that means "no value" in any numeric column."""
     return bool(_MISSING_MARKER.fullmatch(cell))
 
@@ -127,20 +135,24 @@ def is_missing(cell: str) -> bool:
 def _is_empty_value_column(sheet: Sheet, index: int) -> bool:
     name = sheet.names[index]
     may_hold_values = not name.startswith("column ") and not _NON_VALUE_COLUMN_NAME.fullmatch(name)
-    return may_hold_values and all(map(is_missing, sheet.column(index)))
+    return may_hold_values and all(map(is_missing_marker, sheet.column_cells(index)))
 
 
-def clash_in(sheet: Sheet, time_indexes: Sequence[int], roles: Roles) -> tuple[str, list[str]] | None:
+def find_conflicting_rows(
+    sheet: Sheet, time_indexes: Sequence[int], roles: ColumnRoles
+) -> tuple[str, list[str]] | None:
     """Find two rows that give one observation different values, and return their time and the columns that differ."""
-    key_indexes = [index for index in (*time_indexes, roles.sensor, roles.kind) if index is not None]
+    key_indexes = [
+        index for index in (*time_indexes, roles.sensor, roles.property_column) if index is not None
+    ]
     rows_by_key: dict[tuple[str, ...], tuple[str, ...]] = {}
-    for row in (*sheet.rows, *sheet.later):
+    for row in (*sheet.rows, *sheet.later_rows):
         earlier_row = rows_by_key.setdefault(tuple(row[index] for index in key_indexes), row)
         if earlier_row is row:
             continue
         differing = [index for index, cell in enumerate(row) if cell != earlier_row[index]]
         if any(
-            not is_missing(row[column]) and not is_missing(earlier_row[column])
+            not is_missing_marker(row[column]) and not is_missing_marker(earlier_row[column])
             for column in differing
             if column in roles.values
         ):
@@ -150,7 +162,7 @@ def clash_in(sheet: Sheet, time_indexes: Sequence[int], roles: Roles) -> tuple[s
     return None
 
 
-def doubtful_in(cells: Sequence[str]) -> str:
+def find_suspected_missing_code(cells: Sequence[str]) -> str:
     """Return a number such as -200 that may mean "no value": the only negative value, and a multiple of 100. Else return ""."""
     negatives = {number for number in _parse_numbers(cells) if number < 0}
     match = re.fullmatch(r"(-[0-9]+00)(?:\.0*)?", str(min(negatives))) if len(negatives) == 1 else None
@@ -159,19 +171,19 @@ def doubtful_in(cells: Sequence[str]) -> str:
 
 def _detect_missing_codes(columns: Sequence[Sequence[str]]) -> tuple[Decimal, ...]:
     """Return the codes that are certain in one column or suspected in several. -99 and -100 are too often real values."""
-    suspected = Counter(filter(None, map(doubtful_in, columns)))
-    certain = [code for cells in columns for code in gaps_in(cells)]
+    suspected = Counter(filter(None, map(find_suspected_missing_code, columns)))
+    certain = [code for cells in columns for code in find_missing_markers(cells)]
     codes = _parse_numbers((*certain, *(code for code, count in suspected.items() if count > 1)))
     return tuple(code for code in codes if code <= -200)
 
 
 def _parse_numbers(cells: Iterable[str]) -> list[Decimal]:
-    return [number for cell in cells if (number := number_of(cell.replace(",", "."))) is not None]
+    return [number for cell in cells if (number := parse_finite_number(cell.replace(",", "."))) is not None]
 
 
 def _is_value_column(sheet: Sheet, index: int) -> bool:
     name = sheet.names[index]
-    cells = [cell for cell in sheet.column(index) if not is_missing(cell)]
+    cells = [cell for cell in sheet.column_cells(index) if not is_missing_marker(cell)]
     if (
         _NON_VALUE_COLUMN_NAME.fullmatch(name)
         or _SENSOR_COLUMN_NAME.fullmatch(name)
@@ -181,7 +193,7 @@ def _is_value_column(sheet: Sheet, index: int) -> bool:
         return False
     if any(map(_NUMERIC_IDENTIFIER.fullmatch, cells)):
         return False
-    non_numeric = [cell for cell in cells if not NUMBER.fullmatch(cell)]
+    non_numeric = [cell for cell in cells if not NUMBER_REGEX.fullmatch(cell)]
     number_count = len(cells) - len(non_numeric)
     has_one_marker_word = (
         len(set(non_numeric)) == 1
@@ -201,13 +213,13 @@ def _is_row_counter(cells: Sequence[str]) -> bool:
     )
 
 
-def gaps_in(cells: Sequence[str], file_codes: Sequence[Decimal] = ()) -> list[str]:
+def find_missing_markers(cells: Sequence[str], file_codes: Sequence[Decimal] = ()) -> list[str]:
     """Return the TOML values for a column's `nulls`: words, and codes such as -999 that are far from all measurements.
 
     `file_codes` from other columns are included if no measurement is near them, because they may occur later
     in this column.
     """
-    words = {cell for cell in cells if _SINGLE_WORD.fullmatch(cell) and not is_missing(cell)}
+    words = {cell for cell in cells if _SINGLE_WORD.fullmatch(cell) and not is_missing_marker(cell)}
     numbers = _parse_numbers(cells)
     codes = set(_parse_numbers(filter(_MISSING_CODE.fullmatch, cells)))
     readings = [number for number in numbers if number not in codes and number not in file_codes]

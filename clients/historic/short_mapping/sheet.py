@@ -13,19 +13,26 @@ from itertools import islice, pairwise
 from pathlib import Path
 from typing import Final
 
-from triplewire.broker.wire.marked_text import encoding_of
+from triplewire.broker.wire.text_files import detect_encoding
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.sources.csv_layout import DELIMITERS, WHITESPACE, names_of, reader_of
+from triplewire.clients.historic.sources.csv_layout import (
+    DELIMITERS,
+    WHITESPACE_DELIMITER,
+    create_csv_reader,
+    name_columns,
+)
 
-NUMBER: Final = re.compile(
+NUMBER_REGEX: Final = re.compile(
     r"(?![+-][0-9]{4},[0-9]$)[+-]?(?:[0-9]+(?:[.,][0-9]*)?|[.,][0-9]+)(?:[eE][+-]?[0-9]+)?"
     r"|[+-]?[0-9]{1,3}(?:(?:,[0-9]{3})+(?:\.[0-9]+)?|(?:\.[0-9]{3})+,[0-9]+)"
 )
 """Matches a number with a decimal point or comma and optional grouping, but not NOAA's value with a code (`+0093,1`)."""
-_READ: Final = 4 << 20  # Enough for a year of 15-minute values, including the repeated autumn hour.
+_MAX_SAMPLE_BYTES: Final = (
+    4 << 20
+)  # Enough for a year of 15-minute values, including the repeated autumn hour.
 _MAX_LAYOUT_ROWS: Final = 1000
 _GZIP_MAGIC: Final = b"\x1f\x8b"
-_TIME: Final = re.compile(
+_TIME_PREFIX: Final = re.compile(
     r"\s*(?:[0-9]{1,4}[-./][0-9]{1,2}[-./][0-9]{1,4}|[0-9]{8}:[0-9]{4}|[0-9]{8,19}\s*$)"
 )
 _DATE_IN_THREE_CELLS: Final = re.compile(r"(?:18|19|20)[0-9]{2} [01]?[0-9] [0-3]?[0-9]")
@@ -38,26 +45,26 @@ class Sheet:
     delimiter: str
     encoding: str
     names: tuple[str, ...] = ()
-    below: tuple[tuple[str, ...], ...] = ()
+    unit_rows: tuple[tuple[str, ...], ...] = ()
     rows: tuple[tuple[str, ...], ...] = ()
     has_header: bool = True
-    facts: tuple[tuple[str, str], ...] = ()
+    metadata: tuple[tuple[str, str], ...] = ()
     """Names and values from the lines above the header."""
-    later: tuple[tuple[str, ...], ...] = ()
+    later_rows: tuple[tuple[str, ...], ...] = ()
     """The rows after `rows`, used only to find rare things: codes for missing values, and repeated times."""
-    is_whole: bool = True
+    is_complete: bool = True
     """Whether the sample includes every row of the file."""
 
-    def column(self, index: int) -> list[str]:
+    def column_cells(self, index: int) -> list[str]:
         """Return the stripped cells of one column in the first rows."""
         return [row[index].strip() for row in self.rows if index < len(row)]
 
-    def cells(self, index: int) -> list[str]:
+    def distinct_cells(self, index: int) -> list[str]:
         """Return the distinct stripped cells of one column, including the later rows."""
-        return list(dict.fromkeys(row[index].strip() for row in (*self.rows, *self.later)))
+        return list(dict.fromkeys(row[index].strip() for row in (*self.rows, *self.later_rows)))
 
 
-def sheet_of(path: Path) -> Sheet:
+def read_sheet(path: Path) -> Sheet:
     """Detect the table at the start of a file.
 
     Raises:
@@ -65,14 +72,14 @@ def sheet_of(path: Path) -> Sheet:
     """
     try:
         with path.open("rb") as raw:
-            data = raw.read(_READ)
+            data = raw.read(_MAX_SAMPLE_BYTES)
         if data.startswith(_GZIP_MAGIC):
             with gzip.open(path) as unpacked:
-                data = unpacked.read(_READ)
+                data = unpacked.read(_MAX_SAMPLE_BYTES)
     except (OSError, EOFError) as error:
         raise SourceError(f"{path}: {error}") from error
-    is_complete = len(data) < _READ
-    encoding, bom_length = encoding_of(data)
+    is_complete = len(data) < _MAX_SAMPLE_BYTES
+    encoding, bom_length = detect_encoding(data)
     data = data[bom_length:]
     end = len(data) if is_complete else data.rfind("\n".encode(encoding))
     try:
@@ -88,31 +95,33 @@ def sheet_of(path: Path) -> Sheet:
         key=lambda candidate: (len(candidate.rows) * (len(candidate.names) - 1), candidate.has_header),
     )
     if len(sheet.names) < 2 or not sheet.rows:
-        sheet = _parse_with_delimiter(text, WHITESPACE, encoding)
+        sheet = _parse_with_delimiter(text, WHITESPACE_DELIMITER, encoding)
     if len(sheet.names) < 2 or not sheet.rows:
         raise SourceError(f"{path}: there is no table in it: no rows with the same number of cells")
-    return replace(sheet, later=tuple(_read_later_rows(text, sheet)), is_whole=is_complete)
+    return replace(sheet, later_rows=tuple(_read_later_rows(text, sheet)), is_complete=is_complete)
 
 
 def _read_later_rows(text: str, sheet: Sheet) -> Iterator[tuple[str, ...]]:
-    reader = reader_of(text.splitlines(keepends=True), sheet.delimiter)
+    reader = create_csv_reader(text.splitlines(keepends=True), sheet.delimiter)
     with suppress(csv.Error):
         for record in islice(reader, _MAX_LAYOUT_ROWS, None):
-            if len(record) == len(sheet.names) and _numbers(record):
+            if len(record) == len(sheet.names) and _count_numbers(record):
                 yield tuple(record)
 
 
 def _parse_with_delimiter(text: str, delimiter: str, encoding: str) -> Sheet:
     """Parse the text with one delimiter. The most common width selects the rows, and the fullest line above them is the header."""
     try:
-        reader = reader_of(text.splitlines(keepends=True), delimiter)
+        reader = create_csv_reader(text.splitlines(keepends=True), delimiter)
         records = [
             tuple(record) for record in islice(reader, _MAX_LAYOUT_ROWS) if any(map(str.strip, record))
         ]
     except csv.Error:
         records = []
-    data_row_widths = Counter(len(record) for record in records if _times(record) and _numbers(record))
-    widths = data_row_widths or Counter(len(record) for record in records if _numbers(record) > 1)
+    data_row_widths = Counter(
+        len(record) for record in records if _find_time_cells(record) and _count_numbers(record)
+    )
+    widths = data_row_widths or Counter(len(record) for record in records if _count_numbers(record) > 1)
     if not widths:
         return Sheet(delimiter, encoding)
     width = max(widths, key=lambda width: (widths[width], width))
@@ -126,13 +135,17 @@ def _parse_with_delimiter(text: str, delimiter: str, encoding: str) -> Sheet:
         -1:
     ]
     # Station metadata may form a separate table above the header.
-    numeric_positions = [index for index, record in enumerate(header_candidates, start=1) if _numbers(record)]
+    numeric_positions = [
+        index for index, record in enumerate(header_candidates, start=1) if _count_numbers(record)
+    ]
     header_candidates = (
         header_candidates[numeric_positions[-1] :] or header_candidates
         if numeric_positions
         else header_candidates
     )
-    last_row = max(index for index, record in enumerate(same_width) if _numbers(record) or _times(record))
+    last_row = max(
+        index for index, record in enumerate(same_width) if _count_numbers(record) or _find_time_cells(record)
+    )
     rows = tuple(same_width[first_row : last_row + 1])  # Omits any footer.
     if not header_candidates:
         names = tuple(f"column {index + 1}" for index in range(width))
@@ -142,16 +155,18 @@ def _parse_with_delimiter(text: str, delimiter: str, encoding: str) -> Sheet:
     return Sheet(
         delimiter,
         encoding,
-        names_of(header),
+        name_columns(header),
         unit_rows,
         rows,
-        facts=_parse_metadata(records[: records.index(header)]),
+        metadata=_parse_metadata(records[: records.index(header)]),
     )
 
 
 def _find_first_data_row(records: Sequence[Sequence[str]]) -> int:
     """Find the first row with a number and with a time in the table's time column. A meter number above can resemble a time."""
-    time_columns_by_row = {index: _times(record) for index, record in enumerate(records) if _numbers(record)}
+    time_columns_by_row = {
+        index: _find_time_cells(record) for index, record in enumerate(records) if _count_numbers(record)
+    }
     distinct_times = {
         (column, records[index][column])
         for index, columns in time_columns_by_row.items()
@@ -181,15 +196,15 @@ def _parse_metadata(records: Sequence[Sequence[str]]) -> tuple[tuple[str, str], 
     return tuple((name.strip(), value.strip()) for name, value in pairs)
 
 
-def _numbers(record: Sequence[str]) -> int:
-    return sum(bool(NUMBER.fullmatch(cell.strip())) for cell in record)
+def _count_numbers(record: Sequence[str]) -> int:
+    return sum(bool(NUMBER_REGEX.fullmatch(cell.strip())) for cell in record)
 
 
-def _times(record: Sequence[str]) -> list[int]:
+def _find_time_cells(record: Sequence[str]) -> list[int]:
     """Return the indexes of the cells at which a time may start."""
     return [
         index
         for index, cell in enumerate(record)
-        if _TIME.match(cell)
+        if _TIME_PREFIX.match(cell)
         or _DATE_IN_THREE_CELLS.fullmatch(" ".join(map(str.strip, record[index : index + 3])))
     ]

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-UNIT = "http://qudt.org/vocab/unit/"
+QUDT_UNIT = "http://qudt.org/vocab/unit/"
 
-_NAMES: dict[str, tuple[str, ...]] = {
+_SYMBOLS_BY_UNIT: dict[str, tuple[str, ...]] = {
     "DEG_C": ("°C", "℃", "*C", "oC", "degC", "deg C", "Deg C", "Degree C", "celsius", "Celsius"),
     "DEG_F": ("°F", "℉", "*F", "degF", "deg F", "Deg F", "fahrenheit", "Fahrenheit"),
     "K": ("K", "kelvin"),
@@ -92,5 +92,7 @@ _NAMES: dict[str, tuple[str, ...]] = {
     "NUM": ("count",),
 }
 
-SYMBOLS: dict[str, str] = {symbol: UNIT + name for name, symbols in _NAMES.items() for symbol in symbols}
+UNIT_IRI_BY_SYMBOL: dict[str, str] = {
+    symbol: QUDT_UNIT + name for name, symbols in _SYMBOLS_BY_UNIT.items() for symbol in symbols
+}
 """Includes both micro signs (U+00B5, U+03BC) and both ohm signs. Omits ambiguous symbols, such as C (also coulomb)."""

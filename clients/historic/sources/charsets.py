@@ -9,11 +9,11 @@ from pyspark.errors import IllegalArgumentException
 from pyspark.sql import SparkSession
 
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.plan import Source
+from triplewire.clients.historic.plan import MappingSource
 from triplewire.clients.historic.spark.internals import get_jvm
 
 UTF_8: Final = "UTF-8"
-LOST: Final = "\ufffd"
+REPLACEMENT_CHARACTER: Final = "\ufffd"
 """The character that decoders substitute for invalid bytes."""
 
 _UTF_8_NAMES: Final = frozenset(("utf-8", "utf8", "us-ascii", "ascii"))
@@ -23,7 +23,7 @@ _ASCII_BYTES: Final = bytes(range(128))
 _LEGACY_DECODING_SETTINGS: Final = ("spark.sql.legacy.javaCharsets", "spark.sql.legacy.codingErrorAction")
 
 
-def charset_of(spark: SparkSession, source: Source) -> str:
+def prepare_charset(spark: SparkSession, source: MappingSource) -> str:
     """Return a source's encoding, with all names of UTF-8 normalized to `UTF_8`, and configure Spark to decode it.
 
     Raises:
@@ -34,7 +34,7 @@ def charset_of(spark: SparkSession, source: Source) -> str:
         return UTF_8
     if not _is_supported_charset(spark, name):
         raise SourceError(f"{source.name}: the encoding {name!r} is not known")
-    if not source.multiline and not is_single_byte(name):
+    if not source.multiline and not is_single_byte_encoding(name):
         raise SourceError(
             f"{source.name}: the encoding {name} is not read by lines; only UTF-8 and single-byte encodings such as "
             "windows-1252 are; set `multiline` for others"
@@ -44,7 +44,7 @@ def charset_of(spark: SparkSession, source: Source) -> str:
     return name
 
 
-def is_single_byte(name: str) -> bool:
+def is_single_byte_encoding(name: str) -> bool:
     """Return whether an encoding extends ASCII with one byte per character, so that line-end bytes are unambiguous."""
     try:
         upper_half = bytes(range(128, 256)).decode(name, "replace")
@@ -52,7 +52,7 @@ def is_single_byte(name: str) -> bool:
         return (
             _ASCII_BYTES.decode(name) == _ASCII_BYTES.decode("ascii")
             and len(upper_half) == 128
-            and upper_half.count(LOST) < 64
+            and upper_half.count(REPLACEMENT_CHARACTER) < 64
         )
     except UnicodeDecodeError:
         return False

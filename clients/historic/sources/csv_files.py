@@ -20,14 +20,22 @@ from typing import Final
 from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as F  # noqa: N812
 
-from triplewire.broker.wire.marked_text import encoding_of
+from triplewire.broker.wire.text_files import detect_encoding
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.plan import Reason, Source
+from triplewire.clients.historic.plan import MappingSource, RejectionReason
 
-from .charsets import LOST, UTF_8, charset_of
-from .csv_layout import WHITESPACE, Layout, Wanted, layout_of
-from .files import files_at, paths_of, sampled_lines, shown, size_of, start_of, text_lines
-from .table import BLOCK, FAULT, FILE, HEIGHT, PLACE, RAW, ROW, Table
+from .charsets import REPLACEMENT_CHARACTER, UTF_8, prepare_charset
+from .csv_layout import WHITESPACE_DELIMITER, CsvLayout, ExpectedColumns, detect_layout
+from .files import (
+    display_path,
+    estimate_total_bytes,
+    list_files,
+    read_file_head,
+    read_text_lines,
+    sample_lines,
+    to_reader_paths,
+)
+from .table import BLOCK, FAULT, FILE, HEIGHT, RAW, ROW, ROW_INDEX, SourceTable
 
 # The control character guarantees that no real header has this name.
 _CORRUPT_RECORD_COLUMN: Final = "bad\u0001"
@@ -51,33 +59,33 @@ class _FileGroup:
     """The files that have the same dialect."""
 
     uris: list[str] = field(default_factory=list)
-    head: dict[str, None] = field(default_factory=dict)
+    preamble: dict[str, None] = field(default_factory=dict)
     """The lines that are not data rows. For multiline files, each entry is a line's cells joined into one string."""
 
 
-def csv_table(spark: SparkSession, source: Source, expected: Wanted) -> Table:
+def read_csv_table(spark: SparkSession, source: MappingSource, expected: ExpectedColumns) -> SourceTable:
     """Read the files of a CSV source as one table with the union of their columns.
 
     Raises:
         SourceError: There are no files with content, a file has none of the expected columns, or the encoding
             is unknown.
     """
-    charset = charset_of(spark, source)
+    charset = prepare_charset(spark, source)
     if not source.header and not source.columns:
         raise SourceError(f"{source.name}: there is no header, so the mapping must name the columns")
     # Skip empty files, which have no header. They occur on days without measurements.
-    files = [uri for uri in files_at(spark, source.path) if size_of(spark, [uri])]
+    files = [uri for uri in list_files(spark, source.path) if estimate_total_bytes(spark, [uri])]
     if not files:
-        raise SourceError(f"{shown(source.path)}: there is nothing in its files")
-    file_heads = {uri: start_of(spark, uri) for uri in files}
-    detected_encodings = {encoding_of(file_head)[0] for file_head in file_heads.values()} - {"utf-8"}
+        raise SourceError(f"{display_path(source.path)}: there is nothing in its files")
+    file_heads = {uri: read_file_head(spark, uri) for uri in files}
+    detected_encodings = {detect_encoding(file_head)[0] for file_head in file_heads.values()} - {"utf-8"}
     if detected_encodings and charset == UTF_8:
         source = replace(source, multiline=True)
-    if source.multiline and source.delimiter == WHITESPACE:
+    if source.multiline and source.delimiter == WHITESPACE_DELIMITER:
         raise SourceError(f"{source.name}: aligned columns can't be read with multiline, or from UTF-16")
     groups: dict[_FileDialect, _FileGroup] = defaultdict(_FileGroup)
     for uri, file_head in file_heads.items():
-        detected_encoding, bom_length = encoding_of(file_head)
+        detected_encoding, bom_length = detect_encoding(file_head)
         # Use Java's names for UTF-16. The name without a byte order requires a byte order mark.
         encoding = (
             charset
@@ -89,28 +97,28 @@ def csv_table(spark: SparkSession, source: Source, expected: Wanted) -> Table:
         layout = _detect_file_layout(source, uri, file_head, encoding, expected)
         group = groups[_FileDialect(layout.columns, layout.delimiter, encoding)]
         group.uris.append(uri)
-        preamble = [_join_preamble_cells(cells, len(layout.columns)) for cells in layout.records]
-        group.head |= dict.fromkeys(preamble if source.multiline else layout.head)
+        preamble = [_join_preamble_cells(cells, len(layout.columns)) for cells in layout.preamble_cells]
+        group.preamble |= dict.fromkeys(preamble if source.multiline else layout.preamble_lines)
     for dialect in groups:
-        charset_of(spark, replace(source, encoding=dialect.encoding))
+        prepare_charset(spark, replace(source, encoding=dialect.encoding))
     names = list(dict.fromkeys(name for dialect in groups for name in dialect.columns))
     frame = _read_frame(spark, source, groups, names, None)
     assert frame is not None
-    size, notes = size_of(spark, files), _describe_missing_columns(groups, names, expected)
+    size, notes = estimate_total_bytes(spark, files), _describe_missing_columns(groups, names, expected)
     if source.multiline:
-        lines = frame.select(FILE, BLOCK, PLACE, _count_row_lines(names).alias(HEIGHT))
-        return Table(source, _drop_non_data_lines(frame), lines, bytes=size, notes=notes)
+        lines = frame.select(FILE, BLOCK, ROW_INDEX, _count_row_lines(names).alias(HEIGHT))
+        return SourceTable(source, _drop_non_data_lines(frame), lines, estimated_bytes=size, notes=notes)
 
     def sample_rows(fraction: float) -> DataFrame | None:
         group = _read_frame(spark, source, groups, names, fraction)
         return None if group is None else _drop_non_data_lines(group)
 
-    return Table(
+    return SourceTable(
         source,
         _drop_non_data_lines(frame),
-        frame.select(FILE, BLOCK, PLACE),
-        bytes=size,
-        some=sample_rows,
+        frame.select(FILE, BLOCK, ROW_INDEX),
+        estimated_bytes=size,
+        read_sample=sample_rows,
         notes=notes,
     )
 
@@ -121,7 +129,7 @@ def _drop_non_data_lines(frame: DataFrame) -> DataFrame:
 
 def _read_frame(
     spark: SparkSession,
-    source: Source,
+    source: MappingSource,
     groups: Mapping[_FileDialect, _FileGroup],
     names: list[str],
     fraction: float | None,
@@ -136,36 +144,36 @@ def _read_frame(
         lines = _read_lines(spark, dialect_source, files.uris, fraction)
         if lines is None:
             return None
-        frames.append(_parse_lines(lines, dialect_source, dialect.columns, list(files.head), names))
+        frames.append(_parse_lines(lines, dialect_source, dialect.columns, list(files.preamble), names))
     return reduce(lambda left, right: left.unionByName(right), frames)
 
 
 def _detect_file_layout(
-    source: Source, uri: str, file_head: bytes, encoding: str, expected: Wanted
-) -> Layout:
+    source: MappingSource, uri: str, file_head: bytes, encoding: str, expected: ExpectedColumns
+) -> CsvLayout:
     """Find the header and the preamble of one file."""
     if not source.header:
-        return Layout(source.columns, source.delimiter)
+        return CsvLayout(source.columns, source.delimiter)
     text = codecs.getincrementaldecoder(encoding)("replace").decode(file_head).removeprefix(_BOM)
-    layout = layout_of(text, source, expected)
-    if any(LOST in name for name in layout.columns):
+    layout = detect_layout(text, source, expected)
+    if any(REPLACEMENT_CHARACTER in name for name in layout.columns):
         raise SourceError(
-            f"{shown(uri)}: the header is not in {encoding}: {', '.join(layout.columns)[:100]!r}; name the source's "
+            f"{display_path(uri)}: the header is not in {encoding}: {', '.join(layout.columns)[:100]!r}; name the source's "
             'encoding, such as encoding = "windows-1252" for files from Excel'
         )
     if expected.names and not expected.names & set(layout.columns):
         raise SourceError(
-            f"{shown(uri)}: no line has the columns {_format_names(expected.names)}; the first has {_format_names(layout.columns)}"
+            f"{display_path(uri)}: no line has the columns {_format_names(expected.names)}; the first has {_format_names(layout.columns)}"
         )
     return layout
 
 
 def _describe_missing_columns(
-    groups: Mapping[_FileDialect, _FileGroup], names: list[str], expected: Wanted
+    groups: Mapping[_FileDialect, _FileGroup], names: list[str], expected: ExpectedColumns
 ) -> tuple[str, ...]:
     """Return notes about the files that lack a mapped column that other files have."""
     return tuple(
-        f"{shown(files.uris[0])}{f' and {len(files.uris) - 1} more' if len(files.uris) > 1 else ''}: "
+        f"{display_path(files.uris[0])}{f' and {len(files.uris) - 1} more' if len(files.uris) > 1 else ''}: "
         f"no column {', '.join(missing)}"
         for dialect, files in groups.items()
         if (missing := [name for name in names if name in expected.names and name not in dialect.columns])
@@ -177,40 +185,46 @@ def _format_names(names: Iterable[str]) -> str:
 
 
 def _read_lines(
-    spark: SparkSession, source: Source, uris: list[str], fraction: float | None
+    spark: SparkSession, source: MappingSource, uris: list[str], fraction: float | None
 ) -> DataFrame | None:
     """Return all lines or a sample, each with its text and a flag for bytes that are invalid in the source's encoding."""
     value = F.col("value")
     if fraction is not None:
-        sample = sampled_lines(spark, uris, fraction, source.encoding)
+        sample = sample_lines(spark, uris, fraction, source.encoding)
         return None if sample is None else sample.withColumns({RAW: value, "_encoding": F.lit(False)})
     if source.encoding == UTF_8:
         text, has_invalid_bytes = F.make_valid_utf8(value), ~F.is_valid_utf8(value)
     else:
         text = F.decode(value.cast("binary"), source.encoding)
-        has_invalid_bytes = text.contains(LOST)
-    return text_lines(spark, uris, text.alias(RAW), has_invalid_bytes.alias("_encoding"))
+        has_invalid_bytes = text.contains(REPLACEMENT_CHARACTER)
+    return read_text_lines(spark, uris, text.alias(RAW), has_invalid_bytes.alias("_encoding"))
 
 
 def _parse_lines(
-    frame: DataFrame, source: Source, columns: tuple[str, ...], preamble: list[str], names: list[str]
+    frame: DataFrame, source: MappingSource, columns: tuple[str, ...], preamble: list[str], names: list[str]
 ) -> DataFrame:
     line = F.col(RAW)
-    if source.delimiter == WHITESPACE:
+    if source.delimiter == WHITESPACE_DELIMITER:
         line, source = F.btrim(F.regexp_replace(line, "[ \t]+", " ")), replace(source, delimiter=" ")
     frame = frame.withColumn(
         "_cells", F.from_csv(line, _build_csv_schema(columns), _build_csv_options(source))
     )
     fault = _diagnose_line(source, line, F.col("_cells").getField(_CORRUPT_RECORD_COLUMN), len(columns))
-    fault = F.when(F.col("_encoding"), Reason.BAD_ENCODING.value).otherwise(fault)
+    fault = F.when(F.col("_encoding"), RejectionReason.BAD_ENCODING.value).otherwise(fault)
     row = _arrange_cells(source, F.col("_cells"), columns, names)
     is_preamble = F.col(RAW).isin(preamble) if preamble else F.lit(False)
     return frame.select(
-        row.alias(ROW), FILE, BLOCK, PLACE, RAW, fault.alias(FAULT), is_preamble.alias(_IS_PREAMBLE_COLUMN)
+        row.alias(ROW),
+        FILE,
+        BLOCK,
+        ROW_INDEX,
+        RAW,
+        fault.alias(FAULT),
+        is_preamble.alias(_IS_PREAMBLE_COLUMN),
     )
 
 
-def _diagnose_line(source: Source, raw: Column, corrupt_record: Column, column_count: int) -> Column:
+def _diagnose_line(source: MappingSource, raw: Column, corrupt_record: Column, column_count: int) -> Column:
     """Return the reason why a line is not a valid row (bad quotes, too many or too few cells), or null."""
     unquoted, has_bad_quotes = raw, F.lit(False)
     if source.quote:
@@ -223,36 +237,44 @@ def _diagnose_line(source: Source, raw: Column, corrupt_record: Column, column_c
     delimiter_chars = F.length(unquoted) - F.length(F.replace(unquoted, F.lit(source.delimiter), F.lit("")))
     cell_count = delimiter_chars / F.lit(len(source.delimiter)) + 1
     return (
-        F.when(has_bad_quotes, Reason.BAD_LINE.value)
+        F.when(has_bad_quotes, RejectionReason.BAD_LINE.value)
         .when(corrupt_record.isNull(), F.lit(None).cast("string"))
-        .when(cell_count > column_count, Reason.TOO_MANY_COLUMNS.value)
-        .when(cell_count < column_count, Reason.TOO_FEW_COLUMNS.value)
-        .otherwise(Reason.BAD_LINE.value)
+        .when(cell_count > column_count, RejectionReason.TOO_MANY_COLUMNS.value)
+        .when(cell_count < column_count, RejectionReason.TOO_FEW_COLUMNS.value)
+        .otherwise(RejectionReason.BAD_LINE.value)
     )
 
 
 def _read_multiline_files(
-    spark: SparkSession, source: Source, files: _FileGroup, columns: tuple[str, ...], names: list[str]
+    spark: SparkSession, source: MappingSource, files: _FileGroup, columns: tuple[str, ...], names: list[str]
 ) -> DataFrame:
     options = {**_build_csv_options(source), "multiLine": "true", "encoding": source.encoding}
-    parsed = spark.read.schema(_build_csv_schema(columns)).options(**options).csv(paths_of(files.uris))
+    parsed = spark.read.schema(_build_csv_schema(columns)).options(**options).csv(to_reader_paths(files.uris))
     cells = F.struct(*[F.col(f"`{_escape_backticks(name)}`") for name in (*columns, _CORRUPT_RECORD_COLUMN)])
     frame = parsed.select(
         cells.alias("_cells"),
         F.col("_metadata.file_path").alias(FILE),
         F.lit(0).cast("bigint").alias(BLOCK),
-        F.monotonically_increasing_id().alias(PLACE),
+        F.monotonically_increasing_id().alias(ROW_INDEX),
     )
     corrupt_record = F.col("_cells").getField(_CORRUPT_RECORD_COLUMN)
     frame = frame.withColumn(RAW, F.coalesce(corrupt_record, F.to_csv("_cells", {"sep": source.delimiter})))
     fault = _diagnose_line(source, F.col(RAW), corrupt_record, len(columns))
-    fault = F.when(F.col(RAW).contains(LOST), Reason.BAD_ENCODING.value).otherwise(fault)
+    fault = F.when(F.col(RAW).contains(REPLACEMENT_CHARACTER), RejectionReason.BAD_ENCODING.value).otherwise(
+        fault
+    )
     row = _arrange_cells(source, F.col("_cells"), columns, names)
     texts = [F.coalesce(F.col("_cells").getField(name), F.lit("")) for name in columns]
     joined = F.regexp_replace(F.concat_ws(_SENTINEL, *texts), _WHITESPACE_CLASS, "")
-    is_preamble = joined.isin(list(files.head)) if files.head else F.lit(False)
+    is_preamble = joined.isin(list(files.preamble)) if files.preamble else F.lit(False)
     return frame.select(
-        row.alias(ROW), FILE, BLOCK, PLACE, RAW, fault.alias(FAULT), is_preamble.alias(_IS_PREAMBLE_COLUMN)
+        row.alias(ROW),
+        FILE,
+        BLOCK,
+        ROW_INDEX,
+        RAW,
+        fault.alias(FAULT),
+        is_preamble.alias(_IS_PREAMBLE_COLUMN),
     )
 
 
@@ -265,7 +287,7 @@ def _build_csv_schema(columns: tuple[str, ...]) -> str:
     return ", ".join(f"`{_escape_backticks(name)}` string" for name in (*columns, _CORRUPT_RECORD_COLUMN))
 
 
-def _build_csv_options(source: Source) -> dict[str, str]:
+def _build_csv_options(source: MappingSource) -> dict[str, str]:
     return {
         "sep": source.delimiter,
         "quote": source.quote,
@@ -277,12 +299,14 @@ def _build_csv_options(source: Source) -> dict[str, str]:
         # The mapping decides which texts are null.
         "nullValue": "\u0000",
         "emptyValue": "",
-        "ignoreLeadingWhiteSpace": str(source.trimmed).lower(),
-        "ignoreTrailingWhiteSpace": str(source.trimmed).lower(),
+        "ignoreLeadingWhiteSpace": str(source.trim_cells).lower(),
+        "ignoreTrailingWhiteSpace": str(source.trim_cells).lower(),
     }
 
 
-def _arrange_cells(source: Source, cells: Column, columns: Collection[str], names: list[str]) -> Column:
+def _arrange_cells(
+    source: MappingSource, cells: Column, columns: Collection[str], names: list[str]
+) -> Column:
     """Return a struct of the cells in the order of `names`. Spark reads an empty cell as null, which is undone if needed."""
     ordered = [cells.getField(name) if name in columns else F.lit(None).cast("string") for name in names]
     if "" not in source.nulls:

@@ -17,13 +17,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 from triplewire.clients.historic.plan import (
     Expression,
-    Mapping,
-    Moment,
-    Reading,
+    MappingPlan,
+    MappingSource,
     Reference,
-    Source,
     TermMap,
-    references_in,
+    TimeFormat,
+    ValueFormat,
+    list_references,
 )
 
 if TYPE_CHECKING:
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 
 DELIMITERS: Final = (",", ";", "\t", "|")
-WHITESPACE: Final = "whitespace"
+WHITESPACE_DELIMITER: Final = "whitespace"
 """The delimiter value for aligned columns, which are separated by any run of spaces and tabs."""
 _MAX_PREAMBLE_LINES: Final = 200
 _MAX_UNIT_ROWS: Final = 5
@@ -42,7 +42,7 @@ _NUMERIC_CELL: Final = re.compile(r"\s*[+-]?[0-9][0-9., ]*(?:[eE][+-]?[0-9]+)?\s
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class ExpectedColumns:
     """The columns that a mapping uses, and those among them that must hold times."""
 
     names: frozenset[str] = frozenset()
@@ -50,23 +50,25 @@ class Wanted:
 
 
 @dataclass(frozen=True, slots=True)
-class Layout:
+class CsvLayout:
     """The column names of a CSV file in the mapping's spelling, its delimiter, and its raw preamble lines."""
 
     columns: tuple[str, ...]
     delimiter: str
-    head: tuple[str, ...] = ()
-    records: tuple[tuple[str, ...], ...] = ()
+    preamble_lines: tuple[str, ...] = ()
+    preamble_cells: tuple[tuple[str, ...], ...] = ()
     """The preamble lines, split into cells."""
 
 
 @dataclass(frozen=True, slots=True)
 class _CsvRecord:
     cells: tuple[str, ...]
-    end: int
+    last_line_number: int
 
 
-def layout_of(text: str, source: Source, expected: Wanted = Wanted()) -> Layout:
+def detect_layout(
+    text: str, source: MappingSource, expected: ExpectedColumns = ExpectedColumns()
+) -> CsvLayout:
     """Detect the layout from the start of a file. `text` must end with a complete line."""
     lines = re.split(r"\r\n?|\n", text, maxsplit=_MAX_PREAMBLE_LINES)[:_MAX_PREAMBLE_LINES]
     candidates = []
@@ -78,32 +80,38 @@ def layout_of(text: str, source: Source, expected: Wanted = Wanted()) -> Layout:
         if best is not None:
             candidates.append((delimiter, records, best))
     if not candidates:
-        return Layout((), source.delimiter)
+        return CsvLayout((), source.delimiter)
     delimiter, records, header = max(
         candidates, key=lambda entry: _count_header_matches(entry[2].cells, expected.names)
     )
     if not _count_header_matches(header.cells, expected.names):
         delimiter, records, _ = candidates[0]
         header = next((record for record in records if any(map(str.strip, record.cells))), records[0])
-    columns = names_of(header.cells, expected.names)
-    below = [record for record in records if record.end > header.end]
+    columns = name_columns(header.cells, expected.names)
+    below = [record for record in records if record.last_line_number > header.last_line_number]
     last_preamble_record = header
     for record in below[:_MAX_UNIT_ROWS]:
         if not _is_unit_row(record.cells, columns, expected):
             break
         last_preamble_record = record
-    preamble = tuple(dict.fromkeys(line for line in lines[: last_preamble_record.end] if line.strip()))
-    return Layout(
+    preamble = tuple(
+        dict.fromkeys(line for line in lines[: last_preamble_record.last_line_number] if line.strip())
+    )
+    return CsvLayout(
         columns,
         delimiter,
         preamble,
-        tuple(entry.cells for entry in records if entry.end <= last_preamble_record.end),
+        tuple(
+            entry.cells
+            for entry in records
+            if entry.last_line_number <= last_preamble_record.last_line_number
+        ),
     )
 
 
 def _parse_records(lines: Sequence[str], delimiter: str, quote: str) -> Iterator[_CsvRecord]:
     quote_options: dict[str, Any] = {"quotechar": quote} if quote else {"quoting": csv.QUOTE_NONE}
-    reader = reader_of((f"{line}\n" for line in lines), delimiter, **quote_options)
+    reader = create_csv_reader((f"{line}\n" for line in lines), delimiter, **quote_options)
     try:
         for cells in islice(reader, _MAX_PREAMBLE_LINES):
             if cells:
@@ -112,9 +120,9 @@ def _parse_records(lines: Sequence[str], delimiter: str, quote: str) -> Iterator
         return
 
 
-def reader_of(lines: Iterable[str], delimiter: str, **options: Any) -> Reader:
+def create_csv_reader(lines: Iterable[str], delimiter: str, **options: Any) -> Reader:
     """Return a `csv.reader` that also supports the delimiter `WHITESPACE_DELIMITER`."""
-    if delimiter == WHITESPACE:
+    if delimiter == WHITESPACE_DELIMITER:
         lines, delimiter = (re.sub(r"[ \t]+", " ", line.strip()) for line in lines), " "
     return csv.reader(lines, delimiter=delimiter, **options)
 
@@ -143,7 +151,7 @@ def _match_column_names(cells: Iterable[str], names: Collection[str]) -> dict[st
     return index_by_name
 
 
-def names_of(cells: tuple[str, ...], names: Collection[str] = ()) -> tuple[str, ...]:
+def name_columns(cells: tuple[str, ...], names: Collection[str] = ()) -> tuple[str, ...]:
     """Return a unique name for each header cell: `column 5` for an empty cell, and `t (1)` and `t (2)` for duplicates."""
     name_by_index = {index: name for name, index in _match_column_names(cells, names).items()}
     base_names = [
@@ -162,12 +170,12 @@ def _count_header_matches(cells: tuple[str, ...], names: Collection[str]) -> int
     """Count the `names` that a line would provide as a header, including `t (2)`. Empty cells do not count."""
     return sum(
         name in names
-        for cell, name in zip(cells, names_of(cells, names), strict=True)
+        for cell, name in zip(cells, name_columns(cells, names), strict=True)
         if _normalize_whitespace(cell)
     )
 
 
-def _is_unit_row(cells: tuple[str, ...], columns: tuple[str, ...], expected: Wanted) -> bool:
+def _is_unit_row(cells: tuple[str, ...], columns: tuple[str, ...], expected: ExpectedColumns) -> bool:
     """Return whether a line below the header has neither a time in a time column nor a number in another mapped column."""
     row = dict(zip(columns, cells, strict=False))
     times = [row[name] for name in expected.times if name in row]
@@ -178,41 +186,41 @@ def _is_unit_row(cells: tuple[str, ...], columns: tuple[str, ...], expected: Wan
     return bool(expected.times & set(columns)) and not is_data_row
 
 
-def wanted_of(mapping: Mapping, source: str) -> Wanted:
+def find_expected_columns(mapping: MappingPlan, source: str) -> ExpectedColumns:
     """Return the columns of a source that a mapping uses, and those that must hold times."""
     names: set[str] = set()
     times: set[str] = set()
     for expression, value_format in _iter_source_expressions(mapping, source):
-        for reference in references_in(expression):
+        for reference in list_references(expression):
             names.update(_list_referenced_columns(reference))
             term_format = value_format if reference is expression else None
-            if isinstance(term_format or reference.reading, Moment):
+            if isinstance(term_format or reference.value_format, TimeFormat):
                 times.update(_list_referenced_columns(reference))
-    return Wanted(frozenset(names), frozenset(times))
+    return ExpectedColumns(frozenset(names), frozenset(times))
 
 
 def _iter_source_expressions(
-    mapping: Mapping, source: str
-) -> Iterator[tuple[Expression | str | None, Reading | None]]:
+    mapping: MappingPlan, source: str
+) -> Iterator[tuple[Expression | str | None, ValueFormat | None]]:
     """Yield every expression that the rules evaluate on a source, with the value format of its term map."""
     terms: list[TermMap | None] = []
     for rule in mapping.rules:
         if rule.source == source:
             terms += [rule.subject, rule.predicate, rule.graph, None if rule.join else rule.object]
-            yield from ((child, None) for child, _ in (rule.join.on if rule.join else ()))
+            yield from ((child, None) for child, _ in (rule.join.key_pairs if rule.join else ()))
         if rule.join is not None and rule.join.parent == source:
             terms.append(rule.object)
-            yield from ((parent, None) for _, parent in rule.join.on)
+            yield from ((parent, None) for _, parent in rule.join.key_pairs)
     for term in filter(None, terms):
-        yield from ((term.expression, term.reading), (term.language, None), (term.datatype, None))
+        yield from ((term.expression, term.value_format), (term.language, None), (term.datatype, None))
 
 
 def _list_referenced_columns(reference: Reference) -> list[str]:
-    if not reference.joined:
+    if not reference.joined_parts:
         return [reference.name]
     return [
         name
-        for part in reference.joined
+        for part in reference.joined_parts
         if isinstance(part, Reference)
         for name in _list_referenced_columns(part)
     ]

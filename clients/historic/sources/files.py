@@ -19,10 +19,10 @@ from pyspark.sql import functions as F  # noqa: N812
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.spark.internals import create_lines_frame, get_hadoop_configuration, get_jvm
 
-from .table import BLOCK, FILE, PLACE
+from .table import BLOCK, FILE, ROW_INDEX
 
 MAX_FIRST_LINE_BYTES: Final = 1 << 20
-_START: Final = 64 << 10
+_FILE_HEAD_BYTES: Final = 64 << 10
 _ASSUMED_COMPRESSION_RATIO: Final = 6
 _WILDCARD: Final = re.compile(r"[\[{*?]")
 _URI_SCHEME: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]+:")
@@ -32,13 +32,13 @@ _SAMPLE_RANGE_COUNT: Final = 32
 _SAMPLE_OVERRUN_BYTES: Final = 4 << 10
 
 
-def files_at(spark: SparkSession, path: str) -> list[str]:
+def list_files(spark: SparkSession, path: str) -> list[str]:
     """Return the sorted URIs of the files at a path, which is a file, a directory (searched recursively) or a glob.
 
     Raises:
         SourceError: There are no files.
     """
-    path = _absolute(spark, path)
+    path = _to_absolute_path(spark, path)
     try:
         uris = spark.read.option("recursiveFileLookup", "true").text(path).inputFiles()
     except AnalysisException as error:
@@ -49,7 +49,7 @@ def files_at(spark: SparkSession, path: str) -> list[str]:
     return sorted(uris)
 
 
-def _absolute(spark: SparkSession, path: str) -> str:
+def _to_absolute_path(spark: SparkSession, path: str) -> str:
     """Resolve a relative local path against this process's working directory, which may differ from Spark's.
 
     The name of an existing file is escaped, so that it is not read as a glob.
@@ -77,31 +77,31 @@ def _is_hidden(uri: str, path: str) -> bool:
     return any(name.startswith((".", "_")) and "=" not in name for name in matched_part.split("/"))
 
 
-def base_of(spark: SparkSession, path: str) -> str:
+def find_base_path(spark: SparkSession, path: str) -> str:
     """Return the part of a source's path that all its files share, without the scheme."""
-    fixed_prefix = _WILDCARD.split(_absolute(spark, path))[0]
+    fixed_prefix = _WILDCARD.split(_to_absolute_path(spark, path))[0]
     base = unquote(urlsplit(fixed_prefix).path) if _URI_SCHEME.match(fixed_prefix) else fixed_prefix
     return base.rpartition("/")[0] if _WILDCARD.search(path) else base.rstrip("/")
 
 
-def below(base: str, uri: str) -> str:
+def relative_file_path(base: str, uri: str) -> str:
     """Return a file's path relative to `base`, or only its name if the file is not below `base`."""
     path = unquote(urlsplit(uri).path)
     return path.removeprefix(f"{base}/") if path.startswith(f"{base}/") else path.rpartition("/")[2]
 
 
-def paths_of(uris: list[str]) -> list[str]:
+def to_reader_paths(uris: list[str]) -> list[str]:
     """Convert file URIs to the paths that Spark's readers take: decoded, and with glob characters escaped."""
     return [_GLOB_CHARACTER.sub(r"\\\g<0>", unquote(uri)) for uri in uris]
 
 
-def text_lines(spark: SparkSession, uris: list[str], *columns: Column) -> DataFrame:
+def read_text_lines(spark: SparkSession, uris: list[str], *columns: Column) -> DataFrame:
     """Read the lines (`value`) of the files, and select `columns` and each line's location."""
-    return spark.read.text(paths_of(uris)).select(
+    return spark.read.text(to_reader_paths(uris)).select(
         *columns,
         F.col("_metadata.file_path").alias(FILE),
         F.col("_metadata.file_block_start").alias(BLOCK),
-        F.monotonically_increasing_id().alias(PLACE),
+        F.monotonically_increasing_id().alias(ROW_INDEX),
     )
 
 
@@ -112,7 +112,7 @@ def _open_hadoop_path(spark: SparkSession, uri: str) -> tuple[Any, Any]:
     return path.getFileSystem(get_hadoop_configuration(spark)), path
 
 
-def start_of(spark: SparkSession, uri: str) -> bytes:
+def read_file_head(spark: SparkSession, uri: str) -> bytes:
     """Return about the first 64 KiB of a file as complete lines, decompressed according to the file's suffix.
 
     Raises:
@@ -128,24 +128,26 @@ def start_of(spark: SparkSession, uri: str) -> bytes:
                 get_hadoop_configuration(spark)
             ).getCodec(path)
             decompressed = codec.createInputStream(stream) if codec else stream
-            reached_end = copy(decompressed, buffer, 0, _START) < _START
+            reached_end = copy(decompressed, buffer, 0, _FILE_HEAD_BYTES) < _FILE_HEAD_BYTES
             head = bytes(buffer.toByteArray())
             if not reached_end and b"\n" not in head and b"\r" not in head:
-                copy(decompressed, buffer, 0, MAX_FIRST_LINE_BYTES - _START)
+                copy(decompressed, buffer, 0, MAX_FIRST_LINE_BYTES - _FILE_HEAD_BYTES)
                 head = bytes(buffer.toByteArray())
     except Py4JJavaError as error:
         raise SourceError(
-            f"{shown(uri)} can't be read: {error.java_exception.getMessage()!s:.200}"
+            f"{display_path(uri)} can't be read: {error.java_exception.getMessage()!s:.200}"
         ) from error
     if reached_end:
         return head
     complete_lines = head[: max(head.rfind(b"\n"), head.rfind(b"\r")) + 1]
     if not complete_lines:
-        raise SourceError(f"{shown(uri)}: the first line does not end within {MAX_FIRST_LINE_BYTES} bytes")
+        raise SourceError(
+            f"{display_path(uri)}: the first line does not end within {MAX_FIRST_LINE_BYTES} bytes"
+        )
     return complete_lines
 
 
-def size_of(spark: SparkSession, uris: Sequence[str]) -> int:
+def estimate_total_bytes(spark: SparkSession, uris: Sequence[str]) -> int:
     """Estimate the uncompressed size of the files."""
     return sum(
         _get_file_length(spark, uri) * (_ASSUMED_COMPRESSION_RATIO if _is_compressed(uri) else 1)
@@ -164,15 +166,13 @@ def _is_compressed(uri: str) -> bool:
     return uri.endswith((".gz", ".bz2", ".zst", ".lz4", ".snappy", ".deflate"))
 
 
-def shown(uri: str) -> str:
+def display_path(uri: str) -> str:
     """Format a URI for messages: a local file as a plain path, and any other URI unchanged."""
     parts = urlsplit(uri)
     return unquote(parts.path) if parts.scheme == "file" else uri
 
 
-def sampled_lines(
-    spark: SparkSession, uris: Sequence[str], fraction: float, charset: str
-) -> DataFrame | None:
+def sample_lines(spark: SparkSession, uris: Sequence[str], fraction: float, charset: str) -> DataFrame | None:
     """Return about `fraction` of all lines as a frame that needs no Spark task, or None if the files cannot be sampled.
 
     The sample consists of the lines that start in a few evenly spaced byte ranges; nothing else is read. The
@@ -196,11 +196,11 @@ def sampled_lines(
     lines = [
         line.decode(charset, "replace")
         for (_, start), chunk in zip(ranges, chunks, strict=True)
-        for line in _lines(chunk, length, is_first=start == 0)
+        for line in _extract_lines_in_range(chunk, length, is_first=start == 0)
     ]
     if not lines:
         return None
-    dummy_location = [F.lit(0).cast("bigint").alias(name) for name in (BLOCK, PLACE)]
+    dummy_location = [F.lit(0).cast("bigint").alias(name) for name in (BLOCK, ROW_INDEX)]
     return create_lines_frame(spark, lines).select("value", F.lit("").alias(FILE), *dummy_location)
 
 
@@ -220,7 +220,7 @@ def _read_byte_ranges(spark: SparkSession, ranges: Sequence[tuple[str, int]], le
     return [data[start:end] for start, end in pairwise(ends)]
 
 
-def _lines(chunk: bytes, length: int, *, is_first: bool) -> list[bytes]:
+def _extract_lines_in_range(chunk: bytes, length: int, *, is_first: bool) -> list[bytes]:
     """Return the complete lines that start in a range. The range starts at the chunk's second byte, unless `is_first`."""
     # The text before the first line end belongs to a line that started before the range.
     line_start = 0 if is_first else chunk.find(b"\n") + 1

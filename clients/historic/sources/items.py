@@ -15,13 +15,23 @@ import pyarrow as pa
 from pyspark.sql import SparkSession
 from pyspark.sql import functions as F  # noqa: N812
 
-from triplewire.broker.wire.item_reader import ItemReader
+from triplewire.broker.wire.event_reader import EventReader
 from triplewire.broker.wire.items import Item, ItemError
-from triplewire.clients.historic.plan import Reason, Source
-from triplewire.clients.historic.spark.session import in_arrow
+from triplewire.clients.historic.plan import MappingSource, RejectionReason
+from triplewire.clients.historic.spark.session import map_in_arrow
 
-from .files import files_at, paths_of, size_of
-from .table import BLOCK, FAULT, FILE, PLACE, RAW, ROW, Table, unwrapped, wrapped
+from .files import estimate_total_bytes, list_files, to_reader_paths
+from .table import (
+    BLOCK,
+    FAULT,
+    FILE,
+    RAW,
+    ROW,
+    ROW_INDEX,
+    SourceTable,
+    parse_json_with_marker,
+    unwrap_marked_json,
+)
 
 EVENT_COLUMNS: Final = (
     "event_id",
@@ -33,73 +43,83 @@ EVENT_COLUMNS: Final = (
     "aggregator_ids",
     "body",
 )
-_TEXTS: Final = (RAW, FAULT, *EVENT_COLUMNS)
-_SCHEMA: Final = f"file string, place bigint, {', '.join(f'{name} string' for name in _TEXTS)}"
+_STRING_COLUMNS: Final = (RAW, FAULT, *EVENT_COLUMNS)
+_SPARK_SCHEMA: Final = f"file string, place bigint, {', '.join(f'{name} string' for name in _STRING_COLUMNS)}"
 _ARROW_SCHEMA: Final = pa.schema(
-    [(FILE, pa.string()), (PLACE, pa.int64()), *[(name, pa.string()) for name in _TEXTS]]
+    [(FILE, pa.string()), (ROW_INDEX, pa.int64()), *[(name, pa.string()) for name in _STRING_COLUMNS]]
 )
-_PIECE: Final = 1 << 20
-_NUMBER: Final = re.compile("item ([0-9]+) ")
-_BATCH: Final = 1000
+_CHUNK_BYTES: Final = 1 << 20
+_EVENT_NUMBER_IN_ERROR: Final = re.compile("item ([0-9]+) ")
+_ROWS_PER_BATCH: Final = 1000
 
 
-def items_table(spark: SparkSession, source: Source) -> Table:
+def read_events_table(spark: SparkSession, source: MappingSource) -> SourceTable:
     """Read the events of all files. The line number of a row is the event's number within its file.
 
     Raises:
         SourceError: There are no files.
     """
-    files = files_at(spark, source.path)
-    binary_files = spark.read.format("binaryFile").load(paths_of(files))
+    files = list_files(spark, source.path)
+    binary_files = spark.read.format("binaryFile").load(to_reader_paths(files))
     contents = binary_files.select(F.col("_metadata.file_path").alias("path"), "content")
-    events = in_arrow(contents, _items, _SCHEMA)
-    row = F.struct(*EVENT_COLUMNS, unwrapped(wrapped(F.col("body"))).alias("json"))
-    rows = events.select(row.alias(ROW), FILE, F.lit(0).cast("bigint").alias(BLOCK), PLACE, RAW, FAULT)
-    return Table(source, rows, rows.select(FILE, BLOCK, PLACE), bytes=size_of(spark, files))
+    events = map_in_arrow(contents, _parse_file_batches, _SPARK_SCHEMA)
+    row = F.struct(*EVENT_COLUMNS, unwrap_marked_json(parse_json_with_marker(F.col("body"))).alias("json"))
+    rows = events.select(row.alias(ROW), FILE, F.lit(0).cast("bigint").alias(BLOCK), ROW_INDEX, RAW, FAULT)
+    return SourceTable(
+        source, rows, rows.select(FILE, BLOCK, ROW_INDEX), estimated_bytes=estimate_total_bytes(spark, files)
+    )
 
 
-def _items(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+def _parse_file_batches(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
     for batch in batches:
         for path, content in zip(batch["path"].to_pylist(), batch["content"], strict=True):
             rows: list[dict[str, Any]] = []
-            for index, row in enumerate(_rows(memoryview(content.as_buffer()))):
+            for index, row in enumerate(_parse_events(memoryview(content.as_buffer()))):
                 rows.append({"file": path, "place": index, **row})
-                if len(rows) == _BATCH:
+                if len(rows) == _ROWS_PER_BATCH:
                     yield pa.RecordBatch.from_pylist(rows, _ARROW_SCHEMA)
                     rows = []
             yield pa.RecordBatch.from_pylist(rows, _ARROW_SCHEMA)
 
 
-def _rows(content: memoryview) -> Iterator[dict[str, Any]]:
+def _parse_events(content: memoryview) -> Iterator[dict[str, Any]]:
     """Yield one row for each event of a file. An invalid event gives a faulty row, and a framing error ends the file."""
     errors: list[ItemError] = []
-    reader = ItemReader(on_unfit=errors.append)
+    reader = EventReader(on_invalid=errors.append)
     number = 1
-    for start in (*range(0, len(content), _PIECE), None):
+    for start in (*range(0, len(content), _CHUNK_BYTES), None):
         try:
-            events = reader.finish() if start is None else reader.feed(bytes(content[start : start + _PIECE]))
+            events = (
+                reader.finish()
+                if start is None
+                else reader.feed(bytes(content[start : start + _CHUNK_BYTES]))
+            )
         except ItemError as error:
-            yield from _in_order([], errors, number)
+            yield from _merge_in_file_order([], errors, number)
             yield _error_to_row(error)
             return
-        yield from _in_order(events, errors, number)
+        yield from _merge_in_file_order(events, errors, number)
         number += len(events) + len(errors)
         errors.clear()
 
 
-def _in_order(events: list[Item], errors: list[ItemError], first_number: int) -> Iterator[dict[str, Any]]:
+def _merge_in_file_order(
+    events: list[Item], errors: list[ItemError], first_number: int
+) -> Iterator[dict[str, Any]]:
     """Yield the rows of valid and invalid events in file order. Each error's message gives its event number."""
-    errors_by_number = {int(match[1]): error for error in errors if (match := _NUMBER.match(error.where))}
+    errors_by_number = {
+        int(match[1]): error for error in errors if (match := _EVENT_NUMBER_IN_ERROR.match(error.location))
+    }
     remaining = iter(events)
     for position in range(first_number, first_number + len(events) + len(errors_by_number)):
         yield (
             _error_to_row(errors_by_number[position])
             if position in errors_by_number
-            else _row(next(remaining))
+            else _event_to_row(next(remaining))
         )
 
 
-def _row(event: Item) -> dict[str, Any]:
+def _event_to_row(event: Item) -> dict[str, Any]:
     row: dict[str, Any] = {
         name: getattr(event, name) for name in EVENT_COLUMNS if name not in ("aggregator_ids", "body")
     }
@@ -108,9 +128,9 @@ def _row(event: Item) -> dict[str, Any]:
     try:
         row["body"] = event.body.decode()
     except UnicodeDecodeError:
-        row["fault"] = Reason.BAD_ENCODING.value
+        row["fault"] = RejectionReason.BAD_ENCODING.value
     return row
 
 
 def _error_to_row(error: ItemError) -> dict[str, Any]:
-    return {"fault": Reason.BAD_LINE.value, "raw": str(error)}
+    return {"fault": RejectionReason.BAD_LINE.value, "raw": str(error)}

@@ -13,52 +13,56 @@ from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as F  # noqa: N812
 from pyspark.sql import types as T  # noqa: N812
 
-from triplewire.clients.historic.plan import Reason, Source
-from triplewire.clients.historic.references import json_path
+from triplewire.clients.historic.plan import MappingSource, RejectionReason
+from triplewire.clients.historic.references import parse_json_path
 
-from .charsets import UTF_8, charset_of
-from .files import files_at, paths_of, sampled_lines, size_of, text_lines
+from .charsets import UTF_8, prepare_charset
+from .files import estimate_total_bytes, list_files, read_text_lines, sample_lines, to_reader_paths
 from .table import (
     BLOCK,
-    END,
     FAULT,
     FILE,
-    PLACE,
+    JSON_END_MARKER,
     RAW,
     ROW,
-    Table,
-    all_of,
-    at_each,
-    before_all,
-    json_at,
-    unwrapped,
-    wrapped,
+    ROW_INDEX,
+    SourceTable,
+    expand_json_children,
+    get_json_at_path,
+    get_json_step_of_each,
+    parse_json_with_marker,
+    steps_before_wildcard,
+    unwrap_marked_json,
 )
 
 _BOM: Final = "\ufeff"
 _MAX_SUBSTRING_LENGTH: Final = 2**31 - 1
 
 
-def json_lines_table(spark: SparkSession, source: Source) -> Table:
+def read_json_lines_table(spark: SparkSession, source: MappingSource) -> SourceTable:
     """Read JSON Lines files, with one row for each non-empty line.
 
     Raises:
         SourceError: There are no files.
     """
-    charset = charset_of(spark, source)
-    files = files_at(spark, source.path)
+    charset = prepare_charset(spark, source)
+    files = list_files(spark, source.path)
     value = F.col("value")
     if charset != UTF_8:  # Spark's text reader returns the raw bytes of each line.
         value = F.decode(value.cast("binary"), charset)
-    frame = text_lines(spark, files, value.alias("value"))
+    frame = read_text_lines(spark, files, value.alias("value"))
 
     def sample_rows(fraction: float) -> DataFrame | None:
-        lines = sampled_lines(spark, files, fraction, charset)
+        lines = sample_lines(spark, files, fraction, charset)
         return None if lines is None else _parse_json_lines(lines)
 
-    size = size_of(spark, files)
-    return Table(
-        source, _parse_json_lines(frame), frame.select(FILE, BLOCK, PLACE), bytes=size, some=sample_rows
+    size = estimate_total_bytes(spark, files)
+    return SourceTable(
+        source,
+        _parse_json_lines(frame),
+        frame.select(FILE, BLOCK, ROW_INDEX),
+        estimated_bytes=size,
+        read_sample=sample_rows,
     )
 
 
@@ -66,35 +70,35 @@ def _parse_json_lines(lines: DataFrame) -> DataFrame:
     """Parse the column `value` of each line into a row."""
     value = F.col("value")
     frame = lines.select(
-        wrapped(value).alias("_wrapped"),
+        parse_json_with_marker(value).alias("_wrapped"),
         FILE,
         BLOCK,
-        PLACE,
+        ROW_INDEX,
         F.make_valid_utf8(value).alias(RAW),
         F.is_valid_utf8(value).alias("_valid"),
     )
-    frame = frame.withColumn(ROW, unwrapped(F.col("_wrapped")))
-    fault = F.when(~F.col("_valid"), Reason.BAD_ENCODING.value).when(
-        F.col(ROW).isNull(), Reason.BAD_LINE.value
+    frame = frame.withColumn(ROW, unwrap_marked_json(F.col("_wrapped")))
+    fault = F.when(~F.col("_valid"), RejectionReason.BAD_ENCODING.value).when(
+        F.col(ROW).isNull(), RejectionReason.BAD_LINE.value
     )
-    return frame.where(F.btrim(F.col(RAW)) != "").select(ROW, FILE, BLOCK, PLACE, RAW, fault.alias(FAULT))
+    return frame.where(F.btrim(F.col(RAW)) != "").select(ROW, FILE, BLOCK, ROW_INDEX, RAW, fault.alias(FAULT))
 
 
-def json_table(spark: SparkSession, source: Source) -> Table:
+def read_json_table(spark: SparkSession, source: MappingSource) -> SourceTable:
     """Read the rows that the iterator selects in each document. The line number of a row is its number within the document.
 
     Raises:
         SourceError: There are no files.
     """
-    files = files_at(spark, source.path)
-    documents = _read_documents(spark, files, charset_of(spark, replace(source, multiline=True)))
+    files = list_files(spark, source.path)
+    documents = _read_documents(spark, files, prepare_charset(spark, replace(source, multiline=True)))
     # Spark removes a byte order mark when it reads lines, but not when it reads whole files.
     text = F.when(F.col("value").startswith(_BOM), F.substring("value", 2, _MAX_SUBSTRING_LENGTH)).otherwise(
         F.col("value")
     )
-    values, is_invalid = _select_document_rows(text, json_path(source.iterator or "$"))
-    fault = F.when(~F.is_valid_utf8("value"), Reason.BAD_ENCODING.value).when(
-        is_invalid, Reason.BAD_LINE.value
+    values, is_invalid = _select_document_rows(text, parse_json_path(source.iterator or "$"))
+    fault = F.when(~F.is_valid_utf8("value"), RejectionReason.BAD_ENCODING.value).when(
+        is_invalid, RejectionReason.BAD_LINE.value
     )
     frame = documents.where(F.btrim("value") != "").select(
         values.alias("_values"),
@@ -116,19 +120,21 @@ def json_table(spark: SparkSession, source: Source) -> Table:
         ROW,
         FILE,
         F.lit(0).cast("bigint").alias(BLOCK),
-        F.col("_place").cast("bigint").alias(PLACE),
+        F.col("_place").cast("bigint").alias(ROW_INDEX),
         F.when(F.col(FAULT).isNotNull(), F.col("_start")).otherwise(F.to_json(ROW)).alias(RAW),
         FAULT,
     )
-    return Table(source, rows, rows.select(FILE, BLOCK, PLACE), bytes=size_of(spark, files))
+    return SourceTable(
+        source, rows, rows.select(FILE, BLOCK, ROW_INDEX), estimated_bytes=estimate_total_bytes(spark, files)
+    )
 
 
 def _read_documents(spark: SparkSession, files: list[str], charset: str) -> DataFrame:
     """Read each file as one string in the column `value`."""
     name = F.col("_metadata.file_path").alias(FILE)
     if charset == UTF_8:
-        return spark.read.text(paths_of(files), wholetext=True).select("value", name)
-    binary_files = spark.read.format("binaryFile").load(paths_of(files))
+        return spark.read.text(to_reader_paths(files), wholetext=True).select("value", name)
+    binary_files = spark.read.format("binaryFile").load(to_reader_paths(files))
     return binary_files.select(F.decode("content", charset).alias("value"), name)
 
 
@@ -138,10 +144,10 @@ def _select_document_rows(text: Column, path: tuple[str | int | None, ...]) -> t
     Up to the first `[*]`, only the members on the path are parsed, so the document may exceed the size limit
     of a variant.
     """
-    prefix = before_all(path)
+    prefix = steps_before_wildcard(path)
     if None not in path or any(isinstance(step, int) for step in prefix):
-        value = unwrapped(wrapped(text))
-        values = F.array_compact(F.array(json_at(value, prefix, "variant")))
+        value = unwrap_marked_json(parse_json_with_marker(text))
+        values = F.array_compact(F.array(get_json_at_path(value, prefix, "variant")))
         is_invalid = value.isNull()
     else:
         elements, parsed_as_array = _parse_at_path(text, prefix, T.ArrayType(T.VariantType()))
@@ -152,7 +158,9 @@ def _select_document_rows(text: Column, path: tuple[str | int | None, ...]) -> t
         path = path[len(prefix) + 1 :]
         prefix = ()
     for next_step in path[len(prefix) :]:
-        values = all_of(values) if next_step is None else at_each(values, next_step)
+        values = (
+            expand_json_children(values) if next_step is None else get_json_step_of_each(values, next_step)
+        )
     return F.filter(values, lambda value: value.isNotNull()), is_invalid
 
 
@@ -164,9 +172,9 @@ def _parse_at_path(text: Column, path: tuple[str | int, ...], type_: T.DataType)
     for step in reversed(path):
         type_ = T.StructType([T.StructField(str(step), type_)])
     wrapper_type = T.StructType([T.StructField("in", type_), T.StructField("end", T.StringType())])
-    wrapped_text = F.concat(F.lit('{"in":'), text, F.lit(f',"end":"{END}"}}'))
+    wrapped_text = F.concat(F.lit('{"in":'), text, F.lit(f',"end":"{JSON_END_MARKER}"}}'))
     parsed = F.from_json(wrapped_text, wrapper_type, {"mode": "PERMISSIVE"})
     value = parsed.getField("in")
     for step in path:
         value = value.getField(str(step))
-    return value, F.coalesce(parsed.getField("end") == END, F.lit(False))
+    return value, F.coalesce(parsed.getField("end") == JSON_END_MARKER, F.lit(False))

@@ -6,18 +6,18 @@ import re
 from collections.abc import Iterable
 from decimal import Decimal, InvalidOperation
 
-NO_NUMBERS = (
+DEFAULT_MISSING_MARKERS = (
     *("", "-", "--", "---", "?", "NaN", "NA", "N/A", "#N/A", "<NA>", "null", "(null)", "none", "nil"),
     *("unknown", "unavailable", "missing", "no data"),
 )
 """The texts that loggers and spreadsheets commonly write in place of a number."""
 
 
-def pattern_of(markers: Iterable[str]) -> str:
+def build_missing_pattern(markers: Iterable[str]) -> str:
     """Return a regular expression for the markers. The marker `-999` also matches ` -999.0` and `-999,00`."""
     alternatives = []
     for text in markers:
-        number = number_of(text)
+        number = parse_finite_number(text)
         if number is None:
             alternatives.append("[ \t\r\n]+".join(map(_escape_for_regex, text.split())))
             continue
@@ -29,7 +29,7 @@ def pattern_of(markers: Iterable[str]) -> str:
     return rf"(?i)^[ \t\r\n\u00a0]*(?:{'|'.join(alternatives)})[ \t\r\n\u00a0]*$"
 
 
-def number_of(text: str) -> Decimal | None:
+def parse_finite_number(text: str) -> Decimal | None:
     """Parse a text as a finite number, or return None for anything else, including NaN."""
     try:
         number = Decimal(text.strip())

@@ -11,18 +11,18 @@ from pyspark.sql import SparkSession
 from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.journal.source import JOURNAL, register
-from triplewire.clients.historic.plan import Source
+from triplewire.clients.historic.journal.source import JOURNAL_FORMAT, register_sources
+from triplewire.clients.historic.plan import MappingSource
 
-from .csv_files import csv_table
-from .csv_layout import Wanted
-from .files import size_of
-from .items import items_table
-from .json_files import json_lines_table, json_table
-from .table import BLOCK, FAULT, FILE, PLACE, RAW, ROW, Table
+from .csv_files import read_csv_table
+from .csv_layout import ExpectedColumns
+from .files import estimate_total_bytes
+from .items import read_events_table
+from .json_files import read_json_lines_table, read_json_table
+from .table import BLOCK, FAULT, FILE, RAW, ROW, ROW_INDEX, SourceTable
 
 
-def read_columnar_table(spark: SparkSession, source: Source) -> Table:
+def read_columnar_table(spark: SparkSession, source: MappingSource) -> SourceTable:
     """Read Parquet or ORC files. The line number of a row is its number within its file.
 
     Raises:
@@ -43,46 +43,55 @@ def read_columnar_table(spark: SparkSession, source: Source) -> Table:
     else:
         index, block = F.monotonically_increasing_id(), F.col("_metadata.file_block_start")
     frame = loaded.select(
-        row.alias(ROW), F.col("_metadata.file_path").alias(FILE), block.alias(BLOCK), index.alias(PLACE)
+        row.alias(ROW), F.col("_metadata.file_path").alias(FILE), block.alias(BLOCK), index.alias(ROW_INDEX)
     )
     rows = frame.withColumns({RAW: F.to_json(ROW), FAULT: F.lit(None).cast("string")})
-    return Table(source, rows, frame.select(FILE, BLOCK, PLACE), bytes=size_of(spark, list(files)) * 3)
+    return SourceTable(
+        source,
+        rows,
+        frame.select(FILE, BLOCK, ROW_INDEX),
+        estimated_bytes=estimate_total_bytes(spark, list(files)) * 3,
+    )
 
 
-def _unreadable_source_error(source: Source, cause: object) -> SourceError:
+def _unreadable_source_error(source: MappingSource, cause: object) -> SourceError:
     return SourceError(f"{source.path} can't be read as {source.format}: {cause!s:.300}")
 
 
-def journal_table(spark: SparkSession, source: Source) -> Table:
+def read_journal_table(spark: SparkSession, source: MappingSource) -> SourceTable:
     """Read the changes in the journal of a data directory. The line number of a row is the change's sequence number.
 
     Raises:
         JournalReadError: There is no journal.
     """
-    register(spark)
-    changes = spark.read.format(JOURNAL).option("data", source.path).load()
+    register_sources(spark)
+    changes = spark.read.format(JOURNAL_FORMAT).option("data", source.path).load()
     row = F.struct("*")
     frame = changes.select(
         row.alias(ROW),
         F.lit(source.path).alias(FILE),
         F.lit(0).cast("bigint").alias(BLOCK),
-        (F.col("sequence") - 1).alias(PLACE),
+        (F.col("sequence") - 1).alias(ROW_INDEX),
     )
     rows = frame.withColumns({RAW: F.to_json(ROW), FAULT: F.lit(None).cast("string")})
-    return Table(source, rows, frame.select(FILE, BLOCK, PLACE))
+    return SourceTable(source, rows, frame.select(FILE, BLOCK, ROW_INDEX))
 
 
-READERS_BY_FORMAT: Final[dict[str, Callable[[SparkSession, Source], Table]]] = {
-    "json": json_table,
-    "jsonl": json_lines_table,
+READERS_BY_FORMAT: Final[dict[str, Callable[[SparkSession, MappingSource], SourceTable]]] = {
+    "json": read_json_table,
+    "jsonl": read_json_lines_table,
     "parquet": read_columnar_table,
     "orc": read_columnar_table,
-    "items": items_table,
-    "journal": journal_table,
+    "items": read_events_table,
+    "journal": read_journal_table,
 }
 
 
-def table_of(spark: SparkSession, source: Source, expected: Wanted = Wanted()) -> Table:  # noqa: B008 - the default is immutable
+def open_table(
+    spark: SparkSession,
+    source: MappingSource,
+    expected: ExpectedColumns = ExpectedColumns(),  # noqa: B008 - the default is immutable
+) -> SourceTable:
     """Open a source as a table. The `expected` columns help to find the header of a CSV file.
 
     Raises:
@@ -93,13 +102,13 @@ def table_of(spark: SparkSession, source: Source, expected: Wanted = Wanted()) -
         raise SourceError(
             f"{source.name}: the format {source.format!r} is not one of csv, {', '.join(READERS_BY_FORMAT)}"
         )
-    pin_splits(spark)
-    # Column names are case-sensitive, because a file may have both `Time` and `time`.
+    pin_file_splits(spark)
+    # Column names are case-sensitive, because a file may have both `TimeParam` and `time`.
     spark.conf.set("spark.sql.caseSensitive", "true")
-    return csv_table(spark, source, expected) if reader is None else reader(spark, source)
+    return read_csv_table(spark, source, expected) if reader is None else reader(spark, source)
 
 
-def pin_splits(spark: SparkSession) -> None:
+def pin_file_splits(spark: SparkSession) -> None:
     """Make Spark split files at the same offsets on every read, even if the number of executors changes."""
     setting = "spark.sql.files.minPartitionNum"
     if spark.conf.get(setting, None) is None:

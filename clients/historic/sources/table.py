@@ -11,25 +11,25 @@ from pyspark.sql import functions as F  # noqa: N812
 from pyspark.sql import types as T  # noqa: N812
 
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.plan import Reference, Source
+from triplewire.clients.historic.plan import MappingSource, Reference
 
-from .missing import number_of, pattern_of
+from .missing import build_missing_pattern, parse_finite_number
 
 ROW: Final = "row"
 FILE: Final = "file"
 BLOCK: Final = "block"
-PLACE: Final = "place"
+ROW_INDEX: Final = "place"
 RAW: Final = "raw"
 FAULT: Final = "fault"
 HEIGHT: Final = "height"
 
 _MAX_LISTED_COLUMNS: Final = 30
-END: Final = "\u2404 end"
+JSON_END_MARKER: Final = "\u2404 end"
 _NON_FINITE_JSON_NUMBER: Final = r"([:,\[]\s*)(?:NaN|-?Infinity)(?=\s*[,}\]])"
 
 
 @dataclass(frozen=True, slots=True)
-class Table:
+class SourceTable:
     """The rows of a source as a Spark frame, with the location of each row.
 
     `frame` has these columns:
@@ -51,24 +51,24 @@ class Table:
             `execution/repeated_hours.py`).
     """
 
-    source: Source
+    source: MappingSource
     frame: DataFrame
     lines: DataFrame
-    bytes: int = 0
-    some: Callable[[float], DataFrame | None] | None = None
+    estimated_bytes: int = 0
+    read_sample: Callable[[float], DataFrame | None] | None = None
     notes: tuple[str, ...] = ()
-    later: Column | None = None
+    is_second_hour: Column | None = None
 
-    def sampled(self, fraction: float) -> Table:
+    def sample(self, fraction: float) -> SourceTable:
         """Return a table with about `fraction` of the rows, chosen before they are parsed. It uses `read_sample` if possible."""
-        frame = self.some(fraction) if self.some is not None else None
+        frame = self.read_sample(fraction) if self.read_sample is not None else None
         return replace(self, frame=self.frame.sample(fraction=fraction, seed=7) if frame is None else frame)
 
-    def first(self, rows: int) -> Table:
+    def limit(self, rows: int) -> SourceTable:
         """Return a table with only the first `rows` rows."""
         return replace(self, frame=self.frame.limit(rows))
 
-    def cell(self, reference: Reference) -> tuple[Column, T.DataType]:
+    def resolve_reference(self, reference: Reference) -> tuple[Column, T.DataType]:
         """Return the column and the type that a reference selects, up to its first `[*]`.
 
         Raises:
@@ -78,21 +78,23 @@ class Table:
         cell: Column
         type_: T.DataType
         if isinstance(row_type, T.VariantType):
-            steps = before_all(reference.path or (reference.name,))
-            cell, type_ = json_at(F.col(ROW), steps, "variant"), row_type
+            steps = steps_before_wildcard(reference.path or (reference.name,))
+            cell, type_ = get_json_at_path(F.col(ROW), steps, "variant"), row_type
         else:
             cell, type_ = self._resolve_in_struct(row_type, reference)
-        return (_null_if_missing(cell, type_, reference.missing) if reference.missing else cell), type_
+        return (
+            _null_if_missing(cell, type_, reference.missing_markers) if reference.missing_markers else cell
+        ), type_
 
     def _resolve_in_struct(self, row_type: T.DataType, reference: Reference) -> tuple[Column, T.DataType]:
         column, type_ = F.col(ROW), row_type
-        for step in before_all(reference.path) or (reference.name,):
+        for step in steps_before_wildcard(reference.path) or (reference.name,):
             if isinstance(type_, T.StructType) and step in type_.names:
                 column, type_ = column.getField(str(step)), type_[str(step)].dataType
             elif isinstance(type_, T.ArrayType) and isinstance(step, int):
                 column, type_ = F.get(column, F.lit(step)), type_.elementType
             elif isinstance(type_, T.VariantType):
-                column = json_at(column, (step,), "variant")
+                column = get_json_at_path(column, (step,), "variant")
             else:
                 raise self._missing_column_error(reference, row_type)
         if isinstance(type_, T.StringType) and type_ == T.StringType() and self.source.nulls:
@@ -113,7 +115,9 @@ def _null_if_missing(value: Column, type_: T.DataType, markers: Sequence[str]) -
     """Return the value, or null if it equals one of the markers for a missing value."""
     if isinstance(type_, T.NumericType):
         numbers = [
-            F.lit(float(number)).cast(type_) for number in map(number_of, markers) if number is not None
+            F.lit(float(number)).cast(type_)
+            for number in map(parse_finite_number, markers)
+            if number is not None
         ]
         if isinstance(type_, T.FloatType | T.DoubleType):
             numbers.append(F.lit(float("nan")).cast(type_))
@@ -121,10 +125,10 @@ def _null_if_missing(value: Column, type_: T.DataType, markers: Sequence[str]) -
     if not isinstance(type_, T.StringType | T.VariantType):
         return value
     text = F.try_variant_get(value, "$", "string") if isinstance(type_, T.VariantType) else value
-    return F.when(~F.coalesce(text.rlike(pattern_of(markers)), F.lit(False)), value)
+    return F.when(~F.coalesce(text.rlike(build_missing_pattern(markers)), F.lit(False)), value)
 
 
-def before_all(path: tuple[str | int | None, ...]) -> tuple[str | int, ...]:
+def steps_before_wildcard(path: tuple[str | int | None, ...]) -> tuple[str | int, ...]:
     """Return the steps of a path up to the first `[*]`."""
     steps: list[str | int] = []
     for step in path:
@@ -134,13 +138,13 @@ def before_all(path: tuple[str | int | None, ...]) -> tuple[str | int, ...]:
     return tuple(steps)
 
 
-def wrapped(text: Column) -> Column:
+def parse_json_with_marker(text: Column) -> Column:
     """Parse a text as the first element of a JSON array that ends with `JSON_END_MARKER`. Invalid JSON gives null.
 
     Spark stops parsing after one value and ignores the rest, so the marker proves that the whole text was
     parsed. NaN and Infinity, which Python and JavaScript libraries write, become null.
     """
-    wrapped_text = F.concat(F.lit("["), text, F.lit(f',"{END}"]'))
+    wrapped_text = F.concat(F.lit("["), text, F.lit(f',"{JSON_END_MARKER}"]'))
     has_non_finite = text.contains("NaN") | text.contains("Infinity")
     return F.coalesce(
         F.try_parse_json(wrapped_text),
@@ -151,19 +155,19 @@ def wrapped(text: Column) -> Column:
     )
 
 
-def unwrapped(value: Column) -> Column:
+def unwrap_marked_json(value: Column) -> Column:
     """Return the value that `parse_json_with_marker` parsed, or null if the text had more than one value."""
-    is_single_value = F.try_variant_get(value, "$[1]", "string") == END
+    is_single_value = F.try_variant_get(value, "$[1]", "string") == JSON_END_MARKER
     return F.when(is_single_value, F.try_variant_get(value, "$[0]", "variant"))
 
 
-def json_at(value: Column, steps: tuple[str | int, ...], type_: str) -> Column:
+def get_json_at_path(value: Column, steps: tuple[str | int, ...], type_: str) -> Column:
     """Return the value at a path in a JSON value, or null if it is missing or not of `type_`."""
-    path = "".join(f"[{step}]" if isinstance(step, int) else _member(step) for step in steps)
+    path = "".join(f"[{step}]" if isinstance(step, int) else _format_member_step(step) for step in steps)
     return F.try_variant_get(value, f"${path}", type_)
 
 
-def all_of(values: Column) -> Column:
+def expand_json_children(values: Column) -> Column:
     """Return the array elements and object members of all values in an array of JSON values."""
 
     def list_children(value: Column) -> Column:
@@ -176,12 +180,12 @@ def all_of(values: Column) -> Column:
     return F.flatten(F.transform(values, list_children))
 
 
-def at_each(values: Column, step: str | int) -> Column:
+def get_json_step_of_each(values: Column, step: str | int) -> Column:
     """Apply one path step to each value in an array of JSON values. A missing member gives null."""
-    return F.transform(values, lambda value: json_at(value, (step,), "variant"))
+    return F.transform(values, lambda value: get_json_at_path(value, (step,), "variant"))
 
 
-def _member(name: str) -> str:
+def _format_member_step(name: str) -> str:
     """Format a member name as a step of a Spark JSON path. These paths have no escapes, so the other kind of quote is used."""
     if name.isidentifier() and name.isascii():
         return f".{name}"

@@ -20,8 +20,8 @@ from xml.etree.ElementTree import Element, ParseError, iterparse
 from zipfile import BadZipFile, ZipFile
 
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.part_files import is_local, local_path
-from triplewire.clients.historic.plan import Mapping, Source
+from triplewire.clients.historic.part_files import is_local_path, to_local_path
+from triplewire.clients.historic.plan import MappingPlan, MappingSource
 
 _PACKED_SUFFIXES: Final = (".zip", ".xlsx", ".xlsm", ".gz")
 _WORKBOOK_MEMBER: Final = "xl/workbook.xml"
@@ -32,7 +32,7 @@ _CELL_REFERENCE: Final = re.compile(r"([A-Z]{1,3})[0-9]+")
 
 
 @contextmanager
-def unpacked(mapping: Mapping) -> Iterator[Mapping]:
+def unpack_sources(mapping: MappingPlan) -> Iterator[MappingPlan]:
     """Yield the mapping with each packed source replaced by its unpacked files.
 
     Raises:
@@ -41,7 +41,7 @@ def unpacked(mapping: Mapping) -> Iterator[Mapping]:
     with ExitStack() as stack:
         sources = []
         for source in mapping.sources:
-            path = local_path(source.path) if is_local(source.path) else None
+            path = to_local_path(source.path) if is_local_path(source.path) else None
             if path is None or not _needs_unpacking(path):
                 sources.append(source)
                 continue
@@ -55,7 +55,7 @@ def _needs_unpacking(path: Path) -> bool:
     return path.suffix.lower() in _PACKED_SUFFIXES and path.suffix != ".gz" and path.is_file()
 
 
-def _unpack_source(source: Source, path: Path, folder: Path) -> Source:
+def _unpack_source(source: MappingSource, path: Path, folder: Path) -> MappingSource:
     folder.mkdir()
     try:
         if path.suffix.lower() == ".gz":

@@ -14,7 +14,7 @@ from triplewire.clients.historic.errors import HistoryError
 from .internals import get_hadoop_configuration, get_jvm
 
 
-class Folder:
+class HadoopFolder:
     """A directory on a Hadoop file system. A path without a scheme is on Spark's default file system."""
 
     def __init__(self, spark: SparkSession, path: str) -> None:
@@ -33,37 +33,38 @@ class Folder:
             ).toUri()
         )
 
-    def has(self, name: str) -> bool:
+    def exists(self, name: str) -> bool:
         """Return whether the folder has a file or directory with this name."""
         with self._translate_errors("read"):
-            return bool(self._file_system.exists(self._path(name)))
+            return bool(self._file_system.exists(self._child_path(name)))
 
-    def names(self, folder: str = ".", start: str = "") -> list[str]:
+    def list_names(self, folder: str = ".", prefix: str = "") -> list[str]:
         """Return the sorted names with `prefix` in this folder or a subfolder. A missing folder has no names."""
-        if not self.has(folder):
+        if not self.exists(folder):
             return []
         with self._translate_errors("read"):
             names = [
-                str(status.getPath().getName()) for status in self._file_system.listStatus(self._path(folder))
+                str(status.getPath().getName())
+                for status in self._file_system.listStatus(self._child_path(folder))
             ]
-        return sorted(name for name in names if name.startswith(start))
+        return sorted(name for name in names if name.startswith(prefix))
 
     def remove(self, name: str) -> None:
         """Remove a file, or a directory with its content. A missing name is ignored."""
         with self._translate_errors("removed"):
-            self._file_system.delete(self._path(name), True)
+            self._file_system.delete(self._child_path(name), True)
 
     def write(self, name: str, data: bytes) -> None:
         """Create or replace a file through a rename, so that it is never partially written if the file system allows that."""
         with self._translate_errors("written"):
-            temporary_path = self._path(f".{name}.unfinished")
+            temporary_path = self._child_path(f".{name}.unfinished")
             with closing(self._file_system.create(temporary_path, True)) as stream:
                 stream.write(data)
-            self._file_system.delete(self._path(name), False)
-            if not self._file_system.rename(temporary_path, self._path(name)):
+            self._file_system.delete(self._child_path(name), False)
+            if not self._file_system.rename(temporary_path, self._child_path(name)):
                 raise HistoryError(f"{self.path}/{name} can't be written: the file system refused the name")
 
-    def at(self, name: str) -> str:
+    def path_of(self, name: str) -> str:
         """Return the path of a file or subfolder, in the form that Spark takes."""
         return f"{self.path}/{name}"
 
@@ -73,7 +74,10 @@ class Folder:
         Raises:
             HistoryError: The file cannot be read.
         """
-        with self._translate_errors("read"), closing(self._file_system.open(self._path(name))) as stream:
+        with (
+            self._translate_errors("read"),
+            closing(self._file_system.open(self._child_path(name))) as stream,
+        ):
             return str(self._jvm.org.apache.commons.io.IOUtils.toString(stream, "UTF-8"))
 
     def write_new(self, name: str, text: str) -> bool:
@@ -83,14 +87,14 @@ class Folder:
             HistoryError: The file cannot be written.
         """
         with self._translate_errors("written"):
-            path, draft = self._path(name), self._path(f"{name}.draft")
+            path, draft = self._child_path(name), self._child_path(f"{name}.draft")
             with closing(self._file_system.create(draft, True)) as stream:
                 stream.write(bytearray(text.encode()))
                 stream.hsync()
             # HDFS does not rename over an existing file, but the local file system does.
             return not self._file_system.exists(path) and bool(self._file_system.rename(draft, path))
 
-    def _path(self, name: str) -> Any:
+    def _child_path(self, name: str) -> Any:
         return self._jvm.org.apache.hadoop.fs.Path(self._hadoop_path, name)
 
     @contextmanager

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 from pyspark.sql import DataFrame, SparkSession
 
 from .internals import cache_function_lookups, is_jvm_running
-from .java import java_home
+from .java import find_java_home
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -99,7 +99,7 @@ def spark_session(
     builder = SparkSession.builder.appName(name)
     if master:
         builder = builder.master(master)
-    for key, value in session_settings(master, settings, is_short=is_short).items():
+    for key, value in build_session_settings(master, settings, is_short=is_short).items():
         builder = builder.config(key, value)
     with warnings.catch_warnings(), ThreadPoolExecutor(1) as executor:
         # This PySpark module is imported on the first use of NumPy and warns about pandas 3, which is not used
@@ -111,7 +111,9 @@ def spark_session(
     return session
 
 
-def session_settings(master: str, settings: Mapping[str, str], *, is_short: bool = False) -> dict[str, str]:
+def build_session_settings(
+    master: str, settings: Mapping[str, str], *, is_short: bool = False
+) -> dict[str, str]:
     """Merge the defaults, the caller's `settings` and the required settings, in increasing order of priority."""
     is_local = master.startswith("local")
     is_short = is_short and is_local
@@ -137,7 +139,7 @@ def session_settings(master: str, settings: Mapping[str, str], *, is_short: bool
 
 def _set_launcher_environment(master: str) -> None:
     """Choose Java and Python through environment variables, which are the only settings that Spark's launcher reads."""
-    if home := java_home():
+    if home := find_java_home():
         os.environ["JAVA_HOME"] = home
     if master.startswith("local"):
         os.environ.setdefault("PYSPARK_PYTHON", sys.executable)
@@ -153,7 +155,7 @@ def _quiet_startup_options() -> list[str]:
     return [f"-Dlog4j2.configurationFile={config_file.as_uri()}"]
 
 
-def in_arrow(
+def map_in_arrow(
     frame: DataFrame, transform: Callable[[Iterator[pa.RecordBatch]], Iterator[pa.RecordBatch]], schema: str
 ) -> DataFrame:
     """Apply `transform` to the Arrow batches of a frame. `schema` describes the output in SQL syntax."""

@@ -27,7 +27,7 @@ from typing import Final, NamedTuple
 
 from triplewire.broker.errors import StoreError
 from triplewire.broker.runtime.files import write_atomically
-from triplewire.gates.relay.protocol.parcels import CHAIN_BYTES
+from triplewire.gates.relay.protocol.signed_batches import CHAIN_ID_BYTES
 
 from .gaps import GapMarker
 
@@ -36,17 +36,17 @@ _log = logging.getLogger("triplewire.gates.relay")
 _MAGIC: Final = b"TWSp"
 _NEW_STREAM_MAGIC: Final = b"TWSn"
 _HEADER_FORMAT: Final = struct.Struct("<4sQdI")
-_POSITION_FORMAT: Final = struct.Struct(f"<{CHAIN_BYTES}sQd")
+_POSITION_FORMAT: Final = struct.Struct(f"<{CHAIN_ID_BYTES}sQd")
 _CHECKSUM_FORMAT: Final = struct.Struct("<I")
 _MIN_WRITE_INTERVAL_S: Final = 1.0
 _IDLE_WRITE_INTERVAL_S: Final = 30.0  # while no events arrive
 _LOCAL_CHAIN_POSITION: Final = 0
-SETTLE_S: Final = 3.0  # time for neighbors to announce their chains
+COLLECT_HEADS_S: Final = 3.0  # time for neighbors to announce their chains
 _MAX_CHAIN_MARKERS: Final = 100  # Further chains share one marker for the whole stream.
 _CHAIN_EXPIRY_MARGIN_S: Final = 30.0  # Nodes do not all forget a chain at the same time.
 
 
-class Checkpoints:
+class ChainCheckpoints:
     """A persistent stream's position in each chain, stored in a small file so that a restart can catch up.
 
     ::
@@ -89,12 +89,12 @@ class Checkpoints:
         self._source_id = source_id.encode("utf-8", "surrogatepass")
         self._max_chains = max_chains
         self.clock = clock
-        self._places: dict[bytes, tuple[int, float]] = {}  # least recently active first
+        self._positions: dict[bytes, tuple[int, float]] = {}  # least recently active first
         self._last_event_number = last
         self._is_dirty = self._is_frozen = self._last_write_failed = False
         self._written_at = clock()
-        self.there: float | None = None
-        self.is_new, self.believed = False, True
+        self.last_connected_at: float | None = None
+        self.is_new, self.is_trusted = False, True
         try:
             data = path.read_bytes()
         except FileNotFoundError:
@@ -102,48 +102,48 @@ class Checkpoints:
         except OSError as error:
             raise StoreError(f"cannot read the stream's checkpoints: {error.strerror} ({path})") from error
         else:
-            self.believed = self._load(data, last)
-            if not self.believed:
+            self.is_trusted = self._load(data, last)
+            if not self.is_trusted:
                 _log.warning("%s is damaged or ahead of its stream; requesting all events again", path)
 
     def __len__(self) -> int:
-        return len(self._places)
+        return len(self._positions)
 
-    def after(self, chain: bytes) -> int | None:
+    def get_resume_point(self, chain: bytes) -> int | None:
         """Return the sequence number after which a chain resumes, or None if the neighbors' claims decide.
 
         An unknown chain is needed from its beginning, because it started during the downtime, unless the
         stream itself is new.
         """
-        position = self._places.get(chain)
+        position = self._positions.get(chain)
         if position is None:
             return None if self.is_new else 0
         return None if position[0] == _LOCAL_CHAIN_POSITION else position[0] - 1
 
-    def unknown(self, known_chains: Container[bytes], idle_s: float) -> list[bytes]:
+    def find_forgotten_chains(self, known_chains: Container[bytes], idle_s: float) -> list[bytes]:
         """Return the remote chains that were active in the last `idle_s` seconds but are not in `known_chains`."""
         since = self.clock() - idle_s
         return [
             chain
-            for chain, (next_number, active_at) in self._places.items()
+            for chain, (next_number, active_at) in self._positions.items()
             if next_number != _LOCAL_CHAIN_POSITION and active_at > since and chain not in known_chains
         ]
 
-    def gave(self, chain: bytes, next_number: int) -> None:
+    def set_position(self, chain: bytes, next_number: int) -> None:
         """Record that all of a chain's events before `next_number` are stored."""
         if self._is_frozen:
             return
-        self._places.pop(chain, None)
-        self._places[chain] = next_number, self.clock()
-        if len(self._places) > self._max_chains:
-            del self._places[next(iter(self._places))]
+        self._positions.pop(chain, None)
+        self._positions[chain] = next_number, self.clock()
+        if len(self._positions) > self._max_chains:
+            del self._positions[next(iter(self._positions))]
         self._is_dirty = True
 
-    def own(self, chain: bytes) -> None:
+    def mark_local(self, chain: bytes) -> None:
         """Record that this node publishes the chain, so that none of its events are ever requested."""
-        self.gave(chain, _LOCAL_CHAIN_POSITION)
+        self.set_position(chain, _LOCAL_CHAIN_POSITION)
 
-    def took(self, number: int) -> None:
+    def set_last_event(self, number: int) -> None:
         """Record the number of the stream's newest stored event."""
         self._last_event_number = number
 
@@ -151,36 +151,38 @@ class Checkpoints:
         """Stop updating the positions, because the stream may no longer store what it receives."""
         self._is_frozen = True
 
-    def begun(self) -> None:
+    def finish_catch_up(self) -> None:
         """Record that catching up is complete. From now on, an unknown chain is one that has just started."""
-        self.believed = True
+        self.is_trusted = True
         if self.is_new:
             self.is_new = False
             self._is_dirty = True
 
-    def pass_time(self, *, is_there: bool) -> None:
+    def write_if_due(self, *, has_neighbors: bool) -> None:
         """Write the file if positions have changed or its connection time is stale, at most once a second."""
         if self._is_frozen:
             return
         now = self.clock()
-        if is_there:
-            self.there = now
+        if has_neighbors:
+            self.last_connected_at = now
         elapsed_s = abs(now - self._written_at)  # The clock may have been set back.
         if elapsed_s >= _MIN_WRITE_INTERVAL_S and (
-            self._is_dirty or (is_there and elapsed_s >= _IDLE_WRITE_INTERVAL_S)
+            self._is_dirty or (has_neighbors and elapsed_s >= _IDLE_WRITE_INTERVAL_S)
         ):
             self.write()
 
     def write(self) -> None:
         """Write the checkpoint file. A failure is logged, and the next write tries again."""
         self._written_at = self.clock()
-        connected_at = self.there if self.there is not None else 0.0
+        connected_at = self.last_connected_at if self.last_connected_at is not None else 0.0
         magic = _NEW_STREAM_MAGIC if self.is_new else _MAGIC
-        parts = [_HEADER_FORMAT.pack(magic, self._last_event_number, connected_at, len(self._places))]
-        parts += [_POSITION_FORMAT.pack(chain, *position) for chain, position in self._places.items()]
+        parts = [_HEADER_FORMAT.pack(magic, self._last_event_number, connected_at, len(self._positions))]
+        parts += [_POSITION_FORMAT.pack(chain, *position) for chain, position in self._positions.items()]
         data = b"".join(parts)
         try:
-            write_atomically(self._path, data + _CHECKSUM_FORMAT.pack(self._sum(data)), sync=False)
+            write_atomically(
+                self._path, data + _CHECKSUM_FORMAT.pack(self._compute_checksum(data)), sync=False
+            )
         except OSError as error:
             if not self._last_write_failed:
                 _log.warning("cannot write the stream's checkpoints: %s (%s)", error.strerror, self._path)
@@ -191,7 +193,7 @@ class Checkpoints:
     def _load(self, data: bytes, last: int) -> bool:
         """Load the file's content, and return whether it is intact and not ahead of the stream."""
         body, checksum = data[: -_CHECKSUM_FORMAT.size], data[-_CHECKSUM_FORMAT.size :]
-        if len(body) < _HEADER_FORMAT.size or checksum != _CHECKSUM_FORMAT.pack(self._sum(body)):
+        if len(body) < _HEADER_FORMAT.size or checksum != _CHECKSUM_FORMAT.pack(self._compute_checksum(body)):
             return False
         magic, number, connected_at, chain_count = _HEADER_FORMAT.unpack_from(body)
         if (
@@ -199,15 +201,15 @@ class Checkpoints:
             or len(body) != _HEADER_FORMAT.size + chain_count * _POSITION_FORMAT.size
         ):
             return False
-        self.there = connected_at or None
+        self.last_connected_at = connected_at or None
         if number > last:
             return False
         self.is_new = magic == _NEW_STREAM_MAGIC
         for chain, next_number, active_at in _POSITION_FORMAT.iter_unpack(body[_HEADER_FORMAT.size :]):
-            self._places[chain] = next_number, active_at
+            self._positions[chain] = next_number, active_at
         return True
 
-    def _sum(self, data: bytes) -> int:
+    def _compute_checksum(self, data: bytes) -> int:
         return zlib.crc32(self._source_id, zlib.crc32(data))
 
 
@@ -223,11 +225,11 @@ class MissedRange(NamedTuple):
 class _ClaimedHeads:
     """The highest and the lowest number that neighbors have claimed as a chain's newest event."""
 
-    newest: int
-    least: int
+    highest: int
+    lowest: int
 
 
-class Returning:
+class CatchUp:
     """Finds the events that a persistent stream missed, from the neighbors' first claims after each reconnection.
 
     `get_newest_received` returns the number of a chain's newest event at this node. Other nodes remember a
@@ -236,27 +238,27 @@ class Returning:
     """
 
     def __init__(
-        self, checkpoints: Checkpoints, idle_s: float, get_newest_received: Callable[[bytes], int]
+        self, checkpoints: ChainCheckpoints, idle_s: float, get_newest_received: Callable[[bytes], int]
     ) -> None:
-        self._places = checkpoints
+        self._checkpoints = checkpoints
         self._min_chain_memory_s = idle_s - _CHAIN_EXPIRY_MARGIN_S
-        self._here = get_newest_received
+        self._get_newest_received = get_newest_received
         self._claimed_heads: dict[bytes, _ClaimedHeads] = {}
-        self._since = checkpoints.there
+        self._disconnected_since = checkpoints.last_connected_at
         self._reconnected_at: float | None = None
-        self._over = False
+        self._is_finished = False
 
-    def heads(self, chain: bytes, newest: int) -> None:
+    def record_claim(self, chain: bytes, newest: int) -> None:
         """Record a neighbor's claim about the newest event of a chain."""
-        if self._over:
+        if self._is_finished:
             return
         claimed = self._claimed_heads.get(chain)
         if claimed is None:
             claimed = self._claimed_heads[chain] = _ClaimedHeads(newest, newest)
-        claimed.newest, claimed.least = max(claimed.newest, newest), min(claimed.least, newest)
+        claimed.highest, claimed.lowest = max(claimed.highest, newest), min(claimed.lowest, newest)
 
-    def step(
-        self, now: float, max_gap_wait_s: float, known_chains: Container[bytes], *, is_there: bool
+    def advance(
+        self, now: float, max_gap_wait_s: float, known_chains: Container[bytes], *, has_neighbors: bool
     ) -> tuple[list[MissedRange], list[GapMarker]]:
         """Return the ranges to request from their publishing nodes, and markers for what is finally lost.
 
@@ -264,67 +266,69 @@ class Returning:
         `known_chains` are the chains
         that this node has a certificate for.
         """
-        self._places.pass_time(is_there=is_there)
-        if self._over and not is_there:
-            self._claimed_heads, self._since = {}, self._places.there
-            self._reconnected_at, self._over = None, False
-        if self._over or (self._reconnected_at is None and not is_there):
+        self._checkpoints.write_if_due(has_neighbors=has_neighbors)
+        if self._is_finished and not has_neighbors:
+            self._claimed_heads, self._disconnected_since = {}, self._checkpoints.last_connected_at
+            self._reconnected_at, self._is_finished = None, False
+        if self._is_finished or (self._reconnected_at is None and not has_neighbors):
             return [], []
         if self._reconnected_at is None:
             self._reconnected_at = now
         elapsed_s = now - self._reconnected_at
-        if elapsed_s < SETTLE_S:
+        if elapsed_s < COLLECT_HEADS_S:
             return [], []
-        missed_ranges = [missed_range for missed_range in self._lost() if missed_range.chain in known_chains]
-        if elapsed_s < SETTLE_S + max_gap_wait_s:
+        missed_ranges = [
+            missed_range for missed_range in self._find_missed_ranges() if missed_range.chain in known_chains
+        ]
+        if elapsed_s < COLLECT_HEADS_S + max_gap_wait_s:
             shuffle(missed_ranges)  # Only a few publishing nodes are asked at a time.
             return missed_ranges, []
         markers = self._build_markers(missed_ranges, known_chains)
         self._finish()
         return [], markers
 
-    def _lost(self) -> Iterator[MissedRange]:
+    def _find_missed_ranges(self) -> Iterator[MissedRange]:
         """Yield the claimed events that have neither arrived nor been recognized as a gap."""
         for chain, claimed in self._claimed_heads.items():
-            next_number = self._following(chain)
-            if next_number is not None and next_number <= claimed.newest:
-                yield MissedRange(chain, next_number, claimed.newest)
+            next_number = self._get_next_needed(chain)
+            if next_number is not None and next_number <= claimed.highest:
+                yield MissedRange(chain, next_number, claimed.highest)
 
     def _build_markers(
         self, missed_ranges: list[MissedRange], known_chains: Container[bytes]
     ) -> list[GapMarker]:
         markers = [
-            GapMarker(*missed_range, certain=False) for missed_range in missed_ranges[:_MAX_CHAIN_MARKERS]
+            GapMarker(*missed_range, is_certain=False) for missed_range in missed_ranges[:_MAX_CHAIN_MARKERS]
         ]
         if len(missed_ranges) > _MAX_CHAIN_MARKERS or self._may_have_been_forgotten(known_chains):
-            since = max(1, int(self._since or 1))
-            until = max(since, int(self._places.clock()))
-            markers.append(GapMarker(b"", since, until, certain=False))
+            since = max(1, int(self._disconnected_since or 1))
+            until = max(since, int(self._checkpoints.clock()))
+            markers.append(GapMarker(b"", since, until, is_certain=False))
         return markers
 
     def _may_have_been_forgotten(self, known_chains: Container[bytes]) -> bool:
         """Return whether the stream may have missed chains that no node remembers any more."""
-        if self._places.is_new:
+        if self._checkpoints.is_new:
             return False
-        if not self._places.believed:
+        if not self._checkpoints.is_trusted:
             return True
-        if self._since is None:  # The node has never had neighbors.
+        if self._disconnected_since is None:  # The node has never had neighbors.
             return False
-        away_s = self._places.clock() - self._since
+        away_s = self._checkpoints.clock() - self._disconnected_since
         return away_s >= self._min_chain_memory_s or bool(
-            self._places.unknown(known_chains, self._min_chain_memory_s)
+            self._checkpoints.find_forgotten_chains(known_chains, self._min_chain_memory_s)
         )
 
     def _finish(self) -> None:
         """End the catch-up. A new stream takes its initial position in each chain from the neighbors' claims."""
-        if self._places.is_new:
+        if self._checkpoints.is_new:
             for chain, claimed in self._claimed_heads.items():
-                if self._places.after(chain) is None:
-                    self._places.gave(chain, claimed.least + 1)
-        self._places.begun()
+                if self._checkpoints.get_resume_point(chain) is None:
+                    self._checkpoints.set_position(chain, claimed.lowest + 1)
+        self._checkpoints.finish_catch_up()
         self._claimed_heads.clear()
-        self._over = True
+        self._is_finished = True
 
-    def _following(self, chain: bytes) -> int | None:
-        after = self._places.after(chain)
-        return None if after is None else max(after, self._here(chain)) + 1
+    def _get_next_needed(self, chain: bytes) -> int | None:
+        after = self._checkpoints.get_resume_point(chain)
+        return None if after is None else max(after, self._get_newest_received(chain)) + 1

@@ -15,16 +15,16 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from triplewire.broker.errors import BrokerError, ProtocolError
-from triplewire.broker.wire.gap_items import ANY_CHAIN
-from triplewire.gates.relay.protocol.parcels import unpack
+from triplewire.broker.wire.gap_markers import ANY_CHAIN
+from triplewire.gates.relay.protocol.signed_batches import unpack_events
 
 from .counts import NodeCounts
-from .gaps import Delivery, GapMarker, Piece, Sink
+from .gaps import BatchSlice, Delivery, EventSink, GapMarker
 
 log = logging.getLogger("triplewire.gates.relay")
 
-_AGAIN_S: Final = 0.5
-_LAST_S: Final = 2.0  # for deliveries that are still queued at shutdown
+_SINK_RETRY_DELAY_S: Final = 0.5
+_CLOSE_TIMEOUT_S: Final = 2.0  # for deliveries that are still queued at shutdown
 
 
 class DeliveryQueue:
@@ -32,7 +32,7 @@ class DeliveryQueue:
 
     def __init__(  # noqa: PLR0913, PLR0917 - one argument for each collaborator
         self,
-        sink: Sink,
+        sink: EventSink,
         max_size: int,
         get_publisher: Callable[[bytes], str],
         on_capacity: Callable[[], None],
@@ -52,11 +52,11 @@ class DeliveryQueue:
         self._sink = sink
         self._max_size = max_size
         self._get_publisher = get_publisher
-        self._room = on_capacity
+        self._on_capacity = on_capacity
         self._counters = counters
         self._on_delivered = on_delivered
         self._queue: deque[Delivery] = deque()
-        self._there = asyncio.Event()
+        self._wakeup = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
         self._is_closed = False
         self._drained: asyncio.Future[None] | None = None  # resolved when the queue empties during `close`
@@ -65,7 +65,7 @@ class DeliveryQueue:
         return len(self._queue)
 
     @property
-    def full(self) -> bool:
+    def is_full(self) -> bool:
         """Whether the queue has reached its limit, so that the caller should add nothing more."""
         return len(self._queue) >= self._max_size
 
@@ -75,12 +75,12 @@ class DeliveryQueue:
         if self._queue:
             if self._task is None and not self._is_closed:
                 self._task = asyncio.create_task(self._run_deliveries())
-            self._there.set()
+            self._wakeup.set()
 
     async def _run_deliveries(self) -> None:
         while True:
-            await self._there.wait()
-            self._there.clear()
+            await self._wakeup.wait()
+            self._wakeup.clear()
             while self._queue:
                 await self._deliver_with_retry(self._queue[0])
                 self._queue.popleft()
@@ -91,53 +91,53 @@ class DeliveryQueue:
 
     def _notify_capacity(self) -> None:
         try:
-            self._room()
+            self._on_capacity()
         except Exception:  # The queued deliveries must continue.
             log.exception("failed to resume deferred batches")
 
     async def _deliver_with_retry(self, delivery: Delivery) -> None:
         while True:
             try:
-                await self._given(delivery)
+                await self._deliver(delivery)
             except BrokerError as error:
                 log.warning("the stream refused a delivery; retrying: %.200s", error.description)
-                await asyncio.sleep(_AGAIN_S)
+                await asyncio.sleep(_SINK_RETRY_DELAY_S)
             except Exception:
                 log.exception("the stream failed on a delivery")  # A retry would fail too, so skip it.
-                if isinstance(delivery, Piece):
-                    batch = delivery.parcel
+                if isinstance(delivery, BatchSlice):
+                    batch = delivery.batch
                     await self._deliver_with_retry(GapMarker(batch.chain, delivery.first, batch.last))
                 return
             else:
-                self._tell(delivery)
+                self._report_position(delivery)
                 return
 
-    def _tell(self, delivery: Delivery) -> None:
+    def _report_position(self, delivery: Delivery) -> None:
         if self._on_delivered is None:
             return
-        if isinstance(delivery, Piece):
-            self._on_delivered(delivery.parcel.chain, delivery.parcel.last + 1)
-        elif delivery.certain:
+        if isinstance(delivery, BatchSlice):
+            self._on_delivered(delivery.batch.chain, delivery.batch.last + 1)
+        elif delivery.is_certain:
             self._on_delivered(delivery.chain, delivery.last + 1)
 
-    async def _given(self, delivery: Delivery) -> None:
+    async def _deliver(self, delivery: Delivery) -> None:
         if isinstance(delivery, GapMarker):
             await self._deliver_gap(delivery)
             return
-        batch = delivery.parcel
+        batch = delivery.batch
         try:
-            events = delivery.of(unpack(batch))
+            events = delivery.select_events(unpack_events(batch))
         except ProtocolError as error:
             # The publisher has signed malformed events.
             log.warning("chain %s contains malformed events: %s", batch.chain.hex(), error)
             await self._deliver_gap(GapMarker(batch.chain, delivery.first, batch.last))
             return
-        await self._sink.take(events, self._get_publisher(batch.chain))
+        await self._sink.accept_events(events, self._get_publisher(batch.chain))
 
     async def _deliver_gap(self, gap: GapMarker) -> None:
         self._counters.gaps += 1
         chain = gap.chain.hex() or ANY_CHAIN
-        await self._sink.missing(chain, self._get_publisher(gap.chain), gap.first, gap.last)
+        await self._sink.report_gap(chain, self._get_publisher(gap.chain), gap.first, gap.last)
 
     async def close(self) -> None:
         """Deliver what is queued, waiting a short time at most, and stop."""
@@ -146,6 +146,6 @@ class DeliveryQueue:
             return
         if self._queue:
             self._drained = asyncio.get_running_loop().create_future()
-            await asyncio.wait([self._drained], timeout=_LAST_S)
+            await asyncio.wait([self._drained], timeout=_CLOSE_TIMEOUT_S)
         self._task.cancel()
         await asyncio.gather(self._task, return_exceptions=True)

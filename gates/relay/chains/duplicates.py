@@ -27,10 +27,10 @@ class _SeenNumbers:
 
     newest: int
     used_at: float
-    started: bool  # Before the first batch, `newest` is only a neighbor's claim.
+    has_started: bool  # Before the first batch, `newest` is only a neighbor's claim.
     gaps: list[SequenceRange] = field(default_factory=list)
 
-    def unseen(self, first: int, last: int) -> list[SequenceRange]:
+    def find_unseen(self, first: int, last: int) -> list[SequenceRange]:
         """Return the parts of a range that have not been seen."""
         ranges: list[SequenceRange] = []
         if first <= self.newest and self.gaps:
@@ -43,7 +43,7 @@ class _SeenNumbers:
             ranges.append((max(first, self.newest + 1), last))
         return ranges
 
-    def mark(self, first: int, last: int) -> int:
+    def mark_seen(self, first: int, last: int) -> int:
         """Mark a range as seen, and return the change in the number of gaps."""
         previous_gap_count = len(self.gaps)
         if first <= self.newest and self.gaps:
@@ -66,7 +66,7 @@ class _SeenNumbers:
             self.gaps[start:end] = remainders
 
 
-class Duplicates:
+class DuplicateFilter:
     """Records which events of each chain have been seen, for at most `max_chains` chains and `max_gaps` gaps in total.
 
     A chain is evicted after `idle_s` seconds without a batch, or earlier if there are too many. Its highest
@@ -78,15 +78,15 @@ class Duplicates:
     Times are seconds on a monotonic clock.
     """
 
-    def __init__(self, chains: int = 10_000, gaps: int = 10_000, idle_s: float = 600.0) -> None:
-        self._max_chains = chains
-        self._max_gaps = gaps
+    def __init__(self, max_chains: int = 10_000, max_gaps: int = 10_000, idle_s: float = 600.0) -> None:
+        self._max_chains = max_chains
+        self._max_gaps = max_gaps
         self._idle_s = idle_s
         self._chains: OrderedDict[bytes, _SeenNumbers] = OrderedDict()  # least recently used first
-        self._gone: OrderedDict[bytes, int] = OrderedDict()  # highest number, by chain
+        self._evicted_newest: OrderedDict[bytes, int] = OrderedDict()  # highest number, by chain
         self._gap_count = 0
 
-    def begin(self, chain: bytes, after: int, now: float) -> None:
+    def start_after(self, chain: bytes, after: int, now: float) -> None:
         """Treat a chain's events after the number `after` as new, unless a batch of the chain has already been seen.
 
         By default, everything before a chain's first batch counts as seen. `after` is only a neighbor's
@@ -95,42 +95,42 @@ class Duplicates:
         """
         seen = self._chains.get(chain)
         if seen is None:
-            if chain not in self._gone:
-                self._add_chain(chain, _SeenNumbers(after, now, started=False), now)
-        elif not seen.started:
+            if chain not in self._evicted_newest:
+                self._add_chain(chain, _SeenNumbers(after, now, has_started=False), now)
+        elif not seen.has_started:
             seen.newest = min(seen.newest, after)
 
-    def seen(self, chain: bytes, first: int, last: int) -> bool:
+    def is_duplicate(self, chain: bytes, first: int, last: int) -> bool:
         """Return whether all events in the range have been seen. This records nothing, because the batch may be forged."""
-        return not self.unseen(chain, first, last)
+        return not self.find_unseen(chain, first, last)
 
-    def unseen(self, chain: bytes, first: int, last: int) -> list[SequenceRange]:
+    def find_unseen(self, chain: bytes, first: int, last: int) -> list[SequenceRange]:
         """Return the sorted parts of the range that have not been seen, without recording anything."""
         seen = self._chains.get(chain)
         if seen is not None:
-            return [(first, last)] if not seen.started else seen.unseen(first, last)
-        newest = self._gone.get(chain, 0)
+            return [(first, last)] if not seen.has_started else seen.find_unseen(first, last)
+        newest = self._evicted_newest.get(chain, 0)
         return [(max(first, newest + 1), last)] if last > newest else []
 
-    def new(self, chain: bytes, first: int, last: int, now: float) -> list[SequenceRange]:
+    def mark_seen(self, chain: bytes, first: int, last: int, now: float) -> list[SequenceRange]:
         """Mark the events of a verified batch as seen, and return the ranges that were new."""
         seen = self._chains.get(chain)
         if seen is None:
-            newest = self._gone.pop(chain, None)
-            seen = _SeenNumbers(first - 1 if newest is None else newest, now, started=newest is not None)
+            newest = self._evicted_newest.pop(chain, None)
+            seen = _SeenNumbers(first - 1 if newest is None else newest, now, has_started=newest is not None)
             self._add_chain(chain, seen, now)
         else:
             seen.used_at = now
             self._chains.move_to_end(chain)
-        if not seen.started:
-            seen.started = True
+        if not seen.has_started:
+            seen.has_started = True
             seen.newest = min(seen.newest, first - 1)
         if first == seen.newest + 1:
             seen.newest = last
             return [(first, last)]
-        new_ranges = seen.unseen(first, last)
+        new_ranges = seen.find_unseen(first, last)
         if new_ranges:
-            self._gap_count += seen.mark(first, last)
+            self._gap_count += seen.mark_seen(first, last)
             if self._gap_count > self._max_gaps:
                 self._evict_gaps()
         return new_ranges
@@ -150,10 +150,10 @@ class Duplicates:
     def _evict_chain(self, chain: bytes, seen: _SeenNumbers) -> None:
         del self._chains[chain]
         self._gap_count -= len(seen.gaps)
-        if seen.started:
-            self._gone[chain] = seen.newest
-            if len(self._gone) > self._max_chains:
-                self._gone.popitem(last=False)
+        if seen.has_started:
+            self._evicted_newest[chain] = seen.newest
+            if len(self._evicted_newest) > self._max_chains:
+                self._evicted_newest.popitem(last=False)
 
     def _evict_gaps(self) -> None:
         worst_chain = max(self._chains.values(), key=lambda seen: len(seen.gaps))

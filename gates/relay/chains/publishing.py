@@ -15,9 +15,15 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.errors import EngineError
-from triplewire.broker.wire.items import Item, encode_item
-from triplewire.gates.relay.protocol.parcels import LIMITS, Parcel, chain_name, prove, seal
-from triplewire.gates.relay.protocol.tickets import encoded
+from triplewire.broker.wire.items import Item, encode_event
+from triplewire.gates.relay.protocol.signed_batches import (
+    BATCH_LIMITS,
+    SignedBatch,
+    create_key_proof,
+    derive_chain_id,
+    sign_batch,
+)
+from triplewire.gates.relay.protocol.tickets import encode_base64url
 
 from .counts import NodeCounts
 
@@ -40,23 +46,23 @@ class PublishingChain:
         node: str,
         config: RelayConfig,
         counters: NodeCounts,
-        send_batch: Callable[[Parcel], None],
+        send_batch: Callable[[SignedBatch], None],
     ) -> None:
         self._private_key = Ed25519PrivateKey.generate()
         raw_public_key = self._private_key.public_key().public_bytes_raw()
-        self.key = encoded(raw_public_key)
-        self.name = chain_name(stream, node, raw_public_key)
-        self.proof = encoded(prove(stream, node, self._private_key))
-        self.token = ""
-        self.expires = 0.0
+        self.public_key = encode_base64url(raw_public_key)
+        self.chain_id = derive_chain_id(stream, node, raw_public_key)
+        self.key_proof = encode_base64url(create_key_proof(stream, node, self._private_key))
+        self.certificate_token = ""
+        self.certificate_expires = 0.0
         self._config = config
         self._counters = counters
-        self._send = send_batch
+        self._send_batch = send_batch
         self._loop = asyncio.get_running_loop()
-        self._next = 1
+        self._next_number = 1
         self._pending_events: list[Item] = []
-        self._bytes = 0
-        self._left: asyncio.Future[None] | None = None  # resolved when the pending events are sent
+        self._pending_bytes = 0
+        self._pending_sent: asyncio.Future[None] | None = None  # resolved when the pending events are sent
         self._last_sent_at = 0.0
         self._flush_timer: asyncio.TimerHandle | None = None
 
@@ -64,16 +70,16 @@ class PublishingChain:
         """Queue events for the next batches, and return futures that resolve when those batches have been sent."""
         sent_futures: list[asyncio.Future[None]] = []
         for event in events:
-            size = len(encode_item(event))
-            if self._pending_events and self._bytes + size > self._config.parcel_bytes:
+            size = len(encode_event(event))
+            if self._pending_events and self._pending_bytes + size > self._config.parcel_bytes:
                 self.flush()
             self._pending_events.append(event)
-            self._bytes += size
-            if self._left is None:
-                self._left = self._loop.create_future()
-            if not sent_futures or sent_futures[-1] is not self._left:
-                sent_futures.append(self._left)
-            if len(self._pending_events) >= LIMITS.items:
+            self._pending_bytes += size
+            if self._pending_sent is None:
+                self._pending_sent = self._loop.create_future()
+            if not sent_futures or sent_futures[-1] is not self._pending_sent:
+                sent_futures.append(self._pending_sent)
+            if len(self._pending_events) >= BATCH_LIMITS.max_events:
                 self.flush()
         if self._pending_events and self._flush_timer is None:
             wait_s = self._last_sent_at + self._config.parcel_s - self._loop.time()
@@ -88,22 +94,22 @@ class PublishingChain:
         if self._flush_timer is not None:
             self._flush_timer.cancel()
             self._flush_timer = None
-        events, sent = self._pending_events, self._left
+        events, sent = self._pending_events, self._pending_sent
         if not events or sent is None:
             return
-        self._pending_events, self._bytes, self._left = [], 0, None
+        self._pending_events, self._pending_bytes, self._pending_sent = [], 0, None
         self._last_sent_at = self._loop.time()
         try:
-            batch = seal(self.name, self._next, events, self._private_key)
+            batch = sign_batch(self.chain_id, self._next_number, events, self._private_key)
         except ValueError as error:  # An event exceeds the maximum size for publishing.
             sent.set_exception(EngineError(f"cannot send {len(events)} events: {error}"))
             sent.exception()  # Mark it as retrieved, because the publisher may have stopped waiting.
             return
-        self._next = batch.last + 1
+        self._next_number = batch.last + 1
         self._counters.published += 1
         self._counters.published_items += batch.count
         try:
-            self._send(batch)
+            self._send_batch(batch)
         except Exception as error:
             log.exception("failed to send %d events", len(events))
             sent.set_exception(EngineError(f"failed to send {len(events)} events: {error!r:.200}"))
@@ -112,7 +118,7 @@ class PublishingChain:
             sent.set_result(None)
 
 
-async def all_left(sent_futures: Sequence[asyncio.Future[None]]) -> None:
+async def wait_until_sent(sent_futures: Sequence[asyncio.Future[None]]) -> None:
     """Wait for the futures from `PublishingChain.append`. Cancellation does not affect other callers that wait.
 
     Raises:

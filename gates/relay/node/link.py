@@ -30,17 +30,17 @@ from websockets.protocol import State
 from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.errors import ProtocolError
 from triplewire.gates.relay.chains.counts import NodeCounts
-from triplewire.gates.relay.protocol.messages import LINK_LIMITS, frames
+from triplewire.gates.relay.protocol.messages import LINK_LIMITS, coalesce_messages
 
 log = logging.getLogger("triplewire.gates.relay")
 
 CLOSE_PROTOCOL_ERROR: Final = 1002  # RFC 6455, section 7.4.1
 CLOSE_INTERNAL_ERROR: Final = 1011
-GOODBYE_S: Final = 5.0  # for the send queue when a link is closed
+DRAIN_TIMEOUT_S: Final = 5.0  # for the send queue when a link is closed
 _MAX_EARLY_BYTES: Final = (
-    4 * LINK_LIMITS.joined_bytes
+    4 * LINK_LIMITS.max_coalesced_bytes
 )  # received before the link starts, including the handshake
-_MAX_WRITE_BUFFER_BYTES: Final = 2 * LINK_LIMITS.frame_bytes
+_MAX_WRITE_BUFFER_BYTES: Final = 2 * LINK_LIMITS.max_frame_bytes
 _RTT_SAMPLE_COUNT: Final = 5  # The minimum of these is reported, because queueing delay is not distance.
 
 
@@ -49,14 +49,14 @@ class LinkConnection(Connection):
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
-        self.link: Link | None = None
-        self.early: list[bytes] = []
+        self.link: RelayLink | None = None
+        self.early_frames: list[bytes] = []
         self._early_bytes = 0
-        self.heard = self.loop.time()
+        self.last_received_at = self.loop.time()
 
     def data_received(self, data: bytes) -> None:
         """Record that the peer is alive, and abort if it sends too much too early or does not read."""
-        self.heard = self.loop.time()
+        self.last_received_at = self.loop.time()
         if self.link is None:
             self._early_bytes += len(data)
             if self._early_bytes > _MAX_EARLY_BYTES:
@@ -74,11 +74,11 @@ class LinkConnection(Connection):
         elif event.opcode is not Opcode.BINARY or not event.fin:
             self.fail(CLOSE_PROTOCOL_ERROR, "messages are single binary frames")
         elif self.link is not None:
-            self.link.received(bytes(event.data))
+            self.link.handle_frame(bytes(event.data))
         elif self.protocol.state is State.CONNECTING:
             self.transport.abort()  # The handshake has not been accepted yet.
         else:
-            self.early.append(bytes(event.data))
+            self.early_frames.append(bytes(event.data))
 
     def resume_writing(self) -> None:
         """Flush the link's send queue, now that the peer is reading again."""
@@ -93,11 +93,11 @@ class LinkConnection(Connection):
             self.send_data()
 
 
-class Dialled(LinkConnection, ClientConnection):
+class OutgoingLinkConnection(LinkConnection, ClientConnection):
     """The connection of a link that this node dialed."""
 
 
-class LetIn(LinkConnection, ServerConnection):
+class IncomingLinkConnection(LinkConnection, ServerConnection):
     """A connection to the node's link port, which becomes a link once the peer has shown a ticket.
 
     `unauthenticated` holds the port's connections that have not been admitted yet, oldest first. If there are
@@ -105,43 +105,43 @@ class LetIn(LinkConnection, ServerConnection):
     `max_unauthenticated`, the oldest is aborted.
     """
 
-    strangers: dict[LetIn, None]
-    most: int
+    unauthenticated: dict[IncomingLinkConnection, None]
+    max_unauthenticated: int
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Register the connection as unauthenticated, and abort the oldest one if there are too many."""
         super().connection_made(transport)
-        self.strangers[self] = None
-        if len(self.strangers) > self.most:
-            oldest = next(iter(self.strangers))
-            del self.strangers[oldest]
+        self.unauthenticated[self] = None
+        if len(self.unauthenticated) > self.max_unauthenticated:
+            oldest = next(iter(self.unauthenticated))
+            del self.unauthenticated[oldest]
             oldest.transport.abort()
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Remove the connection from the unauthenticated ones."""
-        self.strangers.pop(self, None)
+        self.unauthenticated.pop(self, None)
         super().connection_lost(exc)
 
 
-class Link:
+class RelayLink:
     """A link to the node `peer`, with a bounded send queue. `on_frame` gets each message, and may raise ProtocolError."""
 
     def __init__(
         self,
         peer: str,
-        connection: Dialled | LetIn,
+        connection: OutgoingLinkConnection | IncomingLinkConnection,
         config: RelayConfig,
         counters: NodeCounts,
-        on_frame: Callable[[Link, bytes], None],
+        on_frame: Callable[[RelayLink, bytes], None],
     ) -> None:
         self.peer = peer
-        self.dialled = isinstance(connection, Dialled)
+        self.is_outgoing = isinstance(connection, OutgoingLinkConnection)
         self._connection = connection
         self._config = config
-        self._counted = counters
+        self._counters = counters
         self._on_frame = on_frame
         self._send_queue: deque[tuple[bytes, bool]] = deque()  # each message, and whether it is a batch
-        self.waiting_bytes = 0
+        self.queued_bytes = 0
         self._is_flush_scheduled = False
         self._drained = asyncio.Event()  # awaited while closing
         self._rtt_samples_s: deque[float] = deque(maxlen=_RTT_SAMPLE_COUNT)
@@ -155,22 +155,22 @@ class Link:
 
     def send(self, message: bytes) -> None:
         """Queue a control message, which is never dropped."""
-        self._counted.control_out += 1
-        self._counted.control_out_bytes += len(message)
+        self._counters.control_out += 1
+        self._counters.control_out_bytes += len(message)
         self._enqueue(message, is_batch=False)
 
-    def send_parcel(self, message: bytes) -> None:
+    def send_batch(self, message: bytes) -> None:
         """Queue a signed batch, which may be dropped if the peer reads too slowly."""
-        self._counted.data_out += 1
-        self._counted.data_out_bytes += len(message)
+        self._counters.data_out += 1
+        self._counters.data_out_bytes += len(message)
         self._enqueue(message, is_batch=True)
 
     def _enqueue(self, message: bytes, *, is_batch: bool) -> None:
         if self._is_aborted:
             return
         self._send_queue.append((message, is_batch))
-        self.waiting_bytes += len(message)
-        if self.waiting_bytes > self._config.link_bytes and len(self._send_queue) > 1:
+        self.queued_bytes += len(message)
+        if self.queued_bytes > self._config.link_bytes and len(self._send_queue) > 1:
             self._drop_oldest_batches()
         if not self._is_flush_scheduled and not self._connection.paused:
             self._is_flush_scheduled = True
@@ -182,16 +182,16 @@ class Link:
         remaining: deque[tuple[bytes, bool]] = deque()
         newest = self._send_queue.pop()
         for message, is_batch in self._send_queue:
-            if is_batch and self.waiting_bytes > target_bytes:
-                self.waiting_bytes -= len(message)
-                self._counted.dropped += 1
+            if is_batch and self.queued_bytes > target_bytes:
+                self.queued_bytes -= len(message)
+                self._counters.dropped += 1
             else:
                 remaining.append((message, is_batch))
         remaining.append(newest)
         self._send_queue = remaining
-        if self.waiting_bytes > self._config.link_bytes and not newest[1]:
+        if self.queued_bytes > self._config.link_bytes and not newest[1]:
             log.warning("%s is not reading; aborting the link", self.peer)
-            self.cut()
+            self.abort()
 
     def _run_scheduled_flush(self) -> None:
         self._is_flush_scheduled = False
@@ -204,7 +204,7 @@ class Link:
         while self._send_queue and not connection.paused:
             if protocol.state is not State.OPEN:
                 return
-            for frame in frames(self._next()):
+            for frame in coalesce_messages(self._pop_messages()):
                 protocol.send_binary(frame)
             connection.transport.write(b"".join(protocol.data_to_send()))
         if self._is_drained:
@@ -214,26 +214,26 @@ class Link:
     def _is_drained(self) -> bool:
         return not self._send_queue
 
-    def _next(self) -> Iterator[bytes]:
+    def _pop_messages(self) -> Iterator[bytes]:
         """Remove and yield about one frame's worth of messages from the send queue."""
         size = 0
-        while self._send_queue and size < LINK_LIMITS.joined_bytes:
+        while self._send_queue and size < LINK_LIMITS.max_coalesced_bytes:
             message, _ = self._send_queue.popleft()
-            self.waiting_bytes -= len(message)
+            self.queued_bytes -= len(message)
             size += len(message)
             yield message
 
-    def received(self, frame: bytes) -> None:
+    def handle_frame(self, frame: bytes) -> None:
         """Process one WebSocket message from the peer. An error closes only this link."""
-        self.handle(partial(self._on_frame, self, frame))
+        self.run_guarded(partial(self._on_frame, self, frame))
 
-    def handle(self, action: Callable[[], None]) -> None:
+    def run_guarded(self, action: Callable[[], None]) -> None:
         """Run `action` on behalf of the peer. If it raises, log the error and close this link."""
         try:
             action()
         except ProtocolError as error:
             log.warning("protocol error from %s: %s", self.peer, error)
-            self._counted.misfit += 1
+            self._counters.misfit += 1
             self._connection.fail(CLOSE_PROTOCOL_ERROR, str(error)[:100])
         except Exception:
             log.exception("failed to handle a message from %s", self.peer)
@@ -243,10 +243,10 @@ class Link:
         """Process incoming messages and measure the round-trip time until the connection closes."""
         connection = self._connection
         connection.link = self
-        connection.heard = connection.loop.time()  # The handshake may have taken long.
-        early_frames, connection.early = connection.early, []
+        connection.last_received_at = connection.loop.time()  # The handshake may have taken long.
+        early_frames, connection.early_frames = connection.early_frames, []
         for frame in early_frames:
-            self.received(frame)
+            self.handle_frame(frame)
         ping_task = asyncio.create_task(self._run_pings())
         try:
             await connection.wait_closed()
@@ -259,7 +259,7 @@ class Link:
     async def _run_pings(self) -> None:
         connection = self._connection
         try:
-            while connection.loop.time() - connection.heard < self._config.silent_s:
+            while connection.loop.time() - connection.last_received_at < self._config.silent_s:
                 try:
                     # Not the event loop's clock, which has only millisecond resolution with uvloop.
                     sent_at = time.perf_counter()
@@ -272,7 +272,9 @@ class Link:
                 await asyncio.sleep(self._config.ping_s)
                 oversleep_s = connection.loop.time() - slept_at - self._config.ping_s
                 # Time during which this process was stalled does not count as the peer's silence.
-                connection.heard = min(connection.heard + max(0.0, oversleep_s), connection.loop.time())
+                connection.last_received_at = min(
+                    connection.last_received_at + max(0.0, oversleep_s), connection.loop.time()
+                )
         except ConnectionClosed:
             return
         log.warning("%s was silent for %g s; aborting the link", self.peer, self._config.silent_s)
@@ -282,25 +284,27 @@ class Link:
         if not pong.cancelled() and pong.exception() is None:
             self._rtt_samples_s.append(time.perf_counter() - sent_at)
 
-    def end(self, code: int, reason: str) -> None:
+    def start_closing(self, code: int, reason: str) -> None:
         """Drain the send queue, within a timeout, and then send a close frame. `run` returns when that is done."""
         if self._close_task is None:
             self.flush()
-            self._close_task = asyncio.create_task(self._end(code, reason))
+            self._close_task = asyncio.create_task(self._drain_and_close(code, reason))
 
-    async def _end(self, code: int, reason: str) -> None:
+    async def _drain_and_close(self, code: int, reason: str) -> None:
         if not self._is_drained:
             self._drained.clear()
             closed = asyncio.ensure_future(self._connection.wait_closed())
             drained = asyncio.ensure_future(self._drained.wait())
-            await asyncio.wait({closed, drained}, timeout=GOODBYE_S, return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait(
+                {closed, drained}, timeout=DRAIN_TIMEOUT_S, return_when=asyncio.FIRST_COMPLETED
+            )
             closed.cancel()
             drained.cancel()
         await self._connection.close(code, reason)
 
-    def cut(self) -> None:
+    def abort(self) -> None:
         """Discard the send queue and drop the connection without a close frame."""
         self._is_aborted = True
         self._send_queue.clear()
-        self.waiting_bytes = 0
+        self.queued_bytes = 0
         self._connection.transport.abort()

@@ -30,21 +30,21 @@ from triplewire.broker.telemetry.logs import FAILURE
 from triplewire.broker.wire.subscribe import encode_failure
 from triplewire.gates.relay.chains.counts import NodeCounts
 from triplewire.gates.relay.protocol.messages import LINK_LIMITS
-from triplewire.gates.relay.protocol.statuses import Neighbour
+from triplewire.gates.relay.protocol.statuses import Neighbor
 
-from .link import GOODBYE_S, Dialled, LetIn, Link
+from .link import DRAIN_TIMEOUT_S, IncomingLinkConnection, OutgoingLinkConnection, RelayLink
 
 log = logging.getLogger("triplewire.gates.relay")
 
-PATH: Final = "/links"
+LINKS_PATH: Final = "/links"
 SUBPROTOCOL: Final = Subprotocol("triplewire-links.1")
-NODE: Final = "Triplewire-Node"
+NODE_HEADER: Final = "Triplewire-Node"
 CLOSE_GOING_AWAY: Final = 1001
 CLOSE_DUPLICATE_LINK: Final = 4000  # in the range for applications
 _WILDCARD_HOSTS: Final = frozenset({"", "0.0.0.0", "::"})  # noqa: S104 - only compared, never bound
 _CLOSE_TIMEOUT_S: Final = 1.0
-_AGAIN_S: Final = 0.1
-_LIVED_S: Final = 1.0
+_FIRST_REDIAL_DELAY_S: Final = 0.1
+_STABLE_LINK_S: Final = 1.0
 _MAX_UNAUTHENTICATED: Final = 100  # connections that have not shown a ticket yet, or that request a page
 _WEBSOCKETS_LOGGER = logging.getLogger("triplewire.gates.relay.protocol")
 _WEBSOCKETS_LOGGER.setLevel(
@@ -53,7 +53,7 @@ _WEBSOCKETS_LOGGER.setLevel(
 
 # Maps a path to the handler of its GET requests. A handler takes the Authorization header, and returns a media type
 # and a body or raises BrokerError.
-Pages: TypeAlias = "Mapping[str, Callable[[str | None], Awaitable[tuple[str, bytes]]]]"
+PageHandlers: TypeAlias = "Mapping[str, Callable[[str | None], Awaitable[tuple[str, bytes]]]]"
 
 
 class LinkHandler(Protocol):
@@ -62,23 +62,23 @@ class LinkHandler(Protocol):
     async def admit(self, peer: str, ticket: str) -> None:
         """Raise Unauthorized unless `ticket` permits an incoming link from `peer`."""
 
-    def wanted(self, peer: str) -> Neighbour | None:
+    def get_dial_target(self, peer: str) -> Neighbor | None:
         """Return the URL and ticket for dialing `peer`, or None if this node should not dial it."""
 
-    def opened(self, link: Link) -> None:
+    def on_link_opened(self, link: RelayLink) -> None:
         """Handle a new link."""
 
-    def closed(self, link: Link) -> None:
+    def on_link_closed(self, link: RelayLink) -> None:
         """Handle the end of a link."""
 
-    def failed(self, peer: str) -> None:
+    def on_dial_failed(self, peer: str) -> None:
         """Handle a failed attempt to dial `peer`, which is retried as long as the link is wanted."""
 
-    def received(self, link: Link, frame: bytes) -> None:
+    def on_frame(self, link: RelayLink, frame: bytes) -> None:
         """Process a WebSocket message from a link. Raise ProtocolError to close the link."""
 
 
-class Links:
+class LinkManager:
     """Accepts, dials and tracks the links of one node. Its port also serves `pages`, such as `/health`."""
 
     def __init__(  # noqa: PLR0913 - one argument for each collaborator
@@ -88,34 +88,34 @@ class Links:
         handler: LinkHandler,
         counters: NodeCounts,
         *,
-        tls: ssl.SSLContext | None = None,
-        trust: ssl.SSLContext | None = None,
-        pages: Pages | None = None,
-        create_link: Callable[..., Link] = Link,
+        server_tls: ssl.SSLContext | None = None,
+        client_tls: ssl.SSLContext | None = None,
+        pages: PageHandlers | None = None,
+        create_link: Callable[..., RelayLink] = RelayLink,
     ) -> None:
         """Prepare the links of `node`. `server_tls` secures the listening port, and `client_tls` verifies dialed peers."""
         self._node = node
         self._config = config
         self._handler = handler
         self._counters = counters
-        self._server_tls = tls
-        self._client_tls = trust
+        self._server_tls = server_tls
+        self._client_tls = client_tls
         self._pages = pages or {}
         self._create_link = create_link
-        self._links: dict[str, Link] = {}
-        self._dialling: dict[str, asyncio.Task[None]] = {}
+        self._links: dict[str, RelayLink] = {}
+        self._dial_tasks: dict[str, asyncio.Task[None]] = {}
         self._server: Server | None = None
-        self._strangers: dict[LetIn, None] = {}
-        self._closed = False
+        self._unauthenticated: dict[IncomingLinkConnection, None] = {}
+        self._is_closed = False
 
-    def __iter__(self) -> Iterator[Link]:
+    def __iter__(self) -> Iterator[RelayLink]:
         """Iterate over a snapshot of the open links."""
         return iter(tuple(self._links.values()))
 
     def __len__(self) -> int:
         return len(self._links)
 
-    def get(self, peer: str) -> Link | None:
+    def get(self, peer: str) -> RelayLink | None:
         """Return the link to `peer`, or None if there is none."""
         return self._links.get(peer)
 
@@ -132,7 +132,7 @@ class Links:
         if host in _WILDCARD_HOSTS:
             host = socket.gethostname()
         url_host = f"[{host}]" if ":" in host else host
-        return f"{'ws' if self._server_tls is None else 'wss'}://{url_host}:{self.port}{PATH}"
+        return f"{'ws' if self._server_tls is None else 'wss'}://{url_host}:{self.port}{LINKS_PATH}"
 
     async def listen(self) -> None:
         """Open the listening port.
@@ -148,25 +148,25 @@ class Links:
             ssl_handshake_timeout=self._config.dial_s if self._server_tls is not None else None,
             subprotocols=[SUBPROTOCOL],
             compression=None,
-            max_size=LINK_LIMITS.frame_bytes,
+            max_size=LINK_LIMITS.max_frame_bytes,
             open_timeout=self._config.dial_s,
             close_timeout=_CLOSE_TIMEOUT_S,
             ping_interval=None,  # Each link sends its own pings.
-            process_request=self._asked,
+            process_request=self._process_request,
             server_header="Triplewire",
-            create_connection=self._connection,  # type: ignore[arg-type]  # A factory works as well as a class.
+            create_connection=self._create_connection,  # type: ignore[arg-type]  # A factory works as well as a class.
             logger=_WEBSOCKETS_LOGGER,
         )
 
-    def _connection(self, *arguments: Any, **options: Any) -> LetIn:
-        connection = LetIn(*arguments, **options)
-        connection.strangers = self._strangers
-        connection.most = _MAX_UNAUTHENTICATED
+    def _create_connection(self, *arguments: Any, **options: Any) -> IncomingLinkConnection:
+        connection = IncomingLinkConnection(*arguments, **options)
+        connection.unauthenticated = self._unauthenticated
+        connection.max_unauthenticated = _MAX_UNAUTHENTICATED
         return connection
 
-    async def _asked(self, connection: ServerConnection, request: Request) -> Response | None:
+    async def _process_request(self, connection: ServerConnection, request: Request) -> Response | None:
         try:
-            return await self._answer(connection, request)
+            return await self._route_request(connection, request)
         except BrokerError as error:
             body = encode_failure(Failure(error.code, error.status, error.description))
             response = _build_response(connection, error.status, body, "application/json")
@@ -183,12 +183,12 @@ class Links:
                 response.headers["Retry-After"] = str(error.retry_after_s)
             return response
 
-    async def _answer(self, connection: ServerConnection, request: Request) -> Response | None:
+    async def _route_request(self, connection: ServerConnection, request: Request) -> Response | None:
         path = request.path.partition("?")[0]
         if path in self._pages:
             media_type, body = await self._pages[path](request.headers.get("Authorization"))
             return _build_response(connection, HTTPStatus.OK, body.decode(), media_type)
-        if path != PATH:
+        if path != LINKS_PATH:
             raise NotFound(f"there is nothing at {path:.100}")
         if "websocket" not in request.headers.get("Upgrade", "").lower():
             response = connection.respond(HTTPStatus.UPGRADE_REQUIRED, "Links are WebSockets.\n")
@@ -196,42 +196,42 @@ class Links:
             return response
         if len(self._links) >= self._config.links:
             raise TooManyRequests("there are too many links")
-        peer = request.headers.get(NODE, "")
+        peer = request.headers.get(NODE_HEADER, "")
         scheme, _, ticket = request.headers.get("Authorization", "").partition(" ")
         if scheme.lower() != "bearer" or not ticket or not peer:
-            raise Unauthorized(f"a link needs a tracker's ticket (Authorization: Bearer) and {NODE}")
+            raise Unauthorized(f"a link needs a tracker's ticket (Authorization: Bearer) and {NODE_HEADER}")
         await self._handler.admit(peer, ticket.strip())
         return None
 
     async def _accept_link(self, connection: ServerConnection) -> None:
-        assert isinstance(connection, LetIn)
+        assert isinstance(connection, IncomingLinkConnection)
         assert connection.request is not None
         if connection.subprotocol != SUBPROTOCOL:
             await connection.close(1002, f"the subprotocol is {SUBPROTOCOL}")
             return
-        self._strangers.pop(connection, None)
-        await self._serve(connection.request.headers[NODE], connection)
+        self._unauthenticated.pop(connection, None)
+        await self._serve_link(connection.request.headers[NODE_HEADER], connection)
 
     def dial(self, peer: str) -> None:
         """Dial `peer`, and keep redialing for as long as the handler wants the link."""
-        current_task = self._dialling.get(peer)
-        if (current_task is None or current_task.done()) and not self._closed:
+        current_task = self._dial_tasks.get(peer)
+        if (current_task is None or current_task.done()) and not self._is_closed:
             task = asyncio.create_task(self._run_dial_loop(peer))
-            self._dialling[peer] = task
+            self._dial_tasks[peer] = task
             task.add_done_callback(partial(self._remove_dial_task, peer))
 
     def _remove_dial_task(self, peer: str, task: asyncio.Task[None]) -> None:
-        if self._dialling.get(peer) is task:  # A newer task may already have replaced it.
-            del self._dialling[peer]
+        if self._dial_tasks.get(peer) is task:  # A newer task may already have replaced it.
+            del self._dial_tasks[peer]
 
     async def _run_dial_loop(self, peer: str) -> None:
-        backoff = Backoff(_AGAIN_S, self._config.dial_s, jitter=False)
-        while not self._closed and peer not in self._links:
-            target = self._handler.wanted(peer)
+        backoff = Backoff(_FIRST_REDIAL_DELAY_S, self._config.dial_s, jitter=False)
+        while not self._is_closed and peer not in self._links:
+            target = self._handler.get_dial_target(peer)
             if target is None:
                 return
             try:
-                connection = await self._opened(target)
+                connection = await self._connect(target)
             except Exception as error:
                 if not isinstance(error, OSError | InvalidHandshake | InvalidURI | ValueError):
                     log.exception(
@@ -239,40 +239,42 @@ class Links:
                     )  # It is retried like any other failure.
                 self._counters.dials_failed += 1
                 log.info("cannot reach %s at %s: %.200s", peer, target.links_at, error, extra=FAILURE)
-                self._handler.failed(peer)
+                self._handler.on_dial_failed(peer)
                 await asyncio.sleep(backoff.next_s())
             else:
                 connected_at = connection.loop.time()
-                await self._serve(peer, connection)
+                await self._serve_link(peer, connection)
                 # Redial at once if the link was stable.
-                was_stable = connection.loop.time() - connected_at > _LIVED_S
+                was_stable = connection.loop.time() - connected_at > _STABLE_LINK_S
                 if was_stable:
                     backoff.reset()
                 await asyncio.sleep(0 if was_stable else backoff.next_s())
 
-    async def _opened(self, target: Neighbour) -> Dialled:
+    async def _connect(self, target: Neighbor) -> OutgoingLinkConnection:
         connection = await connect(
             target.links_at,
             ssl=self._client_tls if target.links_at.startswith("wss:") else None,
-            additional_headers={"Authorization": f"Bearer {target.ticket}", NODE: self._node},
+            additional_headers={"Authorization": f"Bearer {target.ticket}", NODE_HEADER: self._node},
             subprotocols=[SUBPROTOCOL],
             compression=None,
-            max_size=LINK_LIMITS.frame_bytes,
+            max_size=LINK_LIMITS.max_frame_bytes,
             open_timeout=self._config.dial_s,
             close_timeout=_CLOSE_TIMEOUT_S,
             ping_interval=None,
             user_agent_header="Triplewire",
-            create_connection=Dialled,
+            create_connection=OutgoingLinkConnection,
             logger=_WEBSOCKETS_LOGGER,
         )
-        assert isinstance(connection, Dialled)
+        assert isinstance(connection, OutgoingLinkConnection)
         return connection
 
-    async def _serve(self, peer: str, connection: Dialled | LetIn) -> None:
-        link = self._create_link(peer, connection, self._config, self._counters, self._handler.received)
+    async def _serve_link(
+        self, peer: str, connection: OutgoingLinkConnection | IncomingLinkConnection
+    ) -> None:
+        link = self._create_link(peer, connection, self._config, self._counters, self._handler.on_frame)
         existing = self._links.get(peer)
         # If both nodes dialed at the same time, both keep the link that the node with the smaller ID dialed.
-        if self._closed or (
+        if self._is_closed or (
             existing is not None
             and self._is_dialed_by_smaller_id(existing)
             and not self._is_dialed_by_smaller_id(link)
@@ -281,12 +283,12 @@ class Links:
             return
         if existing is not None:
             self._remove_link(existing)
-            existing.end(CLOSE_DUPLICATE_LINK, "there is another link")
+            existing.start_closing(CLOSE_DUPLICATE_LINK, "there is another link")
         self._links[peer] = link
         self._counters.links_opened += 1
-        log.info("link to %s opened (%s)", peer, "outgoing" if link.dialled else "incoming")
+        log.info("link to %s opened (%s)", peer, "outgoing" if link.is_outgoing else "incoming")
         try:
-            link.handle(partial(self._handler.opened, link))
+            link.run_guarded(partial(self._handler.on_link_opened, link))
             await link.run()
         finally:
             if connection.close_code not in {1000, CLOSE_GOING_AWAY, CLOSE_DUPLICATE_LINK}:
@@ -295,30 +297,32 @@ class Links:
             if self._links.get(peer) is link:
                 self._remove_link(link)
 
-    def _is_dialed_by_smaller_id(self, link: Link) -> bool:
-        return link.dialled == (self._node < link.peer)
+    def _is_dialed_by_smaller_id(self, link: RelayLink) -> bool:
+        return link.is_outgoing == (self._node < link.peer)
 
-    def _remove_link(self, link: Link) -> None:
+    def _remove_link(self, link: RelayLink) -> None:
         del self._links[link.peer]
-        self._handler.closed(link)
+        self._handler.on_link_closed(link)
 
     async def close(self) -> None:
         """Close all links gracefully, stop dialing, and close the listening port."""
-        self._closed = True
+        self._is_closed = True
         for link in self:
-            link.end(CLOSE_GOING_AWAY, "")
-        for peer, task in self._dialling.items():
+            link.start_closing(CLOSE_GOING_AWAY, "")
+        for peer, task in self._dial_tasks.items():
             open_link = self._links.get(peer)
-            if open_link is None or not open_link.dialled:  # The task is only waiting to redial.
+            if open_link is None or not open_link.is_outgoing:  # The task is only waiting to redial.
                 task.cancel()
-        tasks = list(self._dialling.values())
+        tasks = list(self._dial_tasks.values())
         if self._server is not None:
             self._server.close(close_connections=False)  # Links close after draining their send queues.
-            for connection in tuple(self._strangers):
+            for connection in tuple(self._unauthenticated):
                 connection.transport.abort()
         running_tasks = [task for task in tasks if not task.done()]
         if running_tasks:
-            _, overdue_tasks = await asyncio.wait(running_tasks, timeout=GOODBYE_S + 2 * _CLOSE_TIMEOUT_S)
+            _, overdue_tasks = await asyncio.wait(
+                running_tasks, timeout=DRAIN_TIMEOUT_S + 2 * _CLOSE_TIMEOUT_S
+            )
             for task in overdue_tasks:
                 task.cancel()
             await asyncio.gather(*overdue_tasks, return_exceptions=True)

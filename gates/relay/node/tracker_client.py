@@ -16,10 +16,10 @@ from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.telemetry.logs import FAILURE
 from triplewire.gates.relay.protocol.documents import expect_url, parse_document
 from triplewire.gates.relay.protocol.statuses import (
-    Instructions,
-    Neighbour,
-    Status,
+    Neighbor,
+    NodeStatus,
     StatusLimits,
+    TrackerInstructions,
 )
 
 log = logging.getLogger("triplewire.gates.relay")
@@ -31,11 +31,11 @@ _REFUSAL_STATUS_CODES: Final = frozenset({401, 403})
 _ALIVE_STATUS_CODES: Final = (
     frozenset({400, 409, 413, 429}) | _REFUSAL_STATUS_CODES
 )  # errors that show that the tracker itself works
-_TIMEOUT_S: Final = 2.0
-_WHOLE_S: Final = 5.0  # for the complete response
+_HTTP_TIMEOUT_S: Final = 2.0
+_RESPONSE_DEADLINE_S: Final = 5.0  # for the complete response
 _EVENT_STREAM_TIMEOUT_S: Final = 60.0  # An idle tracker sends a comment every 15 s.
 _DEREGISTER_TIMEOUT_S: Final = 1.0
-_MOST_TRACKERS: Final = 16
+_MAX_TRACKERS_PER_STREAM: Final = 16
 _MAX_RESPONSE_BYTES: Final = 4 * 1024 * 1024  # also the limit for one server-sent event
 
 
@@ -49,16 +49,18 @@ class _RegistryEntry:
 class TrackerHandler(Protocol):
     """The owner of a node's tracker clients. Each call names the tracker by its URL."""
 
-    def status_for(self, url: str) -> Status | None:
+    def build_status_for(self, url: str) -> NodeStatus | None:
         """Build the status to send, or return None if the same tracker is served under another URL."""
 
-    def instructed(self, url: str, instructions: Instructions, status: Status | None) -> None:
+    def apply_instructions(
+        self, url: str, instructions: TrackerInstructions, status: NodeStatus | None
+    ) -> None:
         """Apply a tracker's instructions; `status` is the report that they answer, if any."""
 
-    def has_keys(self, url: str, jwks: bytes) -> None:
+    def store_keys(self, url: str, jwks: bytes) -> None:
         """Store a tracker's public keys. Raise ProtocolError if `jwks` is invalid."""
 
-    def unanswered(self, url: str) -> None:
+    def on_status_failed(self, url: str) -> None:
         """Handle a status that the tracker did not answer, or refused."""
 
 
@@ -69,11 +71,11 @@ class TrackerClient:
         self, url: str, http: httpx.AsyncClient, handler: TrackerHandler, limits: StatusLimits
     ) -> None:
         self.url = url.rstrip("/")
-        self.trouble = ""  # empty if the last status was accepted
-        self.refused = False  # The last error was a 401 or 403 response.
-        self.answered = False
+        self.last_error = ""  # empty if the last status was accepted
+        self.is_refused = False  # The last error was a 401 or 403 response.
+        self.has_answered = False
         self.answering_since: float | None = None  # start of the current run of successes
-        self.no_keys_at: float | None = None
+        self.keys_failed_at: float | None = None
         self._failing_since: float | None = None
         self._http = http
         self._handler = handler
@@ -87,20 +89,23 @@ class TrackerClient:
         self._is_stopping = False
 
     @property
-    def running(self) -> bool:
+    def is_running(self) -> bool:
         """Whether the session has been started and not stopped."""
         return bool(self._tasks)
 
     def start(self) -> None:
         """Start sending statuses and listening for instructions."""
         if not self._tasks:
-            self._tasks = [asyncio.create_task(self._tell()), asyncio.create_task(self._run_listen_loop())]
+            self._tasks = [
+                asyncio.create_task(self._run_status_loop()),
+                asyncio.create_task(self._run_listen_loop()),
+            ]
 
-    def poke(self) -> None:
+    def request_status(self) -> None:
         """Send the next status as soon as the rate limit allows, because something has changed."""
         self._status_requested.set()
 
-    def silent_s(self) -> float:
+    def get_downtime_s(self) -> float:
         """Return for how many seconds the tracker has been failing to answer, or 0."""
         since = self._failing_since
         return 0.0 if since is None else asyncio.get_running_loop().time() - since
@@ -121,7 +126,7 @@ class TrackerClient:
                 url = f"{self.url}/nodes/{node}"
                 await self._http.delete(url, params={"instance": instance}, timeout=_DEREGISTER_TIMEOUT_S)
 
-    async def _tell(self) -> None:
+    async def _run_status_loop(self) -> None:
         backoff = Backoff(_FIRST_RETRY_DELAY_S, _MAX_RETRY_DELAY_S, jitter=False)
         while not self._is_stopping:
             self._status_requested.clear()
@@ -129,7 +134,7 @@ class TrackerClient:
                 backoff.reset()
                 interval_s = self._heartbeat_s
             else:
-                self._handler.unanswered(self.url)
+                self._handler.on_status_failed(self.url)
                 interval_s = backoff.next_s()
             with suppress(TimeoutError):
                 async with asyncio.timeout(interval_s - _MIN_STATUS_INTERVAL_S):
@@ -139,22 +144,22 @@ class TrackerClient:
 
     async def _try_send_status(self) -> bool:
         try:
-            return await self._said()
+            return await self._send_status()
         except Exception as error:  # No response may end the status loop.
             log.exception("failed to send a status to tracker %s", self.url)
-            self._failed(f"{error!r:.300}", asyncio.get_running_loop().time(), 0)
+            self._record_failure(f"{error!r:.300}", asyncio.get_running_loop().time(), 0)
             return False
 
-    async def _said(self) -> bool:
+    async def _send_status(self) -> bool:
         """Send the node's status and apply the reply. Return True if it was accepted, or if there was none to send."""
         started_at = asyncio.get_running_loop().time()
         try:
             if not self._has_keys:
                 # The keys reveal whether this tracker already has a session under another URL. Two sessions would
                 # overwrite each other's statuses.
-                self._handler.has_keys(self.url, await self.keys())
+                self._handler.store_keys(self.url, await self.fetch_keys())
                 self._has_keys = True
-            status = self._handler.status_for(self.url)
+            status = self._handler.build_status_for(self.url)
             if status is None:
                 return True
             status_code, response = await self._send_request(
@@ -164,53 +169,55 @@ class TrackerClient:
                 headers={"Content-Type": "application/json"},
             )
             if not 200 <= status_code < 300:
-                self._failed(
+                self._record_failure(
                     f"{status_code} {response[:300].decode(errors='replace')}", started_at, status_code
                 )
                 return False
-            instructions = Instructions.read(response, self._limits)
-            await self._take(instructions, status)
+            instructions = TrackerInstructions.parse(response, self._limits)
+            await self._handle_instructions(instructions, status)
         except (httpx.HTTPError, ClientError, ProtocolError) as error:
-            self._failed(
+            self._record_failure(
                 f"{error!r:.300}", started_at, error.status if isinstance(error, BrokerRefused) else 0
             )
             return False
         if self.answering_since is None:
             self.answering_since = started_at
-        if self.trouble:
+        if self.last_error:
             log.info("tracker %s is answering again", self.url)
-        self.trouble, self.refused, self.answered, self._failing_since = "", False, True, None
+        self.last_error, self.is_refused, self.has_answered, self._failing_since = "", False, True, None
         self._registered_as = (status.node, status.instance)
         return True
 
-    def _failed(self, error_text: str, started_at: float, status_code: int) -> None:
-        if error_text != self.trouble:
+    def _record_failure(self, error_text: str, started_at: float, status_code: int) -> None:
+        if error_text != self.last_error:
             log.warning("tracker %s: %s", self.url, error_text)
-        self.trouble = error_text
-        self.refused = status_code in _REFUSAL_STATUS_CODES
+        self.last_error = error_text
+        self.is_refused = status_code in _REFUSAL_STATUS_CODES
         self.answering_since = None
         if status_code in _ALIVE_STATUS_CODES:
             self._failing_since = None
         elif self._failing_since is None:
             self._failing_since = started_at
 
-    async def _take(self, instructions: Instructions, status: Status | None = None) -> None:
+    async def _handle_instructions(
+        self, instructions: TrackerInstructions, status: NodeStatus | None = None
+    ) -> None:
         if instructions.epoch != self._epoch:  # A restarted tracker may have new keys.
-            self._handler.has_keys(self.url, await self.keys())
+            self._handler.store_keys(self.url, await self.fetch_keys())
             self._epoch = instructions.epoch
         self._heartbeat_s = max(0.5, instructions.heartbeat_s)
-        self._handler.instructed(self.url, instructions, status)
+        self._handler.apply_instructions(self.url, instructions, status)
 
     async def _run_listen_loop(self) -> None:
         """Receive the instructions that the tracker pushes between statuses, once the node is registered."""
         while True:
             try:
-                if self._registered_as is not None and not self.trouble:
+                if self._registered_as is not None and not self.last_error:
                     await self._read_instruction_stream(*self._registered_as)
-                    self.poke()
+                    self.request_status()
             except (httpx.HTTPError, ClientError, ProtocolError) as error:
                 log.info("tracker %s: the instruction stream failed: %.200r", self.url, error, extra=FAILURE)
-                self.poke()
+                self.request_status()
             except Exception:
                 log.exception("tracker %s: the instruction stream failed", self.url)
             await asyncio.sleep(_FIRST_RETRY_DELAY_S)
@@ -218,7 +225,7 @@ class TrackerClient:
     async def _read_instruction_stream(self, node: str, instance: str) -> None:
         url = f"{self.url}/nodes/{node}/instructions"
         headers = {"Accept": "text/event-stream"}
-        timeout = httpx.Timeout(_TIMEOUT_S, read=_EVENT_STREAM_TIMEOUT_S)
+        timeout = httpx.Timeout(_HTTP_TIMEOUT_S, read=_EVENT_STREAM_TIMEOUT_S)
         async with self._http.stream(
             "GET", url, params={"instance": instance}, headers=headers, timeout=timeout
         ) as response:
@@ -233,7 +240,9 @@ class TrackerClient:
                     if size > _MAX_RESPONSE_BYTES:
                         raise ProtocolError(f"an event of more than {_MAX_RESPONSE_BYTES} bytes")
                 elif not line and data_lines:
-                    await self._take(Instructions.read("\n".join(data_lines), self._limits))
+                    await self._handle_instructions(
+                        TrackerInstructions.parse("\n".join(data_lines), self._limits)
+                    )
                     data_lines, size = [], 0
 
     async def _send_request(self, method: str, path: str, **options: Any) -> tuple[int, bytes]:
@@ -246,15 +255,19 @@ class TrackerClient:
         body = bytearray()
         try:
             async with (
-                asyncio.timeout(_WHOLE_S),
-                self._http.stream(method, f"{self.url}{path}", timeout=_TIMEOUT_S, **options) as response,
+                asyncio.timeout(_RESPONSE_DEADLINE_S),
+                self._http.stream(
+                    method, f"{self.url}{path}", timeout=_HTTP_TIMEOUT_S, **options
+                ) as response,
             ):
                 async for chunk in response.aiter_bytes():
                     body += chunk
                     if len(body) > _MAX_RESPONSE_BYTES:
                         raise ProtocolError(f"a response of more than {_MAX_RESPONSE_BYTES} bytes")
         except TimeoutError as error:
-            raise httpx.ReadTimeout(f"the response was not complete after {_WHOLE_S:g} s") from error
+            raise httpx.ReadTimeout(
+                f"the response was not complete after {_RESPONSE_DEADLINE_S:g} s"
+            ) from error
         return response.status_code, bytes(body)
 
     async def _fetch(self, path: str, params: Mapping[str, str] | None = None) -> bytes:
@@ -263,7 +276,7 @@ class TrackerClient:
             raise ProtocolError(f"{path}: {status} {body[:200].decode(errors='replace')}")
         return body
 
-    async def keys(self) -> bytes:
+    async def fetch_keys(self) -> bytes:
         """Fetch the tracker's public keys as a JWK Set.
 
         Raises:
@@ -272,26 +285,26 @@ class TrackerClient:
         try:
             return await self._fetch("/keys")
         except (httpx.HTTPError, ClientError, ProtocolError):
-            self.no_keys_at = asyncio.get_running_loop().time()
+            self.keys_failed_at = asyncio.get_running_loop().time()
             raise
 
-    async def trackers_of(self, stream: str) -> list[str]:
+    async def fetch_stream_trackers(self, stream: str) -> list[str]:
         """Fetch the ordered URLs of the trackers that the registry names for a stream. The list may be empty.
 
         Raises:
             httpx.HTTPError, ClientError, ProtocolError: The request failed.
         """
         return parse_document(_RegistryEntry, await self._fetch(f"/streams/{stream}")).trackers[
-            :_MOST_TRACKERS
+            :_MAX_TRACKERS_PER_STREAM
         ]
 
-    async def origin(self, node: str, stream: str, chain: str) -> Neighbour:
+    async def fetch_origin(self, node: str, stream: str, chain: str) -> Neighbor:
         """Fetch the address of the node that publishes a chain, with a ticket for a link to it.
 
         Raises:
             httpx.HTTPError, ClientError, ProtocolError: The request failed.
         """
-        return Neighbour.read(await self._fetch(f"/nodes/{node}/origin", {"stream": stream, "chain": chain}))
+        return Neighbor.parse(await self._fetch(f"/nodes/{node}/origin", {"stream": stream, "chain": chain}))
 
 
 async def _iter_lines(response: httpx.Response) -> AsyncIterator[str]:

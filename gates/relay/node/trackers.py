@@ -32,31 +32,31 @@ from triplewire.clients.protocol.authorization import TokenSource
 from triplewire.gates.bearer_auth import BearerAuth
 from triplewire.gates.relay.chains.counts import NodeCounts
 from triplewire.gates.relay.protocol.statuses import (
-    Instructions,
-    Neighbour,
-    Status,
+    Neighbor,
+    NodeStatus,
     StatusLimits,
     StreamInstructions,
     StreamStatus,
+    TrackerInstructions,
 )
-from triplewire.gates.relay.protocol.tickets import Ticket, TrackerKeys
+from triplewire.gates.relay.protocol.tickets import LinkTicket, TrustedTrackerKeys
 
 from .tracker_client import TrackerClient
 
 log = logging.getLogger("triplewire.gates.relay")
 
-_DEAD_S: Final = 2.5  # without an answer from the tracker
-_BACK_S: Final = 30.0  # how often preferred trackers are tried again
-_STAYS_S: Final = 5.0  # After a failback, both trackers get the stream for one interval plus this.
-_FIND_FIRST_S: Final = 0.5  # after a failed lookup of a stream's trackers
-_KEYS_S: Final = 1.0  # when a peer shows a token with an unknown key
+_FAILOVER_AFTER_S: Final = 2.5  # without an answer from the tracker
+_FAILBACK_INTERVAL_S: Final = 30.0  # how often preferred trackers are tried again
+_OVERLAP_MARGIN_S: Final = 5.0  # After a failback, both trackers get the stream for one interval plus this.
+_FIRST_LOOKUP_RETRY_S: Final = 0.5  # after a failed lookup of a stream's trackers
+_MIN_KEY_REFRESH_INTERVAL_S: Final = 1.0  # when a peer shows a token with an unknown key
 _RENEWAL_GRACE_S: Final = 30.0  # A restarted tracker first collects reports, and other nodes find it later.
-_MOST_TRACKERS: Final = 64
+_MAX_TRACKERS: Final = 64
 _MAX_PAST_EPOCHS: Final = 8  # remembered for each tracker
 
 
 @functools.lru_cache(8)
-def _trust(ca: str) -> ssl.SSLContext:
+def _load_client_tls(ca: str) -> ssl.SSLContext:
     """Return a shared TLS client context, because loading the system's certificates takes a tenth of a second."""
     return client_context(ca)
 
@@ -66,14 +66,14 @@ class _EpochHistory:
 
     def __init__(self) -> None:
         self._current_epoch = ""
-        self._over: list[str] = []
+        self._past_epochs: list[str] = []
 
-    def takes(self, epoch: str) -> bool:
+    def accept(self, epoch: str) -> bool:
         """Return False for a past epoch. Otherwise make `epoch` the current one and return True."""
         if epoch != self._current_epoch:
-            if epoch in self._over:
+            if epoch in self._past_epochs:
                 return False
-            self._over = [*self._over, self._current_epoch][-_MAX_PAST_EPOCHS:]
+            self._past_epochs = [*self._past_epochs, self._current_epoch][-_MAX_PAST_EPOCHS:]
             self._current_epoch = epoch
         return True
 
@@ -81,16 +81,16 @@ class _EpochHistory:
 class TrackedNode(Protocol):
     """The node that reports its status to the trackers and applies their instructions."""
 
-    def status(self, streams: Iterable[str]) -> Status:
+    def build_status(self, streams: Iterable[str]) -> NodeStatus:
         """Build the node's next status, reporting on `streams` only."""
 
-    def instructed(
+    def apply_instructions(
         self, stream: str, epoch: str, instructions: StreamInstructions, status: StreamStatus | None
     ) -> None:
         """Apply the instructions of a stream's current tracker; `status` is the report that they answer, if any."""
 
 
-class Trackers:
+class TrackerSessions:
     """A node's sessions with all of its trackers, with failover between them for each stream."""
 
     def __init__(
@@ -101,37 +101,39 @@ class Trackers:
         counters: NodeCounts,
         tokens: TokenSource | None = None,
     ) -> None:
-        self.keys = TrackerKeys()
-        self.trust = _trust(config.ca)
+        self.keys = TrustedTrackerKeys()
+        self.client_tls = _load_client_tls(config.ca)
         self._node = node
         self._tracked_node = tracked_node
         self._counters = counters
         auth = BearerAuth(tokens) if tokens is not None else None
-        self._http = httpx.AsyncClient(verify=self.trust, auth=auth)
-        self._order = [url.rstrip("/") for url in config.trackers]
-        self._talks: dict[str, TrackerClient] = {}
+        self._http = httpx.AsyncClient(verify=self.client_tls, auth=auth)
+        self._configured_urls = [url.rstrip("/") for url in config.trackers]
+        self._clients: dict[str, TrackerClient] = {}
         self._epochs: dict[str, _EpochHistory] = {}
-        for url in self._order:
+        for url in self._configured_urls:
             self._add_tracker(url)
         # The trackers that the registry names for each stream; empty if it names none.
-        self._orders: dict[str, list[str]] = {}
+        self._registry_urls: dict[str, list[str]] = {}
         self._registry_source: dict[str, str] = {}  # by stream, the tracker that supplied that list
-        self._at: dict[str, str] = {}  # by stream
+        self._current_tracker: dict[str, str] = {}  # by stream
         self._lookup_tasks: dict[str, asyncio.Task[None]] = {}  # by stream
         self._overlap_until: dict[tuple[str, str], float] = {}  # by stream and previous tracker
-        self._home = self._order[0] if self._order else ""  # always knows the node, even without streams
+        self._default_tracker = (
+            self._configured_urls[0] if self._configured_urls else ""
+        )  # always knows the node, even without streams
         self._keys_refreshed_at: float | None = None
         self._key_refresh_task: asyncio.Task[None] | None = None
         self._tasks: set[asyncio.Task[None]] = set()
 
     def _add_tracker(self, url: str) -> None:
-        self._talks[url] = TrackerClient(url, self._http, self, StatusLimits())
+        self._clients[url] = TrackerClient(url, self._http, self, StatusLimits())
         self._epochs[url] = _EpochHistory()
 
     def start(self) -> None:
         """Register the node with its first tracker, and start the periodic failback."""
-        if self._home:
-            self._talk(self._home)
+        if self._default_tracker:
+            self._start_session(self._default_tracker)
             self._start_task(self._run_failback_loop())
 
     def _start_task(self, coroutine: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
@@ -140,11 +142,11 @@ class Trackers:
         task.add_done_callback(self._tasks.discard)
         return task
 
-    def join(self, stream: str) -> None:
+    def join_stream(self, stream: str) -> None:
         """Add a stream to the statuses, and look up whether the registry assigns it other trackers."""
-        if stream not in self._at and self._home:
-            self._at[stream] = self._home
-            self._talk(self._home)
+        if stream not in self._current_tracker and self._default_tracker:
+            self._current_tracker[stream] = self._default_tracker
+            self._start_session(self._default_tracker)
             self._lookup_tasks[stream] = self._start_task(self._move_to_registry_tracker(stream))
 
     async def _move_to_registry_tracker(self, stream: str) -> None:
@@ -152,23 +154,23 @@ class Trackers:
 
         The lookup is retried until it succeeds, because nodes that use different trackers form separate overlays.
         """
-        backoff = Backoff(_FIND_FIRST_S, _BACK_S, jitter=False)
+        backoff = Backoff(_FIRST_LOOKUP_RETRY_S, _FAILBACK_INTERVAL_S, jitter=False)
         while not await self._look_up_trackers(stream):  # noqa: ASYNC110 - a retry loop
             await asyncio.sleep(backoff.next_s())
         preferred_url, *_ = self._get_tracker_order(stream)
-        if self._orders.get(stream) and self._at[stream] != preferred_url:
-            self._move(stream, preferred_url)
+        if self._registry_urls.get(stream) and self._current_tracker[stream] != preferred_url:
+            self._move_stream(stream, preferred_url)
 
     async def _look_up_trackers(self, stream: str) -> bool:
         """Ask the default tracker which trackers the registry names for a stream. Return whether it answered."""
-        default_url = self._home
+        default_url = self._default_tracker
         try:
-            registry_urls = await self._talks[default_url].trackers_of(stream)
+            registry_urls = await self._clients[default_url].fetch_stream_trackers(stream)
         except (httpx.HTTPError, ClientError, ProtocolError) as error:
             log.info("cannot look up the trackers of stream %s: %.200r", stream, error, extra=FAILURE)
             return False
         urls = [url.rstrip("/") for url in registry_urls]
-        new_urls = [url for url in urls if url not in self._talks][: _MOST_TRACKERS - len(self._talks)]
+        new_urls = [url for url in urls if url not in self._clients][: _MAX_TRACKERS - len(self._clients)]
         for url in new_urls:
             self._add_tracker(url)
         await asyncio.gather(
@@ -176,179 +178,202 @@ class Trackers:
         )  # The keys reveal aliases of known trackers.
         # A tracker that names none may just have no registry, so an empty list replaces only its own earlier
         # answer.
-        if stream in self._at and (urls or self._registry_source.get(stream, default_url) == default_url):
-            self._orders[stream] = [url for url in urls if url in self._talks]
+        if stream in self._current_tracker and (
+            urls or self._registry_source.get(stream, default_url) == default_url
+        ):
+            self._registry_urls[stream] = [url for url in urls if url in self._clients]
             self._registry_source[stream] = default_url
         return True
 
     def _get_tracker_order(self, stream: str) -> list[str]:
-        return list(dict.fromkeys(map(self._resolve_alias, self._orders.get(stream) or self._order)))
+        return list(
+            dict.fromkeys(map(self._resolve_alias, self._registry_urls.get(stream) or self._configured_urls))
+        )
 
     def _resolve_alias(self, url: str) -> str:
         """Return the URL under which the tracker at `url` has a working session, or `url` itself if it has none."""
-        aliases = {url, *self.keys.same(url)}
+        aliases = {url, *self.keys.find_aliases(url)}
         active_urls = (
-            candidate for candidate, client in self._talks.items() if client.running and not client.silent_s()
+            candidate
+            for candidate, client in self._clients.items()
+            if client.is_running and not client.get_downtime_s()
         )
         return next((candidate for candidate in active_urls if candidate in aliases), url)
 
-    def leave(self, stream: str) -> None:
+    def leave_stream(self, stream: str) -> None:
         """Remove a stream from the statuses, and notify its trackers."""
-        urls = {self._at.pop(stream, ""), *(url for name, url in self._overlap_until if name == stream)} - {
-            ""
-        }
+        urls = {
+            self._current_tracker.pop(stream, ""),
+            *(url for name, url in self._overlap_until if name == stream),
+        } - {""}
         self._overlap_until = {
             overlap: until for overlap, until in self._overlap_until.items() if overlap[0] != stream
         }
-        self._orders.pop(stream, None)
+        self._registry_urls.pop(stream, None)
         self._registry_source.pop(stream, None)
         if stream in self._lookup_tasks:
             self._lookup_tasks.pop(stream).cancel()
         for url in urls:
-            self._talks[url].poke()
+            self._clients[url].request_status()
 
-    def changed(self, stream: str | None = None) -> None:
+    def request_status(self, stream: str | None = None) -> None:
         """Send a new status soon, to the tracker of `stream` or else to the default tracker."""
-        url = self._home if stream is None else self._at.get(stream)
+        url = self._default_tracker if stream is None else self._current_tracker.get(stream)
         if url:
-            self._talks[url].poke()
+            self._clients[url].request_status()
 
-    def trouble(self, stream: str) -> tuple[str, bool]:
+    def get_last_error(self, stream: str) -> tuple[str, bool]:
         """Return the last error of a stream's tracker, empty if there is none, and whether it was a refusal."""
-        url = self._at.get(stream, self._home)
+        url = self._current_tracker.get(stream, self._default_tracker)
         if not url:
             return "relay.trackers names no tracker", False
-        return self._talks[url].trouble, self._talks[url].refused
+        return self._clients[url].last_error, self._clients[url].is_refused
 
-    def renews(self, stream: str) -> bool:
+    def are_certificates_renewed(self, stream: str) -> bool:
         """Return whether the stream's tracker has been up long enough to have renewed every publisher's certificate."""
-        client = self._talks.get(self._at.get(stream, ""))
+        client = self._clients.get(self._current_tracker.get(stream, ""))
         if client is None or client.answering_since is None:
             return False
         return asyncio.get_running_loop().time() - client.answering_since > _RENEWAL_GRACE_S
 
-    def _talk(self, url: str) -> None:
-        self._talks[url].start()
-        self._talks[url].poke()
+    def _start_session(self, url: str) -> None:
+        self._clients[url].start()
+        self._clients[url].request_status()
 
-    def status_for(self, url: str) -> Status | None:
+    def build_status_for(self, url: str) -> NodeStatus | None:
         """Build the status for the tracker at `url`, or return None if it is served under another of its URLs."""
         active_url = self._resolve_alias(url)
         if active_url != url:
-            self._home = active_url if self._home == url else self._home
-            for stream in [stream for stream, current_url in self._at.items() if current_url == url]:
-                self._move(stream, active_url)
+            self._default_tracker = active_url if self._default_tracker == url else self._default_tracker
+            for stream in [
+                stream for stream, current_url in self._current_tracker.items() if current_url == url
+            ]:
+                self._move_stream(stream, active_url)
             return None
         now = asyncio.get_running_loop().time()
         self._overlap_until = {
             overlap: until for overlap, until in self._overlap_until.items() if until > now
         }
-        return self._tracked_node.status(
+        return self._tracked_node.build_status(
             [
                 stream
-                for stream, current_url in self._at.items()
+                for stream, current_url in self._current_tracker.items()
                 if current_url == url or (stream, url) in self._overlap_until
             ]
         )
 
-    def instructed(self, url: str, instructions: Instructions, status: Status | None) -> None:
+    def apply_instructions(
+        self, url: str, instructions: TrackerInstructions, status: NodeStatus | None
+    ) -> None:
         """Pass a tracker's instructions to the node, except those of a past epoch or for another tracker's streams."""
-        if not self._epochs[url].takes(instructions.epoch):
+        if not self._epochs[url].accept(instructions.epoch):
             self._counters.instructions_ignored += 1
             return
         for stream, stream_instructions in instructions.streams.items():
-            if self._at.get(stream) != url:
+            if self._current_tracker.get(stream) != url:
                 self._counters.instructions_ignored += 1
                 continue
             stream_status = status.streams.get(stream) if status is not None else None
             try:
-                self._tracked_node.instructed(stream, instructions.epoch, stream_instructions, stream_status)
+                self._tracked_node.apply_instructions(
+                    stream, instructions.epoch, stream_instructions, stream_status
+                )
             except Exception:  # The other streams must still get their instructions.
                 log.exception("%s: cannot apply the instructions of tracker %s", stream, url)
 
-    def has_keys(self, url: str, jwks: bytes) -> None:
+    def store_keys(self, url: str, jwks: bytes) -> None:
         """Store a tracker's public keys. Raise ProtocolError if `jwks` is invalid."""
         self.keys.add(jwks, url)
 
-    def unanswered(self, url: str) -> None:
+    def on_status_failed(self, url: str) -> None:
         """Fail over to the next tracker if the one at `url` has been down for long enough."""
-        client = self._talks[url]
+        client = self._clients[url]
         # Do not wait for a tracker that has never answered, because that would delay joining.
-        if not client.silent_s() or (client.answered and client.silent_s() < _DEAD_S):
+        if not client.get_downtime_s() or (
+            client.has_answered and client.get_downtime_s() < _FAILOVER_AFTER_S
+        ):
             return
-        next_url = _next(self._order, url)
-        if self._home == url and next_url != url:
-            self._home = next_url
-            self._talk(next_url)
-        for stream in [stream for stream, current_url in self._at.items() if current_url == url]:
-            next_url = _next(self._get_tracker_order(stream), url)
+        next_url = _get_next_url(self._configured_urls, url)
+        if self._default_tracker == url and next_url != url:
+            self._default_tracker = next_url
+            self._start_session(next_url)
+        for stream in [stream for stream, current_url in self._current_tracker.items() if current_url == url]:
+            next_url = _get_next_url(self._get_tracker_order(stream), url)
             if next_url != url:
-                self._move(stream, next_url)
+                self._move_stream(stream, next_url)
 
-    def _move(self, stream: str, url: str) -> None:
-        log.warning("moving stream %s from tracker %s to %s", stream, self._at[stream], url)
-        self._talks[self._at[stream]].poke()
-        self._at[stream] = url
-        self._talk(url)
+    def _move_stream(self, stream: str, url: str) -> None:
+        log.warning("moving stream %s from tracker %s to %s", stream, self._current_tracker[stream], url)
+        self._clients[self._current_tracker[stream]].request_status()
+        self._current_tracker[stream] = url
+        self._start_session(url)
 
     async def _run_failback_loop(self) -> None:
         """Periodically move each stream back to the most preferred tracker that answers."""
         while True:
-            await asyncio.sleep(_BACK_S)
+            await asyncio.sleep(_FAILBACK_INTERVAL_S)
             try:
-                await self._go_back()
+                await self._fail_back()
             except Exception:  # The next round tries again.
                 log.exception("failback to the preferred trackers failed")
 
-    async def _go_back(self) -> None:
-        for stream in tuple(self._at):
-            if self._talks[self._home].answering_since is None:
+    async def _fail_back(self) -> None:
+        for stream in tuple(self._current_tracker):
+            if self._clients[self._default_tracker].answering_since is None:
                 break  # Every lookup would time out, one after the other.
             if stream in self._lookup_tasks and self._lookup_tasks[stream].done():
                 await self._look_up_trackers(stream)
-        preferred_urls = {*_get_urls_before(self._order, self._home)}
-        for stream, current_url in self._at.items():
+        preferred_urls = {*_get_urls_before(self._configured_urls, self._default_tracker)}
+        for stream, current_url in self._current_tracker.items():
             preferred_urls.update(_get_urls_before(self._get_tracker_order(stream), current_url))
         answering_urls = {url for url in preferred_urls if await self._try_fetch_keys(url)}
         default_url = next(
-            (url for url in _get_urls_before(self._order, self._home) if url in answering_urls), self._home
+            (
+                url
+                for url in _get_urls_before(self._configured_urls, self._default_tracker)
+                if url in answering_urls
+            ),
+            self._default_tracker,
         )
-        self._home = self._resolve_alias(default_url)
-        self._talk(self._home)
-        for stream, current_url in tuple(self._at.items()):
+        self._default_tracker = self._resolve_alias(default_url)
+        self._start_session(self._default_tracker)
+        for stream, current_url in tuple(self._current_tracker.items()):
             urls = _get_urls_before(self._get_tracker_order(stream), current_url)
             url = next((url for url in urls if url in answering_urls), None)
             if url is not None:
                 # Nodes move back one by one. Stay with the old tracker too, so that the remaining nodes keep their
                 # neighbors.
                 self._overlap_until[stream, current_url] = (
-                    asyncio.get_running_loop().time() + _BACK_S + _STAYS_S
+                    asyncio.get_running_loop().time() + _FAILBACK_INTERVAL_S + _OVERLAP_MARGIN_S
                 )
-                self._move(stream, url)
+                self._move_stream(stream, url)
 
     async def _try_fetch_keys(self, url: str) -> bool:
         try:
-            self.keys.add(await self._talks[url].keys(), url)
+            self.keys.add(await self._clients[url].fetch_keys(), url)
         except (httpx.HTTPError, ClientError, ProtocolError) as error:
             log.info("cannot fetch the keys of tracker %s: %.200r", url, error, extra=FAILURE)
             return False
         return True
 
-    async def ticket(self, token: str) -> Ticket:
+    async def verify_ticket(self, token: str) -> LinkTicket:
         """Verify a link ticket, first refreshing the trackers' keys if its signing key is unknown.
 
         Raises:
             Unauthorized: The ticket is invalid.
         """
-        if not self.keys.knows(token):
-            await self.learn()
-        return self.keys.ticket(token, time.time())
+        if not self.keys.has_key_for(token):
+            await self.refresh_keys()
+        return self.keys.verify_ticket(token, time.time())
 
-    async def learn(self) -> None:
+    async def refresh_keys(self) -> None:
         """Fetch the keys of all trackers, at most once a second. Concurrent callers share one refresh."""
         if self._key_refresh_task is None:
             now = asyncio.get_running_loop().time()
-            if self._keys_refreshed_at is not None and now - self._keys_refreshed_at < _KEYS_S:
+            if (
+                self._keys_refreshed_at is not None
+                and now - self._keys_refreshed_at < _MIN_KEY_REFRESH_INTERVAL_S
+            ):
                 return
             self._keys_refreshed_at = now
             self._key_refresh_task = asyncio.create_task(self._fetch_all_keys())
@@ -358,22 +383,26 @@ class Trackers:
     async def _fetch_all_keys(self) -> None:
         now = asyncio.get_running_loop().time()
         await asyncio.gather(
-            *(self._try_fetch_keys(url) for url in [*self._talks] if not self._is_down(url, now))
+            *(self._try_fetch_keys(url) for url in [*self._clients] if not self._is_down(url, now))
         )
 
     def _is_down(self, url: str, now: float) -> bool:
         """Return whether a tracker has failed recently, so that a key refresh should not wait for it."""
-        client = self._talks[url]
-        keys_failed_recently = client.no_keys_at is not None and now - client.no_keys_at < _BACK_S
-        return client.silent_s() > _DEAD_S or (keys_failed_recently and client.answering_since is None)
+        client = self._clients[url]
+        keys_failed_recently = (
+            client.keys_failed_at is not None and now - client.keys_failed_at < _FAILBACK_INTERVAL_S
+        )
+        return client.get_downtime_s() > _FAILOVER_AFTER_S or (
+            keys_failed_recently and client.answering_since is None
+        )
 
-    async def origin(self, stream: str, chain: str) -> Neighbour | None:
+    async def find_origin(self, stream: str, chain: str) -> Neighbor | None:
         """Ask the stream's tracker for the node that publishes a chain. Return None if that fails."""
-        url = self._at.get(stream)
+        url = self._current_tracker.get(stream)
         if url is None:
             return None
         try:
-            return await self._talks[url].origin(self._node, stream, chain)
+            return await self._clients[url].fetch_origin(self._node, stream, chain)
         except (httpx.HTTPError, ClientError, BrokerError, ProtocolError) as error:
             log.info(
                 "tracker %s: cannot find the origin of chain %s: %.200r", url, chain, error, extra=FAILURE
@@ -382,8 +411,8 @@ class Trackers:
 
     def health(self) -> dict[str, Any]:
         """Return the default tracker's URL and last error, for `/health`."""
-        last_error, _ = self.trouble("")
-        return {"tracker": self._home, "tracker_trouble": last_error}
+        last_error, _ = self.get_last_error("")
+        return {"tracker": self._default_tracker, "tracker_trouble": last_error}
 
     async def close(self) -> None:
         """Stop all sessions, and deregister the node from the trackers."""
@@ -391,11 +420,11 @@ class Trackers:
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
-        await asyncio.gather(*(client.stop() for client in self._talks.values() if client.running))
+        await asyncio.gather(*(client.stop() for client in self._clients.values() if client.is_running))
         await self._http.aclose()
 
 
-def _next(order: list[str], url: str) -> str:
+def _get_next_url(order: list[str], url: str) -> str:
     """Return the URL after `url` in `order`, wrapping around at the end."""
     return order[(order.index(url) + 1) % len(order)] if url in order else order[0]
 

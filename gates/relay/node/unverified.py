@@ -14,34 +14,36 @@ from functools import partial
 from typing import Final
 
 from triplewire.broker.telemetry.logs import FAILURE
-from triplewire.gates.relay.protocol.messages import Message
+from triplewire.gates.relay.protocol.messages import LinkMessage
 
-from .link import Link
+from .link import RelayLink
 
 log = logging.getLogger("triplewire.gates.relay")
 
 _MAX_QUEUED_MESSAGES: Final = 1_000  # for all links together
 
 
-class Unverified:
+class UnverifiedMessageQueue:
     """Holds messages until `refresh_keys` has fetched the trackers' keys, and then passes each to `handle_message`."""
 
     def __init__(
-        self, refresh_keys: Callable[[], Awaitable[None]], handle_message: Callable[[Link, Message], None]
+        self,
+        refresh_keys: Callable[[], Awaitable[None]],
+        handle_message: Callable[[RelayLink, LinkMessage], None],
     ) -> None:
-        self._learn = refresh_keys
-        self._tell = handle_message
-        self._queue: list[tuple[Link, Message]] = []
+        self._refresh_keys = refresh_keys
+        self._handle_message = handle_message
+        self._queue: list[tuple[RelayLink, LinkMessage]] = []
         self._refresh_task: asyncio.Task[None] | None = None
 
     def __len__(self) -> int:
         return len(self._queue)
 
-    def holds(self, link: Link) -> bool:
+    def has_messages_from(self, link: RelayLink) -> bool:
         """Return whether any message from `link` is queued."""
         return any(queued_link is link for queued_link, _ in self._queue)
 
-    def put(self, link: Link, message: Message) -> None:
+    def put(self, link: RelayLink, message: LinkMessage) -> None:
         """Queue a message until the keys are refreshed. If the queue is full, abort the link; the peer resends later."""
         if len(self._queue) >= _MAX_QUEUED_MESSAGES:
             log.info(
@@ -49,7 +51,7 @@ class Unverified:
                 link.peer,
                 extra=FAILURE,
             )
-            link.cut()
+            link.abort()
             return
         self._queue.append((link, message))
         if self._refresh_task is None:
@@ -57,13 +59,13 @@ class Unverified:
 
     async def _refresh_and_replay(self) -> None:
         try:
-            await self._learn()
+            await self._refresh_keys()
         except Exception:  # Tokens whose keys stay unknown are refused.
             log.exception("cannot fetch the trackers' keys")
         self._refresh_task = None
         messages, self._queue = self._queue, []
         for link, message in messages:
-            link.handle(partial(self._tell, link, message))
+            link.run_guarded(partial(self._handle_message, link, message))
 
     async def close(self) -> None:
         """Discard the queued messages, and cancel the key refresh."""

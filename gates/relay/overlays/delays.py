@@ -37,9 +37,9 @@ from statistics import median
 # A median of fewer links would say more about the nodes than about their regions.
 MIN_LINKS_FOR_MEDIAN = 3
 # The oldest samples are evicted first.
-SEEN = 24
+MAX_SAMPLES_PER_REGION_PAIR = 24
 # Enough for all pairs of 140 regions.
-REGIONAL = 10_000
+MAX_REGION_PAIRS = 10_000
 # Both ends of a link should measure about the same, apart from a relative error and a moment in which one was busy.
 RTT_TOLERANCE_FACTOR = 1.25
 RTT_TOLERANCE_MS = 2.0
@@ -50,35 +50,35 @@ MEDIAN_REFRESH_FRACTION = 0.25
 class _RegionPairSamples:
     """The latest delay measurements of links between two regions, and their median."""
 
-    __slots__ = ("changes", "median_ms", "seen")
+    __slots__ = ("changes_since_median", "median_ms", "samples_ms")
 
     def __init__(self) -> None:
-        self.seen: dict[tuple[str, str], float] = {}  # by link, newest last
-        self.changes = 0
+        self.samples_ms: dict[tuple[str, str], float] = {}  # by link, newest last
+        self.changes_since_median = 0
         self.median_ms: float | None = None
 
-    def take(self, link: tuple[str, str], measured_ms: float) -> None:
+    def add_sample(self, link: tuple[str, str], measured_ms: float) -> None:
         """Add a delay that both ends of a link have measured, and recompute the median if enough has changed."""
-        self.seen.pop(link, None)
-        self.seen[link] = measured_ms
-        if len(self.seen) > SEEN:
-            del self.seen[next(iter(self.seen))]
-        self.changes += 1
-        if self.changes >= MEDIAN_REFRESH_FRACTION * len(self.seen):
-            self.changes = 0
+        self.samples_ms.pop(link, None)
+        self.samples_ms[link] = measured_ms
+        if len(self.samples_ms) > MAX_SAMPLES_PER_REGION_PAIR:
+            del self.samples_ms[next(iter(self.samples_ms))]
+        self.changes_since_median += 1
+        if self.changes_since_median >= MEDIAN_REFRESH_FRACTION * len(self.samples_ms):
+            self.changes_since_median = 0
             self.median_ms = self._compute_median()
 
     def _compute_median(self) -> float | None:
         used_nodes: set[str] = set()
         independent_samples: list[float] = []
-        for link, measured_ms in reversed(self.seen.items()):
+        for link, measured_ms in reversed(self.samples_ms.items()):
             if used_nodes.isdisjoint(link):
                 used_nodes.update(link)
                 independent_samples.append(measured_ms)
         return median(independent_samples) if len(independent_samples) >= MIN_LINKS_FOR_MEDIAN else None
 
 
-class Delays:
+class DelayEstimator:
     """Estimates the one-way delay between any two nodes from their reports. A lookup takes about a microsecond."""
 
     def __init__(self, *, same_region_ms: float = 0.1, other_region_ms: float = 70.0) -> None:
@@ -88,22 +88,22 @@ class Delays:
         self._other_region_ms = other_region_ms
         self._regions: dict[str, str] = {}
         # Each link is stored under both of its nodes. None means that this end has not reported yet.
-        self._rtts: dict[str, dict[str, float | None]] = {}
+        self._reported_rtts: dict[str, dict[str, float | None]] = {}
         self._region_pairs: dict[tuple[str, str], _RegionPairSamples] = {}
 
-    def place(self, node: str, region: str) -> None:
+    def set_region(self, node: str, region: str) -> None:
         """Add a node or change its region. An empty region is unknown."""
-        self._rtts.setdefault(node, {})
+        self._reported_rtts.setdefault(node, {})
         self._regions[node] = region
 
-    def forget(self, node: str) -> None:
+    def remove_node(self, node: str) -> None:
         """Remove a node with all reports by it and about it."""
-        for peer in list(self._rtts.get(node, ())):
-            self.cut(node, peer)
-        self._rtts.pop(node, None)
+        for peer in list(self._reported_rtts.get(node, ())):
+            self.remove_link(node, peer)
+        self._reported_rtts.pop(node, None)
         self._regions.pop(node, None)
 
-    def report(self, node: str, peer: str, rtt_ms: float) -> None:
+    def report_rtt(self, node: str, peer: str, rtt_ms: float) -> None:
         """Record a node's round-trip time to a neighbor. The report is ignored unless both nodes have been added.
 
         Raises:
@@ -111,35 +111,35 @@ class Delays:
         """
         if not 0 <= rtt_ms < math.inf:
             raise ValueError(f"a round-trip time must be finite and at least 0 ms, not {rtt_ms}")
-        if node == peer or node not in self._rtts or peer not in self._rtts:
+        if node == peer or node not in self._reported_rtts or peer not in self._reported_rtts:
             return
-        self._rtts[node][peer] = rtt_ms
-        self._rtts[peer].setdefault(node, None)
+        self._reported_rtts[node][peer] = rtt_ms
+        self._reported_rtts[peer].setdefault(node, None)
         self._add_region_sample(node, peer)
 
-    def cut(self, a: str, b: str) -> None:
+    def remove_link(self, a: str, b: str) -> None:
         """Drop the reports about the link between two nodes."""
-        if b in self._rtts.get(a, ()):
-            del self._rtts[a][b], self._rtts[b][a]
+        if b in self._reported_rtts.get(a, ()):
+            del self._reported_rtts[a][b], self._reported_rtts[b][a]
 
-    def measured(self, a: str, b: str) -> float | None:
+    def get_measured_ms(self, a: str, b: str) -> float | None:
         """Return a link's one-way delay from the larger of its reported round trips, or None if neither end has reported."""
-        rtt_at_a, rtt_at_b = self._said(a, b)
+        rtt_at_a, rtt_at_b = self._get_reported_rtts(a, b)
         if rtt_at_a is None and rtt_at_b is None:
             return None
         return max(rtt_at_a or 0.0, rtt_at_b or 0.0, 2 * self._same_region_ms) / 2
 
-    def stretches(self, node: str, peer: str) -> bool:
+    def is_inflating(self, node: str, peer: str) -> bool:
         """Return whether `node` reports a clearly longer round trip for the link than `peer` does."""
-        node_rtt, peer_rtt = self._said(node, peer)
+        node_rtt, peer_rtt = self._get_reported_rtts(node, peer)
         return node_rtt is not None and node_rtt > RTT_TOLERANCE_FACTOR * (peer_rtt or 0.0) + RTT_TOLERANCE_MS
 
-    def between(self, a: str, b: str) -> float:
+    def estimate_ms(self, a: str, b: str) -> float:
         """Return the best estimate of the one-way delay between two nodes."""
-        links = self._rtts.get(a)
+        links = self._reported_rtts.get(a)
         if links is None or b not in links:
             return self._estimate_from_regions(a, b)
-        rtt_at_a, rtt_at_b = links[b], self._rtts[b][a]
+        rtt_at_a, rtt_at_b = links[b], self._reported_rtts[b][a]
         if rtt_at_a is None or rtt_at_b is None:
             return max((rtt_at_a or rtt_at_b or 0.0) / 2, self._estimate_from_regions(a, b))
         return max(rtt_at_a, rtt_at_b, 2 * self._same_region_ms) / 2
@@ -152,24 +152,24 @@ class Delays:
             (region_a, region_b) if region_a < region_b else (region_b, region_a)
         )
         if samples is not None:
-            sample_ms = samples.seen.get((a, b) if a < b else (b, a), samples.median_ms)
+            sample_ms = samples.samples_ms.get((a, b) if a < b else (b, a), samples.median_ms)
             if sample_ms is not None:
                 return sample_ms
         return self._same_region_ms if region_a == region_b else self._other_region_ms
 
-    def _said(self, a: str, b: str) -> tuple[float | None, float | None]:
-        return self._rtts.get(a, {}).get(b), self._rtts.get(b, {}).get(a)
+    def _get_reported_rtts(self, a: str, b: str) -> tuple[float | None, float | None]:
+        return self._reported_rtts.get(a, {}).get(b), self._reported_rtts.get(b, {}).get(a)
 
     def _add_region_sample(self, a: str, b: str) -> None:
         """Use a link that both ends have measured as a sample of the delay between their regions."""
         region_a, region_b = self._regions[a], self._regions[b]
-        if not region_a or not region_b or None in self._said(a, b):
+        if not region_a or not region_b or None in self._get_reported_rtts(a, b):
             return
-        measured_ms = self.measured(a, b)
+        measured_ms = self.get_measured_ms(a, b)
         assert measured_ms is not None  # Both ends have reported.
         key = (region_a, region_b) if region_a < region_b else (region_b, region_a)
         samples = self._region_pairs.pop(key, None) or _RegionPairSamples()
         self._region_pairs[key] = samples
-        if len(self._region_pairs) > REGIONAL:
+        if len(self._region_pairs) > MAX_REGION_PAIRS:
             del self._region_pairs[next(iter(self._region_pairs))]
-        samples.take((a, b) if a < b else (b, a), measured_ms)
+        samples.add_sample((a, b) if a < b else (b, a), measured_ms)

@@ -19,52 +19,52 @@ from heapq import heappop, heappush
 from random import Random
 from typing import NamedTuple
 
-from .graph import Graph
-from .paths import Weight
+from .graph import OverlayGraph
+from .paths import GetDelay
 
-Links = dict[str, list[tuple[str, float]]]
+WeightedAdjacency = dict[str, list[tuple[str, float]]]
 
 # An exchange must reduce the total delay by this fraction, so that noisy measurements do not move links.
 MIN_RELATIVE_GAIN = 0.001
 # An overlay with more than twice this many nodes is evaluated from a sample of this size, a smaller one from all
 # nodes.
-JUDGES = 32
+SAMPLED_SOURCE_COUNT = 32
 # Proposals that may fail in a row before the search gives up. Some involve nodes that may not take part.
-PROPOSALS = 8
+MAX_PROPOSALS = 8
 
 
-class Most(NamedTuple):
+class SearchBudget(NamedTuple):
     """Limits for one round of link exchanges: on the attempts, and on the shortest-path searches before the last attempt."""
 
-    tries: int
-    looks: float = math.inf
+    max_attempts: int
+    max_searches: float = math.inf
 
 
-ONE = Most(1)
+SINGLE_ATTEMPT = SearchBudget(1)
 
 
-class Improved(NamedTuple):
+class ExchangeResult(NamedTuple):
     """The nodes that got new neighbors in a round of link exchanges, and the attempts and searches that it took."""
 
-    changed: frozenset[str]
-    tries: int
-    looks: int
+    changed_nodes: frozenset[str]
+    attempts: int
+    searches: int
 
 
-def judges_of(nodes: Sequence[str], rng: Random) -> Sequence[str]:
+def sample_sources(nodes: Sequence[str], rng: Random) -> Sequence[str]:
     """Return the nodes from which the shortest paths are computed to evaluate an exchange."""
-    return nodes if len(nodes) <= 2 * JUDGES else rng.sample(nodes, JUDGES)
+    return nodes if len(nodes) <= 2 * SAMPLED_SOURCE_COUNT else rng.sample(nodes, SAMPLED_SOURCE_COUNT)
 
 
-def exchange(  # noqa: PLR0913 - the graph, its weights and the search's parameters
-    graph: Graph,
-    get_delay_ms: Weight,
+def try_exchanges(  # noqa: PLR0913 - the graph, its weights and the search's parameters
+    graph: OverlayGraph,
+    get_delay_ms: GetDelay,
     sources: Sequence[str],
     propose: Callable[[], tuple[str, str, str, str] | None],
     *,
     hop_ms: float,
-    most: Most = ONE,
-) -> Improved:
+    budget: SearchBudget = SINGLE_ATTEMPT,
+) -> ExchangeResult:
     """Try proposed exchanges (a-b and c-e become a-c and b-e), and keep the first that gains `MIN_RELATIVE_GAIN`.
 
     The measure is the sum of the delays from `sources` to all nodes. An exchange that disconnects the graph
@@ -75,38 +75,38 @@ def exchange(  # noqa: PLR0913 - the graph, its weights and the search's paramet
         return [(peer, get_delay_ms(node, peer) + hop_ms) for peer in graph.peers[node]]
 
     links = {node: get_weighted_links(node) for node in graph.nodes}
-    totals_before = {source: _sum_ms(links, source) for source in sources}
+    totals_before = {source: _sum_delays_ms(links, source) for source in sources}
     target_ms = (1 - MIN_RELATIVE_GAIN) * sum(totals_before.values())
     searches = len(sources)
     attempts = 0
-    while attempts < most.tries and (searches < most.looks or not attempts):
-        proposed = next(filter(None, (propose() for _ in range(PROPOSALS))), None)
+    while attempts < budget.max_attempts and (searches < budget.max_searches or not attempts):
+        proposed = next(filter(None, (propose() for _ in range(MAX_PROPOSALS))), None)
         if proposed is None:
             break
         attempts += 1
         for node in proposed:
             if node not in totals_before:
-                totals_before[node] = _sum_ms(links, node)
+                totals_before[node] = _sum_delays_ms(links, node)
                 searches += 1
         a, b, c, e = proposed
         previous_links = {node: links[node] for node in proposed}
-        graph.cross(a, b, c, e)
+        graph.exchange_links(a, b, c, e)
         links |= {node: get_weighted_links(node) for node in proposed}
-        totals_after = {node: _sum_ms(links, node) for node in proposed}
+        totals_after = {node: _sum_delays_ms(links, node) for node in proposed}
         searches += len(totals_after)
         if attempts == 1 or sum(totals_after.values()) < sum(totals_before[node] for node in proposed):
             for source in sources:
                 if source not in totals_after:
-                    totals_after[source] = _sum_ms(links, source)
+                    totals_after[source] = _sum_delays_ms(links, source)
                     searches += 1
             if sum(totals_after[source] for source in sources) < target_ms:
                 break
-        graph.cross(a, c, b, e)
+        graph.exchange_links(a, c, b, e)
         links |= previous_links
-    return Improved(graph.changed(), attempts, searches)
+    return ExchangeResult(graph.pop_changed_nodes(), attempts, searches)
 
 
-def _sum_ms(links: Links, source: str) -> float:
+def _sum_delays_ms(links: WeightedAdjacency, source: str) -> float:
     """Sum the shortest delays from `source` to all nodes, or return infinity if a node is unreachable.
 
     This is `find_shortest_routes` without the routes, which takes half the time.

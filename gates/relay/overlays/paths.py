@@ -16,18 +16,18 @@ from heapq import heappop, heappush
 from typing import NamedTuple
 
 GetNeighbors = Callable[[str], Iterable[str]]
-Weight = Callable[[str, str], float]
+GetDelay = Callable[[str, str], float]
 
 
-class Route(NamedTuple):
+class ShortestRoute(NamedTuple):
     """The delay from a source to a node, and the node before it on the path. The source itself has 0 ms and ""."""
 
     delay_ms: float
-    previous: str
+    previous_node: str
 
 
 @dataclass(frozen=True, slots=True)
-class Figures:
+class DelayStatistics:
     """Delivery delays over all ordered pairs of distinct, connected nodes. The field names are keys of `GET /latency`.
 
     All values are 0 if there are no pairs. `diameter_hops` is the largest minimum number of hops between two
@@ -43,21 +43,21 @@ class Figures:
     pairs: int
 
 
-def fastest(
-    get_neighbors: GetNeighbors, get_delay_ms: Weight, source: str, hop_ms: float = 0.0
-) -> dict[str, Route]:
+def find_shortest_routes(
+    get_neighbors: GetNeighbors, get_delay_ms: GetDelay, source: str, hop_ms: float = 0.0
+) -> dict[str, ShortestRoute]:
     """Find the fastest route from `source` to every reachable node, including itself (Dijkstra, 1959).
 
     The result is in order of arrival. `get_delay_ms(a, b)` must not be negative.
     """
-    routes: dict[str, Route] = {}
+    routes: dict[str, ShortestRoute] = {}
     best_ms = {source: 0.0}
     heap = [(0.0, source, "")]
     while heap:
         delay_ms, node, previous = heappop(heap)
         if node in routes:
             continue
-        routes[node] = Route(delay_ms, previous)
+        routes[node] = ShortestRoute(delay_ms, previous)
         for peer in get_neighbors(node):
             if peer not in routes:
                 reached_ms = delay_ms + get_delay_ms(node, peer) + hop_ms
@@ -68,16 +68,16 @@ def fastest(
     return routes
 
 
-def way(routes: dict[str, Route], target: str) -> list[str]:
+def trace_path(routes: dict[str, ShortestRoute], target: str) -> list[str]:
     """Return the nodes on the route from the source to `target`, inclusive, or an empty list if it is unreachable."""
     path: list[str] = []
     while target in routes:
         path.append(target)
-        target = routes[target].previous
+        target = routes[target].previous_node
     return path[::-1]
 
 
-def hops(get_neighbors: GetNeighbors, source: str) -> dict[str, int]:
+def count_hops(get_neighbors: GetNeighbors, source: str) -> dict[str, int]:
     """Return the minimum number of links from `source` to each reachable node."""
     hop_counts = {source: 0}
     queue = [source]
@@ -89,28 +89,28 @@ def hops(get_neighbors: GetNeighbors, source: str) -> dict[str, int]:
     return hop_counts
 
 
-def figures(  # noqa: PLR0913, PLR0917 - The first three describe the overlay.
+def compute_delay_statistics(  # noqa: PLR0913, PLR0917 - The first three describe the overlay.
     nodes: Sequence[str],
     get_neighbors: GetNeighbors,
-    get_delay_ms: Weight,
+    get_delay_ms: GetDelay,
     hop_ms: float = 0.0,
-    sources: int | None = None,
+    source_count: int | None = None,
     seed: int = 0,
-) -> Figures:
+) -> DelayStatistics:
     """Compute an overlay's delay statistics from all nodes, or from `source_count` of them sampled with `seed`."""
     sampled_sources: Sequence[str] = nodes
-    if sources is not None and sources < len(nodes):
-        sampled_sources = random.Random(seed).sample(list(nodes), sources)  # noqa: S311 - not used for security
+    if source_count is not None and source_count < len(nodes):
+        sampled_sources = random.Random(seed).sample(list(nodes), source_count)  # noqa: S311 - not used for security
     delays: list[float] = []
     diameter = 0
     for source in sampled_sources:
-        routes = fastest(get_neighbors, get_delay_ms, source, hop_ms)
+        routes = find_shortest_routes(get_neighbors, get_delay_ms, source, hop_ms)
         delays.extend(route.delay_ms for node, route in routes.items() if node != source)
-        diameter = max(diameter, *hops(get_neighbors, source).values())
+        diameter = max(diameter, *count_hops(get_neighbors, source).values())
     if not delays:
-        return Figures(0.0, 0.0, 0.0, 0.0, 0, 0)
+        return DelayStatistics(0.0, 0.0, 0.0, 0.0, 0, 0)
     delays.sort()
-    return Figures(
+    return DelayStatistics(
         sum(delays) / len(delays),
         quantile(delays, 0.5),
         quantile(delays, 0.99),

@@ -41,8 +41,8 @@ import random
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import partial
 
-from .exchanges import ONE, Improved, Most, exchange, judges_of
-from .graph import Graph
+from .exchanges import SINGLE_ATTEMPT, ExchangeResult, SearchBudget, sample_sources, try_exchanges
+from .graph import OverlayGraph
 
 LINK_CHOICES = ("detour", "uniform")
 # Added to every detour, so that all detours below this are about equally good.
@@ -50,7 +50,7 @@ DETOUR_OFFSET_MS = 1.0
 # Random pairings of free slots to try before inserting the remaining nodes into other links.
 MAX_PAIRING_ATTEMPTS = 8
 # For each node; the oldest block is lifted first.
-REFUSED = 64
+MAX_BLOCKED_PEERS = 64
 # At most this many times `degree` reported neighbors are considered. An honest node has no more.
 MAX_REPORTED_PER_SLOT = 8
 # Additional random draws for suitable links, before all links are scanned.
@@ -66,19 +66,19 @@ class Topology:
         *,
         degree: int = 4,
         seed: int = 0,
-        sampled: int = 32,
+        sample_size: int = 32,
         choice: str = "detour",
     ) -> None:
-        if degree < 2 or sampled < 1 or choice not in LINK_CHOICES:
+        if degree < 2 or sample_size < 1 or choice not in LINK_CHOICES:
             raise ValueError(
                 f"expected a degree of at least 2, at least 1 sample, and one of {', '.join(LINK_CHOICES)}"
             )
-        self._between = get_delay_ms
+        self._get_delay_ms = get_delay_ms
         self._is_uniform = choice == "uniform"
-        self._sample_size = 1 if self._is_uniform else sampled
+        self._sample_size = 1 if self._is_uniform else sample_size
         self._rng = random.Random(seed)  # noqa: S311 - seeded, so that overlays are reproducible
-        self._graph = Graph(degree)
-        self._refused: dict[str, dict[str, None]] = {}  # stored in both directions
+        self._graph = OverlayGraph(degree)
+        self._blocked_peers: dict[str, dict[str, None]] = {}  # stored in both directions
         self._adopted_reports: dict[str, list[str]] = {}  # since the last `repair`
 
     def __len__(self) -> int:
@@ -90,7 +90,7 @@ class Topology:
     def __iter__(self) -> Iterator[str]:
         return iter(self._graph.nodes)
 
-    def neighbours(self, node: str) -> frozenset[str]:
+    def get_neighbors(self, node: str) -> frozenset[str]:
         """Return the node's assigned neighbors, or an empty set if it is not in the overlay."""
         return frozenset(self._graph.peers.get(node, ()))
 
@@ -100,15 +100,15 @@ class Topology:
             return frozenset()
         self._graph.add(node)
         self._fill_slots()
-        return self._graph.changed() | {node}
+        return self._graph.pop_changed_nodes() | {node}
 
     def leave(self, node: str) -> frozenset[str]:
         """Remove a node, and return the nodes whose neighbors changed."""
         if node not in self:
             return frozenset()
-        for peer in list(self._refused.get(node, ())):
-            self.forgive(node, peer)
-        self._refused.pop(node, None)
+        for peer in list(self._blocked_peers.get(node, ())):
+            self.unblock_pair(node, peer)
+        self._blocked_peers.pop(node, None)
         is_adopting = bool(self._adopted_reports)
         self._adopted_reports.pop(node, None)
         peers = self._graph.remove(node)
@@ -116,7 +116,7 @@ class Topology:
             not is_adopting
         ):  # Otherwise the slots stay free until `repair`, for links that are still to be reported.
             self._reconnect_and_fill(peers)
-        return self._graph.changed()
+        return self._graph.pop_changed_nodes()
 
     def adopt(self, node: str, reported: Iterable[str]) -> None:
         """Add a node with the links that it reports from before the tracker's restart. `repair` creates the links.
@@ -131,14 +131,14 @@ class Topology:
             : MAX_REPORTED_PER_SLOT * self._graph.degree
         ]
 
-    def settle(self) -> frozenset[str]:
+    def repair(self) -> frozenset[str]:
         """Create the adopted links, fill the free slots, and connect separate components.
 
         Returns:
             The nodes whose neighbors differ from their previous or reported ones.
         """
         reports, self._adopted_reports = self._adopted_reports, {}
-        self._graph.suppose(reports)
+        self._graph.set_baseline(reports)
         pairs = [(node, peer) for node, reported in reports.items() for peer in reported if peer in self]
         existing_pairs: set[tuple[str, str]] = set()
         for node, peer in pairs:
@@ -158,39 +158,39 @@ class Topology:
         for node in isolated_nodes:
             self._graph.add(node)
             self._fill_slots()
-        return self._graph.changed()
+        return self._graph.pop_changed_nodes()
 
-    def refuse(self, node: str, peer: str) -> frozenset[str]:
+    def block_pair(self, node: str, peer: str) -> frozenset[str]:
         """Keep two nodes apart until `unblock_pair`, giving both other neighbors. Return the nodes that changed."""
         if node == peer or node not in self or peer not in self:
             return frozenset()
         for end, other_end in ((node, peer), (peer, node)):
-            blocked = self._refused.setdefault(end, {})
+            blocked = self._blocked_peers.setdefault(end, {})
             blocked[other_end] = None
-            if len(blocked) > REFUSED:
-                self.forgive(end, next(iter(blocked)))
+            if len(blocked) > MAX_BLOCKED_PEERS:
+                self.unblock_pair(end, next(iter(blocked)))
         if peer in self._graph.peers[node]:
             self._graph.unlink(node, peer)
             self._reconnect_and_fill([node, peer])
-        return self._graph.changed()
+        return self._graph.pop_changed_nodes()
 
-    def forgive(self, node: str, peer: str) -> None:
+    def unblock_pair(self, node: str, peer: str) -> None:
         """Allow two blocked nodes to be linked again."""
         for end, other_end in ((node, peer), (peer, node)):
-            self._refused.get(end, {}).pop(other_end, None)
+            self._blocked_peers.get(end, {}).pop(other_end, None)
 
     def improve(
-        self, hop_ms: float = 0.5, most: Most = ONE, excluded_nodes: Collection[str] = ()
-    ) -> Improved:
+        self, hop_ms: float = 0.5, budget: SearchBudget = SINGLE_ATTEMPT, excluded_nodes: Collection[str] = ()
+    ) -> ExchangeResult:
         """Try exchanges of two links until one lowers the total delay by a thousandth, or the budget is spent.
 
         `excluded_nodes` keep their links. Each exchange is evaluated by shortest paths from all nodes, or
         from a sample in a large overlay. One
         search takes about 50 µs with 64 nodes.
         """
-        sources = judges_of(self._graph.nodes, self._rng)
+        sources = sample_sources(self._graph.nodes, self._rng)
         propose = partial(self._propose_exchange, frozenset(excluded_nodes))
-        return exchange(self._graph, self._between, sources, propose, hop_ms=hop_ms, most=most)
+        return try_exchanges(self._graph, self._get_delay_ms, sources, propose, hop_ms=hop_ms, budget=budget)
 
     def _propose_exchange(self, excluded_nodes: frozenset[str]) -> tuple[str, str, str, str] | None:
         """Pick links a-b and c-e that may become a-c and b-e, or return None."""
@@ -206,14 +206,14 @@ class Topology:
 
     def _reconnect_and_fill(self, roots: Sequence[str]) -> None:
         """After links were removed, reconnect the components that contain `roots`, and fill the free slots."""
-        first, *others = self._graph.parts(roots) or [[]]
+        first, *others = self._graph.find_components(roots) or [[]]
         for component in others:
             self._connect_components(first, component)
         self._fill_slots()
 
     def _connect_components(self, *components: list[str]) -> None:
         """Link two components through free slots. If one has none, first remove one of its redundant links."""
-        ends = [[node for node in component if node in self._graph.open] for component in components]
+        ends = [[node for node in component if node in self._graph.open_nodes] for component in components]
         for force_removal in (False, True):
             for component, slots in zip(components, ends, strict=True):
                 if force_removal or not slots:
@@ -229,7 +229,7 @@ class Topology:
         for node in self._rng.sample(component, len(component)):
             for peer in list(self._graph.peers[node]):
                 self._graph.unlink(node, peer)
-                if len(self._graph.parts([node, peer])) == 1:
+                if len(self._graph.find_components([node, peer])) == 1:
                     return [node, peer]
                 self._graph.link(node, peer)
         return []
@@ -237,17 +237,19 @@ class Topology:
     def _fill_slots(self) -> None:
         """Fill free slots by pairing their nodes, and then by inserting the remaining nodes into existing links."""
         best_pairs: list[tuple[str, str]] = []
-        slots = sum(map(self._graph.free, self._graph.open))
-        for _ in range(MAX_PAIRING_ATTEMPTS if 1 < len(self._graph.open) <= 2 * self._graph.degree else 1):
+        slots = sum(map(self._graph.count_free_slots, self._graph.open_nodes))
+        for _ in range(
+            MAX_PAIRING_ATTEMPTS if 1 < len(self._graph.open_nodes) <= 2 * self._graph.degree else 1
+        ):
             best_pairs = max(best_pairs, self._draw_pairing(), key=len)
             if 2 * len(best_pairs) >= slots - 1:
                 break
         for pair in best_pairs:
             self._graph.link(*pair)
-        for node in list(self._graph.open):
-            while self._graph.free(node) > 1 and self._insert_into_link(node, node):
+        for node in list(self._graph.open_nodes):
+            while self._graph.count_free_slots(node) > 1 and self._insert_into_link(node, node):
                 pass
-        remaining_nodes = list(self._graph.open)
+        remaining_nodes = list(self._graph.open_nodes)
         while len(remaining_nodes) > 1:
             node = remaining_nodes.pop()
             partner = next((peer for peer in remaining_nodes if self._insert_into_link(node, peer)), None)
@@ -256,7 +258,7 @@ class Topology:
 
     def _draw_pairing(self) -> list[tuple[str, str]]:
         """Draw random pairs of nodes with free slots, preferring nearby nodes. The pairing need not be maximal."""
-        free_slots = {node: self._graph.free(node) for node in self._graph.open}
+        free_slots = {node: self._graph.count_free_slots(node) for node in self._graph.open_nodes}
         order = list(free_slots)
         self._rng.shuffle(order)
         max_candidates = max(
@@ -270,7 +272,7 @@ class Topology:
             candidates = [peer for peer in others if free_slots[peer] and self._can_link(node, peer)]
             while free_slots[node] and candidates:
                 (peer,) = self._rng.choices(
-                    candidates, [self._weigh_detour(self._between(node, peer)) for peer in candidates]
+                    candidates, [self._weigh_detour(self._get_delay_ms(node, peer)) for peer in candidates]
                 )
                 pairs.append((node, peer))
                 candidates.remove(peer)
@@ -287,7 +289,7 @@ class Topology:
         self._graph.unlink(p, q)
         self._graph.link(v, p)
         self._graph.link(w, q)
-        if v == w or w in self._graph.peers[v] or len(self._graph.parts([v, w])) == 1:
+        if v == w or w in self._graph.peers[v] or len(self._graph.find_components([v, w])) == 1:
             return True
         # v and w are a blocked pair, and p-q was the only link between their components. So each takes the far end
         # instead.
@@ -315,7 +317,7 @@ class Topology:
             candidates = [(p, q) for p in suitable_nodes for q in graph.peers[p] if self._can_link(w, q)]
         if not candidates:
             return None
-        get_delay_ms = self._between
+        get_delay_ms = self._get_delay_ms
         weights = [
             self._weigh_detour(get_delay_ms(v, p) + get_delay_ms(w, q) - get_delay_ms(p, q))
             for p, q in candidates
@@ -327,9 +329,9 @@ class Topology:
 
     def _can_link(self, node: str, peer: str) -> bool:
         peers = self._graph.peers[node]
-        return node != peer and peer not in peers and peer not in self._refused.get(node, ())
+        return node != peer and peer not in peers and peer not in self._blocked_peers.get(node, ())
 
     def _link_if_open(self, node: str, peer: str) -> None:
-        slots = self._graph.open
+        slots = self._graph.open_nodes
         if node in slots and peer in slots and self._can_link(node, peer):
             self._graph.link(node, peer)

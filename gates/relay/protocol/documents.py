@@ -17,7 +17,7 @@ from pydantic import AfterValidator, BeforeValidator, Field, TypeAdapter, Valida
 
 from triplewire.broker.config.stream_checks import is_stream_name
 from triplewire.broker.errors import ProtocolError, QueryTooComplex
-from triplewire.broker.wire.depth import json_of
+from triplewire.broker.wire.depth import parse_untrusted_json
 
 T = TypeVar("T")
 
@@ -107,7 +107,7 @@ def parse_document(
         ProtocolError: The body is not JSON, is too complex, or has an invalid field. The message names the field.
     """
     try:
-        document = json_of(body if isinstance(body, str) else body.decode())
+        document = parse_untrusted_json(body if isinstance(body, str) else body.decode())
     except QueryTooComplex as error:
         raise ProtocolError(error.description) from error
     except (ValueError, RecursionError) as error:

@@ -33,9 +33,19 @@ from triplewire.broker.config.stream_checks import is_stream_name
 from triplewire.broker.errors import ProtocolError
 
 from .documents import parse_document
-from .parcels import CHAIN_BYTES, LIMITS, MARK, MOST, Parcel, ParcelLimits, read_at, read_varint, varint
+from .signed_batches import (
+    BATCH_LIMITS,
+    BATCH_TYPE_BYTE,
+    CHAIN_ID_BYTES,
+    MAX_VARINT,
+    BatchLimits,
+    SignedBatch,
+    encode_varint,
+    read_batch,
+    read_varint,
+)
 
-_BATCH_TYPE: Final = MARK[0]
+_BATCH_TYPE: Final = BATCH_TYPE_BYTE[0]
 _CERTIFICATE_TYPE: Final = 2
 _JOIN_TYPE: Final = 3
 _LEAVE_TYPE: Final = 4
@@ -44,12 +54,12 @@ _WANT_TYPE: Final = 6
 _ABSENT_TYPE: Final = 7
 _RESENT_TYPE: Final = 8
 _NEED_TYPE: Final = 9
-_BEGUN: Final = 10
+_BEGUN_TYPE: Final = 10
 
 _MAX_STREAM_NAME_CHARS: Final = 255
 _MAX_TOKEN_CHARS: Final = 8_192
 _MAX_HEADS_PER_MESSAGE: Final = 1_500
-MOST_NEEDED: Final = 200
+MAX_CERTIFICATES_PER_REQUEST: Final = 200
 # Compact serialization of a JWS (RFC 7515, section 7.1).
 _JWT_PATTERN: Final = re.compile(r"[A-Za-z0-9_-]+\.[A-Za-z0-9_-]+\.[A-Za-z0-9_-]+", re.ASCII)
 _MAX_QUOTED_CHARS: Final = 60
@@ -59,30 +69,30 @@ _MAX_QUOTED_CHARS: Final = 60
 class LinkLimits:
     """Limits on one frame: the size of a batch, the size of a control message, and the number of messages."""
 
-    parcel: ParcelLimits = LIMITS
-    control_bytes: int = 65_536
-    messages: int = 1_000
-    joined_bytes: int = 262_144  # A sender combines messages into frames up to this size.
+    batch: BatchLimits = BATCH_LIMITS
+    max_control_bytes: int = 65_536
+    max_messages: int = 1_000
+    max_coalesced_bytes: int = 262_144  # A sender combines messages into frames up to this size.
 
     @property
-    def frame_bytes(self) -> int:
+    def max_frame_bytes(self) -> int:
         """Maximum size of a frame, which holds either one resent batch or several combined messages."""
-        return max(1 + self.parcel.bytes, self.control_bytes, self.joined_bytes)
+        return max(1 + self.batch.max_batch_bytes, self.max_control_bytes, self.max_coalesced_bytes)
 
 
 LINK_LIMITS: Final = LinkLimits()
 
 
 @dataclass(frozen=True, slots=True)
-class Certified:
+class CertificateMessage:
     """A chain's certificate as signed by the tracker. `has_events` is False if the chain has published nothing yet."""
 
     token: str = field(repr=False)
-    begun: bool = False
+    has_events: bool = False
 
 
 @dataclass(frozen=True, slots=True)
-class Join:
+class JoinMessage:
     """Offer to share a stream with the receiver, with the tracker's ticket that permits it."""
 
     stream: str
@@ -90,14 +100,14 @@ class Join:
 
 
 @dataclass(frozen=True, slots=True)
-class Leave:
+class LeaveMessage:
     """Notice that the sender no longer shares a stream with the receiver."""
 
     stream: str
 
 
 @dataclass(frozen=True, slots=True)
-class Heads:
+class HeadsMessage:
     """Announcement of the events that the sender has cached, for each chain.
 
     Attributes:
@@ -106,20 +116,20 @@ class Heads:
         backfill_starts: First sequence number that a newly joined node should fetch, for chains with older events.
     """
 
-    heads: Mapping[bytes, tuple[int, int]]
-    recent: Mapping[bytes, int] = field(default_factory=dict)
+    cached_ranges: Mapping[bytes, tuple[int, int]]
+    backfill_starts: Mapping[bytes, int] = field(default_factory=dict)
 
 
-class Head(NamedTuple):
+class ChainHead(NamedTuple):
     """The range of one chain's events that a neighbor has announced in a HEADS message."""
 
     oldest: int
     newest: int
-    recent: int
+    backfill_start: int
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class ResendRequest:
     """Request to resend the events `first` to `last` of a chain."""
 
     chain: bytes
@@ -128,7 +138,7 @@ class Wanted:
 
 
 @dataclass(frozen=True, slots=True)
-class Absent:
+class AbsentMessage:
     """Reply to a resend request: the sender has none of the events `first` to `last` of the chain."""
 
     chain: bytes
@@ -137,64 +147,81 @@ class Absent:
 
 
 @dataclass(frozen=True, slots=True)
-class Resent:
+class ResentBatch:
     """A signed batch that is sent in reply to a resend request."""
 
-    parcel: Parcel
+    batch: SignedBatch
 
 
 @dataclass(frozen=True, slots=True)
-class Need:
+class CertificateRequest:
     """Request for the certificates of chains for which the sender has no valid one."""
 
     chains: tuple[bytes, ...]
 
 
-Message: TypeAlias = Parcel | Certified | Join | Leave | Heads | Wanted | Absent | Resent | Need
+LinkMessage: TypeAlias = (
+    SignedBatch
+    | CertificateMessage
+    | JoinMessage
+    | LeaveMessage
+    | HeadsMessage
+    | ResendRequest
+    | AbsentMessage
+    | ResentBatch
+    | CertificateRequest
+)
 
 
-def encode(message: Message) -> bytes:
+def encode_message(message: LinkMessage) -> bytes:
     """Encode a link message. A signed batch is returned as its original bytes.
 
     Raises:
         ValueError: The receiver would reject the message, for an invalid name, token or range, or too many heads.
     """
     match message:
-        case Parcel(data=data):
+        case SignedBatch(data=data):
             return data
-        case Resent(batch):
+        case ResentBatch(batch):
             return bytes((_RESENT_TYPE,)) + batch.data
-        case Certified(token, has_events):
-            return _counted(_BEGUN if has_events else _CERTIFICATE_TYPE, _token(token).encode())
-        case Join(stream, ticket):
-            text = json.dumps({"stream": _name(stream), "ticket": _token(ticket)}, separators=(",", ":"))
-            return _counted(_JOIN_TYPE, text.encode())
-        case Leave(stream):
-            return _counted(_LEAVE_TYPE, _name(stream).encode())
-        case Heads(cached_ranges, backfill_starts):
-            return _counted(_HEADS_TYPE, _encode_heads(cached_ranges, backfill_starts))
-        case Wanted(chain, first, last):
-            return _counted(_WANT_TYPE, _encode_range(chain, first, last))
-        case Absent(chain, first, last):
-            return _counted(_ABSENT_TYPE, _encode_range(chain, first, last))
-        case Need(chains):
-            return _counted(_NEED_TYPE, _encode_chain_ids(chains))
+        case CertificateMessage(token, has_events):
+            return _encode_control_message(
+                _BEGUN_TYPE if has_events else _CERTIFICATE_TYPE, _check_token(token).encode()
+            )
+        case JoinMessage(stream, ticket):
+            text = json.dumps(
+                {"stream": _check_stream_name(stream), "ticket": _check_token(ticket)}, separators=(",", ":")
+            )
+            return _encode_control_message(_JOIN_TYPE, text.encode())
+        case LeaveMessage(stream):
+            return _encode_control_message(_LEAVE_TYPE, _check_stream_name(stream).encode())
+        case HeadsMessage(cached_ranges, backfill_starts):
+            return _encode_control_message(_HEADS_TYPE, _encode_heads(cached_ranges, backfill_starts))
+        case ResendRequest(chain, first, last):
+            return _encode_control_message(_WANT_TYPE, _encode_range(chain, first, last))
+        case AbsentMessage(chain, first, last):
+            return _encode_control_message(_ABSENT_TYPE, _encode_range(chain, first, last))
+        case CertificateRequest(chains):
+            return _encode_control_message(_NEED_TYPE, _encode_chain_ids(chains))
 
 
-def heads_of(heads: Heads) -> Iterator[Heads]:
+def split_heads(heads: HeadsMessage) -> Iterator[HeadsMessage]:
     """Split a HEADS message into messages within the size limit. Yield nothing if it is empty."""
-    entries = list(heads.heads.items())
+    entries = list(heads.cached_ranges.items())
     for start in range(0, len(entries), _MAX_HEADS_PER_MESSAGE):
         ranges = dict(entries[start : start + _MAX_HEADS_PER_MESSAGE])
-        yield Heads(ranges, {chain: heads.recent[chain] for chain in ranges if chain in heads.recent})
+        yield HeadsMessage(
+            ranges,
+            {chain: heads.backfill_starts[chain] for chain in ranges if chain in heads.backfill_starts},
+        )
 
 
-def frames(encoded: Iterable[bytes], limits: LinkLimits = LINK_LIMITS) -> Iterator[bytes]:
+def coalesce_messages(encoded: Iterable[bytes], limits: LinkLimits = LINK_LIMITS) -> Iterator[bytes]:
     """Combine encoded messages, in order, into as few frames as the limits allow. A lone message is not copied."""
     parts: list[bytes] = []
     size = 0
     for data in encoded:
-        if parts and (size + len(data) > limits.joined_bytes or len(parts) >= limits.messages):
+        if parts and (size + len(data) > limits.max_coalesced_bytes or len(parts) >= limits.max_messages):
             yield parts[0] if len(parts) == 1 else b"".join(parts)
             parts, size = [], 0
         parts.append(data)
@@ -203,62 +230,62 @@ def frames(encoded: Iterable[bytes], limits: LinkLimits = LINK_LIMITS) -> Iterat
         yield parts[0] if len(parts) == 1 else b"".join(parts)
 
 
-def decode(frame: bytes, limits: LinkLimits = LINK_LIMITS) -> list[Message]:
+def decode_frame(frame: bytes, limits: LinkLimits = LINK_LIMITS) -> list[LinkMessage]:
     """Decode the messages of a frame. A batch that fills the whole frame is not copied.
 
     Raises:
         ProtocolError: The frame is empty or malformed, or exceeds a limit. The error names the position.
     """
-    if len(frame) > limits.frame_bytes:
-        raise ProtocolError(f"a frame of {len(frame)} bytes; the limit is {limits.frame_bytes}")
+    if len(frame) > limits.max_frame_bytes:
+        raise ProtocolError(f"a frame of {len(frame)} bytes; the limit is {limits.max_frame_bytes}")
     if not frame:
         raise ProtocolError("a frame without a message")
-    messages: list[Message] = []
+    messages: list[LinkMessage] = []
     offset = 0
     while offset < len(frame):
-        if len(messages) == limits.messages:
-            raise ProtocolError(f"byte {offset}: more than {limits.messages} messages in a frame")
+        if len(messages) == limits.max_messages:
+            raise ProtocolError(f"byte {offset}: more than {limits.max_messages} messages in a frame")
         try:
-            message, offset = _message(frame, offset, limits)
+            message, offset = _read_message(frame, offset, limits)
         except ProtocolError as error:
             raise ProtocolError(f"message {len(messages) + 1} at byte {offset}: {error}") from error
         messages.append(message)
     return messages
 
 
-def _message(frame: bytes, offset: int, limits: LinkLimits) -> tuple[Message, int]:
+def _read_message(frame: bytes, offset: int, limits: LinkLimits) -> tuple[LinkMessage, int]:
     message_type = frame[offset]
     if message_type == _BATCH_TYPE:
-        return read_at(frame, offset, limits.parcel)
+        return read_batch(frame, offset, limits.batch)
     if message_type == _RESENT_TYPE:
-        batch, end = read_at(frame, offset + 1, limits.parcel)
-        return Resent(batch), end
+        batch, end = read_batch(frame, offset + 1, limits.batch)
+        return ResentBatch(batch), end
     reader = _PAYLOAD_READERS.get(message_type)
     if reader is None:
         raise ProtocolError(f"unknown message type {message_type}")
     length, start = read_varint(frame, offset + 1, "length")
-    if length > limits.control_bytes:
-        raise ProtocolError(f"length: {length} bytes; the limit is {limits.control_bytes}")
+    if length > limits.max_control_bytes:
+        raise ProtocolError(f"length: {length} bytes; the limit is {limits.max_control_bytes}")
     end = start + length
     if end > len(frame):
         raise ProtocolError(f"length: {end - len(frame)} bytes of {length} are missing")
     return reader(frame[start:end]), end
 
 
-def _read_certificate(data: bytes, *, has_events: bool = False) -> Certified:
-    return Certified(_token(_text(data)), has_events)
+def _read_certificate(data: bytes, *, has_events: bool = False) -> CertificateMessage:
+    return CertificateMessage(_check_token(_decode_text(data)), has_events)
 
 
-def _read_join(data: bytes) -> Join:
-    join = parse_document(Join, data)
-    return Join(_name(join.stream), _token(join.ticket))
+def _read_join(data: bytes) -> JoinMessage:
+    join = parse_document(JoinMessage, data)
+    return JoinMessage(_check_stream_name(join.stream), _check_token(join.ticket))
 
 
-def _read_leave(data: bytes) -> Leave:
-    return Leave(_name(_text(data)))
+def _read_leave(data: bytes) -> LeaveMessage:
+    return LeaveMessage(_check_stream_name(_decode_text(data)))
 
 
-def _read_heads(data: bytes) -> Heads:
+def _read_heads(data: bytes) -> HeadsMessage:
     cached_ranges: dict[bytes, tuple[int, int]] = {}
     backfill_starts: dict[bytes, int] = {}
     offset = 0
@@ -268,7 +295,7 @@ def _read_heads(data: bytes) -> Heads:
         old_count, offset = read_varint(data, offset, "old")
         recent_count, offset = read_varint(data, offset, "recent")
         next_number = oldest + old_count + recent_count
-        if not 1 <= oldest <= next_number <= MOST:
+        if not 1 <= oldest <= next_number <= MAX_VARINT:
             raise ProtocolError(f"heads: {oldest} to {next_number - 1} is not a valid range")
         if chain in cached_ranges:
             raise ProtocolError(f"heads: the chain {chain.hex()} occurs twice")
@@ -277,7 +304,7 @@ def _read_heads(data: bytes) -> Heads:
         cached_ranges[chain] = (oldest, next_number - 1)
         if old_count:
             backfill_starts[chain] = oldest + old_count
-    return Heads(cached_ranges, backfill_starts)
+    return HeadsMessage(cached_ranges, backfill_starts)
 
 
 def _read_range(data: bytes) -> tuple[bytes, int, int]:
@@ -291,38 +318,38 @@ def _read_range(data: bytes) -> tuple[bytes, int, int]:
     return chain, first, last
 
 
-def _read_need(data: bytes) -> Need:
+def _read_need(data: bytes) -> CertificateRequest:
     chains: list[bytes] = []
     offset = 0
     while offset < len(data):
         chain, offset = _read_chain_id(data, offset)
         chains.append(chain)
-    if not 0 < len(chains) <= MOST_NEEDED:
-        raise ProtocolError(f"need: {len(chains)} chains; expected 1 to {MOST_NEEDED}")
-    return Need(tuple(chains))
+    if not 0 < len(chains) <= MAX_CERTIFICATES_PER_REQUEST:
+        raise ProtocolError(f"need: {len(chains)} chains; expected 1 to {MAX_CERTIFICATES_PER_REQUEST}")
+    return CertificateRequest(tuple(chains))
 
 
 def _read_chain_id(data: bytes, offset: int) -> tuple[bytes, int]:
-    chain = data[offset : offset + CHAIN_BYTES]
-    if len(chain) < CHAIN_BYTES:
-        raise ProtocolError(f"chain: {CHAIN_BYTES - len(chain)} bytes of {CHAIN_BYTES} are missing")
-    return chain, offset + CHAIN_BYTES
+    chain = data[offset : offset + CHAIN_ID_BYTES]
+    if len(chain) < CHAIN_ID_BYTES:
+        raise ProtocolError(f"chain: {CHAIN_ID_BYTES - len(chain)} bytes of {CHAIN_ID_BYTES} are missing")
+    return chain, offset + CHAIN_ID_BYTES
 
 
-_PAYLOAD_READERS: Final[Mapping[int, Callable[[bytes], Message]]] = {
+_PAYLOAD_READERS: Final[Mapping[int, Callable[[bytes], LinkMessage]]] = {
     _CERTIFICATE_TYPE: _read_certificate,
     _JOIN_TYPE: _read_join,
     _LEAVE_TYPE: _read_leave,
     _HEADS_TYPE: _read_heads,
-    _WANT_TYPE: lambda data: Wanted(*_read_range(data)),
-    _ABSENT_TYPE: lambda data: Absent(*_read_range(data)),
+    _WANT_TYPE: lambda data: ResendRequest(*_read_range(data)),
+    _ABSENT_TYPE: lambda data: AbsentMessage(*_read_range(data)),
     _NEED_TYPE: _read_need,
-    _BEGUN: partial(_read_certificate, has_events=True),
+    _BEGUN_TYPE: partial(_read_certificate, has_events=True),
 }
 
 
-def _counted(message_type: int, payload: bytes) -> bytes:
-    return b"".join((bytes((message_type,)), varint(len(payload)), payload))
+def _encode_control_message(message_type: int, payload: bytes) -> bytes:
+    return b"".join((bytes((message_type,)), encode_varint(len(payload)), payload))
 
 
 def _encode_heads(
@@ -333,40 +360,47 @@ def _encode_heads(
     parts: list[bytes] = []
     for chain, (oldest, newest) in cached_ranges.items():
         backfill_start = backfill_starts.get(chain, oldest)
-        if len(chain) != CHAIN_BYTES or not 1 <= oldest <= backfill_start <= newest + 1 <= MOST:
+        if len(chain) != CHAIN_ID_BYTES or not 1 <= oldest <= backfill_start <= newest + 1 <= MAX_VARINT:
             raise ProtocolError(f"heads: {oldest} to {newest} of {chain.hex()} is not a valid range")
-        parts += (chain, varint(oldest), varint(backfill_start - oldest), varint(newest + 1 - backfill_start))
+        parts += (
+            chain,
+            encode_varint(oldest),
+            encode_varint(backfill_start - oldest),
+            encode_varint(newest + 1 - backfill_start),
+        )
     return b"".join(parts)
 
 
 def _encode_chain_ids(chains: tuple[bytes, ...]) -> bytes:
-    if not 0 < len(chains) <= MOST_NEEDED or any(len(chain) != CHAIN_BYTES for chain in chains):
+    if not 0 < len(chains) <= MAX_CERTIFICATES_PER_REQUEST or any(
+        len(chain) != CHAIN_ID_BYTES for chain in chains
+    ):
         raise ProtocolError(
-            f"need: {len(chains)} chains; expected 1 to {MOST_NEEDED}, of {CHAIN_BYTES} bytes each"
+            f"need: {len(chains)} chains; expected 1 to {MAX_CERTIFICATES_PER_REQUEST}, of {CHAIN_ID_BYTES} bytes each"
         )
     return b"".join(chains)
 
 
 def _encode_range(chain: bytes, first: int, last: int) -> bytes:
-    if len(chain) != CHAIN_BYTES or not 1 <= first <= last:
+    if len(chain) != CHAIN_ID_BYTES or not 1 <= first <= last:
         raise ProtocolError(f"first and last: {first} to {last} of {chain.hex()} is not a valid range")
-    return chain + varint(first) + varint(last)
+    return chain + encode_varint(first) + encode_varint(last)
 
 
-def _text(data: bytes) -> str:
+def _decode_text(data: bytes) -> str:
     try:
         return data.decode()
     except UnicodeDecodeError as error:
         raise ProtocolError(f"byte {error.start} is not UTF-8") from error
 
 
-def _name(stream: str) -> str:
+def _check_stream_name(stream: str) -> str:
     if len(stream) > _MAX_STREAM_NAME_CHARS or not is_stream_name(stream):
         raise ProtocolError(f"stream: {_quote_briefly(stream)} is not a valid stream name")
     return stream
 
 
-def _token(token: str) -> str:
+def _check_token(token: str) -> str:
     if len(token) > _MAX_TOKEN_CHARS or _JWT_PATTERN.fullmatch(token) is None:
         raise ProtocolError(
             f"token: {_quote_briefly(token)} is not a JWT of at most {_MAX_TOKEN_CHARS} characters"

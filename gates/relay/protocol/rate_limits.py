@@ -10,7 +10,7 @@ from collections import OrderedDict
 from collections.abc import Hashable
 
 
-class RateLimits:
+class KeyedRateLimiter:
     """Rate limiter that allows each key one action every `interval_s` seconds, with bursts of `burst` actions.
 
     An interval of 0 disables the limit. Times are seconds on a monotonic clock.
@@ -19,30 +19,30 @@ class RateLimits:
     def __init__(self, interval_s: float, burst: float) -> None:
         self._interval_s = interval_s
         self._burst_tolerance_s = max(burst - 1, 0.0) * interval_s + 1e-9  # allows for rounding errors
-        self._until: OrderedDict[Hashable, float] = OrderedDict()
+        self._used_until: OrderedDict[Hashable, float] = OrderedDict()
 
     def __len__(self) -> int:
-        return len(self._until)
+        return len(self._used_until)
 
-    def may(self, key: Hashable, now: float) -> bool:
+    def try_acquire(self, key: Hashable, now: float) -> bool:
         """Count one action of `key` and return True, or return False if the key is over its limit."""
-        if self.has_spent(key, now):
+        if self.is_exhausted(key, now):
             return False
-        self.spend(key, 1.0, now)
+        self.charge(key, 1.0, now)
         return True
 
-    def has_spent(self, key: Hashable, now: float) -> bool:
+    def is_exhausted(self, key: Hashable, now: float) -> bool:
         """Return whether `key` has used up its allowance."""
-        return self._until.get(key, now) - now > self._burst_tolerance_s
+        return self._used_until.get(key, now) - now > self._burst_tolerance_s
 
-    def spend(self, key: Hashable, actions: float, now: float) -> None:
+    def charge(self, key: Hashable, actions: float, now: float) -> None:
         """Count `actions` against `key`, even if that exceeds its limit."""
-        self.forget(now)
+        self.evict_idle(now)
         if self._interval_s and actions:
-            self._until[key] = max(self._until.get(key, now), now) + actions * self._interval_s
-            self._until.move_to_end(key)
+            self._used_until[key] = max(self._used_until.get(key, now), now) + actions * self._interval_s
+            self._used_until.move_to_end(key)
 
-    def forget(self, now: float) -> None:
+    def evict_idle(self, now: float) -> None:
         """Remove the keys that have regained their full allowance."""
-        while self._until and next(iter(self._until.values())) <= now:
-            self._until.popitem(last=False)
+        while self._used_until and next(iter(self._used_until.values())) <= now:
+            self._used_until.popitem(last=False)

@@ -42,8 +42,8 @@ _STATUS_KEYS = ("instance", "number", "region", "links_at", "streams_at", "capac
 class StatusLimits:
     """Maximum number of streams in one message, and of neighbors in one stream."""
 
-    streams: int = 1000
-    neighbours: int = 64
+    max_streams: int = 1000
+    max_neighbors: int = 64
 
 
 def _limit_length(get_limit: Callable[[StatusLimits], int]) -> BeforeValidator:
@@ -59,8 +59,8 @@ def _limit_length(get_limit: Callable[[StatusLimits], int]) -> BeforeValidator:
     return BeforeValidator(validate)
 
 
-_STREAM_LIMIT = _limit_length(lambda limits: limits.streams)
-_NEIGHBOR_LIMIT = _limit_length(lambda limits: limits.neighbours)
+_STREAM_LIMIT = _limit_length(lambda limits: limits.max_streams)
+_NEIGHBOR_LIMIT = _limit_length(lambda limits: limits.max_neighbors)
 _LinkUrl = Annotated[str, expect_url("ws", "wss")]
 _SignedToken = Annotated[str, Field(max_length=8192)]
 _RoundTripMs = Annotated[float, Field(strict=True, ge=0, le=60_000)]
@@ -102,7 +102,7 @@ class StreamStatus:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Status:
+class NodeStatus:
     """A node's complete report to its tracker, which also serves as the node's heartbeat.
 
     Attributes:
@@ -134,7 +134,7 @@ class Status:
         return _encode_json({name: getattr(self, name) for name in _STATUS_KEYS})
 
     @classmethod
-    def read(cls, node: str, body: bytes, limits: StatusLimits) -> Status:
+    def parse(cls, node: str, body: bytes, limits: StatusLimits) -> NodeStatus:
         """Parse the body of `PUT /nodes/{node}`.
 
         Raises:
@@ -153,19 +153,19 @@ class Status:
 
 
 @dataclass(frozen=True, slots=True)
-class Neighbour:
+class Neighbor:
     """A node to link with: its ID, its link URL, and the ticket that permits the link."""
 
     node: NodeId
     links_at: _LinkUrl
     ticket: _SignedToken = field(repr=False)
 
-    def document(self) -> dict[str, str]:
+    def to_json(self) -> dict[str, str]:
         """Return the neighbor as a JSON object."""
         return _to_json_object(self)
 
     @classmethod
-    def read(cls, body: bytes | str) -> Neighbour:
+    def parse(cls, body: bytes | str) -> Neighbor:
         """Parse a tracker's response that names one node.
 
         Raises:
@@ -188,7 +188,7 @@ class StreamInstructions:
     """
 
     counter: JsonCount
-    neighbours: Annotated[tuple[Neighbour, ...], _NEIGHBOR_LIMIT] = ()
+    neighbours: Annotated[tuple[Neighbor, ...], _NEIGHBOR_LIMIT] = ()
     certificate: _SignedToken = field(default="", repr=False)
     p99_ms: Annotated[float, Field(strict=True, ge=0, le=1e6)] = 0.0
     refused: Annotated[str, Field(max_length=1000)] = ""
@@ -201,7 +201,7 @@ _CompleteStreamInstructions = Annotated[
 
 
 @dataclass(frozen=True, slots=True)
-class Instructions:
+class TrackerInstructions:
     """A tracker's response to a status, with instructions for each of the node's streams.
 
     A stream on which the tracker has not decided yet is left out, and the node keeps its links in that stream.
@@ -216,7 +216,7 @@ class Instructions:
         return _encode_json(self)
 
     @classmethod
-    def read(cls, body: bytes | str, limits: StatusLimits) -> Instructions:
+    def parse(cls, body: bytes | str, limits: StatusLimits) -> TrackerInstructions:
         """Parse a tracker's instructions.
 
         Raises:

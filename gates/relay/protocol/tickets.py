@@ -40,24 +40,24 @@ from pydantic import Field
 from triplewire.broker.config.stream_checks import is_stream_name
 from triplewire.broker.errors import ConfigError, ProtocolError, Unauthorized
 from triplewire.broker.runtime.files import write_atomically
-from triplewire.broker.security.claims import check_times, text
-from triplewire.broker.security.jws import Jws, refused
+from triplewire.broker.security.claims import check_times, require_string_claim
+from triplewire.broker.security.jws import Jws, invalid_token_error
 
 from .documents import ShortName, is_node_id, parse_document
-from .parcels import chain_name
+from .signed_batches import derive_chain_id
 
 log = logging.getLogger("triplewire.gates.relay")
 
 SIGNING_ALGORITHM = "EdDSA"
 ISSUER_NAME = "triplewire-tracker"
-TICKET = ("tw-link+jwt", "triplewire-links")  # typ and aud
+TICKET_KIND = ("tw-link+jwt", "triplewire-links")  # typ and aud
 CERTIFICATE_KIND = ("tw-chain+jwt", "triplewire-chains")
 _KEY_FILE_NAME = "tracker-key.pem"
 
-LEEWAY_S = 30.0  # between a tracker and a node
+MAX_CLOCK_SKEW_S = 30.0  # between a tracker and a node
 _MAX_KEYS_PER_TRACKER = 16
 
-T = TypeVar("T", "Ticket", "Certificate")
+T = TypeVar("T", "LinkTicket", "ChainCertificate")
 
 
 class TrackerKey:
@@ -65,12 +65,12 @@ class TrackerKey:
 
     def __init__(self, private_key: Ed25519PrivateKey, now: Callable[[], float] = time.time) -> None:
         self._private_key = private_key
-        self._now = now
-        self._encoded_public_key = encoded(private_key.public_key().public_bytes_raw())
-        self.kid = thumbprint(self._encoded_public_key)
+        self._clock = now
+        self._encoded_public_key = encode_base64url(private_key.public_key().public_bytes_raw())
+        self.kid = compute_thumbprint(self._encoded_public_key)
 
     @classmethod
-    def open(cls, directory: Path | None, now: Callable[[], float] = time.time) -> TrackerKey:
+    def load_or_create(cls, directory: Path | None, now: Callable[[], float] = time.time) -> TrackerKey:
         """Load the key from `directory`, creating it if necessary. Without a directory, generate a temporary key.
 
         Raises:
@@ -90,26 +90,26 @@ class TrackerKey:
             raise ConfigError(f"tracker.data: cannot store the signing key: {error}") from error
         return cls(private_key, now)
 
-    def ticket(self, stream: str, node: str, peer: str, epoch: str, expires: float) -> str:
+    def sign_ticket(self, stream: str, node: str, peer: str, epoch: str, expires: float) -> str:
         """Sign a ticket for a link between two nodes. `expires` is a Unix time."""
         return self._sign_token(
-            TICKET, expires, {"stream": stream, "nodes": sorted((node, peer)), "epoch": epoch}
+            TICKET_KIND, expires, {"stream": stream, "nodes": sorted((node, peer)), "epoch": epoch}
         )
 
-    def certificate(  # noqa: PLR0913, PLR0917 - one argument for each claim
+    def sign_certificate(  # noqa: PLR0913, PLR0917 - one argument for each claim
         self, stream: str, key: bytes, publisher: str, node: str, links_at: str, expires: float
     ) -> str:
         """Sign a certificate for the chain whose batches are verified with the 32-byte Ed25519 public `key`."""
         claims = {
             "stream": stream,
-            "key": encoded(key),
+            "key": encode_base64url(key),
             "publisher": publisher,
             "node": node,
             "links_at": links_at,
         }
         return self._sign_token(CERTIFICATE_KIND, expires, claims)
 
-    def jwks(self) -> dict[str, list[dict[str, str]]]:
+    def export_jwks(self) -> dict[str, list[dict[str, str]]]:
         """Return the public key as a JWK Set (RFC 7517, section 5; RFC 8037, section 2)."""
         key = {
             "kty": "OKP",
@@ -124,7 +124,7 @@ class TrackerKey:
     def _sign_token(self, kind: tuple[str, str], expires: float, claims: dict[str, Any]) -> str:
         typ, audience = kind
         # Fractions of a second matter, because the expiry time decides which of two certificates is newer.
-        times = {"iat": round(self._now(), 3), "exp": round(expires, 3)}
+        times = {"iat": round(self._clock(), 3), "exp": round(expires, 3)}
         return jwt.encode(
             {"iss": ISSUER_NAME, "aud": audience, **times, **claims},
             self._private_key,
@@ -133,21 +133,21 @@ class TrackerKey:
         )
 
 
-def encoded(data: bytes) -> str:
+def encode_base64url(data: bytes) -> str:
     """Encode bytes as base64url without padding (RFC 7515, section 2)."""
     return base64.urlsafe_b64encode(data).rstrip(b"=").decode("ascii")
 
 
-def decoded(encoded_text: str) -> bytes:
+def decode_base64url(encoded_text: str) -> bytes:
     """Decode base64url without padding. Raise ValueError if the text is invalid."""
     return base64.b64decode(encoded_text + "=" * (-len(encoded_text) % 4), altchars=b"-_", validate=True)
 
 
-def thumbprint(encoded_key: str) -> str:
+def compute_thumbprint(encoded_key: str) -> str:
     """Compute the key ID of an Ed25519 public key, which is given in base64url."""
     # RFC 7638, section 3.2, and RFC 8037, section 2, require exactly these fields in this order.
     canonical = json.dumps({"crv": "Ed25519", "kty": "OKP", "x": encoded_key}, separators=(",", ":"))
-    return encoded(hashlib.sha256(canonical.encode("ascii")).digest())
+    return encode_base64url(hashlib.sha256(canonical.encode("ascii")).digest())
 
 
 def _load_private_key(path: Path) -> Ed25519PrivateKey:
@@ -163,12 +163,12 @@ def _load_private_key(path: Path) -> Ed25519PrivateKey:
     return key
 
 
-class Forged(Unauthorized):
+class ForgedToken(Unauthorized):
     """Error for a token with a wrong signature. Honest nodes verify tokens first, so they never forward one."""
 
 
 @dataclass(frozen=True, slots=True)
-class Ticket:
+class LinkTicket:
     """A verified permission for two nodes to link for a stream. `expires` is a Unix time."""
 
     stream: str
@@ -177,7 +177,7 @@ class Ticket:
 
 
 @dataclass(frozen=True, slots=True)
-class Certificate:
+class ChainCertificate:
     """A verified statement that batches of `chain` signed with `key` were published by `publisher` at `node`.
 
     `publisher` is a client ID, or empty if the tracker does not authenticate clients. `links_at` is the
@@ -193,18 +193,18 @@ class Certificate:
     expires: float
 
 
-class TrackerKeys:
+class TrustedTrackerKeys:
     """The public keys of the trackers that a node trusts, with a cache of `cache_size` verified tokens of each kind.
 
     Trackers are identified by URL. A tracker with several URLs has the same keys under each.
     """
 
     def __init__(self, cache_size: int = 10_000) -> None:
-        self._keys: dict[str, Ed25519PublicKey] = {}  # by key ID
+        self._public_keys: dict[str, Ed25519PublicKey] = {}  # by key ID
         # For each tracker, its current key IDs and its previous ones.
         self._key_ids: dict[str, tuple[frozenset[str], frozenset[str]]] = {}
-        self._ticket_cache: _VerifiedTokenCache[Ticket] = _VerifiedTokenCache(cache_size)
-        self._certificate_cache: _VerifiedTokenCache[Certificate] = _VerifiedTokenCache(cache_size)
+        self._ticket_cache: _VerifiedTokenCache[LinkTicket] = _VerifiedTokenCache(cache_size)
+        self._certificate_cache: _VerifiedTokenCache[ChainCertificate] = _VerifiedTokenCache(cache_size)
 
     def add(self, jwks: Mapping[str, Any] | bytes | str, tracker: str) -> None:
         """Store a tracker's current keys.
@@ -222,9 +222,11 @@ class TrackerKeys:
         if current_ids != new_keys.keys():
             self._key_ids[tracker] = frozenset(new_keys), current_ids
         trusted_ids = frozenset().union(*itertools.chain.from_iterable(self._key_ids.values()))
-        self._keys = {kid: key for kid, key in {**self._keys, **new_keys}.items() if kid in trusted_ids}
+        self._public_keys = {
+            kid: key for kid, key in {**self._public_keys, **new_keys}.items() if kid in trusted_ids
+        }
 
-    def same(self, tracker: str) -> list[str]:
+    def find_aliases(self, tracker: str) -> list[str]:
         """Return the other URLs of a tracker, which are those that share a current key with it."""
         current_ids, _ = self._key_ids.get(tracker, (frozenset(), frozenset()))
         return [
@@ -233,15 +235,15 @@ class TrackerKeys:
             if other != tracker and other_ids & current_ids
         ]
 
-    def knows(self, token: str) -> bool:
+    def has_key_for(self, token: str) -> bool:
         """Return whether the token's signing key is known. If not, the caller should fetch the trackers' keys again.
 
         Raises:
             Unauthorized: The token is malformed.
         """
-        return Jws.parse(token).kid in self._keys
+        return Jws.parse(token).kid in self._public_keys
 
-    def ticket(self, token: str, now: float) -> Ticket:
+    def verify_ticket(self, token: str, now: float) -> LinkTicket:
         """Verify a link ticket at the Unix time `now`, and return its content.
 
         Raises:
@@ -252,7 +254,7 @@ class TrackerKeys:
             token, self._parse_ticket(token, now)
         )
 
-    def certificate(self, token: str, now: float) -> Certificate:
+    def verify_certificate(self, token: str, now: float) -> ChainCertificate:
         """Verify a chain certificate at the Unix time `now`, and return its content.
 
         Raises:
@@ -263,51 +265,56 @@ class TrackerKeys:
             token, self._parse_certificate(token, now)
         )
 
-    def _parse_ticket(self, token: str, now: float) -> Ticket:
-        claims, expires = self._verify_claims(token, TICKET, now)
+    def _parse_ticket(self, token: str, now: float) -> LinkTicket:
+        claims, expires = self._verify_claims(token, TICKET_KIND, now)
         nodes = claims.get("nodes")
         if not isinstance(nodes, list) or not all(
             isinstance(node, str) and is_node_id(node) for node in nodes
         ):
-            raise refused("the token's claim nodes must be two node IDs")
+            raise invalid_token_error("the token's claim nodes must be two node IDs")
         distinct_nodes = frozenset(nodes)
         if len(nodes) != 2 or len(distinct_nodes) != 2:
-            raise refused("the token's claim nodes must be two node IDs")
-        return Ticket(_stream(claims), distinct_nodes, expires)
+            raise invalid_token_error("the token's claim nodes must be two node IDs")
+        return LinkTicket(_read_stream_claim(claims), distinct_nodes, expires)
 
-    def _parse_certificate(self, token: str, now: float) -> Certificate:
+    def _parse_certificate(self, token: str, now: float) -> ChainCertificate:
         claims, expires = self._verify_claims(token, CERTIFICATE_KIND, now)
         publisher = claims.get("publisher")
         if not isinstance(publisher, str):
-            raise refused("the token's claim publisher must be a string")
+            raise invalid_token_error("the token's claim publisher must be a string")
         try:
-            key = Ed25519PublicKey.from_public_bytes(decoded(text(claims, "key")))
+            key = Ed25519PublicKey.from_public_bytes(decode_base64url(require_string_claim(claims, "key")))
         except ValueError as error:
-            raise refused("the token's claim key must be an Ed25519 public key, base64url") from error
-        if not is_node_id(node := text(claims, "node")):
-            raise refused("the token's claim node must be a node ID")
-        links_at = text(claims, "links_at")
-        stream = _stream(claims)
-        chain = chain_name(stream, node, key.public_bytes_raw())
-        return Certificate(stream, chain, key, publisher, node, links_at, expires)
+            raise invalid_token_error(
+                "the token's claim key must be an Ed25519 public key, base64url"
+            ) from error
+        if not is_node_id(node := require_string_claim(claims, "node")):
+            raise invalid_token_error("the token's claim node must be a node ID")
+        links_at = require_string_claim(claims, "links_at")
+        stream = _read_stream_claim(claims)
+        chain = derive_chain_id(stream, node, key.public_bytes_raw())
+        return ChainCertificate(stream, chain, key, publisher, node, links_at, expires)
 
     def _verify_claims(self, token: str, kind: tuple[str, str], now: float) -> tuple[dict[str, Any], float]:
         """Return a token's verified claims and expiry time. The signature is checked last, because that is slowest."""
         typ, audience = kind
         jws = Jws.parse(token)
         if jws.header.get("typ") != typ:
-            raise refused(f"the token is not a {typ}")
-        key = self._keys.get(jws.kid or "")
+            raise invalid_token_error(f"the token is not a {typ}")
+        key = self._public_keys.get(jws.kid or "")
         if key is None:
-            raise refused("the token is not signed by a tracker that this node knows")
-        if text(jws.claims, "iss") != ISSUER_NAME or text(jws.claims, "aud") != audience:
-            raise refused("the token has the wrong issuer or audience")
-        expires = check_times(jws.claims, now, LEEWAY_S)
+            raise invalid_token_error("the token is not signed by a tracker that this node knows")
+        if (
+            require_string_claim(jws.claims, "iss") != ISSUER_NAME
+            or require_string_claim(jws.claims, "aud") != audience
+        ):
+            raise invalid_token_error("the token has the wrong issuer or audience")
+        expires = check_times(jws.claims, now, MAX_CLOCK_SKEW_S)
         try:
             jws.verify(key, SIGNING_ALGORITHM)
         except Unauthorized as error:
-            raise Forged(error.description, challenge=error.challenge) from error
-        return jws.claims, expires - LEEWAY_S
+            raise ForgedToken(error.description, challenge=error.challenge) from error
+        return jws.claims, expires - MAX_CLOCK_SKEW_S
 
 
 class _VerifiedTokenCache(Generic[T]):
@@ -323,7 +330,7 @@ class _VerifiedTokenCache(Generic[T]):
         content = self._by_hash.get(token_hash)
         if content is None:
             return None
-        if content.expires + LEEWAY_S <= now:
+        if content.expires + MAX_CLOCK_SKEW_S <= now:
             del self._by_hash[token_hash]
             return None
         self._by_hash.move_to_end(token_hash)
@@ -341,9 +348,9 @@ def _hash_token(token: str) -> bytes:
     return hashlib.sha256(token.encode("utf-8", "surrogatepass")).digest()
 
 
-def _stream(claims: Mapping[str, Any]) -> str:
-    if not is_stream_name(stream := text(claims, "stream")):
-        raise refused("the token's claim stream must be the name of a stream")
+def _read_stream_claim(claims: Mapping[str, Any]) -> str:
+    if not is_stream_name(stream := require_string_claim(claims, "stream")):
+        raise invalid_token_error("the token's claim stream must be the name of a stream")
     return stream
 
 
@@ -371,11 +378,11 @@ def _parse_public_keys(jwks: bytes | str) -> dict[str, Ed25519PublicKey]:
         if (jwk.kty, jwk.crv) != ("OKP", "Ed25519"):
             continue
         try:
-            key = Ed25519PublicKey.from_public_bytes(decoded(jwk.x))
+            key = Ed25519PublicKey.from_public_bytes(decode_base64url(jwk.x))
         except (TypeError, ValueError) as error:
             raise ProtocolError(f"keys[{index}].x: expected 32 bytes in base64url") from error
         # Otherwise one tracker could take the key ID of another.
-        if jwk.kid != thumbprint(encoded(key.public_bytes_raw())):
+        if jwk.kid != compute_thumbprint(encode_base64url(key.public_bytes_raw())):
             raise ProtocolError(f"keys[{index}].kid: expected the key's thumbprint")
         keys[jwk.kid] = key
     return keys

@@ -25,79 +25,79 @@ from typing import TYPE_CHECKING, TypeAlias
 from triplewire.broker.config import SecurityConfig
 from triplewire.broker.errors import ConfigError, Forbidden
 from triplewire.broker.rights import Access, Scope
-from triplewire.broker.security.authority import Authority, OpenAuthority, access_of
-from triplewire.broker.security.guarded import Guarded
+from triplewire.broker.security.authority import Authority, OpenAuthority, authenticate
 from triplewire.broker.security.permissions import Permissions
-from triplewire.broker.security.provider import Provider
-from triplewire.gates.bearer import bearer_of
+from triplewire.broker.security.provider import IdentityProvider
+from triplewire.broker.security.token_authority import TokenAuthority
+from triplewire.gates.bearer import parse_bearer_token
 
 if TYPE_CHECKING:  # A relay uses this module too, and has no use for the registry's WebSocket client.
-    from .registry import Registry
+    from .registry import StreamRegistry
 
 
 class TrackerAccess:
     """Authenticates a tracker's clients and decides what they may do. It must be used on the event loop."""
 
-    def __init__(self, authority: Authority, registry: Registry) -> None:
+    def __init__(self, authority: Authority, registry: StreamRegistry) -> None:
         self._authority = authority
         self._registry = registry
 
-    async def of(self, header: str | None) -> Access:
+    async def authenticate(self, header: str | None) -> Access:
         """Return the scopes and rights of the bearer token in an Authorization header.
 
         Raises:
             Unauthorized: A required token is missing, invalid or expired.
             Overloaded: The issuer's keys are unknown, and the issuer is unreachable.
         """
-        return await access_of(self._authority, bearer_of(header))
+        return await authenticate(self._authority, parse_bearer_token(header))
 
-    def still(self, access: Access) -> Access | None:
+    def refresh_access(self, access: Access) -> Access | None:
         """Return the client's access under the current permissions, or None if its token has expired."""
-        return self._authority.still(access)
+        return self._authority.revalidate(access)
 
     def listen(self, on_change: Callable[[], None]) -> Callable[[], None]:
         """Call `on_change` whenever the permissions change. Return a function that cancels this."""
         return self._authority.listen(on_change)
 
     @property
-    def known(self) -> bool:
+    def is_registry_loaded(self) -> bool:
         """Whether the registry has been read, or none is configured. Until then, nodes get no instructions for streams."""
-        return self._registry.known
+        return self._registry.is_loaded
 
-    def registered(self, stream: str) -> bool:
+    def is_registered(self, stream: str) -> bool:
         """Return whether the registry lists the stream, which shows that a client has not invented its name."""
-        return self._registry.of(stream) is not None
+        return self._registry.get_entry(stream) is not None
 
     @staticmethod
-    def node(node: str, access: Access, owner: Access | None) -> None:
+    def check_node_owner(node: str, access: Access, owner: Access | None) -> None:
         """Check that a client may act for a node. `owner` is the client that runs the node, if it is alive.
 
         Raises:
             Forbidden: The token lacks the `subscribe` scope, or the node belongs to another client.
         """
-        access.need(Scope.SUBSCRIBE)
+        access.require_scope(Scope.SUBSCRIBE)
         if owner is not None and _get_identity(owner) != _get_identity(access):
             raise Forbidden(f"the node {node!r:.200} belongs to another client while it is alive")
 
-    def refusal(self, stream: str, access: Access) -> str:
+    def get_refusal_reason(self, stream: str, access: Access) -> str:
         """Return why a client's node may not join a stream, or "" if it may."""
-        if (current := self.still(access)) is None:
+        if (current := self.refresh_access(access)) is None:
             return "its token has expired"
-        if Scope.SUBSCRIBE not in current.scopes or not current.rights.may_follow(stream):
+        if Scope.SUBSCRIBE not in current.scopes or not current.rights.may_consume(stream):
             return f"its client may not follow the stream {stream!r:.200}"
-        if not self._registry.takes(stream):
+        if not self._registry.allows_stream(stream):
             return f"the stream {stream!r:.200} is not in the registry"
         return ""
 
-    def publisher(self, stream: str, access: Access) -> str | None:
+    def get_publisher_name(self, stream: str, access: Access) -> str | None:
         """Return the client ID for a node's certificate in a stream, "" without authentication, or None if it may not publish."""
-        current = self.still(access)
+        current = self.refresh_access(access)
         if current is None or Scope.PUBLISH not in current.scopes or not current.rights.may_publish(stream):
             return None
         return current.client if self._registry.may_publish(stream, current.client) else None
 
     @staticmethod
-    def read(stream: str, access: Access) -> None:
+    def check_can_read(stream: str, access: Access) -> None:
         """Check that a client may see a stream's overlay and be redirected to its nodes.
 
         Raises:
@@ -105,22 +105,22 @@ class TrackerAccess:
         """
         if TrackerAccess.is_admin(access):
             return
-        access.need(Scope.SUBSCRIBE)
-        if not access.rights.may_follow(stream):
+        access.require_scope(Scope.SUBSCRIBE)
+        if not access.rights.may_consume(stream):
             raise Forbidden(f"the token's client may not follow the stream {stream!r:.200}")
 
     @staticmethod
-    def visible(streams: Iterable[str], access: Access) -> list[str]:
+    def filter_visible(streams: Iterable[str], access: Access) -> list[str]:
         """Return the streams that a client may see. Raise Forbidden if it lacks the scope to see any."""
         if TrackerAccess.is_admin(access):
             return [*streams]
-        access.need(Scope.SUBSCRIBE)
-        return [stream for stream in streams if access.rights.may_follow(stream)]
+        access.require_scope(Scope.SUBSCRIBE)
+        return [stream for stream in streams if access.rights.may_consume(stream)]
 
     @staticmethod
-    def administer(access: Access) -> None:
+    def check_is_admin(access: Access) -> None:
         """Raise Forbidden unless the client may see the tracker's metrics and state."""
-        access.need(Scope.ADMIN)
+        access.require_scope(Scope.ADMIN)
 
     @staticmethod
     def is_admin(access: Access) -> bool:
@@ -133,29 +133,29 @@ def _get_identity(access: Access) -> tuple[str, str]:
     return access.issuer, access.client
 
 
-class Everybody:
+class AllowAllPolicy:
     """Access policy that lets every client join and publish in every stream."""
 
-    known = True
+    is_registry_loaded = True
 
     @staticmethod
-    def registered(stream: str) -> bool:  # noqa: ARG004 - required by the interface
+    def is_registered(stream: str) -> bool:  # noqa: ARG004 - required by the interface
         """Return False, because this policy has no registry."""
         return False
 
     @staticmethod
-    def refusal(stream: str, access: Access) -> str:  # noqa: ARG004 - required by the interface
+    def get_refusal_reason(stream: str, access: Access) -> str:  # noqa: ARG004 - required by the interface
         """Return "", because every node may join every stream."""
         return ""
 
     @staticmethod
-    def publisher(stream: str, access: Access) -> str | None:  # noqa: ARG004 - required by the interface
+    def get_publisher_name(stream: str, access: Access) -> str | None:  # noqa: ARG004 - required by the interface
         """Return "", because every node may publish anonymously."""
         return ""
 
 
 # The authorization decisions that the tracker's state depends on.
-Judge: TypeAlias = TrackerAccess | Everybody
+AccessPolicy: TypeAlias = TrackerAccess | AllowAllPolicy
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,7 +174,7 @@ class _NoRevocations:
         return False
 
 
-def judging(security: SecurityConfig) -> TrackerSecurity:
+def create_tracker_security(security: SecurityConfig) -> TrackerSecurity:
     """Set up token validation for a tracker or relay from the `[security]` settings.
 
     The settings may be shared with a broker. If no provider is set, tokens from the broker's
@@ -191,11 +191,11 @@ def judging(security: SecurityConfig) -> TrackerSecurity:
             "security.enabled needs security.provider at a tracker, or security.issuer: the URL of the broker, or of the"
             " identity provider, whose tokens are accepted here"
         )
-    guarded = Guarded(
+    guarded = TokenAuthority(
         None,
         Permissions(Path(security.permissions) if security.permissions else None),
         _NoRevocations(),
-        Provider(replace(security, provider=issuer)),
-        most=security.tokens_known,
+        IdentityProvider(replace(security, provider=issuer)),
+        max_cached_tokens=security.tokens_known,
     )
-    return TrackerSecurity(guarded, guarded.reread)
+    return TrackerSecurity(guarded, guarded.reload_permissions)

@@ -32,38 +32,38 @@ from starlette.requests import ClientDisconnect
 
 from triplewire.broker.config import Config
 from triplewire.broker.errors import BrokerError, EngineError, Unauthorized
-from triplewire.gates.oauth.answers import refusal, refused
+from triplewire.gates.oauth.responses import build_error_response, log_and_build_error_response
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.relay.protocol.tickets import TrackerKey
 
 from .access import TrackerAccess
-from .callers import Callers, answer
-from .estimates import Estimates
-from .listeners import Listeners
+from .estimates import LatencyEstimates
+from .instruction_streams import InstructionStreams
 from .metrics import TrackerMetrics
-from .registry import Registry
-from .routes import NODE, OverlayRoutes, node_routes
-from .tracking import Tracking
+from .registry import StreamRegistry
+from .request_guard import TrackerRequestGuard, build_json_response
+from .routes import NODE_HEADER, OverlayRoutes, build_node_router
+from .state import TrackerState
 
 log = logging.getLogger("triplewire.gates.relay")
 
 _BUSY_TICK_S: Final = 0.05
 _IDLE_TICK_S: Final = 0.25
 _KEEP_ALIVE_S: Final = 15.0
-_CODES: Final = {404: "not_found", 405: "method_not_allowed"}
+_ERROR_CODES_BY_STATUS: Final = {404: "not_found", 405: "method_not_allowed"}
 
 
-class Tracker:
+class TrackerApp:
     """Serves a tracker's state as the ASGI application `app`, and runs its timers. `clock` is monotonic, in seconds."""
 
     def __init__(  # noqa: PLR0913 - keyword-only collaborators
         self,
         config: Config,
-        tracker_state: Tracking,
+        tracker_state: TrackerState,
         *,
         key: TrackerKey,
         access: TrackerAccess,
-        registry: Registry,
+        registry: StreamRegistry,
         quotas: Quotas,
         routers: Iterable[APIRouter] = (),
         clock: Callable[[], float] = time.monotonic,
@@ -74,24 +74,24 @@ class Tracker:
         self._access = access
         self._registry = registry
         self._clock = clock
-        self._refused: Counter[str] = Counter()  # by error code, of which there are a few dozen
+        self._error_counts: Counter[str] = Counter()  # by error code, of which there are a few dozen
         self._wakeup = asyncio.Event()
-        self._latency_estimates = Estimates(tracker_state.overlays, config.tracker, clock)
-        self._listeners = Listeners(
-            tracker_state, clock, keep_alive_s=_KEEP_ALIVE_S, send_s=config.limits.send_s
+        self._latency_estimates = LatencyEstimates(tracker_state.overlays, config.tracker, clock)
+        self._listeners = InstructionStreams(
+            tracker_state, clock, keep_alive_s=_KEEP_ALIVE_S, send_timeout_s=config.limits.send_s
         )
-        self._guard = Callers(config, tracker_state, access, quotas, clock)
-        self._metrics = TrackerMetrics(self.state)
+        self._guard = TrackerRequestGuard(config, tracker_state, access, quotas, clock)
+        self._metrics = TrackerMetrics(self.collect_metrics)
         self.app = self._build_app(routers)
 
-    def state(self) -> dict[str, Any]:
+    def collect_metrics(self) -> dict[str, Any]:
         """Return the tracker's gauges and counters, for `/health` and `/metrics`."""
         return {
             "status": "ok",
             "epoch": self._tracker_state.epoch,
-            **self._tracker_state.state(),
+            **self._tracker_state.collect_metrics(),
             "listeners": len(self._listeners),
-            "refused": dict(self._refused),
+            "refused": dict(self._error_counts),
         }
 
     @contextlib.asynccontextmanager
@@ -120,8 +120,8 @@ class Tracker:
         while True:
             try:
                 now = self._clock()
-                removed_nodes = self._tracker_state.pass_time(now)
-                self._listeners.wake([*removed_nodes, *self._tracker_state.due(now)])
+                removed_nodes = self._tracker_state.tick(now)
+                self._listeners.wake([*removed_nodes, *self._tracker_state.pop_due_nodes(now)])
             except Exception:  # A failure must not end the loop.
                 log.exception("periodic work of the tracker failed")
             if self._tracker_state.is_busy:
@@ -142,7 +142,7 @@ class Tracker:
 
     def _reauthorize_nodes(self) -> None:
         """Check all nodes again, because the permissions or the registry have changed."""
-        self._tracker_state.judge(self._clock())
+        self._tracker_state.reauthorize_nodes(self._clock())
         self._wakeup.set()
 
     def _build_app(self, routers: Iterable[APIRouter]) -> FastAPI:
@@ -151,16 +151,16 @@ class Tracker:
             title="Triplewire tracker", version=version("triplewire"), docs_url=None, redoc_url=None
         )
         tracker_state, guard, clock = self._tracker_state, self._guard, self._clock
-        node_router = node_routes(tracker_state, guard, self._listeners, self._wakeup.set, clock)
+        node_router = build_node_router(tracker_state, guard, self._listeners, self._wakeup.set, clock)
         overlay_routes = OverlayRoutes(
             self._config, tracker_state, guard, self._access, self._registry, self._latency_estimates, clock
         )
-        for router in (node_router, overlay_routes.router(), *routers):
+        for router in (node_router, overlay_routes.build_router(), *routers):
             app.include_router(router)
         for path, endpoint in (
-            ("/keys", self._keys),
+            ("/keys", self._serve_keys),
             ("/health", self._serve_health),
-            ("/metrics", self._figures),
+            ("/metrics", self._serve_metrics),
         ):
             app.add_api_route(path, endpoint, methods=["GET"], tags=["tracker"])
             app.add_api_route(path, endpoint, methods=["HEAD"], include_in_schema=False)
@@ -170,7 +170,7 @@ class Tracker:
             allow_origins=["*"],
             allow_methods=["GET", "HEAD"],
             allow_headers=["Authorization"],
-            expose_headers=["Location", NODE, "Retry-After", "WWW-Authenticate"],
+            expose_headers=["Location", NODE_HEADER, "Retry-After", "WWW-Authenticate"],
         )
         self._add_error_handlers(app)
         return app
@@ -178,16 +178,16 @@ class Tracker:
     def _add_error_handlers(self, app: FastAPI) -> None:
         @app.exception_handler(BrokerError)
         async def handle_broker_error(request: Request, error: BrokerError) -> Response:
-            self._refused[error.code] += 1
-            return _strip_body_for_consumers(request, refused(log, request, error))
+            self._error_counts[error.code] += 1
+            return _strip_body_for_consumers(request, log_and_build_error_response(log, request, error))
 
         @app.exception_handler(HTTPException)
         async def handle_http_exception(request: Request, error: HTTPException) -> Response:
             broker_error = BrokerError(f"{request.method} {request.url.path}: {error.detail}")
             broker_error.status = error.status_code
-            broker_error.code = _CODES.get(error.status_code, "bad_request")
-            self._refused[broker_error.code] += 1
-            response = refusal(broker_error)
+            broker_error.code = _ERROR_CODES_BY_STATUS.get(error.status_code, "bad_request")
+            self._error_counts[broker_error.code] += 1
+            response = build_error_response(broker_error)
             response.headers.update(error.headers or {})
             return response
 
@@ -198,28 +198,28 @@ class Tracker:
         @app.exception_handler(Exception)
         async def handle_unexpected_error(request: Request, error: Exception) -> Response:
             log.error("%s %s failed", request.method, request.url.path, exc_info=error)
-            self._refused["internal_error"] += 1
-            return _strip_body_for_consumers(request, refusal(EngineError("internal error")))
+            self._error_counts["internal_error"] += 1
+            return _strip_body_for_consumers(request, build_error_response(EngineError("internal error")))
 
-    async def _keys(self) -> Response:
+    async def _serve_keys(self) -> Response:
         """Return the tracker's public signing keys as a JWK Set."""
-        return answer(self._key.jwks())
+        return build_json_response(self._key.export_jwks())
 
     async def _serve_health(self, request: Request) -> Response:
         """Report that the tracker is running. Administrators also get its state."""
         try:
-            access = await self._guard.anybody(request)
+            access = await self._guard.authenticate(request)
         except Unauthorized:
             if "authorization" in request.headers:
                 raise
-            return answer({"status": "ok"})
+            return build_json_response({"status": "ok"})
         if not self._access.is_admin(access):
-            return answer({"status": "ok"})
-        return answer({**self.state(), "registry": self._registry.health()})
+            return build_json_response({"status": "ok"})
+        return build_json_response({**self.collect_metrics(), "registry": self._registry.health()})
 
-    async def _figures(self, request: Request) -> Response:
+    async def _serve_metrics(self, request: Request) -> Response:
         """Return the tracker's Prometheus metrics. This needs the `admin` scope."""
-        self._access.administer(await self._guard.anybody(request))
+        self._access.check_is_admin(await self._guard.authenticate(request))
         body, content_type = self._metrics.page(request.headers.get("accept", ""))
         return Response(body, headers={"Content-Type": content_type})
 

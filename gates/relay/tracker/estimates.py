@@ -16,8 +16,13 @@ from typing import Final
 
 from triplewire.broker.config.overlay import TrackerConfig
 from triplewire.broker.errors import NotFound, Overloaded
-from triplewire.gates.relay.overlays.overlays import Overlays
-from triplewire.gates.relay.overlays.paths import Figures, Route, fastest, figures
+from triplewire.gates.relay.overlays.overlays import StreamOverlays
+from triplewire.gates.relay.overlays.paths import (
+    DelayStatistics,
+    ShortestRoute,
+    compute_delay_statistics,
+    find_shortest_routes,
+)
 
 _MAX_CACHED_SOURCES: Final = 16  # for all streams together
 _MAX_CACHED_SNAPSHOTS: Final = 4  # reused for the next source in the same stream
@@ -29,50 +34,54 @@ _MAX_UNSAMPLED_NODES: Final = 64  # Larger overlays use a sample of sources.
 _UNCHANGED_AGE_FACTOR: Final = 12  # times tracker.figures_s; delays change even if links do not
 
 
-Links = dict[str, dict[str, float]]
+LinkDelays = dict[str, dict[str, float]]
 
 
 @dataclass(slots=True)
 class _CachedStatistics:
     version: int
-    made: float
-    figures: Figures
+    computed_at: float
+    statistics: DelayStatistics
 
 
-class Estimates:
+class LatencyEstimates:
     """Computes and caches the delivery delays in all of a tracker's streams. `clock` returns seconds."""
 
-    def __init__(self, overlays: Overlays, config: TrackerConfig, clock: Callable[[], float]) -> None:
+    def __init__(self, overlays: StreamOverlays, config: TrackerConfig, clock: Callable[[], float]) -> None:
         self._overlays = overlays
         self._config = config
         self._clock = clock
-        self._figures: dict[str, _CachedStatistics] = {}
-        self._routes: OrderedDict[tuple[str, str], tuple[float, dict[str, Route]]] = OrderedDict()
-        self._copies: OrderedDict[str, tuple[float, Links]] = OrderedDict()
+        self._statistics_cache: dict[str, _CachedStatistics] = {}
+        self._route_cache: OrderedDict[tuple[str, str], tuple[float, dict[str, ShortestRoute]]] = (
+            OrderedDict()
+        )
+        self._link_snapshots: OrderedDict[str, tuple[float, LinkDelays]] = OrderedDict()
         self._compute_lock = asyncio.Lock()
         self._queued_requests = 0
 
-    async def figures(self, stream: str) -> Figures:
+    async def get_statistics(self, stream: str) -> DelayStatistics:
         """Return a stream's delay statistics, which lag behind changes of its links by at most `tracker.figures_s`.
 
         Raises:
             NotFound: The stream has no nodes.
             Overloaded: Too many requests are waiting.
         """
-        cached = self._figures.get(stream)
-        if cached is not None and not self._is_stale(cached, self._overlays.there(stream).version):
-            return cached.figures
+        cached = self._statistics_cache.get(stream)
+        if cached is not None and not self._is_stale(cached, self._overlays.require(stream).version):
+            return cached.statistics
         async with self._acquire_turn():
-            overlay = self._overlays.there(stream)
-            cached = self._figures.get(stream)
+            overlay = self._overlays.require(stream)
+            cached = self._statistics_cache.get(stream)
             if cached is None or self._is_stale(cached, overlay.version):
                 version = overlay.version
-                statistics = await asyncio.to_thread(self._compute_statistics, overlay.links())
-                cached = self._figures[stream] = _CachedStatistics(version, self._clock(), statistics)
+                statistics = await asyncio.to_thread(self._compute_statistics, overlay.get_link_delays())
+                cached = self._statistics_cache[stream] = _CachedStatistics(
+                    version, self._clock(), statistics
+                )
                 overlay.p99_ms = min(round(statistics.p99_ms, 3), _MAX_P99_MS)
-        return cached.figures
+        return cached.statistics
 
-    async def routes(self, stream: str, source: str) -> dict[str, Route] | None:
+    async def get_routes(self, stream: str, source: str) -> dict[str, ShortestRoute] | None:
         """Return the fastest routes from `source` to all other nodes, or None if it is not in the stream.
 
         Raises:
@@ -80,33 +89,33 @@ class Estimates:
             Overloaded: Too many requests are waiting.
         """
         async with self._acquire_turn():
-            overlay = self._overlays.there(stream)
+            overlay = self._overlays.require(stream)
             now = self._clock()
-            cached_routes = self._routes.get((stream, source))
+            cached_routes = self._route_cache.get((stream, source))
             if cached_routes is not None and now - cached_routes[0] < self._config.figures_s:
                 return cached_routes[1]
             if source not in overlay.members:
                 return None
-            links = self._links(stream, source, now)
+            links = self._get_link_snapshot(stream, source, now)
             hop_ms = self._config.hop_ms
             routes = await asyncio.to_thread(
-                fastest, links.__getitem__, lambda a, b: links[a][b], source, hop_ms
+                find_shortest_routes, links.__getitem__, lambda a, b: links[a][b], source, hop_ms
             )
-            self._routes[stream, source] = (now, routes)
-            self._routes.move_to_end((stream, source))
-            if len(self._routes) > _MAX_CACHED_SOURCES:
-                self._routes.popitem(last=False)
+            self._route_cache[stream, source] = (now, routes)
+            self._route_cache.move_to_end((stream, source))
+            if len(self._route_cache) > _MAX_CACHED_SOURCES:
+                self._route_cache.popitem(last=False)
             return routes
 
     async def refresh(self) -> None:
         """Recompute the stale statistics, and drop those of streams that have ended."""
-        streams = self._overlays.names()
-        for stream in self._figures.keys() - set(streams):
-            del self._figures[stream]
+        streams = self._overlays.list_streams()
+        for stream in self._statistics_cache.keys() - set(streams):
+            del self._statistics_cache[stream]
         for stream in streams:
             # The stream may have ended meanwhile. After an overload, the next refresh tries again.
             with contextlib.suppress(NotFound, Overloaded):
-                await self.figures(stream)
+                await self.get_statistics(stream)
         self._evict_stale(self._clock())
 
     @contextlib.asynccontextmanager
@@ -120,28 +129,28 @@ class Estimates:
         finally:
             self._queued_requests -= 1
 
-    def _links(self, stream: str, source: str, now: float) -> Links:
+    def _get_link_snapshot(self, stream: str, source: str, now: float) -> LinkDelays:
         """Return a recent snapshot of a stream's links, taking a new one if the cached one lacks `source`."""
         self._evict_stale(now)
-        if source not in self._copies.get(stream, (now, {}))[1]:
-            self._copies[stream] = (now, self._overlays.there(stream).links())
-            self._copies.move_to_end(stream)
-            if len(self._copies) > _MAX_CACHED_SNAPSHOTS:
-                self._copies.popitem(last=False)
-        return self._copies[stream][1]
+        if source not in self._link_snapshots.get(stream, (now, {}))[1]:
+            self._link_snapshots[stream] = (now, self._overlays.require(stream).get_link_delays())
+            self._link_snapshots.move_to_end(stream)
+            if len(self._link_snapshots) > _MAX_CACHED_SNAPSHOTS:
+                self._link_snapshots.popitem(last=False)
+        return self._link_snapshots[stream][1]
 
     def _evict_stale(self, now: float) -> None:
-        for cache in (self._copies, self._routes):
+        for cache in (self._link_snapshots, self._route_cache):
             while cache and now - next(iter(cache.values()))[0] >= self._config.figures_s:
                 cache.popitem(last=False)
 
     def _is_stale(self, cached: _CachedStatistics, version: int) -> bool:
-        age_s = self._clock() - cached.made
+        age_s = self._clock() - cached.computed_at
         max_age_s = self._config.figures_s * (_UNCHANGED_AGE_FACTOR if cached.version == version else 1)
         return age_s >= max_age_s
 
-    def _compute_statistics(self, links: Links) -> Figures:
-        return figures(
+    def _compute_statistics(self, links: LinkDelays) -> DelayStatistics:
+        return compute_delay_statistics(
             list(links),
             links.__getitem__,
             lambda a, b: links[a][b],

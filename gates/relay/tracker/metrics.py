@@ -8,10 +8,10 @@ from typing import Any
 from prometheus_client import Metric
 from prometheus_client.core import CounterMetricFamily
 
-from triplewire.gates.web.exposition import Exposition, build_info, figure
+from triplewire.gates.web.exposition import MetricsExporter, build_info, build_metric
 
 # The key in the tracker's state, the metric's name, and its description.
-_FIGURES = (
+_METRIC_DEFINITIONS = (
     ("nodes", "nodes", "Nodes that are alive"),
     ("listeners", "listeners", "Nodes that listen for instructions"),
     ("streams", "streams", "Streams that have nodes"),
@@ -53,14 +53,14 @@ class TrackerMetrics:
 
     def __init__(self, get_state: Callable[[], dict[str, Any]]) -> None:
         self._get_state = get_state
-        self.page = Exposition(self).page
+        self.page = MetricsExporter(self).render
 
     def collect(self) -> Iterator[Metric]:
         """Yield the tracker's current metrics."""
         state = self._get_state()
         yield build_info("triplewire_tracker_")
-        for key, name, description in _FIGURES:
-            yield figure(f"triplewire_tracker_{name}", description, state[key])
+        for key, name, description in _METRIC_DEFINITIONS:
+            yield build_metric(f"triplewire_tracker_{name}", description, state[key])
         refused = CounterMetricFamily(
             "triplewire_tracker_refused", "Requests that were answered by an error", labels=["code"]
         )

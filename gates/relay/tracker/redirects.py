@@ -15,11 +15,11 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Iterable, Sequence
 
-from triplewire.gates.relay.overlays.counts import Counts
-from triplewire.gates.relay.overlays.overlays import Overlays
+from triplewire.gates.relay.overlays.counts import TrackerCounts
+from triplewire.gates.relay.overlays.overlays import StreamOverlays
 
-from .access import Judge
-from .nodes import Node, Nodes
+from .access import AccessPolicy
+from .nodes import NodeRecord, NodeTable
 
 _MAX_CANDIDATES = 256  # The best of a sample of this size is about as good as the best of all nodes.
 # A half-full node is as good as an empty one that is this much farther away.
@@ -27,11 +27,16 @@ _HALF_LOAD_PENALTY_MS = 20.0
 _TIE_BREAK_JITTER_MS = 1.0
 
 
-class Redirects:
+class ConsumerRedirector:
     """Chooses the node for each consumer, among a stream's members and the nodes that offer to join it."""
 
     def __init__(
-        self, nodes: Nodes, overlays: Overlays, policy: Judge, rng: random.Random, counts: Counts
+        self,
+        nodes: NodeTable,
+        overlays: StreamOverlays,
+        policy: AccessPolicy,
+        rng: random.Random,
+        counts: TrackerCounts,
     ) -> None:
         self._nodes = nodes
         self._overlays = overlays
@@ -39,8 +44,8 @@ class Redirects:
         self._rng = rng
         self._counts = counts
 
-    def best(
-        self, stream: str, region: str = "", avoid: Iterable[str] = (), *, counts: bool = True
+    def choose_node(
+        self, stream: str, region: str = "", avoid: Iterable[str] = (), *, count_as_load: bool = True
     ) -> tuple[str, str] | None:
         """Return the ID and stream URL of the best node for a consumer, or None if no node is available.
 
@@ -52,18 +57,20 @@ class Redirects:
             self._counts.not_sent += 1
             return None
         name, node = candidate
-        node.sent += counts
+        node.redirects_since_status += count_as_load
         self._counts.sent += 1
         return name, node.status.streams_at
 
-    def _choose_by_priority(self, stream: str, region: str, avoided: set[str]) -> tuple[str, Node] | None:
+    def _choose_by_priority(
+        self, stream: str, region: str, avoided: set[str]
+    ) -> tuple[str, NodeRecord] | None:
         """Prefer a linked member with capacity, then an offering node, then the least overloaded, then an unlinked member."""
-        members, offering_nodes = self._overlays.members(stream), self._nodes.carriers(stream)
+        members, offering_nodes = self._overlays.list_members(stream), self._nodes.list_offering_nodes(stream)
         overlay = self._overlays.get(stream)
-        has_links = overlay.is_reached if overlay is not None else _accept_any
+        has_links = overlay.has_links if overlay is not None else _accept_any
         if not any(map(has_links, members)):  # The members have just joined, or there is only one.
             has_links = _accept_any
-        full_candidates: list[tuple[str, Node]] = []
+        full_candidates: list[tuple[str, NodeRecord]] = []
         for node_ids, is_eligible in ((members, has_links), (offering_nodes, _accept_any)):
             candidate = self._choose_from_sample(stream, region, node_ids, avoided, is_eligible)
             if candidate is not None and candidate[1].load < 1.0:
@@ -80,7 +87,7 @@ class Redirects:
         node_ids: Sequence[str],
         avoided: set[str],
         is_eligible: Callable[[str], bool],
-    ) -> tuple[str, Node] | None:
+    ) -> tuple[str, NodeRecord] | None:
         candidate = None
         if len(node_ids) > _MAX_CANDIDATES:
             sample = filter(is_eligible, self._rng.sample(node_ids, _MAX_CANDIDATES))
@@ -89,15 +96,17 @@ class Redirects:
 
     def _choose_cheapest(
         self, stream: str, region: str, node_ids: Iterable[str], avoided: set[str]
-    ) -> tuple[str, Node] | None:
+    ) -> tuple[str, NodeRecord] | None:
         serving_nodes = self._filter_serving(node_ids, avoided)
-        for candidate in ranked(serving_nodes, lambda name: self._nodes.far_ms(region, name), self._rng):
+        for candidate in rank_nodes(
+            serving_nodes, lambda name: self._nodes.estimate_delay_ms(region, name), self._rng
+        ):
             # A member may have lost its permission, and an offering node's permission may have changed.
-            if not self._policy.refusal(stream, candidate[1].who):
+            if not self._policy.get_refusal_reason(stream, candidate[1].access):
                 return candidate
         return None
 
-    def _filter_serving(self, node_ids: Iterable[str], avoided: set[str]) -> list[tuple[str, Node]]:
+    def _filter_serving(self, node_ids: Iterable[str], avoided: set[str]) -> list[tuple[str, NodeRecord]]:
         """Return the records of the nodes that have a stream port and are not avoided."""
         return [
             (name, node)
@@ -113,13 +122,13 @@ def _accept_any(_: str) -> bool:
     return True
 
 
-def ranked(
-    nodes: Sequence[tuple[str, Node]], get_delay_ms: Callable[[str], float], rng: random.Random
-) -> list[tuple[str, Node]]:
+def rank_nodes(
+    nodes: Sequence[tuple[str, NodeRecord]], get_delay_ms: Callable[[str], float], rng: random.Random
+) -> list[tuple[str, NodeRecord]]:
     """Sort nodes by their cost for a consumer, best first. `get_delay_ms` returns the consumer's delay to a node."""
     delays: dict[str, float] = {}  # by region, since all nodes of a region are equally far
 
-    def compute_cost(candidate: tuple[str, Node]) -> tuple[float, float]:
+    def compute_cost(candidate: tuple[str, NodeRecord]) -> tuple[float, float]:
         name, node = candidate
         region = node.status.region
         if region not in delays:

@@ -31,21 +31,27 @@ from triplewire.broker.errors import ClientError, ConfigError
 from triplewire.broker.model import Query
 from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.runtime.files import write_atomically
-from triplewire.broker.security.audience import Audience
+from triplewire.broker.security.change_notifier import ChangeNotifier
 from triplewire.clients.async_subscriber import AsyncSubscriber
-from triplewire.clients.protocol.addresses import Addresses
+from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.settings import ClientSettings
-from triplewire.gates.identity import tokens_at
+from triplewire.gates.identity import create_token_source
 
-from .registered import PREDICATES, Registered, Triples, read, triples_of
+from .registry_entries import (
+    REGISTRY_PREDICATES,
+    RegisteredStream,
+    RegistryTriples,
+    parse_registry,
+    rows_to_triples,
+)
 
 log = logging.getLogger("triplewire.gates.relay")
 
-NAME = "registry.nt"
-OPEN = "open"
-_FIRST_S = 5.0  # how long the tracker's start waits for the registry
-_AGAIN_FIRST_S = 0.2
-_AGAIN_LONGEST_S = 30.0
+REGISTRY_FILE_NAME = "registry.nt"
+OPEN_POLICY = "open"
+_FIRST_READ_TIMEOUT_S = 5.0  # how long the tracker's start waits for the registry
+_FIRST_RETRY_DELAY_S = 0.2
+_MAX_RETRY_DELAY_S = 30.0
 _MAX_TRIPLES = 200_000
 _MAX_MESSAGE_BYTES = 64 * 1024 * 1024
 
@@ -54,9 +60,9 @@ class RegistryFile:
     """The tracker's local copy of the registry, as N-Triples. Methods block on the disk, and log their errors."""
 
     def __init__(self, directory: Path) -> None:
-        self._path = directory / NAME
+        self._path = directory / REGISTRY_FILE_NAME
 
-    def load(self) -> Triples | None:
+    def load(self) -> RegistryTriples | None:
         """Return the stored triples, or None if the file is missing or unreadable."""
         try:
             text = self._path.read_bytes()
@@ -70,7 +76,7 @@ class RegistryFile:
             log.warning("cannot read %s: %.300s", self._path, error)
             return None
 
-    def keep(self, triples: Triples) -> None:
+    def save(self, triples: RegistryTriples) -> None:
         """Replace the stored triples atomically."""
         lines = (
             pyoxigraph.serialize((Triple(*triple) for triple in triples), format=RdfFormat.N_TRIPLES) or b""
@@ -82,7 +88,7 @@ class RegistryFile:
             log.warning("cannot write the registry to %s: %s", self._path, error)
 
 
-class Registry:
+class StreamRegistry:
     """A tracker's live view of the stream registry. It must be used on the event loop."""
 
     def __init__(self, config: TrackerConfig, paths: PathsConfig) -> None:
@@ -91,43 +97,43 @@ class Registry:
         Raises:
             ConfigError: The registry's URL or graph is invalid.
         """
-        self.trouble = ""  # why the registry cannot be read at present
+        self.last_error = ""  # why the registry cannot be read at present
         self.problems: list[str] = []  # invalid statements in the registry
-        self.readings = 0
+        self.read_count = 0
         self._config = config
-        self._entries: Mapping[str, Registered] = MappingProxyType({})
-        self._audience = Audience("the registry")
+        self._entries: Mapping[str, RegisteredStream] = MappingProxyType({})
+        self._audience = ChangeNotifier("the registry")
         self._file = RegistryFile(Path(config.data)) if config.data and config.registry else None
-        self._known = not config.registry
+        self._is_loaded = not config.registry
         self._first_read = asyncio.Event()
         self._results_changed = asyncio.Event()
         if not config.registry:
             return
         try:
-            self._at = Addresses.of(config.registry.rstrip("/") + "/")
+            self._addresses = EndpointUrls.from_url(config.registry.rstrip("/") + "/")
             self._query = _build_query(config.registry_graph)
         except ValueError as error:
             raise ConfigError(f"tracker.registry: {error}") from error
         self._settings = ClientSettings(
             ca_file=config.ca or None, backoff_longest_s=5.0, max_message_bytes=_MAX_MESSAGE_BYTES
         )
-        self._subscribe_url = self._at.subscribe.removesuffix("/subscribe") + paths.subscribe
-        self._tokens = tokens_at(config.login or config.registry, config, paths, self._settings)
+        self._subscribe_url = self._addresses.subscribe.removesuffix("/subscribe") + paths.subscribe
+        self._tokens = create_token_source(config.login or config.registry, config, paths, self._settings)
 
     @property
-    def known(self) -> bool:
+    def is_loaded(self) -> bool:
         """Whether the registry has been read, if only from the local copy, or none is configured."""
-        return self._known
+        return self._is_loaded
 
-    def of(self, stream: str) -> Registered | None:
+    def get_entry(self, stream: str) -> RegisteredStream | None:
         """Return the registry's entry for a stream, or None if the stream is not registered."""
         return self._entries.get(stream)
 
-    def takes(self, stream: str) -> bool:
+    def allows_stream(self, stream: str) -> bool:
         """Return whether nodes may join the stream. No stream is refused before the registry has been read."""
-        if not self._config.registry or self._config.unregistered == OPEN:
+        if not self._config.registry or self._config.unregistered == OPEN_POLICY:
             return True
-        return not self._known or stream in self._entries
+        return not self._is_loaded or stream in self._entries
 
     def may_publish(self, stream: str, client: str) -> bool:
         """Return whether the registry allows the client to publish in the stream."""
@@ -135,15 +141,15 @@ class Registry:
             return True
         entry = self._entries.get(stream)
         if entry is None:
-            return self.known and self._config.unregistered == OPEN
+            return self.is_loaded and self._config.unregistered == OPEN_POLICY
         return entry.publishers is None or client in entry.publishers
 
-    def trackers(self, stream: str) -> tuple[str, ...]:
+    def get_trackers(self, stream: str) -> tuple[str, ...]:
         """Return the base URLs of a stream's trackers in order of preference; empty if the registry names none."""
         entry = self._entries.get(stream)
         return entry.trackers if entry is not None else ()
 
-    def degree(self, stream: str) -> int:
+    def get_degree(self, stream: str) -> int:
         """Return the number of neighbors per node in a stream, or 0 if the registry does not specify it."""
         entry = self._entries.get(stream)
         return entry.degree if entry is not None else 0
@@ -156,15 +162,15 @@ class Registry:
         """Return the state of the registry subscription, for `/health`."""
         return {
             "url": self._config.registry,
-            "known": self.known,
+            "known": self.is_loaded,
             "streams": len(self._entries),
-            "readings": self.readings,
-            "trouble": self.trouble,
+            "readings": self.read_count,
+            "trouble": self.last_error,
             "problems": [*self.problems],
         }
 
     @contextlib.asynccontextmanager
-    async def followed(self) -> AsyncIterator[None]:
+    async def subscribed(self) -> AsyncIterator[None]:
         """Stay subscribed to the registry until the block ends. Entering waits briefly for the first results."""
         if not self._config.registry:
             yield
@@ -173,11 +179,11 @@ class Registry:
             self._file is not None
             and (stored_triples := await asyncio.to_thread(self._file.load)) is not None
         ):
-            await self._take(stored_triples)
+            await self._apply_triples(stored_triples)
         task = asyncio.create_task(self._run_subscription_loop(), name="triplewire-registry")
         try:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_FIRST_S):
+                async with asyncio.timeout(_FIRST_READ_TIMEOUT_S):
                     await self._first_read.wait()
             yield
         finally:
@@ -185,22 +191,22 @@ class Registry:
             await asyncio.gather(task, return_exceptions=True)
 
     async def _run_subscription_loop(self) -> None:
-        backoff = Backoff(_AGAIN_FIRST_S, _AGAIN_LONGEST_S, jitter=False)
+        backoff = Backoff(_FIRST_RETRY_DELAY_S, _MAX_RETRY_DELAY_S, jitter=False)
         while True:
-            previous_read_count = self.readings
+            previous_read_count = self.read_count
             try:
-                await self._follow()
+                await self._subscribe_and_read()
             except ClientError as error:
-                self.trouble = str(error)
+                self.last_error = str(error)
                 log.warning("cannot subscribe to the registry at %s: %.300s", self._config.registry, error)
             except Exception as error:  # A bug must not end the loop silently.
-                self.trouble = repr(error)
+                self.last_error = repr(error)
                 log.exception("cannot subscribe to the registry at %s", self._config.registry)
-            if self.readings > previous_read_count:
+            if self.read_count > previous_read_count:
                 backoff.reset()
             await asyncio.sleep(backoff.next_s())
 
-    async def _follow(self) -> None:
+    async def _subscribe_and_read(self) -> None:
         """Apply each new version of the registry until the subscription fails. The subscriber reconnects by itself."""
         errors: list[Exception] = []
 
@@ -223,42 +229,42 @@ class Registry:
                 await self._results_changed.wait()
                 self._results_changed.clear()
                 if not errors:
-                    await self._handle_results(triples_of(subscription.answer))
+                    await self._handle_results(rows_to_triples(subscription.answer))
             raise errors[0] if isinstance(errors[0], ClientError) else ClientError(str(errors[0]))
 
     def _on_notification(self, _: object) -> None:
         self._results_changed.set()
 
     def _on_disconnect(self, error: Exception) -> None:
-        self.trouble = str(error)
+        self.last_error = str(error)
         log.warning("the registry is unreachable; its last version stays in force")
 
     def _on_reconnect(self, _: None) -> None:
-        self.trouble = ""
+        self.last_error = ""
 
-    async def _handle_results(self, triples: Triples) -> None:
+    async def _handle_results(self, triples: RegistryTriples) -> None:
         """Apply and store a new version of the registry. If it is too large, raise ClientError and keep the last version."""
         if len(triples) > _MAX_TRIPLES:
             raise ClientError(f"the registry has more than {_MAX_TRIPLES} triples")
-        has_changed = await self._take(triples) or not self.readings
-        self.readings += 1
-        self.trouble = ""
+        has_changed = await self._apply_triples(triples) or not self.read_count
+        self.read_count += 1
+        self.last_error = ""
         self._first_read.set()
         if has_changed and self._file is not None:
-            await asyncio.to_thread(self._file.keep, triples)
+            await asyncio.to_thread(self._file.save, triples)
 
-    async def _take(self, triples: Triples) -> bool:
+    async def _apply_triples(self, triples: RegistryTriples) -> bool:
         """Make these triples the current registry. Notify the listeners if the entries changed, and return whether they did."""
         # Parse in a thread, because there may be many thousands of streams.
-        entries, problems = await asyncio.to_thread(read, triples)
+        entries, problems = await asyncio.to_thread(parse_registry, triples)
         if problems != self.problems:
             for problem in problems:
                 log.warning("problem in the registry: %s", problem)
-        has_changed = not self._known or entries != self._entries
-        self._entries, self.problems, self._known = MappingProxyType(entries), problems, True
+        has_changed = not self._is_loaded or entries != self._entries
+        self._entries, self.problems, self._is_loaded = MappingProxyType(entries), problems, True
         if has_changed:
             log.info("the registry lists %d streams", len(entries))
-            self._audience.tell()
+            self._audience.notify()
         return has_changed
 
 
@@ -268,7 +274,7 @@ def _build_query(graph: str) -> Query:
     Raises:
         ValueError: The graph name is not an IRI.
     """
-    predicates = " ".join(str(predicate) for predicate in PREDICATES)
+    predicates = " ".join(str(predicate) for predicate in REGISTRY_PREDICATES)
     return Query(
         f"SELECT ?s ?p ?o WHERE {{ GRAPH {NamedNode(graph)} {{ ?s ?p ?o }} VALUES ?p {{ {predicates} }} }}"
     )

@@ -20,13 +20,13 @@ from websockets.frames import DATA_OPCODES, CloseCode, Frame
 from websockets.protocol import Protocol as WebSocketProtocol
 from websockets.protocol import Side, State
 
-from triplewire.gates.stream.responses import LAST_CHUNK, hang_up
+from triplewire.gates.stream.responses import LAST_CHUNK, half_close
 
 MAX_CLIENT_MESSAGE_BYTES = 1024  # from a WebSocket consumer
 # More input than this per period is treated as an attack, because every few bytes can be a frame to parse.
 _MAX_INPUT_BYTES = 16 * 1024
 _INPUT_PERIOD_S = 60.0
-_CLOSE_S = 5.0  # for the client's close frame
+_CLOSE_TIMEOUT_S = 5.0  # for the client's close frame
 _SILENCED_LOGGER = logging.getLogger("triplewire.gates.stream.websocket")
 _SILENCED_LOGGER.setLevel(logging.CRITICAL)  # A client's protocol violation is not a server error.
 _CLOSE_REASONS = {
@@ -40,27 +40,27 @@ class ConsumerOwner(Protocol):
     """Interface of the output that writes events to a consumer."""
 
     @property
-    def framed(self) -> bool:
+    def is_chunked(self) -> bool:
         """Whether responses use chunked transfer encoding."""
 
     @property
-    def unread_bytes(self) -> int:
+    def max_unread_bytes(self) -> int:
         """Maximum size of a consumer's write buffer."""
 
-    def catch_up(self, consumer: Consumer) -> None:
+    def catch_up(self, consumer: HttpConsumer) -> None:
         """Send a lagging consumer the events that it has not received."""
 
-    def remove(self, consumer: Consumer) -> None:
+    def remove(self, consumer: HttpConsumer) -> None:
         """Remove a consumer that has disconnected."""
 
-    def end_one(self, consumer: Consumer, code: CloseCode) -> None:
+    def end_consumer(self, consumer: HttpConsumer, code: CloseCode) -> None:
         """End the response of one consumer."""
 
-    def retire(self, consumer: Consumer) -> None:
+    def retire(self, consumer: HttpConsumer) -> None:
         """Stop writing events to a consumer."""
 
 
-class Consumer(asyncio.Protocol):
+class HttpConsumer(asyncio.Protocol):
     """Connection of a client that reads a stream as an endless HTTP response.
 
     A consumer is either live, in an `audience`, or catching up. While it catches up, `position` is the number
@@ -68,12 +68,12 @@ class Consumer(asyncio.Protocol):
     event that it was sent.
     """
 
-    __slots__ = ("audience", "descriptor", "lane", "paused", "position", "transport")
+    __slots__ = ("audience", "descriptor", "output", "paused", "position", "transport")
 
     def __init__(self, transport: asyncio.Transport, output: ConsumerOwner, position: int) -> None:
         self.transport = transport
         self.descriptor = _socket_descriptor(transport)
-        self.lane = output
+        self.output = output
         self.position = position
         self.audience: Audience | None = None
         self.paused = transport.get_write_buffer_size() > 0
@@ -82,34 +82,34 @@ class Consumer(asyncio.Protocol):
         """Mark the consumer as slow, because its transport has buffered data."""
         self.paused = True
         if self.audience is not None:
-            self.audience.moved(self)
+            self.audience.reclassify(self)
 
     def resume_writing(self) -> None:
         """Mark the consumer as fast again, or continue its catch-up, because its buffer is empty."""
         self.paused = False
         if self.audience is not None:
-            self.audience.moved(self)
+            self.audience.reclassify(self)
         else:
-            self.lane.catch_up(self)
+            self.output.catch_up(self)
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - the cause does not matter
         """Remove the consumer as soon as it disconnects, even if nothing is being sent."""
-        self.lane.remove(self)
+        self.output.remove(self)
 
     def data_received(self, data: bytes) -> None:
         """Discard any further input from the client."""
 
-    def end(self) -> None:
+    def end_unauthorized(self) -> None:
         """End the response because the token is no longer valid. The client can reconnect with `last-seen`."""
-        self.lane.end_one(self, CloseCode.POLICY_VIOLATION)
+        self.output.end_consumer(self, CloseCode.POLICY_VIOLATION)
 
-    def say_goodbye(self, code: CloseCode) -> None:  # noqa: ARG002 - HTTP cannot transmit the code
+    def close_gracefully(self, code: CloseCode) -> None:  # noqa: ARG002 - HTTP cannot transmit the code
         """Terminate the response body properly and close the connection."""
-        if self.lane.framed:
+        if self.output.is_chunked:
             self.transport.write(LAST_CHUNK)
         self.transport.close()
 
-    def dismiss(self) -> None:
+    def disconnect_slow(self) -> None:
         """Abort the connection because the client reads too slowly."""
         self.transport.abort()
 
@@ -124,61 +124,66 @@ class Audience:
     closes a socket, so a descriptor in this set never belongs to another connection.
     """
 
-    __slots__ = ("direct", "ready", "slow")
+    __slots__ = ("direct_by_descriptor", "slow_consumers", "tls_consumers")
 
     def __init__(self) -> None:
-        self.direct: dict[int, Consumer] = {}
-        self.ready: dict[Consumer, asyncio.Transport] = {}  # must be written through the transport
-        self.slow: dict[Consumer, asyncio.Transport] = {}
+        self.direct_by_descriptor: dict[int, HttpConsumer] = {}
+        self.tls_consumers: dict[
+            HttpConsumer, asyncio.Transport
+        ] = {}  # must be written through the transport
+        self.slow_consumers: dict[HttpConsumer, asyncio.Transport] = {}
 
     def __len__(self) -> int:
-        return len(self.direct) + len(self.ready) + len(self.slow)
+        return len(self.direct_by_descriptor) + len(self.tls_consumers) + len(self.slow_consumers)
 
-    def all(self) -> list[Consumer]:
+    def list_consumers(self) -> list[HttpConsumer]:
         """Return all consumers in the audience."""
-        return [*self.direct.values(), *self.ready, *self.slow]
+        return [*self.direct_by_descriptor.values(), *self.tls_consumers, *self.slow_consumers]
 
-    def add(self, consumer: Consumer) -> None:
+    def add(self, consumer: HttpConsumer) -> None:
         """Add a consumer, which receives everything from the next write on."""
         consumer.audience = self
         if consumer.paused:
-            self.slow[consumer] = consumer.transport
+            self.slow_consumers[consumer] = consumer.transport
         elif consumer.descriptor >= 0:
-            self.direct[consumer.descriptor] = consumer
+            self.direct_by_descriptor[consumer.descriptor] = consumer
         else:
-            self.ready[consumer] = consumer.transport
+            self.tls_consumers[consumer] = consumer.transport
 
-    def remove(self, consumer: Consumer) -> None:
+    def remove(self, consumer: HttpConsumer) -> None:
         """Remove a consumer from the audience."""
         consumer.audience = None
-        if self.direct.get(consumer.descriptor) is consumer:
-            del self.direct[consumer.descriptor]
-        self.ready.pop(consumer, None)
-        self.slow.pop(consumer, None)
+        if self.direct_by_descriptor.get(consumer.descriptor) is consumer:
+            del self.direct_by_descriptor[consumer.descriptor]
+        self.tls_consumers.pop(consumer, None)
+        self.slow_consumers.pop(consumer, None)
 
-    def take(self, other: Self) -> None:
+    def absorb(self, other: Self) -> None:
         """Move all consumers of `other` into this audience."""
-        for consumer in other.all():
+        for consumer in other.list_consumers():
             consumer.audience = self
-        for destination, source in ((self.ready, other.ready), (self.slow, other.slow)):
+        for destination, source in (
+            (self.tls_consumers, other.tls_consumers),
+            (self.slow_consumers, other.slow_consumers),
+        ):
             destination.update(source)
             source.clear()
-        self.direct.update(other.direct)
-        other.direct.clear()
+        self.direct_by_descriptor.update(other.direct_by_descriptor)
+        other.direct_by_descriptor.clear()
 
-    def moved(self, consumer: Consumer) -> None:
+    def reclassify(self, consumer: HttpConsumer) -> None:
         """Move a consumer between the fast and the slow consumers after its `paused` flag has changed."""
         self.remove(consumer)
         self.add(consumer)
 
-    def write(self, data: bytes, max_unread_bytes: int) -> list[Consumer]:
+    def write(self, data: bytes, max_unread_bytes: int) -> list[HttpConsumer]:
         """Write `data` to all consumers. Skip and return those with more than `max_unread_bytes` buffered."""
         # A write can move a consumer to the slow ones, and it must not get the data twice.
-        slow = tuple(self.slow.items())
-        for transport in tuple(self.ready.values()):
+        slow = tuple(self.slow_consumers.items())
+        for transport in tuple(self.tls_consumers.values()):
             transport.write(data)
         for descriptor, size in self._write_to_sockets(data):
-            _complete_partial_write(self.direct[descriptor].transport, data, size)
+            _complete_partial_write(self.direct_by_descriptor[descriptor].transport, data, size)
         lagging = []
         for consumer, transport in slow:
             if transport.get_write_buffer_size() > max_unread_bytes:
@@ -190,7 +195,7 @@ class Audience:
     def _write_to_sockets(self, data: bytes) -> list[tuple[int, int]]:
         """Write directly to the sockets. Return (descriptor, bytes written, or -1 on error) for incomplete writes."""
         write, data_size, incomplete_writes = os.write, len(data), []
-        for descriptor in self.direct:
+        for descriptor in self.direct_by_descriptor:
             try:
                 size = write(descriptor, data)
             except BlockingIOError:
@@ -217,7 +222,7 @@ def _socket_descriptor(transport: asyncio.Transport) -> int:
     return int(sock.fileno())
 
 
-class SocketConsumer(Consumer):
+class WebSocketConsumer(HttpConsumer):
     """Connection of a client that reads a stream over WebSocket.
 
     Outgoing frames are shared with the other consumers. The client may send only pings and a close frame. The
@@ -253,16 +258,16 @@ class SocketConsumer(Consumer):
                 )
         self._send_pending_frames(protocol)
 
-    def say_goodbye(self, code: CloseCode) -> None:
+    def close_gracefully(self, code: CloseCode) -> None:
         """Send a close frame with `code`. The connection is aborted if the client does not respond in time."""
         protocol = self._get_protocol()
         if protocol.state is State.OPEN:
             protocol.send_close(code, _CLOSE_REASONS.get(code, ""))
         self._send_pending_frames(protocol)
 
-    def dismiss(self) -> None:
+    def disconnect_slow(self) -> None:
         """Close the connection with code 1013 because the client reads too slowly."""
-        self.lane.end_one(self, CloseCode.TRY_AGAIN_LATER)
+        self.output.end_consumer(self, CloseCode.TRY_AGAIN_LATER)
 
     def _get_protocol(self) -> WebSocketProtocol:
         if self._protocol is None:
@@ -284,11 +289,11 @@ class SocketConsumer(Consumer):
             return
         if protocol.state is State.OPEN:
             # These are pongs. Drop them if the client does not read, so that they cannot pile up.
-            if self.transport.get_write_buffer_size() <= self.lane.unread_bytes:
+            if self.transport.get_write_buffer_size() <= self.output.max_unread_bytes:
                 self.transport.write(b"".join(writes))
             return
-        self.lane.retire(self)  # No data may follow a close frame.
+        self.output.retire(self)  # No data may follow a close frame.
         self.transport.write(b"".join(writes))
         if b"" in writes:  # websockets' signal for EOF
-            hang_up(self.transport)
-        asyncio.get_running_loop().call_later(_CLOSE_S, self.transport.abort)
+            half_close(self.transport)
+        asyncio.get_running_loop().call_later(_CLOSE_TIMEOUT_S, self.transport.abort)

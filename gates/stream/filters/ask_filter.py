@@ -28,9 +28,9 @@ from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query
 from triplewire.broker.sparql.validation import check_syntax
 
-from .parsed_event import ParsedItem
+from .parsed_event import ParsedEvent
 
-MOST_STEPS = 1_000_000
+MAX_EVALUATION_STEPS = 1_000_000
 _FUNCTION_NAMES = """
     ABS BOUND CEIL COALESCE CONTAINS DATATYPE DAY FLOOR HOURS IF IN ISBLANK ISIRI ISLITERAL ISNUMERIC ISURI LANG LANGMATCHES
     LCASE MINUTES MONTH NOW REGEX ROUND SAMETERM SECONDS STR STRAFTER STRBEFORE STRENDS STRLEN STRSTARTS SUBSTR TZ UCASE YEAR
@@ -51,12 +51,12 @@ class AskFilter:
     """A validated ASK query and the number of its triple patterns."""
 
     text: str
-    patterns: int
+    pattern_count: int
 
-    def passes(self, parsed: ParsedItem) -> bool:
+    def passes(self, parsed: ParsedEvent) -> bool:
         """Return whether the query is true for the event's graph. Events with no or too many triples do not pass."""
         size = len(parsed.quads)
-        if not size or size**self.patterns > MOST_STEPS:
+        if not size or size**self.pattern_count > MAX_EVALUATION_STEPS:
             return False
         try:
             return bool(parsed.store.query(self.text))
@@ -64,7 +64,7 @@ class AskFilter:
             return False
 
 
-def ask_of(text: str, limits: LimitsConfig) -> AskFilter:
+def parse_ask_filter(text: str, limits: LimitsConfig) -> AskFilter:
     """Validate a SPARQL ASK query and build a filter from it.
 
     Raises:
@@ -89,7 +89,13 @@ def _count_patterns(query: tree.Select, features: set[tree.Feature]) -> int:
     """Count the triple patterns of an ASK, and refuse everything whose cost cannot be bounded."""
     if query.form != "ASK":
         raise MalformedRequest("ask must be a query of the form ASK")
-    if query.is_aggregate or query.order or query.sliced or query.default_graphs or query.named_graphs:
+    if (
+        query.is_aggregate
+        or query.order
+        or query.has_limit_or_offset
+        or query.default_graphs
+        or query.named_graphs
+    ):
         raise _not_allowed("a clause other than WHERE")
     count = 0
     for node in tree.walk(query):

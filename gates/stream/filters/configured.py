@@ -9,42 +9,42 @@ from typing import cast
 
 from triplewire.broker.config import LimitsConfig, StreamConfig
 from triplewire.broker.errors import BrokerError, ConfigError
-from triplewire.broker.wire.gap_items import GAP
+from triplewire.broker.wire.gap_markers import GAP_EVENT_TYPE
 from triplewire.broker.wire.items import Item
-from triplewire.gates.stream.filters.filters import Filter, filter_of
-from triplewire.gates.stream.filters.parsed_event import ParsedItem
+from triplewire.gates.stream.filters.filters import ParameterFilter, parse_filter
+from triplewire.gates.stream.filters.parsed_event import ParsedEvent
 
 log = logging.getLogger("triplewire.gates.stream")
 
 
-class EventFilter:
+class ConfiguredFilter:
     """Filter of a derived stream: conditions in URL syntax, and an optional Python plug-in that may keep state."""
 
-    def __init__(self, url_filter: Filter, plugin: Callable[[Item], object] | None) -> None:
-        self.failures = 0
+    def __init__(self, url_filter: ParameterFilter, plugin: Callable[[Item], object] | None) -> None:
+        self.plugin_failures = 0
         self._filter = url_filter
-        self._own = plugin
+        self._plugin = plugin
 
     def passes(self, event: Item) -> bool:
         """Return whether an event passes the filter. If the plug-in raises an exception, the event does not pass.
 
         Gap markers always pass, because some of the missing events might have passed.
         """
-        if event.event_type == GAP:
+        if event.event_type == GAP_EVENT_TYPE:
             return True
-        if self._filter and not self._filter.passes(ParsedItem(event)):
+        if self._filter and not self._filter.passes(ParsedEvent(event)):
             return False
-        if self._own is None:
+        if self._plugin is None:
             return True
         try:
-            return bool(self._own(event))
+            return bool(self._plugin(event))
         except Exception:
-            self.failures += 1
+            self.plugin_failures += 1
             log.exception("filter plug-in failed")
             return False
 
 
-def passing_of(name: str, config: StreamConfig, limits: LimitsConfig) -> EventFilter:
+def build_configured_filter(name: str, config: StreamConfig, limits: LimitsConfig) -> ConfiguredFilter:
     """Build a stream's filter from its settings.
 
     Raises:
@@ -58,15 +58,15 @@ def passing_of(name: str, config: StreamConfig, limits: LimitsConfig) -> EventFi
             raise ConfigError(f"{setting}.only: expected kind=value, not {line!r}")
         pairs.append((kind.strip(), value.strip()))
     try:
-        url_filter = filter_of(pairs, limits)
+        url_filter = parse_filter(pairs, limits)
     except BrokerError as error:
         raise ConfigError(f"{setting}.only: {error.description}") from error
     if len(set(pairs)) > url_filter.key.count("=") or (pairs and not url_filter):
         raise ConfigError(f"{setting}.only: {config.only!r} has an unknown or empty filter")
-    return EventFilter(url_filter, _own(config.python, f"{setting}.python"))
+    return ConfiguredFilter(url_filter, _load_plugin(config.python, f"{setting}.python"))
 
 
-def _own(reference: str, setting: str) -> Callable[[Item], object] | None:
+def _load_plugin(reference: str, setting: str) -> Callable[[Item], object] | None:
     if not reference:
         return None
     module, _, name = reference.partition(":")

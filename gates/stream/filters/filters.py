@@ -25,10 +25,10 @@ from pyoxigraph import BlankNode, Literal, NamedNode, RdfFormat, Triple
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import MalformedRequest
 
-from .ask_filter import ask_of
-from .parsed_event import ParsedItem
+from .ask_filter import parse_ask_filter
+from .parsed_event import ParsedEvent
 
-NAMES = ("source", "application", "event-type", "vocabulary", "triple", "ask")
+FILTER_NAMES = ("source", "application", "event-type", "vocabulary", "triple", "ask")
 _HEADER_GETTERS = {
     "source": attrgetter("source_id"),
     "application": attrgetter("application_id"),
@@ -36,10 +36,10 @@ _HEADER_GETTERS = {
 }
 _MAX_FILTER_VALUES = 32
 _MAX_VALUE_CHARS = 4096
-EventCondition: TypeAlias = "Callable[[ParsedItem], bool]"
-Place: TypeAlias = "NamedNode | Literal | str"  # A string is a variable; "" is the wildcard.
+EventCondition: TypeAlias = "Callable[[ParsedEvent], bool]"
+TripleFilterTerm: TypeAlias = "NamedNode | Literal | str"  # A string is a variable; "" is the wildcard.
 
-_PLACES = 3
+_TERMS_PER_PATTERN = 3
 _PATTERN_TERM = re.compile(
     r"""\s*(\*|\?\w+|a(?=\s)|<[^<>"{}|^`\x00-\x20]*>|"(?:[^"\\\r\n]|\\.)*"(?:@[A-Za-z]+(?:-[A-Za-z0-9]+)*|\^\^<[^<>\s]*>)?)\s*"""
 )
@@ -47,13 +47,13 @@ _RDF_TYPE = NamedNode("http://www.w3.org/1999/02/22-rdf-syntax-ns#type")
 
 
 @dataclass(frozen=True, slots=True)
-class Filter:
+class ParameterFilter:
     """Conditions that an event must all meet. Equal filters have equal keys, and the empty filter has the key ""."""
 
     key: str
     conditions: tuple[EventCondition, ...]
 
-    def passes(self, parsed: ParsedItem) -> bool:
+    def passes(self, parsed: ParsedEvent) -> bool:
         """Return whether the event meets all conditions."""
         return all(condition(parsed) for condition in self.conditions)
 
@@ -61,13 +61,13 @@ class Filter:
         return bool(self.conditions)
 
 
-def filter_of(parameters: Iterable[tuple[str, str]], limits: LimitsConfig) -> Filter:
+def parse_filter(parameters: Iterable[tuple[str, str]], limits: LimitsConfig) -> ParameterFilter:
     """Build a filter from a URL's query parameters, ignoring parameters that are not filters.
 
     Raises:
         RequestError: A value is invalid, or there are too many values.
     """
-    pairs = sorted({(name, value) for name, value in parameters if name in NAMES and value})
+    pairs = sorted({(name, value) for name, value in parameters if name in FILTER_NAMES and value})
     if len(pairs) > _MAX_FILTER_VALUES or any(len(value) > _MAX_VALUE_CHARS for _, value in pairs):
         raise MalformedRequest(
             f"a filter has at most {_MAX_FILTER_VALUES} values of {_MAX_VALUE_CHARS} characters each"
@@ -75,19 +75,24 @@ def filter_of(parameters: Iterable[tuple[str, str]], limits: LimitsConfig) -> Fi
     values_by_kind: dict[str, list[str]] = {}
     for name, value in pairs:
         values_by_kind.setdefault(name, []).append(value)
-    kinds = sorted(values_by_kind, key=NAMES.index)  # cheap conditions first
-    return Filter(urlencode(pairs), tuple(_condition(kind, values_by_kind[kind], limits) for kind in kinds))
+    kinds = sorted(values_by_kind, key=FILTER_NAMES.index)  # cheap conditions first
+    return ParameterFilter(
+        urlencode(pairs), tuple(_build_condition(kind, values_by_kind[kind], limits) for kind in kinds)
+    )
 
 
-def _condition(kind: str, values: list[str], limits: LimitsConfig) -> EventCondition:
+def _build_condition(kind: str, values: list[str], limits: LimitsConfig) -> EventCondition:
     """Build the condition that an event matches at least one of the values of one kind of filter."""
     if kind in _HEADER_GETTERS:
         get_header, accepted_values = _HEADER_GETTERS[kind], frozenset(values)
-        return lambda parsed: get_header(parsed.item) in accepted_values
+        return lambda parsed: get_header(parsed.event) in accepted_values
     if kind == "vocabulary":
         prefixes = tuple(values)
         return lambda parsed: any(iri.startswith(prefixes) for iri in parsed.iris)
-    patterns = [triple_of(value) if kind == "triple" else ask_of(value, limits) for value in values]
+    patterns = [
+        parse_triple_filter(value) if kind == "triple" else parse_ask_filter(value, limits)
+        for value in values
+    ]
     return lambda parsed: any(pattern.passes(parsed) for pattern in patterns)
 
 
@@ -100,15 +105,15 @@ class TripleFilter:
     rdf:type, `*` matches any term, and a repeated `?x` must match the same term.
     """
 
-    places: tuple[Place, Place, Place]
+    terms: tuple[TripleFilterTerm, TripleFilterTerm, TripleFilterTerm]
 
-    def passes(self, parsed: ParsedItem) -> bool:
+    def passes(self, parsed: ParsedEvent) -> bool:
         """Return whether any triple of the event matches the pattern."""
         return any(self._matches(quad.triple) for quad in parsed.quads)
 
     def _matches(self, triple: Triple) -> bool:
         bindings: dict[str, NamedNode | BlankNode | Literal | Triple] = {}
-        for pattern_term, term in zip(self.places, triple, strict=True):
+        for pattern_term, term in zip(self.terms, triple, strict=True):
             if not isinstance(pattern_term, str):
                 if pattern_term != term:
                     return False
@@ -117,28 +122,28 @@ class TripleFilter:
         return True
 
 
-def triple_of(text: str) -> TripleFilter:
+def parse_triple_filter(text: str) -> TripleFilter:
     """Parse the value of a `triple=` parameter.
 
     Raises:
         MalformedRequest: The text is not a triple pattern.
     """
-    terms: list[Place] = []
+    terms: list[TripleFilterTerm] = []
     position = 0
     while position < len(text):
         match = _PATTERN_TERM.match(text, position)
         if match is None:
             break
-        terms.append(_place(match[1], text))
+        terms.append(_parse_pattern_term(match[1], text))
         position = match.end()
-    if position < len(text) or len(terms) != _PLACES:
+    if position < len(text) or len(terms) != _TERMS_PER_PATTERN:
         raise MalformedRequest(
             f'triple must be three of <IRI>, "literal", ?variable, * with spaces between them: {text:.200}'
         )
     return TripleFilter((terms[0], terms[1], terms[2]))
 
 
-def _place(text: str, pattern: str) -> Place:
+def _parse_pattern_term(text: str, pattern: str) -> TripleFilterTerm:
     if text == "*":
         return ""
     if text.startswith("?"):

@@ -8,7 +8,7 @@ from functools import cached_property
 
 from pyoxigraph import Quad, RdfFormat, Store
 
-from triplewire.broker.wire.item_bodies import iris_of, quads_in
+from triplewire.broker.wire.event_bodies import iter_iris, parse_body_quads
 from triplewire.broker.wire.items import Item
 
 RDF_SYNTAXES: Mapping[str, RdfFormat] = types.MappingProxyType(
@@ -25,7 +25,7 @@ RDF_SYNTAXES: Mapping[str, RdfFormat] = types.MappingProxyType(
     }
 )
 # Filters run on the event loop, so parsing a larger body would delay all other clients.
-MOST_BYTES = 256 * 1024
+MAX_PARSED_BODY_BYTES = 256 * 1024
 
 
 def rdf_format(syntax: str) -> RdfFormat | None:
@@ -33,21 +33,21 @@ def rdf_format(syntax: str) -> RdfFormat | None:
     return RDF_SYNTAXES.get(syntax.partition(";")[0].strip().lower())
 
 
-class ParsedItem:
+class ParsedEvent:
     """An event whose RDF body is parsed on first use, at most once for all filters."""
 
     def __init__(self, event: Item) -> None:
-        self.item = event
+        self.event = event
 
     @cached_property
     def quads(self) -> tuple[Quad, ...]:
         """The quads in the body. Empty if the body is not valid RDF or exceeds `MAX_PARSED_BODY_BYTES`."""
-        return tuple(_parsed(self.item))
+        return tuple(_parse_body(self.event))
 
     @cached_property
     def iris(self) -> frozenset[str]:
         """The IRIs in the body, including datatype IRIs."""
-        return frozenset(iri for quad in self.quads for iri in iris_of(quad))
+        return frozenset(iri for quad in self.quads for iri in iter_iris(quad))
 
     @cached_property
     def store(self) -> Store:
@@ -57,8 +57,8 @@ class ParsedItem:
         return store
 
 
-def _parsed(event: Item) -> tuple[Quad, ...]:
+def _parse_body(event: Item) -> tuple[Quad, ...]:
     format_ = rdf_format(event.syntax)
-    if format_ is None or len(event.body) > MOST_BYTES:
+    if format_ is None or len(event.body) > MAX_PARSED_BODY_BYTES:
         return ()
-    return quads_in(event.body, format_)
+    return parse_body_quads(event.body, format_)

@@ -30,27 +30,27 @@ from typing import BinaryIO, NamedTuple
 
 from triplewire.broker.errors import ProtocolError, StoreError
 from triplewire.broker.runtime.files import atomic_writer, sync_folder
-from triplewire.broker.wire.item_reader import ItemReader
-from triplewire.broker.wire.items import ItemLimits, encode_item
-from triplewire.gates.stream.entry import Entry
+from triplewire.broker.wire.event_reader import EventReader
+from triplewire.broker.wire.items import EventLimits, encode_event
+from triplewire.gates.stream.entry import StreamEntry
 
 _log = logging.getLogger("triplewire.gates.stream")
 
 _MAGIC = b"TWSh"
-_FIELDS = struct.Struct("<4sIIQd")
-_CHECK = struct.Struct("<I")
-HEADER_BYTES = _FIELDS.size + _CHECK.size
+_HEADER_FIELDS = struct.Struct("<4sIIQd")
+_HEADER_CHECKSUM = struct.Struct("<I")
+HEADER_BYTES = _HEADER_FIELDS.size + _HEADER_CHECKSUM.size
 _COPY_CHUNK_BYTES = 1024 * 1024
 # Each event was checked against the limits in force when it was published. Here only its record's length bounds it.
-_NO_LIMITS = ItemLimits(header_bytes=2**31, headers=2**31, body_bytes=2**31)
+_NO_LIMITS = EventLimits(header_bytes=2**31, header_count=2**31, body_bytes=2**31)
 
 
-class Kept(NamedTuple):
+class HistoryContents(NamedTuple):
     """Contents of a history file: the stream's Source-Id, its entries, and the last assigned event number."""
 
     source_id: str
-    entries: list[Entry]
-    last: int
+    entries: list[StreamEntry]
+    last_number: int
 
 
 class HistoryFile:
@@ -65,7 +65,7 @@ class HistoryFile:
         self._has_partial_record = False
 
     @classmethod
-    def open(cls, path: Path, source_id: str) -> tuple[HistoryFile, Kept]:
+    def open(cls, path: Path, source_id: str) -> tuple[HistoryFile, HistoryContents]:
         """Open a history file, creating it for `source_id` if necessary, and return it with its contents.
 
         Raises:
@@ -74,17 +74,17 @@ class HistoryFile:
         try:
             if not path.exists():
                 _create_file(path, source_id)
-            contents, size = _read(path)
+            contents, size = _read_contents(path)
             if contents is None or size != path.stat().st_size:
-                _cut(path, size)
+                _truncate_damaged(path, size)
             if contents is None:
                 _create_file(path, source_id)
-                contents, size = Kept(source_id, [], 0), path.stat().st_size
+                contents, size = HistoryContents(source_id, [], 0), path.stat().st_size
             return cls(path, os.open(path, os.O_RDWR | os.O_APPEND | os.O_CLOEXEC), size), contents
         except OSError as error:
-            raise _failed(path, error) from error
+            raise _to_store_error(path, error) from error
 
-    def append(self, entries: Sequence[Entry]) -> None:
+    def append(self, entries: Sequence[StreamEntry]) -> None:
         """Append entries to the file.
 
         Raises:
@@ -96,10 +96,10 @@ class HistoryFile:
                 if self._has_partial_record:
                     self._truncate_partial_record()
                 self._has_partial_record = True
-                _write(self._fd, data)
+                _write_all(self._fd, data)
             except OSError as error:
                 self._try_truncate()
-                raise _failed(self.path, error) from error
+                raise _to_store_error(self.path, error) from error
             self._has_partial_record = False
             self.size += len(data)
 
@@ -117,9 +117,9 @@ class HistoryFile:
             finally:
                 os.close(fd)
         except OSError as error:
-            raise _failed(self.path, error) from error
+            raise _to_store_error(self.path, error) from error
 
-    def rewrite(self, contents: Kept, offset: int) -> None:
+    def rewrite(self, contents: HistoryContents, offset: int) -> None:
         """Replace the first `offset` bytes of the file by `contents`, preserving the records appended since.
 
         Raises:
@@ -146,7 +146,7 @@ class HistoryFile:
             sync_folder(self.path.parent)
         except OSError as error:
             draft.unlink(missing_ok=True)
-            raise _failed(self.path, error) from error
+            raise _to_store_error(self.path, error) from error
 
     def close(self) -> None:
         """Close the file."""
@@ -158,7 +158,7 @@ class HistoryFile:
             chunk = os.pread(self._fd, min(_COPY_CHUNK_BYTES, self.size - offset), offset)
             if not chunk:
                 raise OSError(0, "the file is shorter than it was")
-            _write(fd, chunk)
+            _write_all(fd, chunk)
             offset += len(chunk)
 
     def _truncate_partial_record(self) -> None:
@@ -174,22 +174,22 @@ class HistoryFile:
 
 
 def _encode_record(number: int, accepted_at: float, payload: bytes) -> bytes:
-    fields = _FIELDS.pack(_MAGIC, len(payload), zlib.crc32(payload), number, accepted_at)
-    return b"".join((fields, _CHECK.pack(zlib.crc32(fields)), payload))
+    fields = _HEADER_FIELDS.pack(_MAGIC, len(payload), zlib.crc32(payload), number, accepted_at)
+    return b"".join((fields, _HEADER_CHECKSUM.pack(zlib.crc32(fields)), payload))
 
 
-def _encode_entry(entry: Entry) -> bytes:
-    return _encode_record(entry.number, entry.taken_at, encode_item(entry.item))
+def _encode_entry(entry: StreamEntry) -> bytes:
+    return _encode_record(entry.number, entry.accepted_at, encode_event(entry.event))
 
 
-def _records(file: BinaryIO, size: int) -> Iterator[tuple[int, float, bytes, int]]:
+def _read_records(file: BinaryIO, size: int) -> Iterator[tuple[int, float, bytes, int]]:
     """Yield the number, time, payload and end offset of each record, stopping at the first invalid record."""
     end = 0
     while end + HEADER_BYTES <= size:
         header = file.read(HEADER_BYTES)
-        magic, length, checksum, number, accepted_at = _FIELDS.unpack_from(header)
-        is_valid = magic == _MAGIC and header[_FIELDS.size :] == _CHECK.pack(
-            zlib.crc32(header[: _FIELDS.size])
+        magic, length, checksum, number, accepted_at = _HEADER_FIELDS.unpack_from(header)
+        is_valid = magic == _MAGIC and header[_HEADER_FIELDS.size :] == _HEADER_CHECKSUM.pack(
+            zlib.crc32(header[: _HEADER_FIELDS.size])
         )
         if not is_valid or end + HEADER_BYTES + length > size:
             return
@@ -200,26 +200,26 @@ def _records(file: BinaryIO, size: int) -> Iterator[tuple[int, float, bytes, int
         yield number, accepted_at, payload, end
 
 
-def _read(path: Path) -> tuple[Kept | None, int]:
+def _read_contents(path: Path) -> tuple[HistoryContents | None, int]:
     """Return the file's contents, or None if it has no head record, and the end offset of its last valid record."""
     with path.open("rb") as file:
-        records = _records(file, os.fstat(file.fileno()).st_size)
+        records = _read_records(file, os.fstat(file.fileno()).st_size)
         head = next(records, None)
         if head is None:
             return None, 0
         last_number, _, source_id, end = head
-        entries: list[Entry] = []
+        entries: list[StreamEntry] = []
         for number, accepted_at, payload, record_end in records:
             try:
-                (event,) = ItemReader(_NO_LIMITS).feed(payload)
+                (event,) = EventReader(_NO_LIMITS).feed(payload)
             except (ProtocolError, ValueError):
                 break  # Written by a version of the broker with looser validation.
-            entries.append(Entry(number, event, accepted_at))
+            entries.append(StreamEntry(number, event, accepted_at))
             last_number, end = max(last_number, number), record_end
-        return Kept(source_id.decode("utf-8", "replace"), entries, last_number), end
+        return HistoryContents(source_id.decode("utf-8", "replace"), entries, last_number), end
 
 
-def _cut(path: Path, size: int) -> None:
+def _truncate_damaged(path: Path, size: int) -> None:
     """Truncate the file to `size` bytes, saving a copy first if more than one torn record would be lost."""
     with path.open("rb") as file:
         file.seek(size + 1)
@@ -252,16 +252,16 @@ def _create_file(path: Path, source_id: str) -> None:
         _write_records(file, source_id, (), 0)
 
 
-def _write_records(file: BinaryIO, source_id: str, entries: Iterable[Entry], last_number: int) -> None:
+def _write_records(file: BinaryIO, source_id: str, entries: Iterable[StreamEntry], last_number: int) -> None:
     file.write(_encode_record(last_number, 0.0, source_id.encode()))
     file.writelines(map(_encode_entry, entries))
 
 
-def _write(fd: int, data: bytes) -> None:
+def _write_all(fd: int, data: bytes) -> None:
     written = os.write(fd, data)
     while written < len(data):
         written += os.write(fd, data[written:])
 
 
-def _failed(path: Path, error: OSError) -> StoreError:
+def _to_store_error(path: Path, error: OSError) -> StoreError:
     return StoreError(f"cannot persist the history of a stream: {error.strerror} ({path})")

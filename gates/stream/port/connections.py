@@ -7,39 +7,39 @@ from typing import Any
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import Overloaded
-from triplewire.gates.stream.accounts import Accounts, Hold
+from triplewire.gates.stream.accounts import QuotaAccounts, QuotaSlot
 
-from .protocol import Connection
+from .protocol import StreamPortConnection
 
 
-class Connections:
+class ConnectionRegistry:
     """The stream port's HTTP connections. It limits their number, in total and per address, and enforces deadlines.
 
     A connection leaves the registry when it becomes a consumer, but keeps its slot in its address's quota.
     """
 
-    def __init__(self, limits: LimitsConfig, accounts: Accounts) -> None:
-        self.shed = 0
+    def __init__(self, limits: LimitsConfig, accounts: QuotaAccounts) -> None:
+        self.rejected_count = 0
         self._limits = limits
         self._accounts = accounts
-        self._there: dict[Connection, None] = {}
+        self._open_connections: dict[StreamPortConnection, None] = {}
 
     def __len__(self) -> int:
-        return len(self._there)
+        return len(self._open_connections)
 
-    def add(self, connection: Connection) -> None:
+    def add(self, connection: StreamPortConnection) -> None:
         """Register a new connection and set its socket options.
 
         Raises:
             Overloaded: There are too many connections, in total or from this address.
         """
-        self._there[connection] = None
+        self._open_connections[connection] = None
         peer = connection.transport.get_extra_info("peername")
         connection.address = peer[0] if isinstance(peer, tuple) else None
         try:
-            self._count(connection)
+            self._acquire_quota(connection)
         except Overloaded:
-            self.shed += 1
+            self.rejected_count += 1
             raise
         sock = connection.transport.get_extra_info("socket")
         if sock is not None and sock.family != socket.AF_UNIX:
@@ -47,34 +47,34 @@ class Connections:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
             self._set_send_timeout(sock)
 
-    def remove(self, connection: Connection) -> None:
+    def remove(self, connection: StreamPortConnection) -> None:
         """Unregister a connection that has closed or has become a consumer."""
-        self._there.pop(connection, None)
-        if connection.place is not None:
-            connection.place.give()
+        self._open_connections.pop(connection, None)
+        if connection.quota_slot is not None:
+            connection.quota_slot.release()
 
-    def expire(self, now: float) -> None:
+    def abort_expired(self, now: float) -> None:
         """Abort the connections whose deadline has passed."""
-        for connection in tuple(self._there):
+        for connection in tuple(self._open_connections):
             if connection.deadline < now:
-                connection.cut()
+                connection.abort()
 
-    def cut(self) -> None:
+    def abort_all(self) -> None:
         """Abort all connections."""
-        for connection in tuple(self._there):
-            connection.cut()
+        for connection in tuple(self._open_connections):
+            connection.abort()
 
-    def _count(self, connection: Connection) -> None:
-        if len(self._there) > self._limits.sockets:
+    def _acquire_quota(self, connection: StreamPortConnection) -> None:
+        if len(self._open_connections) > self._limits.sockets:
             raise Overloaded("too many connections (limits.sockets)")
-        if not self._accounts.counts("", connection.address):
+        if not self._accounts.has_limits_for("", connection.address):
             return
 
         def on_refused() -> None:  # The next sweep aborts it, even if it is idle.
             connection.deadline = 0.0
 
-        connection.place = Hold(self._accounts, ("sockets", "", connection.address))
-        connection.place.when_refused(on_refused)
+        connection.quota_slot = QuotaSlot(self._accounts, ("sockets", "", connection.address))
+        connection.quota_slot.on_refused(on_refused)
 
     def _set_send_timeout(self, sock: socket.socket) -> None:
         """Make the kernel drop the connection if the peer accepts no pending data for `limits.send_s`.
@@ -88,7 +88,7 @@ class Connections:
             sock.setsockopt(socket.IPPROTO_TCP, option, max(1, int(self._limits.send_s * 1000)))
 
 
-def listening(host: str, port: int, *, shared: bool = False) -> list[socket.socket]:
+def bind_sockets(host: str, port: int, *, shared: bool = False) -> list[socket.socket]:
     """Return sockets that are bound to the same port on all addresses of `host`. See `bind_socket`.
 
     Raises:
@@ -99,7 +99,7 @@ def listening(host: str, port: int, *, shared: bool = False) -> list[socket.sock
     try:
         for family, _, _, _, address in dict.fromkeys(addresses):
             bound_port = sockets[0].getsockname()[1] if sockets else port
-            sockets.append(bound(family, (address[0], bound_port, *address[2:]), shared=shared))
+            sockets.append(bind_socket(family, (address[0], bound_port, *address[2:]), shared=shared))
     except OSError:
         for sock in sockets:
             sock.close()
@@ -107,7 +107,7 @@ def listening(host: str, port: int, *, shared: bool = False) -> list[socket.sock
     return sockets
 
 
-def bound(family: int, address: tuple[Any, ...], *, shared: bool = False) -> socket.socket:
+def bind_socket(family: int, address: tuple[Any, ...], *, shared: bool = False) -> socket.socket:
     """Return a bound socket that is not listening yet. With `shared`, other processes can bind the same address.
 
     Raises:

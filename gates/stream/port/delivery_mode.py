@@ -15,19 +15,27 @@ from websockets.typing import Subprotocol
 
 from triplewire.broker.errors import MalformedRequest
 from triplewire.gates.stream.fanout.fanout import OutputKey
-from triplewire.gates.stream.fanout.forms import BINARY, EVENTS, TEXT, Form
+from triplewire.gates.stream.fanout.formats import (
+    SSE_FORMAT,
+    WEBSOCKET_BINARY_FORMAT,
+    WEBSOCKET_TEXT_FORMAT,
+    StreamFormat,
+)
 from triplewire.gates.stream.feed import Feed
-from triplewire.gates.stream.responses import chunk, stream_head, with_field
+from triplewire.gates.stream.responses import add_header, build_stream_head, encode_chunk
 
-from .requests import Past, StreamRequest
+from .requests import ReplayParameters, StreamRequest
 
 # Unregistered names: line-delimited JSON in text messages, and the native format in binary messages.
-SUBPROTOCOLS: Final[dict[str, Form]] = {"ldjson": TEXT, "ztreamy-stream": BINARY}
+SUBPROTOCOLS: Final[dict[str, StreamFormat]] = {
+    "ldjson": WEBSOCKET_TEXT_FORMAT,
+    "ztreamy-stream": WEBSOCKET_BINARY_FORMAT,
+}
 _SILENCED_LOGGER = logging.getLogger("triplewire.gates.stream.handshake")
 _SILENCED_LOGGER.setLevel(logging.CRITICAL)  # A client's invalid handshake is not a server error.
 
 
-def shake_hands(request: StreamRequest) -> tuple[bytes, Form]:
+def accept_websocket(request: StreamRequest) -> tuple[bytes, StreamFormat]:
     """Return the WebSocket handshake response and the format of the messages that follow it.
 
     The format is the client's first supported subprotocol. Without one it is text, unless Accept names the
@@ -45,8 +53,8 @@ def shake_hands(request: StreamRequest) -> tuple[bytes, Form]:
         raise MalformedRequest(f"this is not a WebSocket's handshake: {protocol.handshake_exc}")
     if protocol.subprotocol is not None:
         return response.serialize(), SUBPROTOCOLS[protocol.subprotocol]
-    wants_native = BINARY.media_type in request.headers.get("accept", "")
-    return response.serialize(), BINARY if wants_native else TEXT
+    wants_native = WEBSOCKET_BINARY_FORMAT.media_type in request.headers.get("accept", "")
+    return response.serialize(), WEBSOCKET_BINARY_FORMAT if wants_native else WEBSOCKET_TEXT_FORMAT
 
 
 def _select_subprotocol(_: ServerProtocol, offered: Sequence[Subprotocol]) -> Subprotocol | None:
@@ -63,7 +71,7 @@ OVERLAP_HEADER = "Triplewire-Overlap"
 # Maximum number of seconds between two messages. Absent if the stream may stay idle forever.
 HEARTBEAT_HEADER = "Triplewire-Sign-Of-Life"
 # URL-encoded `last-seen` value for a new consumer's start position, in case it disconnects before its first event.
-POSITION = "Triplewire-Position"
+POSITION_HEADER = "Triplewire-Position"
 _WEBSOCKET_ENDPOINTS = frozenset({"stream", "priority"})
 
 
@@ -74,49 +82,57 @@ class DeliveryMode(NamedTuple):
     head: bytes
 
 
-def way_of(request: StreamRequest) -> DeliveryMode:
+def choose_delivery_mode(request: StreamRequest) -> DeliveryMode:
     """Choose the delivery mode for a request to the endpoint `stream`, `compressed` or `priority`.
 
     Raises:
         MalformedRequest: The request is an invalid WebSocket handshake, or the endpoint has no WebSocket.
     """
     target = request.target()
-    if request.websocket:
-        if target.access not in _WEBSOCKET_ENDPOINTS:
+    if request.is_websocket:
+        if target.endpoint not in _WEBSOCKET_ENDPOINTS:
             raise MalformedRequest(f"WebSockets are at /{target.stream:.100}/stream and /priority")
-        head, wire_format = shake_hands(request)
-        return DeliveryMode(OutputKey(wire_format, deflate=False, framed=False), head)
-    wire_format = request.form()
+        head, wire_format = accept_websocket(request)
+        return DeliveryMode(OutputKey(wire_format, deflate=False, is_chunked=False), head)
+    wire_format = request.wire_format()
     # As in Ztreamy, /stream is compressed for clients that accept deflate.
-    wants_deflate = target.access == "compressed" or (not wire_format.alone and request.takes_deflate)
-    key = OutputKey(wire_format, deflate=target.access != "priority" and wants_deflate, framed=request.framed)
-    return DeliveryMode(key, stream_head(key.form, deflate=key.deflate, framed=key.framed))
+    wants_deflate = target.endpoint == "compressed" or (
+        not wire_format.ignores_accept_encoding and request.accepts_deflate
+    )
+    key = OutputKey(
+        wire_format,
+        deflate=target.endpoint != "priority" and wants_deflate,
+        is_chunked=request.supports_chunked,
+    )
+    return DeliveryMode(key, build_stream_head(key.wire_format, deflate=key.deflate, chunked=key.is_chunked))
 
 
-def head_of(mode: DeliveryMode, feed: Feed, replay: Past) -> bytes:
+def build_response_head(mode: DeliveryMode, feed: Feed, replay: ReplayParameters) -> bytes:
     """Return the response head with the stream's heartbeat interval and, if requested, the available overlap."""
     head = mode.head
-    if feed.sign_of_life_s:
-        head = with_field(head, HEARTBEAT_HEADER, f"{feed.sign_of_life_s:g}")
+    if feed.heartbeat_interval_s:
+        head = add_header(head, HEARTBEAT_HEADER, f"{feed.heartbeat_interval_s:g}")
     if replay.overlap_s is None or replay.last_seen is None:
         return head
-    covered_s = feed.history.covered_s(replay.last_seen, replay.overlap_s)
-    return head if covered_s is None else with_field(head, OVERLAP_HEADER, f"{covered_s:.3f}")
+    covered_s = feed.history.available_overlap_s(replay.last_seen, replay.overlap_s)
+    return head if covered_s is None else add_header(head, OVERLAP_HEADER, f"{covered_s:.3f}")
 
 
-def opening(mode: DeliveryMode, feed: Feed, replay: Past, *, now: bool) -> bytes:
+def build_response_start(
+    mode: DeliveryMode, feed: Feed, replay: ReplayParameters, *, unbatched: bool
+) -> bytes:
     """Return the bytes that precede the first event: the response head, and a new consumer's start position.
 
     EventSource cannot read headers, so it gets the position as the ID of an event without data, and sends
     that ID back when it
     reconnects. See `Fanout` for `unbatched`.
     """
-    head = head_of(mode, feed, replay)
+    head = build_response_head(mode, feed, replay)
     if replay.last_seen is not None:
         return head
-    position = feed.history.sign_id(feed.history.last if now else feed.sent)
-    head = with_field(head, POSITION, quote(position, safe=":"))
-    if mode.key.form is not EVENTS or mode.key.deflate:
+    position = feed.history.new_heartbeat_id(feed.history.last_number if unbatched else feed.last_sent_number)
+    head = add_header(head, POSITION_HEADER, quote(position, safe=":"))
+    if mode.key.wire_format is not SSE_FORMAT or mode.key.deflate:
         return head
     event = f"id: {position}\n\n".encode()
-    return head + (chunk(event) if mode.key.framed else event)
+    return head + (encode_chunk(event) if mode.key.is_chunked else event)

@@ -6,102 +6,104 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from urllib.parse import quote
 
-from triplewire.broker.wire.item_json import encode_array
+from triplewire.broker.wire.event_json import encode_array
 from triplewire.broker.wire.items import TEST_CONNECTION
-from triplewire.gates.stream.entry import Batch
-from triplewire.gates.stream.fanout.forms import ZTREAMY
+from triplewire.gates.stream.entry import EntryBatch
+from triplewire.gates.stream.fanout.formats import NATIVE_FORMAT
 from triplewire.gates.stream.feed import Feed
-from triplewire.gates.stream.responses import gzipped, whole
+from triplewire.gates.stream.responses import build_response, gzip_body
 
-from .delivery_mode import POSITION
-from .protocol import Connection
+from .delivery_mode import POSITION_HEADER
+from .protocol import StreamPortConnection
 
 _JSON_MEDIA_TYPE = "application/json"
 
 
 @dataclass(slots=True, eq=False)
-class Poll:
+class LongPoll:
     """A request that waits for the next batch. `started_at` is in the server's monotonic time."""
 
-    polls: Polls
-    connection: Connection
-    json: bool
-    gzip: bool
-    since: float
+    polls: LongPollGroup
+    connection: StreamPortConnection
+    wants_json: bool
+    wants_gzip: bool
+    started_at: float
 
-    def gone(self) -> None:
+    def on_disconnect(self) -> None:
         """Stop waiting, because the client has disconnected."""
         self.polls.remove(self)
 
 
-class Polls:
+class LongPollGroup:
     """The long polls that wait for the next batch of one feed. `on_removed` is called when a poll stops waiting."""
 
-    def __init__(self, feed: Feed, on_removed: Callable[[Polls], None]) -> None:
+    def __init__(self, feed: Feed, on_removed: Callable[[LongPollGroup], None]) -> None:
         self.feed = feed
         self._on_removed = on_removed
-        self._waiting_polls: dict[Poll, None] = {}  # oldest first
-        self._remove_batch_listener = feed.listen(self._on_batch)
-        self._remove_close_listener = feed.when_closed(self.end)
+        self._waiting_polls: dict[LongPoll, None] = {}  # oldest first
+        self._remove_batch_listener = feed.add_batch_listener(self._on_batch)
+        self._remove_close_listener = feed.add_close_listener(self.end_all)
 
     def __len__(self) -> int:
         return len(self._waiting_polls)
 
-    def wait(self, poll: Poll) -> None:
+    def add(self, poll: LongPoll) -> None:
         """Make a poll wait for the next batch."""
         self._waiting_polls[poll] = None
-        self.feed.followed(1)
-        poll.connection.waiting = poll
+        self.feed.adjust_consumer_count(1)
+        poll.connection.pending_response = poll
 
-    def remove(self, poll: Poll) -> None:
+    def remove(self, poll: LongPoll) -> None:
         """Remove a poll from the waiting polls."""
         if poll in self._waiting_polls:
             del self._waiting_polls[poll]
-            self.feed.followed(-1)
+            self.feed.adjust_consumer_count(-1)
             self._on_removed(self)
 
     def expire(self, cutoff: float) -> None:
         """Send an empty response to the polls that started waiting at or before `cutoff`."""
         for poll in tuple(self._waiting_polls):
-            if poll.since > cutoff:
+            if poll.started_at > cutoff:
                 return
-            self._answer(poll, Batch(self.feed.name, ()), {})
+            self._respond(poll, EntryBatch(self.feed.name, ()), {})
 
-    def end(self) -> None:
+    def end_all(self) -> None:
         """Send an empty response to all waiting polls."""
         response_cache: dict[tuple[bool, bool, bool], bytes] = {}
         for poll in tuple(self._waiting_polls):
-            self._answer(poll, Batch(self.feed.name, ()), response_cache)
+            self._respond(poll, EntryBatch(self.feed.name, ()), response_cache)
 
-    cut = end
+    abort_all = end_all
 
     def stop(self) -> None:
         """Stop listening to the feed."""
         self._remove_batch_listener()
         self._remove_close_listener()
 
-    def _on_batch(self, batch: Batch) -> None:
-        entries = tuple(entry for entry in batch.entries if entry.item.command != TEST_CONNECTION)
+    def _on_batch(self, batch: EntryBatch) -> None:
+        entries = tuple(entry for entry in batch.entries if entry.event.command != TEST_CONNECTION)
         if not entries:
             return  # Polling clients do not need heartbeats.
-        batch = batch if len(entries) == len(batch) else Batch(batch.stream, entries)
+        batch = batch if len(entries) == len(batch) else EntryBatch(batch.stream, entries)
         response_cache: dict[tuple[bool, bool, bool], bytes] = {}
         for poll in tuple(self._waiting_polls):
-            self._answer(poll, batch, response_cache)
+            self._respond(poll, batch, response_cache)
 
-    def _answer(self, poll: Poll, batch: Batch, response_cache: dict[tuple[bool, bool, bool], bytes]) -> None:
-        key = (poll.json, poll.gzip, poll.connection.may_stay)
+    def _respond(
+        self, poll: LongPoll, batch: EntryBatch, response_cache: dict[tuple[bool, bool, bool], bytes]
+    ) -> None:
+        key = (poll.wants_json, poll.wants_gzip, poll.connection.can_keep_alive)
         if key not in response_cache:
-            position = "" if len(batch) else self.feed.history.sign_id(self.feed.sent)
-            response_cache[key] = polled(
-                batch, json=poll.json, gzip=poll.gzip, keep_alive=key[2], position=position
+            position = "" if len(batch) else self.feed.history.new_heartbeat_id(self.feed.last_sent_number)
+            response_cache[key] = build_poll_response(
+                batch, json=poll.wants_json, gzip=poll.wants_gzip, keep_alive=key[2], position=position
             )
         self.remove(poll)
-        poll.connection.answer(response_cache[key])
+        poll.connection.send_response(response_cache[key])
 
 
-def polled(  # noqa: PLR0913 - all but one are keywords
-    batch: Batch,
+def build_poll_response(  # noqa: PLR0913 - all but one are keywords
+    batch: EntryBatch,
     *,
     json: bool,
     gzip: bool,
@@ -115,15 +117,15 @@ def polled(  # noqa: PLR0913 - all but one are keywords
     if gzip:
         headers.append(("Content-Encoding", "gzip"))
     if position:
-        headers.append((POSITION, quote(position, safe=":")))
-    media_type = _JSON_MEDIA_TYPE if json else ZTREAMY.media_type
-    return whole(200, body, media_type, headers, keep_alive=keep_alive, head_only=head_only)
+        headers.append((POSITION_HEADER, quote(position, safe=":")))
+    media_type = _JSON_MEDIA_TYPE if json else NATIVE_FORMAT.media_type
+    return build_response(200, body, media_type, headers, keep_alive=keep_alive, head_only=head_only)
 
 
-def _encode_poll_body(batch: Batch, *, json: bool, gzip: bool) -> bytes:
+def _encode_poll_body(batch: EntryBatch, *, json: bool, gzip: bool) -> bytes:
     """Encode a batch as a response body. The result is cached on the batch, because many clients poll together."""
     key = (json, gzip)
-    if key not in batch.answers:
-        body = encode_array(entry.item for entry in batch.entries) if json else batch.plain
-        batch.answers[key] = gzipped(body) if gzip else body
-    return batch.answers[key]
+    if key not in batch.poll_body_cache:
+        body = encode_array(entry.event for entry in batch.entries) if json else batch.native_bytes
+        batch.poll_body_cache[key] = gzip_body(body) if gzip else body
+    return batch.poll_body_cache[key]

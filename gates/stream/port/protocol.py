@@ -16,12 +16,12 @@ import httptools
 
 from triplewire.broker.config import StreamGateConfig
 from triplewire.broker.errors import BrokerError, MalformedRequest, RequestTooLarge
-from triplewire.gates.stream.accounts import Hold
-from triplewire.gates.stream.responses import CONTINUE, failure, hang_up
+from triplewire.gates.stream.accounts import QuotaSlot
+from triplewire.gates.stream.responses import CONTINUE_RESPONSE, build_error_response, half_close
 
-from .requests import Body, StreamRequest
+from .requests import StreamingBody, StreamRequest
 
-HEAD_BYTES = 64 * 1024
+MAX_HEAD_BYTES = 64 * 1024
 # Reading pauses when more requests than this wait for a response.
 _MAX_PIPELINED_REQUESTS = 8
 
@@ -34,24 +34,26 @@ class RequestHandler(Protocol):
     def now(self) -> float:
         """Return the monotonic time in seconds that deadlines refer to."""
 
-    def opened(self, connection: Connection) -> None:
+    def register_connection(self, connection: StreamPortConnection) -> None:
         """Register a new connection, or raise a `BrokerError` to refuse it."""
 
-    def closed(self, connection: Connection) -> None:
+    def unregister_connection(self, connection: StreamPortConnection) -> None:
         """Unregister a connection that has closed or has become a consumer."""
 
-    async def serve(self, connection: Connection, request: StreamRequest, body: Body) -> None:
+    async def serve(
+        self, connection: StreamPortConnection, request: StreamRequest, body: StreamingBody
+    ) -> None:
         """Respond to one request."""
 
 
 class PendingResponse(Protocol):
     """A response that waits for events, as in a long poll."""
 
-    def gone(self) -> None:
+    def on_disconnect(self) -> None:
         """Stop waiting, because the client has disconnected."""
 
 
-class Connection(asyncio.Protocol):
+class StreamPortConnection(asyncio.Protocol):
     """One client's HTTP connection. It passes each request to `server`, which aborts the connection at `deadline`."""
 
     def __init__(self, server: RequestHandler) -> None:
@@ -61,17 +63,17 @@ class Connection(asyncio.Protocol):
         self._headers: dict[str, str] = {}
         self._head_bytes = 0
         self._in_head = False
-        self._body: Body | None = None  # of the request being received
-        self._pending: deque[tuple[StreamRequest, Body]] = deque()
-        self._current_request: tuple[StreamRequest, Body] | None = None
+        self._body: StreamingBody | None = None  # of the request being received
+        self._queued_requests: deque[tuple[StreamRequest, StreamingBody]] = deque()
+        self._current_request: tuple[StreamRequest, StreamingBody] | None = None
         self._task: asyncio.Task[None] | None = None
         self._is_upgrading = False  # to WebSocket; no request may follow
-        self._refused = False
+        self._is_discarding_input = False
         self._pending_error: BrokerError | None = None  # sent after the responses to earlier requests
-        self.waiting: PendingResponse | None = None  # notified on disconnect
+        self.pending_response: PendingResponse | None = None  # notified on disconnect
         self.address: str | None = None  # of the client
-        self.place: Hold | None = None  # in the quota of the client's address
-        self.lost = False
+        self.quota_slot: QuotaSlot | None = None  # in the quota of the client's address
+        self.is_disconnected = False
         self.deadline = math.inf
         self.transport: asyncio.Transport = cast("asyncio.Transport", None)
 
@@ -79,7 +81,7 @@ class Connection(asyncio.Protocol):
         """Register with the server. If a limit is exceeded, send an error response and close."""
         self.transport = cast("asyncio.Transport", transport)
         try:
-            self._server.opened(self)
+            self._server.register_connection(self)
         except BrokerError as error:
             self._fail(error)
         else:
@@ -87,21 +89,21 @@ class Connection(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - the cause does not matter
         """Clean up after a disconnect. Events that were received completely are still published."""
-        self.lost = True
-        self._server.closed(self)
-        if self.waiting is not None:
-            self.waiting.gone()
-        for body in (self._body, *(body for _, body in self._pending)):
+        self.is_disconnected = True
+        self._server.unregister_connection(self)
+        if self.pending_response is not None:
+            self.pending_response.on_disconnect()
+        for body in (self._body, *(body for _, body in self._queued_requests)):
             if body is not None:
-                body.end(gone=True)
-        self._pending.clear()
+                body.end(disconnected=True)
+        self._queued_requests.clear()
 
     def data_received(self, data: bytes) -> None:
         """Feed bytes from the client to the HTTP parser."""
-        if self._refused:
+        if self._is_discarding_input:
             return
         if self._is_upgrading:
-            self.cut()  # The client must wait for the handshake response (RFC 6455, 4.1).
+            self.abort()  # The client must wait for the handshake response (RFC 6455, 4.1).
             return
         try:
             self._parser.feed_data(data)
@@ -146,18 +148,18 @@ class Connection(asyncio.Protocol):
             raise RequestTooLarge(
                 f"the body is over {self._server.config.body_bytes} bytes (stream.body_bytes)"
             )
-        self._body = Body(self.transport)
-        self._pending.append((request, self._body))
+        self._body = StreamingBody(self.transport)
+        self._queued_requests.append((request, self._body))
         if request.headers.get("expect", "").lower() == "100-continue" and self._current_request is None:
-            self.transport.write(CONTINUE)
+            self.transport.write(CONTINUE_RESPONSE)
         body_timeout_s = math.inf if continuous else self._server.config.body_timeout_s
         self.deadline = self._server.now() + body_timeout_s
-        self._next()
+        self._serve_next_request()
 
     def on_body(self, data: bytes) -> None:
         """Pass a chunk of the body to the request's handler."""
         if self._body is not None:
-            self._body.came(data)
+            self._body.add_chunk(data)
 
     def on_message_complete(self) -> None:
         """Mark the body as complete, and pause reading if too many requests are queued."""
@@ -167,43 +169,43 @@ class Connection(asyncio.Protocol):
             self._body.end()
             self._body = None
         self.deadline = math.inf
-        if len(self._pending) > _MAX_PIPELINED_REQUESTS:
+        if len(self._queued_requests) > _MAX_PIPELINED_REQUESTS:
             self.transport.pause_reading()
 
-    def answer(self, data: bytes) -> None:
+    def send_response(self, data: bytes) -> None:
         """Send the complete response to the current request, and start on the next request."""
         assert self._current_request is not None
         request, body = self._current_request
-        self._current_request = self.waiting = None
-        if self.lost:
+        self._current_request = self.pending_response = None
+        if self.is_disconnected:
             return
         self.transport.write(data)
-        if not body.complete:
+        if not body.is_complete:
             self._half_close()  # The rest of the body is not needed.
         elif not request.keep_alive:
             self.transport.close()
         else:
-            if not (self._pending or self._in_head or self._body):
+            if not (self._queued_requests or self._in_head or self._body):
                 self.deadline = self._server.now() + self._server.config.keep_alive_s
-            self._next()
+            self._serve_next_request()
 
     @property
-    def may_stay(self) -> bool:
+    def can_keep_alive(self) -> bool:
         """Whether the connection can stay open after the response to the current request."""
         return (
             self._current_request is not None
             and self._current_request[0].keep_alive
-            and self._current_request[1].complete
+            and self._current_request[1].is_complete
         )
 
-    def leave(self) -> asyncio.Transport:
+    def detach_transport(self) -> asyncio.Transport:
         """Unregister this connection and return its transport, for a consumer to take over."""
-        self._server.closed(self)
+        self._server.unregister_connection(self)
         self._current_request = self._parser = self._task = None
-        self._refused = True
+        self._is_discarding_input = True
         return self.transport
 
-    def cut(self) -> None:
+    def abort(self) -> None:
         """Abort the connection immediately."""
         self.transport.abort()
 
@@ -220,16 +222,16 @@ class Connection(asyncio.Protocol):
             headers=headers,
             version=parser.get_http_version(),
             keep_alive=parser.should_keep_alive() and not self._is_upgrading,
-            websocket=self._is_upgrading,
+            is_websocket=self._is_upgrading,
         )
 
-    def _next(self) -> None:
-        if self._pending_error is not None and not (self._current_request or self._pending):
-            self.transport.write(failure(self._pending_error, keep_alive=False))
+    def _serve_next_request(self) -> None:
+        if self._pending_error is not None and not (self._current_request or self._queued_requests):
+            self.transport.write(build_error_response(self._pending_error, keep_alive=False))
             self._half_close()
-        elif self._current_request is None and self._pending:
-            self._current_request = request, body = self._pending.popleft()
-            if len(self._pending) == _MAX_PIPELINED_REQUESTS:
+        elif self._current_request is None and self._queued_requests:
+            self._current_request = request, body = self._queued_requests.popleft()
+            if len(self._queued_requests) == _MAX_PIPELINED_REQUESTS:
                 self.transport.resume_reading()
             self._task = asyncio.get_running_loop().create_task(self._server.serve(self, request, body))
 
@@ -255,11 +257,11 @@ class Connection(asyncio.Protocol):
         except MalformedRequest as error:
             self._fail(error)
             return
-        body = Body(self.transport)
+        body = StreamingBody(self.transport)
         body.end()
-        self._pending.append((request, body))
+        self._queued_requests.append((request, body))
         self.deadline = math.inf
-        self._next()
+        self._serve_next_request()
 
     def _ignore_upgrade(self, trailing_data: bytes) -> None:
         """Treat a request for an unsupported upgrade, such as Java's h2c, as an ordinary request (RFC 9110, 7.8).
@@ -280,22 +282,22 @@ class Connection(asyncio.Protocol):
 
     def _count_head_bytes(self, size: int) -> None:
         self._head_bytes += size
-        if self._head_bytes > HEAD_BYTES:
-            self._fail(RequestTooLarge(f"the headers are over {HEAD_BYTES} bytes"))
+        if self._head_bytes > MAX_HEAD_BYTES:
+            self._fail(RequestTooLarge(f"the headers are over {MAX_HEAD_BYTES} bytes"))
 
     def _fail(self, error: BrokerError) -> None:
         """Stop parsing, and send `error` after the responses to the earlier requests."""
-        self._refused, self._pending_error = True, error
+        self._is_discarding_input, self._pending_error = True, error
         if self._body is not None:
-            self._body.end(gone=True)
-        self._next()
+            self._body.end(disconnected=True)
+        self._serve_next_request()
 
     def _half_close(self) -> None:
         """Close the sending side, and discard any further input."""
-        self._refused, self._pending_error = True, None
+        self._is_discarding_input, self._pending_error = True, None
         self.deadline = self._server.now() + self._server.config.header_timeout_s
         if self._body is not None:
-            self._body.end(gone=True)
-        self._pending.clear()
+            self._body.end(disconnected=True)
+        self._queued_requests.clear()
         self.transport.resume_reading()
-        hang_up(self.transport)
+        half_close(self.transport)

@@ -14,16 +14,16 @@ from triplewire.broker.errors import (
     TooManyRequests,
     UnsupportedMediaType,
 )
-from triplewire.broker.wire.item_bodies import check_body
-from triplewire.broker.wire.item_json import LineReader, decode_json
-from triplewire.broker.wire.item_reader import ItemReader
-from triplewire.broker.wire.items import PUBLISHED, Item, ItemError, ItemLimits
-from triplewire.gates.http.inflating import Inflating
-from triplewire.gates.stream.accounts import Accounts
+from triplewire.broker.wire.event_bodies import check_body
+from triplewire.broker.wire.event_json import JsonLinesReader, decode_json
+from triplewire.broker.wire.event_reader import EventReader
+from triplewire.broker.wire.items import PUBLISHER_LIMITS, EventLimits, Item, ItemError
+from triplewire.gates.http.decompression import BodyDecompressor
+from triplewire.gates.stream.accounts import QuotaAccounts
 from triplewire.gates.stream.feed import Feed
 
-from .protocol import Connection
-from .requests import Body, StreamRequest
+from .protocol import StreamPortConnection
+from .requests import StreamingBody, StreamRequest
 
 BytesCallback: TypeAlias = Callable[[int], Awaitable[None]]
 
@@ -40,7 +40,7 @@ _PARSE_CHUNK_BYTES = _QUOTA_CHECK_BYTES = 64 * 1024
 class JsonDocumentReader:
     """Reader for events in a single JSON document. It buffers the input and parses it in `finish`."""
 
-    def __init__(self, limits: ItemLimits) -> None:
+    def __init__(self, limits: EventLimits) -> None:
         self._limits = limits
         self._data = bytearray()
         self.error: ItemError | None = None
@@ -64,30 +64,30 @@ class BodyBudget:
 
     def __init__(self, max_bytes: int) -> None:
         self._max_bytes = max_bytes
-        self.size = 0
+        self.reserved_bytes = 0
 
-    def hold(self, size: int) -> None:
+    def reserve(self, size: int) -> None:
         """Reserve `size` more bytes.
 
         Raises:
             Overloaded: The total would exceed the limit.
         """
-        if self.size and self.size + size > self._max_bytes:
+        if self.reserved_bytes and self.reserved_bytes + size > self._max_bytes:
             raise Overloaded(
                 f"the publish requests in progress are over {self._max_bytes} bytes (limits.bodies_bytes)"
             )
-        self.size += size
+        self.reserved_bytes += size
 
 
-class Publishing:
+class PublishHandler:
     """Handler that parses the bodies of /publish and /publish-cont, and publishes their events."""
 
     def __init__(self, config: StreamGateConfig, bodies_bytes: int) -> None:
         self._config = config
-        self._limits = ItemLimits(body_bytes=min(config.item_bytes, PUBLISHED.body_bytes))
-        self._held = BodyBudget(bodies_bytes)
+        self._limits = EventLimits(body_bytes=min(config.item_bytes, PUBLISHER_LIMITS.body_bytes))
+        self._body_budget = BodyBudget(bodies_bytes)
 
-    async def publish(self, feed: Feed, request: StreamRequest, body: Body, publisher: str) -> None:
+    async def publish(self, feed: Feed, request: StreamRequest, body: StreamingBody, publisher: str) -> None:
         """Publish all events of a request, or none. Consumers receive them later.
 
         Raises:
@@ -103,7 +103,7 @@ class Publishing:
                     raise RequestTooLarge(
                         f"the body is over {self._config.body_bytes} bytes (stream.body_bytes)"
                     )
-                self._held.hold(len(data))
+                self._body_budget.reserve(len(data))
                 reserved_bytes += len(data)
                 events += reader.feed(data)
             events += reader.finish()
@@ -114,10 +114,15 @@ class Publishing:
         except ItemError as error:
             raise MalformedRequest(str(error)) from error
         finally:
-            self._held.size -= reserved_bytes
+            self._body_budget.reserved_bytes -= reserved_bytes
 
-    async def publish_on(
-        self, feed: Feed, request: StreamRequest, body: Body, publisher: str, on_bytes_received: BytesCallback
+    async def publish_continuously(
+        self,
+        feed: Feed,
+        request: StreamRequest,
+        body: StreamingBody,
+        publisher: str,
+        on_bytes_received: BytesCallback,
     ) -> None:
         """Publish events as they arrive, until the body ends or contains an invalid event.
 
@@ -131,18 +136,18 @@ class Publishing:
         reported_bytes = 0
         try:
             async for data in self._iter_decoded_body(request, body):
-                await self._take(feed, reader.feed(data), publisher)
+                await self._publish_until_invalid(feed, reader.feed(data), publisher)
                 if reader.error is not None:
                     raise reader.error
-                if body.size - reported_bytes >= _QUOTA_CHECK_BYTES:
-                    size, reported_bytes = body.size - reported_bytes, body.size
+                if body.received_bytes - reported_bytes >= _QUOTA_CHECK_BYTES:
+                    size, reported_bytes = body.received_bytes - reported_bytes, body.received_bytes
                     await on_bytes_received(size)
-            await self._take(feed, reader.finish(), publisher)
+            await self._publish_until_invalid(feed, reader.finish(), publisher)
         except ItemError as error:
             raise MalformedRequest(str(error)) from error
 
     @staticmethod
-    async def _take(feed: Feed, events: list[Item], publisher: str) -> None:
+    async def _publish_until_invalid(feed: Feed, events: list[Item], publisher: str) -> None:
         """Publish the events that precede the first invalid body, and then raise that body's `ItemError`."""
         body_error: ItemError | None = None
         for index, event in enumerate(events):
@@ -158,12 +163,12 @@ class Publishing:
 
     def _create_reader(
         self, request: StreamRequest, *, continuous: bool
-    ) -> ItemReader | LineReader | JsonDocumentReader:
+    ) -> EventReader | JsonLinesReader | JsonDocumentReader:
         media_type = request.media_type
         if media_type in _NATIVE_MEDIA_TYPES:
-            return ItemReader(self._limits)
+            return EventReader(self._limits)
         if media_type in _JSON_LINES_MEDIA_TYPES:
-            return LineReader(self._limits)
+            return JsonLinesReader(self._limits)
         if media_type == _JSON_MEDIA_TYPE and not continuous:
             return JsonDocumentReader(self._limits)
         problem = f"{media_type:.100} is not supported" if media_type else "the Content-Type is missing"
@@ -173,48 +178,50 @@ class Publishing:
         raise MalformedRequest(f"{problem}: use {native_type} or {json_type}", code=UnsupportedMediaType.code)
 
     @staticmethod
-    async def _iter_decoded_body(request: StreamRequest, body: Body) -> AsyncIterator[bytes]:
+    async def _iter_decoded_body(request: StreamRequest, body: StreamingBody) -> AsyncIterator[bytes]:
         """Yield the decompressed body in small chunks, letting other tasks run between them."""
         coding = request.headers.get("content-encoding", "identity").strip().lower()
-        inflater = None if coding in {"", "identity"} else Inflating(coding)
-        async for data in body.pieces():
+        inflater = None if coding in {"", "identity"} else BodyDecompressor(coding)
+        async for data in body.iter_chunks():
             if inflater is None:
                 for start in range(0, len(data), _PARSE_CHUNK_BYTES):
                     if start:
                         await asyncio.sleep(0)
                     yield data[start : start + _PARSE_CHUNK_BYTES]
             else:
-                for chunk in inflater.pieces(data):
+                for chunk in inflater.decompress(data):
                     yield chunk
                     await asyncio.sleep(0)
         if inflater is not None:
             inflater.finish()
 
 
-class ByteAccount:
+class RequestByteMeter:
     """Meter that charges a request's body to the publisher's quota, at its end or periodically while it continues."""
 
-    def __init__(self, accounts: Accounts, client: str, connection: Connection, body: Body) -> None:
+    def __init__(
+        self, accounts: QuotaAccounts, client: str, connection: StreamPortConnection, body: StreamingBody
+    ) -> None:
         self._accounts = accounts
         self._client = client
         self._connection = connection
         self._body = body
         self._charged_bytes = 0
 
-    async def came(self, size: int) -> None:
+    async def charge_and_throttle(self, size: int) -> None:
         """Charge `size` bytes and one request, and wait while the publisher is over its quota.
 
         Reading pauses instead of failing, because an error in the middle of the body would lose the events in
         transit.
         """
         client, address = self._client, self._connection.address
-        if not self._accounts.counts(client, address):
+        if not self._accounts.has_limits_for(client, address):
             return
         self._charged_bytes += size
-        self._accounts.received(client, address, size)
-        while not self._connection.lost:
+        self._accounts.charge_bytes(client, address, size)
+        while not self._connection.is_disconnected:
             try:
-                pending = self._accounts.request(client, address)
+                pending = self._accounts.charge_request(client, address)
                 if pending is not None:
                     await pending
             except TooManyRequests as error:
@@ -222,9 +229,9 @@ class ByteAccount:
             else:
                 return
 
-    def settle(self) -> None:
+    def charge_remainder(self) -> None:
         """Charge the bytes that have not been charged yet. Called when the request ends for any reason."""
-        if self._body.size > self._charged_bytes:
-            self._accounts.received(
-                self._client, self._connection.address, self._body.size - self._charged_bytes
+        if self._body.received_bytes > self._charged_bytes:
+            self._accounts.charge_bytes(
+                self._client, self._connection.address, self._body.received_bytes - self._charged_bytes
             )

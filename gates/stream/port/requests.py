@@ -16,15 +16,15 @@ from typing import NamedTuple
 from urllib.parse import parse_qsl, unquote
 
 from triplewire.broker.errors import MalformedRequest, NotFound, Unauthorized
-from triplewire.broker.wire.media import essence
-from triplewire.gates.bearer import bearer_of
-from triplewire.gates.http.request import ClientGone
-from triplewire.gates.stream.fanout.forms import EVENTS, LDJSON, ZTREAMY, Form
+from triplewire.broker.wire.media import bare_media_type
+from triplewire.gates.bearer import parse_bearer_token
+from triplewire.gates.http.request import ClientDisconnected
+from triplewire.gates.stream.fanout.formats import LDJSON_FORMAT, NATIVE_FORMAT, SSE_FORMAT, StreamFormat
 
 READ_METHODS = ("GET", "HEAD", "OPTIONS")
 WRITE_METHODS = ("POST", "OPTIONS")
 # The endpoints of a stream, and the methods that each allows.
-ACCESSES = {
+ENDPOINT_METHODS = {
     "stream": READ_METHODS,
     "compressed": READ_METHODS,
     "priority": READ_METHODS,
@@ -32,27 +32,27 @@ ACCESSES = {
     "publish": WRITE_METHODS,
     "publish-cont": WRITE_METHODS,
 }
-_TOKEN = "access_token"  # noqa: S105
+_ACCESS_PARAMETER = "access_token"
 _PROTOCOL_PARAMETERS = frozenset(
-    {"last-seen", "overlap", "away", "past-events-limit", "non-blocking", _TOKEN}
+    {"last-seen", "overlap", "away", "past-events-limit", "non-blocking", _ACCESS_PARAMETER}
 )
 _MAX_QUERY_PARAMETERS = 100
 _LIMIT_PATTERN = re.compile(r"[0-9]{1,9}", re.ASCII)
 _SECONDS_PATTERN = re.compile(r"[0-9]{1,9}(?:\.[0-9]{1,9})?", re.ASCII)
 # Relays receive an event within seconds of each other. A longer overlap is reduced to this one.
-MOST_OVERLAP_S = 60.0
+MAX_OVERLAP_S = 60.0
 # Reading from the socket pauses when more of a body than this is buffered.
-AHEAD_BYTES = 256 * 1024
+MAX_BUFFERED_BODY_BYTES = 256 * 1024
 
 
-class Target(NamedTuple):
+class RequestTarget(NamedTuple):
     """The parts of a request path `/STREAM/ENDPOINT`."""
 
     stream: str
-    access: str
+    endpoint: str
 
 
-class Past(NamedTuple):
+class ReplayParameters(NamedTuple):
     """The past events that a consumer requests. A field is None if its parameter is absent.
 
     See `StreamHistory.replay` for the meaning of the fields.
@@ -74,23 +74,23 @@ class StreamRequest:
     headers: dict[str, str]
     version: str
     keep_alive: bool
-    websocket: bool = False
+    is_websocket: bool = False
 
     @property
-    def framed(self) -> bool:
+    def supports_chunked(self) -> bool:
         """Whether the client supports chunked transfer encoding, which HTTP/1.0 lacks."""
         return self.version != "1.0"
 
-    def target(self) -> Target:
+    def target(self) -> RequestTarget:
         """Return the stream and the endpoint that the path names.
 
         Raises:
             NotFound: The path is not the endpoint of a stream.
         """
         name, _, endpoint = unquote(self.path).removeprefix("/").partition("/")
-        if not name or endpoint not in ACCESSES:
+        if not name or endpoint not in ENDPOINT_METHODS:
             raise NotFound(f"there is nothing at {self.path:.200}; a stream is at /NAME/stream")
-        return Target(name, endpoint)
+        return RequestTarget(name, endpoint)
 
     def parameters(self) -> tuple[tuple[str, str], ...]:
         """Return the query parameters of the URL.
@@ -106,7 +106,7 @@ class StreamRequest:
             raise MalformedRequest(f"the URL has more than {_MAX_QUERY_PARAMETERS} parameters") from error
         return tuple(pairs)
 
-    def conditions(self) -> tuple[tuple[str, str], ...]:
+    def filter_parameters(self) -> tuple[tuple[str, str], ...]:
         """Return the query parameters that do not belong to the protocol, and may therefore be filters."""
         return (
             tuple(pair for pair in self.parameters() if pair[0] not in _PROTOCOL_PARAMETERS)
@@ -114,7 +114,7 @@ class StreamRequest:
             else ()
         )
 
-    def past(self) -> Past:
+    def replay_parameters(self) -> ReplayParameters:
         """Return the past events that the client requests.
 
         Last-Event-ID overrides `last-seen`, because a browser repeats the original URL when it reconnects.
@@ -130,47 +130,47 @@ class StreamRequest:
         last_seen = self.headers.get("last-event-id") or parameters.get("last-seen") or None
         overlap_s = _parse_seconds(parameters, "overlap")
         if overlap_s is not None:
-            overlap_s = min(overlap_s, MOST_OVERLAP_S)
-        return Past(
+            overlap_s = min(overlap_s, MAX_OVERLAP_S)
+        return ReplayParameters(
             last_seen, None if limit is None else int(limit), overlap_s, _parse_seconds(parameters, "away")
         )
 
     @property
-    def non_blocking(self) -> bool:
+    def is_non_blocking(self) -> bool:
         """Whether a long poll must return immediately, even without events."""
         return dict(self.parameters()).get("non-blocking", "0") not in {"", "0"}
 
-    def form(self) -> Form:
+    def wire_format(self) -> StreamFormat:
         """Return the format that Accept names, by default the native one. Like Ztreamy, this searches for a substring."""
         accept = self.headers.get("accept", "")
         if "application/x-ldjson" in accept:
-            return LDJSON
-        return EVENTS if "text/event-stream" in accept else ZTREAMY
+            return LDJSON_FORMAT
+        return SSE_FORMAT if "text/event-stream" in accept else NATIVE_FORMAT
 
     @property
-    def takes_json(self) -> bool:
+    def accepts_json(self) -> bool:
         """Whether the response to a long poll should be JSON."""
         return "application/json" in self.headers.get("accept", "")
 
     @property
-    def takes_deflate(self) -> bool:
+    def accepts_deflate(self) -> bool:
         """Whether the client accepts deflate at least as much as no compression."""
         return self._accepts_encoding("deflate")
 
     @property
-    def takes_gzip(self) -> bool:
+    def accepts_gzip(self) -> bool:
         """Whether the client accepts gzip, which is used for long polls, at least as much as no compression."""
         return self._accepts_encoding("gzip")
 
     def _accepts_encoding(self, coding: str) -> bool:
-        weights = qualities(self.headers.get("accept-encoding", ""))
+        weights = parse_accept_encoding(self.headers.get("accept-encoding", ""))
         weight = weights.get(coding, weights.get("*", 0.0))
         return weight > 0 and weight >= weights.get("identity", 0.0)
 
     @property
     def media_type(self) -> str:
         """The media type of the request body, without parameters."""
-        return essence(self.headers.get("content-type"))
+        return bare_media_type(self.headers.get("content-type"))
 
     def token(self) -> str | None:
         """Return the bearer token, or None. A WebSocket may pass it as `access_token`, since browsers cannot set headers.
@@ -179,16 +179,18 @@ class StreamRequest:
             Unauthorized: The token is malformed, or is in both the header and the URL (RFC 6750, 2 and 2.3).
         """
         header = self.headers.get("authorization")
-        url_token = dict(self.parameters()).get(_TOKEN) if self.websocket and self.query else None
+        url_token = (
+            dict(self.parameters()).get(_ACCESS_PARAMETER) if self.is_websocket and self.query else None
+        )
         if url_token is None:
-            return bearer_of(header)
+            return parse_bearer_token(header)
         if header is not None:
             raise Unauthorized(
                 "there is a token in the header and one in the URL",
                 code="invalid_request",
                 challenge='Bearer error="invalid_request"',
             )
-        return bearer_of(f"Bearer {url_token}")
+        return parse_bearer_token(f"Bearer {url_token}")
 
 
 def _parse_seconds(parameters: dict[str, str], name: str) -> float | None:
@@ -198,7 +200,7 @@ def _parse_seconds(parameters: dict[str, str], name: str) -> float | None:
     return None if text is None else float(text)
 
 
-def qualities(header: str) -> dict[str, float]:
+def parse_accept_encoding(header: str) -> dict[str, float]:
     """Return the weight of each coding in an Accept-Encoding header (RFC 9110, 12.5.3), ignoring invalid entries."""
     weights: dict[str, float] = {}
     for part in header.split(","):
@@ -213,7 +215,7 @@ def qualities(header: str) -> dict[str, float]:
     return weights
 
 
-class Body:
+class StreamingBody:
     """A request body that is read while it arrives. It pauses `transport` when too much data is buffered."""
 
     __slots__ = (
@@ -222,8 +224,8 @@ class Body:
         "_is_disconnected",
         "_transport",
         "_waiter",
-        "complete",
-        "size",
+        "is_complete",
+        "received_bytes",
     )
 
     def __init__(self, transport: asyncio.Transport) -> None:
@@ -232,25 +234,25 @@ class Body:
         self._buffered_bytes = 0
         self._is_disconnected = False
         self._waiter: asyncio.Future[None] | None = None
-        self.complete = False
-        self.size = 0
+        self.is_complete = False
+        self.received_bytes = 0
 
-    def came(self, data: bytes) -> None:
+    def add_chunk(self, data: bytes) -> None:
         """Buffer a chunk that has arrived."""
         self._chunks.append(data)
-        self.size += len(data)
+        self.received_bytes += len(data)
         self._buffered_bytes += len(data)
-        if self._buffered_bytes > AHEAD_BYTES:
+        if self._buffered_bytes > MAX_BUFFERED_BODY_BYTES:
             self._transport.pause_reading()
         self._wake_reader()
 
-    def end(self, *, gone: bool = False) -> None:
+    def end(self, *, disconnected: bool = False) -> None:
         """Mark the body as complete, or as truncated if the client has `disconnected`."""
-        self._is_disconnected = gone and not self.complete
-        self.complete = self.complete or not gone
+        self._is_disconnected = disconnected and not self.is_complete
+        self.is_complete = self.is_complete or not disconnected
         self._wake_reader()
 
-    async def pieces(self) -> AsyncIterator[bytes]:
+    async def iter_chunks(self) -> AsyncIterator[bytes]:
         """Yield the chunks of the body as they arrive.
 
         Raises:
@@ -260,12 +262,12 @@ class Body:
             while self._chunks:
                 chunk = self._chunks.popleft()
                 self._buffered_bytes -= len(chunk)
-                if self._buffered_bytes <= AHEAD_BYTES and not self._is_disconnected:
+                if self._buffered_bytes <= MAX_BUFFERED_BODY_BYTES and not self._is_disconnected:
                     self._transport.resume_reading()
                 yield chunk
             if self._is_disconnected:
-                raise ClientGone
-            if self.complete:
+                raise ClientDisconnected
+            if self.is_complete:
                 return
             self._waiter = asyncio.get_running_loop().create_future()
             await self._waiter

@@ -23,38 +23,38 @@ from triplewire.broker.errors import (
     ShuttingDown,
 )
 from triplewire.broker.rights import Access, Scope
-from triplewire.broker.security.authority import Judge, access_of
+from triplewire.broker.security.authority import Authenticator, authenticate
 from triplewire.broker.telemetry import metrics
 from triplewire.broker.telemetry.logs import FAILURE
-from triplewire.gates.http.request import ClientGone
+from triplewire.gates.http.request import ClientDisconnected
 from triplewire.gates.quotas import Quotas
-from triplewire.gates.stream.accounts import Accounts, Hold, OwnAccounts
+from triplewire.gates.stream.accounts import LocalQuotaAccounts, QuotaAccounts, QuotaSlot
 from triplewire.gates.stream.feed import Feed
-from triplewire.gates.stream.responses import failure, preflight, whole
+from triplewire.gates.stream.responses import build_error_response, build_preflight_response, build_response
 
-from .connections import Connections, listening
-from .delivery_mode import DeliveryMode, head_of, opening, way_of
-from .polls import polled
-from .protocol import Connection
-from .publishing import ByteAccount, Publishing
-from .readers import Readers, TokenExpiry
-from .requests import ACCESSES, Body, StreamRequest, Target
+from .connections import ConnectionRegistry, bind_sockets
+from .consumer_registry import ConsumerRegistry, TokenExpiry
+from .delivery_mode import DeliveryMode, build_response_head, build_response_start, choose_delivery_mode
+from .polls import build_poll_response
+from .protocol import StreamPortConnection
+from .publishing import PublishHandler, RequestByteMeter
+from .requests import ENDPOINT_METHODS, RequestTarget, StreamingBody, StreamRequest
 
 # Returns the filtered view of a feed for a URL's filter parameters.
 FeedSelector: TypeAlias = Callable[[Feed, tuple[tuple[str, str], ...]], Feed]
 # Prepares that view, so that the selector returns without blocking.
-Prepare: TypeAlias = Callable[[Feed, tuple[tuple[str, str], ...]], Awaitable[None]]
+FeedPreparer: TypeAlias = Callable[[Feed, tuple[tuple[str, str], ...]], Awaitable[None]]
 # Returns the body and media type of the list of streams, given Host, scheme, Accept and the client's access.
-Directory: TypeAlias = Callable[[str, str, str, Access], tuple[bytes, str]]
+DirectoryRenderer: TypeAlias = Callable[[str, str, str, Access], tuple[bytes, str]]
 
 log = logging.getLogger("triplewire.gates.stream")
 
 BACKLOG = 4096
 _SWEEP_INTERVAL_S = 1.0
-_GRACE_S = 2.0  # for consumers to read the end of their response
+_SHUTDOWN_GRACE_S = 2.0  # for consumers to read the end of their response
 _READ_ENDPOINTS = frozenset({"stream", "compressed", "priority", "long-polling"})
 # Applies unless the poll sets its own limit. The next poll returns the remaining events.
-_POLLED = 2048
+_MAX_EVENTS_PER_POLL = 2048
 _PUBLISH_PATH_SUFFIXES = ("/publish", "/publish-cont")
 
 
@@ -64,52 +64,52 @@ class StreamServer:
     def __init__(  # noqa: PLR0913 - its dependencies
         self,
         feeds: Mapping[str, Feed],
-        authority: Judge,
+        authority: Authenticator,
         limits: LimitsConfig,
         config: StreamGateConfig,
         *,
         select: FeedSelector | None = None,
-        prepare: Prepare | None = None,
-        directory: Directory | None = None,
-        accounts: Accounts | None = None,
+        prepare: FeedPreparer | None = None,
+        directory: DirectoryRenderer | None = None,
+        accounts: QuotaAccounts | None = None,
     ) -> None:
         """Create the server. Without `accounts`, it enforces the quotas of `limits` for this port alone."""
         self.config = config
         self._feeds = feeds
         self._authority = authority
-        self._select = select
+        self._select_feed = select
         self._prepare_feed = prepare
         self._directory = directory
-        self._accounts = accounts or OwnAccounts(Quotas(limits), limits)
-        self._publish_handler = Publishing(config, limits.bodies_bytes)
-        self._connections = Connections(limits, self._accounts)
+        self._accounts = accounts or LocalQuotaAccounts(Quotas(limits), limits)
+        self._publish_handler = PublishHandler(config, limits.bodies_bytes)
+        self._connections = ConnectionRegistry(limits, self._accounts)
         self._listeners: list[asyncio.Server] = []
         self._sweep_timer: asyncio.TimerHandle | None = None
         self._token_expiry = TokenExpiry(authority)
-        self._readers = Readers(config, self._token_expiry)
+        self._consumers = ConsumerRegistry(config, self._token_expiry)
         self._remove_access_listener: Callable[[], None] | None = None
         self._revalidation_task: asyncio.Task[None] | None = None
         self._closing = False
 
     @property
-    def consumers(self) -> int:
+    def consumer_count(self) -> int:
         """The number of connected consumers."""
-        return self._readers.consumers
+        return self._consumers.consumer_count
 
     @property
-    def shed(self) -> int:
+    def rejected_count(self) -> int:
         """The number of connections and consumers that were rejected because of a limit."""
-        return self._connections.shed + self._readers.shed
+        return self._connections.rejected_count + self._consumers.rejected_count
 
     @property
-    def skipped(self) -> int:
+    def skipped_count(self) -> int:
         """The number of times that a consumer was skipped because it read too slowly."""
-        return self._readers.skipped_in_all
+        return self._consumers.skipped_count
 
     @property
-    def lanes(self) -> int:
+    def output_count(self) -> int:
         """The number of combinations of stream and wire format that have consumers."""
-        return self._readers.lanes
+        return self._consumers.output_count
 
     async def start(
         self, *, sockets: list[socket.socket] | None = None, tls: ssl.SSLContext | None = None
@@ -121,10 +121,10 @@ class StreamServer:
         """
         loop = asyncio.get_running_loop()
         if sockets is None:
-            sockets = listening(self.config.host, self.config.port)
+            sockets = bind_sockets(self.config.host, self.config.port)
         for listener in sockets:
             server = await loop.create_server(
-                lambda: Connection(self), sock=listener, backlog=BACKLOG, ssl=tls
+                lambda: StreamPortConnection(self), sock=listener, backlog=BACKLOG, ssl=tls
             )
             self._listeners.append(server)
         if self._sweep_timer is None:  # `start` may be called again with more sockets.
@@ -132,7 +132,7 @@ class StreamServer:
             self._remove_access_listener = self._authority.listen(self._on_access_changed)
         return [listener.getsockname()[1] for listener in sockets]
 
-    def refuse(self) -> None:
+    def refuse_clients(self) -> None:
         """Respond to new requests with 503. A 404 would make Ztreamy's clients give up permanently."""
         self._closing = True
 
@@ -147,13 +147,13 @@ class StreamServer:
             self._remove_access_listener()
         if self._revalidation_task is not None:
             self._revalidation_task.cancel()
-        self._readers.end()
+        self._consumers.end_all()
         loop = asyncio.get_running_loop()
-        deadline = loop.time() + _GRACE_S
-        while self.consumers and loop.time() < deadline:  # noqa: ASYNC110 - bounded, and only at shutdown
+        deadline = loop.time() + _SHUTDOWN_GRACE_S
+        while self.consumer_count and loop.time() < deadline:  # noqa: ASYNC110 - bounded, and only at shutdown
             await asyncio.sleep(0.01)
-        self._readers.cut()
-        self._connections.cut()
+        self._consumers.abort_all()
+        self._connections.abort_all()
         await asyncio.sleep(0)
 
     @staticmethod
@@ -161,7 +161,7 @@ class StreamServer:
         """Return the event loop's monotonic time in seconds."""
         return asyncio.get_running_loop().time()
 
-    def opened(self, connection: Connection) -> None:
+    def register_connection(self, connection: StreamPortConnection) -> None:
         """Register a new connection.
 
         Raises:
@@ -171,91 +171,101 @@ class StreamServer:
         if self._closing:
             raise ShuttingDown("the broker is shutting down")
 
-    def closed(self, connection: Connection) -> None:
+    def unregister_connection(self, connection: StreamPortConnection) -> None:
         """Unregister a connection that has closed or has become a consumer."""
         self._connections.remove(connection)
 
-    async def serve(self, connection: Connection, request: StreamRequest, body: Body) -> None:
+    async def serve(
+        self, connection: StreamPortConnection, request: StreamRequest, body: StreamingBody
+    ) -> None:
         """Handle one request, by sending a response or by turning the connection into a consumer."""
         try:
             response = await self._route_request(connection, request, body)
-        except ClientGone:
-            connection.cut()
+        except ClientDisconnected:
+            connection.abort()
             return
         except BrokerError as error:
-            response = self._failed(connection, request, error)
+            response = self._build_error_response(connection, request, error)
         except Exception:
             log.exception("%s %s failed", request.method, request.path)
-            response = self._failed(connection, request, EngineError("internal error; the log has more"))
+            response = self._build_error_response(
+                connection, request, EngineError("internal error; the log has more")
+            )
         if response is not None:
-            connection.answer(response)
+            connection.send_response(response)
 
-    def _failed(self, connection: Connection, request: StreamRequest, error: BrokerError) -> bytes:
+    def _build_error_response(
+        self, connection: StreamPortConnection, request: StreamRequest, error: BrokerError
+    ) -> bytes:
         log.info("%s %s %d %s", request.method, request.path, error.status, error.description, extra=FAILURE)
-        metrics.refused("stream", error.status)
-        return failure(
+        metrics.count_error_response("stream", error.status)
+        return build_error_response(
             error,
-            keep_alive=connection.may_stay,
+            keep_alive=connection.can_keep_alive,
             head_only=request.method == "HEAD",
             publishing=request.path.endswith(_PUBLISH_PATH_SUFFIXES),
         )
 
     async def _route_request(
-        self, connection: Connection, request: StreamRequest, body: Body
+        self, connection: StreamPortConnection, request: StreamRequest, body: StreamingBody
     ) -> bytes | None:
         """Handle a request and return its response, or None if the response is streamed or has to wait."""
-        if connection.place is not None:
-            await connection.place.sure()
+        if connection.quota_slot is not None:
+            await connection.quota_slot.wait_acquired()
         await self._charge_request("", connection.address)
         if request.path in {"/streams", "/streams/"} and self._directory is not None:
             return await self._list_streams(self._directory, connection, request)
         target = request.target()
-        allowed_methods = ACCESSES[target.access]
+        allowed_methods = ENDPOINT_METHODS[target.endpoint]
         if request.method == "OPTIONS":
-            return preflight(allowed_methods, keep_alive=connection.may_stay)
+            return build_preflight_response(allowed_methods, keep_alive=connection.can_keep_alive)
         if request.method not in allowed_methods:
             raise MethodNotAllowed(f"{request.method} is not allowed for this path", allow=allowed_methods)
         access = await self._authenticate(request)
-        if target.access in _READ_ENDPOINTS:
+        if target.endpoint in _READ_ENDPOINTS:
             return await self._handle_read(connection, request, access)
         feed = self._feed_for_publishing(access, target)
-        meter = ByteAccount(self._accounts, access.client, connection, body)
+        meter = RequestByteMeter(self._accounts, access.client, connection, body)
         try:
-            if target.access == "publish":
+            if target.endpoint == "publish":
                 await self._publish_handler.publish(feed, request, body, access.client)
             else:
-                await self._publish_handler.publish_on(feed, request, body, access.client, meter.came)
+                await self._publish_handler.publish_continuously(
+                    feed, request, body, access.client, meter.charge_and_throttle
+                )
         finally:
-            meter.settle()
-        return whole(200, keep_alive=connection.may_stay)
+            meter.charge_remainder()
+        return build_response(200, keep_alive=connection.can_keep_alive)
 
     async def _authenticate(self, request: StreamRequest) -> Access:
-        access = await access_of(self._authority, request.token())
+        access = await authenticate(self._authority, request.token())
         await self._charge_request(access.client, None)
         return access
 
     async def _charge_request(self, client: str, address: str | None) -> None:
         """Count one request against the quotas, or raise `TooManyRequests`."""
-        pending = self._accounts.request(client, address)
+        pending = self._accounts.charge_request(client, address)
         if pending is not None:
             await pending
 
     def _feed_for_reading(self, request: StreamRequest) -> Feed:
         """Return the feed that a request reads, with the request's filter applied."""
-        feed, filter_parameters = self._feed(request.target()), request.conditions()
-        if feed.absent:
+        feed, filter_parameters = self._find_feed(request.target()), request.filter_parameters()
+        if feed.is_isolated:
             raise Overloaded(f"the other relays of the stream {feed.name:.100} are unreachable")
         return (
-            self._select(feed, filter_parameters) if filter_parameters and self._select is not None else feed
+            self._select_feed(feed, filter_parameters)
+            if filter_parameters and self._select_feed is not None
+            else feed
         )
 
-    def _feed_for_publishing(self, access: Access, target: Target) -> Feed:
-        access.need(Scope.PUBLISH)
+    def _feed_for_publishing(self, access: Access, target: RequestTarget) -> Feed:
+        access.require_scope(Scope.PUBLISH)
         if not access.rights.may_publish(target.stream):
             raise Forbidden(f"the token does not allow publishing to {target.stream}")
-        return self._feed(target)
+        return self._find_feed(target)
 
-    def _feed(self, target: Target) -> Feed:
+    def _find_feed(self, target: RequestTarget) -> Feed:
         if self._closing:
             raise ShuttingDown("the broker is shutting down")
         feed = self._feeds.get(target.stream)
@@ -264,99 +274,105 @@ class StreamServer:
         return feed
 
     async def _handle_read(
-        self, connection: Connection, request: StreamRequest, access: Access
+        self, connection: StreamPortConnection, request: StreamRequest, access: Access
     ) -> bytes | None:
         target = request.target()
-        access.need(Scope.SUBSCRIBE)
-        if not access.rights.may_follow(target.stream):
+        access.require_scope(Scope.SUBSCRIBE)
+        if not access.rights.may_consume(target.stream):
             raise Forbidden(f"the token does not allow reading {target.stream}")
-        filter_parameters = request.conditions()
+        filter_parameters = request.filter_parameters()
         if filter_parameters and self._prepare_feed is not None:
-            await self._prepare_feed(self._feed(target), filter_parameters)
-        if target.access == "long-polling" and not request.websocket:
+            await self._prepare_feed(self._find_feed(target), filter_parameters)
+        if target.endpoint == "long-polling" and not request.is_websocket:
             return self._handle_long_poll(connection, request, self._feed_for_reading(request))
-        mode = way_of(request)
+        mode = choose_delivery_mode(request)
         if request.method == "HEAD":
-            return head_of(mode, self._feed_for_reading(request), request.past())
+            return build_response_head(mode, self._feed_for_reading(request), request.replay_parameters())
         client, address = access.client, connection.address
-        if not self._accounts.counts(client, address):
-            self._follow(connection, request, access, mode)
+        if not self._accounts.has_limits_for(client, address):
+            self._start_consumer(connection, request, access, mode)
             return None
-        quota_slot = Hold(self._accounts, ("subscriptions", client, address))
+        quota_slot = QuotaSlot(self._accounts, ("subscriptions", client, address))
         try:
-            await quota_slot.sure()
-            self._follow(connection, request, access, mode, quota_slot)
+            await quota_slot.wait_acquired()
+            self._start_consumer(connection, request, access, mode, quota_slot)
         except BaseException:
-            quota_slot.give()
+            quota_slot.release()
             raise
         return None
 
-    def _follow(
+    def _start_consumer(
         self,
-        connection: Connection,
+        connection: StreamPortConnection,
         request: StreamRequest,
         access: Access,
         mode: DeliveryMode,
-        *quota_slots: Hold,
+        *quota_slots: QuotaSlot,
     ) -> None:
-        feed, replay, target = self._feed_for_reading(request), request.past(), request.target()
-        if connection.lost:
-            raise ClientGone
-        self._readers.check()
-        unbatched = target.access == "priority"
-        mode = mode._replace(head=opening(mode, feed, replay, now=unbatched))
-        consumer = self._readers.follow(connection, feed, mode, replay, now=unbatched, places=quota_slots)
-        self._token_expiry.hold(consumer, request.token(), access, target.stream)
+        feed, replay, target = self._feed_for_reading(request), request.replay_parameters(), request.target()
+        if connection.is_disconnected:
+            raise ClientDisconnected
+        self._consumers.check_capacity()
+        unbatched = target.endpoint == "priority"
+        mode = mode._replace(head=build_response_start(mode, feed, replay, unbatched=unbatched))
+        consumer = self._consumers.add_consumer(
+            connection, feed, mode, replay, unbatched=unbatched, quota_slots=quota_slots
+        )
+        self._token_expiry.track(consumer, request.token(), access, target.stream)
 
-    def _handle_long_poll(self, connection: Connection, request: StreamRequest, feed: Feed) -> bytes | None:
-        replay = request.past()
+    def _handle_long_poll(
+        self, connection: StreamPortConnection, request: StreamRequest, feed: Feed
+    ) -> bytes | None:
+        replay = request.replay_parameters()
         batch = feed.history.replay(
             replay.last_seen,
             replay.limit,
             overlap_s=replay.overlap_s or 0.0,
             away_s=replay.away_s,
-            most=_POLLED if replay.limit is None else None,
+            max_events=_MAX_EVENTS_PER_POLL if replay.limit is None else None,
         )
-        json, gzip = request.takes_json, request.takes_gzip
-        if len(batch) or request.non_blocking or request.method == "HEAD" or self._closing:
-            feed.followed(1)  # Keep the stream subscribed: the client will poll again soon.
-            feed.followed(-1)
-            return polled(
+        json, gzip = request.accepts_json, request.accepts_gzip
+        if len(batch) or request.is_non_blocking or request.method == "HEAD" or self._closing:
+            feed.adjust_consumer_count(1)  # Keep the stream subscribed: the client will poll again soon.
+            feed.adjust_consumer_count(-1)
+            return build_poll_response(
                 batch,
                 json=json,
                 gzip=gzip,
-                keep_alive=connection.may_stay,
+                keep_alive=connection.can_keep_alive,
                 head_only=request.method == "HEAD",
-                position="" if len(batch) else feed.history.sign_id(feed.sent),
+                position="" if len(batch) else feed.history.new_heartbeat_id(feed.last_sent_number),
             )
-        if connection.lost:
-            raise ClientGone
-        self._readers.wait(connection, feed, self.now(), json=json, gzip=gzip)
+        if connection.is_disconnected:
+            raise ClientDisconnected
+        self._consumers.add_long_poll(connection, feed, self.now(), json=json, gzip=gzip)
         return None
 
     async def _list_streams(
-        self, directory: Directory, connection: Connection, request: StreamRequest
+        self, directory: DirectoryRenderer, connection: StreamPortConnection, request: StreamRequest
     ) -> bytes:
         if request.method not in {"GET", "HEAD"}:
             raise MethodNotAllowed("the list of streams is read-only", allow=("GET", "HEAD"))
         scheme = "http" if connection.transport.get_extra_info("sslcontext") is None else "https"
         access = await self._authenticate(request)
-        access.need(Scope.SUBSCRIBE)
+        access.require_scope(Scope.SUBSCRIBE)
         host, accept = request.headers.get("host", ""), request.headers.get("accept", "")
         body, media_type = directory(host, scheme, accept, access)
         headers = [("Vary", "Accept"), ("Cache-Control", "no-cache")]
         head_only = request.method == "HEAD"
-        return whole(200, body, media_type, headers, keep_alive=connection.may_stay, head_only=head_only)
+        return build_response(
+            200, body, media_type, headers, keep_alive=connection.can_keep_alive, head_only=head_only
+        )
 
     def _on_access_changed(self) -> None:
         if len(self._token_expiry):
-            self._revalidation_task = asyncio.get_running_loop().create_task(self._token_expiry.judge_again())
+            self._revalidation_task = asyncio.get_running_loop().create_task(self._token_expiry.revalidate())
 
     def _sweep(self) -> None:
         """Enforce connection deadlines, token expiry and poll timeouts, and end the consumers of isolated streams."""
         now = self.now()
         self._sweep_timer = asyncio.get_running_loop().call_later(_SWEEP_INTERVAL_S, self._sweep)
-        self._connections.expire(now)
-        self._token_expiry.expire()
-        self._readers.expire(now - self.config.poll_s)
-        self._readers.end_absent()
+        self._connections.abort_expired(now)
+        self._token_expiry.end_expired()
+        self._consumers.expire_long_polls(now - self.config.poll_s)
+        self._consumers.end_isolated()

@@ -11,40 +11,40 @@ import asyncio
 from collections.abc import Sequence
 
 from triplewire.gates.stream.feed import Feed
-from triplewire.gates.stream.filters.configured import EventFilter
+from triplewire.gates.stream.filters.configured import ConfiguredFilter
 
-from .joined import gap_marker, publish_with_retry
-from .reader import StreamReader
+from .publishing import publish_with_retry, time_range_gap_marker
+from .reader import HistoryReader
 
-_AT_ONCE = 256
+_READ_BATCH_SIZE = 256
 
 
-class JoinedSource:
+class JoinSource:
     """Source that copies the new events of the streams `inputs` to `target`, if they pass a filter."""
 
-    def __init__(self, target: Feed, inputs: Sequence[Feed], event_filter: EventFilter) -> None:
+    def __init__(self, target: Feed, inputs: Sequence[Feed], event_filter: ConfiguredFilter) -> None:
         self._target = target
-        self._passing = event_filter
-        self._following = [(feed, StreamReader(feed, feed.history.last)) for feed in inputs]
+        self._event_filter = event_filter
+        self._readers = [(feed, HistoryReader(feed, feed.history.last_number)) for feed in inputs]
 
     @property
-    def missed(self) -> int:
+    def missed_count(self) -> int:
         """The number of events that the inputs evicted before they were forwarded."""
-        return sum(reader.missed for _, reader in self._following)
+        return sum(reader.missed_count for _, reader in self._readers)
 
     async def run(self) -> None:
         """Forward events until all input streams have ended."""
         async with asyncio.TaskGroup() as tasks:
-            for feed, reader in self._following:
+            for feed, reader in self._readers:
                 tasks.create_task(self._forward_events(feed, reader))
 
-    async def _forward_events(self, feed: Feed, reader: StreamReader) -> None:
-        missed, since = reader.missed, feed.history.clock()
-        async for entries in reader.batches(_AT_ONCE):
-            events = [entry.item for entry in entries if self._passing.passes(entry.item)]
-            if reader.missed > missed:
-                missed = reader.missed
-                events.insert(0, gap_marker(self._target, since, entries[0].taken_at))
-            since = entries[-1].taken_at
+    async def _forward_events(self, feed: Feed, reader: HistoryReader) -> None:
+        missed, since = reader.missed_count, feed.history.clock()
+        async for entries in reader.batches(_READ_BATCH_SIZE):
+            events = [entry.event for entry in entries if self._event_filter.passes(entry.event)]
+            if reader.missed_count > missed:
+                missed = reader.missed_count
+                events.insert(0, time_range_gap_marker(self._target, since, entries[0].accepted_at))
+            since = entries[-1].accepted_at
             if events:
                 await publish_with_retry(self._target, events, feed.name)

@@ -16,30 +16,30 @@ from itertools import islice
 from triplewire.broker.config import PathsConfig, StreamConfig
 from triplewire.broker.errors import ClientError, ConfigError
 from triplewire.broker.runtime.backoff import Backoff
-from triplewire.broker.wire.gap_items import missing_of
-from triplewire.broker.wire.item_bodies import check_body
+from triplewire.broker.wire.event_bodies import check_body
+from triplewire.broker.wire.gap_markers import parse_gap_marker
 from triplewire.broker.wire.items import Item, ItemError
-from triplewire.clients.streams.addresses import followed_url, is_at_tracker, published_url
 from triplewire.clients.streams.consumer import AsyncStreamConsumer
 from triplewire.clients.streams.following import Gap
 from triplewire.clients.streams.last_seen import LastSeen
-from triplewire.clients.streams.progress import published_at
-from triplewire.clients.streams.remembered import MARGIN_S
+from triplewire.clients.streams.progress import parse_event_timestamp
+from triplewire.clients.streams.seen_events import RELAY_SKEW_S
 from triplewire.clients.streams.settings import StreamSettings
-from triplewire.gates.identity import tokens_at
+from triplewire.clients.streams.urls import consume_url, is_tracker_url, publish_url
+from triplewire.gates.identity import create_token_source
 from triplewire.gates.stream.feed import Feed
-from triplewire.gates.stream.port.requests import MOST_OVERLAP_S
+from triplewire.gates.stream.port.requests import MAX_OVERLAP_S
 
-from .joined import gap_marker, publish_with_retry
+from .publishing import publish_with_retry, time_range_gap_marker
 
 log = logging.getLogger("triplewire.gates.stream")
 
-_AGAIN_FIRST_S = 0.2
-_AGAIN_LONGEST_S = 60.0
+_FIRST_RETRY_DELAY_S = 0.2
+_MAX_RETRY_DELAY_S = 60.0
 _OVERLAP_S = 10.0
 
 
-def followed(name: str, config: StreamConfig) -> str:
+def upstream_url(name: str, config: StreamConfig) -> str:
     """Return the /priority URL of the stream that a relay stream mirrors.
 
     Raises:
@@ -47,48 +47,48 @@ def followed(name: str, config: StreamConfig) -> str:
     """
     try:
         # Any of the stream's URLs may be configured.
-        return followed_url(published_url(config.url, "priority"))
+        return consume_url(publish_url(config.url, "priority"))
     except ValueError as error:
         raise ConfigError(f"streams.{name}.url: {error}") from error
 
 
-class Relay:
+class RelaySource:
     """Source that publishes the events of the remote stream at `target.config.url` to `target`."""
 
     def __init__(self, target: Feed, paths: PathsConfig) -> None:
-        self.tries = 0  # initial attempts and successful reconnects
-        self.gaps = 0
-        self.trouble = ""
+        self.connection_count = 0  # initial attempts and successful reconnects
+        self.gap_count = 0
+        self.last_error = ""
         self._target = target
-        self._url = followed(target.name, target.config)
+        self._url = upstream_url(target.name, target.config)
         self._pending_gap_markers: list[Item] = []  # published before the next events
-        self._since = 0.0  # publication time of the last accepted event
+        self._last_published_at = 0.0  # publication time of the last accepted event
         self._settings = StreamSettings(ca_file=target.config.ca or None, backoff_longest_s=5.0)
-        self._tokens = tokens_at(target.config.login, target.config, paths)
+        self._tokens = create_token_source(target.config.login, target.config, paths)
 
     async def run(self) -> None:
         """Mirror the remote stream, retrying after any client error, until the target stream ends."""
-        backoff = Backoff(_AGAIN_FIRST_S, _AGAIN_LONGEST_S, jitter=False)
+        backoff = Backoff(_FIRST_RETRY_DELAY_S, _MAX_RETRY_DELAY_S, jitter=False)
         while not self._target.closed:
-            previous_number = self._target.history.last
+            previous_number = self._target.history.last_number
             try:
-                await self._follow()
+                await self._consume_upstream()
             except ClientError as error:
-                self.trouble = str(error)
+                self.last_error = str(error)
                 log.warning("%s cannot read from %s: %.300s", self._target.name, self._url, error)
-            if self._target.history.last > previous_number:
+            if self._target.history.last_number > previous_number:
                 backoff.reset()
             await asyncio.sleep(backoff.next_s())
 
-    async def _follow(self) -> None:
+    async def _consume_upstream(self) -> None:
         url = self._url
-        if is_at_tracker(url):  # A tracker may choose a different relay, also after a restart.
+        if is_tracker_url(url):  # A tracker may choose a different relay, also after a restart.
             url = f"{url}{'&' if '?' in url else '?'}overlap={self._safe_overlap_s():g}"
         async with AsyncStreamConsumer(
             url,
             settings=self._settings,
             authorization=self._tokens,
-            last_seen=self._last(),
+            last_seen=self._resume_position(),
             compressed=False,
             commands=True,
             on_gap=self._on_gap,
@@ -99,7 +99,7 @@ class Relay:
                 markers, self._pending_gap_markers = self._pending_gap_markers, []
                 valid_events = [event for event in events if self._has_valid_body(event)]
                 await publish_with_retry(self._target, markers + valid_events, self._url)
-                self._since = _earliest_event_time(events[-1], self._target.history.clock())
+                self._last_published_at = _earliest_event_time(events[-1], self._target.history.clock())
 
     def _has_valid_body(self, event: Item) -> bool:
         """Return whether an event's body is safe for local consumers, since the other server may not validate it."""
@@ -110,15 +110,17 @@ class Relay:
             return False
         return True
 
-    def _last(self) -> LastSeen | None:
+    def _resume_position(self) -> LastSeen | None:
         """Return the position of the last two events, ignoring gap markers, which other relays may lack."""
-        entries = (entry for entry in reversed([*self._target.history]) if missing_of(entry.item) is None)
+        entries = (
+            entry for entry in reversed([*self._target.history]) if parse_gap_marker(entry.event) is None
+        )
         newest = [*islice(entries, 2)]
         if not newest:
             return None
-        self._since = _earliest_event_time(newest[0].item, newest[0].taken_at)
-        last_id, previous_id = newest[0].item.event_id, newest[1].item.event_id if len(newest) > 1 else None
-        return LastSeen(last_id, previous_id, at=self._since)
+        self._last_published_at = _earliest_event_time(newest[0].event, newest[0].accepted_at)
+        last_id, previous_id = newest[0].event.event_id, newest[1].event.event_id if len(newest) > 1 else None
+        return LastSeen(last_id, previous_id, published_at=self._last_published_at)
 
     def _safe_overlap_s(self) -> float:
         """Return the overlap to request, limited to the span of the history because the history detects the duplicates.
@@ -126,13 +128,13 @@ class Relay:
         No limit applies if nothing has been evicted yet.
         """
         history = self._target.history
-        if history.first == 1 or not len(history):
+        if history.first_number == 1 or not len(history):
             return _OVERLAP_S
-        retained_s = history.newest(1)[0].taken_at - next(iter(history)).taken_at
-        return round(max(0.0, min(_OVERLAP_S, retained_s - min(MARGIN_S, retained_s / 2))), 3)
+        retained_s = history.newest_entries(1)[0].accepted_at - next(iter(history)).accepted_at
+        return round(max(0.0, min(_OVERLAP_S, retained_s - min(RELAY_SKEW_S, retained_s / 2))), 3)
 
     def _on_gap(self, gap: Gap) -> None:
-        self.gaps += 1
+        self.gap_count += 1
         if gap.missing is not None:
             log.warning("the upstream relay of %s could not fetch %s", self._target.name, gap.missing)
         else:
@@ -142,14 +144,14 @@ class Relay:
     def _create_gap_marker(self) -> Item:
         """Create a gap marker for the time since the last accepted event was published."""
         # One of several publishers may have been idle for this long at the previous relay.
-        since = self._since - (MOST_OVERLAP_S if is_at_tracker(self._url) else 0.0)
-        return gap_marker(self._target, since, self._target.history.clock())
+        since = self._last_published_at - (MAX_OVERLAP_S if is_tracker_url(self._url) else 0.0)
+        return time_range_gap_marker(self._target, since, self._target.history.clock())
 
     def _on_connected(self) -> None:
-        self.tries += 1
-        self.trouble = ""
+        self.connection_count += 1
+        self.last_error = ""
 
 
 def _earliest_event_time(event: Item, accepted_at: float) -> float:
     """Return the earlier of an event's timestamp and `accepted_at`, which is late if a full disk delayed the event."""
-    return min(accepted_at, published_at(event) or accepted_at)
+    return min(accepted_at, parse_event_timestamp(event) or accepted_at)

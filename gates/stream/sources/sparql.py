@@ -28,15 +28,15 @@ from triplewire.broker.model import Notification, Query, Row
 from triplewire.broker.sparql.texts import query_form
 from triplewire.broker.wire.items import Item
 from triplewire.gates.stream.feed import Feed
-from triplewire.gates.subscribers.held_query import HeldQuery
+from triplewire.gates.subscribers.internal_subscription import InternalSubscription
 
-from .joined import publish_with_retry
+from .publishing import publish_with_retry
 
-RESULTS = "application/sparql-results+json"
+RESULTS_MEDIA_TYPE = "application/sparql-results+json"
 _TURTLE_MEDIA_TYPE = "text/turtle"
 
 
-class SparqlSource(HeldQuery):
+class SparqlSource(InternalSubscription):
     """Source that subscribes to `query` and publishes its notifications to the stream `target`."""
 
     def __init__(self, target: Feed, query: Query, scheduler: Scheduler, limits: LimitsConfig) -> None:
@@ -46,21 +46,29 @@ class SparqlSource(HeldQuery):
         self._is_graph_query = form is not None and form.is_graph
 
     @property
-    def is_over(self) -> bool:
+    def is_stopped(self) -> bool:
         """Whether the target stream has ended."""
         return self._target.closed
 
-    async def take(self, notifications: list[tuple[Notification, bytes]]) -> None:
+    async def handle_notifications(self, notifications: list[tuple[Notification, bytes]]) -> None:
         """Publish notifications as events."""
-        events = [event for notification, text in notifications for event in self._items(notification, text)]
+        events = [
+            event for notification, text in notifications for event in self._build_events(notification, text)
+        ]
         if events:
             await publish_with_retry(self._target, events, f"the subscription of {self.name}")
 
-    def _items(self, notification: Notification, text: bytes) -> list[Item]:
+    def _build_events(self, notification: Notification, text: bytes) -> list[Item]:
         event_id = f"{notification.spuid}#{notification.sequence}"
         if not self._is_graph_query:
             return [
-                Item(event_id, self._target.source_id, RESULTS, text, event_type=_event_type(notification))
+                Item(
+                    event_id,
+                    self._target.source_id,
+                    RESULTS_MEDIA_TYPE,
+                    text,
+                    event_type=_event_type(notification),
+                )
             ]
         events: list[Item] = []
         if notification.delta.removed:

@@ -31,20 +31,20 @@ import pyoxigraph
 from pyoxigraph import BlankNode, NamedNode, RdfFormat, Triple
 
 from triplewire.broker.errors import BrokerError, Overloaded, StoreError
-from triplewire.broker.model import GraphEdit, GraphWrite, Term, Updated
-from triplewire.broker.wire.documents import Document, to_ntriples
+from triplewire.broker.model import GraphEdit, GraphWrite, Term, UpdateResult
+from triplewire.broker.wire.documents import RdfDocument, to_ntriples
 from triplewire.broker.wire.items import Item
-from triplewire.gates.stream.entry import Entry
-from triplewire.gates.stream.feed import Feed, FeedWrapper, Receipt
+from triplewire.gates.stream.entry import StreamEntry
+from triplewire.gates.stream.feed import Feed, FeedWrapper, PublishReceipt
 from triplewire.gates.stream.filters.parsed_event import rdf_format
 
-from .reader import StreamReader
+from .reader import HistoryReader
 
 log = logging.getLogger("triplewire.gates.stream")
 
-MOST_BEHIND = 1000
+MAX_BACKLOG_EVENTS = 1000
 _EVENTS_PER_UPDATE = 100
-_AGAIN_S = 0.1
+_OVERLOAD_RETRY_S = 0.1
 _MAX_INLINE_PARSE_BYTES = 16 * 1024
 
 _CHECKPOINT_MAGIC = b"TWSs"
@@ -53,10 +53,10 @@ _CHECKPOINT_FIELDS = struct.Struct("<4sQI")
 _SKOLEM_NAMESPACE = UUID("0b2e1f5c-51ce-4c0e-9d9e-6f4f3f8a7a55")
 
 
-class Writes(Protocol):
+class GraphWriter(Protocol):
     """Interface for submitting graph writes: the scheduler, or a proxy that forwards them to the leader."""
 
-    async def submit(self, request: GraphWrite, *, bulk: bool = False) -> Updated | None:
+    async def submit(self, request: GraphWrite, *, bulk: bool = False) -> UpdateResult | None:
         """Apply a graph write and return its result. See `Scheduler.submit`."""
 
 
@@ -64,83 +64,92 @@ class StoreSink(FeedWrapper):
     """A stream whose RDF events are also added to the graph `graph`. A persistent stream resumes at `checkpoint`."""
 
     def __init__(
-        self, feed: Feed, graph: str, writes: Writes, max_depth: int, checkpoint: StoredMark | None = None
+        self,
+        feed: Feed,
+        graph: str,
+        writes: GraphWriter,
+        max_depth: int,
+        checkpoint: StoreCheckpoint | None = None,
     ) -> None:
         super().__init__(feed)
-        self.stored = 0  # events
-        self.failed = 0  # events that were malformed or that the store rejected
+        self.stored_count = 0  # events
+        self.failed_count = 0  # events that were malformed or that the store rejected
         self._graph = graph
         self._writer = writes
         self._max_depth = max_depth
         self._checkpoint = checkpoint
         start_position = (
-            feed.history.last if checkpoint is None else max(checkpoint.number, feed.history.first - 1)
+            feed.history.last_number
+            if checkpoint is None
+            else max(checkpoint.number, feed.history.first_number - 1)
         )
-        self._following = StreamReader(feed, start_position)
-        self._max_backlog = min(MOST_BEHIND, max(1, feed.config.kept_items // 2))
-        feed.history.free_upto = lambda: self._following.position
+        self._reader = HistoryReader(feed, start_position)
+        self._max_backlog = min(MAX_BACKLOG_EVENTS, max(1, feed.config.max_history_events // 2))
+        feed.history.max_evictable_number = lambda: self._reader.position
 
     @property
-    def behind(self) -> int:
+    def backlog(self) -> int:
         """The number of events that have not been processed for the store yet."""
-        return self._following.behind
+        return self._reader.backlog
 
     @property
-    def missed(self) -> int:
+    def missed_count(self) -> int:
         """The number of events that were evicted from the history before they could be stored."""
-        return self._following.missed
+        return self._reader.missed_count
 
-    async def publish(self, events: Sequence[Item], publisher: str) -> Receipt:
+    async def publish(self, events: Sequence[Item], publisher: str) -> PublishReceipt:
         """Publish events to the stream, or raise `Overloaded` if the store's backlog is too long."""
-        if self.behind >= self._max_backlog or (self.behind and self.history.is_over):
-            raise Overloaded(f"{self.behind} events of {self.name} wait to be stored")
+        if self.backlog >= self._max_backlog or (self.backlog and self.history.exceeds_limits):
+            raise Overloaded(f"{self.backlog} events of {self.name} wait to be stored")
         return await self._feed.publish(events, publisher)
 
     async def run(self) -> None:
         """Store the stream's events until the stream ends."""
         try:
-            async for entries in self._following.batches(_EVENTS_PER_UPDATE):
+            async for entries in self._reader.batches(_EVENTS_PER_UPDATE):
                 if not await self._store_entries(entries):
                     return
                 if self._checkpoint is not None:
-                    self._checkpoint.put(entries[-1].number)
+                    self._checkpoint.save(entries[-1].number)
         finally:
             if self._checkpoint is not None and self.closed:
                 self._checkpoint.close()
 
-    async def _store_entries(self, entries: Sequence[Entry]) -> bool:
+    async def _store_entries(self, entries: Sequence[StreamEntry]) -> bool:
         """Store a batch of entries. Return False if the stream ended while the store was overloaded."""
         texts = [text for entry in entries if (text := await self._entry_to_ntriples(entry))]
         try:
-            if texts and not await self._store(texts):
+            if texts and not await self._submit_triples(texts):
                 for text in texts:  # Retry individually to find the rejected event.
-                    await self._store([text], is_last_attempt=True)
+                    await self._submit_triples([text], is_last_attempt=True)
         except Overloaded:
             return False
         return True
 
-    async def _entry_to_ntriples(self, entry: Entry) -> str:
+    async def _entry_to_ntriples(self, entry: StreamEntry) -> str:
         """Return an event's triples as N-Triples, or "" if its body is not valid RDF."""
-        format_ = rdf_format(entry.item.syntax)
+        format_ = rdf_format(entry.event.syntax)
         if format_ is None:
             return ""
         try:
-            if len(entry.item.body) > _MAX_INLINE_PARSE_BYTES:
+            if len(entry.event.body) > _MAX_INLINE_PARSE_BYTES:
                 return await asyncio.to_thread(self._parse_entry, entry, format_)
             return self._parse_entry(entry, format_)
         except BrokerError as error:
-            self._record_failure(entry.item.event_id, error)
+            self._record_failure(entry.event.event_id, error)
             return ""
 
-    def _parse_entry(self, entry: Entry, format_: RdfFormat) -> str:
-        text = to_ntriples([Document(entry.item.body, format_)], self._graph, self._max_depth)
+    def _parse_entry(self, entry: StreamEntry, format_: RdfFormat) -> str:
+        text = to_ntriples([RdfDocument(entry.event.body, format_)], self._graph, self._max_depth)
         if self._checkpoint is None:
             return text
         # An ID can be reused after its eviction, and a number after the history is lost.
-        event_key = f"{entry.number} {entry.taken_at!r} {entry.item.event_id} {self.name} {self.source_id}"
-        return skolemized(text, event_key)
+        event_key = (
+            f"{entry.number} {entry.accepted_at!r} {entry.event.event_id} {self.name} {self.source_id}"
+        )
+        return skolemize(text, event_key)
 
-    async def _store(self, texts: list[str], *, is_last_attempt: bool = False) -> bool:
+    async def _submit_triples(self, texts: list[str], *, is_last_attempt: bool = False) -> bool:
         """Add N-Triples texts to the graph in one update, and return whether the store accepted it.
 
         Raises:
@@ -153,21 +162,21 @@ class StoreSink(FeedWrapper):
             except Overloaded:
                 if self.closed:
                     raise
-                await asyncio.sleep(_AGAIN_S)
+                await asyncio.sleep(_OVERLOAD_RETRY_S)
             except BrokerError as error:
                 if is_last_attempt:
                     self._record_failure("", error)
                 return False
             else:
-                self.stored += len(texts)
+                self.stored_count += len(texts)
                 return True
 
     def _record_failure(self, event_id: str, error: BrokerError) -> None:
-        self.failed += 1
+        self.failed_count += 1
         log.warning("%s: an event was not stored: %.40s %.200s", self.name, event_id, error.description)
 
 
-class StoredMark:
+class StoreCheckpoint:
     """File with the number of the last event of a persistent stream that was stored. A crash leaves the old or new number.
 
     ::
@@ -198,9 +207,9 @@ class StoredMark:
             self.number = self._read_number(last_number)
         except OSError as error:
             raise StoreError(f"cannot open the store checkpoint: {error.strerror} ({path})") from error
-        self.put(self.number)
+        self.save(self.number)
 
-    def put(self, number: int) -> None:
+    def save(self, number: int) -> None:
         """Record that all events up to `number` have been processed.
 
         A write error is only logged: at worst, events are stored again after a restart.
@@ -221,19 +230,19 @@ class StoredMark:
             os.close(self._fd)
             self._fd = -1
 
-    def _read_number(self, last: int) -> int:
+    def _read_number(self, last_number: int) -> int:
         data = os.pread(self._fd, _CHECKPOINT_FIELDS.size, 0)
         if len(data) < _CHECKPOINT_FIELDS.size:
             return 0
         magic, number, checksum = _CHECKPOINT_FIELDS.unpack(data)
         is_valid = magic == _CHECKPOINT_MAGIC and checksum == self._checksum(number)
-        return number if is_valid and number <= last else 0
+        return number if is_valid and number <= last_number else 0
 
     def _checksum(self, number: int) -> int:
         return zlib.crc32(self._owner, zlib.crc32(number.to_bytes(8, "little")))
 
 
-def skolemized(triples: str, event_key: str) -> str:
+def skolemize(triples: str, event_key: str) -> str:
     """Replace the blank nodes in N-Triples by `urn:uuid:` IRIs derived from the globally unique `event_key`.
 
     This makes storing an event idempotent (RDF 1.1 Concepts, 3.5). An update creates new blank nodes every
@@ -244,7 +253,8 @@ def skolemized(triples: str, event_key: str) -> str:
         return triples
     skolemizer = _Skolemizer(event_key)
     skolemized_triples = [
-        skolemizer.triple(quad.triple) for quad in pyoxigraph.parse(triples, format=RdfFormat.N_TRIPLES)
+        skolemizer.convert_triple(quad.triple)
+        for quad in pyoxigraph.parse(triples, format=RdfFormat.N_TRIPLES)
     ]
     return (pyoxigraph.serialize(skolemized_triples, format=RdfFormat.N_TRIPLES) or b"").decode()
 
@@ -256,7 +266,7 @@ class _Skolemizer:
         self._event_key = event_key
         self._iri_by_blank_node: dict[BlankNode, NamedNode] = {}
 
-    def triple(self, triple: Triple) -> Triple:
+    def convert_triple(self, triple: Triple) -> Triple:
         subject, object_ = triple.subject, triple.object
         return Triple(
             self._iri_for(subject) if isinstance(subject, BlankNode) else subject,
@@ -266,7 +276,7 @@ class _Skolemizer:
 
     def _convert_term(self, term: Term) -> Term:
         if isinstance(term, Triple):
-            return self.triple(term)
+            return self.convert_triple(term)
         return self._iri_for(term) if isinstance(term, BlankNode) else term
 
     def _iri_for(self, node: BlankNode) -> NamedNode:

@@ -11,54 +11,54 @@ from collections.abc import Iterable
 from typing import Any, Protocol
 
 from triplewire.broker.errors import BrokerError, EngineError
-from triplewire.gates.stream.accounts import Ledger
+from triplewire.gates.stream.accounts import WorkerQuotaLedger
 from triplewire.gates.stream.channel import (
-    Answer,
-    Ask,
-    Channel,
-    Gave,
-    Question,
-    Ready,
-    Received,
-    Stats,
-    Take,
-    Took,
-    Wrong,
+    AcquireQuotaCall,
+    BytesReceived,
+    CallRequest,
+    CallResponse,
+    ReleaseQuota,
+    SendTimeReport,
+    SerializedError,
+    WorkerCall,
+    WorkerChannel,
+    WorkerReady,
+    WorkerStats,
 )
 
 _log = logging.getLogger("triplewire.gates.stream.workers")
 
 _STARTUP_TIMEOUT_S = 30.0
-SILENT_S = 10.0  # A worker that neither sends nor reads for this long is replaced.
-_UNREAD_BYTES = 256 * 1024 * 1024
+UNRESPONSIVE_TIMEOUT_S = 10.0  # A worker that neither sends nor reads for this long is replaced.
+_MAX_CHANNEL_BUFFER_BYTES = 256 * 1024 * 1024
 
 
 class WorkerSupervisor(Protocol):
     """Interface of the pool that handles the messages of a worker process."""
 
-    def took(self, report: Took) -> None:
+    def on_send_time(self, report: SendTimeReport) -> None:
         """Record the timing that a worker reports for sending a batch."""
 
-    def received(self, report: Received) -> None:
+    def on_bytes_received(self, report: BytesReceived) -> None:
         """Charge the bytes that a worker received to a client's quota."""
 
-    async def asked(self, call: Question) -> Any:
+    async def handle_call(self, call: WorkerCall) -> Any:
         """Return the result of a worker's request."""
 
-    def lost(self, worker: WorkerProcess) -> None:
+    def on_worker_lost(self, worker: WorkerProcess) -> None:
         """Replace a worker whose channel has closed."""
 
 
 class WorkerProcess:
     """Handle for one worker process, with the channel to it and its latest statistics."""
 
-    def __init__(self, supervisor: WorkerSupervisor, index: int, ledger: Ledger) -> None:
+    def __init__(self, supervisor: WorkerSupervisor, index: int, ledger: WorkerQuotaLedger) -> None:
         self.index = index
         self.ledger = ledger
         self.ready: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self.stats = Stats(0, 0, 0)
-        self.began = self.heard = asyncio.get_running_loop().time()
-        self.channel = Channel(self._on_message, self._on_lost)
+        self.stats = WorkerStats(0, 0, 0)
+        self.started_at = self.last_message_at = asyncio.get_running_loop().time()
+        self.channel = WorkerChannel(self._on_message, self._on_lost)
         self._supervisor = supervisor
         self._process: subprocess.Popen[bytes] | None = None
         self._tasks: set[asyncio.Task[None]] = set()
@@ -99,7 +99,7 @@ class WorkerProcess:
             self._process.kill()
         self.channel.close()
 
-    def reap(self) -> bool:
+    def has_exited(self) -> bool:
         """Return whether the process has exited."""
         return self._process is None or self._process.poll() is not None
 
@@ -108,32 +108,32 @@ class WorkerProcess:
         if self._process is not None:
             self._process.wait()
 
-    def trouble(self, now: float) -> str | None:
+    def check_health(self, now: float) -> str | None:
         """Return the reason why the worker must be replaced, or None if it is healthy."""
-        paused_at = self.channel.unread_since
-        timeout_s = SILENT_S if self.ready.done() else _STARTUP_TIMEOUT_S
-        if now - self.heard > timeout_s:
+        paused_at = self.channel.write_paused_at
+        timeout_s = UNRESPONSIVE_TIMEOUT_S if self.ready.done() else _STARTUP_TIMEOUT_S
+        if now - self.last_message_at > timeout_s:
             return f"sent nothing for {timeout_s:.0f} s"
         if paused_at is not None and now - paused_at > timeout_s:
             return f"read nothing for {timeout_s:.0f} s"
-        return "is too far behind" if self.channel.unread_bytes > _UNREAD_BYTES else None
+        return "is too far behind" if self.channel.unread_bytes > _MAX_CHANNEL_BUFFER_BYTES else None
 
     def _on_message(self, message: Any) -> None:
-        self.heard = asyncio.get_running_loop().time()
+        self.last_message_at = asyncio.get_running_loop().time()
         match message:
-            case Ask():
-                task = asyncio.get_running_loop().create_task(self._answer(message))
+            case CallRequest():
+                task = asyncio.get_running_loop().create_task(self._respond_to_call(message))
                 self._tasks.add(task)
                 task.add_done_callback(self._tasks.discard)
-            case Took():
-                self._supervisor.took(message)
-            case Received():
-                self._supervisor.received(message)
-            case Gave():
-                self.ledger.give((message.what, message.client, message.address))
-            case Stats():
+            case SendTimeReport():
+                self._supervisor.on_send_time(message)
+            case BytesReceived():
+                self._supervisor.on_bytes_received(message)
+            case ReleaseQuota():
+                self.ledger.release((message.resource, message.client, message.address))
+            case WorkerStats():
                 self.stats = message
-            case Ready():
+            case WorkerReady():
                 if not self.ready.done():
                     self.ready.set_result(None)
             case _:
@@ -144,25 +144,29 @@ class WorkerProcess:
         if not self.ready.done():
             self.ready.set_exception(EngineError(f"the stream worker {self.index} exited during startup"))
             self.ready.exception()  # Mark it as retrieved, in case no task waits.
-        self._supervisor.lost(self)
+        self._supervisor.on_worker_lost(self)
 
-    async def _execute_call(self, call: Question) -> Any:
-        if isinstance(call, Take):
-            return self.ledger.take((call.what, call.client, call.address))
-        return await self._supervisor.asked(call)
+    async def _execute_call(self, call: WorkerCall) -> Any:
+        if isinstance(call, AcquireQuotaCall):
+            return self.ledger.acquire((call.resource, call.client, call.address))
+        return await self._supervisor.handle_call(call)
 
-    async def _answer(self, request: Ask) -> None:
+    async def _respond_to_call(self, request: CallRequest) -> None:
         try:
-            response = Answer(request.number, await self._execute_call(request.what))
+            response = CallResponse(request.call_id, await self._execute_call(request.call))
         except BrokerError as error:
-            response = Answer(request.number, None, Wrong.of(error))
+            response = CallResponse(request.call_id, None, SerializedError.from_error(error))
         except Exception:  # noqa: BLE001 - reported to the worker
             _log.exception("a stream worker's call failed")
-            response = Answer(request.number, None, Wrong.of(EngineError("internal error; the log has more")))
+            response = CallResponse(
+                request.call_id,
+                None,
+                SerializedError.from_error(EngineError("internal error; the log has more")),
+            )
         self.channel.send(response)
 
 
-def reap(workers: Iterable[WorkerProcess]) -> None:
+def wait_for_exit(workers: Iterable[WorkerProcess]) -> None:
     """Block until all of the given worker processes have exited."""
     for worker in workers:
         worker.wait()

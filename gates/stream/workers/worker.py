@@ -23,36 +23,36 @@ from typing import Any
 import uvloop
 
 from triplewire.broker.rights import Access
-from triplewire.broker.runtime.gc import give_back
-from triplewire.broker.security.authority import Judge, OpenAuthority
+from triplewire.broker.runtime.gc import tune_allocator
+from triplewire.broker.security.authority import Authenticator, OpenAuthority
 from triplewire.broker.telemetry.logs import configure
 from triplewire.broker.wire.items import Item
-from triplewire.gates.stream.accounts import AskedAccounts
+from triplewire.gates.stream.accounts import RemoteQuotaAccounts
 from triplewire.gates.stream.channel import (
-    Absent,
-    Answer,
-    Asking,
-    Authorize,
+    AccessChanged,
+    AuthorizeCall,
     BatchSent,
-    Begin,
-    Changed,
-    Channel,
-    Closed,
-    ItemsAdded,
-    Opened,
-    Publish,
-    Ready,
-    Refuse,
-    Stats,
-    Stop,
-    Took,
+    CallResponse,
+    EventsAdded,
+    IsolatedStreams,
+    MainProcessCalls,
+    PublishCall,
+    RefuseClients,
+    SendTimeReport,
+    StartWorker,
+    StopWorker,
+    StreamClosed,
+    StreamOpened,
+    WorkerChannel,
+    WorkerReady,
+    WorkerStats,
 )
-from triplewire.gates.stream.directory import Directory
-from triplewire.gates.stream.entry import Batch, Entry
-from triplewire.gates.stream.feed import FeedListeners, Listeners, Receipt
-from triplewire.gates.stream.filters.selection import Selections
-from triplewire.gates.stream.history.history import History
-from triplewire.gates.stream.port.connections import bound
+from triplewire.gates.stream.directory import StreamDirectory
+from triplewire.gates.stream.entry import EntryBatch, StreamEntry
+from triplewire.gates.stream.feed import FeedListeners, ListenerSet, PublishReceipt
+from triplewire.gates.stream.filters.filtered_feeds import FilteredFeedCache
+from triplewire.gates.stream.history.history import StreamHistory
+from triplewire.gates.stream.port.connections import bind_socket
 from triplewire.gates.stream.port.server import StreamServer
 
 _log = logging.getLogger("triplewire.gates.stream.worker")
@@ -61,7 +61,7 @@ _STATS_INTERVAL_S = 1.0
 _MAX_CACHED_TOKENS = 10_000
 
 
-class Replica(FeedListeners):
+class WorkerFeed(FeedListeners):
     """A worker's copy of a stream, with the same history and the same batches as in the main process.
 
     Each event is transferred once, when it is accepted; a batch is announced only by its last number.
@@ -69,82 +69,87 @@ class Replica(FeedListeners):
     the main process, so all workers see the same order.
     """
 
-    def __init__(self, message: Opened, channel: Channel, calls: Asking) -> None:
+    def __init__(self, message: StreamOpened, channel: WorkerChannel, calls: MainProcessCalls) -> None:
         super().__init__()
         self.name = message.name
         self.config = message.config
         self.source_id = message.source_id
-        self.sign_of_life_s = message.sign_of_life_s
-        self.history = History(message.name, message.config)
-        self.history.restore(message.entries, message.last)
-        self.sent = message.sent
-        self.absent = False
+        self.heartbeat_interval_s = message.heartbeat_interval_s
+        self.history = StreamHistory(message.name, message.config)
+        self.history.restore(message.entries, message.last_number)
+        self.last_sent_number = message.last_sent_number
+        self.is_isolated = False
         self.closed = False
-        self.followers = 0
+        self.consumer_count = 0
         self._channel = channel
-        self._asking = calls
-        self._pending_entries = [entry for entry in message.entries if entry.number > message.sent]
+        self._calls = calls
+        self._pending_entries = [
+            entry for entry in message.entries if entry.number > message.last_sent_number
+        ]
 
-    def followed(self, delta: int) -> None:
+    def adjust_consumer_count(self, delta: int) -> None:
         """Add `delta` to the number of consumers, which is reported to the main process every second."""
-        self.followers += delta
+        self.consumer_count += delta
 
-    def took(self, seconds: float) -> None:
+    def record_send_time(self, seconds: float) -> None:
         """Report the time for writing a batch to the main process."""
-        self._channel.send(Took(self.name, seconds))
+        self._channel.send(SendTimeReport(self.name, seconds))
 
-    async def publish(self, events: Sequence[Item], publisher: str) -> Receipt:
+    async def publish(self, events: Sequence[Item], publisher: str) -> PublishReceipt:
         """Publish events through the main process and return its receipt."""
-        receipt = await self._asking.ask(Publish(self.name, tuple(events), publisher))
-        assert isinstance(receipt, Receipt)
+        receipt = await self._calls.call(PublishCall(self.name, tuple(events), publisher))
+        assert isinstance(receipt, PublishReceipt)
         return receipt
 
-    def came(self, entries: tuple[Entry, ...]) -> None:
+    def add_entries(self, entries: tuple[StreamEntry, ...]) -> None:
         """Add entries that the main process has accepted, ignoring those that are already known."""
-        new_entries = tuple(entry for entry in entries if entry.number > self.history.last)
+        new_entries = tuple(entry for entry in entries if entry.number > self.history.last_number)
         if new_entries:
             self.history.add(new_entries)
             self._pending_entries += new_entries
-            self._now_listeners.tell(Batch(self.name, new_entries))
+            self._event_listeners.notify(EntryBatch(self.name, new_entries))
 
-    def left(self, last_number: int) -> None:
+    def send_batch(self, last_number: int) -> None:
         """Send the pending entries up to `last_number` to the batch listeners."""
         batch_entries = tuple(entry for entry in self._pending_entries if entry.number <= last_number)
         self._pending_entries = self._pending_entries[len(batch_entries) :]
-        self.sent = max(self.sent, last_number)
+        self.last_sent_number = max(self.last_sent_number, last_number)
         if batch_entries:
-            self._batch_listeners.tell(Batch(self.name, batch_entries))
+            self._batch_listeners.notify(EntryBatch(self.name, batch_entries))
 
     def close(self) -> None:
         """Mark the stream as ended and notify the close listeners."""
         if not self.closed:
             self.closed = True
-            self._close_listeners.tell(None)
+            self._close_listeners.notify(None)
 
 
 class RemoteAuthority:
     """A worker's proxy for the main process's `Authority`. Results are cached until they expire or access changes."""
 
     def __init__(
-        self, calls: Asking, most: int = _MAX_CACHED_TOKENS, now: Callable[[], float] = time.time
+        self,
+        calls: MainProcessCalls,
+        max_tokens: int = _MAX_CACHED_TOKENS,
+        now: Callable[[], float] = time.time,
     ) -> None:
-        self._asking = calls
-        self._max_tokens = most
+        self._calls = calls
+        self._max_tokens = max_tokens
         self._now = now
-        self._known: OrderedDict[bytes, Access] = OrderedDict()
+        self._access_cache: OrderedDict[bytes, Access] = OrderedDict()
         self._generation = 0
-        self._listeners: Listeners[None] = Listeners()
+        self._listeners: ListenerSet[None] = ListenerSet()
 
-    def known(self, token: str) -> Access | None:
+    def cached_access(self, token: str) -> Access | None:
         """Return the cached access for a token, or None if it is not cached or has expired."""
-        key = _key(token)
-        access = self._known.get(key)
+        key = _token_cache_key(token)
+        access = self._access_cache.get(key)
         if access is None:
             return None
-        if access.expires <= self._now():
-            del self._known[key]
+        if access.expires_at <= self._now():
+            del self._access_cache[key]
             return None
-        self._known.move_to_end(key)
+        self._access_cache.move_to_end(key)
         return access
 
     async def access(self, token: str | None) -> Access:
@@ -154,116 +159,122 @@ class RemoteAuthority:
             BrokerError: The main process rejected the token.
         """
         generation = self._generation
-        access: Access = await self._asking.ask(Authorize(token))
+        access: Access = await self._calls.call(AuthorizeCall(token))
         if token is not None and generation == self._generation:
-            self._known[_key(token)] = access
-            if len(self._known) > self._max_tokens:
-                self._known.popitem(last=False)
+            self._access_cache[_token_cache_key(token)] = access
+            if len(self._access_cache) > self._max_tokens:
+                self._access_cache.popitem(last=False)
         return access
 
     def listen(self, callback: Callable[[], None]) -> Callable[[], None]:
         """Call `callback` when access rights change. Return a function that removes the listener."""
         return self._listeners.add(lambda _: callback())
 
-    def changed(self) -> None:
+    def invalidate(self) -> None:
         """Clear the cache and notify the listeners, after a revocation or a change of permissions."""
         self._generation += 1
-        self._known.clear()
-        self._listeners.tell(None)
+        self._access_cache.clear()
+        self._listeners.notify(None)
 
 
-class Worker:
+class StreamWorker:
     """The stream server of a worker process, controlled by messages from the main process."""
 
     def __init__(self) -> None:
-        self.ended = asyncio.get_running_loop().create_future()
-        self.channel = Channel(self._on_message, self._on_lost)
-        self._asking = Asking(self.channel)
-        self._feeds: dict[str, Replica] = {}
-        self._authority = RemoteAuthority(self._asking)
+        self.finished = asyncio.get_running_loop().create_future()
+        self.channel = WorkerChannel(self._on_message, self._on_lost)
+        self._calls = MainProcessCalls(self.channel)
+        self._feeds: dict[str, WorkerFeed] = {}
+        self._authority = RemoteAuthority(self._calls)
         self._server: StreamServer | None = None
         self._task: asyncio.Task[None] | None = None
 
     def _on_message(self, message: Any) -> None:  # noqa: C901, PLR0912 - one case per message type
         match message:
-            case ItemsAdded(name, entries):
+            case EventsAdded(name, entries):
                 if name in self._feeds:
-                    self._feeds[name].came(entries)
+                    self._feeds[name].add_entries(entries)
             case BatchSent(name, last):
                 if name in self._feeds:
-                    self._feeds[name].left(last)
-            case Answer():
-                self._asking.answered(message)
-            case Opened(name):
+                    self._feeds[name].send_batch(last)
+            case CallResponse():
+                self._calls.resolve(message)
+            case StreamOpened(name):
                 self._close_feed(name)
-                self._feeds[name] = Replica(message, self.channel, self._asking)
-            case Closed(name):
+                self._feeds[name] = WorkerFeed(message, self.channel, self._calls)
+            case StreamClosed(name):
                 self._close_feed(name)
-            case Absent(names):
+            case IsolatedStreams(names):
                 for name, feed in self._feeds.items():
-                    feed.absent = name in names
-            case Changed():
-                self._authority.changed()
-            case Begin():
+                    feed.is_isolated = name in names
+            case AccessChanged():
+                self._authority.invalidate()
+            case StartWorker():
                 self._task = asyncio.get_running_loop().create_task(self._start_server(message))
-            case Refuse():
+            case RefuseClients():
                 if self._server is not None:
-                    self._server.refuse()
-            case Stop():
+                    self._server.refuse_clients()
+            case StopWorker():
                 self._task = asyncio.get_running_loop().create_task(self._stop_server())
             case _:
                 raise AssertionError(f"not a message for a worker: {message!r}")
 
     def _on_lost(self) -> None:
-        self._asking.lost()
-        if not self.ended.done():
-            self.ended.set_result(None)
+        self._calls.fail_all()
+        if not self.finished.done():
+            self.finished.set_result(None)
 
     def _close_feed(self, name: str) -> None:
         feed = self._feeds.pop(name, None)
         if feed is not None:
             feed.close()
 
-    async def _start_server(self, message: Begin) -> None:
-        authority: Judge = OpenAuthority() if message.open else self._authority
-        directory, url = Directory(self._feeds, trackers=message.trackers), message.config.url
-        filtered_feeds = Selections(message.config, message.limits)
+    async def _start_server(self, message: StartWorker) -> None:
+        authority: Authenticator = OpenAuthority() if message.is_auth_disabled else self._authority
+        directory, url = StreamDirectory(self._feeds, trackers=message.trackers), message.config.url
+        filtered_feeds = FilteredFeedCache(message.config, message.limits)
         self._server = StreamServer(
             self._feeds,
             authority,
             message.limits,
             message.config,
-            select=filtered_feeds.of,
+            select=filtered_feeds.get_feed,
             prepare=filtered_feeds.prepare,
-            directory=lambda host, scheme, *arguments: directory.page(
+            directory=lambda host, scheme, *arguments: directory.render(
                 url or f"{scheme}://{host}", *arguments
             ),
-            accounts=AskedAccounts(self.channel, self._asking, message.limits),
+            accounts=RemoteQuotaAccounts(self.channel, self._calls, message.limits),
         )
-        sockets = [bound(family, address, shared=True) for family, address in message.addresses]
+        sockets = [bind_socket(family, address, shared=True) for family, address in message.addresses]
         await self._server.start(sockets=sockets)
         gc.freeze()
-        self.channel.send(Ready())
-        self._tell()
+        self.channel.send(WorkerReady())
+        self._send_stats()
 
     async def _stop_server(self) -> None:
         if self._server is not None:
             await self._server.close()
         self.channel.close()
 
-    def _tell(self) -> None:
+    def _send_stats(self) -> None:
         assert self._server is not None
         server = self._server
         consumers_by_stream = tuple(
-            (name, feed.followers) for name, feed in self._feeds.items() if feed.followers
+            (name, feed.consumer_count) for name, feed in self._feeds.items() if feed.consumer_count
         )
         self.channel.send(
-            Stats(server.consumers, server.shed, server.skipped, server.lanes, consumers_by_stream)
+            WorkerStats(
+                server.consumer_count,
+                server.rejected_count,
+                server.skipped_count,
+                server.output_count,
+                consumers_by_stream,
+            )
         )
-        asyncio.get_running_loop().call_later(_STATS_INTERVAL_S, self._tell)
+        asyncio.get_running_loop().call_later(_STATS_INTERVAL_S, self._send_stats)
 
 
-def _key(token: str) -> bytes:
+def _token_cache_key(token: str) -> bytes:
     return hashlib.sha256(token.encode("utf-8", "surrogatepass")).digest()
 
 
@@ -272,9 +283,9 @@ async def _run_worker(descriptor: int) -> None:
     # A terminal sends the signal to all processes. Ignore it: the main process decides when workers stop.
     for signal_number in (signal.SIGINT, signal.SIGTERM):
         loop.add_signal_handler(signal_number, lambda: None)
-    worker = Worker()
+    worker = StreamWorker()
     await loop.create_unix_connection(lambda: worker.channel, sock=socket.socket(fileno=descriptor))
-    await worker.ended
+    await worker.finished
 
 
 def main() -> None:
@@ -282,7 +293,7 @@ def main() -> None:
     max_open_files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (max_open_files, max_open_files))
     configure(sys.argv[2], sys.argv[3])
-    give_back()
+    tune_allocator()
     uvloop.run(_run_worker(int(sys.argv[1])))
 
 

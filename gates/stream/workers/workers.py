@@ -21,30 +21,30 @@ from triplewire.broker.errors import NotFound
 from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.security.authority import Authority, OpenAuthority
 from triplewire.gates.quotas import Quotas
-from triplewire.gates.stream.accounts import Ledger
+from triplewire.gates.stream.accounts import WorkerQuotaLedger
 from triplewire.gates.stream.channel import (
-    Absent,
-    Authorize,
+    AccessChanged,
+    AuthorizeCall,
     BatchSent,
-    Begin,
-    Changed,
-    Closed,
-    ItemsAdded,
-    Opened,
-    Publish,
-    Question,
-    Received,
-    Refuse,
-    Requested,
-    Stop,
-    Took,
-    packed,
+    BytesReceived,
+    ChargeRequestCall,
+    EventsAdded,
+    IsolatedStreams,
+    PublishCall,
+    RefuseClients,
+    SendTimeReport,
+    StartWorker,
+    StopWorker,
+    StreamClosed,
+    StreamOpened,
+    WorkerCall,
+    pack_message,
 )
-from triplewire.gates.stream.entry import Batch
+from triplewire.gates.stream.entry import EntryBatch
 from triplewire.gates.stream.feed import Feed
-from triplewire.gates.stream.port.connections import listening
+from triplewire.gates.stream.port.connections import bind_sockets
 
-from .process import WorkerProcess, reap
+from .process import WorkerProcess, wait_for_exit
 
 _log = logging.getLogger("triplewire.gates.stream.workers")
 
@@ -56,7 +56,7 @@ _MAX_RESTART_DELAY_S = 5.0
 _STABLE_UPTIME_S = 10.0
 
 
-class Workers:
+class StreamWorkerPool:
     """Supervisor of the `config.workers` processes that serve `feeds`. `level` is their log level."""
 
     def __init__(  # noqa: PLR0913, PLR0917 - its dependencies
@@ -75,15 +75,15 @@ class Workers:
         self._limits = limits
         self._quotas = quotas or Quotas(limits)
         # The consumer limit is split evenly, as the kernel splits the connections.
-        self._each = replace(config, consumers=-(-config.consumers // max(config.workers, 1)))
+        self._worker_config = replace(config, consumers=-(-config.consumers // max(config.workers, 1)))
         self._config = config
         self._log_level = level.upper()
         self._log_format = log_format
         self._trackers = tuple(trackers)
-        self._held: list[socket.socket] = []
+        self._reserved_sockets: list[socket.socket] = []
         self._workers: dict[int, WorkerProcess] = {}
         self._forwarded_feeds: dict[str, tuple[Feed, list[Callable[[], None]]]] = {}
-        self._following: dict[str, int] = {}  # by stream, plus one for the workers' copies
+        self._consumer_counts: dict[str, int] = {}  # by stream, plus one for the workers' copies
         self._isolated_streams: frozenset[str] = frozenset()
         self._restart_backoffs = [
             Backoff(_FIRST_RESTART_DELAY_S, _MAX_RESTART_DELAY_S, factor=3, jitter=False)
@@ -93,27 +93,27 @@ class Workers:
         self._remove_access_listener: Callable[[], None] | None = None
         self._monitor_task: asyncio.Task[None] | None = None
         self._closing = False
-        self.replaced = 0
+        self.replaced_count = 0
 
     @property
-    def consumers(self) -> int:
+    def consumer_count(self) -> int:
         """The number of consumers of all workers, up to a second out of date."""
-        return sum(worker.stats.consumers for worker in self._workers.values())
+        return sum(worker.stats.consumer_count for worker in self._workers.values())
 
     @property
-    def shed(self) -> int:
+    def rejected_count(self) -> int:
         """The number of connections and consumers that the running workers rejected because of a limit."""
-        return sum(worker.stats.shed for worker in self._workers.values())
+        return sum(worker.stats.rejected_count for worker in self._workers.values())
 
     @property
-    def skipped(self) -> int:
+    def skipped_count(self) -> int:
         """The number of times that the running workers skipped a slow consumer."""
-        return sum(worker.stats.skipped for worker in self._workers.values())
+        return sum(worker.stats.skipped_count for worker in self._workers.values())
 
     @property
-    def lanes(self) -> int:
+    def output_count(self) -> int:
         """The number of combinations of stream and wire format that have consumers, summed over all workers."""
-        return sum(worker.stats.lanes for worker in self._workers.values())
+        return sum(worker.stats.output_count for worker in self._workers.values())
 
     @property
     def pids(self) -> list[int]:
@@ -127,22 +127,22 @@ class Workers:
             OSError: The port cannot be bound.
             EngineError: A worker exited during startup.
         """
-        self._held = listening(self._config.host, self._config.port, shared=True)
+        self._reserved_sockets = bind_sockets(self._config.host, self._config.port, shared=True)
         try:
             self._remove_access_listener = self._authority.listen(self._on_access_changed)
-            self.refresh()
+            self.sync_streams()
             for index in range(self._config.workers):
-                await self._start(index)
+                await self._start_worker(index)
             await asyncio.gather(*(worker.ready for worker in self._workers.values()))
         except BaseException:
             await self.close()
             raise
         self._monitor_task = asyncio.get_running_loop().create_task(self._monitor())
-        return [sock.getsockname()[1] for sock in self._held]
+        return [sock.getsockname()[1] for sock in self._reserved_sockets]
 
-    def refuse(self) -> None:
+    def refuse_clients(self) -> None:
         """Make all workers respond to new requests with 503."""
-        self._tell(Refuse())
+        self._broadcast(RefuseClients())
 
     async def close(self) -> None:
         """Tell the workers to end their responses and exit, and kill those that do not exit in time."""
@@ -154,57 +154,57 @@ class Workers:
             self._remove_access_listener()
         for name in tuple(self._forwarded_feeds):
             self._stop_forwarding(name)
-        self._tell(Stop())
+        self._broadcast(StopWorker())
         loop = asyncio.get_running_loop()
         deadline = loop.time() + _STOP_TIMEOUT_S
         workers = [*self._workers.values()]
-        while not all(worker.reap() for worker in workers) and loop.time() < deadline:  # noqa: ASYNC110 - polls subprocesses
+        while not all(worker.has_exited() for worker in workers) and loop.time() < deadline:  # noqa: ASYNC110 - polls subprocesses
             await asyncio.sleep(0.02)
         for worker in workers:
             worker.kill()
-        await asyncio.to_thread(reap, workers)
+        await asyncio.to_thread(wait_for_exit, workers)
         self._workers.clear()
-        for sock in self._held:
+        for sock in self._reserved_sockets:
             sock.close()
 
-    def refresh(self) -> None:
+    def sync_streams(self) -> None:
         """Notify the workers of streams that were added or removed."""
         for name, (feed, _) in tuple(self._forwarded_feeds.items()):
             if self._feeds.get(name) is not feed:
                 self._stop_forwarding(name)
-                self._tell(Closed(name))
+                self._broadcast(StreamClosed(name))
         for name, feed in self._feeds.items():
             if name not in self._forwarded_feeds and not feed.closed:
                 self._forward_feed(name, feed)
-                self._tell(opened(name, feed))
+                self._broadcast(build_stream_opened(name, feed))
 
-    def took(self, report: Took) -> None:
+    def on_send_time(self, report: SendTimeReport) -> None:
         """Pass a worker's time for writing a batch to the stream's batching window."""
         feed = self._feeds.get(report.name)
         if feed is not None:
-            feed.took(report.seconds)
+            feed.record_send_time(report.seconds)
 
-    def received(self, report: Received) -> None:
+    def on_bytes_received(self, report: BytesReceived) -> None:
         """Charge the bytes that a worker received to the client's quota."""
-        self._quotas.received(*report)
+        self._quotas.count_bytes(*report)
 
-    async def asked(self, call: Question) -> Any:
+    async def handle_call(self, call: WorkerCall) -> Any:
         """Execute a worker's call to authorize, to count a request, or to publish, and return the result.
 
         Raises:
             BrokerError: The call was refused.
         """
-        if isinstance(call, Authorize):
+        if isinstance(call, AuthorizeCall):
             return await self._authority.access(call.token)
-        if isinstance(call, Requested):
-            return self._quotas.request(*call)
-        assert isinstance(call, Publish)
+        if isinstance(call, ChargeRequestCall):
+            return self._quotas.count_request(*call)
+        assert isinstance(call, PublishCall)
         feed = self._feeds.get(call.name)
         if feed is None:
             raise NotFound(f"there is no stream {call.name:.100}")
-        return await feed.publish(call.items, call.publisher)
+        return await feed.publish(call.events, call.publisher)
 
-    def lost(self, worker: WorkerProcess) -> None:
+    def on_worker_lost(self, worker: WorkerProcess) -> None:
         """Kill a worker that has failed or closed its channel, and schedule its replacement."""
         if self._workers.get(worker.index) is not worker:
             return
@@ -212,7 +212,7 @@ class Workers:
         worker.kill()
         if self._closing:
             return
-        uptime_s = asyncio.get_running_loop().time() - worker.began
+        uptime_s = asyncio.get_running_loop().time() - worker.started_at
         backoff = self._restart_backoffs[worker.index]
         if uptime_s > _STABLE_UPTIME_S:
             backoff.reset()
@@ -220,89 +220,95 @@ class Workers:
         else:
             delay_s = backoff.next_s()
         _log.warning("stream worker %d (pid %d) has exited and will be replaced", worker.index, worker.pid)
-        self.replaced += 1
-        task = asyncio.get_running_loop().create_task(self._replace(worker, delay_s))
+        self.replaced_count += 1
+        task = asyncio.get_running_loop().create_task(self._replace_worker(worker, delay_s))
         self._restart_tasks[worker.index] = task
 
-    async def _replace(self, worker: WorkerProcess, delay_s: float) -> None:
+    async def _replace_worker(self, worker: WorkerProcess, delay_s: float) -> None:
         await asyncio.sleep(delay_s)
         while True:
             try:
-                await self._start(worker.index)
+                await self._start_worker(worker.index)
             except Exception:  # noqa: BLE001 - out of descriptors or memory: retry until it works
                 _log.exception("cannot start stream worker %d", worker.index)
                 await asyncio.sleep(_MAX_RESTART_DELAY_S)
             else:
                 break
-        await asyncio.to_thread(reap, [worker])
+        await asyncio.to_thread(wait_for_exit, [worker])
 
-    async def _start(self, index: int) -> None:
-        worker = WorkerProcess(self, index, Ledger(self._quotas))
+    async def _start_worker(self, index: int) -> None:
+        worker = WorkerProcess(self, index, WorkerQuotaLedger(self._quotas))
         await worker.start(self._log_level, self._log_format)
         self._workers[index] = worker
-        addresses = tuple((int(sock.family), sock.getsockname()) for sock in self._held)
+        addresses = tuple((int(sock.family), sock.getsockname()) for sock in self._reserved_sockets)
         is_auth_disabled = isinstance(self._authority, OpenAuthority)
         for name, (feed, _) in self._forwarded_feeds.items():
-            worker.channel.send(opened(name, feed))
-        worker.channel.send(Absent(self._isolated_streams))
-        worker.channel.send(Begin(self._each, self._limits, addresses, is_auth_disabled, self._trackers))
+            worker.channel.send(build_stream_opened(name, feed))
+        worker.channel.send(IsolatedStreams(self._isolated_streams))
+        worker.channel.send(
+            StartWorker(self._worker_config, self._limits, addresses, is_auth_disabled, self._trackers)
+        )
 
     def _forward_feed(self, name: str, feed: Feed) -> None:
-        def on_events(batch: Batch) -> None:
-            self._tell(ItemsAdded(name, batch.entries))
+        def on_events(batch: EntryBatch) -> None:
+            self._broadcast(EventsAdded(name, batch.entries))
 
-        def on_batch(batch: Batch) -> None:
-            self._tell(BatchSent(name, batch.last))
+        def on_batch(batch: EntryBatch) -> None:
+            self._broadcast(BatchSent(name, batch.last_number))
 
         def on_close() -> None:
             self._stop_forwarding(name)
-            self._tell(Closed(name))
+            self._broadcast(StreamClosed(name))
 
         # The workers' copies count as one consumer, because they must stay current even without clients.
-        feed.followed(1)
-        self._following[name] = 1
-        listener_removers = [feed.listen_now(on_events), feed.listen(on_batch), feed.when_closed(on_close)]
+        feed.adjust_consumer_count(1)
+        self._consumer_counts[name] = 1
+        listener_removers = [
+            feed.add_event_listener(on_events),
+            feed.add_batch_listener(on_batch),
+            feed.add_close_listener(on_close),
+        ]
         self._forwarded_feeds[name] = (feed, listener_removers)
 
     def _stop_forwarding(self, name: str) -> None:
         feed, listener_removers = self._forwarded_feeds.pop(name)
-        feed.followed(-self._following.pop(name))
+        feed.adjust_consumer_count(-self._consumer_counts.pop(name))
         for remove_listener in listener_removers:
             remove_listener()
 
     def _on_access_changed(self) -> None:
-        self._tell(Changed())
+        self._broadcast(AccessChanged())
 
-    def _tell(self, message: object) -> None:
+    def _broadcast(self, message: object) -> None:
         """Send a message to all workers, serializing it once."""
-        data = packed(message)
+        data = pack_message(message)
         for worker in tuple(self._workers.values()):
             worker.channel.write(data)
 
-    def _count(self) -> None:
+    def _update_consumer_counts(self) -> None:
         """Report to each feed how many consumers it has in the workers."""
         counts = dict.fromkeys(self._forwarded_feeds, 1)
         for worker in self._workers.values():
-            for name, worker_count in worker.stats.following:
+            for name, worker_count in worker.stats.consumers_by_stream:
                 if name in counts:
                     counts[name] += worker_count
         for name, count in counts.items():
-            if count != self._following[name]:
-                self._forwarded_feeds[name][0].followed(count - self._following[name])
-                self._following[name] = count
+            if count != self._consumer_counts[name]:
+                self._forwarded_feeds[name][0].adjust_consumer_count(count - self._consumer_counts[name])
+                self._consumer_counts[name] = count
 
     def _broadcast_isolated_streams(self) -> None:
-        isolated = frozenset(name for name, (feed, _) in self._forwarded_feeds.items() if feed.absent)
+        isolated = frozenset(name for name, (feed, _) in self._forwarded_feeds.items() if feed.is_isolated)
         if isolated != self._isolated_streams:
             self._isolated_streams = isolated
-            self._tell(Absent(isolated))
+            self._broadcast(IsolatedStreams(isolated))
 
     async def _monitor(self) -> None:
         while True:
             await asyncio.sleep(_MONITOR_INTERVAL_S)
             try:
-                self.refresh()
-                self._count()
+                self.sync_streams()
+                self._update_consumer_counts()
                 self._broadcast_isolated_streams()
                 self._replace_unhealthy_workers()
             except Exception:  # noqa: BLE001 - monitoring must continue
@@ -311,15 +317,17 @@ class Workers:
     def _replace_unhealthy_workers(self) -> None:
         now = asyncio.get_running_loop().time()
         for worker in tuple(self._workers.values()):
-            problem = "has exited" if worker.reap() else worker.trouble(now)
+            problem = "has exited" if worker.has_exited() else worker.check_health(now)
             if problem is not None:
                 _log.warning("stream worker %d (pid %d) %s", worker.index, worker.pid, problem)
                 worker.kill()
-                self.lost(worker)
+                self.on_worker_lost(worker)
 
 
-def opened(name: str, feed: Feed) -> Opened:
+def build_stream_opened(name: str, feed: Feed) -> StreamOpened:
     """Build the message that gives a worker its initial copy of a stream."""
     entries = tuple(feed.history)
-    last_number, heartbeat_interval_s = feed.history.last, feed.sign_of_life_s
-    return Opened(name, feed.config, feed.source_id, entries, feed.sent, last_number, heartbeat_interval_s)
+    last_number, heartbeat_interval_s = feed.history.last_number, feed.heartbeat_interval_s
+    return StreamOpened(
+        name, feed.config, feed.source_id, entries, feed.last_sent_number, last_number, heartbeat_interval_s
+    )

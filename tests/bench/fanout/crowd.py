@@ -84,7 +84,7 @@ class Step:
 NO_STEP = Step(None, None, [])
 
 
-class Places:
+class StateCache:
     """Cache of a crowd's stream states, keyed by the hash of the received bytes."""
 
     def __init__(self) -> None:
@@ -169,7 +169,7 @@ class Crowd:
         self._connecting: set[int] = set()
         self._states: dict[int, StreamState] = {}
         self._disconnected: list[StreamState] = []
-        self._state_cache = Places()
+        self._state_cache = StateCache()
         self._watched = -1
         self.refused: list[str] = []
         self.items = self.bytes = 0

@@ -15,7 +15,7 @@ import time
 
 from .crowd import Crowd
 from .handshakes import HANDSHAKES
-from .processes import say, use_all_files
+from .processes import emit, raise_open_file_limit
 
 _EVICTION_INTERVAL_S = 0.5
 
@@ -23,11 +23,11 @@ _EVICTION_INTERVAL_S = 0.5
 def main() -> None:
     """Connect the consumers and serve commands."""
     plan = json.loads(sys.argv[1])
-    use_all_files()
+    raise_open_file_limit()
     handshake = HANDSHAKES[plan["protocol"]]
     crowd = Crowd((plan["host"], plan["port"]), lambda: handshake(plan["path"]), plan["source"])
     crowd.join(plan["consumers"], plan["rate"], time.monotonic() + plan["join_s"])
-    say(joined=len(crowd), refused=crowd.refused[:3])
+    emit(joined=len(crowd), refused=crowd.refused[:3])
     _serve(crowd)
     crowd.close()
 
@@ -48,9 +48,9 @@ def _serve(crowd: Crowd) -> None:
         if "count" not in command:
             if "report" in command:
                 missing = crowd.missing(range(1, command["report"] + 1))
-                say(**missing, delays=crowd.delays.encode(), deliveries=len(crowd.delays))
+                emit(**missing, delays=crowd.delays.encode(), deliveries=len(crowd.delays))
             return
-        say(items=crowd.items, bytes=crowd.bytes, consumers=len(crowd), cpu_s=time.process_time())
+        emit(items=crowd.items, bytes=crowd.bytes, consumers=len(crowd), cpu_s=time.process_time())
 
 
 if __name__ == "__main__":

@@ -19,13 +19,13 @@ TESTS = Path(__file__).parents[2]
 BUILD = TESTS.parent / "build" / "bench"
 
 
-def say(**answer: Any) -> None:
+def emit(**answer: Any) -> None:
     """Write one JSON line to standard output."""
     sys.stdout.write(json.dumps(answer) + "\n")
     sys.stdout.flush()
 
 
-def use_all_files() -> int:
+def raise_open_file_limit() -> int:
     """Raise the open-file limit to the hard limit, and return it. Child processes inherit the limit."""
     hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
@@ -101,7 +101,7 @@ def resident_kb(pids: list[int]) -> float:
     return sum(psutil.Process(pid).memory_full_info().pss for pid in pids) / 1024
 
 
-def family(pid: int) -> list[int]:
+def process_tree(pid: int) -> list[int]:
     """Return the IDs of a process and all its descendants."""
     return [pid, *(child.pid for child in psutil.Process(pid).children(recursive=True))]
 
@@ -114,7 +114,7 @@ def free_port() -> int:
         return port
 
 
-def started(
+def start_server(
     command: list[str], port: int, *, log: Path, env: dict[str, str] | None = None
 ) -> subprocess.Popen[bytes]:
     """Start a server and wait until it listens.
@@ -137,7 +137,7 @@ def started(
             time.sleep(0.05)
 
 
-def ended(process: subprocess.Popen[bytes]) -> None:
+def stop_server(process: subprocess.Popen[bytes]) -> None:
     """Terminate a process, and kill it after 10 s."""
     process.terminate()
     try:

@@ -20,7 +20,7 @@ import time
 from typing import TYPE_CHECKING, Protocol
 
 from .items import Posts, item
-from .processes import say
+from .processes import emit
 from .sinks import SINKS
 
 if TYPE_CHECKING:
@@ -70,10 +70,10 @@ class Publisher:
             late = max(late, -wait)
             tasks.append(asyncio.create_task(self._publish_event(number)))
         await asyncio.sleep(0)
-        say(sent_s=time.time() - started_at)
+        emit(sent_s=time.time() - started_at)
         await asyncio.wait(tasks, timeout=_RESPONSE_TIMEOUT_S)
         latencies = sorted(self._latencies)
-        say(
+        emit(
             answered=len(latencies),
             errors=self._errors[:3],
             mean_bytes=sum(self._bytes) / max(1, len(self._bytes)),

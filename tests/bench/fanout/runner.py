@@ -17,13 +17,13 @@ from typing import TYPE_CHECKING, Any
 import psutil
 
 from .histogram import Delays
-from .processes import BUILD, Program, cpu_s, resident_kb, use_all_files
+from .processes import BUILD, Program, cpu_s, raise_open_file_limit, resident_kb
 
 if TYPE_CHECKING:
     from .peers.peer import Address, Mode, Peer
 
 RESULTS = BUILD / "fanout.jsonl"
-MOST_A_PROCESS = 19_000  # consumers per process, given a hard limit of 20,000 open files
+MAX_CONSUMERS_PER_PROCESS = 19_000  # consumers per process, given a hard limit of 20,000 open files
 JOIN_RATE = 1500.0
 _WARM_UP_EVENTS = 40  # items for compressed streams: 40 kB, more than zlib's window of 32 KiB
 _IDLE_CPU_SHARE = 0.06  # CPU seconds per second
@@ -52,7 +52,7 @@ class Crowds:
     """Consumer processes of one run, each with its own source address and share of the consumers."""
 
     def __init__(self, address: Address, plan: Plan) -> None:
-        count = -(-plan.consumers // MOST_A_PROCESS)
+        count = -(-plan.consumers // MAX_CONSUMERS_PER_PROCESS)
         self._programs = [
             Program(
                 "generator",
@@ -112,7 +112,7 @@ def measure(plan: Plan) -> dict[str, Any]:
         RuntimeError: The server did not start, or a process exited early.
         TimeoutError: A process did not reply.
     """
-    use_all_files()
+    raise_open_file_limit()
     BUILD.mkdir(parents=True, exist_ok=True)
     peer = plan.peer(plan.mode, plan.processes)
     try:

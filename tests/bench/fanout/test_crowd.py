@@ -7,7 +7,7 @@ import threading
 import time
 
 import pytest
-from bench.fanout.crowd import Crowd, Places
+from bench.fanout.crowd import Crowd, StateCache
 from bench.fanout.framings import Chunks, Garbled
 from bench.fanout.handshakes import http
 from bench.fanout.items import item
@@ -22,7 +22,7 @@ def chunk(number, sent=None):
 
 @pytest.mark.parametrize("step", [1, 5, 100, 1000])
 def test_stream_state_does_not_depend_on_chunking(step):
-    places = Places()
+    places = StateCache()
     wire = b"".join(chunk(number, 1.5) for number in (1, 2, 3))
     whole = places.step(places.start(Chunks()), wire)
     state, events = places.start(Chunks()), []
@@ -34,7 +34,7 @@ def test_stream_state_does_not_depend_on_chunking(step):
 
 
 def test_unreachable_states_are_evicted():
-    places = Places()
+    places = StateCache()
     start = state = places.start(Chunks())
     for number in range(1, 50):
         state = places.step(state, chunk(number)).to
@@ -128,6 +128,6 @@ def test_refused_consumer_is_recorded_with_its_reason():
 
 
 def test_invalid_chunk_raises_garbled():
-    places = Places()
+    places = StateCache()
     with pytest.raises(Garbled):
         places.step(places.start(Chunks()), b"no chunk at all, but some text")

@@ -8,7 +8,7 @@ from statistics import mean
 
 from bench.fanout.items import MARK, MARK_BYTES, Posts, item
 
-from triplewire.broker.wire.item_reader import ItemReader
+from triplewire.broker.wire.event_reader import EventReader
 
 
 def test_posts_have_the_mean_size_of_the_paper():
@@ -46,4 +46,4 @@ def test_event_marker_has_number_and_send_time():
 def test_broker_parser_accepts_generated_events():
     posts = Posts(1)
     encoded = item(1, "abcdef01", posts.post()) + item(2, "abcdef01", posts.post())
-    assert len(list(ItemReader().feed(encoded))) == 2
+    assert len(list(EventReader().feed(encoded))) == 2

@@ -9,7 +9,15 @@ import time
 
 import psutil
 import pytest
-from bench.fanout.processes import Program, cpu_s, ended, family, free_port, resident_kb, started
+from bench.fanout.processes import (
+    Program,
+    cpu_s,
+    free_port,
+    process_tree,
+    resident_kb,
+    start_server,
+    stop_server,
+)
 
 
 @pytest.fixture
@@ -42,7 +50,7 @@ def test_process_tree_includes_children():
     program = "import subprocess, sys; subprocess.run(['sleep', '5'])"
     with subprocess.Popen([sys.executable, "-c", program]) as process:
         until = time.monotonic() + 5
-        while len(pids := family(process.pid)) < 2 and time.monotonic() < until:
+        while len(pids := process_tree(process.pid)) < 2 and time.monotonic() < until:
             time.sleep(0.02)
         for pid in reversed(pids):
             psutil.Process(pid).kill()
@@ -70,14 +78,14 @@ def test_reading_from_a_silent_program_times_out():
 def test_failed_server_start_reports_its_output(tmp_path):
     command = [sys.executable, "-c", "print('no room'); raise SystemExit(3)"]
     with pytest.raises(RuntimeError, match="no room"):
-        started(command, free_port(), log=tmp_path / "log")
+        start_server(command, free_port(), log=tmp_path / "log")
 
 
 def test_server_starts_and_stops(tmp_path):
     port = free_port()
-    process = started(
+    process = start_server(
         [sys.executable, "-m", "http.server", str(port), "-b", "127.0.0.1"], port, log=tmp_path / "log"
     )
     assert process.poll() is None
-    ended(process)
+    stop_server(process)
     assert process.poll() is not None

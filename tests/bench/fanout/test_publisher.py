@@ -20,7 +20,7 @@ class Sink:
         self._response = response
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.port = self._listener.getsockname()[1]
-        self.received = []
+        self.on_frame = []
         self._peers = []
         threading.Thread(target=self._accept, daemon=True).start()
 
@@ -37,7 +37,7 @@ class Sink:
         with peer:
             while data := peer.recv(100_000):
                 for mark in MARK.finditer(data):
-                    self.received.append((int(mark[2]), float(mark[1]), time.time()))
+                    self.on_frame.append((int(mark[2]), float(mark[1]), time.time()))
                 if self._response:
                     peer.sendall(self._response)
 
@@ -58,7 +58,7 @@ def run_publisher(response, *, rate, items):
     time.sleep(0.3 if not response else 0)
     sink.close()
     program.stop()
-    return sorted(sink.received), sent, report
+    return sorted(sink.on_frame), sent, report
 
 
 def test_each_event_carries_its_send_time():

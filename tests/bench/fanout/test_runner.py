@@ -13,7 +13,7 @@ from bench.fanout.runner import Plan, measure
 @pytest.mark.parametrize(("mode", "processes"), [(PLAIN, 2), (DEFLATE, 1)], ids=["two workers", "deflate"])
 def test_record_has_plausible_counts_and_timings(mode, processes, tmp_path, monkeypatch):
     monkeypatch.setattr(runner, "RESULTS", tmp_path / "fanout.jsonl")
-    monkeypatch.setattr(runner, "MOST_A_PROCESS", 20)  # so these are three generators
+    monkeypatch.setattr(runner, "MAX_CONSUMERS_PER_PROCESS", 20)  # so these are three generators
     record = measure(Plan(PEERS["triplewire"], mode, 50, 40.0, 8, processes))
     assert (record["joined"], record["deliveries"]) == (50, 400)
     assert (record["lost"], record["twice"], record["cut"]) == (0, 0, 0)

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from triplewire.broker.config import Config, load
-from triplewire.broker.config.sources import OLDER
+from triplewire.broker.config.sources import RENAMED_SETTINGS
 from triplewire.broker.errors import ConfigError
 
 ROOT = Path(__file__).parents[3]
@@ -25,7 +25,7 @@ def listed(value):
 
 def test_shipped_file_lists_every_setting_with_its_default():
     shipped = tomllib.loads(SHIPPED.read_text(encoding="utf-8"))
-    for (section, older), name in OLDER.items():
+    for (section, older), name in RENAMED_SETTINGS.items():
         assert shipped[section].pop(older) == shipped[section][name]
     assert shipped == listed(asdict(Config()))
 

@@ -88,7 +88,7 @@ def test_connector_name_with_path_separator_is_refused(tmp_path):
 
 
 def test_topic_url_is_parsed_with_default_ports_and_literal_topic():
-    assert TopicAddress.of("mqtt://me@[::1]/a/+/b?%20#") == ("mqtt", "me", (("::1", 1883),), "a/+/b?%20#")
-    address = TopicAddress.of("kafka+ssl://a,b:1/t")
+    assert TopicAddress.parse("mqtt://me@[::1]/a/+/b?%20#") == ("mqtt", "me", (("::1", 1883),), "a/+/b?%20#")
+    address = TopicAddress.parse("kafka+ssl://a,b:1/t")
     assert (address.hosts, address.is_tls, address.is_mqtt) == ((("a", 9092), ("b", 1)), True, False)
-    assert TopicAddress.of("mqtts://me@h/t").shown == "mqtts://h:8883/t"
+    assert TopicAddress.parse("mqtts://me@h/t").display_url == "mqtts://h:8883/t"

@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 
 from triplewire.broker.config import Config, load
-from triplewire.broker.config.sources import OLDER
+from triplewire.broker.config.sources import RENAMED_SETTINGS
 from triplewire.broker.errors import ConfigError
 
 
 def test_every_old_name_maps_to_a_current_setting():
-    for (section, older), name in OLDER.items():
+    for (section, older), name in RENAMED_SETTINGS.items():
         assert hasattr(getattr(Config(), section), name)
         assert not hasattr(getattr(Config(), section), older)
 

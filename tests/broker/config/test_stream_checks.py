@@ -144,7 +144,7 @@ def test_overlay_with_store_graph_is_accepted_if_restart_is_safe(others):
 
 def test_default_history_is_larger_for_overlay_streams():
     streams = load(environment={}, overrides=[*STORED, "streams.b.history_items=5"]).streams
-    assert [streams[name].kept_items for name in ("a", "b", "events")] == [32_768, 5, 2_048]
+    assert [streams[name].max_history_events for name in ("a", "b", "events")] == [32_768, 5, 2_048]
 
 
 def test_streams_joined_in_a_diamond_are_not_a_cycle():

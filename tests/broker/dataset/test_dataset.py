@@ -11,13 +11,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from pyoxigraph import BlankNode, NamedNode, Quad
-from support.deltas import EX, World, examples, histories, replacement
-from support.faults import fill
+from support.deltas import EX, ModelDataset, examples, histories, replacement
+from support.faults import fill_disk
 
 from triplewire.broker.config import JournalConfig, StoreConfig
-from triplewire.broker.dataset import compaction, current_store, disk
-from triplewire.broker.dataset.churn import Churn
-from triplewire.broker.dataset.copying import copy_of
+from triplewire.broker.dataset import compaction, current_store, store_files
+from triplewire.broker.dataset.churn import ChurnTracker
+from triplewire.broker.dataset.copying import copy_store
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.delta_writer import write_delta
 from triplewire.broker.dataset.opening import open_dataset
@@ -34,7 +34,7 @@ def open_persistent(directory, engine="memory", **journal):
 
 
 def make_volatile_dataset():
-    return Dataset(pyoxigraph.Store(), Churn(0))
+    return Dataset(pyoxigraph.Store(), ChurnTracker(0))
 
 
 @pytest.fixture(params=["none", "memory", "disk"])
@@ -53,11 +53,11 @@ def test_compaction_preserves_quads_blank_nodes_and_empty_graphs(history, data):
     compaction_points = data.draw(st.sets(st.integers(0, len(history.deltas) - 1), max_size=3))
     for number, delta in enumerate(history.deltas):
         if number in compaction_points:
-            dataset.renew()
+            dataset.compact()
         dataset.write(delta)
-    dataset.renew()
-    assert World.of(dataset.store) == history.worlds[-1]
-    assert dataset.upkeep.renewals == len(compaction_points) + 1
+    dataset.compact()
+    assert ModelDataset.of(dataset.store) == history.worlds[-1]
+    assert dataset.maintenance_stats.compactions == len(compaction_points) + 1
 
 
 @examples(60)
@@ -66,12 +66,12 @@ def test_store_copy_is_equal_and_independent(first, second):
     dataset = make_volatile_dataset()
     for delta in first.deltas:
         dataset.write(delta)
-    copy = copy_of(dataset.store, lambda: None)
-    assert World.of(copy) == first.worlds[-1]
+    copy = copy_store(dataset.store, lambda: None)
+    assert ModelDataset.of(copy) == first.worlds[-1]
     assert len(copy) == len(first.worlds[-1].quads)
     for delta in second.deltas:
         dataset.write(delta)
-    assert World.of(copy) == first.worlds[-1]
+    assert ModelDataset.of(copy) == first.worlds[-1]
 
 
 @pytest.mark.slow
@@ -88,17 +88,17 @@ def test_concurrent_compactions_lose_no_write_and_expose_no_partial_delta(datase
 
     def compact_repeatedly():
         while not stop.is_set():
-            dataset.renew()
+            dataset.compact()
 
     notified_deltas = []
-    dataset.listen(notified_deltas.append)
+    dataset.add_listener(notified_deltas.append)
     threads = [threading.Thread(target=target) for target in (read_repeatedly, compact_repeatedly)]
     for thread in threads:
         thread.start()
     dataset.write(QuadDelta(frozenset({BLANK_NODE_QUAD}), frozenset()))
-    while write_count < 3000 or dataset.upkeep.renewals < 2:
+    while write_count < 3000 or dataset.maintenance_stats.compactions < 2:
         write_count += 1
-        with dataset.quiet:
+        with dataset.store_lock:
             dataset.write(replacement(write_count))
     stop.set()
     for thread in threads:
@@ -112,30 +112,30 @@ def test_maintenance_compacts_the_store_when_dead_quads_pile_up(tmp_path):
     dataset = make_volatile_dataset()
     for number in range(1, 3000):
         dataset.write(replacement(number))
-    assert dataset.churn.dead == 2998
-    assert dataset.churn.is_due
-    assert dataset.is_keep_due()
+    assert dataset.churn.dead_quads == 2998
+    assert dataset.churn.is_compaction_due
+    assert dataset.is_maintenance_due()
     old_store = dataset.store
-    dataset.keep()
-    assert dataset.upkeep.renewals == 1
+    dataset.maintain()
+    assert dataset.maintenance_stats.compactions == 1
     assert dataset.store is not old_store
-    assert dataset.churn.dead == 0
-    assert not dataset.churn.is_due
+    assert dataset.churn.dead_quads == 0
+    assert not dataset.churn.is_compaction_due
     assert frozenset(dataset.store) == replacement(2999).inserted
 
 
 def test_old_store_is_freed_late_while_writes_continue(monkeypatch):
     dataset = make_volatile_dataset()
     dataset.write(replacement(1))
-    dataset.renew()
+    dataset.compact()
     dataset.write(replacement(2))
-    dataset.keep()
+    dataset.maintain()
     assert dataset._compactor.old_store is not None
-    assert dataset.is_keep_due()
+    assert dataset.is_maintenance_due()
     monkeypatch.setattr(compaction, "_MAX_RELEASE_WAIT_S", 0.0)
-    dataset.keep()
+    dataset.maintain()
     assert dataset._compactor.old_store is None
-    assert not dataset.is_keep_due()
+    assert not dataset.is_maintenance_due()
 
 
 def test_failed_compaction_leaves_the_store_usable(monkeypatch):
@@ -147,12 +147,12 @@ def test_failed_compaction_leaves_the_store_usable(monkeypatch):
         raise StoreError("no")
 
     with monkeypatch.context() as broken:
-        broken.setattr(current_store, "copy_of", fail)
-        dataset.keep()
-    assert dataset.upkeep.failures == 1
-    assert dataset.upkeep.renewals == 0
+        broken.setattr(current_store, "copy_store", fail)
+        dataset.maintain()
+    assert dataset.maintenance_stats.failures == 1
+    assert dataset.maintenance_stats.compactions == 0
     dataset.write(replacement(3000))
-    dataset.renew()
+    dataset.compact()
     assert frozenset(dataset.store) == replacement(3000).inserted
 
 
@@ -189,7 +189,7 @@ def test_delta_that_rocksdb_rejected_but_stored_is_undone(tmp_path, monkeypatch,
     dataset.flush()
     with monkeypatch.context() as broken:
         broken.setattr(current_store.CurrentStore, "apply_delta", write_then_fail)
-        broken.setattr(disk, "check_room", fail_space_check)
+        broken.setattr(store_files, "check_free_space", fail_space_check)
         with pytest.raises(StoreError, match="full"):
             dataset.write(replacement(2))
         with pytest.raises(StoreError, match="not open"):  # the rejected delta must not be readable
@@ -199,7 +199,7 @@ def test_delta_that_rocksdb_rejected_but_stored_is_undone(tmp_path, monkeypatch,
     if is_ended:
         dataset = open_persistent(tmp_path, engine="disk")
     else:
-        dataset.keep()
+        dataset.maintain()
     assert frozenset(dataset.store) == replacement(1).inserted
     dataset.write(replacement(2))
     dataset.close()
@@ -213,11 +213,11 @@ def test_maintenance_writes_due_snapshots_and_prunes_the_journal(tmp_path):
     dataset = open_persistent(tmp_path, snapshot_bytes=2000, segment_bytes=1000, keep_bytes=0)
     for number in range(1, 200):
         dataset.write(replacement(number))
-        if number % 20 == 0 and dataset.is_keep_due():  # as the maintenance thread does
-            dataset.keep()
-    assert dataset.upkeep.snapshots > 3
+        if number % 20 == 0 and dataset.is_maintenance_due():  # as the maintenance thread does
+            dataset.maintain()
+    assert dataset.maintenance_stats.snapshots > 3
     assert len(snapshot_sequences(tmp_path)) == 2
-    assert dataset.kept.journal.first_sequence > 1
+    assert dataset.storage.journal.first_sequence > 1
     dataset.close()
     reopened = open_persistent(tmp_path)
     assert frozenset(reopened.store) == replacement(199).inserted
@@ -226,13 +226,13 @@ def test_maintenance_writes_due_snapshots_and_prunes_the_journal(tmp_path):
 
 def test_snapshot_without_a_data_directory_raises():
     with pytest.raises(StoreError, match=r"store\.data"):
-        make_volatile_dataset().snapshot()
+        make_volatile_dataset().write_snapshot()
 
 
 def test_closed_dataset_ignores_maintain_sync_and_close(dataset):
     dataset.write(replacement(1))
     dataset.close()
-    dataset.keep()
+    dataset.maintain()
     dataset.sync()
     dataset.close()
 
@@ -240,10 +240,10 @@ def test_closed_dataset_ignores_maintain_sync_and_close(dataset):
 @pytest.mark.parametrize("fsync", ["always", "interval", "never"])
 def test_sync_follows_the_fsync_setting(tmp_path, fsync):
     dataset = open_persistent(tmp_path, fsync=fsync)
-    assert dataset.answers_when_synced is (fsync == "always")
+    assert dataset.requires_sync_before_response is (fsync == "always")
     dataset.write(replacement(1))
     dataset.sync()
-    unsynced = dataset.kept.journal.statistics().unsynced_bytes
+    unsynced = dataset.storage.journal.statistics().unsynced_bytes
     assert (unsynced > 0) is (fsync == "never")
     dataset.close()
 
@@ -261,7 +261,7 @@ def test_full_disk_rejects_writes_keeps_data_readable_and_recovers(tmp_path, eng
     filler = mount / "filler"
     try:
         dataset.write(replacement(1))
-        fill(mount, 16384)
+        fill_disk(mount, 16384)
         number = 2
         with pytest.raises(StoreError, match="No space left"):  # noqa: PT012 - one of the writes fails eventually
             while True:

@@ -9,10 +9,10 @@ import pyoxigraph
 import pytest
 from hypothesis import given
 from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad, Triple
-from support.deltas import EX, World, examples, histories, quads
+from support.deltas import EX, ModelDataset, examples, histories, quads
 
 from triplewire.broker.dataset import delta_writer
-from triplewire.broker.dataset.delta_writer import write_alone, write_delta
+from triplewire.broker.dataset.delta_writer import write_delta, write_delta_exclusively
 from triplewire.broker.errors import StoreError
 from triplewire.broker.model import QuadDelta
 
@@ -20,14 +20,14 @@ P = NamedNode(f"{EX}p")
 G = NamedNode(f"{EX}g")
 
 
-@pytest.mark.parametrize("write", [write_delta, write_alone])
+@pytest.mark.parametrize("write", [write_delta, write_delta_exclusively])
 @given(history=histories())
 @examples()
 def test_store_content_follows_any_sequence_of_deltas(write, history):
     store = pyoxigraph.Store()
     for delta, world in zip(history.deltas, history.worlds[1:], strict=True):
         write(store, delta)
-        assert World.of(store) == world
+        assert ModelDataset.of(store) == world
 
 
 @given(history=histories())
@@ -35,16 +35,16 @@ def test_store_content_follows_any_sequence_of_deltas(write, history):
 def test_exclusive_write_that_fails_midway_is_rolled_back(history):
     store = pyoxigraph.Store()
     for delta, world in zip(history.deltas, history.worlds[1:], strict=True):
-        before = World.of(store)
-        if delta.inserted and not (delta.created or delta.dropped):
+        before = ModelDataset.of(store)
+        if delta.inserted and not (delta.created_graphs or delta.dropped_graphs):
             implied = frozenset(
                 {quad.graph_name for quad in delta.inserted} - before.graphs - {DefaultGraph()}
             )
             with pytest.raises(StoreError, match="full"):
-                write_alone(FullStore(store), replace(delta, implied=implied))
-            assert World.of(store) == before
-        write_alone(store, delta)
-        assert World.of(store) == world
+                write_delta_exclusively(FullStore(store), replace(delta, implied_graphs=implied))
+            assert ModelDataset.of(store) == before
+        write_delta_exclusively(store, delta)
+        assert ModelDataset.of(store) == world
 
 
 class FullStore:
@@ -64,10 +64,10 @@ class FullStore:
 def test_row_based_write_gives_the_same_result_as_variables(history):
     store = pyoxigraph.Store()
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(delta_writer, "_VARIABLES", 0)
+        patch.setattr(delta_writer, "_MAX_TERM_VARIABLES", 0)
         for delta in history.deltas:
             write_delta(store, delta)
-    assert World.of(store) == history.worlds[-1]
+    assert ModelDataset.of(store) == history.worlds[-1]
 
 
 def blank_node_quads(count, text, graph=G):
@@ -124,7 +124,7 @@ def test_graph_with_an_invalid_name_can_be_cleared():
     store = pyoxigraph.Store()
     quads = frozenset(Quad(P, P, Literal(text), make_invalid_iri()) for text in "xy")
     store.extend(quads)
-    write_delta(store, QuadDelta(frozenset(), quads, emptied=frozenset([make_invalid_iri()])))
+    write_delta(store, QuadDelta(frozenset(), quads, emptied_graphs=frozenset([make_invalid_iri()])))
     assert list(store) == []
 
 
@@ -133,7 +133,7 @@ def test_failed_write_raises_store_error_and_changes_nothing():
     before = Quad(P, P, P)
     store.add(before)
     delta = QuadDelta(
-        frozenset([Quad(P, P, G)]), frozenset([before]), dropped=frozenset([make_invalid_iri()])
+        frozenset([Quad(P, P, G)]), frozenset([before]), dropped_graphs=frozenset([make_invalid_iri()])
     )
     with pytest.raises(StoreError, match="could not be written"):
         write_delta(store, delta)

@@ -14,12 +14,12 @@ from pyoxigraph import BlankNode, NamedNode, Quad
 from support.deltas import replacement
 
 from triplewire.broker.config import JournalConfig, StoreConfig
-from triplewire.broker.dataset import disk
+from triplewire.broker.dataset import store_files
 from triplewire.broker.dataset.opening import open_dataset
 from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.journal.inspection import dump, verify
 from triplewire.broker.journal.repair import repair
-from triplewire.broker.journal.segment import first_sequences, segment_path
+from triplewire.broker.journal.segment import list_segment_starts, segment_path
 from triplewire.broker.journal.snapshot import snapshot_sequences
 from triplewire.broker.model import QuadDelta
 
@@ -61,7 +61,7 @@ def test_reopening_restores_quads_blank_nodes_and_empty_graphs(tmp_path, engine)
     reopened = open_directory(tmp_path, engine)
     assert read_content(reopened) == before
     assert BLANK_NODE_QUAD in reopened.store
-    assert reopened.churn.live == len(before[0])
+    assert reopened.churn.live_quads == len(before[0])
     reopened.close()
 
 
@@ -126,11 +126,11 @@ def test_disk_store_without_a_position_file_is_rebuilt(tmp_path, caplog):
     write_values(dataset, range(1, 10))
     before = read_content(dataset)
     dataset.close()
-    disk.remove_position(tmp_path)
+    store_files.remove_position(tmp_path)
     reopened = open_directory(tmp_path, "disk")
     assert read_content(reopened) == before
     reopened.close()
-    assert disk.read_position(tmp_path).sequence == 9
+    assert store_files.read_position(tmp_path).sequence == 9
 
 
 def test_disk_store_older_than_the_journal_is_rebuilt(tmp_path):
@@ -138,10 +138,10 @@ def test_disk_store_older_than_the_journal_is_rebuilt(tmp_path):
     write_values(dataset, range(1, 30))
     dataset.flush()
     outdated_position = (tmp_path / "store.json").read_bytes().replace(b'"sequence": 29', b'"sequence": 2')
-    dataset.snapshot()
+    dataset.write_snapshot()
     before = read_content(dataset)
     dataset.close()
-    assert first_sequences(tmp_path)[0] > 3
+    assert list_segment_starts(tmp_path)[0] > 3
     (tmp_path / "store.json").write_bytes(outdated_position)
     reopened = open_directory(tmp_path, "disk")
     assert read_content(reopened) == before
@@ -160,7 +160,7 @@ def test_disk_store_ahead_of_the_journal_starts_a_new_journal(tmp_path):
         dataset.close()
     dataset = open_directory(tmp_path, "disk")
     write_values(dataset, [10])
-    assert dataset.kept.journal.last_sequence == 10
+    assert dataset.storage.journal.last_sequence == 10
     dataset.close()
     dataset = open_directory(tmp_path)  # the journal alone has the same content
     assert frozenset(dataset.store) == replacement(10).inserted
@@ -172,7 +172,7 @@ def test_disk_store_prevails_after_a_power_loss(tmp_path, monkeypatch):
     write_and_crash(
         tmp_path, "disk", "dataset.flush(); dataset.store.add(BLANK_NODE_QUAD); dataset.store.flush()"
     )
-    monkeypatch.setattr(disk, "this_boot", lambda: "another")
+    monkeypatch.setattr(store_files, "read_boot_id", lambda: "another")
     reopened = open_directory(tmp_path, "disk")
     assert BLANK_NODE_QUAD in reopened.store
     reopened.close()
@@ -185,7 +185,7 @@ def test_damaged_journal_stops_the_start_and_repair_keeps_earlier_records(tmp_pa
     dataset = open_directory(tmp_path, engine, segment_bytes=1500)
     write_values(dataset, range(1, 30))
     dataset.close()
-    segments = first_sequences(tmp_path)
+    segments = list_segment_starts(tmp_path)
     damaged = segment_path(tmp_path, segments[1])
     data = bytearray(damaged.read_bytes())
     data[len(data) // 2] ^= 1
@@ -211,9 +211,9 @@ def test_damaged_journal_stops_the_start_and_repair_keeps_earlier_records(tmp_pa
 def test_repair_falls_back_to_an_older_snapshot_if_the_newest_is_damaged(tmp_path):
     dataset = open_directory(tmp_path)
     write_values(dataset, range(1, 10))
-    dataset.snapshot()
+    dataset.write_snapshot()
     write_values(dataset, range(10, 20))
-    dataset.snapshot()
+    dataset.write_snapshot()
     before = read_content(dataset)
     dataset.close()
     part = next((tmp_path / "snapshots" / f"{19:020}").glob("part*"))
@@ -228,7 +228,7 @@ def test_repair_falls_back_to_an_older_snapshot_if_the_newest_is_damaged(tmp_pat
 def test_repair_without_an_intact_snapshot_fails_and_changes_nothing(tmp_path):
     dataset = open_directory(tmp_path, segment_bytes=500, keep_bytes=0, snapshots_kept=1)
     write_values(dataset, range(1, 30))
-    dataset.snapshot()
+    dataset.write_snapshot()
     dataset.close()
     shutil.rmtree(tmp_path / "snapshots")
     before = sorted(path.name for path in tmp_path.rglob("*"))

@@ -9,9 +9,9 @@ from types import SimpleNamespace
 import pytest
 
 from triplewire.broker.config import LimitsConfig
-from triplewire.broker.engine import answer, core_thread, write_queue
+from triplewire.broker.engine import core_thread, result_stream, write_queue
 from triplewire.broker.engine.core import Core
-from triplewire.broker.engine.subscriptions import Subscriptions
+from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 
 from .scripted_spu import ScriptedSpu
 
@@ -28,7 +28,7 @@ async def advance(monkeypatch):
         nonlocal offset_s
         offset_s += seconds
 
-    for module in (answer, core_thread, write_queue):
+    for module in (result_stream, core_thread, write_queue):
         monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=monotonic))
     monkeypatch.setattr(asyncio.get_running_loop(), "time", monotonic)
     return advance_by
@@ -38,5 +38,7 @@ async def advance(monkeypatch):
 def scripted_core(memory):
     """Return a core whose SPUs are `ScriptedSpu`s, and a dictionary of those SPUs by query."""
     spus = {}
-    subscriptions = Subscriptions(LimitsConfig(), lambda query: spus.setdefault(query, ScriptedSpu(query)))
+    subscriptions = SubscriptionRegistry(
+        LimitsConfig(), lambda query: spus.setdefault(query, ScriptedSpu(query))
+    )
     return Core(memory, subscriptions), spus

@@ -7,7 +7,7 @@ from collections import Counter
 from pyoxigraph import Literal
 
 from triplewire.broker.model import Bindings, BindingsDelta
-from triplewire.spu.cases import ONLY_INSTANCE
+from triplewire.spu.instances import ONLY_INSTANCE
 from triplewire.spu.units.unit import Spu
 
 
@@ -28,7 +28,7 @@ class ScriptedSpu(Spu):
         self._record_call("first")
         return Bindings(("o",), ())
 
-    def before(self, *_):
+    def before_write(self, *_):
         self._record_call("before")
 
     def after_write(self, *_):

@@ -10,10 +10,10 @@ from unittest.mock import patch
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from support.background_evaluation import RandomlyDeferringCore
 from support.examples import examples
-from support.impatient import Impatient
 from support.query_strategies import FULL, PROLOGUE, aggregates, queries
-from support.random_updates import NUMBERS, Updates, wishes
+from support.random_updates import NUMBERS, UpdateGenerator, find_wanted_patterns
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.engine import (
@@ -21,9 +21,9 @@ from triplewire.broker.engine import (
     background_tasks,
 )
 from triplewire.broker.errors import ShuttingDown, StoreError
-from triplewire.broker.model import Done, Query, Update
-from triplewire.broker.store.evaluators import CopiedDataset
-from triplewire.spu.analysis.analysis import analyse
+from triplewire.broker.model import Query, TaskDone, Update
+from triplewire.broker.store.evaluator import FrozenDataset
+from triplewire.spu.analysis.analysis import analyze_query
 
 LIMITS = LimitsConfig()
 EXAMPLES = int(os.environ.get("TRIPLEWIRE_EXAMPLES", examples(300)))
@@ -68,12 +68,12 @@ def test_notifications_add_up_with_forked_snapshots(asked_queries, seed):
 
 def run_scenario(asked_queries, seed, numbers, *, forks=False):
     """Run random updates, subscribes and unsubscribes, and check every subscriber's results."""
-    broker = Impatient(seed, forks=forks)
+    broker = RandomlyDeferringCore(seed, forks=forks)
     try:
-        analyze = partial(analyse, base_iri="http://localhost/")
-        wanted_quads = [wish for query in asked_queries for wish in wishes(analyze(query), [])]
+        analyze = partial(analyze_query, base_iri="http://localhost/")
+        wanted_quads = [wish for query in asked_queries for wish in find_wanted_patterns(analyze(query), [])]
         broker.take(INITIAL_DATA)
-        updates = Updates(broker.rng, list(broker.store.dataset.store), wanted_quads, numbers)
+        updates = UpdateGenerator(broker.rng, list(broker.store.dataset.store), wanted_quads, numbers)
         for _ in range(12):
             broker.take(updates.any(sorted(broker.store.dataset.store, key=str)))
             if broker.rng.random() < 0.7:
@@ -90,7 +90,7 @@ def run_scenario(asked_queries, seed, numbers, *, forks=False):
 
 @pytest.fixture
 def broker():
-    broker = Impatient(0, forks=True)
+    broker = RandomlyDeferringCore(0, forks=True)
     broker.impatience = 0.0
     yield broker
     broker.close()
@@ -141,11 +141,11 @@ def test_failed_snapshot_ends_only_the_affected_subscriptions(broker):
     broker.impatience = 1.0  # the ASK needs a query to know whether another row is left
     with patch.object(broker.store, "copy", side_effect=StoreError("no process can be made")):
         outcome = broker.core.handle(Update("PREFIX : <http://example.org/> DELETE DATA { :a :p 1 }"))
-    ((_, failure),) = outcome.aside.messages
+    ((_, failure),) = outcome.background.messages
     assert (failure.spuid, failure.description) == (lost.spuid, "no process can be made")
     ((_, change),) = outcome.messages
     assert (change.spuid, change.sequence) == (other.spuid, 1)
-    assert outcome.reply.notified == 1
+    assert outcome.reply.notified_count == 1
 
 
 def test_canceled_task_sends_no_error_to_established_subscribers(broker):
@@ -158,7 +158,7 @@ def test_canceled_task_sends_no_error_to_established_subscribers(broker):
     task.abandon()
     task.run()
     assert isinstance(task.error, ShuttingDown)
-    assert broker.core.handle(Done(task)).aside is None
+    assert broker.core.handle(TaskDone(task)).background is None
 
 
 def test_initial_results_task_is_canceled_when_its_group_moves_to_the_background(broker):
@@ -187,7 +187,7 @@ def shared_task(broker):
 
 
 def test_each_query_of_a_shared_task_has_its_own_time_limit(shared_task):
-    clock, evaluate = [0.0], CopiedDataset.evaluate
+    clock, evaluate = [0.0], FrozenDataset.evaluate
 
     def slowly(*arguments):
         clock[0] += 40
@@ -195,14 +195,14 @@ def test_each_query_of_a_shared_task_has_its_own_time_limit(shared_task):
 
     with (
         patch.object(background_tasks, "time", SimpleNamespace(monotonic=lambda: clock[0])),
-        patch.object(CopiedDataset, "evaluate", slowly),
+        patch.object(FrozenDataset, "evaluate", slowly),
     ):
         shared_task.run()
     assert shared_task.error is None
 
 
 def test_failure_in_a_shared_task_spares_the_queries_already_evaluated(broker, shared_task):
-    evaluate, asked_queries = CopiedDataset.evaluate, []
+    evaluate, asked_queries = FrozenDataset.evaluate, []
 
     def twice(self, query, *arguments):
         asked_queries.append(query)
@@ -210,11 +210,11 @@ def test_failure_in_a_shared_task_spares_the_queries_already_evaluated(broker, s
             raise StoreError("its process has died")
         return evaluate(self, query, *arguments)
 
-    with patch.object(CopiedDataset, "evaluate", twice):
+    with patch.object(FrozenDataset, "evaluate", twice):
         shared_task.run()
-    outcome = broker.core.handle(Done(shared_task))
-    broker.tasks = [*outcome.aside.work]
-    ((_, failure),) = outcome.aside.messages
+    outcome = broker.core.handle(TaskDone(shared_task))
+    broker.tasks = [*outcome.background.tasks]
+    ((_, failure),) = outcome.background.messages
     assert broker.told[failure.spuid].query == asked_queries[-1]
     assert len(broker.subscriptions) == 2
 
@@ -241,8 +241,8 @@ def test_waiting_snapshots_are_limited_and_excess_subscribers_must_resubscribe(b
     subscribe_to_60_groups(broker)
     apply_updates(broker, *(f"DELETE DATA {{ :a :p{n} 1 }}" for n in range(34)))
     outcome = broker.core.handle(Update("PREFIX : <http://example.org/> DELETE DATA { :a :p34 1 }"))
-    ((_, failure),) = outcome.aside.messages
-    assert (len(broker.tasks), outcome.aside.work) == (34, ())
+    ((_, failure),) = outcome.background.messages
+    assert (len(broker.tasks), outcome.background.tasks) == (34, ())
     assert "subscribe again" in failure.description
 
 
@@ -260,7 +260,7 @@ def test_failed_update_does_not_hold_back_an_earlier_change(broker):
         ):
             task = broker.tasks.pop(0)
             task.run()
-            broker.take(Done(task))
+            broker.take(TaskDone(task))
     broker.impatience = 0.0
     apply_updates(broker, "INSERT DATA { :b :p 1 }")
     broker.impatience = 1.0

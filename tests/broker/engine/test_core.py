@@ -10,15 +10,15 @@ from support.stores import PROLOGUE
 
 from triplewire.broker.errors import RequestError, TooManyRequests, UnknownSubscription
 from triplewire.broker.model import (
-    Leave,
+    CoreOutcome,
     Notification,
-    Outcome,
     Query,
-    Subscribe,
-    Unsubscribe,
+    SubscribeRequest,
+    SubscriberLeft,
     Unsubscribed,
+    UnsubscribeRequest,
     Update,
-    Updated,
+    UpdateResult,
 )
 
 
@@ -48,7 +48,7 @@ def test_update_sends_one_numbered_notification_to_each_affected_subscription(co
     subscribe(core, NEVER)
     for number in range(1, 4):
         outcome = core.handle(Update(f"{insert(number).sparql} ; DELETE DATA {{ :s :p {number - 1} }}"))
-        assert outcome.reply == Updated(notified=3)
+        assert outcome.reply == UpdateResult(notified_count=3)
         assert [subscriber for subscriber, _ in outcome.messages] == [1, 1, 2]
         for subscriber, message in outcome.messages:
             assert isinstance(message, Notification)
@@ -89,7 +89,7 @@ def test_subscribers_of_one_query_share_one_delta_object(core):
 def test_update_that_changes_no_results_sends_no_notification(core, update):
     core.handle(insert(1))
     subscribe(core)
-    assert core.handle(update) == Outcome(Updated(), ())
+    assert core.handle(update) == CoreOutcome(UpdateResult(), ())
     ((_, message),) = core.handle(insert(2)).messages
     assert message.sequence == 1
 
@@ -99,25 +99,25 @@ def test_spu_is_called_once_before_and_after_each_write(scripted_core):
     spuid = subscribe(core).spuid
     subscribe(core, subscriber=2)
     core.handle(insert(1))
-    core.handle(Unsubscribe(spuid, 1))
-    core.handle(Leave(1))
+    core.handle(UnsubscribeRequest(spuid, 1))
+    core.handle(SubscriberLeft(1))
     assert spus[ALL].calls == ["first", "first", "before", "after"]
 
 
 def test_only_the_owner_can_unsubscribe_and_gets_a_confirmation(core):
     spuid = subscribe(core).spuid
     with pytest.raises(UnknownSubscription):
-        core.handle(Unsubscribe(spuid, 2))
-    assert core.handle(Unsubscribe(spuid, 1)) == Outcome(None, ((1, Unsubscribed(spuid)),))
+        core.handle(UnsubscribeRequest(spuid, 2))
+    assert core.handle(UnsubscribeRequest(spuid, 1)) == CoreOutcome(None, ((1, Unsubscribed(spuid)),))
     assert core.handle(insert(1)).messages == ()
     with pytest.raises(UnknownSubscription):
-        core.handle(Unsubscribe(spuid, 1))
+        core.handle(UnsubscribeRequest(spuid, 1))
 
 
 def test_leave_silently_ends_all_subscriptions_of_a_connection(core):
     for subscriber in (1, 1, 2):
         subscribe(core, subscriber=subscriber)
-    assert core.handle(Leave(1)) == Outcome()
+    assert core.handle(SubscriberLeft(1)) == CoreOutcome()
     assert [subscriber for subscriber, _ in core.handle(insert(1)).messages] == [2]
 
 
@@ -126,13 +126,13 @@ def test_leave_silently_ends_all_subscriptions_of_a_connection(core):
 )
 def test_invalid_query_is_refused_and_leaves_no_subscription(core, query):
     with pytest.raises(RequestError):
-        core.handle(Subscribe(query, 1))
+        core.handle(SubscribeRequest(query, 1))
     assert core.handle(insert(1)).messages == ()
-    assert len(core._subscriptions) == core._subscriptions.units == 0
+    assert len(core._subscriptions) == core._subscriptions.group_count == 0
 
 
 def test_subscription_limit_is_checked_before_the_query(core):
     for _ in range(50):
         subscribe(core)
     with pytest.raises(TooManyRequests, match="subscriptions_per_socket"):
-        core.handle(Subscribe(Query("nonsense"), 1))
+        core.handle(SubscribeRequest(Query("nonsense"), 1))

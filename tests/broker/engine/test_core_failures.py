@@ -8,7 +8,7 @@ from support.stores import EX, ask, embedded
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.engine.core import Core
-from triplewire.broker.engine.subscriptions import Subscriptions
+from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.errors import (
     BrokerError,
     EngineError,
@@ -22,9 +22,9 @@ from triplewire.broker.model import (
     GraphWrite,
     Notification,
     Query,
-    Unsubscribe,
+    UnsubscribeRequest,
     Update,
-    Updated,
+    UpdateResult,
 )
 from triplewire.spu.units.naive import NaiveSpu
 
@@ -55,10 +55,10 @@ def test_failing_spu_ends_only_its_own_subscriptions(scripted_core, where, error
     ]
     notified = [message for _, message in outcome.messages if isinstance(message, Notification)]
     assert [(message.spuid, message.sequence) for message in notified] == [(other.spuid, 1)]
-    assert outcome.reply == Updated(notified=3)
+    assert outcome.reply == UpdateResult(notified_count=3)
     assert [message.spuid for _, message in core.handle(insert(2)).messages] == [other.spuid]
     with pytest.raises(UnknownSubscription):
-        core.handle(Unsubscribe(failing[0].spuid, 1))
+        core.handle(UnsubscribeRequest(failing[0].spuid, 1))
 
 
 @pytest.mark.parametrize(("error", "lines"), [(ValueError("why"), 1), (RequestTooLarge("rows"), 0)])
@@ -74,7 +74,8 @@ def test_internal_spu_errors_are_logged_and_client_errors_are_not(scripted_core,
 def test_subscribing_after_a_failure_creates_a_new_spu(memory):
     spus = []
     core = Core(
-        memory, Subscriptions(LimitsConfig(), lambda query: spus.append(ScriptedSpu(query)) or spus[-1])
+        memory,
+        SubscriptionRegistry(LimitsConfig(), lambda query: spus.append(ScriptedSpu(query)) or spus[-1]),
     )
     subscribe(core)
     spus[0].errors["after"] = ValueError()
@@ -118,16 +119,16 @@ def test_graph_store_writes_notify_subscribers_and_report_creation(core):
     query = Query(f"SELECT ?o {{ GRAPH <{EX}g> {{ ?s ?p ?o }} }}")
     subscribe(core, query)
     write = GraphWrite(GraphEdit.REPLACE, f"{EX}g", f"<{EX}s> <{EX}p> <{EX}o> .")
-    assert core.handle(write).reply == Updated(notified=1, created=True)
-    assert core.handle(write).reply == Updated(notified=0, created=False)
+    assert core.handle(write).reply == UpdateResult(notified_count=1, created=True)
+    assert core.handle(write).reply == UpdateResult(notified_count=0, created=False)
     outcome = core.handle(GraphWrite(GraphEdit.DROP, f"{EX}g"))
-    assert outcome.reply == Updated(notified=1)
+    assert outcome.reply == UpdateResult(notified_count=1)
     assert len(outcome.messages[0][1].delta.removed) == 1
 
 
 def test_subscription_ends_when_its_results_exceed_the_row_limit():
     store = embedded(limits=LimitsConfig(answer_rows=2))
-    core = Core(store, Subscriptions(LimitsConfig(), NaiveSpu))
+    core = Core(store, SubscriptionRegistry(LimitsConfig(), NaiveSpu))
     spuid = subscribe(core, alias="big").spuid
     assert isinstance(core.handle(insert(1, 2)).messages[0][1], Notification)
     ((_, message),) = core.handle(insert(3)).messages

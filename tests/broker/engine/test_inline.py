@@ -12,9 +12,9 @@ from support.streams import until
 
 from triplewire.broker.config import LimitsConfig, load
 from triplewire.broker.engine.core import Core
-from triplewire.broker.engine.subscriptions import Subscriptions
-from triplewire.broker.errors import NotAtOnce, RequestError
-from triplewire.broker.model import Query, Subscribe, Update
+from triplewire.broker.engine.subscriptions import SubscriptionRegistry
+from triplewire.broker.errors import CannotRunInline, RequestError
+from triplewire.broker.model import Query, SubscribeRequest, Update
 from triplewire.broker.server.app import open_store
 
 REPLACE = "DELETE {{ :s :p ?o }} INSERT {{ :s :p {} }} WHERE {{ :s :p ?o }}"
@@ -97,8 +97,8 @@ async def test_update_with_few_solutions_but_a_long_template_runs_on_the_core_th
 
 async def test_shape_that_was_abandoned_twice_is_retried_only_after_a_cooldown(engine):
     tries = []
-    at_once = engine.store.hurry
-    engine.store.hurry = lambda *, hurried: (tries.append(hurried), at_once(hurried=hurried))[1]
+    at_once = engine.store.set_inline_mode
+    engine.store.set_inline_mode = lambda *, hurried: (tries.append(hurried), at_once(hurried=hurried))[1]
     for number in range(60):
         await engine.scheduler.submit(update(f"DELETE {{ ?s :p ?o }} WHERE {{ ?s :p ?o ; :q {number} }}"))
     assert tries.count(True) == 3
@@ -111,7 +111,7 @@ async def test_occasionally_abandoned_shape_keeps_running_inline(engine):
     def abandon_once(request, before):
         if request in abandoned_updates:
             abandoned_updates.remove(request)
-            raise NotAtOnce
+            raise CannotRunInline
         return apply(request, before)
 
     engine.store.apply = abandon_once
@@ -125,7 +125,7 @@ async def test_update_that_affects_many_groups_runs_on_the_core_thread(engine):
     send_queue, subscriber = await engine.subscribed()
     for number in range(5):
         query = Query(f"{PROLOGUE}SELECT ?o {{ ?s :p ?o ; :p {number} }}")
-        await engine.scheduler.submit(Subscribe(query, subscriber))
+        await engine.scheduler.submit(SubscribeRequest(query, subscriber))
     await engine.scheduler.submit(insert(*range(5)))
     assert engine.threads[-1] is not threading.current_thread()
     notifications = [message for message in send_queue.messages if message.sequence == 1]
@@ -138,9 +138,9 @@ async def test_short_update_does_not_overtake_queued_updates(engine):
     large = asyncio.create_task(
         engine.scheduler.submit(update("INSERT { :s :p 1 } WHERE { SELECT * { ?s ?p ?o } }"))
     )
-    await until(lambda: engine.scheduler.busy_s() > 0)
+    await until(lambda: engine.scheduler.core_busy_seconds() > 0)
     small = [asyncio.create_task(engine.scheduler.submit(insert(number))) for number in range(3)]
-    await until(lambda: engine.scheduler.waiting == 4)
+    await until(lambda: engine.scheduler.pending_request_count == 4)
     assert not any(task.done() for task in small)
     engine.gate.set()
     await asyncio.gather(large, *small)
@@ -151,9 +151,9 @@ async def test_short_update_does_not_overtake_queued_updates(engine):
 
 
 async def test_update_is_queued_if_another_thread_holds_the_store_lock(engine):
-    with engine.store.quiet:
+    with engine.store.store_lock:
         waiting = asyncio.create_task(engine.scheduler.submit(insert(1)))
-        await until(lambda: engine.scheduler.busy_s() > 0)
+        await until(lambda: engine.scheduler.core_busy_seconds() > 0)
         assert not waiting.done()
     await waiting
     assert engine.threads[-1] is not threading.current_thread()
@@ -161,5 +161,5 @@ async def test_update_is_queued_if_another_thread_holds_the_store_lock(engine):
 
 def test_store_with_a_journal_never_runs_updates_inline(tmp_path):
     store = open_store(load(overrides=[f"store.data={tmp_path}"]))
-    assert Core(store, Subscriptions(LimitsConfig())).at_once(insert(1)) is None
+    assert Core(store, SubscriptionRegistry(LimitsConfig())).try_update_inline(insert(1)) is None
     store.close()

@@ -13,11 +13,11 @@ from support.stores import PROLOGUE
 from triplewire.broker.config import load
 from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.scheduler import Scheduler
-from triplewire.broker.engine.subscriptions import Subscriptions
+from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.errors import BrokerError
-from triplewire.broker.model import Query, Subscribe, Update
+from triplewire.broker.model import Query, SubscribeRequest, Update
 from triplewire.broker.server.app import open_store
-from triplewire.spu.analysis.analysis import analyse
+from triplewire.spu.analysis.analysis import analyze_query
 
 UPDATES_PER_SEED = 150
 # One query for each kind of SPU. Five of them use :p, which is more than an inline update may affect.
@@ -52,24 +52,24 @@ class ObservedBroker:
         # With this budget, an evaluation counts as short on a busy machine too.
         config = load(environment={}, overrides=["scheduler.evaluation_s=100"])
         self.store = open_store(config)
-        analyze = partial(analyse, base_iri=config.sparql.base_iri, prefixes=config.sparql.prefixes)
-        core = Core(self.store, Subscriptions(config.limits, analyse=analyze))
+        analyze = partial(analyze_query, base_iri=config.sparql.base_iri, prefixes=config.sparql.prefixes)
+        core = Core(self.store, SubscriptionRegistry(config.limits, analyze=analyze))
         self.scheduler = Scheduler(core, self.store, config.scheduler, config.limits)
         self.send_queue = Inbox()
-        self.subscriber = self.scheduler.join(self.send_queue)
+        self.subscriber = self.scheduler.add_subscriber(self.send_queue)
         self.path_counts = Counter()
 
     async def subscribe(self, text):
-        await self.scheduler.submit(Subscribe(Query(PROLOGUE + text), self.subscriber, alias=text))
+        await self.scheduler.submit(SubscribeRequest(Query(PROLOGUE + text), self.subscriber, alias=text))
 
     async def apply(self, update, *, try_inline):
         """Apply an update, and return its result or error, its notifications, and the data afterwards."""
         self.send_queue.messages.clear()
         try:
-            result = self.scheduler.at_once(update) if try_inline else None
+            result = self.scheduler.try_update_inline(update) if try_inline else None
             self.path_counts["queued" if result is None else "inline"] += 1
             if result is None:
-                result = await self.scheduler.queue(update)
+                result = await self.scheduler.enqueue_update(update)
             response = result, result.delta
         except BrokerError as error:
             response = type(error), error.description

@@ -14,9 +14,9 @@ from support.stores import EX, PROLOGUE, embedded
 
 from triplewire.broker.engine.query_group import QueryGroup
 from triplewire.broker.model import Query, Subscription, Update
-from triplewire.spu.analysis.analysis import analyse
-from triplewire.spu.cases import ONLY_INSTANCE
-from triplewire.spu.units.choice import chosen
+from triplewire.spu.analysis.analysis import analyze_query
+from triplewire.spu.instances import ONLY_INSTANCE
+from triplewire.spu.units.choice import choose_spu
 
 from .scripted_spu import ScriptedSpu
 
@@ -26,9 +26,9 @@ QUERIES = {room: Query(f"{PROLOGUE} SELECT ?s {{ ?s :room :{room} }}") for room 
 
 def template_group():
     """Return an empty group whose SPU serves the queries for all rooms."""
-    choice = chosen(analyse(QUERIES["a"]), analyse, 1000)
+    choice = choose_spu(analyze_query(QUERIES["a"]), analyze_query, 1000)
     assert choice is not None
-    return QueryGroup(choice.key, choice.unit, choice.analysis)
+    return QueryGroup(choice.key, choice.spu, choice.analysis)
 
 
 def single_query_group():
@@ -43,7 +43,7 @@ def make_subscription(spuid, room="a", subscriber=1):
 def subscribe(group, room, spuid, store=None):
     """Add a subscription as the core does, and return its template instance."""
     query = QUERIES[room]
-    instance = group.instance_for(analyse(query))
+    instance = group.instance_for(analyze_query(query))
     group.initial_results(query, instance, store or embedded())
     group.add_subscription(make_subscription(spuid, room), instance)
     return instance
@@ -51,7 +51,7 @@ def subscribe(group, room, spuid, store=None):
 
 def apply_update(group, store, text):
     """Apply an update, and return the numbers of added and removed rows by spuid."""
-    delta = store.apply(Update(PROLOGUE + text), lambda change: group.unit.before(change, store))
+    delta = store.apply(Update(PROLOGUE + text), lambda change: group.spu.before_write(change, store))
     row_counts = {}
     for change, subscriptions in group.after_write(delta, store):
         for subscription in subscriptions:
@@ -62,7 +62,7 @@ def apply_update(group, store, text):
 
 def test_all_subscriptions_of_a_single_query_get_the_same_change():
     group, store = single_query_group(), embedded()
-    instance = group.instance_for(analyse(QUERIES["a"]))
+    instance = group.instance_for(analyze_query(QUERIES["a"]))
     assert instance is ONLY_INSTANCE
     assert group.initial_results(QUERIES["a"], instance, store).vars == ("o",)
     assert not group.instances
@@ -75,12 +75,12 @@ def test_all_subscriptions_of_a_single_query_get_the_same_change():
         assert group.instances
         group.remove_subscription(spuid, instance)
     assert not group.instances
-    assert group.unit.calls == ["first", "after"]
+    assert group.spu.calls == ["first", "after"]
 
 
 def test_unchanged_results_yield_no_changes():
     group = single_query_group()
-    group.unit.after_write = lambda *_: {}
+    group.spu.after_write = lambda *_: {}
     group.add_subscription(make_subscription("one"), ONLY_INSTANCE)
     assert not list(group.after_write(None, embedded()))
 
@@ -118,9 +118,9 @@ def test_instance_is_served_until_its_last_subscription_ends():
 @pytest.mark.parametrize("spuids", [["1"], ["1", "2"], ["1", "2", "3"]])
 def test_spu_learns_of_an_instance_at_its_first_and_last_subscription(spuids):
     group, calls = template_group(), []
-    instance = group.instance_for(analyse(QUERIES["a"]))
-    group.unit.join = lambda instance: calls.append(("join", instance))
-    group.unit.leave = lambda instance: calls.append(("leave", instance))
+    instance = group.instance_for(analyze_query(QUERIES["a"]))
+    group.spu.add_instance = lambda instance: calls.append(("join", instance))
+    group.spu.remove_instance = lambda instance: calls.append(("leave", instance))
     for spuid in spuids:
         group.add_subscription(make_subscription(spuid), instance)
         assert calls == [("join", instance)]
@@ -144,7 +144,7 @@ def test_removing_an_unknown_subscription_raises_key_error():
     with pytest.raises(KeyError):
         group.remove_subscription("3", instance)
     with pytest.raises(KeyError):
-        group.remove_subscription("1", group.instance_for(analyse(QUERIES["b"])))
+        group.remove_subscription("1", group.instance_for(analyze_query(QUERIES["b"])))
     assert [subscription.spuid for subscription in group.subscriptions] == ["1", "2"]
 
 
@@ -168,7 +168,9 @@ class QueryGroupMachine(RuleBasedStateMachine):
         super().__init__()
         self.group = template_group()
         self.store = embedded()
-        self.instances = {room: self.group.instance_for(analyse(query)) for room, query in QUERIES.items()}
+        self.instances = {
+            room: self.group.instance_for(analyze_query(query)) for room, query in QUERIES.items()
+        }
         self.model = {}
         self.count = 0
 
@@ -186,7 +188,7 @@ class QueryGroupMachine(RuleBasedStateMachine):
             self.group.remove_subscription(spuid, self.instances[self.model.pop(spuid)])
 
     @invariant()
-    def agrees(self):
+    def matches_model(self):
         assert {subscription.spuid: subscription.query for subscription in self.group.subscriptions} == {
             spuid: QUERIES[room] for spuid, room in self.model.items()
         }
@@ -198,7 +200,7 @@ class QueryGroupMachine(RuleBasedStateMachine):
         assert set(self.group.instances) == {self.instances[room] for room in self.model.values()}
 
     @invariant()
-    def all_and_no_others_hear(self):
+    def notifies_exactly_the_affected_subscriptions(self):
         self.count += 1
         text = f"INSERT DATA {{ <{EX}x{self.count}> :room :a , :c }}"
         notified = {spuid: (1, 0) for spuid, room in self.model.items() if room != "b"}

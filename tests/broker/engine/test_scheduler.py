@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 from support.cores import insert, values
-from support.scheduling import Inbox, turn
+from support.scheduling import Inbox, let_tasks_start
 from support.stores import EX
 from support.streams import until
 
@@ -18,7 +18,7 @@ from triplewire.broker.errors import (
     TooManyRequests,
     UnknownSubscription,
 )
-from triplewire.broker.model import GraphEdit, GraphWrite, Unsubscribe, Update, Updated
+from triplewire.broker.model import GraphEdit, GraphWrite, UnsubscribeRequest, Update, UpdateResult
 from triplewire.broker.server.app import open_store
 
 
@@ -26,7 +26,10 @@ async def test_requests_are_executed_and_delivered_in_arrival_order(running):
     engine = running()
     send_queue, _ = await engine.subscribed()
     requests = [insert(number) for number in range(200)]
-    assert await asyncio.gather(*map(engine.scheduler.submit, requests)) == [Updated(notified=1)] * 200
+    assert (
+        await asyncio.gather(*map(engine.scheduler.submit, requests))
+        == [UpdateResult(notified_count=1)] * 200
+    )
     assert engine.order[1:] == requests
     assert [message.sequence for message in send_queue.messages] == list(range(201))
     assert [values(message.delta.added) for message in send_queue.messages[1:]] == [
@@ -39,7 +42,7 @@ async def test_requests_are_executed_and_delivered_in_arrival_order(running):
 async def test_notifications_are_queued_before_the_response(running):
     engine = running()
     send_queue, _ = await engine.subscribed()
-    assert await engine.scheduler.submit(insert(1)) == Updated(notified=1)
+    assert await engine.scheduler.submit(insert(1)) == UpdateResult(notified_count=1)
     assert len(send_queue.messages) == 2
 
 
@@ -55,7 +58,7 @@ async def test_failed_flush_does_not_affect_other_subscribers(running):
     engine = running()
     (broken, _), (other, _) = await engine.subscribed(), await engine.subscribed()
     broken.flush = lambda: 1 / 0
-    assert await engine.scheduler.submit(insert(1)) == Updated(notified=2)
+    assert await engine.scheduler.submit(insert(1)) == UpdateResult(notified_count=2)
     assert other.flushed == 2
 
 
@@ -63,20 +66,20 @@ async def test_event_loop_does_not_wait_for_a_stalled_core(running):
     engine = running()
     engine.gate.clear()
     requests = [insert(number) for number in range(10)]
-    waiting = [engine.scheduler.queue(request) for request in requests]
-    await until(lambda: engine.scheduler.busy_s() > 0)
+    waiting = [engine.scheduler.enqueue_update(request) for request in requests]
+    await until(lambda: engine.scheduler.core_busy_seconds() > 0)
     assert not any(future.done() for future in waiting)
-    assert engine.scheduler.unanswered_s() > 0
+    assert engine.scheduler.stalled_seconds() > 0
     engine.gate.set()
-    assert await asyncio.gather(*waiting) == [Updated()] * 10
+    assert await asyncio.gather(*waiting) == [UpdateResult()] * 10
     assert engine.order == requests
 
 
 async def test_response_waits_for_the_sync_if_fsync_is_always(running, tmp_path):
     store = open_store(load(overrides=[f"store.data={tmp_path}", "journal.fsync=always"]))
     engine = running(store=store)
-    await engine.scheduler.queue(insert(1))
-    assert store.dataset.kept.journal.statistics().unsynced_bytes == 0
+    await engine.scheduler.enqueue_update(insert(1))
+    assert store.dataset.storage.journal.statistics().unsynced_bytes == 0
     await engine.scheduler.close()
     store.close()
 
@@ -85,16 +88,20 @@ async def test_request_beyond_queue_size_is_refused_immediately(running):
     engine = running(queue_size=3)
     engine.gate.clear()
     waiting = [engine.submit(insert(number)) for number in range(3)]
-    await turn()
-    assert engine.scheduler.waiting == 3
-    await until(lambda: engine.scheduler.busy_s() > 0)
+    await let_tasks_start()
+    assert engine.scheduler.pending_request_count == 3
+    await until(lambda: engine.scheduler.core_busy_seconds() > 0)
     with pytest.raises(TooManyRequests, match=r"3 \(scheduler.queue_size\)"):
         await engine.scheduler.submit(insert(9))
     engine.gate.set()
     await asyncio.gather(*waiting)
     await engine.scheduler.submit(insert(4))
     assert len(await engine.whole("SELECT ?o { ?s :p ?o }")) == 4
-    assert (engine.scheduler.waiting, engine.scheduler.busy_s(), engine.scheduler.statistics.refused) == (
+    assert (
+        engine.scheduler.pending_request_count,
+        engine.scheduler.core_busy_seconds(),
+        engine.scheduler.statistics.refused,
+    ) == (
         0,
         0.0,
         1,
@@ -105,10 +112,10 @@ async def test_request_that_times_out_in_the_queue_is_not_executed(running, adva
     engine = running(timeout_s=100)
     engine.gate.clear()
     first, second = engine.submit(insert(1)), engine.submit(insert(2))
-    await until(lambda: insert(1) in engine.order and engine.scheduler.waiting == 2)
+    await until(lambda: insert(1) in engine.order and engine.scheduler.pending_request_count == 2)
     advance(101)
     engine.gate.set()
-    assert await first == Updated()
+    assert await first == UpdateResult()
     with pytest.raises(DeadlineExceeded, match=r"100 s \(scheduler.timeout_s\)"):
         await second
     assert len(await engine.whole("SELECT ?o { ?s :p ?o }")) == 1
@@ -122,16 +129,16 @@ async def test_leave_ignores_the_timeout_and_the_queue_limit(running, advance):
     engine.gate.clear()
     first = engine.submit(insert(1))
     await until(lambda: insert(1) in engine.order)
-    engine.scheduler.leave(subscriber)
-    engine.scheduler.leave(subscriber)
+    engine.scheduler.remove_subscriber(subscriber)
+    engine.scheduler.remove_subscriber(subscriber)
     advance(101)
     engine.gate.set()
     await first
-    while engine.scheduler.waiting:
-        await turn()
-    assert await engine.scheduler.submit(insert(2)) == Updated(notified=0)
+    while engine.scheduler.pending_request_count:
+        await let_tasks_start()
+    assert await engine.scheduler.submit(insert(2)) == UpdateResult(notified_count=0)
     assert len(send_queue.messages) == 1, "a subscriber that has left gets no messages"
-    assert engine.scheduler.subscribers == 0
+    assert engine.scheduler.subscriber_count == 0
 
 
 async def test_canceled_sender_does_not_cancel_its_update(running):
@@ -139,11 +146,11 @@ async def test_canceled_sender_does_not_cancel_its_update(running):
     send_queue, _ = await engine.subscribed()
     engine.gate.clear()
     tasks = [engine.submit(insert(number)) for number in range(3)]
-    await turn()
+    await let_tasks_start()
     for task in tasks[:2]:
         task.cancel()
     engine.gate.set()
-    assert await tasks[2] == Updated(notified=1)
+    assert await tasks[2] == UpdateResult(notified_count=1)
     assert [values(message.delta.added) for message in send_queue.messages[1:]] == [[0], [1], [2]]
     for task in tasks[:2]:
         with pytest.raises(asyncio.CancelledError):
@@ -154,7 +161,7 @@ async def test_canceled_sender_does_not_cancel_its_update(running):
     ("request_", "error"),
     [
         (Update("nonsense"), RequestError),
-        (Unsubscribe("x", 1), UnknownSubscription),
+        (UnsubscribeRequest("x", 1), UnknownSubscription),
         (GraphWrite(GraphEdit.DROP, f"{EX}x"), RequestError),
     ],
 )
@@ -162,7 +169,7 @@ async def test_core_error_is_raised_to_the_sender_and_later_requests_succeed(run
     engine = running()
     with pytest.raises(error):
         await engine.scheduler.submit(request_)
-    assert await engine.scheduler.submit(insert(1)) == Updated()
+    assert await engine.scheduler.submit(insert(1)) == UpdateResult()
 
 
 async def test_internal_error_is_logged_and_hidden_from_the_sender(running, caplog):
@@ -173,14 +180,14 @@ async def test_internal_error_is_logged_and_hidden_from_the_sender(running, capl
         await engine.scheduler.submit(insert(1))
     assert "ZeroDivisionError" in caplog.text
     engine.store.apply = apply
-    assert await engine.scheduler.submit(insert(1)) == Updated()
+    assert await engine.scheduler.submit(insert(1)) == UpdateResult()
 
 
 async def test_failing_send_queue_affects_neither_other_subscribers_nor_the_sender(running, caplog):
     engine = running()
     (broken, _), (send_queue, _) = await engine.subscribed(), await engine.subscribed()
     broken.put = lambda _: 1 / 0
-    assert await engine.scheduler.submit(insert(1)) == Updated(notified=2)
+    assert await engine.scheduler.submit(insert(1)) == UpdateResult(notified_count=2)
     assert len(send_queue.messages) == 2
     assert "ZeroDivisionError" in caplog.text
 
@@ -201,22 +208,22 @@ async def test_panic_does_not_stop_the_core_thread(running, caplog):
         await engine.scheduler.submit(insert(1))
     assert "Panic" in caplog.text
     engine.store.apply = apply
-    assert await engine.scheduler.submit(insert(1)) == Updated()
+    assert await engine.scheduler.submit(insert(1)) == UpdateResult()
 
 
 async def test_leave_after_close_queues_nothing(running):
     engine = running()
-    subscriber = engine.scheduler.join(Inbox())
+    subscriber = engine.scheduler.add_subscriber(Inbox())
     await engine.scheduler.close()
-    engine.scheduler.leave(subscriber)
-    assert engine.scheduler.waiting == 0
-    assert engine.scheduler.subscribers == 0
+    engine.scheduler.remove_subscriber(subscriber)
+    assert engine.scheduler.pending_request_count == 0
+    assert engine.scheduler.subscriber_count == 0
 
 
 async def test_subscriber_ids_are_unique_and_limited_by_sockets(running):
     engine = running(LimitsConfig(sockets=2))
-    first, second = (engine.scheduler.join(Inbox()) for _ in range(2))
+    first, second = (engine.scheduler.add_subscriber(Inbox()) for _ in range(2))
     with pytest.raises(TooManyRequests, match=r"limits\.sockets"):
-        engine.scheduler.join(Inbox())
-    engine.scheduler.leave(first)
-    assert engine.scheduler.join(Inbox()) not in {first, second}
+        engine.scheduler.add_subscriber(Inbox())
+    engine.scheduler.remove_subscriber(first)
+    assert engine.scheduler.add_subscriber(Inbox()) not in {first, second}

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from support.scheduling import MANY, choose, turn
+from support.scheduling import MANY, choose_first_format, let_tasks_start
 from support.streams import until
 
 from triplewire.broker.config import LimitsConfig
@@ -21,13 +21,13 @@ async def test_bulk_requests_run_in_order_after_ordinary_ones(running):
     engine = running(bulk_wait_s=600)
     engine.gate.clear()
     first = engine.submit(numbered_update(0))
-    await turn()
+    await let_tasks_start()
     bulk = [
         asyncio.create_task(engine.scheduler.submit(numbered_update(100 + i), bulk=True)) for i in range(3)
     ]
-    await turn()
+    await let_tasks_start()
     rest = [engine.submit(numbered_update(1 + i)) for i in range(5)]
-    await turn()
+    await let_tasks_start()
     engine.gate.set()
     await asyncio.gather(first, *bulk, *rest)
     assert update_numbers(engine.order) == [0, 1, 2, 3, 4, 5, 100, 101, 102]
@@ -44,23 +44,23 @@ async def test_bulk_request_stops_yielding_after_bulk_wait_s(running, advance):
     engine = running(bulk_wait_s=100, timeout_s=600)
     engine.gate.clear()
     first = engine.submit(numbered_update(0))
-    await turn()
+    await let_tasks_start()
     bulk = asyncio.create_task(engine.scheduler.submit(numbered_update(100), bulk=True))
-    await turn()
+    await let_tasks_start()
     rest = [engine.submit(numbered_update(1 + i)) for i in range(5)]
-    await until(lambda: engine.scheduler.waiting == 7)
+    await until(lambda: engine.scheduler.pending_request_count == 7)
     advance(101)
     engine.gate.set()
     await asyncio.gather(first, bulk, *rest)
     assert update_numbers(engine.order) == [0, 100, 1, 2, 3, 4, 5]
-    assert engine.scheduler.waiting == 0
+    assert engine.scheduler.pending_request_count == 0
 
 
 async def test_bulk_requests_count_toward_queue_size(running):
     engine = running(queue_size=2)
     engine.gate.clear()
     tasks = [asyncio.create_task(engine.scheduler.submit(numbered_update(i), bulk=True)) for i in range(2)]
-    await turn()
+    await let_tasks_start()
     with pytest.raises(TooManyRequests):
         await engine.scheduler.submit(numbered_update(3), bulk=True)
     engine.gate.set()
@@ -69,9 +69,9 @@ async def test_bulk_requests_count_toward_queue_size(running):
 
 async def test_query_that_waits_too_long_for_a_thread_is_not_evaluated(running, advance):
     engine = running(LimitsConfig(query_s=600), readers=1, timeout_s=100)
-    slow = await engine.scheduler.query(MANY, choose)
-    late = asyncio.create_task(engine.scheduler.query(MANY, choose))
-    await until(lambda: engine.scheduler.reading == 2)
+    slow = await engine.scheduler.query(MANY, choose_first_format)
+    late = asyncio.create_task(engine.scheduler.query(MANY, choose_first_format))
+    await until(lambda: engine.scheduler.pending_query_count == 2)
     advance(101)
     async for _ in slow.chunks():
         pass
@@ -82,9 +82,9 @@ async def test_query_that_waits_too_long_for_a_thread_is_not_evaluated(running, 
 async def test_results_beyond_answer_bytes_fail_before_or_after_the_first_chunk(running):
     engine = running(limits=LimitsConfig(answer_bytes=1000))
     with pytest.raises(RequestTooLarge, match=r"limits\.answer_bytes"):
-        await engine.scheduler.query(MANY, choose)
+        await engine.scheduler.query(MANY, choose_first_format)
     engine = running(limits=LimitsConfig(answer_bytes=1_000_000))
-    stream = await engine.scheduler.query(MANY, choose)
+    stream = await engine.scheduler.query(MANY, choose_first_format)
     with pytest.raises(RequestTooLarge):
         async for _ in stream.chunks():
             pass

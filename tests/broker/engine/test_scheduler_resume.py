@@ -8,14 +8,21 @@ from dataclasses import replace
 
 import pytest
 from support.cores import ALL, NEVER, insert, values
-from support.scheduling import turn
+from support.scheduling import let_tasks_start
 from support.stores import PROLOGUE
 from support.streams import until
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import RequestError, TooManyRequests
-from triplewire.broker.model import Notification, Query, Resume, Subscribe, Unsubscribe, Update
-from triplewire.gates.subscribers.outbox import Outbox, TakenOver
+from triplewire.broker.model import (
+    Notification,
+    Query,
+    ResumePoint,
+    SubscribeRequest,
+    UnsubscribeRequest,
+    Update,
+)
+from triplewire.gates.subscribers.send_queue import BoundedSendQueue, ResumedElsewhere
 
 LIMITS = LimitsConfig(resume_s=60)
 
@@ -25,26 +32,26 @@ class FakeConnection:
 
     def __init__(self, engine, limits=LIMITS):
         self.scheduler = engine.scheduler
-        self.outbox = Outbox(limits)
-        self.subscriber = self.scheduler.join(self.outbox)
-        self.heard = []
+        self.outbox = BoundedSendQueue(limits)
+        self.subscriber = self.scheduler.add_subscriber(self.outbox)
+        self.received = []
         self.running = asyncio.create_task(self.outbox.run(self._receive))
 
     def _receive(self, batch):
-        self.heard.extend(message for message, _ in batch)
+        self.received.extend(message for message, _ in batch)
 
     async def subscribe(self, query=ALL, resume=None, *, resumable=True, alias=None):
         """Subscribe or resume, and return the response."""
-        before = len(self.heard)
-        await self.scheduler.submit(Subscribe(query, self.subscriber, alias, resumable, resume))
-        await turn()
-        return self.heard[before]
+        before = len(self.received)
+        await self.scheduler.submit(SubscribeRequest(query, self.subscriber, alias, resumable, resume))
+        await let_tasks_start()
+        return self.received[before]
 
-    async def cut(self):
+    async def disconnect(self):
         """Report the connection as lost."""
-        self.scheduler.leave(self.subscriber, lost=True)
+        self.scheduler.remove_subscriber(self.subscriber, lost=True)
         self.running.cancel()
-        await turn()
+        await let_tasks_start()
 
 
 def delete(*numbers):
@@ -56,22 +63,25 @@ async def test_resumed_client_gets_all_missed_changes_as_one_notification(runnin
     old = FakeConnection(engine)
     first = await old.subscribe(alias="old")
     await engine.scheduler.submit(insert(1))
-    await turn()
-    await old.cut()
-    assert engine.scheduler.away.subscriptions == 1
+    await let_tasks_start()
+    await old.disconnect()
+    assert engine.scheduler.lost_connections.subscription_count == 1
     await engine.scheduler.submit(insert(2, 3))
     await engine.scheduler.submit(delete(1, 3))
 
     new = FakeConnection(engine)
-    missed = await new.subscribe(resume=Resume(first.spuid, 0), alias="new")
+    missed = await new.subscribe(resume=ResumePoint(first.spuid, 0), alias="new")
     await engine.scheduler.submit(insert(4))
-    await turn()
+    await let_tasks_start()
     assert (missed.spuid, missed.alias, missed.sequence) == (first.spuid, "new", 1)
     assert (values(missed.delta.added), values(missed.delta.removed)) == ([2], [])
-    assert [(notification.sequence, values(notification.delta.added)) for notification in new.heard[1:]] == [
-        (2, [4])
-    ]
-    assert (engine.scheduler.away.subscriptions, len(engine.scheduler.away)) == (0, 0)
+    assert [
+        (notification.sequence, values(notification.delta.added)) for notification in new.received[1:]
+    ] == [(2, [4])]
+    assert (engine.scheduler.lost_connections.subscription_count, len(engine.scheduler.lost_connections)) == (
+        0,
+        0,
+    )
 
 
 async def test_resume_without_missed_changes_gets_an_empty_notification(running):
@@ -79,9 +89,9 @@ async def test_resume_without_missed_changes_gets_an_empty_notification(running)
     client = FakeConnection(engine)
     spuid = (await client.subscribe()).spuid
     for sequence in range(5):
-        await client.cut()
+        await client.disconnect()
         client = FakeConnection(engine)
-        notification = await client.subscribe(resume=Resume(spuid, sequence))
+        notification = await client.subscribe(resume=ResumePoint(spuid, sequence))
         assert (notification.sequence, notification.delta.added, notification.delta.removed) == (
             sequence + 1,
             Counter(),
@@ -95,17 +105,17 @@ async def test_resume_takes_over_from_a_connection_that_still_seems_open(running
     first = await old.subscribe()
     plain = await old.subscribe(resumable=False)
     new = FakeConnection(engine)
-    notification = await new.subscribe(resume=Resume(first.spuid, 0))
+    notification = await new.subscribe(resume=ResumePoint(first.spuid, 0))
 
     assert (notification.spuid, notification.sequence) == (first.spuid, 1)
-    with pytest.raises(TakenOver):
+    with pytest.raises(ResumedElsewhere):
         await old.running
-    old.scheduler.leave(old.subscriber, lost=True)
+    old.scheduler.remove_subscriber(old.subscriber, lost=True)
     await engine.scheduler.submit(insert(1))
-    await turn()
-    assert [message.spuid for message in new.heard] == [first.spuid] * 2
-    assert plain not in old.heard[2:]
-    assert engine.scheduler.subscribers == 1
+    await let_tasks_start()
+    assert [message.spuid for message in new.received] == [first.spuid] * 2
+    assert plain not in old.received[2:]
+    assert engine.scheduler.subscriber_count == 1
 
 
 async def test_updates_queued_before_a_resume_count_as_missed(running):
@@ -114,19 +124,21 @@ async def test_updates_queued_before_a_resume_count_as_missed(running):
     first = await old.subscribe()
     engine.gate.clear()
     updates = [engine.submit(insert(number)) for number in range(10)]
-    await turn()
-    await old.cut()
+    await let_tasks_start()
+    await old.disconnect()
     new = FakeConnection(engine)
-    resuming = asyncio.create_task(new.subscribe(resume=Resume(first.spuid, 0)))
+    resuming = asyncio.create_task(new.subscribe(resume=ResumePoint(first.spuid, 0)))
     late = [engine.submit(insert(number)) for number in range(10, 12)]
-    await turn()
+    await let_tasks_start()
     engine.gate.set()
     missed = await resuming
     await asyncio.gather(*updates, *late)
-    await turn()
+    await let_tasks_start()
 
     assert values(missed.delta.added) == list(range(10))
-    assert [(notification.sequence, values(notification.delta.added)) for notification in new.heard[1:]] == [
+    assert [
+        (notification.sequence, values(notification.delta.added)) for notification in new.received[1:]
+    ] == [
         (2, [10]),
         (3, [11]),
     ]
@@ -144,18 +156,18 @@ async def test_resume_with_unknown_spuid_or_sequence_starts_a_new_subscription(r
     engine = running(limits=LIMITS)
     old = FakeConnection(engine)
     first = await old.subscribe()
-    await old.cut()
+    await old.disconnect()
     await engine.scheduler.submit(insert(1))
     new = FakeConnection(engine)
-    resume = change(Resume(first.spuid, 0))
+    resume = change(ResumePoint(first.spuid, 0))
     notification = await new.subscribe(resume=resume)
 
     assert (notification.sequence, values(notification.delta.added)) == (0, [1])
     assert notification.spuid != first.spuid
-    assert engine.scheduler.away.subscriptions == (resume.spuid != first.spuid)
+    assert engine.scheduler.lost_connections.subscription_count == (resume.spuid != first.spuid)
     await engine.scheduler.submit(insert(2))
-    await turn()
-    assert [message.sequence for message in new.heard] == [0, 1]
+    await let_tasks_start()
+    assert [message.sequence for message in new.received] == [0, 1]
 
 
 async def test_resume_with_another_query_replaces_the_old_subscription(running):
@@ -163,11 +175,11 @@ async def test_resume_with_another_query_replaces_the_old_subscription(running):
     client = FakeConnection(engine)
     first = await client.subscribe()
     for query in (NEVER, replace(ALL, default_graphs=("http://g/1",))):
-        await client.cut()
+        await client.disconnect()
         client = FakeConnection(engine)
-        notification = await client.subscribe(query, Resume(first.spuid, 0))
+        notification = await client.subscribe(query, ResumePoint(first.spuid, 0))
         assert (notification.sequence, notification.spuid == first.spuid) == (0, False)
-        assert engine.scheduler.away.subscriptions == 0
+        assert engine.scheduler.lost_connections.subscription_count == 0
         first = notification
 
 
@@ -175,42 +187,42 @@ async def test_resume_with_an_invalid_query_leaves_the_old_subscription_resumabl
     engine = running(limits=LIMITS)
     old = FakeConnection(engine)
     first = await old.subscribe()
-    await old.cut()
+    await old.disconnect()
     new = FakeConnection(engine)
     with pytest.raises(RequestError):
-        await new.subscribe(Query("SELECT nonsense"), Resume(first.spuid, 0))
+        await new.subscribe(Query("SELECT nonsense"), ResumePoint(first.spuid, 0))
 
-    assert (await new.subscribe(resume=Resume(first.spuid, 0))).sequence == 1
+    assert (await new.subscribe(resume=ResumePoint(first.spuid, 0))).sequence == 1
 
 
 async def test_non_resumable_subscription_ends_with_its_connection(running):
     engine = running(limits=LIMITS)
     client = FakeConnection(engine)
     first = await client.subscribe(resumable=False)
-    await client.cut()
-    assert engine.scheduler.away.subscriptions == 0
-    assert (await engine.scheduler.submit(insert(1))).notified == 0
-    assert (await FakeConnection(engine).subscribe(resume=Resume(first.spuid, 0))).sequence == 0
+    await client.disconnect()
+    assert engine.scheduler.lost_connections.subscription_count == 0
+    assert (await engine.scheduler.submit(insert(1))).notified_count == 0
+    assert (await FakeConnection(engine).subscribe(resume=ResumePoint(first.spuid, 0))).sequence == 0
 
 
 async def test_non_resumable_subscription_cannot_be_taken_over_by_its_spuid(running):
     engine = running(limits=LIMITS)
     client, thief = FakeConnection(engine), FakeConnection(engine)
     first = await client.subscribe(resumable=False)
-    assert (await thief.subscribe(resume=Resume(first.spuid, 0))).spuid != first.spuid
+    assert (await thief.subscribe(resume=ResumePoint(first.spuid, 0))).spuid != first.spuid
     await engine.scheduler.submit(insert(1))
-    await turn()
-    assert [message.sequence for message in client.heard] == [0, 1]
+    await let_tasks_start()
+    assert [message.sequence for message in client.received] == [0, 1]
 
 
 async def test_clean_close_ends_resumable_subscriptions_immediately(running):
     engine = running(limits=LIMITS)
     client = FakeConnection(engine)
     first = await client.subscribe()
-    client.scheduler.leave(client.subscriber)
-    await turn()
-    assert (await engine.scheduler.submit(insert(1))).notified == 0
-    assert engine.scheduler.away.owner(first.spuid) is None
+    client.scheduler.remove_subscriber(client.subscriber)
+    await let_tasks_start()
+    assert (await engine.scheduler.submit(insert(1))).notified_count == 0
+    assert engine.scheduler.lost_connections.find_owner(first.spuid) is None
 
 
 async def test_lost_subscription_ends_after_resume_s(running, advance):
@@ -218,12 +230,12 @@ async def test_lost_subscription_ends_after_resume_s(running, advance):
     engine = running(limits=limits, timeout_s=600)
     client = FakeConnection(engine, limits)
     first = await client.subscribe()
-    await client.cut()
-    assert (await engine.scheduler.submit(insert(1))).notified == 1
+    await client.disconnect()
+    assert (await engine.scheduler.submit(insert(1))).notified_count == 1
     advance(101)
-    await until(lambda: len(engine.scheduler.away) == 0)
-    assert (await engine.scheduler.submit(insert(2))).notified == 0
-    assert (await FakeConnection(engine).subscribe(resume=Resume(first.spuid, 0))).sequence == 0
+    await until(lambda: len(engine.scheduler.lost_connections) == 0)
+    assert (await engine.scheduler.submit(insert(2))).notified_count == 0
+    assert (await FakeConnection(engine).subscribe(resume=ResumePoint(first.spuid, 0))).sequence == 0
 
 
 async def test_lost_connection_does_not_expire_while_its_resume_is_queued(running, advance):
@@ -231,21 +243,21 @@ async def test_lost_connection_does_not_expire_while_its_resume_is_queued(runnin
     engine = running(limits=limits, timeout_s=600)
     old = FakeConnection(engine, limits)
     first = await old.subscribe()
-    await old.cut()
+    await old.disconnect()
     engine.gate.clear()
-    await until(lambda: not engine.scheduler.waiting)
+    await until(lambda: not engine.scheduler.pending_request_count)
     blocked_update = engine.submit(insert(1))
     new = FakeConnection(engine, limits)
-    resuming = asyncio.create_task(new.subscribe(resume=Resume(first.spuid, 0)))
-    await until(lambda: engine.scheduler.waiting == 2)
+    resuming = asyncio.create_task(new.subscribe(resume=ResumePoint(first.spuid, 0)))
+    await until(lambda: engine.scheduler.pending_request_count == 2)
     for _ in range(3):
         advance(101)
-        await turn()
+        await let_tasks_start()
     engine.gate.set()
     await blocked_update
 
     assert (await resuming).sequence == 1
-    assert len(engine.scheduler.away) == 0
+    assert len(engine.scheduler.lost_connections) == 0
 
 
 async def test_oldest_lost_subscriptions_end_beyond_the_resumable_limit(running):
@@ -255,39 +267,39 @@ async def test_oldest_lost_subscriptions_end_beyond_the_resumable_limit(running)
     for _ in range(5):
         client = FakeConnection(engine, limits)
         spuids.append((await client.subscribe()).spuid)
-        await client.cut()
+        await client.disconnect()
 
-    assert engine.scheduler.away.subscriptions == 3
-    assert [engine.scheduler.away.owner(spuid) is None for spuid in spuids] == [
+    assert engine.scheduler.lost_connections.subscription_count == 3
+    assert [engine.scheduler.lost_connections.find_owner(spuid) is None for spuid in spuids] == [
         True,
         True,
         False,
         False,
         False,
     ]
-    assert (await engine.scheduler.submit(insert(1))).notified == 3
+    assert (await engine.scheduler.submit(insert(1))).notified_count == 3
 
 
 async def test_subscription_ends_if_the_new_connection_is_lost_before_the_response(running):
     engine = running(limits=LIMITS)
     old = FakeConnection(engine)
     first = await old.subscribe()
-    await old.cut()
+    await old.disconnect()
     new = FakeConnection(engine)
     engine.gate.clear()
     blocked_update = engine.submit(insert(1))
     resuming = engine.submit(
-        Subscribe(ALL, new.subscriber, None, resumable=True, resume=Resume(first.spuid, 0))
+        SubscribeRequest(ALL, new.subscriber, None, resumable=True, resume=ResumePoint(first.spuid, 0))
     )
-    await turn()
-    await new.cut()
+    await let_tasks_start()
+    await new.disconnect()
     engine.gate.set()
     await asyncio.gather(blocked_update, resuming)
-    await turn()
+    await let_tasks_start()
 
-    assert engine.scheduler.away.subscriptions == 0
-    assert (await engine.scheduler.submit(insert(2))).notified == 0
-    notification = await FakeConnection(engine).subscribe(resume=Resume(first.spuid, 0))
+    assert engine.scheduler.lost_connections.subscription_count == 0
+    assert (await engine.scheduler.submit(insert(2))).notified_count == 0
+    notification = await FakeConnection(engine).subscribe(resume=ResumePoint(first.spuid, 0))
     assert (notification.sequence, values(notification.delta.added)) == (0, [1, 2])
 
 
@@ -296,39 +308,39 @@ async def test_resume_falls_back_to_initial_results_if_missed_changes_overflow_w
     engine = running(limits=limits)
     old = FakeConnection(engine, limits)
     first = await old.subscribe()
-    await old.cut()
+    await old.disconnect()
     engine.gate.clear()
     blocked_update = engine.submit(insert(*range(50)))
-    await turn()
+    await let_tasks_start()
     new = FakeConnection(engine, LIMITS)
-    resuming = asyncio.create_task(new.subscribe(resume=Resume(first.spuid, 0)))
-    await turn()
+    resuming = asyncio.create_task(new.subscribe(resume=ResumePoint(first.spuid, 0)))
+    await let_tasks_start()
     engine.gate.set()
     await blocked_update
     notification = await resuming
 
     assert (notification.sequence, values(notification.delta.added)) == (0, list(range(50)))
     assert notification.spuid != first.spuid
-    assert (await engine.scheduler.submit(insert(99))).notified == 1
+    assert (await engine.scheduler.submit(insert(99))).notified_count == 1
 
 
 async def test_unsubscribed_subscription_is_not_retained(running):
     engine = running(limits=LIMITS)
     client = FakeConnection(engine)
     first = await client.subscribe()
-    await engine.scheduler.submit(Unsubscribe(first.spuid, client.subscriber))
-    assert engine.scheduler.away.owner(first.spuid) is None
-    await client.cut()
-    assert engine.scheduler.away.subscriptions == 0
+    await engine.scheduler.submit(UnsubscribeRequest(first.spuid, client.subscriber))
+    assert engine.scheduler.lost_connections.find_owner(first.spuid) is None
+    await client.disconnect()
+    assert engine.scheduler.lost_connections.subscription_count == 0
 
 
 async def test_resume_on_the_same_connection_starts_a_new_subscription(running):
     engine = running(limits=LIMITS)
     client = FakeConnection(engine)
     first = await client.subscribe()
-    notification = await client.subscribe(resume=Resume(first.spuid, 0))
+    notification = await client.subscribe(resume=ResumePoint(first.spuid, 0))
     assert (notification.sequence, notification.spuid == first.spuid) == (0, False)
-    assert (await engine.scheduler.submit(insert(1))).notified == 1
+    assert (await engine.scheduler.submit(insert(1))).notified_count == 1
 
 
 async def test_resume_counts_toward_the_connection_limit_but_not_twice_for_the_broker(running):
@@ -337,25 +349,25 @@ async def test_resume_counts_toward_the_connection_limit_but_not_twice_for_the_b
     clients = [FakeConnection(engine, limits) for _ in range(2)]
     spuids = [(await client.subscribe()).spuid for client in clients]
     for client in clients:
-        await client.cut()
+        await client.disconnect()
     new = FakeConnection(engine, limits)
-    assert (await new.subscribe(resume=Resume(spuids[0], 0))).sequence == 1
+    assert (await new.subscribe(resume=ResumePoint(spuids[0], 0))).sequence == 1
     with pytest.raises(TooManyRequests):
-        await new.subscribe(resume=Resume(spuids[1], 0))
-    assert (await FakeConnection(engine, limits).subscribe(resume=Resume(spuids[1], 0))).sequence == 1
+        await new.subscribe(resume=ResumePoint(spuids[1], 0))
+    assert (await FakeConnection(engine, limits).subscribe(resume=ResumePoint(spuids[1], 0))).sequence == 1
 
 
 async def test_lost_subscription_whose_spu_fails_cannot_be_resumed(running):
     engine = running(limits=LIMITS)
     client = FakeConnection(engine)
     first = await client.subscribe()
-    await client.cut()
+    await client.disconnect()
     blocked_update = engine.scheduler._core._subscriptions._groups_by_spuid[first.spuid][0]
-    blocked_update.unit.before = lambda *_: 1 / 0
+    blocked_update.spu.before_write = lambda *_: 1 / 0
     await engine.scheduler.submit(insert(1))
 
-    assert engine.scheduler.away.owner(first.spuid) is None
-    assert len(engine.scheduler.away) == 0
-    notification = await FakeConnection(engine).subscribe(resume=Resume(first.spuid, 0))
+    assert engine.scheduler.lost_connections.find_owner(first.spuid) is None
+    assert len(engine.scheduler.lost_connections) == 0
+    notification = await FakeConnection(engine).subscribe(resume=ResumePoint(first.spuid, 0))
     assert isinstance(notification, Notification)
     assert notification.sequence == 0

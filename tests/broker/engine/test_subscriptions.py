@@ -9,10 +9,10 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 from support.examples import examples
 
 from triplewire.broker.config import LimitsConfig
-from triplewire.broker.engine.subscriptions import Subscriptions
+from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.errors import TooManyRequests, UnknownSubscription
-from triplewire.broker.model import QuadDelta, Query, Resume, Subscribe
-from triplewire.spu.analysis.analysis import analyse
+from triplewire.broker.model import QuadDelta, Query, ResumePoint, SubscribeRequest
+from triplewire.spu.analysis.analysis import analyze_query
 
 from .scripted_spu import ScriptedSpu
 
@@ -21,13 +21,13 @@ QUERY_A, QUERY_B = Query("ASK { 1 }"), Query("ASK { 2 }")
 
 def subscribe(registry, query, subscriber, alias=None):
     """Add a subscription as the core does."""
-    registry.check_room(subscriber)
-    return registry.add(*registry.unit_of(query), Subscribe(query, subscriber, alias))
+    registry.check_capacity(subscriber)
+    return registry.add(*registry.find_or_create_group(query), SubscribeRequest(query, subscriber, alias))
 
 
 def make_registry(**limits):
     """Return an empty registry with scripted SPUs."""
-    return Subscriptions(LimitsConfig(**limits), unit=ScriptedSpu)
+    return SubscriptionRegistry(LimitsConfig(**limits), create_full_spu=ScriptedSpu)
 
 
 def test_equal_queries_share_a_group():
@@ -35,9 +35,11 @@ def test_equal_queries_share_a_group():
     for subscriber in (1, 1, 2):
         subscribe(registry, QUERY_A, subscriber)
     subscribe(registry, QUERY_B, 2)
-    assert (len(registry), registry.units) == (4, 2)
-    assert registry.unit_of(Query(QUERY_A.sparql))[0] is registry.unit_of(QUERY_A)[0]
-    assert registry.unit_of(QUERY_A)[0].unit.query == QUERY_A
+    assert (len(registry), registry.group_count) == (4, 2)
+    assert (
+        registry.find_or_create_group(Query(QUERY_A.sparql))[0] is registry.find_or_create_group(QUERY_A)[0]
+    )
+    assert registry.find_or_create_group(QUERY_A)[0].spu.query == QUERY_A
 
 
 @pytest.mark.parametrize(
@@ -52,14 +54,14 @@ def test_queries_with_another_text_or_dataset_get_separate_groups(other):
     registry = make_registry()
     subscribe(registry, QUERY_A, 1)
     subscribe(registry, other, 1)
-    assert registry.units == 2
+    assert registry.group_count == 2
 
 
 def test_group_without_subscriptions_is_not_registered():
     registry = make_registry()
-    first, _ = registry.unit_of(QUERY_A)
-    assert (len(registry), registry.units, list(registry.touched(None))) == (0, 0, [])
-    assert registry.unit_of(QUERY_A)[0] is not first
+    first, _ = registry.find_or_create_group(QUERY_A)
+    assert (len(registry), registry.group_count, list(registry.find_affected_groups(None))) == (0, 0, [])
+    assert registry.find_or_create_group(QUERY_A)[0] is not first
 
 
 def test_subscriptions_get_unique_sepa_ids_and_start_at_sequence_zero():
@@ -81,11 +83,11 @@ def test_only_the_owner_can_end_a_subscription_and_only_once():
     spuid = subscribe(registry, QUERY_A, 1).spuid
     for subscriber, wrong in ((2, spuid), (1, spuid + "x"), (1, ""), (1, "y" * 10_000)):
         with pytest.raises(UnknownSubscription) as caught:
-            registry.remove(wrong, subscriber)
+            registry.unsubscribe(wrong, subscriber)
         assert len(caught.value.description) < 300
-    registry.remove(spuid, 1)
+    registry.unsubscribe(spuid, 1)
     with pytest.raises(UnknownSubscription):
-        registry.remove(spuid, 1)
+        registry.unsubscribe(spuid, 1)
 
 
 def test_removing_a_subscriber_ends_only_its_subscriptions():
@@ -93,24 +95,24 @@ def test_removing_a_subscriber_ends_only_its_subscriptions():
     retained = subscribe(registry, QUERY_A, 2)
     for query in (QUERY_A, QUERY_A, QUERY_B):
         subscribe(registry, query, 1)
-    assert registry.leave(1) == 3
-    assert (len(registry), registry.units) == (1, 1)
-    assert registry.leave(1) == 0
-    assert registry.leave(99) == 0
-    registry.remove(retained.spuid, 2)
-    assert registry.units == 0
+    assert registry.remove_subscriber(1) == 3
+    assert (len(registry), registry.group_count) == (1, 1)
+    assert registry.remove_subscriber(1) == 0
+    assert registry.remove_subscriber(99) == 0
+    registry.unsubscribe(retained.spuid, 2)
+    assert registry.group_count == 0
 
 
 def test_ending_a_group_ends_only_its_subscriptions():
     registry = make_registry()
     ended = [subscribe(registry, QUERY_A, subscriber) for subscriber in (1, 2, 2)]
     retained = subscribe(registry, QUERY_B, 2)
-    registry.end(registry.unit_of(QUERY_A)[0])
-    assert (len(registry), registry.units) == (1, 1)
+    registry.end_group(registry.find_or_create_group(QUERY_A)[0])
+    assert (len(registry), registry.group_count) == (1, 1)
     for subscription in ended:
         with pytest.raises(UnknownSubscription):
-            registry.remove(subscription.spuid, subscription.subscriber)
-    registry.remove(retained.spuid, 2)
+            registry.unsubscribe(subscription.spuid, subscription.subscriber)
+    registry.unsubscribe(retained.spuid, 2)
 
 
 @pytest.mark.parametrize(
@@ -125,7 +127,7 @@ def test_subscription_beyond_a_limit_is_refused_until_another_ends(limits, said)
         subscribe(registry, QUERY_B, 1)
     if said == "per_socket":
         subscribe(registry, QUERY_B, 2)
-    registry.remove(first.spuid, 1)
+    registry.unsubscribe(first.spuid, 1)
     subscribe(registry, QUERY_B, 1)
 
 
@@ -133,10 +135,10 @@ def test_empty_delta_affects_no_group_and_unknown_delta_affects_all():
     registry = make_registry()
     for query in (QUERY_A, QUERY_B):
         subscribe(registry, query, 1)
-    assert list(registry.touched(QuadDelta(frozenset(), frozenset()))) == []
-    assert [subscription.key for subscription in registry.touched(None)] == [QUERY_A, QUERY_B]
-    for subscription in registry.touched(None):
-        registry.end(subscription)
+    assert list(registry.find_affected_groups(QuadDelta(frozenset(), frozenset()))) == []
+    assert [subscription.key for subscription in registry.find_affected_groups(None)] == [QUERY_A, QUERY_B]
+    for subscription in registry.find_affected_groups(None):
+        registry.end_group(subscription)
     assert len(registry) == 0
 
 
@@ -144,19 +146,21 @@ def test_replacing_subscription_does_not_count_toward_the_broker_limit():
     registry = make_registry(subscriptions=1)
     spuid = subscribe(registry, QUERY_A, 1).spuid
     with pytest.raises(TooManyRequests):
-        registry.check_room(2)
+        registry.check_capacity(2)
     with pytest.raises(TooManyRequests):
-        registry.check_room(2, "unknown")
-    registry.check_room(2, spuid)
+        registry.check_capacity(2, "unknown")
+    registry.check_capacity(2, spuid)
 
 
-@pytest.mark.parametrize("resume", [Resume("unknown", 0), Resume("", None)])
+@pytest.mark.parametrize("resume", [ResumePoint("unknown", 0), ResumePoint("", None)])
 def test_transfer_needs_a_known_spuid_and_a_sequence_number(resume):
     registry = make_registry()
     spuid = subscribe(registry, QUERY_A, 1).spuid
-    resume = resume if resume.spuid else Resume(spuid, None)
-    assert not registry.take_over(Subscribe(QUERY_A, 2, None, resumable=True, resume=resume))
-    registry.remove(spuid, 1)
+    resume = resume if resume.spuid else ResumePoint(spuid, None)
+    assert not registry.transfer_to_new_connection(
+        SubscribeRequest(QUERY_A, 2, None, resumable=True, resume=resume)
+    )
+    registry.unsubscribe(spuid, 1)
 
 
 class RegistryMachine(RuleBasedStateMachine):
@@ -176,27 +180,27 @@ class RegistryMachine(RuleBasedStateMachine):
         if self.model:
             subscription = data.draw(st.sampled_from(self.model))
             if subscription.subscriber == subscriber:
-                self.registry.remove(subscription.spuid, subscriber)
+                self.registry.unsubscribe(subscription.spuid, subscriber)
                 self.model.remove(subscription)
             else:
                 with pytest.raises(UnknownSubscription):
-                    self.registry.remove(subscription.spuid, subscriber)
+                    self.registry.unsubscribe(subscription.spuid, subscriber)
 
     @rule(subscriber=st.integers(1, 3))
     def leave(self, subscriber):
         owned = [subscription for subscription in self.model if subscription.subscriber == subscriber]
-        assert self.registry.leave(subscriber) == len(owned)
+        assert self.registry.remove_subscriber(subscriber) == len(owned)
         self.model = [subscription for subscription in self.model if subscription not in owned]
 
     @rule(data=st.data(), subscriber=st.integers(1, 3))
-    def leave_but_some(self, data, subscriber):
+    def leave_retaining_some(self, data, subscriber):
         owned = [subscription for subscription in self.model if subscription.subscriber == subscriber]
         retained = (
             data.draw(st.frozensets(st.sampled_from([subscription.spuid for subscription in owned])))
             if owned
             else frozenset()
         )
-        assert self.registry.leave(subscriber, retained) == len(owned) - len(retained)
+        assert self.registry.remove_subscriber(subscriber, retained) == len(owned) - len(retained)
         self.model = [
             subscription
             for subscription in self.model
@@ -208,10 +212,10 @@ class RegistryMachine(RuleBasedStateMachine):
         """Transfer a subscription, which must succeed only with its own query."""
         if self.model:
             subscription = data.draw(st.sampled_from(self.model))
-            request = Subscribe(
-                query, subscriber, "new", resumable=True, resume=Resume(subscription.spuid, 0)
+            request = SubscribeRequest(
+                query, subscriber, "new", resumable=True, resume=ResumePoint(subscription.spuid, 0)
             )
-            assert self.registry.take_over(request) == (subscription.query == query)
+            assert self.registry.transfer_to_new_connection(request) == (subscription.query == query)
             assert (
                 subscription.subscriber == subscriber and subscription.alias == "new"
             ) or subscription.query != query
@@ -221,21 +225,23 @@ class RegistryMachine(RuleBasedStateMachine):
         if self.model:
             subscription = data.draw(st.sampled_from(self.model))
             self.model.remove(subscription)
-            self.registry.end_one(subscription.spuid)
-            self.registry.end_one(subscription.spuid)
+            self.registry.end_if_exists(subscription.spuid)
+            self.registry.end_if_exists(subscription.spuid)
 
     @rule(query=st.sampled_from([QUERY_A, QUERY_B]))
     def end(self, query):
         if any(subscription.query == query for subscription in self.model):
-            self.registry.end(self.registry.unit_of(query)[0])
+            self.registry.end_group(self.registry.find_or_create_group(query)[0])
             self.model = [subscription for subscription in self.model if subscription.query != query]
 
     @invariant()
-    def agrees(self):
+    def matches_model(self):
         assert len(self.registry) == len(self.model)
-        assert self.registry.units == len({subscription.query for subscription in self.model})
+        assert self.registry.group_count == len({subscription.query for subscription in self.model})
         registered = [
-            subscription for unit in self.registry.touched(None) for subscription in unit.subscriptions
+            subscription
+            for unit in self.registry.find_affected_groups(None)
+            for subscription in unit.subscriptions
         ]
         assert sorted(subscription.spuid for subscription in registered) == sorted(
             subscription.spuid for subscription in self.model
@@ -247,7 +253,7 @@ TestRegistryMatchesModel.settings = settings(max_examples=examples(50), stateful
 
 
 def test_subscriptions_and_groups_are_counted_by_strategy_and_form():
-    registry = Subscriptions(LimitsConfig(), analyse=analyse)
+    registry = SubscriptionRegistry(LimitsConfig(), analyze=analyze_query)
     one, like, whole = (
         Query("SELECT ?o { <urn:a> <urn:p> ?o }"),
         Query("SELECT ?o { <urn:b> <urn:p> ?o }"),
@@ -255,11 +261,12 @@ def test_subscriptions_and_groups_are_counted_by_strategy_and_form():
     )
     created = [subscribe(registry, query, number) for number, query in enumerate((one, one, like, whole))]
     assert {
-        (kind["followed"], kind["form"]): (kind["subscriptions"], kind["units"]) for kind in registry.kinds()
+        (kind["followed"], kind["form"]): (kind["subscriptions"], kind["units"])
+        for kind in registry.count_by_kind()
     } == {
         ("joined", "select"): (3, 1),
         ("whole", "ask"): (1, 1),
     }
     for number, subscription in enumerate(created):
-        registry.remove(subscription.spuid, number)
-    assert {(kind["subscriptions"], kind["units"]) for kind in registry.kinds()} == {(0, 0)}
+        registry.unsubscribe(subscription.spuid, number)
+    assert {(kind["subscriptions"], kind["units"]) for kind in registry.count_by_kind()} == {(0, 0)}

@@ -10,8 +10,8 @@ from support.deltas import record, replacement
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.journal import journal as journal_module
 from triplewire.broker.journal.journal import Journal
-from triplewire.broker.journal.moment import doubt, sequence_at
-from triplewire.broker.journal.segment import first_sequences
+from triplewire.broker.journal.point_in_time import find_clock_anomaly, sequence_at
+from triplewire.broker.journal.segment import list_segment_starts
 
 DAY = 24 * 3600
 
@@ -63,22 +63,22 @@ def test_clock_that_was_a_year_ahead_is_corrected_after_a_restart(journal, stead
 
 def test_lookup_by_time_works_and_warns_after_a_clock_correction(journal, steady, tmp_path):
     write_at_times(journal, steady, [1000, 4610, 1020, 1030])
-    assert first_sequences(tmp_path) == [1, 3]
+    assert list_segment_starts(tmp_path) == [1, 3]
 
     def at(seconds):
         return sequence_at(tmp_path, datetime.fromtimestamp(seconds, UTC))
 
     assert [at(seconds) for seconds in (999, 1005, 1025, 2000)] == [0, 1, 3, 4]
-    assert "set back by 3590 s before record 3" in doubt(tmp_path, 4)
-    assert doubt(tmp_path, 1)
+    assert "set back by 3590 s before record 3" in find_clock_anomaly(tmp_path, 4)
+    assert find_clock_anomaly(tmp_path, 1)
 
 
 def test_clock_anomaly_is_reported_only_if_the_clock_stood_still(steady, tmp_path):
-    assert not doubt(tmp_path, 0)
+    assert not find_clock_anomaly(tmp_path, 0)
     journal = Journal.open(tmp_path, JournalConfig())
     write_at_times(journal, steady, [1000 + 10 * number for number in range(150)])
-    assert not any(doubt(tmp_path, sequence) for sequence in range(0, 151, 10))
+    assert not any(find_clock_anomaly(tmp_path, sequence) for sequence in range(0, 151, 10))
     for number in range(200):
         record(journal, [replacement(number)], now=2500)
-    assert "stood still" in doubt(tmp_path, 150)
+    assert "stood still" in find_clock_anomaly(tmp_path, 150)
     journal.close()

@@ -7,14 +7,14 @@ import logging
 import pyoxigraph
 from hypothesis import given
 from hypothesis import strategies as st
-from support.deltas import World, examples, fresh_directory, histories, record
+from support.deltas import ModelDataset, examples, fresh_directory, histories, record
 
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import JournalDamaged
 from triplewire.broker.journal.inspection import verify
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.recovery import recover
-from triplewire.broker.journal.snapshot_writer import checkpoint
+from triplewire.broker.journal.snapshot_writer import take_snapshot
 
 CONFIG = JournalConfig(segment_bytes=1500, snapshots_kept=2)
 
@@ -26,7 +26,7 @@ def write_journal_files(directory, history, data):
     for delta in history.deltas:
         record(journal, [delta], store)
         if data.draw(st.integers(0, 3)) == 0:
-            checkpoint(journal, store, CONFIG, 0)
+            take_snapshot(journal, store, CONFIG, 0)
     journal.close()
     return sorted(
         path
@@ -40,7 +40,7 @@ def try_recover(directory):
     """Return the sequence number and dataset that recovery reaches, or None if it reports damage."""
     store = pyoxigraph.Store()
     try:
-        return recover(directory, store).sequence, World.of(store)
+        return recover(directory, store).sequence, ModelDataset.of(store)
     except JournalDamaged:
         return None
 

@@ -8,22 +8,22 @@ import pyoxigraph
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from support.deltas import World, examples, fresh_directory, histories, record, replacement
+from support.deltas import ModelDataset, examples, fresh_directory, histories, record, replacement
 
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal import feed
 from triplewire.broker.journal.feed import (
-    Beat,
     FeedParser,
+    JournalHeartbeat,
     SnapshotStream,
-    beat_bytes,
+    decode_normalized,
+    encode_heartbeat,
     load_snapshot,
-    record_of,
 )
 from triplewire.broker.journal.journal import Journal
-from triplewire.broker.journal.quad_lines import WRITER
-from triplewire.broker.journal.snapshot_writer import checkpoint
+from triplewire.broker.journal.quad_lines import OXIGRAPH_VERSION
+from triplewire.broker.journal.snapshot_writer import take_snapshot
 
 MAX_RECORD_BYTES = 1_000_000
 
@@ -35,7 +35,9 @@ def test_records_and_heartbeats_are_parsed_from_any_split(history, data):
         journal = Journal.open(directory, JournalConfig(segment_bytes=300))
         record(journal, history.deltas)
         with journal.read() as reader:
-            sent = b"".join(encoded + beat_bytes(sequence) for sequence, encoded in reader.encoded())
+            sent = b"".join(
+                encoded + encode_heartbeat(sequence) for sequence, encoded in reader.encoded_records()
+            )
         journal.close()
     parser = FeedParser(MAX_RECORD_BYTES)
     messages = []
@@ -43,17 +45,21 @@ def test_records_and_heartbeats_are_parsed_from_any_split(history, data):
         size = data.draw(st.integers(1, len(sent)))
         messages += parser.feed(sent[:size])
         sent = sent[size:]
-    assert [message.sequence for message in messages if isinstance(message, Beat)] == list(
+    assert [message.sequence for message in messages if isinstance(message, JournalHeartbeat)] == list(
         range(1, len(history.deltas) + 1)
     )
-    records = [record_of(message, WRITER) for message in messages if not isinstance(message, Beat)]
+    records = [
+        decode_normalized(message, OXIGRAPH_VERSION)
+        for message in messages
+        if not isinstance(message, JournalHeartbeat)
+    ]
     assert [entry.delta() for entry in records] == history.deltas
 
 
 @pytest.fixture
 def sent(journal):
     record(journal, [replacement(number) for number in range(1, 4)])
-    return b"".join(encoded for _, encoded in journal.read().encoded()) + beat_bytes(3)
+    return b"".join(encoded for _, encoded in journal.read().encoded_records()) + encode_heartbeat(3)
 
 
 def test_flipped_bit_never_yields_a_wrong_message(sent):
@@ -77,7 +83,7 @@ def test_oversized_record_is_rejected_from_its_header(sent):
 def write_history_and_snapshot(journal, history, config):
     store = pyoxigraph.Store()
     record(journal, history.deltas, store)
-    checkpoint(journal, store, config, 2000.0)
+    take_snapshot(journal, store, config, 2000.0)
     return store
 
 
@@ -96,7 +102,7 @@ def test_streamed_snapshot_round_trips(history):
     header = load_snapshot(io.BytesIO(sent), store)
     assert (header.epoch, header.sequence) == ("epoch", len(history.deltas))
     assert header.quads == len(history.worlds[-1].quads)
-    assert World.of(store) == history.worlds[-1]
+    assert ModelDataset.of(store) == history.worlds[-1]
 
 
 def test_empty_journal_streams_an_empty_snapshot(tmp_path):
@@ -107,17 +113,17 @@ def test_empty_journal_streams_an_empty_snapshot(tmp_path):
 
 
 def test_snapshot_deleted_during_streaming_is_still_sent(tmp_path, monkeypatch):
-    monkeypatch.setattr(feed, "_CHUNK", 10)
+    monkeypatch.setattr(feed, "_READ_CHUNK_BYTES", 10)
     config = JournalConfig(snapshots_kept=1)
     journal = Journal.open(tmp_path, config)
     store = pyoxigraph.Store()
     record(journal, [replacement(1)], store)
-    checkpoint(journal, store, config, 2000.0)
+    take_snapshot(journal, store, config, 2000.0)
     stream = SnapshotStream(tmp_path, "e")
     chunks = stream.chunks()
     sent = next(chunks)
     record(journal, [replacement(2)], store)
-    checkpoint(journal, store, config, 2001.0)
+    take_snapshot(journal, store, config, 2001.0)
     sent += b"".join(chunks)
     stream.close()
     journal.close()
@@ -132,7 +138,7 @@ def test_truncated_snapshot_stream_is_rejected(tmp_path, cut):
     journal = Journal.open(tmp_path, config)
     store = pyoxigraph.Store()
     record(journal, [replacement(1)], store)
-    checkpoint(journal, store, config, 2000.0)
+    take_snapshot(journal, store, config, 2000.0)
     journal.close()
     stream = SnapshotStream(tmp_path, "e")
     sent = b"".join(stream.chunks())
@@ -146,7 +152,7 @@ def test_streaming_fails_without_a_snapshot_or_the_first_record(tmp_path):
     journal = Journal.open(tmp_path, config)
     store = pyoxigraph.Store()
     record(journal, [replacement(number) for number in range(1, 10)], store)
-    snapshot = checkpoint(journal, store, config, 2000.0)
+    snapshot = take_snapshot(journal, store, config, 2000.0)
     journal.close()
     (snapshot.path / "manifest.json").unlink()
     with pytest.raises(StoreError, match="no intact snapshot"):

@@ -9,8 +9,8 @@ from support.deltas import record, replacement, replacements
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.journal.inspection import dump, verify
-from triplewire.broker.journal.segment import first_sequences, segment_path
-from triplewire.broker.journal.snapshot_writer import checkpoint
+from triplewire.broker.journal.segment import list_segment_starts, segment_path
+from triplewire.broker.journal.snapshot_writer import take_snapshot
 
 
 @pytest.fixture
@@ -19,7 +19,7 @@ def directory(journal):
     store = pyoxigraph.Store()
     deltas = replacements(20).deltas
     record(journal, deltas[:10], store)
-    checkpoint(journal, store, JournalConfig(), 0)
+    take_snapshot(journal, store, JournalConfig(), 0)
     record(journal, deltas[10:], store)
     return journal.directory
 
@@ -27,8 +27,11 @@ def directory(journal):
 def test_verify_lists_the_files_of_an_intact_journal(directory):
     report = verify(directory)
     assert report.problems == ()
-    assert [segment.first for segment in report.segments] == first_sequences(directory)
-    assert [segment.last + 1 for segment in report.segments] == [*first_sequences(directory)[1:], 21]
+    assert [segment.first_sequence for segment in report.segments] == list_segment_starts(directory)
+    assert [segment.last_sequence + 1 for segment in report.segments] == [
+        *list_segment_starts(directory)[1:],
+        21,
+    ]
     assert all(segment.size == segment.path.stat().st_size for segment in report.segments)
     (snapshot,) = report.snapshots
     assert (snapshot.sequence, snapshot.quads, snapshot.problem) == (10, 1, "")
@@ -36,7 +39,7 @@ def test_verify_lists_the_files_of_an_intact_journal(directory):
 
 
 def test_verify_reports_every_damaged_file(directory):
-    segment_starts = first_sequences(directory)
+    segment_starts = list_segment_starts(directory)
     path = segment_path(directory, segment_starts[1])
     data = bytearray(path.read_bytes())
     data[-10] ^= 4
@@ -67,7 +70,7 @@ def test_dump_yields_the_requested_range_of_records(directory):
 
 
 def test_dump_raises_for_damaged_or_deleted_records(directory):
-    path = segment_path(directory, first_sequences(directory)[1])
+    path = segment_path(directory, list_segment_starts(directory)[1])
     path.write_bytes(path.read_bytes()[:-1])
     dumped = []
     with pytest.raises(JournalDamaged):

@@ -12,7 +12,7 @@ import pyoxigraph
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from support.counting import counting
+from support.counting import measure_metric_increases
 from support.deltas import examples, fresh_directory, record, replacement, replacements
 
 from triplewire.broker.config import JournalConfig
@@ -20,8 +20,8 @@ from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.journal import journal as journal_module
 from triplewire.broker.journal import segment, segments
 from triplewire.broker.journal.journal import Journal
-from triplewire.broker.journal.segment import first_sequences, segment_path
-from triplewire.broker.journal.snapshot_writer import checkpoint
+from triplewire.broker.journal.segment import list_segment_starts, segment_path
+from triplewire.broker.journal.snapshot_writer import take_snapshot
 from triplewire.broker.telemetry import metrics
 
 CONFIG = JournalConfig(segment_bytes=1000)
@@ -33,7 +33,7 @@ def read_sequences(journal, after=0):
 
 
 def test_new_journal_has_no_records_or_segments(journal):
-    assert (journal.last_sequence, journal.settled_sequence, journal.first_sequence) == (0, 0, 1)
+    assert (journal.last_sequence, journal.committed_sequence, journal.first_sequence) == (0, 0, 1)
     assert read_sequences(journal) == []
     assert journal.statistics().segments == 0
     assert not journal.is_sync_due(0)
@@ -42,9 +42,9 @@ def test_new_journal_has_no_records_or_segments(journal):
 
 def test_records_are_numbered_from_one_and_keep_client_and_time(journal):
     assert journal.append(replacement(1), "alice", 12.5) == 1
-    journal.settle()
+    journal.commit_last()
     assert journal.append(replacement(2), "bob", 13.25) == 2
-    journal.settle()
+    journal.commit_last()
     records = [(entry.sequence, entry.client, entry.time_ms, entry.delta()) for entry in journal.read()]
     assert records == [(1, "alice", 12_500, replacement(1)), (2, "bob", 13_250, replacement(2))]
 
@@ -72,8 +72,8 @@ def test_readers_see_only_committed_records(journal):
     journal.append(replacement(1), "", 0)
     assert read_sequences(journal) == []
     journal.append(replacement(2), "", 0)
-    assert (read_sequences(journal), journal.settled_sequence) == ([1], 1)
-    journal.settle()
+    assert (read_sequences(journal), journal.committed_sequence) == ([1], 1)
+    journal.commit_last()
     assert read_sequences(journal) == [1, 2]
 
 
@@ -86,20 +86,20 @@ def test_undo_removes_the_record_and_reuses_its_number(journal):
     with pytest.raises(AssertionError):
         journal.undo_last()
     assert journal.append(replacement(3), "", 0) == 2
-    journal.settle()
+    journal.commit_last()
     assert [entry.delta() for entry in journal.read()] == [replacement(1), replacement(3)]
 
 
 def test_undoing_the_first_record_of_a_segment_survives_a_restart(journal, tmp_path):
-    while len(first_sequences(tmp_path)) < 2:
-        journal.settle()
+    while len(list_segment_starts(tmp_path)) < 2:
+        journal.commit_last()
         last = journal.append(replacement(1), "", 0)
     journal.undo_last()
     assert read_sequences(journal) == list(range(1, last))
     journal.close()
     reopened = Journal.open(tmp_path, CONFIG)
     assert reopened.append(replacement(1), "", 0) == last
-    reopened.settle()
+    reopened.commit_last()
     assert read_sequences(reopened) == list(range(1, last + 1))
     reopened.close()
 
@@ -123,7 +123,7 @@ def test_segments_rotate_at_the_size_limit_without_splitting_records(journal, tm
     record(journal, replacements(30).deltas)
     record(journal, [replacement(31)], client="x" * 3000)
     record(journal, [replacement(32)])
-    segment_starts = first_sequences(tmp_path)
+    segment_starts = list_segment_starts(tmp_path)
     assert len(segment_starts) > 5
     assert segment_starts[-2:] == [31, 32]
     sizes = [segment_path(tmp_path, first).stat().st_size for first in segment_starts]
@@ -138,10 +138,10 @@ def test_reopened_journal_continues_in_the_last_segment(journal, tmp_path):
     record(journal, replacements(3).deltas)
     journal.close()
     reopened = Journal.open(tmp_path, CONFIG)
-    assert (reopened.last_sequence, reopened.settled_sequence) == (3, 3)
+    assert (reopened.last_sequence, reopened.committed_sequence) == (3, 3)
     record(reopened, [replacement(4)])
     assert read_sequences(reopened) == [1, 2, 3, 4]
-    assert first_sequences(tmp_path) == [1]
+    assert list_segment_starts(tmp_path) == [1]
     reopened.close()
 
 
@@ -180,7 +180,7 @@ def test_damaged_journal_fails_to_open_and_releases_the_lock(journal, tmp_path):
 def test_incomplete_header_before_the_last_segment_is_damage(journal, tmp_path):
     record(journal, replacements(20).deltas)
     journal.close()
-    segment_starts = first_sequences(tmp_path)
+    segment_starts = list_segment_starts(tmp_path)
     os.truncate(segment_path(tmp_path, segment_starts[-2]), 10)
     with pytest.raises(JournalDamaged, match="a segment's header"):
         Journal.open(tmp_path, CONFIG)
@@ -193,7 +193,7 @@ def test_segment_before_a_headerless_segment_must_be_complete(journal, tmp_path)
     segment_path(tmp_path, 4).write_bytes(b"TWJ")
     reopened = Journal.open(tmp_path, CONFIG)
     assert (reopened.last_sequence, reopened.torn_bytes) == (3, 3)
-    assert first_sequences(tmp_path) == [1]
+    assert list_segment_starts(tmp_path) == [1]
     reopened.close()
     segment_path(tmp_path, 4).write_bytes(b"")
     os.truncate(segment_path(tmp_path, 1), segment_path(tmp_path, 1).stat().st_size - 1)
@@ -205,9 +205,9 @@ def test_sequence_numbers_of_deleted_segments_are_not_reused(journal, tmp_path):
     """Existing snapshots still refer to those numbers."""
     store = pyoxigraph.Store()
     record(journal, replacements(5).deltas, store)
-    checkpoint(journal, store, CONFIG, 0)
+    take_snapshot(journal, store, CONFIG, 0)
     journal.close()
-    for first in first_sequences(tmp_path):
+    for first in list_segment_starts(tmp_path):
         segment_path(tmp_path, first).unlink()
     reopened = Journal.open(tmp_path, CONFIG)
     assert (reopened.last_sequence, reopened.first_sequence) == (5, 6)
@@ -220,13 +220,13 @@ def test_new_oxigraph_version_starts_a_new_segment(journal, tmp_path, monkeypatc
     """Each segment must have lines of one version, so that they can be normalized."""
     record(journal, replacements(2).deltas)
     journal.close()
-    monkeypatch.setattr(segment, "WRITER", "9.9.9")
-    monkeypatch.setattr(segments, "WRITER", "9.9.9")
+    monkeypatch.setattr(segment, "OXIGRAPH_VERSION", "9.9.9")
+    monkeypatch.setattr(segments, "OXIGRAPH_VERSION", "9.9.9")
     for _ in range(2):
         reopened = Journal.open(tmp_path, CONFIG)
         reopened.append(replacement(3), "", 0)
         reopened.undo_last()
-        assert first_sequences(tmp_path) == [1, 3]
+        assert list_segment_starts(tmp_path) == [1, 3]
         reopened.close()
     monkeypatch.undo()
     with segment_path(tmp_path, 3).open("ab") as file:
@@ -235,7 +235,7 @@ def test_new_oxigraph_version_starts_a_new_segment(journal, tmp_path, monkeypatc
     assert reopened.torn_bytes == 2
     record(reopened, [replacement(3)])
     assert [entry.delta() for entry in reopened.read()] == replacements(3).deltas
-    assert first_sequences(tmp_path) == [1, 3]
+    assert list_segment_starts(tmp_path) == [1, 3]
     assert reopened.statistics().segments == 2
     reopened.close()
 
@@ -265,7 +265,7 @@ def test_failed_sync_blocks_further_appends(journal, monkeypatch):
 
     monkeypatch.setattr(os, "fsync", fail)
     failures = {"sync": metrics.SYNC_FAILED, "append": metrics.APPEND_FAILED}
-    with counting(**failures, syncs=metrics.SYNC_SECONDS) as counted:
+    with measure_metric_increases(**failures, syncs=metrics.SYNC_SECONDS) as counted:
         with pytest.raises(StoreError, match="can't be made safe: Input/output error"):
             journal.sync()
         monkeypatch.undo()
@@ -286,9 +286,9 @@ def test_full_segment_is_synced_before_the_next_is_created(journal, tmp_path, mo
     )
     record(journal, [replacement(1)])
     order.clear()
-    while len(first_sequences(tmp_path)) < 2:
+    while len(list_segment_starts(tmp_path)) < 2:
         record(journal, [replacement(1)])
-    first, second = (str(segment_path(tmp_path, first)) for first in first_sequences(tmp_path))
+    first, second = (str(segment_path(tmp_path, first)) for first in list_segment_starts(tmp_path))
     open_index = order.index(f"open {second}")
     assert first in order[:open_index]
     assert order[open_index + 1 : open_index + 4] == [
@@ -319,14 +319,14 @@ def test_retention_deletes_only_segments_that_snapshots_cover(tmp_path):
     journal = Journal.open(tmp_path, config)
     store = pyoxigraph.Store()
     record(journal, replacements(40).deltas, store)
-    assert journal.retain(0) == 0
-    assert journal.retain(10**10) == 0
-    checkpoint(journal, store, config, 0)
+    assert journal.apply_retention(0) == 0
+    assert journal.apply_retention(10**10) == 0
+    take_snapshot(journal, store, config, 0)
     assert journal.statistics().size <= 3000
-    segment_starts = first_sequences(tmp_path)
+    segment_starts = list_segment_starts(tmp_path)
     assert journal.first_sequence == segment_starts[0] > 20
-    assert journal.retain(10**10) == len(segment_starts) - 1
-    assert first_sequences(tmp_path) == segment_starts[-1:]
+    assert journal.apply_retention(10**10) == len(segment_starts) - 1
+    assert list_segment_starts(tmp_path) == segment_starts[-1:]
     record(journal, [replacement(41)])
     assert read_sequences(journal, after=40) == [41]
     journal.close()
@@ -342,7 +342,7 @@ def test_snapshot_is_due_after_the_configured_bytes_across_restarts(tmp_path):
     journal.close()
     journal = Journal.open(tmp_path, config)
     assert journal.is_snapshot_due()
-    checkpoint(journal, store, config, 0)
+    take_snapshot(journal, store, config, 0)
     assert not journal.is_snapshot_due()
     assert journal.statistics().bytes_since_snapshot == 0
     journal.close()
@@ -366,7 +366,7 @@ def test_committed_records_survive_any_sequence_of_undo_reopen_and_tear(steps):
                 journal.undo_last()
             else:
                 journal.close()
-                segment_starts = first_sequences(directory)
+                segment_starts = list_segment_starts(directory)
                 if step == "tear" and segment_starts:
                     with segment_path(directory, segment_starts[-1]).open("ab") as file:
                         file.write(b"TWJr torn")

@@ -23,7 +23,7 @@ from pathlib import Path
 import pyoxigraph
 from support.deltas import replacement
 from triplewire.broker.dataset.delta_writer import write_delta
-from triplewire.broker.journal.snapshot_writer import checkpoint
+from triplewire.broker.journal.snapshot_writer import take_snapshot
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.recovery import recover
@@ -38,11 +38,11 @@ while True:
     number += 1
     journal.append(replacement(number), "child", number)
     write_delta(store, replacement(number))
-    journal.settle()
+    journal.commit_last()
     sys.stdout.write(f"{number}\\n")
     sys.stdout.flush()
     if number % 100 == 0:
-        checkpoint(journal, store, config, number)
+        take_snapshot(journal, store, config, number)
 """
 
 

@@ -4,25 +4,30 @@ from __future__ import annotations
 
 from hypothesis import given
 from hypothesis import strategies as st
-from support.deltas import World, examples, histories
+from support.deltas import ModelDataset, examples, histories
 
-from triplewire.broker.journal.quad_lines import graph_text, lines, read_graph, read_lines
-from triplewire.broker.journal.record import Record
+from triplewire.broker.journal.quad_lines import (
+    format_graph_name,
+    parse_graph_name,
+    parse_quads,
+    serialize_quads,
+)
+from triplewire.broker.journal.record import JournalRecord
 from triplewire.broker.journal.recovery import NetChange
 
 
 def make_records(history):
-    return [Record.of(delta, number, 0, "") for number, delta in enumerate(history.deltas, 1)]
+    return [JournalRecord.from_delta(delta, number, 0, "") for number, delta in enumerate(history.deltas, 1)]
 
 
 def apply_net_change(net, world):
     """Return the dataset that results from applying a net change to `world`."""
-    remaining = net.without_named(lines(world.quads))
-    text = remaining + b"".join(line + b"\n" for line in net.there())
-    named = dict.fromkeys(map(graph_text, world.graphs), True) | net.graphs
-    return World(
-        frozenset(read_lines(text)),
-        frozenset(read_graph(name) for name, is_present in named.items() if is_present),
+    remaining = net.remove_mentioned_lines(serialize_quads(world.quads))
+    text = remaining + b"".join(line + b"\n" for line in net.present_lines())
+    named = dict.fromkeys(map(format_graph_name, world.graphs), True) | net.graph_presence
+    return ModelDataset(
+        frozenset(parse_quads(text)),
+        frozenset(parse_graph_name(name) for name, is_present in named.items() if is_present),
     )
 
 

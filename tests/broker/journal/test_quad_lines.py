@@ -13,23 +13,23 @@ from support.deltas import EX, blanks, examples, graphs, quads
 
 from triplewire.broker.errors import MalformedRequest
 from triplewire.broker.journal.quad_lines import (
-    by_blank_nodes,
-    graph_text,
-    graphs_of,
-    lines,
-    load_labeled,
-    load_plain,
-    read_graph,
-    read_lines,
-    rewritten,
+    format_graph_name,
+    load_with_blank_nodes,
+    load_without_blank_nodes,
+    named_graphs_of,
+    normalize_lines,
+    parse_graph_name,
+    parse_quads,
+    serialize_quads,
+    split_by_blank_nodes,
 )
 
 
 @given(st.frozensets(quads))
 @examples()
 def test_quads_round_trip_with_one_line_each(some):
-    text = lines(some)
-    assert frozenset(read_lines(text)) == some
+    text = serialize_quads(some)
+    assert frozenset(parse_quads(text)) == some
     assert text.count(b"\n") == len(some)
 
 
@@ -39,22 +39,22 @@ def test_store_dump_has_the_same_lines_as_the_journal(some):
     store = pyoxigraph.Store()
     store.extend(some)
     dumped = store.dump(format=RdfFormat.N_QUADS)
-    assert sorted(dumped.split(b"\n")) == sorted(lines(some).split(b"\n"))
+    assert sorted(dumped.split(b"\n")) == sorted(serialize_quads(some).split(b"\n"))
 
 
 @given(st.frozensets(quads))
 @examples()
 def test_normalized_lines_equal_freshly_serialized_lines(some):
-    assert rewritten(lines(some)) == lines(list(read_lines(lines(some))))
+    assert normalize_lines(serialize_quads(some)) == serialize_quads(list(parse_quads(serialize_quads(some))))
 
 
 @given(st.frozensets(quads))
 @examples()
 def test_loading_split_lines_preserves_blank_node_labels(some):
-    plain, labeled = by_blank_nodes(lines(some))
+    plain, labeled = split_by_blank_nodes(serialize_quads(some))
     store = pyoxigraph.Store()
-    load_plain(store, plain)
-    load_labeled(store, labeled)
+    load_without_blank_nodes(store, plain)
+    load_with_blank_nodes(store, labeled)
     assert frozenset(store) == some
 
 
@@ -62,13 +62,13 @@ def test_oxigraph_bulk_load_relabels_blank_nodes():
     """This is why there are two ways to load. If this test fails, one is enough."""
     quad = Quad(BlankNode("a"), NamedNode(EX), Literal("x"))
     store = pyoxigraph.Store()
-    store.load(lines([quad]), format=RdfFormat.N_QUADS, lenient=True)
+    store.load(serialize_quads([quad]), format=RdfFormat.N_QUADS, lenient=True)
     assert list(store) != [quad]
 
 
 def test_quads_beyond_one_batch_round_trip():
     quad_set = frozenset(Quad(BlankNode(f"n{n}"), NamedNode(EX), Literal("x")) for n in range(25_000))
-    assert frozenset(read_lines(lines(quad_set))) == quad_set
+    assert frozenset(parse_quads(serialize_quads(quad_set))) == quad_set
 
 
 @pytest.mark.parametrize("code", ["003E", "005C", "000A"])
@@ -77,14 +77,14 @@ def test_iri_that_cannot_round_trip_is_rejected(code):
     text = f"<http://a\\u{code}b> <http://p> <http://o> .".encode()
     (quad,) = pyoxigraph.parse(text, format=RdfFormat.N_QUADS, lenient=True)
     with pytest.raises(MalformedRequest, match="can't be written as N-Quads"):
-        lines([quad])
+        serialize_quads([quad])
 
 
 def test_iri_that_injects_a_graph_name_is_rejected():
     text = b"<http://s> <http://p> <http://o\\u003E\\u0020\\u003Chttp://g> ."
     (quad,) = pyoxigraph.parse(text, format=RdfFormat.N_QUADS, lenient=True)
     with pytest.raises(MalformedRequest):
-        lines([quad])
+        serialize_quads([quad])
 
 
 FORGED_IRIS = st.lists(st.sampled_from(["x", "> <", '> "', '"^^<', "> .\n<", " ", "\\"]), max_size=2).map(
@@ -95,19 +95,19 @@ FORGED_IRIS = st.lists(st.sampled_from(["x", "> <", '> "', '"^^<', "> .\n<", " "
 @given(FORGED_IRIS, FORGED_IRIS, FORGED_IRIS | FORGED_IRIS.map('"x"^^{}'.format), FORGED_IRIS | st.just(""))
 @examples()
 def test_forged_iris_are_rejected_or_round_trip(subject, predicate, object_, graph):
-    (quad,) = read_lines(f"{subject} {predicate} {object_} {graph} .".encode())
+    (quad,) = parse_quads(f"{subject} {predicate} {object_} {graph} .".encode())
     with suppress(MalformedRequest):
-        assert list(read_lines(lines([quad]))) == [quad]
+        assert list(parse_quads(serialize_quads([quad]))) == [quad]
 
 
 @given(graphs | blanks)
 @examples()
 def test_graph_names_round_trip(graph):
-    assert read_graph(graph_text(graph)) == graph
+    assert parse_graph_name(format_graph_name(graph)) == graph
 
 
 def test_named_graphs_exclude_the_default_graph():
     node = NamedNode(EX)
     blank = BlankNode("g")
     quad_set = [Quad(node, node, node), Quad(node, node, node, node), Quad(node, node, node, blank)]
-    assert graphs_of(quad_set) == {node, blank}
+    assert named_graphs_of(quad_set) == {node, blank}

@@ -7,14 +7,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from pyoxigraph import BlankNode, Literal, NamedNode, Quad
-from support.deltas import EX, World, examples, fresh_directory, histories, record, replacements
+from support.deltas import EX, ModelDataset, examples, fresh_directory, histories, record, replacements
 
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.recovery import recover
 from triplewire.broker.journal.segment import segment_path
-from triplewire.broker.journal.snapshot_writer import checkpoint
+from triplewire.broker.journal.snapshot_writer import take_snapshot
 from triplewire.broker.model import QuadDelta
 
 CONFIG = JournalConfig(segment_bytes=1000)
@@ -29,12 +29,12 @@ def test_recovery_restores_quads_empty_graphs_and_blank_node_labels(history, dat
         snapshot_sequence = data.draw(st.none() | st.integers(0, len(history.deltas)))
         record(journal, history.deltas[: snapshot_sequence or 0], store)
         if snapshot_sequence is not None:
-            checkpoint(journal, store, CONFIG, 0)
+            take_snapshot(journal, store, CONFIG, 0)
         record(journal, history.deltas[snapshot_sequence or 0 :], store)
         journal.close()
         recovered_store = pyoxigraph.Store()
         result = recover(directory, recovered_store)
-        assert World.of(recovered_store) == World.of(store) == history.worlds[-1]
+        assert ModelDataset.of(recovered_store) == ModelDataset.of(store) == history.worlds[-1]
         assert (result.sequence, result.snapshot) == (len(history.deltas), snapshot_sequence)
         assert result.records == len(history.deltas) - (snapshot_sequence or 0)
 
@@ -53,7 +53,7 @@ def test_recovery_stops_at_the_requested_sequence_number(journal, tmp_path):
     record(journal, replacements(5).deltas)
     store = pyoxigraph.Store()
     assert recover(tmp_path, store, 3).sequence == 3
-    assert World.of(store) == replacements(3).worlds[-1]
+    assert ModelDataset.of(store) == replacements(3).worlds[-1]
 
 
 @pytest.mark.slow
@@ -72,7 +72,7 @@ def test_recovery_handles_more_quads_than_one_chunk(journal, tmp_path):
     )
     store = pyoxigraph.Store()
     recover(tmp_path, store)
-    assert World.of(store) == World(quads, frozenset([node, NamedNode(f"{EX}empty")]))
+    assert ModelDataset.of(store) == ModelDataset(quads, frozenset([node, NamedNode(f"{EX}empty")]))
 
 
 def test_store_failure_during_recovery_raises_store_error(journal, tmp_path):

@@ -6,16 +6,16 @@ import pytest
 from support.deltas import record, replacements
 
 from triplewire.broker.errors import StoreError
-from triplewire.broker.journal.backup import Restored, restore
-from triplewire.broker.journal.quad_lines import read_lines
+from triplewire.broker.journal.backup import RestoreResult, restore
+from triplewire.broker.journal.quad_lines import parse_quads
 
 
 def test_restore_writes_any_past_state_while_the_journal_is_open(journal, tmp_path):
     record(journal, replacements(5).deltas)
     out = tmp_path / "then.nq"
     for sequence, world in enumerate(replacements(5).worlds):
-        assert restore(tmp_path, out, sequence) == Restored(sequence, len(world.quads))
-        assert frozenset(read_lines(out.read_bytes())) == world.quads
+        assert restore(tmp_path, out, sequence) == RestoreResult(sequence, len(world.quads))
+        assert frozenset(parse_quads(out.read_bytes())) == world.quads
     assert restore(tmp_path, out).sequence == 5
 
 

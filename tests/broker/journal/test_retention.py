@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from support.deltas import examples
 
 from triplewire.broker.config import JournalConfig
-from triplewire.broker.journal.segments import StoredSegment, dispensable
+from triplewire.broker.journal.segments import StoredSegment, count_deletable_segments
 
 SEGMENTS = [StoredSegment(first, first * 1000, 100) for first in (1, 11, 21, 31)]
 
@@ -32,12 +32,12 @@ def test_only_old_or_excess_segments_covered_by_snapshots_are_deletable(
     covered, keep_bytes, keep_s, now_ms, count
 ):
     config = JournalConfig(keep_bytes=keep_bytes, keep_s=keep_s)
-    assert dispensable(SEGMENTS, covered, config, now_ms) == count
+    assert count_deletable_segments(SEGMENTS, covered, config, now_ms) == count
 
 
 @given(st.integers(0, 50), st.integers(0, 500), st.integers(0, 50))
 @examples()
 def test_record_after_the_oldest_snapshot_is_always_retained(covered, keep_bytes, keep_s):
     config = JournalConfig(keep_bytes=keep_bytes, keep_s=keep_s)
-    retained = SEGMENTS[dispensable(SEGMENTS, covered, config, 50_000) :]
-    assert retained[0].first <= covered + 1
+    retained = SEGMENTS[count_deletable_segments(SEGMENTS, covered, config, 50_000) :]
+    assert retained[0].first_sequence <= covered + 1

@@ -14,10 +14,10 @@ from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import JournalDamaged
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.segment import (
-    HEADER_BYTES,
+    SEGMENT_HEADER_BYTES,
     SegmentReader,
-    file_header,
-    first_sequences,
+    encode_segment_header,
+    list_segment_starts,
     read_header,
     segment_path,
 )
@@ -28,7 +28,7 @@ def segment(tmp_path):
     """The path of a segment with three records, and the offsets of the record boundaries."""
     journal = Journal.open(tmp_path, JournalConfig())
     path = segment_path(tmp_path, 1)
-    ends = [HEADER_BYTES]
+    ends = [SEGMENT_HEADER_BYTES]
     for delta in replacements(3).deltas:
         record(journal, [delta])
         ends.append(path.stat().st_size)
@@ -40,7 +40,7 @@ def read_segment(path, *, last=True):
     """Return the sequence numbers in a segment, and the size of its torn tail."""
     reader = SegmentReader(path)
     try:
-        return [frame.sequence for frame in reader.frames()], reader.finish(last=last)
+        return [frame.sequence for frame in reader.frames()], reader.check_tail(is_last=last)
     finally:
         reader.close()
 
@@ -52,7 +52,7 @@ def test_frames_are_read_in_order_with_their_timestamps(segment):
         (n, 1_000_000) for n in (1, 2, 3)
     ]
     assert reader.header.time_ms == 1_000_000
-    assert reader.finish(last=False) == 0
+    assert reader.check_tail(is_last=False) == 0
     reader.close()
 
 
@@ -102,7 +102,7 @@ def test_flipped_bit_in_any_byte_is_reported_with_its_record_offset(segment):
             with pytest.raises(JournalDamaged) as caught:
                 read_segment(path, last=last)
             assert caught.value.path == str(path)
-            if index >= HEADER_BYTES:
+            if index >= SEGMENT_HEADER_BYTES:
                 assert caught.value.offset == max(end for end in ends if end <= index)
         original[index] ^= 1 << index % 8
 
@@ -110,7 +110,7 @@ def test_flipped_bit_in_any_byte_is_reported_with_its_record_offset(segment):
 def test_incomplete_header_is_a_torn_tail_only_in_the_last_segment(segment):
     path, _ = segment
     original = path.read_bytes()
-    for size in range(HEADER_BYTES):
+    for size in range(SEGMENT_HEADER_BYTES):
         path.write_bytes(original[:size])
         assert read_segment(path) == ([], size)
         with pytest.raises(JournalDamaged, match="a segment's header"):
@@ -139,9 +139,9 @@ def test_renamed_segment_is_rejected(segment):
 
 def test_newer_format_version_is_rejected(segment):
     path, _ = segment
-    header = bytearray(file_header(1, 0))
+    header = bytearray(encode_segment_header(1, 0))
     struct.pack_into("<I", header, 8, 2)
-    struct.pack_into("<I", header, HEADER_BYTES - 4, zlib.crc32(header[:-4]))
+    struct.pack_into("<I", header, SEGMENT_HEADER_BYTES - 4, zlib.crc32(header[:-4]))
     path.write_bytes(header)
     with pytest.raises(JournalDamaged, match="version 1 of the format, not 2"):
         read_segment(path)
@@ -169,9 +169,9 @@ def test_segment_reader_continues_after_more_is_appended(segment):
 
 
 def test_listing_ignores_files_that_are_not_segments(tmp_path):
-    assert first_sequences(tmp_path) == []
+    assert list_segment_starts(tmp_path) == []
     for name in (f"{20:020}.twj", f"{3:020}.twj", "notes.txt", "1.twj"):
         path = segment_path(tmp_path, 1).with_name(name)
         path.parent.mkdir(exist_ok=True)
         path.touch()
-    assert first_sequences(tmp_path) == [3, 20]
+    assert list_segment_starts(tmp_path) == [3, 20]

@@ -14,7 +14,7 @@ from support.deltas import record, replacement, replacements
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.journal import Journal
-from triplewire.broker.journal.segment import HEADER_BYTES, SegmentWriter, segment_path
+from triplewire.broker.journal.segment import SEGMENT_HEADER_BYTES, SegmentWriter, segment_path
 
 
 @pytest.fixture
@@ -27,14 +27,14 @@ def writer(tmp_path):
 
 
 def read_body(writer):
-    return writer.path.read_bytes()[HEADER_BYTES:]
+    return writer.path.read_bytes()[SEGMENT_HEADER_BYTES:]
 
 
 def test_appends_are_contiguous_and_update_the_size(writer):
     writer.append(b"one")
     writer.append(b"two")
     assert read_body(writer) == b"onetwo"
-    assert writer.size == HEADER_BYTES + 6
+    assert writer.size == SEGMENT_HEADER_BYTES + 6
 
 
 def test_short_writes_are_continued(writer, monkeypatch):
@@ -100,7 +100,7 @@ def test_failed_segment_creation_leaves_no_file(tmp_path, monkeypatch):
 
 def test_reopen_truncates_to_the_given_size(writer):
     writer.append(b"onetwo")
-    reopened = SegmentWriter.reopen(writer.path, 1, HEADER_BYTES + 3)
+    reopened = SegmentWriter.reopen(writer.path, 1, SEGMENT_HEADER_BYTES + 3)
     reopened.append(b"2")
     reopened.close()
     assert read_body(writer) == b"one2"
@@ -117,7 +117,7 @@ def test_failed_sync_after_truncation_raises_store_error(writer, monkeypatch):
     writer.append(b"one")
     monkeypatch.setattr(os, "fsync", fail)
     with pytest.raises(StoreError, match="Input/output error"):
-        writer.cut(HEADER_BYTES)
+        writer.truncate_durably(SEGMENT_HEADER_BYTES)
     writer.path.write_bytes(b"longer")
     with pytest.raises(StoreError, match="Input/output error"):
         SegmentWriter.reopen(writer.path, 1, 3)

@@ -13,11 +13,11 @@ from support.deltas import EX, examples
 
 from triplewire.broker.errors import JournalDamaged
 from triplewire.broker.journal import snapshot as snapshot_module
-from triplewire.broker.journal.quad_lines import read_lines
+from triplewire.broker.journal.quad_lines import parse_quads
 from triplewire.broker.journal.snapshot import (
-    Manifest,
-    Part,
     Snapshot,
+    SnapshotManifest,
+    SnapshotPart,
     remove_snapshot,
     snapshot_path,
     snapshot_sequences,
@@ -26,9 +26,9 @@ from triplewire.broker.journal.snapshot_writer import write_draft
 
 NODE = NamedNode(EX)
 QUADS = frozenset(Quad(NODE, NODE, Literal(str(n)), NODE) for n in range(5))
-parts = st.builds(Part, st.text(), st.integers(0), st.text(), st.integers(0))
+parts = st.builds(SnapshotPart, st.text(), st.integers(0), st.text(), st.integers(0))
 manifests = st.builds(
-    Manifest,
+    SnapshotManifest,
     sequence=st.integers(0),
     until=st.integers(0),
     time_ms=st.integers(0),
@@ -50,15 +50,15 @@ def snapshot(tmp_path):
 @given(manifests)
 @examples()
 def test_manifest_round_trips_as_json(manifest):
-    assert Manifest.decode(manifest.encode()) == manifest
+    assert SnapshotManifest.decode(manifest.encode()) == manifest
     assert json.loads(manifest.encode())["content"]["format"] == 1
 
 
 def test_reopened_snapshot_has_its_quads_and_metadata(snapshot, tmp_path):
     reopened = Snapshot.open(tmp_path, 7)
     assert reopened == snapshot
-    reopened.check()
-    assert frozenset(read_lines(b"".join(reopened.texts()))) == QUADS
+    reopened.verify_parts()
+    assert frozenset(parse_quads(b"".join(reopened.nquads_chunks()))) == QUADS
     assert (reopened.manifest.sequence, reopened.manifest.until, reopened.manifest.quads) == (7, 9, 5)
     assert reopened.manifest.graphs == (EX,)
     assert reopened.size == sum(path.stat().st_size for path in reopened.path.glob("part-*"))
@@ -74,7 +74,7 @@ def inspect_snapshot(directory):
     """Return the path of the damaged file and None, or None and the manifest."""
     try:
         snapshot = Snapshot.open(directory, 7)
-        snapshot.check()
+        snapshot.verify_parts()
     except JournalDamaged as error:
         return error.path, None
     return None, snapshot.manifest
@@ -100,10 +100,10 @@ def test_truncated_or_missing_snapshot_file_is_detected(snapshot, tmp_path, name
     for size in range(len(original)):
         path.write_bytes(original[:size])
         with pytest.raises(JournalDamaged):
-            Snapshot.open(tmp_path, 7).check()
+            Snapshot.open(tmp_path, 7).verify_parts()
     path.unlink()
     with pytest.raises(JournalDamaged, match="No such file"):
-        Snapshot.open(tmp_path, 7).check()
+        Snapshot.open(tmp_path, 7).verify_parts()
 
 
 def test_renamed_snapshot_is_rejected(snapshot, tmp_path):
@@ -115,20 +115,20 @@ def test_renamed_snapshot_is_rejected(snapshot, tmp_path):
 @pytest.mark.parametrize("content", ["{}", "[]", "1", '{"content": {}, "sha256": ""}', "\x00"])
 def test_json_that_is_not_a_manifest_is_rejected(content):
     with pytest.raises(ValueError, match=r"."):
-        Manifest.decode(content.encode())
+        SnapshotManifest.decode(content.encode())
 
 
 def test_unknown_manifest_format_is_rejected():
-    content = json.loads(Manifest(1, 1, 1, 0, (), ()).encode())["content"] | {"format": 2}
+    content = json.loads(SnapshotManifest(1, 1, 1, 0, (), ()).encode())["content"] | {"format": 2}
     document = {"content": content, "sha256": snapshot_module._checksum(content)}
     with pytest.raises(ValueError, match="its format is not 1"):
-        Manifest.decode(json.dumps(document).encode())
+        SnapshotManifest.decode(json.dumps(document).encode())
 
 
 def test_snapshot_from_another_oxigraph_version_is_normalized(snapshot, monkeypatch):
-    monkeypatch.setattr(snapshot_module, "WRITER", "9.9.9")
-    monkeypatch.setattr(snapshot_module, "rewritten", lambda text: text.upper())
-    assert b"HTTP://EXAMPLE.ORG/" in b"".join(snapshot.texts())
+    monkeypatch.setattr(snapshot_module, "OXIGRAPH_VERSION", "9.9.9")
+    monkeypatch.setattr(snapshot_module, "normalize_lines", lambda text: text.upper())
+    assert b"HTTP://EXAMPLE.ORG/" in b"".join(snapshot.nquads_chunks())
 
 
 def test_listing_ignores_drafts_and_other_folders(snapshot, tmp_path):

@@ -9,12 +9,12 @@ import pyoxigraph
 import pytest
 from hypothesis import given
 from pyoxigraph import BlankNode, Literal, NamedNode, Quad
-from support.deltas import EX, World, examples, fresh_directory, histories
+from support.deltas import EX, ModelDataset, examples, fresh_directory, histories
 
 from triplewire.broker.dataset.delta_writer import write_delta
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal import snapshot_writer
-from triplewire.broker.journal.quad_lines import read_graph, read_lines
+from triplewire.broker.journal.quad_lines import parse_graph_name, parse_quads
 from triplewire.broker.journal.snapshot import Snapshot, snapshot_sequences
 from triplewire.broker.journal.snapshot_writer import write_draft
 
@@ -22,9 +22,9 @@ NODE = NamedNode(EX)
 
 
 def to_world(snapshot):
-    return World(
-        frozenset(read_lines(b"".join(snapshot.texts()))),
-        frozenset(map(read_graph, snapshot.manifest.graphs)),
+    return ModelDataset(
+        frozenset(parse_quads(b"".join(snapshot.nquads_chunks()))),
+        frozenset(map(parse_graph_name, snapshot.manifest.graphs)),
     )
 
 
@@ -42,7 +42,7 @@ def test_snapshot_contains_the_entire_dataset(history):
 
 def test_snapshot_of_an_empty_dataset_has_no_parts(tmp_path):
     snapshot = write_draft(tmp_path, pyoxigraph.Store(), 0).publish(0, 0)
-    assert to_world(snapshot) == World()
+    assert to_world(snapshot) == ModelDataset()
     assert snapshot.manifest.parts == ()
 
 
@@ -56,8 +56,8 @@ def test_snapshot_parts_end_at_line_boundaries(tmp_path, monkeypatch, block):
     store.extend(quads)
     snapshot = write_draft(tmp_path, store, 1).publish(1, 0)
     assert len(snapshot.manifest.parts) > 3
-    assert all(text.endswith(b"\n") for text in snapshot.texts())
-    assert [text.count(b"\n") for text in snapshot.texts()] == [
+    assert all(text.endswith(b"\n") for text in snapshot.nquads_chunks())
+    assert [text.count(b"\n") for text in snapshot.nquads_chunks()] == [
         part.quads for part in snapshot.manifest.parts
     ]
     assert to_world(snapshot).quads == quads

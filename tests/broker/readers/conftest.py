@@ -12,8 +12,8 @@ from triplewire.broker.readers import forking, pool
 def _wait_for_killed_processes(monkeypatch):
     """Wait until a killed process is gone, which can take long on a busy machine."""
     monkeypatch.setattr(forking, "_KILL_WAIT_S", 30.0)
-    monkeypatch.setattr(pool, "_REAP_S", 30.0)
-    monkeypatch.setattr(pool, "_CLOSE_S", 30.0)
+    monkeypatch.setattr(pool, "_REAP_TIMEOUT_S", 30.0)
+    monkeypatch.setattr(pool, "_CLOSE_TIMEOUT_S", 30.0)
 
 
 @pytest.fixture(params=["memory", "disk"])

@@ -10,9 +10,18 @@ import pytest
 from support.readers import quad
 
 from triplewire.broker.readers import child
-from triplewire.broker.readers.child import Child, format_name
-from triplewire.broker.readers.memory import MemoryLimit
-from triplewire.broker.readers.wire import DATA, END, ERROR, FORM, FORMAT, LIKELY, QUESTION, Channel
+from triplewire.broker.readers.child import ReaderLoop, encode_format
+from triplewire.broker.readers.memory import AddressSpaceLimit
+from triplewire.broker.readers.wire import (
+    DATA,
+    END,
+    ERROR,
+    EXPECTED_FORM,
+    FORMAT,
+    QUERY,
+    UNEXPECTED_FORM,
+    FrameChannel,
+)
 from triplewire.broker.wire.media import CSV
 
 STALE_FILE_ERROR = RuntimeError("Corruption: IO error: No such file or directory: 000009.sst")
@@ -35,7 +44,7 @@ class FailingStore:
 @pytest.fixture
 def frames(monkeypatch):
     """Provide a function that runs one query, and returns the frames sent to the broker and how often the store was opened."""
-    monkeypatch.setattr(child, "_PAUSE_S", 0)
+    monkeypatch.setattr(child, "_REOPEN_DELAY_S", 0)
 
     def ask(store, likely, *, attempts=3):
         broker_socket, reader_socket = socket.socketpair()
@@ -46,11 +55,13 @@ def frames(monkeypatch):
                 openings.append(store)
                 return store
 
-            channel = Channel(broker_socket)
-            request = pickle.dumps(("SELECT ?o { ?s ?p ?o }", {}, likely, format_name(CSV.writer)))
+            channel = FrameChannel(broker_socket)
+            request = pickle.dumps(("SELECT ?o { ?s ?p ?o }", {}, likely, encode_format(CSV.writer)))
             if likely != "SELECT":
-                channel.send((FORMAT, format_name(CSV.writer)))
-            Child(Channel(reader_socket), open_store, MemoryLimit(0), attempts)._take(QUESTION, request)
+                channel.send((FORMAT, encode_format(CSV.writer)))
+            ReaderLoop(FrameChannel(reader_socket), open_store, AddressSpaceLimit(0), attempts)._handle_frame(
+                QUERY, request
+            )
             reader_socket.close()
             received = [channel.receive()]
             while received[-1][0] not in {END, ERROR}:
@@ -60,7 +71,9 @@ def frames(monkeypatch):
     return ask
 
 
-@pytest.mark.parametrize(("likely", "first"), [("SELECT", (LIKELY, b"")), ("ASK", (FORM, b"SELECT"))])
+@pytest.mark.parametrize(
+    ("likely", "first"), [("SELECT", (EXPECTED_FORM, b"")), ("ASK", (UNEXPECTED_FORM, b"SELECT"))]
+)
 def test_stale_files_are_reopened_without_the_broker_noticing(frames, likely, first):
     expected_frames = [first, (DATA, b"o\r\n1\r\n"), (END, b"")]
     assert frames(FailingStore(), likely) == (expected_frames, 1)

@@ -85,7 +85,7 @@ def test_continuous_writer_does_not_starve_forks(memory):
     answers = []
 
     def ask():
-        world.pool.renewed()
+        world.pool.retire_all()
         answers.append(world.answer("ASK {}", check=deadline(60)))
 
     run_concurrently([write, ask], lambda: len(answers) >= 10)
@@ -102,7 +102,7 @@ def test_a_hundred_forks_succeed_while_other_threads_are_busy(memory):
         time.sleep(0.0002)
 
     def ask():
-        world.pool.renewed()
+        world.pool.retire_all()
         assert world.answer("ASK { :n7 :p '7' }", CSV, check=deadline(60)) == b"true"
 
     def use_other_store():

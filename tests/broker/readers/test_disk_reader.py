@@ -9,7 +9,7 @@ import pytest
 from support.readers import World, quad
 
 from triplewire.broker.readers import disk_reader
-from triplewire.broker.readers.sources import OpenedStore
+from triplewire.broker.readers.launchers import DiskLauncher
 
 
 def test_shared_store_shows_the_writes_committed_before_opening(tmp_path):
@@ -84,7 +84,7 @@ def test_reader_with_unusable_private_files_is_replaced_after_a_write(tmp_path, 
         (folder / "LOCK").mkdir(parents=True)
         return True
 
-    monkeypatch.setattr(OpenedStore, "_back_up", create_unusable_backup)
+    monkeypatch.setattr(DiskLauncher, "_create_private_files", create_unusable_backup)
     world = World(tmp_path / "s", [quad("a", "0")])
     for number in range(1, 4):
         assert world.values("SELECT ?o { ?s ?p ?o }") == [str(value) for value in range(number)]

@@ -20,7 +20,7 @@ from support.readers import Answering, children, deadline, quad, wanted, watch_f
 
 from triplewire.broker.errors import DeadlineExceeded, StoreError
 from triplewire.broker.journal.snapshot_writer import write_draft
-from triplewire.broker.readers.forking import how, run_forked
+from triplewire.broker.readers.forking import describe_exit_status, run_forked
 
 
 @pytest.fixture(autouse=True)
@@ -188,7 +188,7 @@ def is_running(pid):
 
 
 def test_exit_status_is_described_by_signal_name_or_number():
-    assert how(-9) == "SIGKILL"
-    assert how(-200) == "signal 200"
-    assert how(1) == "exit status 1"
-    assert how(None) == "it does not end"
+    assert describe_exit_status(-9) == "SIGKILL"
+    assert describe_exit_status(-200) == "signal 200"
+    assert describe_exit_status(1) == "exit status 1"
+    assert describe_exit_status(None) == "it does not end"

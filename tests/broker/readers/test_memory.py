@@ -11,7 +11,7 @@ import sys
 from textwrap import dedent
 
 PROLOGUE = """
-from triplewire.broker.readers.memory import MemoryLimit
+from triplewire.broker.readers.memory import AddressSpaceLimit
 import ctypes
 MB = 1 << 20
 malloc = ctypes.CDLL(None).malloc
@@ -32,7 +32,7 @@ def run_script(script):
 
 def test_allocation_beyond_the_limit_fails_and_a_smaller_one_succeeds():
     assert run_script("""
-        with MemoryLimit(64 * MB).lifted():
+        with AddressSpaceLimit(64 * MB).suspended():
             pass
         print(take(32))
         try:
@@ -44,10 +44,10 @@ def test_allocation_beyond_the_limit_fails_and_a_smaller_one_succeeds():
 
 def test_memory_allocated_while_the_limit_is_suspended_is_not_counted():
     assert run_script("""
-        limit = MemoryLimit(64 * MB)
+        limit = AddressSpaceLimit(64 * MB)
         kept = []
         for _ in range(3):
-            with limit.lifted():
+            with limit.suspended():
                 kept.append(take(100))
             kept.append(take(15))
         try:
@@ -59,7 +59,7 @@ def test_memory_allocated_while_the_limit_is_suspended_is_not_counted():
 
 def test_limit_of_zero_allows_any_allocation():
     assert run_script("""
-        with MemoryLimit(0).lifted():
+        with AddressSpaceLimit(0).suspended():
             pass
         print(take(200))
     """) == ["200"]

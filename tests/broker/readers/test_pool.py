@@ -58,12 +58,12 @@ def test_reader_far_behind_is_replaced_and_one_slightly_behind_catches_up(memory
         world.write([quad("s", str(number))])
     assert len(world.values(ALL_VALUES_QUERY)) == 8
     assert world.pool.statistics().forks == 1
-    world.source._fork_s = 0.003  # independent of this machine's speed
+    world.source._last_fork_s = 0.003  # independent of this machine's speed
     for number in range(2000):
         world.write([quad("s", str(number))], [quad("s", str(number - 1))])
     assert len(world.values(ALL_VALUES_QUERY)) == 4
     assert world.pool.statistics().forks == 2
-    world.pool.tend(time.monotonic())
+    world.pool.maintain(time.monotonic())
     assert world.pool.statistics().children == 1
 
 
@@ -71,7 +71,7 @@ def test_reader_that_missed_a_long_literal_is_replaced(memory):
     """Serializing the literal would hold the GIL for too long."""
     world = memory()
     world.values(ALL_VALUES_QUERY)
-    world.source._fork_s = 0.003  # independent of this machine's speed
+    world.source._last_fork_s = 0.003  # independent of this machine's speed
     world.write([quad("s", pyoxigraph.Literal("x" * 1_000_000), predicate="long")])
     assert world.values("SELECT (STRLEN(?o) AS ?n) { ?s :long ?o }") == ["1000000"]
     assert world.pool.statistics().forks == 2
@@ -80,7 +80,7 @@ def test_reader_that_missed_a_long_literal_is_replaced(memory):
 def test_idle_reader_is_retired_when_its_backlog_overflows(memory):
     world = memory(pending_quads=10)
     world.values(ALL_VALUES_QUERY)
-    (process,) = world.pool._living
+    (process,) = world.pool._live_processes
     for number in range(4):
         world.write([quad("s", str(number))])
     assert len(process.backlog._deltas) == 4
@@ -109,9 +109,9 @@ def test_replacing_the_store_retires_all_readers_after_their_queries(make, kind)
         with world.quiet:
             world.store = pyoxigraph.Store()
             world.store.add(quad("only", "this"))
-            world.pool.renewed()
+            world.pool.retire_all()
     else:
-        world.pool.renewed()
+        world.pool.retire_all()
     assert world.pool.statistics().children == 1
     assert len(world.values(ALL_VALUES_QUERY)) == (1 if kind == "memory" else 3)
     busy.finish()
@@ -141,9 +141,9 @@ def test_idle_reader_is_retired_after_the_idle_timeout(make):
     world = make(idle_s=500.0)
     world.answer("ASK {}")
     now = time.monotonic()
-    world.pool.tend(now + 400)
+    world.pool.maintain(now + 400)
     assert world.pool.statistics().children == 1
-    world.pool.tend(now + 501)
+    world.pool.maintain(now + 501)
     assert world.pool.statistics().children == 0
     assert world.answer("ASK {}", CSV) == b"true"
 
@@ -181,7 +181,7 @@ def test_close_kills_all_readers_and_fails_running_and_later_queries(make):
 def test_write_without_readers_starts_no_process(memory):
     world = memory()
     world.write([quad("s", "1")])
-    assert world.pool._living == set()
+    assert world.pool._live_processes == set()
 
 
 def test_failed_fork_raises_store_error_and_frees_its_pool_slot(memory, monkeypatch):
@@ -267,6 +267,6 @@ def test_reader_returns_to_the_pool_if_it_cannot_undo_a_delta(memory):
     world = memory()
     undo = QuadDelta(frozenset([quad("s", odd_iri())]), frozenset())
     with world.quiet, pytest.raises(StoreError, match="undo"):
-        world.pool.reserve(undo)
+        world.pool.reserve_frozen(undo)
     assert world.values(ALL_VALUES_QUERY)
     assert world.pool.statistics().forks == 1

@@ -9,7 +9,7 @@ import pytest
 from support.readers import deadline
 
 from triplewire.broker.errors import DeadlineExceeded
-from triplewire.broker.readers.wire import DATA, END, Channel, ChannelClosed
+from triplewire.broker.readers.wire import DATA, END, ChannelClosed, FrameChannel
 
 
 @pytest.fixture
@@ -17,7 +17,7 @@ def pair():
     """Provide two connected channels and their raw sockets."""
     first_socket, second_socket = socket.socketpair()
     first_socket.settimeout(0.01)
-    channels = Channel(first_socket), Channel(second_socket)
+    channels = FrameChannel(first_socket), FrameChannel(second_socket)
     yield (*channels, first_socket, second_socket)
     for channel in channels:
         channel.close()
@@ -56,4 +56,4 @@ def test_blocked_send_and_receive_can_be_canceled(pair):
     with pytest.raises(DeadlineExceeded):
         local.receive(deadline(0.03))
     with pytest.raises(DeadlineExceeded):
-        local.send((DATA, b"x" * 10_000_000), check=deadline(0.03))
+        local.send((DATA, b"x" * 10_000_000), check_canceled=deadline(0.03))

@@ -8,7 +8,7 @@ import logging
 import pytest
 from support.stores import remote
 
-from triplewire.broker.errors import EndpointAway, EndpointError, StoreError
+from triplewire.broker.errors import EndpointError, EndpointUnavailable, StoreError
 from triplewire.broker.model import Query, Update
 
 SELECT = Query("SELECT ?x { ?s ?p ?x }")
@@ -49,7 +49,7 @@ def test_request_is_retried_after_retry_after_or_a_conflict(stub, stub_store, st
 def test_long_retry_after_fails_the_request_immediately(stub, stub_store):
     """Other clients would wait for the core meanwhile."""
     stub.headers, stub.answer = {"Retry-After": "60"}, (503, "text/plain", "busy")
-    with pytest.raises(EndpointAway, match="answered 503: busy"):
+    with pytest.raises(EndpointUnavailable, match="answered 503: busy"):
         stub_store.apply(INSERT)
     assert len(stub.asked) == 1
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 
 import pytest
-from support.stores import File, remote
+from support.stores import MemoryResultSink, remote
 
 from triplewire.broker.errors import EndpointError, RequestError, StoreError
 from triplewire.broker.model import GraphEdit, GraphWrite, Query, Update
@@ -18,7 +18,7 @@ INSERT = Update("INSERT DATA { <a> <b> 1 }")
 
 OPERATIONS = {
     "evaluate": lambda store: store.evaluate(SELECT),
-    "answer": lambda store: store.answer(SELECT, lambda _: JSON, File()),
+    "answer": lambda store: store.write_results(SELECT, lambda _: JSON, MemoryResultSink()),
     "apply": lambda store: store.apply(INSERT),
     "has_graph": lambda store: store.has_graph("http://x/g"),
     "write_graph": lambda store: store.write_graph(GraphWrite(GraphEdit.REPLACE, None)),
@@ -75,14 +75,14 @@ def test_unparsable_rows_raise_endpoint_error(stub, stub_store, kind, text):
     with pytest.raises(EndpointError, match="can't be read"):
         stub_store.evaluate(SELECT)
     with pytest.raises(EndpointError, match="can't be read"):
-        stub_store.answer(SELECT, lambda _: CSV, File())
+        stub_store.write_results(SELECT, lambda _: CSV, MemoryResultSink())
 
 
 @pytest.mark.parametrize("text", ["garbage", "<a> <b>", b"\xff\xfe"])
 def test_unparsable_triples_raise_endpoint_error_on_conversion(stub, stub_store, text):
     stub.answer = (200, "application/n-triples", text)
     with pytest.raises(EndpointError, match="can't be read"):
-        stub_store.answer(CONSTRUCT, lambda _: TURTLE, File())
+        stub_store.write_results(CONSTRUCT, lambda _: TURTLE, MemoryResultSink())
 
 
 def test_html_response_to_construct_raises_endpoint_error(stub, stub_store):
@@ -103,7 +103,7 @@ def test_lone_surrogates_are_rejected_before_sending(stub_store, operation):
 def test_streamed_response_that_breaks_off_raises_endpoint_error(stub, stub_store, format_):
     stub.missing = 100
     with pytest.raises(EndpointError, match="broke off"):
-        stub_store.answer(SELECT, lambda _: format_, File())
+        stub_store.write_results(SELECT, lambda _: format_, MemoryResultSink())
 
 
 @pytest.mark.parametrize("operation", ["evaluate", "has_graph"])

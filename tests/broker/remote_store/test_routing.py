@@ -23,8 +23,8 @@ from support.sparql_strategies import (
 from support.stores import EX
 
 from triplewire.broker.errors import BrokerError, EndpointError
-from triplewire.broker.model import GraphEdit, GraphWrite, Query, Subscribe, Update
-from triplewire.spu.units.construct import StableConstruct
+from triplewire.broker.model import GraphEdit, GraphWrite, Query, SubscribeRequest, Update
+from triplewire.spu.units.construct_template import StableConstruct
 
 pytestmark = pytest.mark.slow
 GRAPH_WRITES = st.builds(
@@ -90,7 +90,7 @@ def record_queries(store):
 
 
 def subscribe(core, text, subscriber=1):
-    ((_, notification),) = core.handle(Subscribe(Query(text), subscriber)).messages
+    ((_, notification),) = core.handle(SubscribeRequest(Query(text), subscriber)).messages
     return notification
 
 
@@ -98,7 +98,7 @@ def subscribe(core, text, subscriber=1):
 
 
 def evaluate_fresh(store, query):
-    construct = StableConstruct.of(query)
+    construct = StableConstruct.from_query(query)
     return (store.evaluate(query) if construct is None else construct.evaluate(store)).bag()
 
 
@@ -137,7 +137,7 @@ def test_initial_results_plus_notifications_equal_a_fresh_evaluation(connect, co
                 bags[notification.spuid] = query, notification.delta.apply(bag)
             for query, bag in bags.values():
                 assert bag == evaluate_fresh(store, query), query.sparql
-        core._subscriptions.leave(1)
+        core._subscriptions.remove_subscriber(1)
 
     run()
 
@@ -172,7 +172,7 @@ def test_update_reevaluates_only_the_affected_subscription(connect):
         outcome = core.handle(Update(text.format(sensor=sensor, number=number)))
         assert [notification.spuid for _, notification in outcome.messages] == [spuids[sensor]]
         assert outcome.reply.delta is None, "the exact change is not known"
-        assert outcome.reply.notified == 1
+        assert outcome.reply.notified_count == 1
         assert len(sent_queries) == (2 if kind == "by name" else 1)
         sent_queries.clear()
     core.handle(Update("INSERT DATA { <urn:s1> <urn:other> 1 }"))
@@ -232,5 +232,5 @@ def test_failed_solutions_query_falls_back_to_the_prediction_from_the_text(stub)
     assert initial_results["results"]["bindings"], (
         "the subscription had an answer, and has ended with an error"
     )
-    assert outcome.reply.notified == 1
+    assert outcome.reply.notified_count == 1
     store.close()

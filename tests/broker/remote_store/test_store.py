@@ -8,11 +8,11 @@ from urllib.parse import parse_qsl, urlsplit
 import pyoxigraph
 import pytest
 from pyoxigraph import Literal
-from support.stores import EX, PROLOGUE, File, ask, fill, remote, written
+from support.stores import EX, PROLOGUE, MemoryResultSink, ask, fill, remote, serialize_query_results
 
 from triplewire.broker.errors import BrokerError, MalformedRequest, RequestError
 from triplewire.broker.model import GraphEdit, GraphWrite, Query, QueryForm, Update
-from triplewire.broker.remote_store.store import graph_update
+from triplewire.broker.remote_store.store import translate_graph_write
 from triplewire.broker.wire.media import CSV, JSON, N_TRIPLES, RDF_XML, TSV, TURTLE, XML
 
 SELECT = Query("SELECT ?x { ?s ?p ?x }")
@@ -103,8 +103,8 @@ def test_invalid_requests_never_reach_the_endpoint(stub, stub_store):
 
 @pytest.mark.parametrize("format_", [JSON, XML, CSV, TSV])
 def test_json_results_are_converted_to_every_requested_format(stub, stub_store, format_):
-    sink = File()
-    stub_store.answer(SELECT, lambda _: format_, sink)
+    sink = MemoryResultSink()
+    stub_store.write_results(SELECT, lambda _: format_, sink)
     assert stub.asked[0][2]["Accept"] == f"{format_.media_type}, application/sparql-results+json;q=0.5"
     assert (sink.form, sink.format) == (QueryForm.SELECT, format_)
     if format_ is CSV:
@@ -117,7 +117,7 @@ def test_json_results_are_converted_to_every_requested_format(stub, stub_store, 
 @pytest.mark.parametrize("format_", [N_TRIPLES, TURTLE, RDF_XML])
 def test_ntriples_results_are_converted_to_every_requested_format(stub, stub_store, format_):
     stub.answer = (200, "application/n-triples", "<urn:a> <http://x/b> _:c .\n" * 2)
-    sink = written(stub_store, CONSTRUCT.sparql, format_)
+    sink = serialize_query_results(stub_store, CONSTRUCT.sparql, format_)
     assert {quad.subject.value for quad in pyoxigraph.parse(sink.getvalue(), format=format_.writer)} == {
         "urn:a"
     }
@@ -134,7 +134,7 @@ def test_ntriples_results_are_converted_to_every_requested_format(stub, stub_sto
 )
 def test_response_in_the_requested_format_is_forwarded_unchanged(stub, stub_store, kind, text, format_):
     stub.answer = (200, kind, text)
-    assert written(stub_store, SELECT.sparql, format_).getvalue() == text.encode()
+    assert serialize_query_results(stub_store, SELECT.sparql, format_).getvalue() == text.encode()
 
 
 @pytest.mark.parametrize(
@@ -153,13 +153,13 @@ def test_unacceptable_format_fails_before_contacting_the_endpoint(stub, stub_sto
         raise BrokerError("none")
 
     with pytest.raises(BrokerError, match="none"):
-        stub_store.answer(SELECT, choose, File())
+        stub_store.write_results(SELECT, choose, MemoryResultSink())
     assert stub.asked == []
 
 
 def test_graph_write_is_translated_into_a_sparql_update():
     write = GraphWrite(GraphEdit.REPLACE, "http://x/g", "<a> <b> <c> .")
-    assert graph_update(write, there=True) == (
+    assert translate_graph_write(write, graph_exists=True) == (
         "DROP SILENT GRAPH <http://x/g> ; CREATE SILENT GRAPH <http://x/g> ; "
         "INSERT DATA { GRAPH <http://x/g> { <a> <b> <c> . } }"
     )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 
-from triplewire.broker.replication.shared_writes import Election
+from triplewire.broker.replication.shared_writes import WriterElection
 
 TOPIC = SimpleNamespace(name="topic", server="nowhere")
 
@@ -14,23 +14,23 @@ def elect(members):
     metadata = {name: member.metadata(["topic"]) for name, member in members.items()}
     for name, assignment in next(iter(members.values())).assign(None, metadata).items():
         members[name].on_assignment(assignment)
-    return [name for name, member in members.items() if member.is_won]
+    return [name for name, member in members.items() if member.is_elected]
 
 
 def test_writer_stays_elected_when_members_join():
-    members = {"m": Election(TOPIC, "http://m")}
+    members = {"m": WriterElection(TOPIC, "http://m")}
     assert elect(members) == ["m"]
-    members |= {"a": Election(TOPIC, "http://a"), "z": Election(TOPIC, "http://z")}
+    members |= {"a": WriterElection(TOPIC, "http://a"), "z": WriterElection(TOPIC, "http://z")}
     assert elect(members) == ["m"]
-    assert {member.writer for member in members.values()} == {"http://m"}
+    assert {member.writer_url for member in members.values()} == {"http://m"}
 
 
 def test_returning_former_writer_loses_to_the_current_writer():
-    old, new = Election(TOPIC, "http://old"), Election(TOPIC, "http://new")
+    old, new = WriterElection(TOPIC, "http://old"), WriterElection(TOPIC, "http://new")
     elect({"z": old, "a": new})
-    changed = old.changed
+    changed = old.writer_changed
     assert elect({"a": new}) == ["a"]
-    assert old.is_won
+    assert old.is_elected
     assert elect({"z": old, "a": new}) == ["a"]
     assert changed.is_set()
-    assert (old.is_won, old.writer) == (False, "http://new")
+    assert (old.is_elected, old.writer_url) == (False, "http://new")

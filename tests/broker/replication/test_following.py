@@ -10,7 +10,7 @@ from pathlib import Path
 import httpx
 import pytest
 from support.faults import until
-from support.following import caught_up, dataset, following, journal, rows, update
+from support.following import dataset, following, journal, rows, update, wait_until_caught_up
 from support.idempotency import assert_replayed, send_keyed_requests
 from support.running import RunningBroker
 
@@ -24,7 +24,7 @@ def test_follower_starts_with_the_leader_dataset_and_applies_later_updates(pair)
     follower = pair.follow()
     assert dataset(follower) == dataset(pair.leader)
     update(pair.leader, "DELETE WHERE { GRAPH :g { ?s ?p ?o } } ; INSERT { ?b :seen true } WHERE { ?b :q 1 }")
-    caught_up(pair.leader, follower)
+    wait_until_caught_up(pair.leader, follower)
     assert dataset(follower) == dataset(pair.leader)
     assert following(follower)["snapshots"] == 1
 
@@ -102,7 +102,7 @@ def test_follower_and_leader_send_the_same_notifications(pair, updates):
     for number in range(updates):
         update(pair.leader, _random_update(rng, number))
     update(pair.leader, "DROP ALL ; INSERT DATA { :end :p :end }")
-    caught_up(pair.leader, follower)
+    wait_until_caught_up(pair.leader, follower)
     until(
         lambda: all(
             notifications and _is_end_marker(notifications[-1]) for notifications in received.values()
@@ -147,7 +147,7 @@ def _format_delta(delta):
 def test_follower_serves_queries_and_resumes_across_a_leader_restart(pair):
     follower = pair.follow()
     update(pair.leader, "INSERT DATA { :a :p 1 }")
-    caught_up(pair.leader, follower)
+    wait_until_caught_up(pair.leader, follower)
     port = int(pair.leader.http.rsplit(":", 1)[1])
     pair.leader.kill()
     assert rows(follower, "SELECT ?o { :a :p ?o }") == ["1"]
@@ -158,7 +158,7 @@ def test_follower_serves_queries_and_resumes_across_a_leader_restart(pair):
     assert "can't be reached" in refused.json()["error_description"]
     leader = pair.lead(port=port)
     update(leader, "INSERT DATA { :a :p 2 }")
-    caught_up(leader, follower)
+    wait_until_caught_up(leader, follower)
     assert dataset(follower) == dataset(leader)
     state = following(follower)
     assert state["snapshots"] == 1
@@ -170,7 +170,7 @@ def test_follower_resyncs_to_a_leader_that_lost_its_last_records(pair):
     update(pair.leader, "INSERT DATA { :a :p 1 }")
     saved_segments = {path: path.read_bytes() for path in (pair.directory / "journal").iterdir()}
     update(pair.leader, "INSERT DATA { :a :p 2 }")
-    caught_up(pair.leader, follower)
+    wait_until_caught_up(pair.leader, follower)
     received = []
     subscriber = Subscriber(follower.ws)
     subscriber.subscribe("SELECT ?o { ?s ?p ?o }", on_notification=received.append)
@@ -181,7 +181,7 @@ def test_follower_resyncs_to_a_leader_that_lost_its_last_records(pair):
     leader = pair.lead(port=port)
     update(leader, "INSERT DATA { :a :p 3 }")
     until(lambda: following(follower)["snapshots"] >= 2)
-    caught_up(leader, follower)
+    wait_until_caught_up(leader, follower)
     assert rows(follower, "SELECT ?o { :a :p ?o }") == ["1", "3"]
     until(lambda: any(notification.delta.removed for notification in received))
     subscriber.close()
@@ -198,7 +198,7 @@ def test_follower_resyncs_if_the_leader_deleted_the_next_records(pair):
     leader = pair.lead(*small_journal)
     follower = pair.follow(url=leader.http)
     update(leader, "INSERT DATA { :a :p 0 }")
-    caught_up(leader, follower)
+    wait_until_caught_up(leader, follower)
     port = int(leader.http.rsplit(":", 1)[1])
     leader.stop()
     leader_on_other_port = pair.lead(*small_journal)
@@ -216,7 +216,7 @@ def test_follower_resyncs_if_the_leader_deleted_the_next_records(pair):
     leader_on_other_port.stop()
     leader = pair.lead(*small_journal, port=port)
     until(lambda: following(follower)["snapshots"] >= 2)
-    caught_up(leader, follower)
+    wait_until_caught_up(leader, follower)
     assert dataset(follower) == dataset(leader)
 
 
@@ -247,7 +247,7 @@ def test_follower_killed_under_load_converges_after_a_restart(pair):
     finally:
         stop.set()
         writer.join()
-    caught_up(pair.leader, follower)
+    wait_until_caught_up(pair.leader, follower)
     assert dataset(follower) == dataset(pair.leader)
 
 
@@ -268,7 +268,7 @@ def test_follower_beyond_the_limit_is_rejected(pair):
     with pytest.raises(RuntimeError, match=r"journal\.followers"):
         pair.follow(url=leader.http)
     update(leader, "INSERT DATA { :a :p 1 }")
-    caught_up(leader, follower)
+    wait_until_caught_up(leader, follower)
 
 
 def test_bad_requests_for_the_journal_are_rejected(pair):

@@ -5,14 +5,14 @@ import pytest
 from triplewire.broker.config import FollowConfig, PathsConfig
 from triplewire.broker.errors import Forbidden
 from triplewire.broker.model import GraphEdit, GraphWrite, Update
-from triplewire.broker.replication.forwarder import Arrivals, Forwarder
-from triplewire.broker.rights import ALL, Rights
+from triplewire.broker.replication.forwarder import AppliedRecords, UpdateForwarder
+from triplewire.broker.rights import ALL_RIGHTS, Rights
 
 
 @pytest.mark.parametrize("rights", [Rights(write=frozenset()), Rights(read=frozenset({"urn:g"}))])
 async def test_write_with_restricted_rights_is_not_forwarded(rights):
     """The leader would apply the write with the follower's rights instead of the client's."""
-    forwarder = Forwarder(FollowConfig(url="http://leader:8000"), PathsConfig(), None, Arrivals())
+    forwarder = UpdateForwarder(FollowConfig(url="http://leader:8000"), PathsConfig(), None, AppliedRecords())
     try:
         for request in (
             Update("CLEAR ALL", rights=rights),
@@ -22,4 +22,4 @@ async def test_write_with_restricted_rights_is_not_forwarded(rights):
                 await forwarder.submit(request)
     finally:
         await forwarder.close()
-    assert rights != ALL
+    assert rights != ALL_RIGHTS

@@ -5,8 +5,8 @@ import pytest
 
 from triplewire.broker.config import FollowConfig, PathsConfig
 from triplewire.broker.errors import BrokerRefused
-from triplewire.broker.replication.leader import BearerAuth, leader_auth, leader_client
-from triplewire.clients.protocol.authorization import Token
+from triplewire.broker.replication.leader import BearerAuth, create_leader_auth, create_leader_client
+from triplewire.clients.protocol.authorization import BearerToken
 
 
 class ScriptedTokenSource:
@@ -18,7 +18,7 @@ class ScriptedTokenSource:
         self.refused.append(refused)
         if not self.texts:
             raise BrokerRefused("invalid_client", 401, "revoked")
-        return Token(self.texts.pop(0))
+        return BearerToken(self.texts.pop(0))
 
 
 async def post_to_mock_leader(tokens, *statuses):
@@ -50,14 +50,14 @@ async def test_token_failure_is_raised_before_sending():
 
 
 def test_leader_auth_exists_only_if_an_identity_is_set(tmp_path):
-    assert leader_auth(FollowConfig(url="http://leader:8000"), PathsConfig()) is None
+    assert create_leader_auth(FollowConfig(url="http://leader:8000"), PathsConfig()) is None
 
     config = FollowConfig(url="https://leader:8443/", identity="me", credentials=str(tmp_path / "c.json"))
-    auth = leader_auth(config, PathsConfig())
+    auth = create_leader_auth(config, PathsConfig())
 
     assert (auth._tokens.identity, auth._tokens.at) == ("me", "https://leader:8443/oauth/token")
 
 
 async def test_leader_client_uses_the_given_timeout_and_auth():
-    async with leader_client(FollowConfig(url="http://leader"), httpx.Timeout(3), None) as http:
+    async with create_leader_client(FollowConfig(url="http://leader"), httpx.Timeout(3), None) as http:
         assert (http.timeout.read, http.auth) == (3, None)

@@ -13,7 +13,7 @@ import pytest
 from aiokafka import AIOKafkaConsumer, TopicPartition
 from support.following import PREFIX, dataset, following, rows, update
 from support.idempotency import assert_replayed, send_keyed_requests
-from support.sharing import Client, Folded, Sharing
+from support.sharing import CountingClient, FailoverSubscription, SharedDatasetCluster
 from support.subscriber import Subscriber, values
 
 # On a busy machine, Kafka takes a minute to start.
@@ -23,12 +23,12 @@ SEED = int(os.environ.get("TRIPLEWIRE_SEED", "1"))
 
 @pytest.fixture
 def sharing(kafka):
-    cluster = Sharing(kafka)
+    cluster = SharedDatasetCluster(kafka)
     yield cluster
     cluster.stop()
 
 
-def same(brokers, timeout_s=60.0):
+def wait_for_same_dataset(brokers, timeout_s=60.0):
     """Wait until all brokers have the same dataset, and return that dataset."""
     deadline = time.monotonic() + timeout_s
     while True:
@@ -58,7 +58,7 @@ def test_any_broker_accepts_updates_and_all_converge(sharing):
             f"{broker.http}/update", data={"update": "INSERT DATA { oops"}, timeout=30
         )
         assert invalid_response.status_code == 400
-    assert len(same(sharing.brokers)) > 6
+    assert len(wait_for_same_dataset(sharing.brokers)) > 6
 
 
 @pytest.mark.parametrize(
@@ -70,12 +70,12 @@ def test_updates_apply_exactly_once_while_writers_are_killed_or_paused(sharing, 
     names = [f"c{number}" for number in range(8)]
     update(sharing.brokers[0], f"INSERT DATA {{ {' '.join(f':{name} :n 0 .' for name in names)} }}")
     done = threading.Event()
-    clients = [Client(sharing, name, random.Random(rng.random()), done) for name in names]
+    clients = [CountingClient(sharing, name, random.Random(rng.random()), done) for name in names]
     for client in clients:
         client.start()
     first, second, third = sharing.brokers
     orders = (first, second, third), (second, third, first), (third, first, second)
-    folded = [Folded(brokers, "SELECT ?s ?n { ?s :n ?n }") for brokers in orders]
+    folded = [FailoverSubscription(brokers, "SELECT ?s ?n { ?s :n ?n }") for brokers in orders]
     for number in range(takeovers):
         wait_for_updates(clients, rng.randint(20, 100))
         writer = sharing.writer()
@@ -96,7 +96,7 @@ def test_updates_apply_exactly_once_while_writers_are_killed_or_paused(sharing, 
     for client in clients:
         client.join(60)
         assert not client.is_alive()
-    same(sharing.brokers)
+    wait_for_same_dataset(sharing.brokers)
     expected = sorted((f"http://example.org/{client.called}", str(client.made)) for client in clients)
     for broker in sharing.brokers:
         assert [tuple(row.split(",")) for row in rows(broker, "SELECT ?s ?n { ?s :n ?n }")] == expected
@@ -117,7 +117,7 @@ def wait_for_updates(clients, count, timeout_s=120.0):
 
 
 def test_new_broker_starts_from_a_snapshot_with_its_idempotency_keys(kafka):
-    sharing = Sharing(kafka, "journal.snapshot_bytes=20000", "journal.keep_s=0")
+    sharing = SharedDatasetCluster(kafka, "journal.snapshot_bytes=20000", "journal.keep_s=0")
     try:
         broker = sharing.start()
         headers = {"Content-Type": "application/sparql-update", "Idempotency-Key": "me:1"}
@@ -138,7 +138,7 @@ def test_new_broker_starts_from_a_snapshot_with_its_idempotency_keys(kafka):
         assert following(newcomer)["snapshots"] == 1
         forwarded = send_keyed_requests(newcomer, "late")
         assert_replayed(newcomer, "late", forwarded)
-        same(sharing.brokers)
+        wait_for_same_dataset(sharing.brokers)
         sharing.kill(broker)
         assert_replayed(newcomer, "early", in_snapshot)
         assert_replayed(newcomer, "late", forwarded)
@@ -150,7 +150,7 @@ def test_new_broker_starts_from_a_snapshot_with_its_idempotency_keys(kafka):
 
 def test_paused_broker_resyncs_without_duplicate_rows(kafka):
     """The topic has deleted the missed records, and the snapshot was taken during updates."""
-    sharing = Sharing(kafka, "journal.snapshot_bytes=20000", "journal.keep_s=0")
+    sharing = SharedDatasetCluster(kafka, "journal.snapshot_bytes=20000", "journal.keep_s=0")
     try:
         writer, names = sharing.start(), [f"c{number}" for number in range(4)]
         update(writer, f"INSERT DATA {{ {' '.join(f':{name} :n 0 .' for name in names)} }}")
@@ -160,7 +160,7 @@ def test_paused_broker_resyncs_without_duplicate_rows(kafka):
             sleeper.process.send_signal(signal.SIGSTOP)
             sharing.brokers.remove(sleeper)
             done = threading.Event()
-            clients = [Client(sharing, name, random.Random(SEED), done) for name in names]
+            clients = [CountingClient(sharing, name, random.Random(SEED), done) for name in names]
             try:
                 for client in clients:
                     client.start()
@@ -172,7 +172,7 @@ def test_paused_broker_resyncs_without_duplicate_rows(kafka):
             finally:
                 sharing.brokers.append(sleeper)
                 sleeper.process.send_signal(signal.SIGCONT)
-            same(sharing.brokers)
+            wait_for_same_dataset(sharing.brokers)
             assert following(sleeper)["snapshots"] >= 1
             update(writer, "INSERT DATA { :last :n -1 }")
             current_rows = values(notified["addedResults"])
@@ -208,11 +208,11 @@ def update_with_retry(broker, text):
 
 
 def test_kafka_outage_rejects_updates_serves_queries_and_loses_nothing(kafka):
-    sharing = Sharing(kafka, "follow.timeout_s=2")
+    sharing = SharedDatasetCluster(kafka, "follow.timeout_s=2")
     try:
         sharing.start(2)
         update_with_retry(sharing.brokers[0], "INSERT DATA { :a :p 1 }")
-        same(sharing.brokers)
+        wait_for_same_dataset(sharing.brokers)
         kafka.kill()
         for broker in sharing.brokers:
             refused = httpx.post(
@@ -223,7 +223,7 @@ def test_kafka_outage_rejects_updates_serves_queries_and_loses_nothing(kafka):
             assert rows(broker, "SELECT ?o { :a :p ?o }") == ["1"]
         kafka.go_on()
         update_with_retry(sharing.brokers[0], "INSERT DATA { :a :p 2 }")
-        same(sharing.brokers)
+        wait_for_same_dataset(sharing.brokers)
         for broker in sharing.brokers:
             assert rows(broker, "SELECT ?o { :a :p ?o }") == ["1", "2"]
     finally:

@@ -8,10 +8,10 @@ import pytest
 from support.certificates import LocalAuthority
 from support.following import following, rows, update
 from support.kafka import PASSWORD, USER, RunningKafka
-from support.sharing import Sharing
+from support.sharing import SharedDatasetCluster
 
 from triplewire.clients.historic.journal.options import JournalOptions
-from triplewire.clients.historic.journal.place import OriginError, Place
+from triplewire.clients.historic.journal.origin import JournalPosition, JournalReadError
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
@@ -21,7 +21,7 @@ def test_brokers_log_in_to_kafka_over_tls_with_either_sasl_mechanism(tmp_path):
     secret.write_text(f"{PASSWORD}\r\n", encoding="utf-8-sig")
     kafka = RunningKafka.start(tmp_path / "kafka", authority)
     url = f"kafka+ssl://{USER}@{kafka.address}"
-    sharing = Sharing(
+    sharing = SharedDatasetCluster(
         kafka,
         f"journal.kafka={url}",
         f"journal.secret={secret}",
@@ -42,10 +42,10 @@ def test_brokers_log_in_to_kafka_over_tls_with_either_sasl_mechanism(tmp_path):
         assert rows(second, "SELECT ?o { :a :p ?o }") == ["1", "2"]
         assert PASSWORD not in second.log
         options = JournalOptions(url=f"{url}/{sharing.topic}", secret=str(secret), ca=str(authority.ca))
-        assert options.origin().end(Place(0, ""), 1 << 30).sequence == 2
+        assert options.create_origin().find_batch_end(JournalPosition(0, ""), 1 << 30).sequence == 2
         secret.write_text("wrong")
-        with pytest.raises(OriginError, match=r"login|Authentication"):
-            options.origin().beginning()
+        with pytest.raises(JournalReadError, match=r"login|Authentication"):
+            options.create_origin().find_start()
     finally:
         sharing.stop()
         kafka.kill()

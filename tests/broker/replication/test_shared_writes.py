@@ -7,7 +7,7 @@ import pytest
 
 from triplewire.broker.errors import EndpointError, NotTheWriter, OutcomeUnknown, Overloaded, TooManyRequests
 from triplewire.broker.model import GraphEdit, GraphWrite, Update
-from triplewire.broker.replication.shared_writes import may_be_sent_again
+from triplewire.broker.replication.shared_writes import is_safe_to_retry
 
 UPDATE, WRITE = Update("CLEAR ALL", key="a:1"), GraphWrite(GraphEdit.DROP, None)
 
@@ -30,9 +30,9 @@ def endpoint_error_from(cause):
     ],
 )
 def test_write_without_a_key_is_retried_only_if_surely_not_applied(error, update, write):
-    assert may_be_sent_again(UPDATE, error) is update
-    assert may_be_sent_again(WRITE, error) is write
+    assert is_safe_to_retry(UPDATE, error) is update
+    assert is_safe_to_retry(WRITE, error) is write
 
 
 def test_graph_write_with_a_key_is_sent_again():
-    assert may_be_sent_again(GraphWrite(GraphEdit.DROP, None, key="a:1"), OutcomeUnknown("x"))
+    assert is_safe_to_retry(GraphWrite(GraphEdit.DROP, None, key="a:1"), OutcomeUnknown("x"))

@@ -10,7 +10,7 @@ from operator import mul
 
 import pytest
 
-from triplewire.broker.runtime.gc import Heap, settle
+from triplewire.broker.runtime.gc import HeapFreezer, tune_garbage_collector
 
 
 @pytest.fixture(autouse=True)
@@ -22,29 +22,29 @@ def thawed():
 
 
 def test_heap_is_frozen_at_each_step_of_subscriptions():
-    heap = Heap(step=100)
-    heap.hold(99)
+    heap = HeapFreezer(step=100)
+    heap.adjust(99)
     assert gc.get_freeze_count() == 0
-    heap.hold(100)
+    heap.adjust(100)
     frozen = gc.get_freeze_count()
     assert frozen > 0
     more = [[] for _ in range(1000)]
-    heap.hold(199)
+    heap.adjust(199)
     assert gc.get_freeze_count() <= frozen
-    heap.hold(200)
+    heap.adjust(200)
     assert gc.get_freeze_count() > frozen + len(more) // 2
 
 
 def test_heap_is_unfrozen_when_subscriptions_halve():
-    heap = Heap(step=100)
-    heap.hold(100)
-    heap.hold(50)
+    heap = HeapFreezer(step=100)
+    heap.adjust(100)
+    heap.adjust(50)
     assert gc.get_freeze_count() > 0
-    heap.hold(49)
+    heap.adjust(49)
     assert gc.get_freeze_count() == 0
-    heap.hold(99)
+    heap.adjust(99)
     assert gc.get_freeze_count() == 0
-    heap.hold(100)
+    heap.adjust(100)
     assert gc.get_freeze_count() > 0
 
 
@@ -62,7 +62,7 @@ def test_garbage_cycles_are_collected_before_freezing():
     try:
         Node()
         assert not deleted
-        Heap(step=1).hold(1)
+        HeapFreezer(step=1).adjust(1)
         assert deleted
     finally:
         gc.enable()
@@ -71,7 +71,7 @@ def test_garbage_cycles_are_collected_before_freezing():
 def test_gc_tuning_freezes_startup_objects_and_raises_thresholds():
     before = gc.get_threshold()
     try:
-        settle()
+        tune_garbage_collector()
         assert gc.get_freeze_count() > 10_000
         now, usual = (list(accumulate(each, mul)) for each in (gc.get_threshold(), (700, 10, 10)))
         assert all(new > old for new, old in zip(now, usual, strict=True))
@@ -82,9 +82,9 @@ def test_gc_tuning_freezes_startup_objects_and_raises_thresholds():
 
 _ALLOCATION_SCRIPT = """
 import ctypes, sys
-from triplewire.broker.runtime.gc import give_back
+from triplewire.broker.runtime.gc import tune_allocator
 if sys.argv[1] == "yes":
-    give_back()
+    tune_allocator()
 
 def resident():
     return int(open("/proc/self/statm").read().split()[1]) * 4096

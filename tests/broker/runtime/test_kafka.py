@@ -8,20 +8,20 @@ from operator import attrgetter
 import pytest
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
 
-from triplewire.broker.runtime.kafka import within
+from triplewire.broker.runtime.kafka import close_quietly
 
 
 async def test_cancellation_inside_aiokafka_does_not_cancel_the_caller():
     """Otherwise a broker that has just read a snapshot would exit silently."""
     fetch = asyncio.create_task(asyncio.sleep(60))
     fetch.cancel()
-    closing = asyncio.create_task(within(60, fetch))
+    closing = asyncio.create_task(close_quietly(60, fetch))
     await asyncio.wait({closing})
     assert not closing.cancelled()
 
 
 async def test_closing_a_client_can_be_cancelled():
-    closing = asyncio.create_task(within(60, asyncio.sleep(60)))
+    closing = asyncio.create_task(close_quietly(60, asyncio.sleep(60)))
     await asyncio.sleep(0)
     closing.cancel()
     with pytest.raises(asyncio.CancelledError):

@@ -9,11 +9,11 @@ import threading
 import pytest
 from support.faults import until
 
-from triplewire.broker.runtime.threads import STACK_BYTES, FairLock, Workers
+from triplewire.broker.runtime.threads import STACK_BYTES, FairLock, WorkerThreads
 
 
 def test_single_worker_runs_work_in_order():
-    workers, done = Workers(1, "test"), []
+    workers, done = WorkerThreads(1, "test"), []
     for number in range(1000):
         workers.submit(lambda number=number: done.append(number))
     workers.stop()
@@ -22,7 +22,7 @@ def test_single_worker_runs_work_in_order():
 
 
 def test_blocked_worker_does_not_hold_up_the_others():
-    workers, stuck, done = Workers(3, "test"), threading.Event(), threading.Event()
+    workers, stuck, done = WorkerThreads(3, "test"), threading.Event(), threading.Event()
     together = threading.Barrier(3)
     workers.submit(lambda: stuck.wait(60))
     workers.submit(done.set)
@@ -37,7 +37,7 @@ def test_blocked_worker_does_not_hold_up_the_others():
 
 
 def test_stop_returns_immediately_and_queued_work_finishes():
-    workers, release, done = Workers(1, "test"), threading.Event(), []
+    workers, release, done = WorkerThreads(1, "test"), threading.Event(), []
     workers.submit(lambda: release.wait(30))
     workers.submit(lambda: done.append(1))
     workers.stop()
@@ -48,7 +48,7 @@ def test_stop_returns_immediately_and_queued_work_finishes():
 
 
 def test_join_returns_after_timeout_while_workers_are_busy():
-    workers, release = Workers(2, "test"), threading.Event()
+    workers, release = WorkerThreads(2, "test"), threading.Event()
     for _ in range(2):
         workers.submit(lambda: release.wait(30))
     workers.stop()
@@ -61,7 +61,7 @@ def test_join_returns_after_timeout_while_workers_are_busy():
 
 def test_large_stack_size_applies_only_to_worker_threads():
     before = threading.stack_size()
-    workers = Workers(2, "reader")
+    workers = WorkerThreads(2, "reader")
     assert threading.stack_size() == before
     assert STACK_BYTES == 64 * 1024 * 1024
     assert [thread.name for thread in workers._threads] == ["reader-0", "reader-1"]
@@ -77,7 +77,7 @@ from triplewire.broker.errors import BrokerError
 from triplewire.broker.sparql.guard import check_query
 from triplewire.broker.model import Query, Update
 from triplewire.broker.store.embedded import EmbeddedStore
-from triplewire.broker.runtime.threads import Workers
+from triplewire.broker.runtime.threads import WorkerThreads
 
 KINDS = {
     "parentheses": lambda n: "SELECT ?x { ?s ?p ?x FILTER(" + "(" * n + "?x" + ")" * n + ") }",
@@ -127,7 +127,7 @@ def work():
                 print("refused", kind, str(error)[:80], flush=True)
     print("done", flush=True)
 
-workers = Workers(1, "reader")
+workers = WorkerThreads(1, "reader")
 workers.submit(work)
 workers.stop()
 workers.join(500)
@@ -153,7 +153,7 @@ def test_deepest_queries_that_guard_allows_do_not_overflow_the_stack():
 
 @pytest.mark.parametrize("count", [1, 4])
 def test_work_waits_while_all_workers_are_busy(count):
-    workers, release, done = Workers(count, "test"), threading.Event(), []
+    workers, release, done = WorkerThreads(count, "test"), threading.Event(), []
     occupied = threading.Barrier(count + 1)
     for _ in range(count):
         workers.submit(lambda: (occupied.wait(30), release.wait(30)))
@@ -178,7 +178,7 @@ def test_fair_lock_goes_to_waiter_before_holder_reacquires():
     waiter = threading.Thread(target=wait_for_lock)
     with lock:
         waiter.start()
-        until(lock._next.locked)
+        until(lock._turnstile.locked)
     with lock:
         turns.append("holder")
     waiter.join()

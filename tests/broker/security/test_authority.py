@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from triplewire.broker.rights import OPEN
-from triplewire.broker.security.authority import OpenAuthority, access_of
+from triplewire.broker.rights import OPEN_ACCESS
+from triplewire.broker.security.authority import OpenAuthority, authenticate
 
 
 async def test_open_authority_grants_full_access_with_or_without_a_token():
     authority = OpenAuthority()
-    assert authority.known("anything") is OPEN
-    assert await authority.access(None) is OPEN
-    assert authority.still(OPEN) is OPEN
+    assert authority.cached_access("anything") is OPEN_ACCESS
+    assert await authority.access(None) is OPEN_ACCESS
+    assert authority.revalidate(OPEN_ACCESS) is OPEN_ACCESS
     authority.listen(lambda: None)()
 
 
@@ -20,15 +20,17 @@ class RecordingAuthenticator:
     def __init__(self):
         self.asked = []
 
-    def known(self, token):
-        return OPEN if token == "known" else None
+    def cached_access(self, token):
+        return OPEN_ACCESS if token == "known" else None
 
     async def access(self, token):
         self.asked.append(token)
-        return OPEN
+        return OPEN_ACCESS
 
 
 async def test_cached_token_is_not_verified_again():
     authenticator = RecordingAuthenticator()
-    assert [await access_of(authenticator, token) for token in ("known", "other", None)] == [OPEN] * 3
+    assert [await authenticate(authenticator, token) for token in ("known", "other", None)] == [
+        OPEN_ACCESS
+    ] * 3
     assert authenticator.asked == ["other", None]

@@ -6,7 +6,12 @@ import pytest
 
 from triplewire.broker.errors import Unauthorized
 from triplewire.broker.rights import Scope
-from triplewire.broker.security.claims import check_times, moment, named_scopes, text
+from triplewire.broker.security.claims import (
+    check_times,
+    parse_scopes,
+    require_string_claim,
+    require_time_claim,
+)
 
 VALID_TIME_CLAIMS = {"exp": 100, "nbf": 50, "iat": 40}
 
@@ -14,20 +19,20 @@ VALID_TIME_CLAIMS = {"exp": 100, "nbf": 50, "iat": 40}
 @pytest.mark.parametrize("value", [None, "", 5, ["x"], {"x": 1}, True])
 def test_string_claim_must_be_a_non_empty_string(value):
     with pytest.raises(Unauthorized, match="claim iss"):
-        text({"iss": value}, "iss")
-    assert text({"iss": "x"}, "iss") == "x"
+        require_string_claim({"iss": value}, "iss")
+    assert require_string_claim({"iss": "x"}, "iss") == "x"
 
 
 @pytest.mark.parametrize("value", [None, "100", True, [100], float("inf"), float("nan"), 10**400, -(10**400)])
 def test_time_claim_must_be_a_finite_number(value):
     with pytest.raises(Unauthorized, match="claim exp"):
-        moment({"exp": value}, "exp")
+        require_time_claim({"exp": value}, "exp")
 
 
 def test_time_claim_may_have_fractional_seconds():
     """RFC 7519, 2: NumericDate."""
-    assert moment({"exp": 1.25}, "exp") == 1.25
-    assert moment({"exp": 7}, "exp") == 7.0
+    assert require_time_claim({"exp": 1.25}, "exp") == 1.25
+    assert require_time_claim({"exp": 7}, "exp") == 7.0
 
 
 def test_token_is_valid_from_nbf_until_just_before_exp():
@@ -68,4 +73,4 @@ def test_exp_is_the_only_required_time_claim():
 )
 def test_scope_parsing_is_case_sensitive_and_ignores_unknown_scopes(names, scopes):
     """RFC 6749, 3.3."""
-    assert named_scopes(names) == scopes
+    assert parse_scopes(names) == scopes

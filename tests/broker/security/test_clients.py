@@ -9,7 +9,7 @@ import pytest
 
 from triplewire.broker.errors import ConfigError, EngineError, NotFound, Overloaded, Unauthorized
 from triplewire.broker.security import clients as module
-from triplewire.broker.security.clients import NAME, Clients
+from triplewire.broker.security.clients import DATABASE_NAME, ClientDatabase
 
 NOW = 1_800_000_000.0
 UNUSUAL_IDENTITIES = [
@@ -43,14 +43,14 @@ def folder(tmp_path):
 
 @pytest.fixture
 def clients(folder, clock):
-    opened = Clients(folder, now=clock)
+    opened = ClientDatabase(folder, now=clock)
     yield opened
     opened.close()
 
 
 def reopen_database(clients, folder, clock, **settings):
     clients.close()
-    return Clients(folder, now=clock, **settings)
+    return ClientDatabase(folder, now=clock, **settings)
 
 
 @pytest.mark.parametrize("identity", UNUSUAL_IDENTITIES)
@@ -62,26 +62,26 @@ def test_client_is_found_by_any_identity(clients, identity):
     assert (result.client_id, result.identity, result.secret_hash) == (identity, identity, "hash")
     assert result.registered_at == NOW and result.revoked_at is None
     assert clients.find("other").secret_hash == "another hash"
-    assert len(clients.page()) == 2
+    assert len(clients.list_clients()) == 2
 
 
 def test_secret_hash_is_not_in_the_client_repr(clients):
     clients.add("sensor", "the hash")
-    assert "the hash" not in repr(clients.find("sensor")) + str(clients.page())
+    assert "the hash" not in repr(clients.find("sensor")) + str(clients.list_clients())
 
 
 def test_identity_registers_only_once_unless_reregistration_is_allowed(clients):
-    clients.check("sensor")
+    clients.check_can_register("sensor")
     clients.add("sensor", "first")
-    for attempt in (clients.check, lambda identity: clients.add(identity, "second")):
+    for attempt in (clients.check_can_register, lambda identity: clients.add(identity, "second")):
         with pytest.raises(Unauthorized, match="may not register") as refused:
             attempt("sensor")
         assert refused.value.code == "not_authorized_identity"
     assert clients.find("sensor").secret_hash == "first"
-    clients.check("sensor", again=True)
-    clients.add("sensor", "second", again=True)
+    clients.check_can_register("sensor", allow_reregistration=True)
+    clients.add("sensor", "second", allow_reregistration=True)
     assert clients.find("sensor").secret_hash == "second"
-    assert len(clients.page()) == 1
+    assert len(clients.list_clients()) == 1
 
 
 def test_exactly_one_concurrent_registration_of_an_identity_succeeds(clients):
@@ -107,10 +107,10 @@ def test_revoked_client_is_not_found_and_all_its_tokens_are_revoked(clients, clo
     assert clients.is_revoked("sensor", "jti", NOW - 100)
     assert clients.is_revoked("sensor", "jti", NOW + 100)
     assert not clients.is_revoked("other", "jti", NOW - 100)
-    assert [client.revoked_at for client in clients.page()] == [None, NOW]
+    assert [client.revoked_at for client in clients.list_clients()] == [None, NOW]
     clock.now += 10
     clients.revoke("sensor")
-    assert clients.page()[1].revoked_at == NOW
+    assert clients.list_clients()[1].revoked_at == NOW
 
 
 @pytest.mark.parametrize("again", [False, True])
@@ -118,9 +118,9 @@ def test_revoked_identity_cannot_register_again(clients, again):
     clients.add("sensor", "hash")
     clients.revoke("sensor")
     with pytest.raises(Unauthorized, match="may not register"):
-        clients.add("sensor", "new", again=again)
+        clients.add("sensor", "new", allow_reregistration=again)
     with pytest.raises(Unauthorized, match="may not register"):
-        clients.check("sensor", again=again)
+        clients.check_can_register("sensor", allow_reregistration=again)
 
 
 def test_readmitted_identity_registers_again_but_old_tokens_stay_revoked(clients, clock):
@@ -150,18 +150,18 @@ def test_single_token_is_revoked_until_it_expires(clients, clock):
     assert not clients.is_revoked("sensor", "expired", NOW)
     clock.now += 100
     clients.revoke_token("sensor", "three", NOW + 200)
-    assert list(clients._tokens) == ["three"]
+    assert list(clients._revoked_tokens) == ["three"]
 
 
 def test_revoking_beyond_the_token_limit_revokes_all_tokens_of_the_client(clients, monkeypatch):
-    monkeypatch.setattr(module, "_TOKENS", 3)
+    monkeypatch.setattr(module, "_MAX_REVOKED_TOKENS", 3)
     for number in range(5):
         clients.revoke_token("busy", f"jti {number}", NOW + 100)
     assert all(clients.is_revoked("busy", f"jti {number}", NOW) for number in range(5))
     assert clients.is_revoked("busy", "never revoked by itself", NOW)
     assert not clients.is_revoked("busy", "younger", NOW + 1)
     assert not clients.is_revoked("other", "jti", NOW)
-    assert len(clients._tokens) == 3
+    assert len(clients._revoked_tokens) == 3
 
 
 def test_clients_and_revocations_survive_a_restart(clients, folder, clock):
@@ -187,61 +187,61 @@ def test_database_files_are_readable_only_by_their_owner(clients, folder):
     clients.add("sensor", "hash")
     assert folder.stat().st_mode & 0o777 == 0o700
     modes = {path.name: path.stat().st_mode & 0o777 for path in folder.iterdir()}
-    assert NAME in modes
+    assert DATABASE_NAME in modes
     assert set(modes.values()) == {0o600}
 
 
 def test_permissions_of_a_readable_database_are_restricted_on_open(clients, folder, clock):
     clients.close()
-    (folder / NAME).chmod(0o644)
+    (folder / DATABASE_NAME).chmod(0o644)
     reopen_database(clients, folder, clock).close()
-    assert (folder / NAME).stat().st_mode & 0o777 == 0o600
+    assert (folder / DATABASE_NAME).stat().st_mode & 0o777 == 0o600
 
 
 def test_database_cannot_be_opened_by_two_brokers(clients, folder):
     """The second broker would miss the first broker's revocations."""
     with pytest.raises(ConfigError, match=r"security\.directory: .*clients\.db can't be used.*locked"):
-        Clients(folder, lock_s=0.05)
+        ClientDatabase(folder, lock_timeout_s=0.05)
     clients.close()
-    Clients(folder, lock_s=0.05).close()
+    ClientDatabase(folder, lock_timeout_s=0.05).close()
 
 
 def test_database_with_a_newer_schema_is_rejected(clients, folder):
     clients.close()
-    database = sqlite3.connect(folder / NAME)
+    database = sqlite3.connect(folder / DATABASE_NAME)
     database.execute("PRAGMA user_version = 2")
     database.close()
     with pytest.raises(
         ConfigError, match="is of version 2, written by a newer broker; this one reads up to 1"
     ):
-        Clients(folder)
+        ClientDatabase(folder)
 
 
 @pytest.mark.parametrize("content", [b"this is no database, it is a text of more than a hundred bytes" * 3])
 def test_file_that_is_not_a_database_is_rejected_and_left_unchanged(folder, content):
     folder.mkdir()
-    (folder / NAME).write_bytes(content)
+    (folder / DATABASE_NAME).write_bytes(content)
     with pytest.raises(ConfigError, match=r"clients\.db can't be used"):
-        Clients(folder)
-    assert (folder / NAME).read_bytes() == content
+        ClientDatabase(folder)
+    assert (folder / DATABASE_NAME).read_bytes() == content
 
 
 def test_file_in_place_of_the_directory_raises_config_error(tmp_path):
     (tmp_path / "file").write_text("")
     with pytest.raises(ConfigError, match=r"security\.directory"):
-        Clients(tmp_path / "file")
+        ClientDatabase(tmp_path / "file")
 
 
 def test_client_limit_rejects_new_clients_but_allows_a_new_secret(folder, clock):
-    clients = Clients(folder, most=2, now=clock)
+    clients = ClientDatabase(folder, max_clients=2, now=clock)
     try:
         clients.add("one", "hash")
         clients.add("two", "hash")
         with pytest.raises(Overloaded, match=r"security\.clients") as refused:
             clients.add("three", "hash")
         assert refused.value.code == "storing_credentials"
-        clients.add("two", "other hash", again=True)
-        assert len(clients.page()) == 2
+        clients.add("two", "other hash", allow_reregistration=True)
+        assert len(clients.list_clients()) == 2
     finally:
         clients.close()
 
@@ -251,7 +251,7 @@ def test_paging_lists_every_client_once_in_order(clients):
     for name in names:
         clients.add(name, "hash")
     result, after = [], ""
-    while page := clients.page(after, 10):
+    while page := clients.list_clients(after, 10):
         assert len(page) <= 10
         result += [client.client_id for client in page]
         after = result[-1]

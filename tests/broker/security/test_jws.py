@@ -5,18 +5,18 @@ from __future__ import annotations
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from support.authorities import segment
+from support.authorities import encode_jwt_segment
 from support.examples import examples
 
 from triplewire.broker.errors import Unauthorized
-from triplewire.broker.security.jws import MOST_CHARS, Jws, refused
+from triplewire.broker.security.jws import MAX_TOKEN_CHARS, Jws, invalid_token_error
 from triplewire.broker.security.keys import SigningKey
 
 HEADER = {"alg": "ES256", "kid": "k"}
 
 
 def build_compact_token(header, payload, signature="AAAA"):
-    return f"{segment(header)}.{segment(payload)}.{signature}"
+    return f"{encode_jwt_segment(header)}.{encode_jwt_segment(payload)}.{signature}"
 
 
 def test_parse_reads_header_and_claims_without_verifying():
@@ -55,7 +55,7 @@ def test_parse_reads_header_and_claims_without_verifying():
         build_compact_token(b'{"alg": "none", "alg": "ES256"}', {}),
         build_compact_token(HEADER, b'{"aud": "x", "aud": "triplewire"}'),
         build_compact_token(HEADER, b'{"a": {"b": 1, "b": 2}}'),
-        build_compact_token(HEADER, {"a": "x" * MOST_CHARS}),
+        build_compact_token(HEADER, {"a": "x" * MAX_TOKEN_CHARS}),
     ],
     ids=range(29),
 )
@@ -77,14 +77,14 @@ def test_critical_extensions_are_rejected():
 
 def test_token_length_limit_is_exact():
     beginning = build_compact_token(HEADER, {}, "")
-    token = beginning + "A" * (MOST_CHARS - len(beginning))
+    token = beginning + "A" * (MAX_TOKEN_CHARS - len(beginning))
     assert Jws.parse(token).kid == "k"
-    with pytest.raises(Unauthorized, match=str(MOST_CHARS)):
+    with pytest.raises(Unauthorized, match=str(MAX_TOKEN_CHARS)):
         Jws.parse(token + "A")
 
 
 def test_header_cannot_choose_the_verification_algorithm():
-    key = SigningKey.make("ES256", 0)
+    key = SigningKey.generate("ES256", 0)
     jws = Jws.parse(build_compact_token({"alg": "ES384"}, {}))
     with pytest.raises(Unauthorized, match="algorithm"):
         jws.verify(key.public, "ES256")
@@ -100,12 +100,15 @@ def test_repr_and_errors_do_not_reveal_the_token():
 
 
 def test_challenge_has_the_format_of_rfc_6750():
-    challenge = refused("the token has expired").challenge
+    challenge = invalid_token_error("the token has expired").challenge
     assert challenge == 'Bearer error="invalid_token", error_description="the token has expired"'
 
 
 @settings(max_examples=examples(300), deadline=None)
-@given(st.text(max_size=200) | st.binary(max_size=60).map(lambda b: build_compact_token(b, b, segment(b))))
+@given(
+    st.text(max_size=200)
+    | st.binary(max_size=60).map(lambda b: build_compact_token(b, b, encode_jwt_segment(b)))
+)
 def test_parsing_any_text_succeeds_or_raises_unauthorized(text):
     try:
         jws = Jws.parse(text)

@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from jwt.api_jws import PyJWS
-from support.authorities import World, by_secret, segment
+from support.authorities import SecurityHarness, encode_jwt_segment, sign_with_hmac
 from support.examples import examples
 
 from triplewire.broker.errors import Unauthorized
@@ -27,7 +27,7 @@ QUERY_AND_UPDATE = frozenset({Scope.QUERY, Scope.UPDATE})
 
 @pytest.fixture(scope="module", params=["RS256", "ES256"])
 def shared_world(request, tmp_path_factory):
-    return World(tmp_path_factory.mktemp("security"), request.param)
+    return SecurityHarness(tmp_path_factory.mktemp("security"), request.param)
 
 
 @pytest.fixture
@@ -39,7 +39,7 @@ def world(shared_world):
 @pytest.fixture(scope="module")
 def stranger(shared_world):
     """An attacker's key with the same algorithm as the broker's key."""
-    return SigningKey.make(shared_world.config.algorithm, 0)
+    return SigningKey.generate(shared_world.config.algorithm, 0)
 
 
 async def assert_rejected(world, token, message_pattern=None, code="invalid_grant"):
@@ -51,7 +51,7 @@ async def assert_rejected(world, token, message_pattern=None, code="invalid_gran
     assert error.challenge.startswith('Bearer error="invalid_token", error_description="')
     printed = f"{error!r} {error} {error.challenge}"
     assert all(part not in printed for part in token.split(".") if len(part) > 8)
-    assert world.guarded.known(token) is None
+    assert world.guarded.cached_access(token) is None
 
 
 async def test_valid_token_is_accepted(world):
@@ -62,7 +62,7 @@ async def test_valid_token_is_accepted(world):
 @pytest.mark.parametrize("none", ["none", "None", "NONE", "nOnE", ""])
 async def test_algorithm_none_is_rejected(world, none):
     header = {"alg": none, "kid": world.keys.current.kid, "typ": "at+jwt"}
-    unsigned = f"{segment(header)}.{segment(world.claims())}"
+    unsigned = f"{encode_jwt_segment(header)}.{encode_jwt_segment(world.claims())}"
     await assert_rejected(world, f"{unsigned}.", code="invalid_request")
     await assert_rejected(world, unsigned, code="invalid_request")
     await assert_rejected(world, f"{unsigned}.AAAA", "algorithm")
@@ -82,7 +82,7 @@ async def test_public_key_used_as_hmac_secret_is_rejected(world, algorithm):
         b"",
     ]
     for secret in secrets:
-        await assert_rejected(world, by_secret(header, world.claims(), secret), "algorithm")
+        await assert_rejected(world, sign_with_hmac(header, world.claims(), secret), "algorithm")
 
 
 async def test_other_algorithm_of_the_same_family_is_rejected(world):
@@ -90,11 +90,13 @@ async def test_other_algorithm_of_the_same_family_is_rejected(world):
     key = world.keys.current
     for algorithm in ("RS384", "PS256") if key.algorithm == "RS256" else ("ES384", "ES512"):
         header = {"alg": algorithm, "kid": key.kid, "typ": "at+jwt"}
-        await assert_rejected(world, f"{segment(header)}.{segment(world.claims())}.AAAA", "algorithm")
+        await assert_rejected(
+            world, f"{encode_jwt_segment(header)}.{encode_jwt_segment(world.claims())}.AAAA", "algorithm"
+        )
 
 
 async def test_signature_with_another_key_type_is_rejected(world, tmp_path):
-    other = SigningKey.make("ES256" if world.config.algorithm == "RS256" else "RS256", 0)
+    other = SigningKey.generate("ES256" if world.config.algorithm == "RS256" else "RS256", 0)
     await assert_rejected(world, world.signed(key=other, kid=world.keys.current.kid), "algorithm")
 
 
@@ -165,7 +167,7 @@ async def test_foreign_signature_with_the_broker_kid_is_rejected(world, stranger
 )
 async def test_kid_with_a_path_or_injection_is_rejected(world, kid):
     header = {"alg": "HS256", "kid": kid, "typ": "at+jwt"}
-    await assert_rejected(world, by_secret(header, world.claims(), b""), "key is not known")
+    await assert_rejected(world, sign_with_hmac(header, world.claims(), b""), "key is not known")
     await assert_rejected(world, world.signed(kid=kid), "key is not known")
 
 
@@ -210,7 +212,9 @@ async def test_oversized_token_is_rejected_before_decoding(world):
 @pytest.mark.parametrize("change", [{"scope": "admin"}, {"sub": "b", "client_id": "b"}, {"exp": 9e9}])
 async def test_tampered_payload_is_rejected(world, change):
     header, _, signature = world.signed().split(".")
-    await assert_rejected(world, f"{header}.{segment(world.claims(**change))}.{signature}", "signature")
+    await assert_rejected(
+        world, f"{header}.{encode_jwt_segment(world.claims(**change))}.{signature}", "signature"
+    )
 
 
 async def test_truncated_token_is_rejected(world):
@@ -230,7 +234,7 @@ async def test_all_zero_signature_is_rejected(world):
     """Some ECDSA implementations have accepted such signatures."""
     header, payload, _ = world.signed().split(".")
     for zeros in (1, 32, 64, 256):
-        await assert_rejected(world, f"{header}.{payload}.{segment(bytes(zeros))}", "signature")
+        await assert_rejected(world, f"{header}.{payload}.{encode_jwt_segment(bytes(zeros))}", "signature")
 
 
 async def test_duplicate_claims_are_rejected(world):
@@ -287,7 +291,7 @@ async def test_cached_token_is_rejected_after_its_revocation(world):
     assert await world.guarded.access(issued.token)
     assert await world.guarded.access(other.token)
     world.revoked.tokens.add(issued.jti)
-    world.guarded.changed()
+    world.guarded.notify_changed()
     await assert_rejected(world, issued.token, "revoked")
     assert await world.guarded.access(other.token)
     world.revoked.tokens.clear()
@@ -297,7 +301,7 @@ async def test_client_revocation_rejects_earlier_tokens_but_not_later_tokens(wor
     before = world.tokens.issue("a-client", QUERY_AND_UPDATE, 60)
     assert await world.guarded.access(before.token)
     world.revoked.clients["a-client"] = world.clock()
-    world.guarded.changed()
+    world.guarded.notify_changed()
     await assert_rejected(world, before.token, "revoked")
     assert await world.guarded.access(world.tokens.issue("another", QUERY_AND_UPDATE, 60).token)
     world.clock.now += 0.01
@@ -306,13 +310,13 @@ async def test_client_revocation_rejects_earlier_tokens_but_not_later_tokens(wor
 
 
 async def test_old_key_verifies_only_until_its_tokens_expire(tmp_path):
-    world = World(tmp_path, token_s=60.0)
+    world = SecurityHarness(tmp_path, token_s=60.0)
     old = copy.copy(world.keys.current)
     issued = world.tokens.issue("a-client", QUERY_AND_UPDATE, 60)
     world.keys.rotate()
     assert await world.guarded.access(issued.token)
     world.clock.now += 59
-    assert world.tokens.check(issued.token)
+    assert world.tokens.verify(issued.token)
     world.clock.now += 2
     await assert_rejected(world, issued.token, "key is not known")
     await assert_rejected(world, world.signed(key=old), "key is not known")
@@ -366,10 +370,10 @@ def test_mutated_token_always_raises_unauthorized(shared_world, changes):
     for change in changes:
         token = apply_mutation(token, change)
     if token == good:
-        assert shared_world.tokens.check(token)
+        assert shared_world.tokens.verify(token)
         return
     with pytest.raises(Unauthorized):
-        shared_world.tokens.check(token)
+        shared_world.tokens.verify(token)
 
 
 @settings(max_examples=examples(300), deadline=None)
@@ -388,7 +392,7 @@ def test_mutated_token_always_raises_unauthorized(shared_world, changes):
 def test_arbitrary_claims_are_accepted_or_raise_unauthorized(shared_world, changes):
     token = shared_world.signed(json.dumps(shared_world.claims() | changes).encode())
     try:
-        claims = shared_world.tokens.check(token)
+        claims = shared_world.tokens.verify(token)
     except Unauthorized:
         return
     assert isinstance(claims.client, str)

@@ -9,20 +9,20 @@ import sys
 import threading
 
 import pytest
-from support.authorities import Clock
+from support.authorities import ManualEpochClock
 
 from triplewire.broker.config import SecurityConfig
 from triplewire.broker.errors import ConfigError, TooManyRequests
-from triplewire.broker.security.keys import Keys
+from triplewire.broker.security.keys import SigningKeyStore
 
 
 @pytest.fixture
 def clock():
-    return Clock()
+    return ManualEpochClock()
 
 
 def open_key_store(directory, clock, **settings):
-    return Keys(directory, SecurityConfig(**({"algorithm": "ES256"} | settings)), clock)
+    return SigningKeyStore(directory, SecurityConfig(**({"algorithm": "ES256"} | settings)), clock)
 
 
 def file_mode(path):
@@ -147,9 +147,9 @@ def test_kid_is_never_used_as_a_path(tmp_path, clock, kid):
 
 def test_sepa_jwk_has_only_the_public_members_and_kid(tmp_path, clock):
     keys = open_key_store(tmp_path, clock, algorithm="RS256")
-    assert set(keys.for_sepa()) == {"kty", "e", "n", "kid"}
-    assert keys.for_sepa()["kid"] == keys.current.kid
-    assert set(open_key_store(tmp_path / "ec", clock).for_sepa()) == {"kty", "crv", "x", "y", "kid"}
+    assert set(keys.sepa_jwk()) == {"kty", "e", "n", "kid"}
+    assert keys.sepa_jwk()["kid"] == keys.current.kid
+    assert set(open_key_store(tmp_path / "ec", clock).sepa_jwk()) == {"kty", "crv", "x", "y", "kid"}
 
 
 def test_invalid_key_file_raises_config_error_with_its_path(tmp_path, clock):
@@ -197,9 +197,9 @@ import threading
 import time
 from pathlib import Path
 from triplewire.broker.config import SecurityConfig
-from triplewire.broker.security.keys import Keys
+from triplewire.broker.security.keys import SigningKeyStore
 sys.stdin.readline()
-print(*(jwk["kid"] for jwk in Keys(Path(sys.argv[1]), SecurityConfig()).jwks()["keys"]), flush=True)
+print(*(jwk["kid"] for jwk in SigningKeyStore(Path(sys.argv[1]), SecurityConfig()).jwks()["keys"]), flush=True)
 """
 
 

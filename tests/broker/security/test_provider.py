@@ -9,20 +9,20 @@ import time
 import pytest
 from jwt import PyJWK
 from jwt.api_jws import PyJWS
-from support.authorities import Clock, Revoked, World, by_secret
+from support.authorities import FakeRevocations, ManualEpochClock, SecurityHarness, sign_with_hmac
 from support.identity_provider import JWKS, RunningProvider
 
 from triplewire.broker.config import SecurityConfig
 from triplewire.broker.errors import Overloaded, Unauthorized
 from triplewire.broker.rights import Rights, Scope
-from triplewire.broker.security.guarded import Guarded
 from triplewire.broker.security.jws import Jws
 from triplewire.broker.security.keys import SigningKey
 from triplewire.broker.security.permissions import Permissions
-from triplewire.broker.security.provider import Provider, ProviderKeys
+from triplewire.broker.security.provider import IdentityProvider, ProviderKeys
+from triplewire.broker.security.token_authority import TokenAuthority
 
 PROVIDER_URL = "https://provider.example/realm"
-PROVIDER_KEY = SigningKey.make("ES256", 0)
+PROVIDER_KEY = SigningKey.generate("ES256", 0)
 
 
 @pytest.fixture(scope="module")
@@ -51,7 +51,7 @@ class StaticProviderKeys:
 
 @pytest.fixture
 def clock():
-    return Clock()
+    return ManualEpochClock()
 
 
 @pytest.fixture
@@ -64,16 +64,16 @@ def judge(clock):
         payload = {name: value for name, value in payload.items() if value is not None}
         header = {"alg": "ES256", "kid": PROVIDER_KEY.kid, "typ": "JWT"} | dict(header)
         token = PyJWS().encode(json.dumps(payload).encode(), PROVIDER_KEY.private, headers=header)
-        return Provider(config, clock, StaticProviderKeys()).judge(Jws.parse(token))
+        return IdentityProvider(config, clock, StaticProviderKeys()).verify_jws(Jws.parse(token))
 
     return verify_token
 
 
 async def test_provider_token_is_verified_through_discovery(provider):
     before = int(time.time())
-    claims = await Provider(SecurityConfig(provider=provider.issuer, provider_timeout_s=30.0)).judge(
-        Jws.parse(provider.token("query openid"))
-    )
+    claims = await IdentityProvider(
+        SecurityConfig(provider=provider.issuer, provider_timeout_s=30.0)
+    ).verify_jws(Jws.parse(provider.token("query openid")))
     assert (claims.issuer, claims.client, claims.scopes) == (provider.issuer, "app", {Scope.QUERY})
     assert before <= claims.issued_at <= time.time()
     assert claims.jti
@@ -85,96 +85,96 @@ async def test_authority_combines_provider_groups_and_scopes_with_permissions(pr
         "[groups.staff]\nscopes = ['query', 'update']\nread = ['urn:g']\n[clients.app]\nprovider = true\nread = ['urn:a']\n"
     )
     provider.control(claims={"groups": ["staff", "others"]})
-    world = World(tmp_path / "security")
+    world = SecurityHarness(tmp_path / "security")
     world.clock.now = time.time()
     permissions = Permissions(path)
-    guarded = Guarded(
+    guarded = TokenAuthority(
         world.tokens,
         permissions,
         world.revoked,
-        Provider(SecurityConfig(provider=provider.issuer, provider_timeout_s=30.0)),
+        IdentityProvider(SecurityConfig(provider=provider.issuer, provider_timeout_s=30.0)),
     )
     token = provider.token("query subscribe")
     access = await guarded.access(token)
     assert (access.client, access.scopes) == ("app", {Scope.QUERY})
     assert access.rights == Rights(frozenset({"urn:a", "urn:g"}), frozenset(), frozenset())
     assert access.issuer == provider.issuer
-    assert guarded.known(token) is access
+    assert guarded.cached_access(token) is access
     own_access = await guarded.access(world.tokens.issue("app", frozenset(Scope), 60).token)
     assert (own_access.client, own_access.scopes) == (
         "app",
         frozenset(),
     )  # the entry applies only to the provider's client
     world.revoked.tokens.add(access.jti)
-    guarded.changed()
+    guarded.notify_changed()
     with pytest.raises(Unauthorized, match="revoked"):
         await guarded.access(token)
 
 
 async def test_token_without_broker_scopes_leaves_the_decision_to_permissions(provider):
     token = provider.token("openid profile")
-    judge = Provider(SecurityConfig(provider=provider.issuer, provider_timeout_s=30.0))
-    assert (await judge.judge(Jws.parse(token))).scopes is None
+    judge = IdentityProvider(SecurityConfig(provider=provider.issuer, provider_timeout_s=30.0))
+    assert (await judge.verify_jws(Jws.parse(token))).scopes is None
 
 
 async def test_provider_key_rotation_accepts_new_and_rejects_old_tokens(provider):
-    keys_clock = Clock()
+    keys_clock = ManualEpochClock()
     config = SecurityConfig(provider=provider.issuer, provider_timeout_s=30.0)
-    judge = Provider(config, keys=ProviderKeys(config, keys_clock))
+    judge = IdentityProvider(config, keys=ProviderKeys(config, keys_clock))
     old = provider.token()
-    await judge.judge(Jws.parse(old))
+    await judge.verify_jws(Jws.parse(old))
     provider.control(rotate=True)
     new = provider.token()
     keys_clock.now += 6
-    assert (await judge.judge(Jws.parse(new))).client == "app"
+    assert (await judge.verify_jws(Jws.parse(new))).client == "app"
     with pytest.raises(Unauthorized, match="key is not one of the provider's"):
-        await judge.judge(Jws.parse(old))
+        await judge.verify_jws(Jws.parse(old))
 
 
 async def test_unreachable_provider_gives_503_after_the_cached_keys_expire(tmp_path):
     """The status is not 401, because the client's token may be valid."""
     running = RunningProvider.start()
-    keys_clock = Clock()
+    keys_clock = ManualEpochClock()
     config = SecurityConfig(provider=running.issuer)
-    judge = Provider(config, keys=ProviderKeys(config, keys_clock))
+    judge = IdentityProvider(config, keys=ProviderKeys(config, keys_clock))
     token, another = running.token(), running.token("query")
-    await judge.judge(Jws.parse(token))
+    await judge.verify_jws(Jws.parse(token))
     running.stop()
     keys_clock.now += 1000
-    assert (await judge.judge(Jws.parse(another))).client == "app"
+    assert (await judge.verify_jws(Jws.parse(another))).client == "app"
     keys_clock.now += 3600
     with pytest.raises(Overloaded) as caught:
-        await judge.judge(Jws.parse(token))
+        await judge.verify_jws(Jws.parse(token))
     assert caught.value.status == 503
 
 
 async def test_provider_tokens_are_cached_only_as_long_as_its_keys(tmp_path, clock):
     """A withdrawn key must not stay valid for a token's entire lifetime."""
     config = SecurityConfig(provider=PROVIDER_URL, provider_cache_s=30.0)
-    world = World(tmp_path)
-    provider = Provider(config, world.clock, StaticProviderKeys())
-    guarded = Guarded(world.tokens, world.permissions, Revoked(), provider, now=world.clock)
+    world = SecurityHarness(tmp_path)
+    provider = IdentityProvider(config, world.clock, StaticProviderKeys())
+    guarded = TokenAuthority(world.tokens, world.permissions, FakeRevocations(), provider, now=world.clock)
     payload = {"iss": PROVIDER_URL, "aud": "triplewire", "exp": world.clock() + 600, "sub": "user"}
     token = PyJWS().encode(
         json.dumps(payload).encode(), PROVIDER_KEY.private, headers={"alg": "ES256", "kid": PROVIDER_KEY.kid}
     )
     access = await guarded.access(token)
     world.clock.now += 29
-    assert guarded.known(token) is access
+    assert guarded.cached_access(token) is access
     world.clock.now += 2
-    assert guarded.known(token) is None
-    assert guarded.still(access) == access
+    assert guarded.cached_access(token) is None
+    assert guarded.revalidate(access) == access
     assert (await guarded.access(token)).client == "user"
     assert provider._keys.asked == 2
 
 
 async def test_unknown_issuer_is_rejected_without_fetching_keys(provider, tmp_path):
-    world = World(tmp_path)
-    guarded = Guarded(
+    world = SecurityHarness(tmp_path)
+    guarded = TokenAuthority(
         world.tokens,
         world.permissions,
         world.revoked,
-        Provider(SecurityConfig(provider=provider.issuer, provider_timeout_s=30.0)),
+        IdentityProvider(SecurityConfig(provider=provider.issuer, provider_timeout_s=30.0)),
     )
     request_count = provider.asked(JWKS)
     payload = json.dumps(world.claims(iss="https://evil.example")).encode()
@@ -187,9 +187,9 @@ async def test_unknown_issuer_is_rejected_without_fetching_keys(provider, tmp_pa
 
 
 async def test_broker_and_provider_cannot_sign_for_each_other(tmp_path):
-    world = World(tmp_path)
-    provider = Provider(SecurityConfig(provider=PROVIDER_URL), world.clock, StaticProviderKeys())
-    guarded = Guarded(world.tokens, world.permissions, world.revoked, provider, now=world.clock)
+    world = SecurityHarness(tmp_path)
+    provider = IdentityProvider(SecurityConfig(provider=PROVIDER_URL), world.clock, StaticProviderKeys())
+    guarded = TokenAuthority(world.tokens, world.permissions, world.revoked, provider, now=world.clock)
     with pytest.raises(Unauthorized, match="key is not known"):
         await guarded.access(world.signed(key=PROVIDER_KEY))
     with pytest.raises(Unauthorized, match="key is not one of the provider's"):
@@ -350,33 +350,38 @@ async def test_non_access_token_types_are_rejected(judge, typ):
 
 async def test_only_configured_asymmetric_algorithms_are_accepted(clock):
     keys = StaticProviderKeys()
-    judge = Provider(SecurityConfig(provider=PROVIDER_URL, provider_algorithms=("RS256",)), clock, keys)
+    judge = IdentityProvider(
+        SecurityConfig(provider=PROVIDER_URL, provider_algorithms=("RS256",)), clock, keys
+    )
     payload = {"iss": PROVIDER_URL, "aud": "triplewire", "exp": clock() + 60, "sub": "user"}
     signed = PyJWS().encode(
         json.dumps(payload).encode(), PROVIDER_KEY.private, headers={"alg": "ES256", "kid": PROVIDER_KEY.kid}
     )
-    for token in (signed, by_secret({"alg": "HS256", "kid": PROVIDER_KEY.kid}, payload, PROVIDER_KEY.pem())):
+    for token in (
+        signed,
+        sign_with_hmac({"alg": "HS256", "kid": PROVIDER_KEY.kid}, payload, PROVIDER_KEY.pem()),
+    ):
         with pytest.raises(Unauthorized, match="algorithm"):
-            await judge.judge(Jws.parse(token))
+            await judge.verify_jws(Jws.parse(token))
     assert keys.asked == 0
 
 
 async def test_expired_token_does_not_cause_a_key_fetch(clock):
     keys = StaticProviderKeys()
-    judge = Provider(SecurityConfig(provider=PROVIDER_URL), clock, keys)
+    judge = IdentityProvider(SecurityConfig(provider=PROVIDER_URL), clock, keys)
     payload = {"iss": PROVIDER_URL, "aud": "triplewire", "exp": clock() - 60, "sub": "user"}
     token = PyJWS().encode(
         json.dumps(payload).encode(), PROVIDER_KEY.private, headers={"alg": "ES256", "kid": "new"}
     )
     with pytest.raises(Unauthorized, match="expired"):
-        await judge.judge(Jws.parse(token))
+        await judge.verify_jws(Jws.parse(token))
     assert keys.asked == 0
 
 
 async def test_provider_token_is_not_logged_during_a_key_fetch(provider, caplog):
     token = provider.token()
     with caplog.at_level(logging.DEBUG):
-        await Provider(SecurityConfig(provider=provider.issuer, provider_timeout_s=30.0)).judge(
+        await IdentityProvider(SecurityConfig(provider=provider.issuer, provider_timeout_s=30.0)).verify_jws(
             Jws.parse(token)
         )
     assert caplog.text

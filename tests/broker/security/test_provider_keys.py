@@ -14,30 +14,30 @@ import jwt
 import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 from jwt.algorithms import RSAAlgorithm
-from support.authorities import Clock
+from support.authorities import ManualEpochClock
 from support.certificates import LocalAuthority
 from support.identity_provider import DISCOVERY, JWKS, RunningProvider
 from support.streams import until
-from support.stub_endpoint import Stub
+from support.stub_endpoint import StubEndpoint
 
 from triplewire.broker.config import SecurityConfig
 from triplewire.broker.errors import ConfigError, Overloaded, Unauthorized
 from triplewire.broker.security.jws import Jws
 from triplewire.broker.security.keys import SigningKey
-from triplewire.broker.security.provider import ProviderKeys, _places
+from triplewire.broker.security.provider import ProviderKeys, _metadata_urls
 
-EC, RSA = SigningKey.make("ES256", 0), SigningKey.make("RS256", 0)
+EC, RSA = SigningKey.generate("ES256", 0), SigningKey.generate("RS256", 0)
 
 
 @pytest.fixture
 def clock():
-    return Clock()
+    return ManualEpochClock()
 
 
 @pytest.fixture
 def stub():
     """An HTTP server that gives the same response for every path."""
-    stub = Stub()
+    stub = StubEndpoint()
     yield stub
     stub.close()
 
@@ -58,7 +58,7 @@ def provider(running):
     )
 
 
-def of(provider, clock, **settings):
+def keys_for_provider(provider, clock, **settings):
     settings = {"provider": provider.issuer, "provider_timeout_s": 30.0} | settings
     return ProviderKeys(SecurityConfig(**settings), clock)
 
@@ -79,12 +79,12 @@ def current_kid(provider):
 
 async def await_background_fetch(keys):
     """Wait until the running background fetch, if any, has finished."""
-    if keys._fetching is not None:
-        await keys._fetching
+    if keys._fetch_task is not None:
+        await keys._fetch_task
 
 
 async def test_keys_are_discovered_and_fetched_once(provider, clock):
-    kid, keys = current_kid(provider), of(provider, clock)
+    kid, keys = current_kid(provider), keys_for_provider(provider, clock)
     request_count = provider.asked(DISCOVERY), provider.asked(JWKS)
     result = await keys.find(kid, "RS256")
     assert result.key_id == kid
@@ -94,20 +94,20 @@ async def test_keys_are_discovered_and_fetched_once(provider, clock):
 
 async def test_configured_jwks_url_skips_discovery(provider, clock):
     request_count = provider.asked(DISCOVERY)
-    keys = of(provider, clock, provider_jwks=provider.issuer + JWKS)
+    keys = keys_for_provider(provider, clock, provider_jwks=provider.issuer + JWKS)
     assert await keys.find(current_kid(provider), "RS256")
     assert provider.asked(DISCOVERY) == request_count
 
 
 async def test_concurrent_lookups_share_one_fetch(provider, clock):
-    kid, keys, request_count = current_kid(provider), of(provider, clock), provider.asked(JWKS)
+    kid, keys, request_count = current_kid(provider), keys_for_provider(provider, clock), provider.asked(JWKS)
     result = await asyncio.gather(*(keys.find(kid, "RS256") for _ in range(50)))
     assert all(key.key_id == kid for key in result)
     assert provider.asked(JWKS) == request_count + 1
 
 
 async def test_canceled_lookup_does_not_cancel_the_shared_fetch(provider, clock):
-    kid, keys = current_kid(provider), of(provider, clock)
+    kid, keys = current_kid(provider), keys_for_provider(provider, clock)
     first, other = (asyncio.create_task(keys.find(kid, "RS256")) for _ in range(2))
     await asyncio.sleep(0)
     first.cancel()
@@ -116,7 +116,7 @@ async def test_canceled_lookup_does_not_cancel_the_shared_fetch(provider, clock)
 
 
 async def test_unknown_kids_cause_fetches_at_a_limited_rate(provider, clock):
-    keys = of(provider, clock)
+    keys = keys_for_provider(provider, clock)
     await keys.find(current_kid(provider), "RS256")
     request_count = provider.asked(JWKS)
     assert await keys.find("made-up", "RS256") is None
@@ -130,7 +130,7 @@ async def test_unknown_kids_cause_fetches_at_a_limited_rate(provider, clock):
 
 
 async def test_key_created_just_after_a_fetch_is_found(provider, clock):
-    keys = of(provider, clock)
+    keys = keys_for_provider(provider, clock)
     await keys.find(current_kid(provider), "RS256")
     provider.control(rotate=True)
     clock.now += 1
@@ -159,11 +159,11 @@ async def test_key_created_just_after_a_fetch_is_found(provider, clock):
     ],
 )
 def test_metadata_urls_follow_openid_connect_and_rfc_8414(issuer, places):
-    assert _places(issuer) == places
+    assert _metadata_urls(issuer) == places
 
 
 async def test_rotation_finds_the_new_key_and_drops_the_old_key(provider, clock):
-    old, keys = current_kid(provider), of(provider, clock)
+    old, keys = current_kid(provider), keys_for_provider(provider, clock)
     await keys.find(old, "RS256")
     provider.control(rotate=True)
     clock.now += 6
@@ -173,22 +173,22 @@ async def test_rotation_finds_the_new_key_and_drops_the_old_key(provider, clock)
 
 
 async def test_stale_keys_are_refreshed_in_the_background(provider, clock):
-    kid, keys = current_kid(provider), of(provider, clock, provider_cache_s=300.0)
+    kid, keys = current_kid(provider), keys_for_provider(provider, clock, provider_cache_s=300.0)
     await keys.find(kid, "RS256")
     request_count = provider.asked(JWKS)
     clock.now += 299
     await keys.find(kid, "RS256")
-    assert keys._fetching is None
+    assert keys._fetch_task is None
     clock.now += 2
     assert await keys.find(kid, "RS256")
-    assert not keys._fetching.done()
+    assert not keys._fetch_task.done()
     await await_background_fetch(keys)
     assert provider.asked(JWKS) == request_count + 1
 
 
 async def test_keys_of_an_unreachable_provider_are_used_for_another_hour(clock, caplog):
     running = RunningProvider.start()
-    kid, keys = current_kid(running), of(running, clock)
+    kid, keys = current_kid(running), keys_for_provider(running, clock)
     await keys.find(kid, "RS256")
     running.stop()
     clock.now += 3800  # the cache's 300 s and nearly the hour
@@ -207,7 +207,7 @@ async def test_keys_of_an_unreachable_provider_are_used_for_another_hour(clock, 
 async def test_keys_are_fetched_after_the_provider_recovers(clock):
     running = RunningProvider.start()
     port = int(running.issuer.rpartition(":")[2])
-    keys = of(running, clock)
+    keys = keys_for_provider(running, clock)
     running.stop()
     with pytest.raises(Overloaded):
         await keys.find("k", "RS256")
@@ -241,7 +241,7 @@ async def test_unusable_provider_response_is_logged_and_hidden_from_the_client(
 ):
     provider.control(**behavior)
     with caplog.at_level(logging.WARNING), pytest.raises(Overloaded) as caught:
-        await of(provider, clock).find("k", "RS256")
+        await keys_for_provider(provider, clock).find("k", "RS256")
     assert logged in caplog.text
     assert provider.issuer not in str(caught.value)
 
@@ -315,7 +315,7 @@ async def test_unsuitable_jwk_is_unusable_and_does_not_affect_other_keys(stub, c
 
 
 async def test_ambiguous_kid_matches_no_key(stub, clock):
-    duplicate_keys = [EC.jwk(), SigningKey.make("ES256", 0).jwk() | {"kid": EC.kid}]
+    duplicate_keys = [EC.jwk(), SigningKey.generate("ES256", 0).jwk() | {"kid": EC.kid}]
     assert await keys_from_stub(stub, duplicate_keys, clock).find(EC.kid, "ES256") is None
 
 
@@ -323,7 +323,7 @@ async def test_token_without_kid_uses_the_only_key_for_its_algorithm(stub, clock
     """RFC 7515, 4.1.4 makes `kid` optional."""
     keys = keys_from_stub(stub, [EC.jwk(), RSA.jwk()], clock)
     assert (await keys.find(None, "ES256")).key_id == EC.kid
-    ambiguous_keys = keys_from_stub(stub, [EC.jwk(), SigningKey.make("ES256", 0).jwk()], clock)
+    ambiguous_keys = keys_from_stub(stub, [EC.jwk(), SigningKey.generate("ES256", 0).jwk()], clock)
     assert await ambiguous_keys.find(None, "ES256") is None
 
 

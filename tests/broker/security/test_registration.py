@@ -6,15 +6,15 @@ import pytest
 
 from triplewire.broker.config import SecurityConfig
 from triplewire.broker.errors import ConfigError, RequestError, Unauthorized
-from triplewire.broker.rights import ALL, Scope
-from triplewire.broker.security.registration import IDENTITY_CHARS, Registration
+from triplewire.broker.rights import ALL_RIGHTS, Scope
+from triplewire.broker.security.registration import MAX_IDENTITY_CHARS, RegistrationPolicy
 
 INVALID_IDENTITIES = [
     "",
     "a\0b",
     "a\nb",
     "\ud800",
-    "x" * (IDENTITY_CHARS + 1),
+    "x" * (MAX_IDENTITY_CHARS + 1),
     "a\u202eb",
     "\x1b[2J",
     "\u200b",
@@ -25,7 +25,7 @@ VALID_IDENTITIES = [
     "'; DROP TABLE clients; --",
     "Größe 100 % + 1",
     "αισθητήρας",
-    "x" * IDENTITY_CHARS,
+    "x" * MAX_IDENTITY_CHARS,
     "../../etc/passwd",
     "a:b:c",
 ]
@@ -34,20 +34,20 @@ VALID_IDENTITIES = [
 class OneClientPermissions:
     """Fake permissions that list only the client `listed`."""
 
-    def of(self, *_):
-        return frozenset(Scope), ALL
+    def for_client(self, *_):
+        return frozenset(Scope), ALL_RIGHTS
 
-    def lists(self, identity):
+    def is_listed(self, identity):
         return identity == "listed"
 
 
 def make_policy(**settings):
-    return Registration(SecurityConfig(**settings), OneClientPermissions())
+    return RegistrationPolicy(SecurityConfig(**settings), OneClientPermissions())
 
 
 def is_admitted(policy, identity):
     try:
-        policy.admit(identity, local=True)
+        policy.check_identity(identity, local=True)
     except Unauthorized as error:
         refused = (error.code, error.status)
     else:
@@ -76,7 +76,7 @@ def test_open_policy_admits_any_printable_identity(identity):
 def test_invalid_identity_is_rejected_under_every_policy(identity, policy):
     """Such names would end up in logs, the database and headers."""
     with pytest.raises(RequestError, match="client_identity") as refused:
-        make_policy(registration=policy).admit(identity, local=True)
+        make_policy(registration=policy).check_identity(identity, local=True)
     assert (refused.value.code, refused.value.status) == ("invalid_client_metadata", 400)
 
 
@@ -99,9 +99,9 @@ def test_pattern_with_alternatives_must_match_the_entire_identity():
 def test_administrator_can_register_only_locally(policy):
     """The first caller to register a name gets that name."""
     policy = make_policy(registration=policy, identity_pattern=".*")
-    policy.admit("listed", local=True)
+    policy.check_identity("listed", local=True)
     with pytest.raises(Unauthorized) as refused:
-        policy.admit("listed", local=False)
+        policy.check_identity("listed", local=False)
     assert refused.value.code == "not_authorized_identity"
 
 
@@ -114,21 +114,21 @@ def test_invalid_identity_pattern_raises_config_error():
 def test_sepa_test_client_exists_only_if_enabled_and_has_limited_tokens(policy):
     test_policy = make_policy(registration=policy, test_identity=True)
     assert is_admitted(test_policy, "SEPATest")
-    assert test_policy.is_test("SEPATest") and not test_policy.is_test("sepatest")
-    assert test_policy.knows_test("SEPATest")
+    assert test_policy.is_test_client("SEPATest") and not test_policy.is_test_client("sepatest")
+    assert test_policy.is_test_secret("SEPATest")
     assert (
-        not test_policy.knows_test("SEPATest ")
-        and not test_policy.knows_test("")
-        and not test_policy.knows_test("\ud800")
+        not test_policy.is_test_secret("SEPATest ")
+        and not test_policy.is_test_secret("")
+        and not test_policy.is_test_secret("\ud800")
     )
-    assert (test_policy.life_s("SEPATest"), test_policy.life_s("listed")) == (5, 3600)
-    assert test_policy.scopes("SEPATest") == frozenset(Scope) - {Scope.ADMIN}
-    assert test_policy.scopes("listed") == frozenset(Scope)
+    assert (test_policy.token_lifetime_s("SEPATest"), test_policy.token_lifetime_s("listed")) == (5, 3600)
+    assert test_policy.allowed_scopes("SEPATest") == frozenset(Scope) - {Scope.ADMIN}
+    assert test_policy.allowed_scopes("listed") == frozenset(Scope)
     normal_policy = make_policy(registration=policy)
-    assert not normal_policy.is_test("SEPATest")
-    assert normal_policy.life_s("SEPATest") == 3600
+    assert not normal_policy.is_test_client("SEPATest")
+    assert normal_policy.token_lifetime_s("SEPATest") == 3600
     assert is_admitted(normal_policy, "SEPATest") == (policy == "open")
 
 
 def test_sepa_test_client_tokens_respect_a_shorter_configured_lifetime():
-    assert make_policy(test_identity=True, token_s=2.0).life_s("SEPATest") == 2
+    assert make_policy(test_identity=True, token_s=2.0).token_lifetime_s("SEPATest") == 2

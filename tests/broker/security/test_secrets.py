@@ -5,18 +5,18 @@ from __future__ import annotations
 import pytest
 
 from triplewire.broker.errors import ConfigError
-from triplewire.broker.security.secrets import Secrets
+from triplewire.broker.security.secrets import SecretHasher
 
 KIB, ROUNDS = 64, 1
 
 
 @pytest.fixture
 def secrets():
-    return Secrets(KIB, ROUNDS)
+    return SecretHasher(KIB, ROUNDS)
 
 
 def test_generated_secrets_are_unique_and_url_safe():
-    generated = {Secrets.new() for _ in range(1000)}
+    generated = {SecretHasher.generate_secret() for _ in range(1000)}
     assert len(generated) == 1000
     assert all(
         len(secret) == 43 and secret.replace("-", "").replace("_", "").isalnum() for secret in generated
@@ -34,7 +34,7 @@ def test_hash_is_salted_argon2id_with_the_configured_costs(secrets):
 
 def test_hash_with_other_costs_still_matches(secrets):
     """Changing the settings must not lock clients out."""
-    assert secrets.matches(Secrets(2 * KIB, 2 * ROUNDS).hash("old"), "old")
+    assert secrets.matches(SecretHasher(2 * KIB, 2 * ROUNDS).hash("old"), "old")
 
 
 @pytest.mark.parametrize("hashed", ["", "plain", "$argon2id$v=19$m=64,t=1,p=1$x", None])
@@ -46,7 +46,7 @@ def test_invalid_or_missing_hash_matches_nothing(secrets, hashed):
 @pytest.mark.parametrize("secret", ["", "\0", "\ud800", "x" * 100_000, "Ω" * 1000])
 def test_unusual_secrets_do_not_match_and_raise_no_error(secrets, secret):
     assert not secrets.matches(secrets.hash("right"), secret)
-    assert not secrets.recall("client", secrets.hash("right"), secret)
+    assert not secrets.matches_cached("client", secrets.hash("right"), secret)
 
 
 def test_unknown_client_costs_the_same_argon2_run(secrets, monkeypatch):
@@ -64,34 +64,34 @@ def test_unknown_client_costs_the_same_argon2_run(secrets, monkeypatch):
 
 def test_cached_match_applies_only_to_the_same_client_hash_and_secret(secrets):
     hashed = secrets.hash("right")
-    assert not secrets.recall("client", hashed, "right")
-    secrets.remember("client", hashed, "right")
-    assert secrets.recall("client", hashed, "right")
-    assert not secrets.recall("client", hashed, "wrong")
-    assert not secrets.recall("other", hashed, "right")
-    assert not secrets.recall("client", secrets.hash("right"), "right")
-    secrets.forget("client")
-    assert not secrets.recall("client", hashed, "right")
-    secrets.forget("client")
+    assert not secrets.matches_cached("client", hashed, "right")
+    secrets.cache_match("client", hashed, "right")
+    assert secrets.matches_cached("client", hashed, "right")
+    assert not secrets.matches_cached("client", hashed, "wrong")
+    assert not secrets.matches_cached("other", hashed, "right")
+    assert not secrets.matches_cached("client", secrets.hash("right"), "right")
+    secrets.evict("client")
+    assert not secrets.matches_cached("client", hashed, "right")
+    secrets.evict("client")
 
 
 def test_match_cache_evicts_the_oldest_entry():
-    secrets = Secrets(KIB, ROUNDS, remembered=3)
+    secrets = SecretHasher(KIB, ROUNDS, cache_size=3)
     for number in range(5):
-        secrets.remember(f"client {number}", "hash", "secret")
-    recalled = [secrets.recall(f"client {number}", "hash", "secret") for number in range(5)]
+        secrets.cache_match(f"client {number}", "hash", "secret")
+    recalled = [secrets.matches_cached(f"client {number}", "hash", "secret") for number in range(5)]
     assert recalled == [False, False, True, True, True]
 
 
 def test_match_cache_holds_keyed_digests_instead_of_secrets(secrets):
-    secrets.remember("client", "hash", "the secret itself")
-    assert b"the secret itself" not in b"".join(secrets._remembered.values())
-    other = Secrets(KIB, ROUNDS)
-    other.remember("client", "hash", "the secret itself")
-    assert other._remembered != secrets._remembered
+    secrets.cache_match("client", "hash", "the secret itself")
+    assert b"the secret itself" not in b"".join(secrets._verified_digests.values())
+    other = SecretHasher(KIB, ROUNDS)
+    other.cache_match("client", "hash", "the secret itself")
+    assert other._verified_digests != secrets._verified_digests
 
 
 @pytest.mark.parametrize(("kib", "rounds"), [(7, 1), (64, 0), (5 * 1024 * 1024, 1), (64, 100_000)])
 def test_out_of_range_argon2_costs_raise_config_error(kib, rounds):
     with pytest.raises(ConfigError, match=r"security\.secret_(kib|rounds) must be"):
-        Secrets(kib, rounds)
+        SecretHasher(kib, rounds)

@@ -26,7 +26,7 @@ def encode_pem(private, encryption=None):
 
 @pytest.mark.parametrize("algorithm", ["RS256", "ES256"])
 def test_key_round_trips_through_pem(algorithm):
-    key = SigningKey.make(algorithm, 12.5)
+    key = SigningKey.generate(algorithm, 12.5)
     loaded = SigningKey.from_pem(key.pem(), 12.5)
     assert (loaded.kid, loaded.algorithm, loaded.created, loaded.jwk()) == (
         key.kid,
@@ -38,7 +38,7 @@ def test_key_round_trips_through_pem(algorithm):
 
 @pytest.mark.parametrize("algorithm", ["RS256", "ES256"])
 def test_kid_equals_the_thumbprint_from_joserfc(algorithm):
-    key = SigningKey.make(algorithm, 0)
+    key = SigningKey.generate(algorithm, 0)
     assert JWKRegistry.import_key(key.jwk()).thumbprint() == key.kid
 
 
@@ -47,7 +47,7 @@ def test_kid_equals_the_thumbprint_from_joserfc(algorithm):
     [("RS256", {"kty", "n", "e"}), ("ES256", {"kty", "crv", "x", "y"})],
 )
 def test_jwk_has_only_public_members(algorithm, members):
-    jwk = SigningKey.make(algorithm, 0).jwk()
+    jwk = SigningKey.generate(algorithm, 0).jwk()
     assert set(jwk) == members | {"use", "alg", "kid"}
     assert (jwk["use"], jwk["alg"]) == ("sig", algorithm)
 
@@ -81,7 +81,7 @@ def test_unsuitable_key_is_rejected_without_revealing_it(pem, keyword):
 
 
 def test_repr_and_jwk_do_not_reveal_the_private_key():
-    key = SigningKey.make("ES256", 0)
+    key = SigningKey.generate("ES256", 0)
     secret = key.private.private_numbers().private_value
     printed = repr(key) + json.dumps(key.jwk())
     assert str(secret) not in printed
@@ -90,7 +90,7 @@ def test_repr_and_jwk_do_not_reveal_the_private_key():
 
 
 def test_openssl_reads_the_pem_file():
-    pem = SigningKey.make("RS256", 0).pem()
+    pem = SigningKey.generate("RS256", 0).pem()
     result = subprocess.run(
         [program("openssl"), "pkey", "-noout", "-text"],
         input=pem,

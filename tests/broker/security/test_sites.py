@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from triplewire.broker.security.sites import site_of
+from triplewire.broker.security.sites import rate_limit_key
 
 IPV4_ADDRESS = "192.0.2.1"
 
@@ -22,4 +22,4 @@ IPV4_ADDRESS = "192.0.2.1"
     ],
 )
 def test_ipv6_address_maps_to_its_64_bit_prefix(address, site):
-    assert site_of(address) == site
+    assert rate_limit_key(address) == site

@@ -9,7 +9,7 @@ import pytest
 from joserfc import jwt as other
 from joserfc.jwk import KeySet
 from jwt import PyJWK
-from support.authorities import AUDIENCE, ISSUER, World
+from support.authorities import AUDIENCE, ISSUER, SecurityHarness
 
 from triplewire.broker.errors import Unauthorized
 from triplewire.broker.rights import Scope
@@ -19,12 +19,12 @@ QUERY_AND_UPDATE = frozenset({Scope.QUERY, Scope.UPDATE})
 
 @pytest.fixture(params=["ES256", "RS256"])
 def world(tmp_path, request):
-    return World(tmp_path, request.param)
+    return SecurityHarness(tmp_path, request.param)
 
 
 def test_issued_token_verifies_with_its_claims(world):
     issued = world.tokens.issue("a-client", QUERY_AND_UPDATE, 5)
-    claims = world.tokens.check(issued.token)
+    claims = world.tokens.verify(issued.token)
     assert (claims.issuer, claims.client, claims.scopes) == (ISSUER, "a-client", QUERY_AND_UPDATE)
     assert (claims.jti, claims.expires) == (issued.jti, issued.expires)
     assert claims.issued_at == world.clock()
@@ -75,12 +75,12 @@ def test_token_lifetime_is_exact_to_the_millisecond(world):
     world.clock.now += 0.9876
     issued = world.tokens.issue("a-client", QUERY_AND_UPDATE, 5)
     assert world.clock() + 4.999 < issued.expires <= world.clock() + 5
-    assert world.tokens.check(issued.token)
+    assert world.tokens.verify(issued.token)
     world.clock.now += 4.99
-    assert world.tokens.check(issued.token)
+    assert world.tokens.verify(issued.token)
     world.clock.now += 0.01
     with pytest.raises(Unauthorized, match="expired"):
-        world.tokens.check(issued.token)
+        world.tokens.verify(issued.token)
 
 
 def test_each_token_has_a_unique_jti(world):
@@ -90,12 +90,12 @@ def test_each_token_has_a_unique_jti(world):
 
 
 def test_token_without_scopes_verifies_with_no_scopes(world):
-    assert world.tokens.check(world.tokens.issue("a-client", frozenset(), 5).token).scopes == frozenset()
+    assert world.tokens.verify(world.tokens.issue("a-client", frozenset(), 5).token).scopes == frozenset()
 
 
 @pytest.mark.parametrize("client", ["SEPATest", "ünïcode 🦉", 'with "quotes" and \\', "x" * 256, "a\nb"])
 def test_any_client_id_round_trips_through_a_token(world, client):
-    assert world.tokens.check(world.tokens.issue(client, QUERY_AND_UPDATE, 5).token).client == client
+    assert world.tokens.verify(world.tokens.issue(client, QUERY_AND_UPDATE, 5).token).client == client
 
 
 def test_repr_does_not_reveal_the_token(world):
@@ -106,6 +106,6 @@ def test_repr_does_not_reveal_the_token(world):
 def test_token_stays_valid_after_key_rotation(world):
     issued = world.tokens.issue("a-client", QUERY_AND_UPDATE, 5)
     world.keys.rotate()
-    assert world.tokens.check(issued.token).jti == issued.jti
+    assert world.tokens.verify(issued.token).jti == issued.jti
     later = world.tokens.issue("a-client", QUERY_AND_UPDATE, 5)
     assert jwt.get_unverified_header(later.token)["kid"] == world.keys.current.kid

@@ -9,10 +9,10 @@ import threading
 import pytest
 
 from triplewire.broker.errors import StoreError
-from triplewire.broker.runtime.clock import Clock
-from triplewire.broker.runtime.threads import Workers
-from triplewire.broker.server.app import background
-from triplewire.broker.telemetry.health import PARTS, Health
+from triplewire.broker.runtime.clock import ClockJumpDetector
+from triplewire.broker.runtime.threads import WorkerThreads
+from triplewire.broker.server.app import run_periodic_tasks
+from triplewire.broker.telemetry.health import HEALTH_COMPONENTS, HealthMonitor
 
 
 class FlakyStore:
@@ -26,7 +26,7 @@ class FlakyStore:
             RuntimeError("no thread"),
         ]
         self.synced = threading.Event()
-        self.keep, self.is_keep_due = self.sync, lambda: False
+        self.maintain, self.is_maintenance_due = self.sync, lambda: False
 
     def is_sync_due(self):
         return True
@@ -39,7 +39,7 @@ class FlakyStore:
 
 async def test_periodic_sync_survives_any_error_and_logs_each_once(caplog):
     store, health_checked = FlakyStore(), asyncio.Event()
-    async with background(store, 0.02, health_checked.set):
+    async with run_periodic_tasks(store, 0.02, health_checked.set):
         assert await asyncio.to_thread(store.synced.wait, 30)
         await asyncio.wait_for(health_checked.wait(), 30)
     assert len(caplog.records) == 4
@@ -47,7 +47,7 @@ async def test_periodic_sync_survives_any_error_and_logs_each_once(caplog):
 
 def test_worker_thread_survives_an_exception(caplog):
     done = threading.Event()
-    workers = Workers(1, "test")
+    workers = WorkerThreads(1, "test")
     workers.submit(lambda: 1 // 0)
     workers.submit(done.set)
     assert done.wait(30)
@@ -58,22 +58,22 @@ def test_worker_thread_survives_an_exception(caplog):
 def test_start_and_end_of_a_problem_are_each_logged_once(caplog):
     caplog.set_level(logging.INFO)
     problems = {}
-    health = Health(lambda: problems)
-    assert health.told() == {"status": "ok", "problems": {}}
+    health = HealthMonitor(lambda: problems)
+    assert health.report() == {"status": "ok", "problems": {}}
     problems["updates"] = "full"
     since = health.problems()["updates"].since
     problems["updates"] = "still full"
-    report = health.told()
+    report = health.report()
     assert (report["status"], report["problems"]["updates"]["reason"]) == ("degraded", "still full")
     assert health.problems()["updates"].since == since
     problems["core"] = "busy"
-    assert health.told()["status"] == "stuck"
+    assert health.report()["status"] == "stuck"
     problems.clear()
-    assert health.told()["status"] == "ok"
+    assert health.report()["status"] == "ok"
     messages = [record.getMessage() for record in caplog.records]
     assert len(messages) == 4
     assert [sum(part in message for message in messages) for part in ("updates", "core")] == [2, 2]
-    assert set(PARTS) >= {"updates", "core"}
+    assert set(HEALTH_COMPONENTS) >= {"updates", "core"}
 
 
 @pytest.mark.parametrize(
@@ -81,15 +81,15 @@ def test_start_and_end_of_a_problem_are_each_logged_once(caplog):
 )
 def test_clock_jump_is_reported_until_it_is_undone_or_old(by, expected_text):
     now, offset = [100.0], [1e9]
-    clock = Clock(lambda: now[0] + offset[0], lambda: now[0])
-    assert clock.trouble() == ""
+    clock = ClockJumpDetector(lambda: now[0] + offset[0], lambda: now[0])
+    assert clock.describe_jump() == ""
     now[0] += 1
     offset[0] += by
-    assert expected_text in clock.trouble()
-    assert bool(clock.trouble()) is bool(expected_text)
+    assert expected_text in clock.describe_jump()
+    assert bool(clock.describe_jump()) is bool(expected_text)
     offset[0] -= by
-    assert clock.trouble() == ""
+    assert clock.describe_jump() == ""
     offset[0] += by
-    clock.trouble()
+    clock.describe_jump()
     now[0] += 601
-    assert clock.trouble() == ""
+    assert clock.describe_jump() == ""

@@ -26,7 +26,7 @@ async def test_unreadable_ca_file_raises_an_error_that_names_the_setting():
 async def test_node_reports_its_actual_or_configured_link_url_and_closes():
     overlay = make_overlay_node(node="n1")
     try:
-        assert await overlay.begin("http://127.0.0.1:8001") == f"ws://127.0.0.1:{overlay.node.port}/links"
+        assert await overlay.start("http://127.0.0.1:8001") == f"ws://127.0.0.1:{overlay.node.port}/links"
         assert overlay.node.health()["node"] == "n1"
     finally:
         await overlay.node.close()
@@ -35,6 +35,6 @@ async def test_node_reports_its_actual_or_configured_link_url_and_closes():
         await overlay.node.ready("news")
     configured = make_overlay_node(links_at="wss://here.example:1/links")
     try:
-        assert await configured.begin("") == "wss://here.example:1/links"
+        assert await configured.start("") == "wss://here.example:1/links"
     finally:
         await configured.node.close()

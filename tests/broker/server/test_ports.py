@@ -11,11 +11,11 @@ from support.certificates import LocalAuthority
 
 from triplewire.broker.config import Config, HttpConfig, StreamGateConfig, TlsConfig, WebSocketConfig
 from triplewire.broker.security.authority import OpenAuthority
-from triplewire.broker.server.ports import http_ports, stream_ports, websocket_ports
+from triplewire.broker.server.ports import open_http_ports, open_stream_ports, open_websocket_ports
 from triplewire.gates.http.router import Router
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.stream.port.server import StreamServer
-from triplewire.gates.tls import Certificate
+from triplewire.gates.tls import ServerCertificate
 
 
 class ClosingGate:
@@ -46,10 +46,10 @@ def make_router(config):
 
 @pytest.mark.parametrize("secure", [False, True])
 async def test_http_and_websocket_ports_listen_at_their_reported_addresses_until_closed(config, secure):
-    tls = Certificate(config.tls) if secure else None
+    tls = ServerCertificate(config.tls) if secure else None
     async with (
-        websocket_ports(config, ClosingGate(), tls) as websockets,
-        http_ports(config, make_router(config), websockets, tls, Quotas(config.limits)) as listening,
+        open_websocket_ports(config, ClosingGate(), tls) as websockets,
+        open_http_ports(config, make_router(config), websockets, tls, Quotas(config.limits)) as listening,
     ):
         addresses = [listening.http, listening.websocket, listening.https, listening.wss]
         assert listening.websocket.startswith("[::1]:")
@@ -67,9 +67,9 @@ async def test_http_and_websocket_ports_listen_at_their_reported_addresses_until
 
 @pytest.mark.parametrize("secure", [False, True])
 async def test_stream_ports_listen_at_their_reported_addresses_until_closed(config, secure):
-    tls = Certificate(config.tls) if secure else None
+    tls = ServerCertificate(config.tls) if secure else None
     server = StreamServer({}, OpenAuthority(), config.limits, config.stream)
-    async with stream_ports(config, server, None, tls) as (plain, over_tls):
+    async with open_stream_ports(config, server, None, tls) as (plain, over_tls):
         assert bool(over_tls) is secure
         context = ssl.create_default_context(cafile=config.tls.certificate)
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
@@ -90,8 +90,8 @@ async def test_port_in_use_fails_the_start_and_closes_the_other_ports(config):
         conflicting = Config(http=HttpConfig(port=port), websocket=WebSocketConfig(port=0))
         with pytest.raises(OSError, match="in use"):
             async with (
-                websocket_ports(conflicting, ClosingGate(), None) as websockets,
-                http_ports(
+                open_websocket_ports(conflicting, ClosingGate(), None) as websockets,
+                open_http_ports(
                     conflicting, make_router(conflicting), websockets, None, Quotas(conflicting.limits)
                 ),
             ):

@@ -18,15 +18,15 @@ from triplewire.broker.server import relay as relaying
 from triplewire.broker.server import tracker
 from triplewire.clients.streams import AsyncStreamConsumer, AsyncStreamPublisher, new_item
 from triplewire.gates.relay.chains.counts import NodeCounts
-from triplewire.gates.stream.history.history import History
-from triplewire.gates.web.metrics import RELAY_FIGURES
+from triplewire.gates.stream.history.history import StreamHistory
+from triplewire.gates.web.metrics import RELAY_METRICS
 
 
 @pytest.fixture
 async def tracker_url():
     """The URL of a running tracker."""
     config = load(environment={}, overrides=["tracker.port=0", "tracker.collect_s=0"])
-    async with tracker.running(config) as running:
+    async with tracker.serve_tracker(config) as running:
         yield running.url
 
 
@@ -39,17 +39,17 @@ async def start_relay(tracker_url):
             settings = [f"relay.trackers={tracker_url}", f"relay.node={node}", "streams.news.overlay=true"]
             ports = ["relay.port=0", "stream.port=0"]
             config = load(environment={}, overrides=[*settings, *ports, *overrides])
-            return await stack.enter_async_context(relaying.running(config))
+            return await stack.enter_async_context(relaying.serve_relay(config))
 
         yield make
 
 
-def news(relay):
-    return f"http://{relay.places.stream}/news"
+def get_stream_url(relay):
+    return f"http://{relay.addresses.stream}/news"
 
 
-def pages(relay):
-    return "http" + relay.places.links.removeprefix("ws").removesuffix("/links")
+def get_pages_url(relay):
+    return "http" + relay.addresses.links.removeprefix("ws").removesuffix("/links")
 
 
 def make_event(text):
@@ -57,7 +57,7 @@ def make_event(text):
 
 
 @contextlib.asynccontextmanager
-async def followed(url, **options):
+async def consume_bodies(url, **options):
     """Consume a stream for the duration of the block, and yield the growing list of its event bodies."""
     bodies = []
 
@@ -91,9 +91,16 @@ async def wait_until_connected(url, *body_lists):
 async def test_events_reach_the_consumers_of_all_relays_once_and_in_order(start_relay):
     r1, r2, r3 = [await start_relay(name) for name in ("r1", "r2", "r3")]
     assert (r1.node, r1.streams) == ("r1", ["news"])
-    async with followed(news(r1)) as at_r1, followed(news(r2)) as at_r2, followed(news(r3)) as at_r3:
-        await wait_until_connected(news(r1), at_r1, at_r2, at_r3)
-        async with AsyncStreamPublisher(news(r1)) as first, AsyncStreamPublisher(news(r3)) as second:
+    async with (
+        consume_bodies(get_stream_url(r1)) as at_r1,
+        consume_bodies(get_stream_url(r2)) as at_r2,
+        consume_bodies(get_stream_url(r3)) as at_r3,
+    ):
+        await wait_until_connected(get_stream_url(r1), at_r1, at_r2, at_r3)
+        async with (
+            AsyncStreamPublisher(get_stream_url(r1)) as first,
+            AsyncStreamPublisher(get_stream_url(r3)) as second,
+        ):
             for number in range(20):
                 await first.publish(make_event(f"a{number}"))
                 await second.publish(make_event(f"b{number}"), make_event(f"c{number}"))
@@ -107,9 +114,9 @@ async def test_events_reach_the_consumers_of_all_relays_once_and_in_order(start_
 
 async def test_relay_reports_its_health_metrics_and_directory(start_relay):
     r1, r2 = await start_relay("r1"), await start_relay("r2")
-    async with followed(news(r2)) as bodies, httpx.AsyncClient(timeout=60) as client:
-        await wait_until_connected(news(r1), bodies)
-        health = (await client.get(f"{pages(r2)}/health")).json()
+    async with consume_bodies(get_stream_url(r2)) as bodies, httpx.AsyncClient(timeout=60) as client:
+        await wait_until_connected(get_stream_url(r1), bodies)
+        health = (await client.get(f"{get_pages_url(r2)}/health")).json()
         assert health["status"] == "ok"
         assert (health["relay"]["node"], health["relay"]["links"], health["streams"]["consumers"]) == (
             "r2",
@@ -119,25 +126,25 @@ async def test_relay_reports_its_health_metrics_and_directory(start_relay):
         assert health["streams"]["of"]["news"]["followers"] == 1
         assert health["streams"]["of"]["news"]["came"] == health["streams"]["taken"] > 0
         assert {field.name for field in fields(NodeCounts)} <= {
-            health_path.partition(".")[2] for health_path, *_ in RELAY_FIGURES
+            health_path.partition(".")[2] for health_path, *_ in RELAY_METRICS
         }
-        page = await client.get(f"{pages(r2)}/metrics")
+        page = await client.get(f"{get_pages_url(r2)}/metrics")
         assert page.headers["content-type"].startswith("text/plain")
         families = {family.name: family for family in text_string_to_metric_families(page.text)}
-        for _, name, _ in RELAY_FIGURES:
+        for _, name, _ in RELAY_METRICS:
             family = families[f"triplewire_{name.removesuffix('_total')}"]
             assert family.type == ("counter" if name.endswith("_total") else "gauge")
             assert family.documentation
         assert families["triplewire_relay_items"].samples[0].value == health["streams"]["taken"]
         listed = (await client.get(f"http://{r2.places.stream}/streams")).json()
-        assert [dataset["@id"] for dataset in listed["dcat:dataset"]] == [news(r2)]
+        assert [dataset["@id"] for dataset in listed["dcat:dataset"]] == [get_stream_url(r2)]
 
 
 async def test_relay_reports_a_stream_whose_history_cannot_be_stored(start_relay, monkeypatch):
-    monkeypatch.setattr(History, "trouble", "the disk is full")
+    monkeypatch.setattr(StreamHistory, "last_error", "the disk is full")
     relay = await start_relay("r1")
     async with httpx.AsyncClient(timeout=60) as client:
-        streams_health = (await client.get(f"{pages(relay)}/health")).json()["streams"]
+        streams_health = (await client.get(f"{get_pages_url(relay)}/health")).json()["streams"]
         assert (
             streams_health["conflicts"],
             streams_health["not_kept"],
@@ -147,7 +154,7 @@ async def test_relay_reports_a_stream_whose_history_cannot_be_stored(start_relay
             1,
             "the disk is full",
         )
-        page = (await client.get(f"{pages(relay)}/metrics")).text
+        page = (await client.get(f"{get_pages_url(relay)}/metrics")).text
         assert "\ntriplewire_stream_histories_failing 1.0\n" in page
 
 
@@ -156,11 +163,11 @@ async def test_secured_relay_shows_anonymous_clients_only_its_status(start_relay
         "r1", "security.enabled=true", "security.provider=http://127.0.0.1:9", "security.provider_timeout_s=1"
     )
     async with httpx.AsyncClient(timeout=60) as client:
-        assert (await client.get(f"{pages(relay)}/health")).json() == {"status": "ok"}
-        refused = await client.get(f"{pages(relay)}/metrics")
+        assert (await client.get(f"{get_pages_url(relay)}/health")).json() == {"status": "ok"}
+        refused = await client.get(f"{get_pages_url(relay)}/metrics")
         assert (refused.status_code, refused.json()["status_code"]) == (401, 401)
         assert refused.headers["www-authenticate"].startswith("Bearer")
-    async with AsyncStreamPublisher(news(relay)) as publisher:
+    async with AsyncStreamPublisher(get_stream_url(relay)) as publisher:
         with pytest.raises(BrokerRefused) as error:
             await publisher.publish(make_event("x"))
         assert error.value.status == 401
@@ -177,12 +184,12 @@ async def test_persistent_stream_survives_a_restart(tracker_url, tmp_path):
     ]
     config = load(environment={}, overrides=overrides)
     for text in ("before", "after"):
-        async with relaying.running(config) as relay:
-            async with AsyncStreamPublisher(news(relay)) as publisher:
+        async with relaying.serve_relay(config) as relay:
+            async with AsyncStreamPublisher(get_stream_url(relay)) as publisher:
                 await publisher.publish(make_event(text))
             async with httpx.AsyncClient(timeout=60) as client:
                 params = {"past-events-limit": "9", "non-blocking": "1"}
-                history = await client.get(f"{news(relay)}/long-polling", params=params)
+                history = await client.get(f"{get_stream_url(relay)}/long-polling", params=params)
     assert b"before" in history.content
     assert b"after" in history.content
 
@@ -203,16 +210,16 @@ async def test_persistent_stream_survives_a_restart(tracker_url, tmp_path):
 )
 async def test_invalid_relay_settings_raise_config_error_before_the_start(config, expected_text):
     with pytest.raises(ConfigError, match=expected_text):
-        async with relaying.running(config):
+        async with relaying.serve_relay(config):
             pytest.fail("it runs")
 
 
 async def test_banner_lists_the_addresses_and_ends_with_ready(start_relay, tracker_url):
     relay = await start_relay("r1")
     config = Config(relay=RelayConfig(trackers=(tracker_url,)))
-    assert relaying.announcement(config, relay) == [
-        f"streams    http://{relay.places.stream}/   (news)",
-        f"links      {relay.places.links}   (the node r1)",
+    assert relaying.format_banner(config, relay) == [
+        f"streams    http://{relay.addresses.stream}/   (news)",
+        f"links      {relay.addresses.links}   (the node r1)",
         f"trackers   {tracker_url}",
         "ready",
     ]
@@ -226,9 +233,12 @@ async def test_returning_consumer_gets_every_missed_event_or_a_gap(start_relay, 
         await start_relay("r2", "relay.linger_s=0.1", "relay.gap_tries=1"),
     )
     gaps = []
-    async with followed(news(r1)) as at_r1, AsyncStreamPublisher(news(r1)) as publisher:
-        async with followed(news(r2)) as at_r2:
-            await wait_until_connected(news(r1), at_r1, at_r2)
+    async with (
+        consume_bodies(get_stream_url(r1)) as at_r1,
+        AsyncStreamPublisher(get_stream_url(r1)) as publisher,
+    ):
+        async with consume_bodies(get_stream_url(r2)) as at_r2:
+            await wait_until_connected(get_stream_url(r1), at_r1, at_r2)
             await publisher.publish(make_event("a0"))
             await until(lambda: at_r2 == ["a0"])
         async with asyncio.timeout(60):
@@ -239,7 +249,7 @@ async def test_returning_consumer_gets_every_missed_event_or_a_gap(start_relay, 
         await until(lambda: len(at_r1) == 21)
         await asyncio.sleep(2 * kept_s if kept_s < 1 else 0)
         last_seen = await get_newest_event_id(r2)
-        async with followed(news(r2), last_seen=last_seen, on_gap=gaps.append) as resumed:
+        async with consume_bodies(get_stream_url(r2), last_seen=last_seen, on_gap=gaps.append) as resumed:
             if kept_s > 1:
                 await until(lambda: len(resumed) == 20, 60)
             count = 20
@@ -259,12 +269,12 @@ async def test_returning_consumer_gets_every_missed_event_or_a_gap(start_relay, 
 async def count_memberships(relay):
     """Return the number of overlays of which the relay is a member."""
     async with httpx.AsyncClient(timeout=60) as client:
-        return (await client.get(f"{pages(relay)}/health")).json()["relay"]["members"]
+        return (await client.get(f"{get_pages_url(relay)}/health")).json()["relay"]["members"]
 
 
 async def get_newest_event_id(relay):
     """Return the ID of the newest event in the relay's history."""
     async with httpx.AsyncClient(timeout=60) as client:
         params = {"past-events-limit": "1", "non-blocking": "1"}
-        history = (await client.get(f"{news(relay)}/long-polling", params=params)).text
+        history = (await client.get(f"{get_stream_url(relay)}/long-polling", params=params)).text
     return history.split("Event-Id: ")[1].split("\r\n")[0]

@@ -4,21 +4,21 @@ from __future__ import annotations
 
 import httpx
 import pytest
-from support.scheduling import Running
+from support.scheduling import SchedulerHarness
 
 from triplewire.broker.config import Config, StreamConfig, StreamGateConfig
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.security.authority import OpenAuthority
-from triplewire.broker.server.streams import Streams
+from triplewire.broker.server.streams import BrokerStreams
 
 
 @pytest.fixture
 async def make_streams():
-    broker = Running()
+    broker = SchedulerHarness()
 
     def make(host="127.0.0.1", **streams):
         config = Config(stream=StreamGateConfig(host=host, port=0), streams=streams)
-        return Streams(config, broker.scheduler, broker.scheduler, OpenAuthority())
+        return BrokerStreams(config, broker.scheduler, broker.scheduler, OpenAuthority())
 
     yield make
     await broker.scheduler.close()
@@ -26,7 +26,7 @@ async def make_streams():
 
 async def test_streams_directory_and_health_are_served_until_the_block_ends(make_streams):
     streams = make_streams(events=StreamConfig(title="What happens"))
-    async with streams.served(None) as (address, over_tls, links), httpx.AsyncClient(timeout=60) as client:
+    async with streams.serve(None) as (address, over_tls, links), httpx.AsyncClient(timeout=60) as client:
         assert over_tls == links == ""
         listed = await client.get(f"http://{address}/streams")
         (only,) = listed.json()["dcat:dataset"]
@@ -50,5 +50,5 @@ async def test_streams_directory_and_health_are_served_until_the_block_ends(make
 async def test_invalid_stream_setting_fails_the_start(make_streams):
     streams = make_streams(a=StreamConfig(kind="relay", url="nonsense"))
     with pytest.raises(ConfigError, match=r"streams\.a\.url"):
-        async with streams.served(None):
+        async with streams.serve(None):
             pytest.fail("it listens")

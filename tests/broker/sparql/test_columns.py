@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from support.clocked import Clocked
+from support.clocked import ManualClockCore
 from support.stores import PROLOGUE, ask, embedded
 
 from triplewire.broker.errors import SparqlSyntaxError
@@ -47,7 +47,7 @@ def test_column_that_cannot_be_copied_is_refused_with_advice(store, columns):
 
 
 def test_subscription_follows_a_column_that_uses_an_earlier_one():
-    clocked = Clocked()
+    clocked = ManualClockCore()
     subscription = clocked.subscribe("SELECT ?s (COUNT(*) AS ?n) (?n + 1 AS ?m) { ?s :p ?o } GROUP BY ?s")
     for value in range(3):
         clocked.update(f"INSERT DATA {{ :a :p {value} }}")

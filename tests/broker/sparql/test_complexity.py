@@ -7,14 +7,14 @@ from support.worst_texts import TOGETHER, as_query
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import QueryTooComplex
-from triplewire.broker.sparql.guard import Counter
+from triplewire.broker.sparql.guard import ComplexityMeter
 
 FREE = LimitsConfig(nesting=10**6, operators=10**6, joins=10**4)
 
 
 def passes(text, **limits):
     try:
-        Counter(LimitsConfig(**limits)).count(text)
+        ComplexityMeter(LimitsConfig(**limits)).measure(text)
     except QueryTooComplex:
         return False
     return True
@@ -27,9 +27,9 @@ def smallest_passing_limit(text, limit):
 
 
 def cost(text):
-    counter = Counter(FREE)
-    counter.count(text)
-    return counter.cost
+    counter = ComplexityMeter(FREE)
+    counter.measure(text)
+    return counter.planning_cost
 
 
 @pytest.mark.parametrize(

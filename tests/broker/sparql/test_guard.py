@@ -14,7 +14,7 @@ from support.worst_texts import EXPRESSIONS, GROUPS, JOINS, OPERATORS, TERMS, TO
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import QueryTooComplex, RequestTooLarge
-from triplewire.broker.sparql.guard import Counter, _check, check_query, check_update
+from triplewire.broker.sparql.guard import ComplexityMeter, _check_complexity, check_query, check_update
 
 LIMITS = LimitsConfig()
 
@@ -197,8 +197,8 @@ def test_w3c_test_suite_passes_the_guard():
 def test_random_texts_pass_the_fast_and_the_full_check(query, update):
     check_query(query, LIMITS)
     check_update(update, LIMITS)
-    Counter(LIMITS).count(query)
-    Counter(LIMITS).count(update)
+    ComplexityMeter(LIMITS).measure(query)
+    ComplexityMeter(LIMITS).measure(update)
 
 
 @pytest.mark.parametrize(
@@ -213,7 +213,7 @@ def test_fast_check_accepts_only_what_the_full_check_accepts(family):
             check_query(text, LIMITS)
         except QueryTooComplex:
             return
-        Counter(around).count(text)
+        ComplexityMeter(around).measure(text)
 
 
 @pytest.mark.parametrize("check", [check_query, check_update])
@@ -241,14 +241,14 @@ def verdict(check, text, limits):
 @given(queries | updates, st.integers(1, 12))
 def test_cached_result_for_a_shape_equals_the_result_for_the_text(text, most):
     limits = LimitsConfig(nesting=most, operators=most, joins=most)
-    counted = verdict(lambda text, limits: Counter(limits).count(text), text, limits)
+    counted = verdict(lambda text, limits: ComplexityMeter(limits).measure(text), text, limits)
     for other in (
         text,
         text.replace("'x'", "'(((' "),
         text.replace("'x'", '"} ; {"'),
         text.replace(" 1", " 27"),
     ):
-        assert verdict(_check, other, limits) == counted, other
+        assert verdict(_check_complexity, other, limits) == counted, other
 
 
 def test_brackets_in_an_iri_lookalike_are_counted_for_each_text():
@@ -262,5 +262,5 @@ def test_brackets_in_an_iri_lookalike_are_counted_for_each_text():
 def test_complexity_of_a_shape_is_measured_once(monkeypatch):
     text = "SELECT * {{ ?s ?p ?o FILTER(?o > {} && ?p != <http://x/{}>) }}".format
     check_query(text(1, "once"), LIMITS)
-    monkeypatch.setattr("triplewire.broker.sparql.guard.Counter", None)
+    monkeypatch.setattr("triplewire.broker.sparql.guard.ComplexityMeter", None)
     check_query(text(27, "more"), LIMITS)

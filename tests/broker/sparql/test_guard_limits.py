@@ -23,7 +23,7 @@ from support.worst_texts import (
     TOGETHER,
     as_query,
     as_update,
-    largest,
+    find_largest_accepted_size,
 )
 
 from triplewire.broker.config import LimitsConfig
@@ -46,7 +46,7 @@ FAMILIES = (
 RUNNER = """
 import json, sys
 from pyoxigraph import Store
-from triplewire.broker.runtime.threads import Workers
+from triplewire.broker.runtime.threads import WorkerThreads
 
 def fresh():
     store = Store()
@@ -76,7 +76,7 @@ def work():
             error = f"SyntaxError: {caught}"
         print(json.dumps([name, error]), flush=True)
 
-workers = Workers(1, "reader")
+workers = WorkerThreads(1, "reader")
 workers.submit(work)
 workers.stop()
 workers.join(500)
@@ -96,7 +96,7 @@ def passes(check, text):
 def largest_passing_queries():
     """Build the largest query of each pattern family that the guard accepts."""
     numbers = {
-        name: largest(family, lambda body: passes(check_query, as_query(body)))
+        name: find_largest_accepted_size(family, lambda body: passes(check_query, as_query(body)))
         for name, family in FAMILIES.items()
     }
     assert all(numbers.values()), "each is allowed at all"

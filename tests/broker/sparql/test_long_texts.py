@@ -15,16 +15,16 @@ texts = st.lists(st.sampled_from(["wh", "ERE", "where", "<<a", "{", "é😀", " 
 
 @given(texts, texts, st.integers(1, 9))
 def test_chunked_search_finds_matches_across_chunk_boundaries(text, other, size):
-    with patch.object(long_texts, "PIECE", size):
-        assert long_texts.mentions(text, "LOAD", "WHERE") == ("WHERE" in text.upper())
-        assert long_texts.occurrences(text, "{", "<<") == text.count("{") + text.count("<<")
-        file = long_texts.Encoded([text, "", other])
+    with patch.object(long_texts, "CHUNK_CHARS", size):
+        assert long_texts.contains_any(text, "LOAD", "WHERE") == ("WHERE" in text.upper())
+        assert long_texts.count_occurrences(text, "{", "<<") == text.count("{") + text.count("<<")
+        file = long_texts.Utf8TextStream([text, "", other])
         assert b"".join(iter(partial(file.read, 3), b"")) == (text + other).encode()
 
 
 @given(st.lists(texts), st.integers(0, 40), st.integers(0, 40), st.integers(1, 9))
 def test_chunked_copies_equal_plain_copies(parts, start, end, size):
     whole = "".join(parts)
-    with patch.object(long_texts, "PIECE", size):
-        assert long_texts.joined(parts) == whole
-        assert long_texts.sliced(whole, start, end) == whole[start:end]
+    with patch.object(long_texts, "CHUNK_CHARS", size):
+        assert long_texts.join_in_chunks(parts) == whole
+        assert long_texts.slice_in_chunks(whole, start, end) == whole[start:end]

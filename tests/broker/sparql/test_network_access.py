@@ -7,12 +7,12 @@ import threading
 
 import pytest
 from support.stores import embedded
-from support.stub_endpoint import ROWS, Stub
+from support.stub_endpoint import ROWS, StubEndpoint
 
 from triplewire.broker.config import SparqlConfig
 from triplewire.broker.errors import BrokerError, UnsupportedOperation
 from triplewire.broker.model import Query, Update
-from triplewire.broker.sparql.network_access import allow_remote
+from triplewire.broker.sparql.network_access import restrict_remote_access
 
 HOSTS = SparqlConfig(service_hosts=("good.org", "other.org:8080"), load_hosts=("Data.Example",))
 ANY = SparqlConfig(service_hosts=("*",), load_hosts=("*",))
@@ -60,7 +60,7 @@ UPDATES = [
 )
 def test_unlisted_host_is_rejected_with_the_setting_name(text, url):
     with pytest.raises(UnsupportedOperation, match=r"sparql\.(service|load)_hosts") as caught:
-        allow_remote(text.replace("URL", url), HOSTS)
+        restrict_remote_access(text.replace("URL", url), HOSTS)
     assert (caught.value.status, caught.value.code) == (400, "unsupported")
 
 
@@ -74,10 +74,10 @@ def test_unlisted_host_is_rejected_with_the_setting_name(text, url):
 def test_listed_host_is_allowed(target):
     """A setting without a port allows any port, and both schemes are allowed."""
     text = f"SELECT * {{ SERVICE {target} {{ ?s ?p ?o }} }}"
-    assert allow_remote(text, HOSTS) == text
-    assert allow_remote(text.replace("SERVICE ", "SERVICE SILENT "), HOSTS)
+    assert restrict_remote_access(text, HOSTS) == text
+    assert restrict_remote_access(text.replace("SERVICE ", "SERVICE SILENT "), HOSTS)
     assert (
-        allow_remote("LOAD SILENT <http://data.example/a.ttl>", HOSTS)
+        restrict_remote_access("LOAD SILENT <http://data.example/a.ttl>", HOSTS)
         == "LOAD SILENT <http://data.example/a.ttl>"
     )
 
@@ -92,13 +92,13 @@ def test_listed_host_is_allowed(target):
 )  # fmt: skip
 def test_lookalike_of_an_allowed_host_is_rejected(target):
     with pytest.raises(UnsupportedOperation):
-        allow_remote(f"{PREFIXES} SELECT * {{ SERVICE {target} {{ ?s ?p ?o }} }}", HOSTS)
+        restrict_remote_access(f"{PREFIXES} SELECT * {{ SERVICE {target} {{ ?s ?p ?o }} }}", HOSTS)
 
 
 @pytest.mark.parametrize("text", QUERIES + UPDATES)
 def test_wildcard_setting_allows_any_target(text):
     text = text.replace("URL", "http://evil.org/")
-    assert allow_remote(text, ANY) == text
+    assert restrict_remote_access(text, ANY) == text
 
 
 @pytest.mark.parametrize(
@@ -116,7 +116,7 @@ def test_wildcard_setting_allows_any_target(text):
     ],
 )
 def test_text_without_service_or_load_keyword_is_unchanged(text):
-    assert allow_remote(text, SparqlConfig()) == text
+    assert restrict_remote_access(text, SparqlConfig()) == text
 
 
 @pytest.mark.parametrize(
@@ -130,7 +130,7 @@ def test_text_without_service_or_load_keyword_is_unchanged(text):
     ],
 )
 def test_load_silent_from_forbidden_host_is_skipped(text, left):
-    assert allow_remote(text, HOSTS) == left
+    assert restrict_remote_access(text, HOSTS) == left
 
 
 @pytest.fixture
@@ -173,7 +173,7 @@ def test_rejected_service_or_load_sends_no_request(knocks, hosts):
 
 
 def test_allowed_service_or_load_sends_a_request():
-    stub = Stub()
+    stub = StubEndpoint()
     try:
         store = embedded(service_hosts=("127.0.0.1",))
         rows = store.evaluate(Query(f"SELECT ?x {{ SERVICE <{stub.url}/> {{ ?s ?p ?x }} }}")).rows

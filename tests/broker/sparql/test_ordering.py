@@ -14,9 +14,9 @@ from support.examples import examples
 from support.stores import EX, PROLOGUE
 
 from triplewire.broker.model import Query
-from triplewire.broker.sparql.ordering import order_exists_patterns, restrictable
+from triplewire.broker.sparql.ordering import make_restrictable, order_exists_patterns
 from triplewire.broker.sparql.parser import Rewriter, parse_query
-from triplewire.spu.units.construct import StableConstruct
+from triplewire.spu.units.construct_template import StableConstruct
 
 RELAXED = settings(max_examples=examples(1500), deadline=None, suppress_health_check=list(HealthCheck))
 EXISTING = (
@@ -71,7 +71,7 @@ def ordered(text):
 
 def is_deterministic(text):
     """Return whether a query gives the same results twice, unlike a template that creates blank nodes."""
-    return StableConstruct.of(Query(text)) is None
+    return StableConstruct.from_query(Query(text)) is None
 
 
 texts = st.one_of(
@@ -139,7 +139,7 @@ def test_restrictable_query_without_given_values_has_the_same_results(text, seed
     if plain is None or "LIMIT" in text or "CONSTRUCT" in text:
         return
     names = [name for name in ("s", "v", "n", "o", "r") if draw.random() < 0.5]
-    rewritten = restrictable(parse_query(text), names)
+    rewritten = make_restrictable(parse_query(text), names)
     assert rewritten is None or evaluate(store, rewritten.sparql) == plain
 
 

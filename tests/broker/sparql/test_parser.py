@@ -16,7 +16,7 @@ from triplewire.broker.sparql import placeholders
 from triplewire.broker.sparql.lexer import splice, tokens
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.validation import check_syntax
-from triplewire.broker.update.restriction import NOWHERE
+from triplewire.broker.update.authorization import HIDDEN_GRAPH
 
 XSD = "http://www.w3.org/2001/XMLSchema#"
 
@@ -51,7 +51,7 @@ def store():
 def test_query_has_its_standard_meaning(store, text, rows):
     for _ in range(2):
         assert ask(store, text) == rows
-        looked_up = store.look_up(Query(PROLOGUE + text))
+        looked_up = store.answer_by_lookup(Query(PROLOGUE + text))
         assert looked_up is None or looked_up.bag() == store.evaluate(Query(PROLOGUE + text)).bag()
 
 
@@ -82,7 +82,7 @@ def test_space_before_a_datatype_changes_nothing(store, insertion, five):
     [
         f"INSERT {{ :s :v 'x'^^<{placeholders.CONSTANT}0> }} WHERE {{}}",
         f"INSERT {{ :s :v ?o }} WHERE {{ BIND(IRI(CONCAT('{placeholders.NAMESPACE}', 'x')) AS ?o) }}",
-        f"INSERT {{ GRAPH {NOWHERE} {{ :s :v 1 }} }} WHERE {{}}",
+        f"INSERT {{ GRAPH {HIDDEN_GRAPH} {{ :s :v 1 }} }} WHERE {{}}",
     ],
     ids=["datatype", "solution", "graph"],
 )

@@ -9,14 +9,14 @@ from triplewire.broker.errors import SparqlSyntaxError
 from triplewire.broker.model import Update
 from triplewire.broker.sparql.parser import Rewriter, parse_query, parse_update
 from triplewire.broker.sparql.prologue import Prologue
-from triplewire.broker.update.planner import Planner
+from triplewire.broker.update.general_planner import GeneralPlanner
 
 BASE = "http://base/"
 
 
 def planned_quads(text):
     """Return the quads that the broker inserts into an empty store for this request."""
-    return Planner(BASE, {}, lambda _: []).update(Store(), Update(text)).inserted
+    return GeneralPlanner(BASE, {}, lambda _: []).compute_delta(Store(), Update(text)).inserted
 
 
 def quads_after(*updates):

@@ -11,7 +11,7 @@ from support.sparql import Sparql
 from support.subscriber import Subscriber, values
 
 from triplewire.broker.sparql.prologue import Prologue
-from triplewire.broker.sparql.sorting import by_kind_first, sorts
+from triplewire.broker.sparql.sorting import may_have_order_by, sort_by_kind_first
 from triplewire.broker.sparql.translation import translate_query
 
 NUMBERS = Random(1).sample(range(300), 300)
@@ -40,9 +40,9 @@ def test_sorting_by_kind_keeps_the_order_within_each_kind(order, around):
     )
     store = pyoxigraph.Store()
     translated = translate_query(text, Prologue.shared()).text()
-    assert sorts(translated)
-    assert by_kind_first(translated) != translated
-    assert list(store.query(by_kind_first(translated))) == list(store.query(text))
+    assert may_have_order_by(translated)
+    assert sort_by_kind_first(translated) != translated
+    assert list(store.query(sort_by_kind_first(translated))) == list(store.query(text))
 
 
 @pytest.mark.parametrize("kind", MIXED)

@@ -9,7 +9,7 @@ from support.sparql_strategies import queries, updates
 from triplewire.broker.errors import SparqlSyntaxError
 from triplewire.broker.model import QueryForm
 from triplewire.broker.sparql.prologue import Prologue
-from triplewire.broker.sparql.texts import first_word, is_update, own_dataset, query_form
+from triplewire.broker.sparql.texts import first_word, is_update, query_form, read_dataset_clauses
 
 DEFAULTS = Prologue.shared("http://localhost/", {"ex": "urn:ex:"})
 
@@ -89,7 +89,7 @@ def test_random_queries_and_updates_are_classified_correctly(query, update):
     ],
 )
 def test_from_clauses_give_absolute_graph_iris(text, expected):
-    assert own_dataset(text, DEFAULTS) == expected
+    assert read_dataset_clauses(text, DEFAULTS) == expected
 
 
 @pytest.mark.parametrize(
@@ -107,4 +107,4 @@ def test_from_clauses_give_absolute_graph_iris(text, expected):
 def test_malformed_dataset_is_a_syntax_error(text):
     """No graph is guessed from a text that is not a query."""
     with pytest.raises(SparqlSyntaxError):
-        own_dataset(text, DEFAULTS)
+        read_dataset_clauses(text, DEFAULTS)

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from pyoxigraph import Store
-from support.clocked import SECOND, START, Clocked, at
+from support.clocked import SECOND, START, ManualClockCore, time_literal
 from support.stores import PROLOGUE, ask, embedded
 
 from triplewire.broker.model import Update
@@ -76,8 +76,8 @@ def test_update_stores_now_plus_a_duration(store, duration):
 
 @pytest.mark.parametrize(("time", "duration"), list(permutations(NAMES[:5], 2)))
 def test_subscription_fires_after_a_stored_duration(time, duration):
-    clocked = Clocked(every_s=10)
-    clocked.update(f"INSERT DATA {{ :o :at {at(0)} ; :ttl 'PT1M'^^xsd:duration }}")
+    clocked = ManualClockCore(every_s=10)
+    clocked.update(f"INSERT DATA {{ :o :at {time_literal(0)} ; :ttl 'PT1M'^^xsd:duration }}")
     subscription = clocked.subscribe(
         f"SELECT ?o {{ ?o :at ?{time} ; :ttl ?{duration} FILTER(?{time} + ?{duration} < NOW()) }}"
     )
@@ -97,9 +97,9 @@ def test_subscription_fires_after_a_stored_duration(time, duration):
     ],
 )
 def test_subscription_fires_however_now_is_spelled(text):
-    clocked = Clocked(every_s=3600)
+    clocked = ManualClockCore(every_s=3600)
     subscription = clocked.subscribe(text)
-    clocked.update(f"INSERT DATA {{ :s :due {at(5)} ; :n 1 }}")
+    clocked.update(f"INSERT DATA {{ :s :due {time_literal(5)} ; :n 1 }}")
     assert not subscription.bag
     clocked.pass_to(START + 6 * SECOND)
     assert len(subscription.bag) == 1
@@ -109,7 +109,7 @@ def test_subscription_fires_however_now_is_spelled(text):
 
 def test_today_without_a_zone_is_found_until_midnight():
     """This is the recipe of docs/use/time.md."""
-    clocked = Clocked(every_s=10**6)
+    clocked = ManualClockCore(every_s=10**6)
     clocked.update("INSERT DATA { :today :on '2027-01-15'^^xsd:date . :tomorrow :on '2027-01-16'^^xsd:date }")
     subscription = clocked.subscribe(
         "SELECT ?s { ?s :on ?day FILTER(?day = xsd:date(SUBSTR(STR(NOW()), 1, 10))) }"

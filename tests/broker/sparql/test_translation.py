@@ -10,7 +10,7 @@ from support.examples import examples
 from support.sparql_strategies import PROLOGUE, data_blocks, queries
 
 from triplewire.broker.errors import SparqlSyntaxError
-from triplewire.broker.sparql.now import written
+from triplewire.broker.sparql.now import format_now_literal
 from triplewire.broker.sparql.parser import Rewriter, parse_query
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query
@@ -45,8 +45,8 @@ def normal_spelling(text):
 
 
 def test_timestamp_is_formatted_as_a_literal_with_nanoseconds():
-    assert written(MOMENT) == LITERAL
-    assert written(0).startswith('"1970-01-01T00:00:00.000000000Z"')
+    assert format_now_literal(MOMENT) == LITERAL
+    assert format_now_literal(0).startswith('"1970-01-01T00:00:00.000000000Z"')
 
 
 @pytest.mark.parametrize("now", ["NOW()", "now()", "Now ( )", "NOW #(\n()"])

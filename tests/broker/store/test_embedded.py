@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 from pyoxigraph import BlankNode, Literal, NamedNode, Variable
-from support.stores import DATA, EX, PROLOGUE, File, ask, embedded, written
+from support.stores import DATA, EX, PROLOGUE, MemoryResultSink, ask, embedded, serialize_query_results
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import (
@@ -124,8 +124,8 @@ def test_invalid_update_is_rejected_and_changes_nothing(any_store, text):
     "text", ["", "SELECT", "SELECT ?x { ?x", "INSERT DATA {}", "nonsense", "ASK { ?s ex:p ?o }"]
 )
 def test_invalid_query_is_rejected_before_any_output(any_store, text):
-    sink = File()
-    for run_query in (any_store.evaluate, lambda query: any_store.answer(query, lambda _: JSON, sink)):
+    sink = MemoryResultSink()
+    for run_query in (any_store.evaluate, lambda query: any_store.write_results(query, lambda _: JSON, sink)):
         with pytest.raises(RequestError) as caught:
             run_query(Query(text))
         assert (caught.value.code, caught.value.status) == ("parsing failed", 400)
@@ -190,7 +190,10 @@ def test_row_limit_applies_to_evaluate_but_not_to_serialized_results():
     assert len(store.evaluate(Query("SELECT ?o { ?s ?p ?o } LIMIT 2")).rows) == 2
     with pytest.raises(RequestTooLarge, match="more than 2 rows"):
         store.evaluate(Query("SELECT ?o { ?s ?p ?o }"))
-    assert len(parse_results(written(store, "SELECT ?o { ?s ?p ?o }", JSON).getvalue()).rows) == 3
+    assert (
+        len(parse_results(serialize_query_results(store, "SELECT ?o { ?s ?p ?o }", JSON).getvalue()).rows)
+        == 3
+    )
 
 
 def test_row_limit_applies_to_construct_results():
@@ -259,7 +262,7 @@ def test_variable_values_use_values_clause_except_blank_nodes():
                 assert sorted(map(str, results.rows)) == expected
     oxigraph_calls = []
     query = store.dataset.store.query
-    store.dataset._current.store = SimpleNamespace(
+    store.dataset._current_store.store = SimpleNamespace(
         query=lambda text, **options: oxigraph_calls.append((text, options)) or query(text)
     )
     for term in (NamedNode(f"{EX}a"), BlankNode("n")):

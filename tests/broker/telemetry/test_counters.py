@@ -10,14 +10,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 from prometheus_client import CollectorRegistry, generate_latest
 
-from triplewire.broker.telemetry.metrics import Counter, Counters, Histogram
+from triplewire.broker.telemetry.metrics import Counter, Histogram, LabeledCounter
 
 BOUNDS = (0.0005, 0.1, 1, 2.5, 60)
 VALUES = st.one_of(st.sampled_from([*BOUNDS, 0, 1e9]), st.floats(min_value=0, max_value=100))
 
 
 def render_metrics(*collectors):
-    """Return the lines of the Prometheus exposition, without the `_created` samples."""
+    """Return the lines of the Prometheus exposition, without the `_created_graphs` samples."""
     registry = CollectorRegistry()
     for collector in collectors:
         registry.register(collector)
@@ -39,7 +39,7 @@ def test_histogram_output_equals_prometheus_client(values):
 
 @given(amounts=st.lists(st.tuples(st.sampled_from(["a", "b"]), st.integers(0, 10**6)), max_size=30))
 def test_counter_output_equals_prometheus_client(amounts):
-    ours = Counters("b_total", "How many", ["kind"]), Counter("c_total", "How many")
+    ours = LabeledCounter("b_total", "How many", ["kind"]), Counter("c_total", "How many")
     theirs = (
         prometheus_client.Counter("b_total", "How many", ["kind"], registry=None),
         prometheus_client.Counter("c_total", "How many", registry=None),
@@ -57,7 +57,7 @@ def test_pending_values_are_bounded_without_reads():
     for _ in range(5000):
         counter.inc()
         histogram.observe(1)
-        assert len(counter._new) <= 512 >= len(histogram._new)
+        assert len(counter._pending_amounts) <= 512 >= len(histogram._pending_values)
     assert counter.value == 5000
 
 

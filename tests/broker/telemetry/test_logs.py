@@ -12,14 +12,14 @@ import pytest
 from support.faults import until
 from support.running import RunningBroker
 
-from triplewire.broker.telemetry.logs import JsonLines
-from triplewire.broker.telemetry.tracing import COURSE, Course
+from triplewire.broker.telemetry.logs import JsonLinesFormatter
+from triplewire.broker.telemetry.tracing import CURRENT_TRACE, Trace
 
 
 def format_as_json(message, *arguments, exc_info=None):
     record = logging.LogRecord("triplewire.x", logging.WARNING, __file__, 1, message, arguments, exc_info)
     record.created = 1_700_000_000.25
-    text = JsonLines().format(record)
+    text = JsonLinesFormatter().format(record)
     assert "\n" not in text
     return json.loads(text)
 
@@ -46,7 +46,7 @@ def test_json_log_includes_the_exception_traceback():
 def test_json_log_includes_the_current_trace_id():
 
     def log_in_trace():
-        COURSE.set(Course(1, "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"))
+        CURRENT_TRACE.set(Trace(1, "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"))
         return format_as_json("update ok")
 
     assert copy_context().run(log_in_trace)["trace_id"] == "4bf92f3577b34da6a3ce929d0e0e4736"

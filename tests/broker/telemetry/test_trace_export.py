@@ -61,10 +61,10 @@ def make_config(**settings):
 
 
 def trace_write(tracer, *, steps=1, traceparent=None, failure=None):
-    trace = tracer.begin(traceparent, None)
+    trace = tracer.start_trace(traceparent, None)
     for _ in range(steps):
-        trace.done("commit", inserted=1)
-    tracer.end(trace, failure)
+        trace.end_span("commit", inserted=1)
+    tracer.end_trace(trace, failure)
     return trace
 
 

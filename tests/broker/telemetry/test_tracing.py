@@ -4,46 +4,46 @@ from __future__ import annotations
 
 from contextvars import copy_context
 
-from triplewire.broker.telemetry.tracing import COURSE, Course, parent_headers
+from triplewire.broker.telemetry.tracing import CURRENT_TRACE, Trace, parent_headers
 
 PARENT = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 
 
 def test_each_span_starts_where_the_previous_ended_unless_resumed():
-    trace = Course(10)
-    trace.done("first", quads=3)
-    trace.done("second")
-    trace.go_on()
-    trace.done("third")
-    first, second, third = trace.steps
-    assert [span.name for span in trace.steps] == ["first", "second", "third"]
+    trace = Trace(10)
+    trace.end_span("first", quads=3)
+    trace.end_span("second")
+    trace.resume()
+    trace.end_span("third")
+    first, second, third = trace.spans
+    assert [span.name for span in trace.spans] == ["first", "second", "third"]
     assert first.attributes == {"quads": 3}
-    assert first.began_ns <= first.ended_ns == second.began_ns <= second.ended_ns <= third.began_ns
+    assert first.start_ns <= first.end_ns == second.start_ns <= second.end_ns <= third.start_ns
 
 
 def test_spans_beyond_the_limit_are_counted_as_dropped():
-    trace = Course(2)
+    trace = Trace(2)
     for _ in range(5):
-        trace.done("notification")
-    assert (len(trace.steps), trace.left_out) == (2, 3)
+        trace.end_span("notification")
+    assert (len(trace.spans), trace.dropped_spans) == (2, 3)
 
 
 def test_clock_set_back_gives_no_negative_duration(monkeypatch):
     """OpenTelemetry spans must not end before they start."""
     times = iter([1000, 400, 500])
     monkeypatch.setattr("triplewire.broker.telemetry.tracing.time.time_ns", lambda: next(times))
-    trace = Course(10)
-    trace.done("back")
-    trace.done("on")
-    assert [(span.began_ns, span.ended_ns) for span in trace.steps] == [(400, 400), (400, 500)]
+    trace = Trace(10)
+    trace.end_span("back")
+    trace.end_span("on")
+    assert [(span.start_ns, span.end_ns) for span in trace.spans] == [(400, 400), (400, 500)]
 
 
 def test_parent_headers_carry_the_current_trace():
     assert parent_headers() == {}
 
     def read_in_trace():
-        COURSE.set(Course(10, PARENT))
-        return parent_headers(), COURSE.get().trace_id
+        CURRENT_TRACE.set(Trace(10, PARENT))
+        return parent_headers(), CURRENT_TRACE.get().trace_id
 
     assert copy_context().run(read_in_trace) == ({"traceparent": PARENT}, "4bf92f3577b34da6a3ce929d0e0e4736")
-    assert Course(10).trace_id == ""
+    assert Trace(10).trace_id == ""

@@ -7,8 +7,8 @@ import sys
 
 import httpx
 import pytest
-from support.collector import Collector, attributes
-from support.following import caught_up
+from support.collector import SpanCollector, attributes
+from support.following import wait_until_caught_up
 from support.running import RunningBroker
 from support.subscriber import Subscriber
 
@@ -31,7 +31,7 @@ def update(broker, text="INSERT DATA { <a:a> <a:b> 1 }", **headers):
 
 @pytest.fixture(scope="module")
 def collector():
-    with Collector() as running:
+    with SpanCollector() as running:
         yield running
 
 
@@ -134,7 +134,7 @@ def test_leader_span_is_a_child_of_the_follower_span(broker, collector):
         collector, "--follow", broker.http, settings=["tracing.service=follower"], memory=False
     )
     try:
-        caught_up(broker, follower)
+        wait_until_caught_up(broker, follower)
         collector.spans.clear()
         update(follower, "INSERT DATA { <a:forwarded> <a:b> 1 }", traceparent=SAMPLED).raise_for_status()
         root = collector.wait(2)
@@ -158,7 +158,7 @@ def test_sample_rate_zero_exports_only_sampled_parents_at_shutdown(collector):
 
 
 def test_unreachable_collector_blocks_neither_updates_nor_shutdown():
-    with Collector() as stopped_collector:
+    with SpanCollector() as stopped_collector:
         url = stopped_collector.url
     settings = [f"tracing.endpoint={url}", "tracing.interval_s=0.05", "tracing.timeout_s=0.5"]
     broker = RunningBroker.start(*(part for setting in settings for part in ("--set", setting)))

@@ -13,7 +13,7 @@ from support.stores import embedded
 
 from triplewire.broker.errors import TermTooLong
 from triplewire.broker.model import Update
-from triplewire.broker.update.canonical import _FORMS, are_canonical, canonical
+from triplewire.broker.update.canonical import _CANONICAL_PATTERNS, are_canonical, canonicalize_quads
 
 P = NamedNode(f"{EX}p")
 digits = st.text("0123456789", max_size=20)
@@ -64,14 +64,14 @@ def store_and_read_back(quads):
 @given(st.lists(literals.map(quad_with_object) | deltas.quads, max_size=8))
 @examples(400)
 def test_canonical_quads_equal_those_that_the_store_returns(quads):
-    assert set(canonical(quads)) == store_and_read_back(quads)
+    assert set(canonicalize_quads(quads)) == store_and_read_back(quads)
 
 
-@pytest.mark.parametrize("name", _FORMS)
+@pytest.mark.parametrize("name", _CANONICAL_PATTERNS)
 @given(data=st.data())
 @examples(200)
 def test_literal_matching_a_canonical_pattern_is_stored_unchanged(name, data):
-    text = data.draw(st.from_regex(_FORMS[name], fullmatch=True))
+    text = data.draw(st.from_regex(_CANONICAL_PATTERNS[name], fullmatch=True))
     quads = [quad_with_object(Literal(text, datatype=NamedNode(f"{XSD}{name}")))]
     assert set(quads) == store_and_read_back(quads)
     assert are_canonical(quads)
@@ -95,8 +95,8 @@ def test_quick_check_never_accepts_a_noncanonical_literal(quads):
 @given(st.lists(literals.map(quad_with_object), max_size=8))
 @examples(100)
 def test_canonicalization_is_idempotent(quads):
-    once = canonical(quads)
-    assert set(canonical(once)) == set(once)
+    once = canonicalize_quads(quads)
+    assert set(canonicalize_quads(once)) == set(once)
 
 
 @pytest.mark.parametrize(
@@ -117,13 +117,15 @@ def test_canonicalization_is_idempotent(quads):
     ],
 )
 def test_literal_is_stored_by_value_unless_it_is_ill_typed(text, name, kept, kept_name):
-    (quad,) = canonical([quad_with_object(Literal(text, datatype=NamedNode(f"{XSD}{name}")))])
+    (quad,) = canonicalize_quads([quad_with_object(Literal(text, datatype=NamedNode(f"{XSD}{name}")))])
     assert quad.object == Literal(kept, datatype=NamedNode(f"{XSD}{kept_name}"))
 
 
 def test_literals_in_triple_terms_are_canonicalized_and_blank_nodes_kept():
     node = BlankNode("n")
-    (quad,) = canonical([Quad(node, P, Triple(node, P, Literal("01", datatype=NamedNode(f"{XSD}integer"))))])
+    (quad,) = canonicalize_quads(
+        [Quad(node, P, Triple(node, P, Literal("01", datatype=NamedNode(f"{XSD}integer"))))]
+    )
     assert quad == Quad(node, P, Triple(node, P, Literal(1)))
 
 
@@ -132,7 +134,7 @@ def test_literals_in_triple_terms_are_canonicalized_and_blank_nodes_kept():
 )
 def test_common_terms_need_no_scratch_store(value, monkeypatch):
     monkeypatch.setattr(pyoxigraph, "Store", None)
-    assert canonical([quad_with_object(value)]) == [quad_with_object(value)]
+    assert canonicalize_quads([quad_with_object(value)]) == [quad_with_object(value)]
 
 
 @pytest.mark.parametrize(
@@ -140,10 +142,10 @@ def test_common_terms_need_no_scratch_store(value, monkeypatch):
     [("x", 1, None), ('"', 2, None), ("\u20ac", 3, "en"), ("\x01", 6, None)],
 )
 def test_literal_length_counts_serialized_bytes_with_quotes_and_escapes(character, written, language):
-    max_characters = (TermTooLong.LIMIT - 3) // written
-    assert canonical([Quad(P, P, Literal(character * max_characters, language=language))])
+    max_characters = (TermTooLong.MAX_BYTES - 3) // written
+    assert canonicalize_quads([Quad(P, P, Literal(character * max_characters, language=language))])
     with pytest.raises(TermTooLong):
-        canonical([Quad(P, P, Literal(character * (max_characters + 1), language=language))])
+        canonicalize_quads([Quad(P, P, Literal(character * (max_characters + 1), language=language))])
 
 
 @pytest.mark.parametrize(

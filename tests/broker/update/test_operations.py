@@ -24,15 +24,15 @@ from triplewire.broker.errors import SparqlSyntaxError
 from triplewire.broker.sparql.lexer import tokens
 from triplewire.broker.update import operations
 from triplewire.broker.update.operations import (
-    All,
-    Clear,
-    Create,
-    Data,
-    Load,
-    Modify,
-    OperationReader,
-    Transfer,
-    read_operations,
+    ClearOperation,
+    CreateOperation,
+    DataOperation,
+    GraphWildcard,
+    LoadOperation,
+    ModifyOperation,
+    OperationParser,
+    TransferOperation,
+    parse_operations,
 )
 
 BASE = "http://localhost/"
@@ -41,7 +41,7 @@ DEFAULT = DefaultGraph()
 
 
 def parse_text(text):
-    return read_operations(PROLOGUE + text, {}, BASE)
+    return parse_operations(PROLOGUE + text, {}, BASE)
 
 
 def parse_single(text):
@@ -55,17 +55,17 @@ def parse_single(text):
 @pytest.mark.parametrize(
     ("text", "operation"),
     [
-        ("CLEAR ALL", Clear(All.ALL, drop=False, silent=False)),
-        ("clear silent named", Clear(All.NAMED, drop=False, silent=True)),
-        ("DROP DEFAULT", Clear(DEFAULT, drop=True, silent=False)),
-        ("DROP SILENT GRAPH :g", Clear(G, drop=True, silent=True)),
-        ("CREATE GRAPH :g", Create(G, silent=False)),
-        ("CREATESILENTGRAPH<http://example.org/g>", Create(G, silent=True)),
-        ("ADD DEFAULT TO :g", Transfer("ADD", DEFAULT, G, silent=False)),
-        ("COPY SILENT GRAPH :g TO DEFAULT", Transfer("COPY", G, DEFAULT, silent=True)),
-        ("move :g to graph :h", Transfer("MOVE", G, H, silent=False)),
-        ("LOAD <http://x/doc>", Load(NamedNode("http://x/doc"), DEFAULT, silent=False)),
-        ("LOAD SILENT <doc> INTO GRAPH :g", Load(NamedNode(f"{BASE}doc"), G, silent=True)),
+        ("CLEAR ALL", ClearOperation(GraphWildcard.ALL, is_drop=False, silent=False)),
+        ("clear silent named", ClearOperation(GraphWildcard.NAMED, is_drop=False, silent=True)),
+        ("DROP DEFAULT", ClearOperation(DEFAULT, is_drop=True, silent=False)),
+        ("DROP SILENT GRAPH :g", ClearOperation(G, is_drop=True, silent=True)),
+        ("CREATE GRAPH :g", CreateOperation(G, silent=False)),
+        ("CREATESILENTGRAPH<http://example.org/g>", CreateOperation(G, silent=True)),
+        ("ADD DEFAULT TO :g", TransferOperation("ADD", DEFAULT, G, silent=False)),
+        ("COPY SILENT GRAPH :g TO DEFAULT", TransferOperation("COPY", G, DEFAULT, silent=True)),
+        ("move :g to graph :h", TransferOperation("MOVE", G, H, silent=False)),
+        ("LOAD <http://x/doc>", LoadOperation(NamedNode("http://x/doc"), DEFAULT, silent=False)),
+        ("LOAD SILENT <doc> INTO GRAPH :g", LoadOperation(NamedNode(f"{BASE}doc"), G, silent=True)),
     ],
 )
 def test_graph_operations_parse_with_resolved_names_in_any_spelling(text, operation):
@@ -75,8 +75,8 @@ def test_graph_operations_parse_with_resolved_names_in_any_spelling(text, operat
 @pytest.mark.parametrize(("word", "insert"), [("INSERT", True), ("delete", False)])
 def test_data_operation_holds_its_quads_in_a_template(word, insert):
     operation = parse_single(f"{word} DATA {{ :a :p 1 . GRAPH :g {{ :a :p 2 }} }}")
-    assert isinstance(operation, Data)
-    assert operation.insert is insert
+    assert isinstance(operation, DataOperation)
+    assert operation.is_insert is insert
     p = NamedNode(f"{EX}p")
     assert set(operation.template.fill({}, DEFAULT)) == {Quad(A, p, Literal(1)), Quad(A, p, Literal(2), G)}
 
@@ -85,7 +85,7 @@ def test_modify_operation_has_normalized_where_clause_and_dataset():
     operation = parse_single(
         "WITH :g DELETE { ?s :p ?o } INSERT { ?s :q ?x } USING :h USING NAMED <n> WHERE { ?s :p ?o # }\n , '}' }"
     )
-    assert isinstance(operation, Modify)
+    assert isinstance(operation, ModifyOperation)
     assert operation.where == f"{{ ?s <{EX}p> ?o , '}}' }}"
     assert operation.variables == ("s", "o", "x")
     assert (operation.with_graph, operation.using, operation.using_named) == (
@@ -106,8 +106,8 @@ def test_where_clause_needs_no_declaration_except_the_base():
     """Prefixed names are expanded, also between `<` and `>`. IRI() still needs the base."""
     text = """BASE <http://b/> PREFIX a: <http://a/> PREFIX b: <b#> PREFIX c: <http://c/>
         DELETE { ?s a:p ?o } INSERT { ?s b:p ?o } WHERE { ?s b:q ?o FILTER(?o<c:a&&d:b>?s) }"""
-    (operation,) = read_operations(text, {"d": "http://d/"}, BASE)
-    assert operation.prologue == "BASE <http://b/>"
+    (operation,) = parse_operations(text, {"d": "http://d/"}, BASE)
+    assert operation.base_declaration == "BASE <http://b/>"
     assert operation.where == "{ ?s <http://b/b#q> ?o FILTER ( ?o < <http://c/a> && <http://d/b> > ?s ) }"
 
 
@@ -122,7 +122,7 @@ def test_operations_are_split_at_semicolons_outside_braces(text):
         depth += {"{": 1, "}": -1}.get(token.text, 0)
         count += depth == 0 and token.text == ";"
     try:
-        parsed = read_operations(text, {}, BASE)
+        parsed = parse_operations(text, {}, BASE)
     except SparqlSyntaxError:  # two operations share a blank node label
         with pytest.raises(SyntaxError):
             Store().update(text, base_iri=BASE)
@@ -180,7 +180,7 @@ def test_invalid_declaration_is_rejected_even_if_unused(prologue):
     with pytest.raises(SyntaxError):
         Store().update(f"{prologue} CLEAR ALL")
     with pytest.raises(SparqlSyntaxError):
-        read_operations(f"{prologue} CLEAR ALL", {}, BASE)
+        parse_operations(f"{prologue} CLEAR ALL", {}, BASE)
 
 
 # --- the cache of shapes ---
@@ -208,7 +208,7 @@ def normalize_template(template):
     if template is None:
         return None
     values = {name: NamedNode(f"urn:v:{name}") for name in template.variables}
-    values |= {name: BlankNode() for name in template.blanks}
+    values |= {name: BlankNode() for name in template.blank_variables}
     dataset = Dataset(template.fill(values, DEFAULT))
     dataset.canonicalize(CanonicalizationAlgorithm.UNSTABLE)
     return set(dataset)
@@ -218,9 +218,9 @@ def normalize_operations(parsed):
     """Reduce operations to values that can be compared."""
     parts = []
     for operation in parsed:
-        if isinstance(operation, Data):
-            parts.append((operation.insert, normalize_template(operation.template)))
-        elif isinstance(operation, Modify):
+        if isinstance(operation, DataOperation):
+            parts.append((operation.is_insert, normalize_template(operation.template)))
+        elif isinstance(operation, ModifyOperation):
             graphs = (operation.with_graph, operation.using, operation.using_named)
             parts.append(
                 (
@@ -238,14 +238,14 @@ def normalize_operations(parsed):
 def parse_uncached(text):
     """Read the text without the cache of shapes."""
     try:
-        return normalize_operations(read_operations(text, {"": EX}, BASE))
+        return normalize_operations(parse_operations(text, {"": EX}, BASE))
     except (SparqlSyntaxError, SyntaxError):
         return None
 
 
 def parse_cached(reader, text):
     try:
-        return normalize_operations(reader.read(text))
+        return normalize_operations(reader.parse(text))
     except (SparqlSyntaxError, SyntaxError):
         return None
 
@@ -253,7 +253,7 @@ def parse_cached(reader, text):
 @given(updates, st.data())
 @examples(400)
 def test_cached_shape_parses_like_the_text_for_any_constants(text, data):
-    reader = OperationReader({"": EX}, BASE)
+    reader = OperationParser({"": EX}, BASE)
     parse_cached(reader, LITERAL.sub("<http://x/first>", text))
     parse_cached(reader, text)
     for _ in range(3):
@@ -271,7 +271,7 @@ def test_cached_shape_binds_constants_in_templates_patterns_and_datasets(first, 
         "PREFIX : <http://x/> WITH {} DELETE {{ ?s :p {} , 5 }} INSERT {{ GRAPH {} {{ ?s :p {} }} }} "
         "USING {} WHERE {{ ?s :p {} FILTER(?s != {}) }} ; DELETE DATA {{ {} :p {} }}"
     )
-    reader = OperationReader({"": EX}, BASE)
+    reader = OperationParser({"": EX}, BASE)
     for a, b, c, d in (first, second):
         sparql = text.format(a, b, c, d, a, b, c, d, a)
         assert parse_cached(reader, sparql) == parse_uncached(sparql), sparql
@@ -298,42 +298,42 @@ def test_cached_shape_binds_constants_in_templates_patterns_and_datasets(first, 
 )
 def test_tricky_texts_parse_the_same_with_and_without_the_cache(text):
     """They have declarations between operations, quotes in comments, escapes, or terms without spaces."""
-    reader = OperationReader({"": EX}, BASE)
+    reader = OperationParser({"": EX}, BASE)
     for constant in ("1", "'x'", "<http://x/o>", "'y'", "2", '"}"', "<o>", "'''\n'''"):
         sparql = text.format(constant)
         assert parse_cached(reader, sparql) == parse_uncached(sparql), sparql
 
 
 def test_shape_is_parsed_once_unless_a_constant_needs_oxigraph(monkeypatch):
-    reader = OperationReader({"": EX}, BASE)
+    reader = OperationParser({"": EX}, BASE)
     text = "INSERT {{ ?o <http://x/p> {} }} WHERE {{ ?o <http://x/p> {} }}".format
-    first = reader.read(text("'a'", "1"))
+    first = reader.parse(text("'a'", "1"))
     monkeypatch.setattr(operations, "parse_update", None)
-    assert reader.read(text("'a'", "1")) == first
-    (operation,) = reader.read(text('"b"', "2"))
+    assert reader.parse(text("'a'", "1")) == first
+    (operation,) = reader.parse(text('"b"', "2"))
     assert operation.where == "{ ?o <http://x/p> 2 }"
     assert [quad.object for quad in operation.insert.fill({"o": A}, DEFAULT)] == [Literal("b")]
     monkeypatch.undo()
-    (operation,) = reader.read(text(r"'\u0041'", "2"))
+    (operation,) = reader.parse(text(r"'\u0041'", "2"))
     assert [quad.object for quad in operation.insert.fill({"o": A}, DEFAULT)] == [Literal("A")]
 
 
 def test_shape_cache_evicts_least_recently_used_and_skips_long_texts(monkeypatch):
     monkeypatch.setattr(operations, "_MAX_CACHED_SHAPES", 2)
-    reader = OperationReader({"": EX}, BASE)
+    reader = OperationParser({"": EX}, BASE)
     texts = [f"INSERT {{ :s ?{name} 1 }} WHERE {{ :s ?{name} 1 }}" for name in "abc"]
     for number in (0, 1, 0, 2):
-        reader.read(PROLOGUE + texts[number])
+        reader.parse(PROLOGUE + texts[number])
     long_text = f"INSERT {{ :s :p '{'x' * 5000}' }} WHERE {{ :s :p 1 }}"
-    reader.read(long_text)
-    assert [reader.prepared(PROLOGUE + text) is not None for text in texts] == [True, False, True]
-    assert reader.prepared(long_text) is None
+    reader.parse(long_text)
+    assert [reader.find_prepared(PROLOGUE + text) is not None for text in texts] == [True, False, True]
+    assert reader.find_prepared(long_text) is None
 
 
 @given(st.text("<>\"'#^+-.019 ,(){};?a:\\\n@_", max_size=30))
 @examples(300)
 def test_arbitrary_text_parses_the_same_with_and_without_the_cache(text):
     sparql = f"INSERT {{ ?s :p {text} }} WHERE {{ ?s :p {text} }}"
-    reader = OperationReader({"": EX}, BASE)
+    reader = OperationParser({"": EX}, BASE)
     for _ in range(2):
         assert parse_cached(reader, sparql) == parse_uncached(sparql)

@@ -13,20 +13,20 @@ from support.sparql_strategies import PROLOGUE, data_blocks, updates
 from w3c.isomorphism import isomorphic
 
 from triplewire.broker.errors import BrokerError, SparqlSyntaxError
-from triplewire.broker.update.operations import OperationReader
-from triplewire.broker.update.plan import Solving, UpdatePlan
+from triplewire.broker.update.operations import OperationParser
+from triplewire.broker.update.plan import UpdatePlan, WhereSolvers
 
 BASE = "http://localhost/"
 # Shared by all tests, so that most texts hit the cache of shapes.
-PARSER = OperationReader({"xsd": "http://www.w3.org/2001/XMLSchema#"}, BASE)
+PARSER = OperationParser({"xsd": "http://www.w3.org/2001/XMLSchema#"}, BASE)
 DATA = """
     INSERT DATA { <a> <v> 1, 2, 3 . <b> <v> _:x . _:x <w> "020.5"^^<http://www.w3.org/2001/XMLSchema#decimal>
                   GRAPH <g> { <a> <v> 9 . _:x <q> <a> } } ; CREATE GRAPH <e>"""
 
 
-def plan_delta(store: Store, text: str, solving: Solving | None = None):
+def plan_delta(store: Store, text: str, solving: WhereSolvers | None = None):
     """Return the delta of an update."""
-    return UpdatePlan(store, "", PARSER.read(text), BASE, solving=solving).delta()
+    return UpdatePlan(store, "", PARSER.parse(text), BASE, solvers=solving).compute_delta()
 
 
 def clone_store(store: Store) -> Store:
@@ -66,7 +66,9 @@ def assert_plan_matches_oxigraph(store: Store, text: str, for_oxigraph: str | No
     assert not delta.inserted & before
     assert isomorphic(as_tuples((before - delta.deleted) | delta.inserted), as_tuples(reference)), text
     implied = {quad.graph_name for quad in delta.inserted if isinstance(quad.graph_name, NamedNode)}
-    assert graphs - delta.dropped | delta.created | implied == set(reference.named_graphs()), text
+    assert graphs - delta.dropped_graphs | delta.created_graphs | implied == set(reference.named_graphs()), (
+        text
+    )
 
 
 UPDATES = [
@@ -221,7 +223,7 @@ def test_lookup_matches_oxigraph_and_sees_earlier_operations(data, texts):
     text = declared + " ; ".join(texts)
     assert_plan_matches_oxigraph(store, text)
     with suppress(SparqlSyntaxError):  # two data blocks share a blank node label
-        plan_delta(store, text, Solving(fail_if_called, fail_if_called))
+        plan_delta(store, text, WhereSolvers(fail_if_called, fail_if_called))
 
 
 def test_empty_graph_pattern_matches_only_an_existing_graph():

@@ -10,8 +10,8 @@ import pytest
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.dataset.delta_writer import write_delta
 from triplewire.broker.model import Update
-from triplewire.broker.update.lookups import Lookup
-from triplewire.broker.update.operations import read_operations
+from triplewire.broker.update.lookups import LookupPattern
+from triplewire.broker.update.operations import parse_operations
 from triplewire.broker.update.plan import UpdatePlan
 from triplewire.broker.update.planners import build_planners
 
@@ -45,13 +45,19 @@ def generate_update(rng):
 
 def plan_without_fast_paths(store, sparql):
     """Compute a delta without the shape cache, so that Oxigraph evaluates every WHERE clause."""
-    operations = read_operations(sparql, CONFIG.prefixes, CONFIG.base_iri)
+    operations = parse_operations(sparql, CONFIG.prefixes, CONFIG.base_iri)
     assert not any(getattr(operation, "lookup", None) for operation in operations)
-    return UpdatePlan(store, "", operations, CONFIG.base_iri).delta()
+    return UpdatePlan(store, "", operations, CONFIG.base_iri).compute_delta()
 
 
 def summarize_delta(delta):
-    return set(delta.inserted), set(delta.deleted), delta.created, delta.dropped, delta.implied
+    return (
+        set(delta.inserted),
+        set(delta.deleted),
+        delta.created_graphs,
+        delta.dropped_graphs,
+        delta.implied_graphs,
+    )
 
 
 @pytest.mark.parametrize("seed", range(3))
@@ -60,8 +66,10 @@ def test_every_planner_agrees_with_planning_without_fast_paths(seed, monkeypatch
     rng, store = Random(seed), pyoxigraph.Store()
     planners = build_planners(CONFIG, LimitsConfig())
     used_planners, lookups = set(), []
-    find_solutions = Lookup.solutions
-    monkeypatch.setattr(Lookup, "solutions", lambda *args: lookups.append(args) or find_solutions(*args))
+    find_solutions = LookupPattern.find_solutions
+    monkeypatch.setattr(
+        LookupPattern, "find_solutions", lambda *args: lookups.append(args) or find_solutions(*args)
+    )
     for _ in range(UPDATES_PER_SEED):
         sparql = generate_update(rng)
         expected = plan_without_fast_paths(store, sparql)

@@ -7,14 +7,14 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode
 from support.examples import examples
-from support.remotes import contains
+from support.remotes import covers_delta
 from support.sparql_strategies import data_blocks, updates
 from support.stores import EX, PROLOGUE, embedded
 
 from triplewire.broker.config import SparqlConfig
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import GraphEdit, GraphWrite, QuadPattern, Update
-from triplewire.broker.update.possible_changes import NOTHING, CandidateReader
+from triplewire.broker.update.possible_changes import NO_CHANGES, ChangePredictor
 
 SPARQL = SparqlConfig()
 DEFAULT = DefaultGraph()
@@ -22,14 +22,14 @@ XSD = "http://www.w3.org/2001/XMLSchema#"
 
 
 def make_predictor(*, apart=True):
-    return CandidateReader(SPARQL.prefixes, SPARQL.base_iri, graphs_apart=apart)
+    return ChangePredictor(SPARQL.prefixes, SPARQL.base_iri, is_default_graph_separate=apart)
 
 
 def predicted_patterns(text, *, apart=True):
     """Return the predicted patterns as strings, with `*` for a wildcard, `_` for a blank node and `-` for the default graph."""
-    prediction = make_predictor(apart=apart).update(PROLOGUE + text)
+    prediction = make_predictor(apart=apart).predict_update(PROLOGUE + text)
     assert prediction is not None
-    return {" ".join(map(format_term, pattern)) for pattern in prediction.candidates.patterns}
+    return {" ".join(map(format_term, pattern)) for pattern in prediction.possible_changes.patterns}
 
 
 def format_term(term):
@@ -66,8 +66,8 @@ def test_variables_and_cleared_graphs_become_wildcards(text, patterns):
 
 def test_create_graph_predicts_a_graph_but_no_quads():
     """CREATE changes only the solutions of `GRAPH ?g {}`."""
-    prediction = make_predictor().update("CREATE GRAPH <urn:g>")
-    assert (prediction.candidates.patterns, prediction.candidates.graphs) == (
+    prediction = make_predictor().predict_update("CREATE GRAPH <urn:g>")
+    assert (prediction.possible_changes.patterns, prediction.possible_changes.graphs) == (
         frozenset(),
         {NamedNode("urn:g")},
     )
@@ -91,8 +91,8 @@ def test_default_graph_is_a_wildcard_unless_configured_as_separate():
 )
 def test_predicted_literals_are_canonical(text, written, kept, datatype):
     """The constants of subscriptions are canonical too."""
-    prediction = make_predictor().update(PROLOGUE + text.format(f'"{written}"^^<{XSD}{datatype}>'))
-    (pattern,) = prediction.candidates.patterns
+    prediction = make_predictor().predict_update(PROLOGUE + text.format(f'"{written}"^^<{XSD}{datatype}>'))
+    (pattern,) = prediction.possible_changes.patterns
     assert pattern.object == Literal(kept, datatype=NamedNode(XSD + datatype))
 
 
@@ -109,20 +109,20 @@ def test_predicted_literals_are_canonical(text, written, kept, datatype):
     ],
 )
 def test_text_that_cannot_be_analyzed_has_no_prediction(text):
-    assert make_predictor().update(PROLOGUE + text) is None
+    assert make_predictor().predict_update(PROLOGUE + text) is None
 
 
 def test_graph_merge_predicts_its_triples_and_other_writes_the_whole_graph():
     triples = "<urn:a> <urn:p> _:b ."
-    merged = make_predictor().graph(GraphWrite(GraphEdit.MERGE, "urn:g", triples))
+    merged = make_predictor().predict_graph_write(GraphWrite(GraphEdit.MERGE, "urn:g", triples))
     ((subject, predicate, object_, graph),) = merged.patterns
     assert (subject.value, predicate.value, graph.value) == ("urn:a", "urn:p", "urn:g")
     assert isinstance(object_, BlankNode)
     assert merged.graphs == {NamedNode("urn:g")}
     for edit in (GraphEdit.REPLACE, GraphEdit.DROP):
-        changes = make_predictor().graph(GraphWrite(edit, None, triples))
+        changes = make_predictor().predict_graph_write(GraphWrite(edit, None, triples))
         assert changes.patterns == {QuadPattern(None, None, None, DEFAULT)}
-    assert make_predictor(apart=False).graph(GraphWrite(GraphEdit.DROP, None)).patterns == {
+    assert make_predictor(apart=False).predict_graph_write(GraphWrite(GraphEdit.DROP, None)).patterns == {
         QuadPattern(None, None, None, None)
     }
 
@@ -132,8 +132,8 @@ def test_graph_merge_predicts_its_triples_and_other_writes_the_whole_graph():
 
 def solutions_query(text, *, using=(), named=()):
     predictor = make_predictor()
-    prediction = predictor.update(PROLOGUE + text)
-    return predictor.question(prediction, Update(text, using, named), 10)
+    prediction = predictor.predict_update(PROLOGUE + text)
+    return predictor.build_solutions_query(prediction, Update(text, using, named), 10)
 
 
 MODIFY = "DELETE { ?s :p ?o } WHERE { ?s :p ?o }"
@@ -177,9 +177,9 @@ def test_no_solutions_query_if_it_is_useless_or_not_equivalent(text, graphs):
 
 def predict_with_solutions(store, predictor, text, update):
     """Narrow a prediction by evaluating its solutions query on an embedded store."""
-    prediction = predictor.update(text)
-    query = predictor.question(prediction, update, 10**6) if prediction is not None else None
-    return None if query is None else predictor.narrowed(prediction, store.evaluate(query))
+    prediction = predictor.predict_update(text)
+    query = predictor.build_solutions_query(prediction, update, 10**6) if prediction is not None else None
+    return None if query is None else predictor.narrow_prediction(prediction, store.evaluate(query))
 
 
 def test_solutions_narrow_the_prediction_to_the_matched_subjects():
@@ -195,7 +195,7 @@ def test_solutions_narrow_the_prediction_to_the_matched_subjects():
         "* * * g",
     }
     update = Update(PROLOGUE + template.removesuffix(" ; CLEAR GRAPH :g") % "z")
-    assert predict_with_solutions(store, make_predictor(), update.sparql, update) == NOTHING
+    assert predict_with_solutions(store, make_predictor(), update.sparql, update) == NO_CHANGES
 
 
 DATASETS = st.sampled_from([(), (), (f"{EX}g",), (f"{EX}g", f"{EX}h")])
@@ -209,13 +209,13 @@ def test_exact_delta_is_always_within_the_prediction(data, text, using, named):
         store.apply(Update(f"{PROLOGUE} INSERT DATA {{ {block} }}"))
     update = Update(text, using, named)
     predictor = make_predictor()
-    prediction = predictor.update(text)
+    prediction = predictor.predict_update(text)
     try:
         narrowed = predict_with_solutions(store, predictor, text, update)
         delta = store.apply(update)
     except BrokerError:
         return  # a failed update changes nothing
     assert prediction is not None, "the planner has read it, too"
-    assert contains(prediction.candidates, delta)
+    assert covers_delta(prediction.possible_changes, delta)
     if narrowed is not None:
-        assert contains(narrowed, delta)
+        assert covers_delta(narrowed, delta)

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from pyoxigraph import BlankNode, Literal, NamedNode, Quad
 
 from triplewire.broker.model import Update
-from triplewire.broker.update.planner import Planner
+from triplewire.broker.update.general_planner import GeneralPlanner
 from triplewire.broker.update.prepared import PreparedUpdatePlanner
 
 IRIS = ["<urn:a>", "<urn:b>", "<urn:c>"]
@@ -68,22 +68,22 @@ def test_prepared_update_computes_the_same_delta_as_the_general_planner(
 ):
     store = make_store(quads)
     text = form.format(subject, predicate, object_)
-    planner = Planner("http://localhost/", {}, lambda _: [])
-    general_delta = planner.update(store, Update(text))
-    prepared_delta = PreparedUpdatePlanner(planner.parser.prepared).plan(store, Update(text))
-    assert prepared_delta is None or (prepared_delta, prepared_delta.implied) == (
+    planner = GeneralPlanner("http://localhost/", {}, lambda _: [])
+    general_delta = planner.compute_delta(store, Update(text))
+    prepared_delta = PreparedUpdatePlanner(planner.parser.find_prepared).plan(store, Update(text))
+    assert prepared_delta is None or (prepared_delta, prepared_delta.implied_graphs) == (
         general_delta,
-        general_delta.implied,
+        general_delta.implied_graphs,
     )
 
 
 def test_typical_updates_are_prepared_once_their_shape_was_parsed():
-    store, planner = make_store(QUADS), Planner("http://localhost/", {"ex": "urn:"}, lambda _: [])
+    store, planner = make_store(QUADS), GeneralPlanner("http://localhost/", {"ex": "urn:"}, lambda _: [])
     for template in (
         *UPDATE_TEMPLATES[:3],
         *UPDATE_TEMPLATES[5:],
         "DELETE {{ ex:a ex:b ?o }} INSERT {{ ex:a ex:b {2} }} WHERE {{ ex:a ex:b ?o }}",
     ):
-        planner.update(store, Update(template.format("<urn:a>", "<urn:b>", 5)))
+        planner.compute_delta(store, Update(template.format("<urn:a>", "<urn:b>", 5)))
         repeated = Update(template.format("<urn:c>", "<urn:a>", 6))
-        assert PreparedUpdatePlanner(planner.parser.prepared).plan(store, repeated) is not None, template
+        assert PreparedUpdatePlanner(planner.parser.find_prepared).plan(store, repeated) is not None, template

@@ -7,9 +7,9 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 from pyoxigraph import BaseDirection, BlankNode, DefaultGraph, Literal, NamedNode, Quad, Triple
-from support.subscriber import Folded, Subscriber, bag
+from support.subscriber import AccumulatedResults, Subscriber, bag
 
-from triplewire.broker.update.quad_sets import PackedQuads, ShardedQuads
+from triplewire.broker.update.quad_sets import CompressedQuadSet, ShardedQuadSet
 
 A, B = NamedNode("urn:é"), BlankNode("b")
 UNUSUAL_TERMS = [
@@ -29,7 +29,7 @@ quads = st.builds(
 )
 
 
-@pytest.mark.parametrize("kind", [PackedQuads, ShardedQuads])
+@pytest.mark.parametrize("kind", [CompressedQuadSet, ShardedQuadSet])
 @given(st.lists(st.tuples(st.sampled_from(["update", "difference_update"]), st.lists(quads, max_size=8))))
 @example(
     [
@@ -49,7 +49,7 @@ def test_large_quad_set_behaves_like_a_builtin_set(kind, steps):
 
 
 def test_subscriber_receives_each_row_of_a_large_delta_once(fresh_broker):
-    query, received = "SELECT ?a ?c { ?a <urn:p> ?b . ?b <urn:q> ?c }", Folded()
+    query, received = "SELECT ?a ?c { ?a <urn:p> ?b . ?b <urn:q> ?c }", AccumulatedResults()
     joined = "".join(f"<urn:a{n}> <urn:p> _:b{n} . _:b{n} <urn:q> 0{n} . " for n in range(100))
     others = ", ".join(map(str, range(52_000)))
     update = f"INSERT DATA {{ {joined} <urn:s> <urn:r> {others} . {joined} }}"

@@ -17,7 +17,7 @@ from triplewire.broker.rights import Rights
 from triplewire.broker.update.short_data import ShortDataPlanner
 
 CONFIG = SparqlConfig()
-PLANNER = ShortDataPlanner(CONFIG, nesting=10)
+PLANNER = ShortDataPlanner(CONFIG, max_nesting=10)
 INITIAL_DATA = "INSERT DATA { <urn:a> <urn:p> 1, 'x' GRAPH <urn:g> { <urn:a> <urn:p> 1 } }"
 
 nodes = st.sampled_from(["<urn:a>", "<urn:b>", "<relative>", ":a", "rdf:type", "_:b", "[]", "[ <urn:p> 2 ]"])
@@ -98,7 +98,7 @@ def test_short_insert_has_the_same_effect_as_in_oxigraph(text):
     reference_store.update(text, base_iri=CONFIG.base_iri, prefixes=CONFIG.prefixes)
     assert normalize_content(planned_store) == normalize_content(reference_store)
     assert (delta.inserted, delta.deleted) == (set(planned_store) - before, set())
-    assert delta.implied == set(planned_store.named_graphs()) - graphs_before
+    assert delta.implied_graphs == set(planned_store.named_graphs()) - graphs_before
 
 
 @pytest.mark.parametrize(

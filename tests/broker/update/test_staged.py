@@ -6,7 +6,7 @@ import pyoxigraph
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule, run_state_machine_as_test
 from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad
-from support.deltas import EX, XSD, World, examples
+from support.deltas import EX, XSD, ModelDataset, examples
 
 from triplewire.broker.dataset.delta_writer import write_delta
 from triplewire.broker.model import QuadDelta
@@ -42,7 +42,7 @@ class StagedChangesMatchACopy(RuleBasedStateMachine):
     @initialize(quads=quad_lists, named=st.lists(graphs, max_size=2))
     def start(self, quads, named):
         self.store, self.copy = make_store(quads, named), make_store(quads, named)
-        self.before = World.of(self.store)
+        self.before = ModelDataset.of(self.store)
         self.staged = StagedChanges(self.store)
 
     @rule(quads=quad_lists)
@@ -58,23 +58,23 @@ class StagedChangesMatchACopy(RuleBasedStateMachine):
 
     @rule(graph=graphs)
     def create(self, graph):
-        self.staged.create(graph)
+        self.staged.create_graph(graph)
         self.copy.add_graph(graph)
 
     @rule(graph=graphs)
     def drop(self, graph):
-        self.staged.drop(graph)
+        self.staged.drop_graph(graph)
         self.copy.remove_graph(graph)
 
     @rule()
     def drop_the_default_graph(self):
-        self.staged.drop(DefaultGraph())
+        self.staged.drop_graph(DefaultGraph())
         self.copy.clear_graph(DefaultGraph())
 
     @invariant()
-    def it_shows_what_the_copy_holds(self):
+    def staged_view_equals_the_copy(self):
         for graph in (DefaultGraph(), *NAMED, BlankNode("g")):
-            staged_quads = self.staged.quads(graph)
+            staged_quads = self.staged.list_quads(graph)
             assert len(staged_quads) == len(set(staged_quads))
             assert set(staged_quads) == set(self.copy.quads_for_pattern(None, None, None, graph))
         assert {*self.staged.named_graphs()} - {BlankNode("g")} == {*self.copy.named_graphs()} - {
@@ -85,18 +85,18 @@ class StagedChangesMatchACopy(RuleBasedStateMachine):
         assert self.staged.has_graph(DefaultGraph())
 
     @invariant()
-    def its_delta_is_exact(self):
-        delta, after = self.staged.delta(), World.of(self.copy)
+    def staged_delta_is_exact(self):
+        delta, after = self.staged.build_delta(), ModelDataset.of(self.copy)
         assert delta.inserted == after.quads - self.before.quads
         assert delta.deleted == self.before.quads - after.quads
         assert self.staged.is_empty == (not delta)
-        assert World.of(self.store) == self.before
+        assert ModelDataset.of(self.store) == self.before
         written_store = make_store(
             self.before.quads, (graph for graph in self.before.graphs if graph in NAMED)
         )
         write_delta(written_store, delta)
-        assert World.of(written_store).quads == after.quads
-        assert World.of(written_store).graphs - {BlankNode("g")} == after.graphs - {BlankNode("g")}
+        assert ModelDataset.of(written_store).quads == after.quads
+        assert ModelDataset.of(written_store).graphs - {BlankNode("g")} == after.graphs - {BlankNode("g")}
 
 
 TestStagedChangesMatchACopy = StagedChangesMatchACopy.TestCase
@@ -108,37 +108,37 @@ def test_changes_that_cancel_out_give_an_empty_delta():
     staged = StagedChanges(make_store([old], [G]))
     staged.delete([old])
     staged.insert([new])
-    assert staged.delta() == QuadDelta(frozenset([new]), frozenset([old]))
+    assert staged.build_delta() == QuadDelta(frozenset([new]), frozenset([old]))
     staged.insert([old])
     staged.delete([new])
-    staged.drop(G)
-    staged.create(G)
-    staged.create(H)
-    staged.drop(H)
+    staged.drop_graph(G)
+    staged.create_graph(G)
+    staged.create_graph(H)
+    staged.drop_graph(H)
     assert staged.is_empty
-    assert not staged.delta()
+    assert not staged.build_delta()
 
 
 def test_graph_created_by_a_quad_is_not_listed_as_created():
     staged = StagedChanges(make_store([]))
     staged.insert([Quad(S, P, P, G)])
-    staged.create(H)
-    assert staged.delta() == QuadDelta(frozenset([Quad(S, P, P, G)]), frozenset(), frozenset([H]))
+    staged.create_graph(H)
+    assert staged.build_delta() == QuadDelta(frozenset([Quad(S, P, P, G)]), frozenset(), frozenset([H]))
 
 
 def test_new_graph_remains_after_its_last_quad_is_deleted():
     staged = StagedChanges(make_store([]))
     staged.insert([Quad(S, P, P, G)])
     staged.delete([Quad(S, P, P, G)])
-    assert staged.delta() == QuadDelta(frozenset(), frozenset(), frozenset([G]))
+    assert staged.build_delta() == QuadDelta(frozenset(), frozenset(), frozenset([G]))
 
 
 def test_delete_matches_the_canonical_form_of_a_literal():
     staged = StagedChanges(make_store([Quad(S, P, Literal(1))]))
     staged.delete([Quad(S, P, Literal("01", datatype=NamedNode(f"{XSD}integer")))])
-    assert staged.delta().deleted == {Quad(S, P, Literal(1))}
+    assert staged.build_delta().deleted == {Quad(S, P, Literal(1))}
 
 
 def test_staged_changes_match_a_copy_with_the_large_quad_sets(monkeypatch):
-    monkeypatch.setattr("triplewire.broker.update.staged._MANY", 1)
+    monkeypatch.setattr("triplewire.broker.update.staged._MAX_PLAIN_SET_QUADS", 1)
     run_state_machine_as_test(StagedChangesMatchACopy)

@@ -14,9 +14,9 @@ from triplewire.broker.errors import SparqlSyntaxError
 from triplewire.broker.sparql import placeholders
 from triplewire.broker.sparql.parser import parse_update
 from triplewire.broker.sparql.prologue import Prologue
-from triplewire.broker.sparql.shapes import shape
+from triplewire.broker.sparql.shapes import split_shape
 from triplewire.broker.update.plain_data import convert_body_to_trig
-from triplewire.broker.update.templates import Constant, Template, parsed_quads
+from triplewire.broker.update.templates import ConstantPlaceholder, QuadTemplate, parse_trig
 
 BASE = "http://localhost/"
 A, B, G = (NamedNode(f"{EX}{name}") for name in "abg")
@@ -28,7 +28,7 @@ def wrap_in_insert(body):
 
 def parse_insert_template(update, slots=None):
     (operation,) = parse_update(update, Prologue(BASE), slots).root
-    return Template.read(operation.insert, BASE)
+    return QuadTemplate.from_block(operation.insert, BASE)
 
 
 def parse_body(body):
@@ -67,7 +67,7 @@ def test_template_lists_each_variable_and_blank_node_once(body, variables, blank
     template = parse_body(body)
     assert set(template.variables) == set(variables)
     assert len(template.variables) == len(variables)
-    assert len(template.blanks) == blanks
+    assert len(template.blank_variables) == blanks
 
 
 @pytest.mark.parametrize(
@@ -116,7 +116,7 @@ def test_data_block_yields_the_same_quads_as_oxigraph(block):
     store = pyoxigraph.Store()
     store.update(f"{PROLOGUE} INSERT DATA {{ {block} }}", base_iri=BASE)
     template = parse_body(block)
-    values = {name: BlankNode() for name in template.blanks}
+    values = {name: BlankNode() for name in template.blank_variables}
     scratch = pyoxigraph.Store()
     scratch.extend(template.fill(values, DefaultGraph()))
     assert canonicalize_blank_nodes(scratch) == canonicalize_blank_nodes(store)
@@ -163,15 +163,15 @@ def test_fill_substitutes_inside_triple_terms_and_omits_illegal_ones():
 def test_blank_node_label_is_one_node_within_a_solution():
     template = parse_body("_:x :b _:y . GRAPH :g { _:x :b _:x }")
     first, second = BlankNode(), BlankNode()
-    values = dict(zip(template.blanks, (first, second), strict=True))
+    values = dict(zip(template.blank_variables, (first, second), strict=True))
     assert set(template.fill(values, DefaultGraph())) == {Quad(first, B, second), Quad(first, B, first, G)}
 
 
 def test_template_from_triples_puts_them_into_the_given_graph():
     node = BlankNode()
-    template = Template.of([Quad(A, B, node), Quad(node, B, Literal("x"))], G)
+    template = QuadTemplate.from_triples([Quad(A, B, node), Quad(node, B, Literal("x"))], G)
     assert template.variables == ()
-    (name,) = template.blanks
+    (name,) = template.blank_variables
     other = BlankNode()
     assert list(template.fill({name: other}, DefaultGraph())) == [
         Quad(A, B, other, G),
@@ -188,13 +188,13 @@ def test_template_from_triples_puts_them_into_the_given_graph():
     ],
 )
 def test_serialized_template_parses_back_to_the_same_template(body):
-    assert parse_body(parse_body(body).text("")) == parse_body(body)
+    assert parse_body(parse_body(body).to_sparql("")) == parse_body(body)
 
 
 def test_blank_nodes_can_be_serialized_as_prefixed_variables():
     template = parse_body("_:x :b _:y . _:y :b _:x")
-    reparsed = parse_body(template.text("made_"))
-    assert reparsed.blanks == ()
+    reparsed = parse_body(template.to_sparql("made_"))
+    assert reparsed.blank_variables == ()
     assert reparsed.variables == ("made_0", "made_1")
 
 
@@ -230,7 +230,7 @@ def test_syntax_error_does_not_repeat_a_long_token():
 
 
 def test_trig_chunks_share_declarations_and_the_base_iri():
-    assert list(parsed_quads(("PREFIX x: <y/> ", "<a> x:b 1 ."), BASE)) == [
+    assert list(parse_trig(("PREFIX x: <y/> ", "<a> x:b 1 ."), BASE)) == [
         Quad(NamedNode(f"{BASE}a"), NamedNode(f"{BASE}y/b"), Literal(1))
     ]
 
@@ -246,11 +246,11 @@ number_texts = st.from_regex(r"\A[+-]?(?:[0-9]{0,3}\.)?[0-9]{1,3}(?:[eE][+-]?[0-
 @pytest.mark.parametrize(
     ("texts", "constant", "after"),
     [
-        (iri_texts, Constant(0), ""),
-        (number_texts, Constant(0), ""),
-        (string_texts, Constant(0), ""),
-        (string_texts, Constant(0, None, "en-gb"), "@en-GB"),
-        (string_texts, Constant(0, NamedNode(f"{XSD}decimal")), f"^^<{XSD}decimal>"),
+        (iri_texts, ConstantPlaceholder(0), ""),
+        (number_texts, ConstantPlaceholder(0), ""),
+        (string_texts, ConstantPlaceholder(0), ""),
+        (string_texts, ConstantPlaceholder(0, None, "en-gb"), "@en-GB"),
+        (string_texts, ConstantPlaceholder(0, NamedNode(f"{XSD}decimal")), f"^^<{XSD}decimal>"),
     ],
     ids=["iri", "number", "string", "language", "datatype"],
 )
@@ -259,11 +259,11 @@ def test_constant_becomes_the_same_term_as_in_oxigraph_or_is_declined(texts, con
     @given(texts)
     @examples(400)
     def check(text):
-        shaped = shape(f":a :b {text} .")
+        shaped = split_shape(f":a :b {text} .")
         assume(shaped is not None)
         assume(shaped[1] == (text,))
         try:
-            term = constant.term(text)
+            term = constant.parse_term(text)
         except ValueError:
             return
         for format_ in (RdfFormat.TRIG, RdfFormat.TURTLE):
@@ -279,7 +279,7 @@ def test_constant_becomes_the_same_term_as_in_oxigraph_or_is_declined(texts, con
 )
 def test_relative_iris_dot_segments_and_unicode_escapes_are_declined(text):
     with pytest.raises(ValueError, match=r".+"):
-        Constant(0).term(text)
+        ConstantPlaceholder(0).parse_term(text)
 
 
 def test_bind_fills_constants_in_every_position_including_triple_terms():
@@ -288,7 +288,7 @@ def test_bind_fills_constants_in_every_position_including_triple_terms():
     )
     constants = ["<http://x/p>", "'t'", "<http://x/g>", "1.5", "<http://x/s>", '"2026-01-01"', "-7"]
     text = wrap_in_insert(body.format(*constants))
-    update_shape, shape_constants = shape(text)
+    update_shape, shape_constants = split_shape(text)
     assert set(constants) <= set(shape_constants)
     assert parse_insert_template(update_shape.example(), update_shape.slots()).bind(
         shape_constants

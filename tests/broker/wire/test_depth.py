@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from pyoxigraph import RdfFormat
 
 from triplewire.broker.errors import QueryTooComplex, RequestError
-from triplewire.broker.wire.depth import MOST_MARKS, MOST_NESTED, check_depth, json_of
+from triplewire.broker.wire.depth import MAX_JSON_DEPTH, MAX_JSON_TOKENS, check_depth, parse_untrusted_json
 
 LIMIT = 200
 IRI = "<http://x/>"
@@ -170,7 +170,7 @@ DOCUMENTS = st.recursive(
 
 @given(DOCUMENTS, st.booleans())
 def test_valid_json_is_parsed_unchanged(document, ascii_only):
-    assert json_of(json.dumps(document, ensure_ascii=ascii_only)) == document
+    assert parse_untrusted_json(json.dumps(document, ensure_ascii=ascii_only)) == document
 
 
 @given(st.text(alphabet='[]{},:"\\ 1ae\n'))
@@ -179,17 +179,17 @@ def test_json_validity_agrees_with_standard_library(text):
         expected = json.loads(text)
     except ValueError:
         with pytest.raises(ValueError, match=r"."):
-            json_of(text)
+            parse_untrusted_json(text)
     else:
-        assert json_of(text) == expected
+        assert parse_untrusted_json(text) == expected
 
 
 @pytest.mark.parametrize("build", [nested_json_arrays, nested_json_objects])
 def test_json_deeper_than_limit_is_rejected(build):
-    assert json_of(build(MOST_NESTED)) is not None
-    assert json_of(json.dumps("[{" * 1000 + '"' + "[{" * 1000))
+    assert parse_untrusted_json(build(MAX_JSON_DEPTH)) is not None
+    assert parse_untrusted_json(json.dumps("[{" * 1000 + '"' + "[{" * 1000))
     with pytest.raises(QueryTooComplex, match="100 levels"):
-        json_of(build(MOST_NESTED + 1))
+        parse_untrusted_json(build(MAX_JSON_DEPTH + 1))
 
 
 @pytest.mark.parametrize(
@@ -206,7 +206,7 @@ def test_json_deeper_than_limit_is_rejected(build):
 )
 def test_json_with_too_many_tokens_is_rejected_before_parsing(text):
     with patch.object(json, "loads") as loads, pytest.raises(QueryTooComplex):
-        json_of(text)
+        parse_untrusted_json(text)
     loads.assert_not_called()
 
 
@@ -222,9 +222,11 @@ def test_json_with_too_many_tokens_is_rejected_before_parsing(text):
 def test_long_malformed_json_is_rejected_in_linear_time(text):
     """Quadratic work on these texts would hit the test timeout."""
     with pytest.raises((QueryTooComplex, ValueError)):
-        json_of(text)
+        parse_untrusted_json(text)
 
 
 def test_long_json_string_counts_as_one_token():
-    assert json_of(json.dumps({"sparql": "ASK { ?s ?p 'x' }, " * 100_000}))["sparql"].startswith("ASK")
-    assert json_of(json.dumps([""] * (MOST_MARKS // 2 - 2))) is not None
+    assert parse_untrusted_json(json.dumps({"sparql": "ASK { ?s ?p 'x' }, " * 100_000}))["sparql"].startswith(
+        "ASK"
+    )
+    assert parse_untrusted_json(json.dumps([""] * (MAX_JSON_TOKENS // 2 - 2))) is not None

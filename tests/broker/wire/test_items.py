@@ -10,16 +10,16 @@ from support.item_strategies import items
 
 from triplewire.broker.errors import ProtocolError
 from triplewire.broker.wire.items import (
-    COMMAND,
+    COMMAND_SYNTAX,
     COMMANDS,
-    KNOWN,
-    TEST,
+    STANDARD_HEADER_FIELDS,
     TEST_CONNECTION,
+    TEST_SYNTAX,
     Item,
     ItemError,
-    command_item,
+    create_command,
+    encode_event,
     encode_head,
-    encode_item,
 )
 
 FULL = Item(
@@ -73,19 +73,19 @@ def item(**fields):
 
 
 def test_headers_are_encoded_in_documented_order():
-    assert encode_item(FULL) == FULL_WIRE
+    assert encode_event(FULL) == FULL_WIRE
     assert encode_head(FULL) == FULL_WIRE[:-13]
 
 
 def test_absent_optional_headers_are_not_encoded():
     assert (
-        encode_item(item()) == b"Event-Id: e\r\nSource-Id: s\r\nSyntax: text/plain\r\nBody-Length: 0\r\n\r\n"
+        encode_event(item()) == b"Event-Id: e\r\nSource-Id: s\r\nSyntax: text/plain\r\nBody-Length: 0\r\n\r\n"
     )
 
 
 def test_heartbeat_encoding_matches_ztreamy():
-    keep_alive = command_item(TEST_CONNECTION, "id", timestamp="now")
-    assert encode_item(keep_alive) == (
+    keep_alive = create_command(TEST_CONNECTION, "id", timestamp="now")
+    assert encode_event(keep_alive) == (
         b"Event-Id: id\r\nSource-Id: \r\nSyntax: ztreamy-command\r\nTimestamp: now\r\nBody-Length: 15\r\n\r\n"
         b"Test-Connection"
     )
@@ -94,23 +94,23 @@ def test_heartbeat_encoding_matches_ztreamy():
 
 def test_body_length_counts_bytes_and_body_is_unchanged():
     text = "<a> <b> 'é😀\r\n\r\n' .".encode()
-    wire = encode_item(item(body=text, event_type="Årsta"))
+    wire = encode_event(item(body=text, event_type="Årsta"))
     assert f"Body-Length: {len(text)}\r\n\r\n".encode() + text in wire
     assert "Event-Type: Årsta\r\n".encode() in wire
-    assert encode_item(item(body=b"\xff\0")).endswith(b"Body-Length: 2\r\n\r\n\xff\0")
+    assert encode_event(item(body=b"\xff\0")).endswith(b"Body-Length: 2\r\n\r\n\xff\0")
 
 
 def test_encoding_is_cached_per_event():
     one = item(body=b"x" * 100)
-    assert encode_item(one) is encode_item(one)
+    assert encode_event(one) is encode_event(one)
     relayed = replace(one, aggregator_ids=("here",))
-    assert b"Aggregator-Ids: here\r\n" in encode_item(relayed)
-    assert b"Aggregator-Ids" not in encode_item(one)
+    assert b"Aggregator-Ids: here\r\n" in encode_event(relayed)
+    assert b"Aggregator-Ids" not in encode_event(one)
 
 
 def test_events_are_immutable_and_compare_by_value():
     one, other = item(), item()
-    encode_item(one)
+    encode_event(one)
     assert one == other
     assert hash(one) == hash(other)
     with pytest.raises(FrozenInstanceError):
@@ -120,9 +120,9 @@ def test_events_are_immutable_and_compare_by_value():
 
 @pytest.mark.parametrize("name", sorted(COMMANDS))
 def test_command_property_recognizes_only_commands(name):
-    assert command_item(name, "id", "src").command == name
+    assert create_command(name, "id", "src").command == name
     assert FULL.command is None
-    assert item(syntax=TEST, body=name.encode()).command is None
+    assert item(syntax=TEST_SYNTAX, body=name.encode()).command is None
 
 
 @pytest.mark.parametrize(
@@ -131,7 +131,7 @@ def test_command_property_recognizes_only_commands(name):
 def test_unknown_command_is_rejected(name):
     """It would break every Ztreamy client."""
     with pytest.raises(ItemError, match="commands"):
-        command_item(name, "id")
+        create_command(name, "id")
 
 
 @pytest.mark.parametrize("field", FIELDS)
@@ -174,7 +174,7 @@ def test_extension_header_cannot_inject_a_header(unfit):
 )
 def test_unusual_but_harmless_values_are_accepted(value):
     said = item(event_id=value, event_type=value, headers=(("X", value),))
-    assert f"Event-Type: {value}\r\n".encode() in encode_item(said)
+    assert f"Event-Type: {value}\r\n".encode() in encode_event(said)
 
 
 @pytest.mark.parametrize("value", [" a", "a ", "\ta", "a\t", " ", "a |  "])
@@ -188,7 +188,7 @@ def test_whitespace_around_value_is_rejected(value):
         item(aggregator_ids=(value,))
 
 
-@pytest.mark.parametrize("name", [*KNOWN, "Body"])
+@pytest.mark.parametrize("name", [*STANDARD_HEADER_FIELDS, "Body"])
 def test_standard_header_names_are_rejected_as_extensions_in_any_case(name):
     with pytest.raises(ItemError, match="can't be an extension"):
         item(headers=((name, "a"),))
@@ -213,10 +213,10 @@ def test_empty_aggregator_id_or_one_with_comma_is_rejected(ids):
 def test_ids_must_not_be_empty_except_source_of_command():
     with pytest.raises(ItemError, match=r"^Event-Id: must not be empty"):
         item(event_id="")
-    for syntax in ("text/plain", TEST):
+    for syntax in ("text/plain", TEST_SYNTAX):
         with pytest.raises(ItemError, match=r"^Source-Id: must not be empty"):
             item(source_id="", syntax=syntax)
-    assert item(source_id="", syntax=COMMAND, body=b"Test-Connection").source_id == ""
+    assert item(source_id="", syntax=COMMAND_SYNTAX, body=b"Test-Connection").source_id == ""
 
 
 @pytest.mark.parametrize(
@@ -229,7 +229,7 @@ def test_ids_must_not_be_empty_except_source_of_command():
         "text/plain ; charset=utf-8; x=y",
         'text/plain; x="a;b\\"c"',
         "TEXT/N3",
-        TEST,
+        TEST_SYNTAX,
     ],
 )
 def test_media_types_are_accepted_as_syntax(syntax):
@@ -276,15 +276,15 @@ def test_item_error_has_problem_location_and_bounded_length():
         item(event_type="x" * 10_000 + "\n")
     error = caught.value
     assert isinstance(error, ItemError)
-    assert error.where == "Event-Type"
-    assert str(error) == f"Event-Type: {error.what}"
+    assert error.location == "Event-Type"
+    assert str(error) == f"Event-Type: {error.problem}"
     assert len(str(error)) < 200
-    assert str(error.within("item 3")) == f"item 3, Event-Type: {error.what}"
+    assert str(error.with_location("item 3")) == f"item 3, Event-Type: {error.problem}"
 
 
 @given(items())
 def test_no_valid_event_can_end_its_head_early(item):
-    head, _, body = encode_item(item).partition(b"\r\n\r\n")
+    head, _, body = encode_event(item).partition(b"\r\n\r\n")
     assert body == item.body
     lines = head.decode().splitlines()
     assert len(lines) == len(item.lines()) + 1

@@ -11,22 +11,22 @@ from triplewire.broker.errors import NotAcceptable, UnsupportedMediaType
 from triplewire.broker.model import QueryForm
 from triplewire.broker.wire.media import (
     CSV,
-    GRAPHS,
+    GRAPH_FORMATS,
     JSON,
     JSON_LD,
     N3,
     N_QUADS,
     N_TRIPLES,
     RDF_XML,
-    RESULTS,
+    RESULTS_FORMATS,
     TRIG,
     TSV,
     TURTLE,
     XML,
-    essence,
-    formats_of,
+    bare_media_type,
+    formats_for_query,
+    media_type_parameter,
     negotiate,
-    parameter,
     rdf_format,
 )
 
@@ -105,7 +105,7 @@ BROWSER = "text/html,application/xhtml+xml,application/xml;q=0.9,image/avif,*/*;
 )
 def test_accept_header_selects_expected_format(accept, result, graph):
     """RFC 9110, 12.5.1. None stands for NotAcceptable."""
-    for formats, wanted in ((RESULTS, result), (GRAPHS, graph)):
+    for formats, wanted in ((RESULTS_FORMATS, result), (GRAPH_FORMATS, graph)):
         if wanted is None:
             with pytest.raises(NotAcceptable, match="Accept") as caught:
                 negotiate(accept, formats)
@@ -116,16 +116,16 @@ def test_accept_header_selects_expected_format(accept, result, graph):
 
 @given(st.text() | st.text('*/;=,q.0159aptexcsv+ \t"-'))
 def test_arbitrary_accept_header_gives_format_or_not_acceptable(accept):
-    for formats in (RESULTS, GRAPHS):
+    for formats in (RESULTS_FORMATS, GRAPH_FORMATS):
         try:
             assert negotiate(accept, formats) in formats
         except NotAcceptable:
             assert accept.strip()
 
 
-@pytest.mark.parametrize("format_", [*RESULTS, *GRAPHS])
+@pytest.mark.parametrize("format_", [*RESULTS_FORMATS, *GRAPH_FORMATS])
 def test_each_format_is_selected_by_its_own_media_type(format_):
-    for formats in (RESULTS, GRAPHS):
+    for formats in (RESULTS_FORMATS, GRAPH_FORMATS):
         if format_ in formats:
             assert negotiate(format_.media_type, formats) is format_
             assert negotiate(format_.content_type, formats) is format_
@@ -133,14 +133,16 @@ def test_each_format_is_selected_by_its_own_media_type(format_):
 
 def test_only_text_formats_declare_a_charset():
     """JSON and XML define their own encoding (RFC 8259, RFC 7303)."""
-    assert [format_.charset for format_ in RESULTS] == [False, False, True, True]
+    assert [format_.has_charset for format_ in RESULTS_FORMATS] == [False, False, True, True]
     assert CSV.content_type == "text/csv; charset=utf-8"
     assert JSON.content_type == "application/sparql-results+json"
 
 
 @pytest.mark.parametrize("form", list(QueryForm))
 def test_query_form_determines_available_formats(form):
-    assert formats_of(form) is (GRAPHS if form.name in {"CONSTRUCT", "DESCRIBE"} else RESULTS)
+    assert formats_for_query(form) is (
+        GRAPH_FORMATS if form.name in {"CONSTRUCT", "DESCRIBE"} else RESULTS_FORMATS
+    )
 
 
 @pytest.mark.parametrize(
@@ -194,4 +196,4 @@ def test_missing_vague_or_non_rdf_content_type_is_rejected(content_type, said):
     ],
 )
 def test_content_type_is_split_into_media_type_and_parameters(content_type, kind, charset):
-    assert (essence(content_type), parameter(content_type, "charset")) == (kind, charset)
+    assert (bare_media_type(content_type), media_type_parameter(content_type, "charset")) == (kind, charset)

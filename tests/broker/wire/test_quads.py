@@ -75,9 +75,9 @@ def test_every_kind_of_object_round_trips(value):
 
 
 def test_created_and_dropped_empty_graphs_are_not_encoded():
-    assert encode_quad_delta(delta(created=frozenset([G]), dropped=frozenset([S]))) == encode_quad_delta(
-        delta()
-    )
+    assert encode_quad_delta(
+        delta(created_graphs=frozenset([G]), dropped_graphs=frozenset([S]))
+    ) == encode_quad_delta(delta())
 
 
 @given(st.frozensets(quads, max_size=5), st.frozensets(quads, max_size=5))

@@ -14,21 +14,21 @@ from pyoxigraph import BlankNode, Literal, NamedNode
 from support.examples import examples
 
 from triplewire.broker.errors import BrokerRefused, ProtocolError
-from triplewire.broker.model import BindingsDelta, Failure, Notification, Query, Resume, Unsubscribed
+from triplewire.broker.model import BindingsDelta, Failure, Notification, Query, ResumePoint, Unsubscribed
 from triplewire.broker.wire.subscribe import (
     MessageError,
-    Renewed,
+    RenewedMessage,
     RenewMessage,
     SubscribeMessage,
     UnsubscribeMessage,
-    broker_bytes,
-    decode_broker,
-    decode_client,
+    decode_broker_message,
+    decode_client_message,
     decode_failure,
-    encode_broker,
-    encode_client,
-    refusal,
-    utf8,
+    encode_broker_message,
+    encode_broker_message_bytes,
+    encode_client_message,
+    failure_to_exception,
+    json_to_utf8,
 )
 
 GOLDEN = Path(__file__).parent / "golden"
@@ -82,14 +82,14 @@ def expected_broker_message(entry):
 def test_messages_of_real_clients_are_decoded(entry):
     """The transcripts are from sepy, sepa-js and the Java clients."""
     noun = expected_client_message(entry)
-    assert decode_client(entry["text"]) == noun
-    assert decode_client(encode_client(noun)) == noun
+    assert decode_client_message(entry["text"]) == noun
+    assert decode_client_message(encode_client_message(noun)) == noun
 
 
 @pytest.mark.parametrize("entry", golden("refused"))
 def test_invalid_client_message_is_rejected_with_sepa_code_and_alias(entry):
     with pytest.raises(MessageError) as caught:
-        decode_client(entry["text"])
+        decode_client_message(entry["text"])
     assert (caught.value.code, caught.value.alias) == (entry["code"], entry["alias"])
     assert str(caught.value)
 
@@ -97,15 +97,15 @@ def test_invalid_client_message_is_rejected_with_sepa_code_and_alias(entry):
 @pytest.mark.parametrize("entry", golden("broker"))
 def test_broker_messages_match_golden_bytes(entry):
     noun = expected_broker_message(entry)
-    assert encode_broker(noun) == entry["text"]
-    assert decode_broker(entry["text"]) == noun
-    assert decode_broker(entry["text"].encode()) == noun
+    assert encode_broker_message(noun) == entry["text"]
+    assert decode_broker_message(entry["text"]) == noun
+    assert decode_broker_message(entry["text"].encode()) == noun
 
 
 def test_empty_object_from_older_brokers_means_no_rows():
     full = '{"head":{"vars":["x"]},"results":{"bindings":[{"x":{"type":"bnode","value":"b"}}]}}'
     for added, removed in ((full, "{}"), ("{}", full)):
-        reported = decode_broker(
+        reported = decode_broker_message(
             f'{{"notification":{{"spuid":"s","sequence":1,"addedResults":{added},"removedResults":{removed}}}}}'
         )
         assert isinstance(reported, Notification)
@@ -127,11 +127,11 @@ def test_empty_object_from_older_brokers_means_no_rows():
 )
 def test_error_with_missing_fields_gets_defaults(document, failure):
     assert decode_failure(document) == failure
-    assert decode_broker(json.dumps(document)) == failure
+    assert decode_broker_message(json.dumps(document)) == failure
 
 
 def test_failure_converts_to_broker_refused():
-    error = refusal(Failure("parsing failed", 400, "line 1"))
+    error = failure_to_exception(Failure("parsing failed", 400, "line 1"))
     assert isinstance(error, BrokerRefused)
     assert (error.code, error.status, error.description) == ("parsing failed", 400, "line 1")
     assert "line 1" in str(error)
@@ -159,12 +159,14 @@ def test_failure_converts_to_broker_refused():
 )
 def test_malformed_broker_message_raises_protocol_error(text):
     with pytest.raises(ProtocolError):
-        decode_broker(text)
+        decode_broker_message(text)
 
 
 def test_infinite_sequence_number_raises_protocol_error():
     with pytest.raises(ProtocolError):
-        decode_broker('{"notification":{"spuid":"s","sequence":1e999,"addedResults":{},"removedResults":{}}}')
+        decode_broker_message(
+            '{"notification":{"spuid":"s","sequence":1e999,"addedResults":{},"removedResults":{}}}'
+        )
 
 
 # Round trips
@@ -180,7 +182,7 @@ client_messages = st.one_of(
         st.none() | words,
         tokens,
         st.just(value=True),
-        st.none() | st.builds(Resume, st.text(), st.integers()),
+        st.none() | st.builds(ResumePoint, st.text(), st.integers()),
     ),
     st.builds(UnsubscribeMessage, st.text(), st.none() | words, tokens),
 )
@@ -199,21 +201,21 @@ broker_messages = st.one_of(
 
 @given(client_messages)
 def test_client_messages_round_trip(message):
-    assert decode_client(encode_client(message)) == message
+    assert decode_client_message(encode_client_message(message)) == message
 
 
 @given(broker_messages)
 def test_broker_messages_round_trip(message):
-    text = encode_broker(message)
-    assert decode_broker(text) == message
-    assert decode_broker(text.encode()) == message
+    text = encode_broker_message(message)
+    assert decode_broker_message(text) == message
+    assert decode_broker_message(text.encode()) == message
 
 
 @pytest.mark.parametrize(
     ("said", "resumable", "resume"),
     [
         ("{}", True, None),
-        ('{"spuid":"s","sequence":3}', True, Resume("s", 3)),
+        ('{"spuid":"s","sequence":3}', True, ResumePoint("s", 3)),
         ('{"spuid":"s"}', True, None),
         ('{"spuid":"s","sequence":"3"}', True, None),
         ('{"spuid":"s","sequence":true}', True, None),
@@ -224,7 +226,7 @@ def test_broker_messages_round_trip(message):
     ],
 )
 def test_resume_field_sets_resumable_and_position(said, resumable, resume):
-    message = decode_client(f'{{"subscribe":{{"sparql":"ASK {{}}","resume":{said}}}}}')
+    message = decode_client_message(f'{{"subscribe":{{"sparql":"ASK {{}}","resume":{said}}}}}')
     assert isinstance(message, SubscribeMessage)
     assert (message.resumable, message.resume) == (resumable, resume)
 
@@ -240,7 +242,7 @@ def test_resume_field_sets_resumable_and_position(said, resumable, resume):
 )
 def test_lone_surrogate_is_encoded_as_json_escape(text, data):
     """A client must recognize its own alias, which UTF-8 cannot encode."""
-    assert utf8(text) == data
+    assert json_to_utf8(text) == data
 
 
 @pytest.mark.parametrize("message", [Unsubscribed("\ud800"), Failure("c", 400, "\ud800", "\udfff")])
@@ -248,8 +250,8 @@ def test_lone_surrogate_round_trips_in_every_message_type(message):
     delta = BindingsDelta(("x",), Counter([(Literal("é"),)]), Counter())
     reported = Notification("s", "\ud800", 1, delta)
 
-    assert decode_broker(broker_bytes(message)) == message
-    assert decode_broker(broker_bytes(reported)) == reported
+    assert decode_broker_message(encode_broker_message_bytes(message)) == message
+    assert decode_broker_message(encode_broker_message_bytes(reported)) == reported
 
 
 # Invalid input
@@ -288,14 +290,14 @@ json_texts = st.recursive(
 @given(st.text(st.characters()) | json_texts)
 def test_arbitrary_client_text_gives_message_or_message_error(text):
     with suppress(MessageError):
-        assert isinstance(decode_client(text), SubscribeMessage | UnsubscribeMessage)
+        assert isinstance(decode_client_message(text), SubscribeMessage | UnsubscribeMessage)
 
 
 @settings(max_examples=examples(300))
 @given(st.text(st.characters()) | st.binary() | json_texts.filter(lambda text: "Infinity" not in text))
 def test_arbitrary_broker_text_gives_message_or_protocol_error(text):
     with suppress(ProtocolError):
-        assert isinstance(decode_broker(text), Notification | Unsubscribed | Failure)
+        assert isinstance(decode_broker_message(text), Notification | Unsubscribed | Failure)
 
 
 @pytest.mark.parametrize(
@@ -303,33 +305,35 @@ def test_arbitrary_broker_text_gives_message_or_protocol_error(text):
 )
 def test_deeply_nested_client_message_is_rejected(text):
     with pytest.raises(MessageError, match="nested too deeply") as caught:
-        decode_client(text)
+        decode_client_message(text)
     assert caught.value.code == "JsonParseException"
 
 
 def test_deeply_nested_broker_message_raises_protocol_error():
     with pytest.raises(ProtocolError):
-        decode_broker('{"notification":' * 100_000)
+        decode_broker_message('{"notification":' * 100_000)
 
 
 def test_lone_surrogates_are_decoded_unchanged():
-    value = decode_client('{"subscribe":{"sparql":"ASK {} # \\ud800","alias":"\\udc00"}}')
+    value = decode_client_message('{"subscribe":{"sparql":"ASK {} # \\ud800","alias":"\\udc00"}}')
     assert value == SubscribeMessage(Query("ASK {} # \ud800"), "\udc00")
     with pytest.raises(MessageError) as caught:
-        decode_client('{"\\ud800":{},"alias":"\\udc00"}')
+        decode_client_message('{"\\ud800":{},"alias":"\\udc00"}')
     assert caught.value.alias == "\udc00"
     assert str(caught.value).encode(), "the description can be sent"
 
 
 def test_escaped_surrogate_pair_decodes_to_one_character():
-    value = decode_client('{"subscribe":{"sparql":"ASK {} # \\ud83d\\uDE00","alias":"\\ud83d\\ude00"}}')
+    value = decode_client_message(
+        '{"subscribe":{"sparql":"ASK {} # \\ud83d\\uDE00","alias":"\\ud83d\\ude00"}}'
+    )
     assert value == SubscribeMessage(Query("ASK {} # \U0001f600"), "\U0001f600")
 
 
 def test_overlong_integer_is_rejected():
     """Python does not parse integers with more than 4,300 digits."""
     with pytest.raises(MessageError, match="not JSON"):
-        decode_client('{"subscribe":{"sparql":"ASK {}","timeout":' + "9" * 5000 + "}}")
+        decode_client_message('{"subscribe":{"sparql":"ASK {}","timeout":' + "9" * 5000 + "}}")
 
 
 @pytest.mark.parametrize(
@@ -342,31 +346,31 @@ def test_overlong_integer_is_rejected():
     ],
 )
 def test_renew_token_is_found_inside_or_beside_the_request(text, token, alias):
-    assert decode_client(text) == RenewMessage(token, alias)
+    assert decode_client_message(text) == RenewMessage(token, alias)
 
 
 @pytest.mark.parametrize("body", ["7", "null", '"Bearer x"', "[]"])
 def test_renew_that_is_not_an_object_is_rejected_with_its_alias(body):
     with pytest.raises(MessageError) as refused:
-        decode_client(f'{{"renew":{body},"alias":"x"}}')
+        decode_client_message(f'{{"renew":{body},"alias":"x"}}')
 
     assert (refused.value.code, refused.value.alias) == ("Exception", "x")
 
 
 @pytest.mark.parametrize("message", [RenewMessage("a.b.c"), RenewMessage("a.b.c", "x"), RenewMessage(None)])
 def test_renew_request_round_trips(message):
-    assert decode_client(encode_client(message)) == message
+    assert decode_client_message(encode_client_message(message)) == message
 
 
-@pytest.mark.parametrize("message", [Renewed(5), Renewed(0, 'x"\ud800'), Renewed(None)])
+@pytest.mark.parametrize("message", [RenewedMessage(5), RenewedMessage(0, 'x"\ud800'), RenewedMessage(None)])
 def test_renew_response_round_trips(message):
-    assert decode_broker(encode_broker(message)) == message
+    assert decode_broker_message(encode_broker_message(message)) == message
 
 
 @pytest.mark.parametrize("body", ["null", "{}", '{"expires_in":"x"}', '{"expires_in":[]}'])
 def test_malformed_renew_response_raises_protocol_error(body):
     with pytest.raises(ProtocolError):
-        decode_broker(f'{{"renewed":{body}}}')
+        decode_broker_message(f'{{"renewed":{body}}}')
 
 
 def test_message_repr_does_not_contain_token():
@@ -385,4 +389,4 @@ def test_message_repr_does_not_contain_token():
 def test_named_graphs_default_to_the_default_graphs(member, named):
     """SEPA applications expect this unless they send an empty list."""
     text = json.dumps({"subscribe": {"sparql": "ASK {}", "default-graph-uri": "urn:g", **member}})
-    assert decode_client(text).query == Query("ASK {}", ("urn:g",), named)
+    assert decode_client_message(text).query == Query("ASK {}", ("urn:g",), named)

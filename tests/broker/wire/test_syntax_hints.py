@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from triplewire.broker.wire.marked_text import toml_of
-from triplewire.jsap.documents import MalformedProfile, parse
+from triplewire.broker.wire.text_files import parse_toml
+from triplewire.jsap.documents import MalformedProfile, parse_document
 
 
 @pytest.mark.parametrize(
@@ -20,12 +20,12 @@ from triplewire.jsap.documents import MalformedProfile, parse
 )
 def test_json_profile_error_names_the_likely_mistake(text, cause):
     with pytest.raises(MalformedProfile, match=cause):
-        parse(text)
+        parse_document(text)
 
 
 def test_toml_error_names_the_unexpected_character():
-    assert toml_of(b"a = 1\rb = 2\r\n") == {"a": 1, "b": 2}
+    assert parse_toml(b"a = 1\rb = 2\r\n") == {"a": 1, "b": 2}
     with pytest.raises(ValueError, match=r"line 2, column 4\); there is U\+00A0 NO-BREAK SPACE"):
-        toml_of("a = 1\nb =\xa02".encode())
+        parse_toml("a = 1\nb =\xa02".encode())
     with pytest.raises(ValueError, match=r"end of document\)$"):
-        toml_of(b"a =")
+        parse_toml(b"a =")

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from triplewire.broker.errors import ClientError
-from triplewire.clients.auth.credentials import Credentials, CredentialsFile, default_file
+from triplewire.clients.auth.credentials import CredentialsFile, StoredCredentials, default_credentials_path
 
 URL = "https://broker:8443/oauth/token"
-ANN = Credentials("Ann", "ann", "s3cret", "t0ken", 1234.5)
+ANN = StoredCredentials("Ann", "ann", "s3cret", "t0ken", 1234.5)
 
 
 @pytest.fixture
@@ -25,10 +25,10 @@ def mode(path):
 
 
 def test_saved_credentials_are_read_by_broker_and_identity(file):
-    bob = Credentials("Bob", "bob", "other")
-    file.keep(URL, ANN)
-    file.keep(URL, bob)
-    file.keep("https://elsewhere/token", Credentials("Ann", "x", "y"))
+    bob = StoredCredentials("Bob", "bob", "other")
+    file.save(URL, ANN)
+    file.save(URL, bob)
+    file.save("https://elsewhere/token", StoredCredentials("Ann", "x", "y"))
 
     assert CredentialsFile(file.path).read(URL, "Ann") == ANN
     assert file.read(URL, "Bob") == bob
@@ -39,20 +39,20 @@ def test_saved_credentials_are_read_by_broker_and_identity(file):
 
 
 def test_remove_deletes_only_one_entry(file):
-    file.keep(URL, ANN)
-    file.keep("https://elsewhere/token", ANN)
+    file.save(URL, ANN)
+    file.save("https://elsewhere/token", ANN)
 
-    assert file.forget(URL, "Ann")
-    assert not file.forget(URL, "Ann")
+    assert file.remove(URL, "Ann")
+    assert not file.remove(URL, "Ann")
     assert list(json.loads(file.path.read_text())) == ["https://elsewhere/token"]
 
 
 def test_file_and_folder_are_private_regardless_of_umask(file):
     before = os.umask(0)
     try:
-        file.keep(URL, ANN)
+        file.save(URL, ANN)
         assert (mode(file.path), mode(file.path.parent)) == (0o600, 0o700)
-        file.keep(URL, Credentials("Bob", "b", "b"))
+        file.save(URL, StoredCredentials("Bob", "b", "b"))
     finally:
         os.umask(before)
 
@@ -61,10 +61,10 @@ def test_file_and_folder_are_private_regardless_of_umask(file):
 
 @pytest.mark.parametrize("others", [0o640, 0o604, 0o620, 0o602])
 def test_file_accessible_to_others_is_refused_with_chmod_hint(file, others):
-    file.keep(URL, ANN)
+    file.save(URL, ANN)
     file.path.chmod(others)
 
-    for use in (lambda: file.read(URL, "Ann"), lambda: file.keep(URL, ANN), lambda: file.forget(URL, "Ann")):
+    for use in (lambda: file.read(URL, "Ann"), lambda: file.save(URL, ANN), lambda: file.remove(URL, "Ann")):
         with pytest.raises(ClientError, match=r"chmod 600 .*credentials\.json") as raised:
             use()
         assert "s3cret" not in str(raised.value)
@@ -87,14 +87,14 @@ def test_invalid_file_raises_without_quoting_or_overwriting_it(file, text):
 
 
 def test_failed_write_keeps_old_content_and_leaves_no_temporary_file(file, monkeypatch):
-    file.keep(URL, ANN)
+    file.save(URL, ANN)
 
     def full(_):
         raise OSError(28, "No space left on device")
 
     monkeypatch.setattr(os, "fsync", full)
     with pytest.raises(OSError, match="No space"):
-        file.keep(URL, Credentials("Bob", "b", "b"))
+        file.save(URL, StoredCredentials("Bob", "b", "b"))
 
     assert file.identities(URL) == ["Ann"]
     assert [path.name for path in file.path.parent.iterdir()] == ["credentials.json"]
@@ -104,7 +104,7 @@ def test_concurrent_saves_lose_no_entry(file):
     names = [f"name {number}" for number in range(20)]
     threads = [
         threading.Thread(
-            target=lambda name=name: CredentialsFile(file.path).keep(URL, Credentials(name, name, "s"))
+            target=lambda name=name: CredentialsFile(file.path).save(URL, StoredCredentials(name, name, "s"))
         )
         for name in names
     ]
@@ -117,11 +117,11 @@ def test_concurrent_saves_lose_no_entry(file):
 
 
 def test_saving_through_symlink_replaces_its_target(file, tmp_path):
-    file.keep(URL, ANN)
+    file.save(URL, ANN)
     link = tmp_path / "link.json"
     link.symlink_to(file.path)
 
-    CredentialsFile(link).keep(URL, Credentials("Bob", "b", "b"))
+    CredentialsFile(link).save(URL, StoredCredentials("Bob", "b", "b"))
 
     assert link.is_symlink()
     assert file.identities(URL) == ["Ann", "Bob"]
@@ -133,8 +133,10 @@ def test_repr_hides_secret_and_token():
 
 
 def test_default_path_follows_xdg_and_ignores_relative_config_home():
-    assert default_file({"XDG_CONFIG_HOME": "/home/x/conf"}) == Path(
+    assert default_credentials_path({"XDG_CONFIG_HOME": "/home/x/conf"}) == Path(
         "/home/x/conf/triplewire/credentials.json"
     )
     default_path = Path("~/.config/triplewire/credentials.json").expanduser()
-    assert default_file({}) == default_file({"XDG_CONFIG_HOME": "rel"}) == default_path
+    assert (
+        default_credentials_path({}) == default_credentials_path({"XDG_CONFIG_HOME": "rel"}) == default_path
+    )

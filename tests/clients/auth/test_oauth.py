@@ -8,16 +8,16 @@ import pytest
 
 from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused, ConnectionLost
 from triplewire.clients.auth import oauth
-from triplewire.clients.protocol.flows import Call, Reply, Wait
+from triplewire.clients.protocol.flows import HttpCall, HttpReply, Wait
 from triplewire.clients.settings import ClientSettings
 
 URL = "https://broker:8443/oauth/token"
-SECRET = oauth.Secret("the:id", "s3cret")
+SECRET = oauth.ClientSecret("the:id", "s3cret")
 SETTINGS = ClientSettings()
 
 
 def reply(status, document):
-    return Reply(status, {"content-type": "application/json"}, json.dumps(document).encode())
+    return HttpReply(status, {"content-type": "application/json"}, json.dumps(document).encode())
 
 
 def finish(flow, response):
@@ -28,7 +28,7 @@ def finish(flow, response):
 
 def first_call(flow):
     call = next(flow)
-    assert isinstance(call, Call)
+    assert isinstance(call, HttpCall)
     return call
 
 
@@ -50,7 +50,7 @@ def test_registration_uses_sepa_headers_and_body():
     response = reply(
         201, {"credentials": {"client_id": "a", "client_secret": "b", "signature": {"kty": "RSA"}}}
     )
-    assert finish(flow, response) == oauth.Secret("a", "b")
+    assert finish(flow, response) == oauth.ClientSecret("a", "b")
 
 
 def test_refused_registration_names_identity_url_and_reason():
@@ -64,7 +64,7 @@ def test_refused_registration_names_identity_url_and_reason():
 
 
 def test_sepa_token_request_has_basic_auth_json_headers_and_no_body():
-    call = first_call(oauth.token(URL, SECRET, SETTINGS))
+    call = first_call(oauth.request_sepa_token(URL, SECRET, SETTINGS))
 
     assert (call.method, call.url, call.body) == ("POST", URL, b"")
     assert call.headers["content-type"] == call.headers["accept"] == "application/json"
@@ -81,15 +81,15 @@ def test_sepa_token_request_has_basic_auth_json_headers_and_no_body():
 )
 @pytest.mark.parametrize("status", [200, 201])
 def test_flat_and_nested_token_responses_are_parsed(body, status):
-    flow = oauth.token(URL, SECRET, SETTINGS)
+    flow = oauth.request_sepa_token(URL, SECRET, SETTINGS)
     next(flow)
 
-    assert finish(flow, reply(status, body)) == oauth.Granted("abc", 5)
+    assert finish(flow, reply(status, body)) == oauth.TokenGrant("abc", 5)
 
 
 def test_token_without_expires_in_has_infinite_lifetime():
     """RFC 6749, 5.1 only recommends expires_in."""
-    flow = oauth.token(URL, SECRET, SETTINGS)
+    flow = oauth.request_sepa_token(URL, SECRET, SETTINGS)
     next(flow)
 
     assert finish(flow, reply(200, {"access_token": "abc"})).expires_in_s == math.inf
@@ -97,14 +97,14 @@ def test_token_without_expires_in_has_infinite_lifetime():
 
 def test_standard_token_request_is_a_form_with_encoded_credentials():
     """RFC 6749, 4.4.2 and 2.3.1."""
-    flow = oauth.token_by_form(URL, oauth.Secret("the:id", "a b%"), SETTINGS, "query update")
+    flow = oauth.request_standard_token(URL, oauth.ClientSecret("the:id", "a b%"), SETTINGS, "query update")
 
     call = first_call(flow)
 
     assert call.headers["content-type"] == "application/x-www-form-urlencoded"
     assert call.body == b"grant_type=client_credentials&scope=query+update"
     assert decode_basic_auth(call) == "the%3Aid:a+b%25"
-    assert finish(flow, reply(200, {"access_token": "abc", "expires_in": 60})) == oauth.Granted("abc", 60)
+    assert finish(flow, reply(200, {"access_token": "abc", "expires_in": 60})) == oauth.TokenGrant("abc", 60)
 
 
 @pytest.mark.parametrize(
@@ -124,17 +124,17 @@ def test_standard_token_request_is_a_form_with_encoded_credentials():
 )
 def test_invalid_token_response_raises_without_quoting_body(body):
     """The body may contain a token."""
-    flow = oauth.token(URL, SECRET, SETTINGS)
+    flow = oauth.request_sepa_token(URL, SECRET, SETTINGS)
     next(flow)
 
     with pytest.raises(BrokerMisbehaved, match="https://broker:8443/oauth/token") as raised:
-        flow.send(Reply(200, {}, body))
+        flow.send(HttpReply(200, {}, body))
 
     assert "s3cret" not in str(raised.value)
 
 
 def test_unreachable_token_endpoint_is_retried_with_doubling_delays():
-    flow = oauth.token(URL, SECRET, ClientSettings(retries=3))
+    flow = oauth.request_sepa_token(URL, SECRET, ClientSettings(retries=3))
     call, waits = first_call(flow), []
     for _ in range(3):
         wait = flow.throw(ConnectionLost("away"))
@@ -148,10 +148,10 @@ def test_unreachable_token_endpoint_is_retried_with_doubling_delays():
 
 
 def test_busy_token_endpoint_is_retried_after_retry_after():
-    flow = oauth.token(URL, SECRET, SETTINGS)
+    flow = oauth.request_sepa_token(URL, SECRET, SETTINGS)
     call = first_call(flow)
 
-    assert flow.send(Reply(429, {"retry-after": "7"})) == Wait(7)
+    assert flow.send(HttpReply(429, {"retry-after": "7"})) == Wait(7)
     assert next(flow) == call
 
 
@@ -160,7 +160,7 @@ def test_revocation_request_has_token_and_type_hint():
     flow = oauth.revoke("https://broker/oauth/revoke", SECRET, "abc", SETTINGS)
 
     assert first_call(flow).body == b"token=abc&token_type_hint=access_token"
-    assert finish(flow, Reply(200)) is None
+    assert finish(flow, HttpReply(200)) is None
 
 
 @pytest.mark.parametrize("issuer", ["https://idp/realms/one", "https://idp/realms/one/"])
@@ -173,9 +173,9 @@ def test_discovery_tries_openid_metadata_then_rfc_8414(issuer):
     }
 
     assert first_call(flow).url == "https://idp/realms/one/.well-known/openid-configuration"
-    second = flow.send(Reply(404))
+    second = flow.send(HttpReply(404))
     assert second.url == "https://idp/.well-known/oauth-authorization-server/realms/one"
-    assert finish(flow, reply(200, document)) == oauth.Provider("https://idp/t", "https://idp/r")
+    assert finish(flow, reply(200, document)) == oauth.ProviderEndpoints("https://idp/t", "https://idp/r")
 
 
 @pytest.mark.parametrize(
@@ -197,8 +197,8 @@ def test_metadata_with_wrong_issuer_or_invalid_endpoint_is_rejected(document):
 
 
 def test_reprs_hide_secret_and_token():
-    call = first_call(oauth.token(URL, SECRET, SETTINGS))
-    granted = oauth.Granted("t0ken", 5)
+    call = first_call(oauth.request_sepa_token(URL, SECRET, SETTINGS))
+    granted = oauth.TokenGrant("t0ken", 5)
     response = reply(200, {"access_token": "t0ken"})
 
     reprs = repr((call, SECRET, granted, response))

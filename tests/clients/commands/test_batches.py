@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad, RdfFormat, Store, Triple, parse
 
-from triplewire.clients.commands.load import Unaddressable, batches
+from triplewire.clients.commands.load import BlankGraphNameError, split_into_batches
 
 P = NamedNode("http://example.org/p")
 nodes = st.one_of(
@@ -17,7 +17,7 @@ quads = st.lists(st.builds(Quad, nodes, st.just(P), objects, graphs), max_size=3
 
 
 def lines(batch):
-    return [(graph, line) for graph, found in batch.lines.items() for line in found]
+    return [(graph, line) for graph, found in batch.lines_by_graph.items() for line in found]
 
 
 def labels(batch):
@@ -28,14 +28,14 @@ def labels(batch):
 
 @given(quads, st.integers(1, 400))
 def test_no_blank_node_is_in_two_batches(quads, size):
-    seen = Counter(label for batch in batches(quads, size=size) for label in labels(batch))
+    seen = Counter(label for batch in split_into_batches(quads, size=size) for label in labels(batch))
 
     assert all(times == 1 for times in seen.values())
 
 
 @given(quads, st.integers(1, 400))
 def test_each_quad_is_in_exactly_one_batch(quads, size):
-    sent = Counter(line for batch in batches(quads, size=size) for line in lines(batch))
+    sent = Counter(line for batch in split_into_batches(quads, size=size) for line in lines(batch))
     graph = {NamedNode("g:1"): "g:1", NamedNode("g:2"): "g:2", DefaultGraph(): None}
 
     assert sent == Counter((graph[quad.graph_name], f"{quad.triple} .") for quad in quads)
@@ -46,9 +46,9 @@ def test_insert_data_of_a_batch_inserts_all_its_quads(quads):
     expected, loaded = Store(), Store()
     expected.extend(quads)
 
-    for batch in batches(quads):
-        assert batch.count == len(lines(batch))
-        loaded.update(batch.insert_data())
+    for batch in split_into_batches(quads):
+        assert batch.triple_count == len(lines(batch))
+        loaded.update(batch.to_insert_data())
 
     # Labels are renamed, so compare what does not depend on them.
     assert len(loaded) == len(expected)
@@ -58,35 +58,35 @@ def test_insert_data_of_a_batch_inserts_all_its_quads(quads):
 
 
 def test_batches_without_blank_nodes_have_bounded_size():
-    found = list(batches([Quad(P, P, Literal(number)) for number in range(1000)], size=1000))
+    found = list(split_into_batches([Quad(P, P, Literal(number)) for number in range(1000)], size=1000))
 
     assert len(found) > 50
-    assert all(1000 <= batch.size < 1200 for batch in found[:-1])
+    assert all(1000 <= batch.size_chars < 1200 for batch in found[:-1])
 
 
 def test_chain_of_blank_nodes_stays_in_one_batch():
     chain = [Quad(BlankNode(f"c{n}"), P, BlankNode(f"c{n + 1}")) for n in range(20_000)]
 
-    found = list(batches([*chain[::2], *chain[1::2]], size=1000))
+    found = list(split_into_batches([*chain[::2], *chain[1::2]], size=1000))
 
-    assert [batch.count for batch in found] == [20_000]
+    assert [batch.triple_count for batch in found] == [20_000]
 
 
 def test_small_blank_node_components_share_a_batch():
     pairs = [Quad(BlankNode(f"c{n}"), P, Literal(n)) for n in range(100)]
 
-    assert [batch.count for batch in batches(pairs)] == [100]
+    assert [batch.triple_count for batch in split_into_batches(pairs)] == [100]
 
 
 def test_target_graph_applies_only_to_default_graph_triples():
     quads = parse(b"<a:s> <a:p> <a:o> .\n<a:s> <a:p> <a:o> <g:1> .", RdfFormat.N_QUADS)
 
-    (batch,) = batches(quads, "g:2")
+    (batch,) = split_into_batches(quads, "g:2")
 
-    assert set(batch.lines) == {"g:1", "g:2"}
-    assert batch.triples("g:2") == b"<a:s> <a:p> <a:o> .\n"
+    assert set(batch.lines_by_graph) == {"g:1", "g:2"}
+    assert batch.to_ntriples("g:2") == b"<a:s> <a:p> <a:o> .\n"
 
 
 def test_graph_named_by_blank_node_is_refused():
-    with pytest.raises(Unaddressable, match="_:g"):
-        list(batches([Quad(P, P, P, BlankNode("g"))]))
+    with pytest.raises(BlankGraphNameError, match="_:g"):
+        list(split_into_batches([Quad(P, P, P, BlankNode("g"))]))

@@ -4,41 +4,41 @@ import click
 import pytest
 
 from triplewire.clients import ClientSettings, cli
-from triplewire.clients.commands.common import Access, sparql_text
-from triplewire.clients.protocol.addresses import Addresses
+from triplewire.clients.commands.common import AccessOptions, read_sparql
+from triplewire.clients.protocol.addresses import EndpointUrls
 
 
 def test_sparql_is_read_from_argument_or_file():
-    assert sparql_text("ASK {}", None) == "ASK {}"
-    assert sparql_text(None, io.BytesIO(b"ASK {}")) == "ASK {}"
+    assert read_sparql("ASK {}", None) == "ASK {}"
+    assert read_sparql(None, io.BytesIO(b"ASK {}")) == "ASK {}"
 
 
 def test_both_or_neither_sparql_source_is_a_usage_error():
     with pytest.raises(click.UsageError):
-        sparql_text(None, None)
+        read_sparql(None, None)
     with pytest.raises(click.UsageError):
-        sparql_text("ASK {}", io.BytesIO(b"ASK {}"))
+        read_sparql("ASK {}", io.BytesIO(b"ASK {}"))
 
 
 def test_token_takes_precedence_over_identity():
-    at = Addresses.of("http://localhost:8000")
+    at = EndpointUrls.from_url("http://localhost:8000")
 
-    assert Access("Ann", "token").authorization(at)() == "token"
-    assert Access().authorization(at) is None
-    found = Access("Ann").authorization(at)
+    assert AccessOptions("Ann", "token").authorization_for(at)() == "token"
+    assert AccessOptions().authorization_for(at) is None
+    found = AccessOptions("Ann").authorization_for(at)
     assert (found.identity, found.at) == ("Ann", "http://localhost:8000/oauth/token")
 
 
 def test_tls_options_override_client_settings():
-    assert Access().settings() == ClientSettings()
-    assert Access(ca_file="ca.pem").settings().ca_file == "ca.pem"
-    assert not Access(insecure=True).settings().verify
-    assert not Access().settings(ClientSettings(verify=False)).verify
-    assert Access(ca_file="ca.pem").settings(ClientSettings(urgency=6)).urgency == 6
+    assert AccessOptions().apply_to() == ClientSettings()
+    assert AccessOptions(ca_file="ca.pem").apply_to().ca_file == "ca.pem"
+    assert not AccessOptions(insecure=True).apply_to().verify
+    assert not AccessOptions().apply_to(ClientSettings(verify=False)).verify
+    assert AccessOptions(ca_file="ca.pem").apply_to(ClientSettings(urgency=6)).urgency == 6
 
 
 def test_token_is_hidden_in_repr():
-    assert "t0ken" not in repr(Access("Ann", "t0ken"))
+    assert "t0ken" not in repr(AccessOptions("Ann", "t0ken"))
 
 
 @pytest.mark.parametrize("command", ["query", "update"])

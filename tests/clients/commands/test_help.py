@@ -7,14 +7,14 @@ import sys
 
 import click
 import pytest
-from support.book_blocks import look_at
+from support.book_blocks import check_shell_block
 
 from triplewire.clients import cli
-from triplewire.clients.commands.help import commands_below
+from triplewire.clients.commands.help import load_commands
 
 
 def commands(group, words=()):
-    for name, command in commands_below(group):
+    for name, command in load_commands(group):
         yield (*words, name), command
         if isinstance(command, click.Group):
             yield from commands(command, (*words, name))
@@ -26,7 +26,7 @@ ALL = dict(commands(cli.cli))
 def test_main_help_has_sections_and_no_truncated_lines(capsys):
     assert cli.run(["--help"]) == 0
     lines = capsys.readouterr().out.splitlines()
-    assert {f"{section}:" for section in cli.SECTIONS} <= set(lines)
+    assert {f"{section}:" for section in cli.COMMAND_SECTIONS} <= set(lines)
     assert max(map(len, lines)) <= 80
     assert not [line for line in lines if line.endswith("...") and "Usage" not in line]
 
@@ -36,7 +36,7 @@ def test_main_help_has_sections_and_no_truncated_lines(capsys):
     [
         words
         for words, command in ALL.items()
-        if words[0] not in cli.OLDER and not isinstance(command, click.Group)
+        if words[0] not in cli.LEGACY_NAMES and not isinstance(command, click.Group)
     ],
 )
 def test_each_command_has_a_valid_example(words, capsys):
@@ -46,7 +46,7 @@ def test_each_command_has_a_valid_example(words, capsys):
     assert heading
     assert all(f"triplewire {' '.join(words)}" in line for line in lines)
     for line in lines:
-        look_at(line)
+        check_shell_block(line)
 
 
 @pytest.mark.parametrize(

@@ -7,10 +7,16 @@ from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.errors import ConnectionLost
 from triplewire.broker.model import BindingsDelta, Notification, Query
-from triplewire.clients.callbacks import Callbacks, Changed, Ended, Failed, FirstResults
-from triplewire.clients.commands.subscribe import Printer
+from triplewire.clients.callbacks import (
+    Callbacks,
+    InitialResultsReceived,
+    ResultsChanged,
+    SubscriptionEnded,
+    SubscriptionFailed,
+)
+from triplewire.clients.commands.subscribe import NotificationPrinter
 from triplewire.clients.live_query import LiveQuery
-from triplewire.clients.prefixes import Prefixes
+from triplewire.clients.prefixes import TermFormatter
 
 A, ONE = NamedNode("http://example.org/a"), Literal("one\ttwo")
 LIVE = LiveQuery(Query("SELECT"), None, Callbacks())
@@ -42,9 +48,9 @@ def out():
 
 def test_rows_are_printed_with_sign_and_removals_first(out):
     deliver(
-        Printer(out),
-        FirstResults(LIVE, notification(0, [(A, None)])),
-        Changed(LIVE, notification(1, [(A, ONE), (A, ONE)], [(A, None)])),
+        NotificationPrinter(out),
+        InitialResultsReceived(LIVE, notification(0, [(A, None)])),
+        ResultsChanged(LIVE, notification(1, [(A, ONE), (A, ONE)], [(A, None)])),
     )
 
     assert out.getvalue() == (
@@ -57,22 +63,22 @@ def test_rows_are_printed_with_sign_and_removals_first(out):
 
 
 def test_each_notification_is_flushed(out):
-    printer = Printer(out)
-    deliver(printer, FirstResults(LIVE, notification(0, [(A, ONE)])))
+    printer = NotificationPrinter(out)
+    deliver(printer, InitialResultsReceived(LIVE, notification(0, [(A, ONE)])))
     before = out.flushed
 
-    deliver(printer, Changed(LIVE, notification(1, [(A, A)])))
+    deliver(printer, ResultsChanged(LIVE, notification(1, [(A, A)])))
 
     assert out.flushed > before > 0
 
 
 def test_rows_are_colored_and_prefixed_on_a_terminal(out):
-    printer = Printer(out, Prefixes({"ex": "http://example.org/"}))
+    printer = NotificationPrinter(out, TermFormatter({"ex": "http://example.org/"}))
 
     deliver(
         printer,
-        FirstResults(LIVE, notification(0, [(A, Literal(1))])),
-        Changed(LIVE, notification(1, [], [(A, A)])),
+        InitialResultsReceived(LIVE, notification(0, [(A, Literal(1))])),
+        ResultsChanged(LIVE, notification(1, [], [(A, A)])),
     )
 
     assert "\x1b[32m+\tex:a\t1\x1b[0m\n" in out.getvalue()
@@ -81,9 +87,9 @@ def test_rows_are_colored_and_prefixed_on_a_terminal(out):
 
 def test_json_mode_prints_one_protocol_message_per_line(out):
     deliver(
-        Printer(out, as_json=True),
-        FirstResults(LIVE, notification(0)),
-        Changed(LIVE, notification(1, [(A, ONE)])),
+        NotificationPrinter(out, as_json=True),
+        InitialResultsReceived(LIVE, notification(0)),
+        ResultsChanged(LIVE, notification(1, [(A, ONE)])),
     )
 
     first, changed = (json.loads(line)["notification"] for line in out.getvalue().splitlines())
@@ -94,45 +100,49 @@ def test_json_mode_prints_one_protocol_message_per_line(out):
 def test_header_is_reprinted_when_variables_become_known(out):
     """An older broker may omit the variables from empty results."""
     deliver(
-        Printer(out),
-        FirstResults(LIVE, notification(0, variables=())),
-        Changed(LIVE, notification(1, [(A, ONE)])),
+        NotificationPrinter(out),
+        InitialResultsReceived(LIVE, notification(0, variables=())),
+        ResultsChanged(LIVE, notification(1, [(A, ONE)])),
     )
 
     assert out.getvalue().startswith("#\n#\t?x\t?y\n+")
 
 
 async def test_printer_stops_after_count_notifications(out):
-    printer = Printer(out, count=1)
-    deliver(printer, FirstResults(LIVE, notification(0)))
+    printer = NotificationPrinter(out, count=1)
+    deliver(printer, InitialResultsReceived(LIVE, notification(0)))
     before = printer.stopped.is_set()
-    deliver(printer, Changed(LIVE, notification(1, [(A, A)])), Changed(LIVE, notification(2, [(A, ONE)])))
+    deliver(
+        printer,
+        ResultsChanged(LIVE, notification(1, [(A, A)])),
+        ResultsChanged(LIVE, notification(2, [(A, ONE)])),
+    )
 
     assert (before, printer.stopped.is_set(), printer.error) == (False, True, None)
     assert out.getvalue().count("+") == 1
 
 
 async def test_count_0_stops_after_initial_results(out):
-    printer = Printer(out, count=0)
+    printer = NotificationPrinter(out, count=0)
 
-    deliver(printer, FirstResults(LIVE, notification(0, [(A, A)])))
+    deliver(printer, InitialResultsReceived(LIVE, notification(0, [(A, A)])))
 
     assert printer.stopped.is_set()
 
 
 async def test_printer_stops_with_the_error_of_a_failed_subscription(out):
-    printer, error = Printer(out), ConnectionLost("gone")
+    printer, error = NotificationPrinter(out), ConnectionLost("gone")
 
-    deliver(printer, Failed(LIVE, error))
+    deliver(printer, SubscriptionFailed(LIVE, error))
 
     assert printer.stopped.is_set()
     assert printer.error is error
 
 
 async def test_unsubscribe_does_not_stop_the_printer(out):
-    printer = Printer(out)
+    printer = NotificationPrinter(out)
 
-    deliver(printer, Ended(LIVE, "spuid:1"))
+    deliver(printer, SubscriptionEnded(LIVE, "spuid:1"))
 
     assert not printer.stopped.is_set()
 
@@ -143,8 +153,8 @@ async def test_printer_stops_on_broken_pipe(out):
         def write(self, _):
             raise BrokenPipeError
 
-    printer = Printer(Closed())
+    printer = NotificationPrinter(Closed())
 
-    deliver(printer, FirstResults(LIVE, notification(0)))
+    deliver(printer, InitialResultsReceived(LIVE, notification(0)))
 
     assert isinstance(printer.error, BrokenPipeError)

@@ -8,7 +8,7 @@ import pytest
 from pyoxigraph import RdfFormat, parse
 
 from triplewire.clients import cli
-from triplewire.clients.commands.rdf_files import format_of, rdf_bytes
+from triplewire.clients.commands.rdf_files import detect_format, open_rdf_file
 
 XML = (
     '<?xml version="1.0" encoding="ISO-8859-1"?>\n'
@@ -40,7 +40,7 @@ TURTLE = "# rooms\n@prefix a: <a:> .\na:s a:p 'K\u00fcche' ."
 )
 def test_format_is_detected_from_name_or_content(tmp_path, name, text, format_):
     (tmp_path / name).write_text(text, encoding="utf-8")
-    assert format_of(tmp_path / name) == format_
+    assert detect_format(tmp_path / name) == format_
 
 
 @pytest.mark.parametrize(
@@ -57,8 +57,8 @@ def test_format_is_detected_from_name_or_content(tmp_path, name, text, format_):
 def test_encoding_and_compression_are_detected_from_bytes(tmp_path, data):
     path = tmp_path / "a.owl"
     path.write_bytes(data)
-    with rdf_bytes(path) as source:
-        (quad,) = parse(source, format_of(path))
+    with open_rdf_file(path) as source:
+        (quad,) = parse(source, detect_format(path))
     assert quad.object.value == "K\u00fcche"
 
 

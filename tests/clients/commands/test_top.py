@@ -13,7 +13,7 @@ import time
 import httpx
 import pytest
 from support import preloaded
-from support.cli_running import running
+from support.cli_running import run_cli_process
 from support.running import RunningBroker
 from support.secured import SecuredBroker
 
@@ -47,7 +47,7 @@ def test_once_prints_the_rates_of_one_interval(broker):
 
 
 def test_top_prints_screens_to_a_pipe_until_sigint(broker):
-    with running("top", "--url", broker.http, "--interval", "0.2") as process:
+    with run_cli_process("top", "--url", broker.http, "--interval", "0.2") as process:
         blocks = 0
         for line in process.stdout:
             blocks += line.startswith(b"triplewire ")
@@ -96,7 +96,7 @@ def test_unreachable_or_wrong_server_exits_with_an_error(capsys, broker):
 
 def test_top_continues_after_a_broker_restart():
     broker = RunningBroker.start()
-    with running("top", "--url", broker.http, "--interval", "0.2") as process:
+    with run_cli_process("top", "--url", broker.http, "--interval", "0.2") as process:
         lines = iter(process.stdout.readline, b"")
         assert any(b"healthy" in line for line in lines)
         broker.stop()

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from triplewire.clients.commands.top import duration, lines, number, size
-from triplewire.clients.commands.top_figures import Interval, Reading
+from triplewire.clients.commands.top import format_duration, format_number, format_screen, format_size
+from triplewire.clients.commands.top_metrics import MetricsInterval, MetricsSnapshot
 
 pytestmark = pytest.mark.slow
 
@@ -41,7 +41,11 @@ triplewire_following_lag_seconds 12.5
 
 
 def shown(before=BEFORE, now=NOW):
-    return list(lines(Interval(Reading.of(before, 0), Reading.of(now, 2)), "http://there"))
+    return list(
+        format_screen(
+            MetricsInterval(MetricsSnapshot.parse(before, 0), MetricsSnapshot.parse(now, 2)), "http://there"
+        )
+    )
 
 
 def test_title_shows_version_health_and_uptime():
@@ -77,7 +81,7 @@ def test_queue_subscriptions_and_journal_are_shown_if_present():
     [(None, "-"), (0, "0"), (0.123, "0.12"), (12.0, "12"), (12.34, "12"), (1234567.8, "1,234,568")],
 )
 def test_number_is_formatted_with_significant_digits(value, text):
-    assert number(value) == text
+    assert format_number(value) == text
 
 
 @pytest.mark.parametrize(
@@ -92,7 +96,7 @@ def test_number_is_formatted_with_significant_digits(value, text):
     ],
 )
 def test_duration_is_formatted_in_a_suitable_unit(seconds, text):
-    assert duration(seconds) == text
+    assert format_duration(seconds) == text
 
 
 @pytest.mark.parametrize(
@@ -100,4 +104,4 @@ def test_duration_is_formatted_in_a_suitable_unit(seconds, text):
     [(None, "-"), (0, "0 B"), (1023, "1023 B"), (1536, "1.5 KiB"), (5 << 30, "5 GiB"), (3 << 40, "3 TiB")],
 )
 def test_size_is_formatted_in_a_suitable_unit(value, text):
-    assert size(value) == text
+    assert format_size(value) == text

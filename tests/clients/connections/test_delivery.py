@@ -19,7 +19,7 @@ from support.running import RunningBroker, free_port
 
 from triplewire.broker.errors import BrokerRefused, ClientError
 from triplewire.clients import AsyncConnection, ClientSettings, Connection, Iri, connect
-from triplewire.clients.connections.outbox import Outbox
+from triplewire.clients.connections.outbox import UpdateOutbox
 
 FAST_RETRIES = ClientSettings(
     retries=1, backoff_first_s=0.001, backoff_longest_s=0.02, retry_after_max_s=0.001
@@ -212,7 +212,7 @@ def test_forked_child_raises_and_leaves_the_outbox_of_its_parent_intact(broker, 
         check=True,
     )
     assert run.stdout.split() == ["raised"] * 6 + ["True"], run.stderr
-    outbox = Outbox(tmp_path / "out", 1000)
+    outbox = UpdateOutbox(tmp_path / "out", 1000)
     assert len(outbox) == 2
     outbox.close()
 

@@ -6,9 +6,9 @@ from support.running import RunningBroker
 from triplewire.broker.errors import BrokerRefused
 from triplewire.broker.server.commands.keys import keys
 from triplewire.clients import ClientCredentials, ClientSettings, SparqlClient
-from triplewire.clients.client_credentials import tokens_for
+from triplewire.clients.client_credentials import resolve_authorization
 from triplewire.clients.notebook import Live, query
-from triplewire.clients.protocol.addresses import Addresses
+from triplewire.clients.protocol.addresses import EndpointUrls
 
 PERMISSIONS = """
 [clients.Ann]
@@ -47,7 +47,7 @@ def secure(tmp_path_factory):
 def registered(secure):
     """Provide a function that registers an identity and stores its credentials in the default file."""
     broker, settings = secure
-    addresses = Addresses.of(broker.https)
+    addresses = EndpointUrls.from_url(broker.https)
 
     def register(identity):
         ClientCredentials(identity, addresses.register, addresses.token, settings=settings).register()
@@ -63,7 +63,9 @@ def test_registered_identity_can_query_and_subscribe(secure, registered):
     with (
         Live(broker.https, select, identity=ann, settings=settings) as live,
         SparqlClient(
-            broker.https, authorization=tokens_for(broker.https, ann, None, settings), settings=settings
+            broker.https,
+            authorization=resolve_authorization(broker.https, ann, None, settings),
+            settings=settings,
         ) as client,
     ):
         client.update("INSERT DATA { <urn:s> <urn:p> 1 }")
@@ -86,7 +88,7 @@ def test_missing_scope_gives_403_and_missing_identity_401(secure, registered):
 
 def test_identity_excludes_authorization_and_needs_http_url():
     with pytest.raises(ValueError, match="exclude each other"):
-        tokens_for("http://localhost:8000", "Ann", lambda: "token", None)
+        resolve_authorization("http://localhost:8000", "Ann", lambda: "token", None)
     with pytest.raises(ValueError, match="http"):
-        tokens_for("ws://localhost:9000/subscribe", "Ann", None, None)
-    assert tokens_for("ws://localhost:9000/subscribe", None, None, None) is None
+        resolve_authorization("ws://localhost:9000/subscribe", "Ann", None, None)
+    assert resolve_authorization("ws://localhost:9000/subscribe", None, None, None) is None

@@ -15,7 +15,7 @@ from support.running import RunningBroker, free_port
 
 from triplewire.broker.errors import BrokerRefused, ClientError
 from triplewire.clients import AsyncConnection, ClientSettings, connect
-from triplewire.clients.connections.outbox import Outbox
+from triplewire.clients.connections.outbox import UpdateOutbox
 
 FAST_RETRIES = ClientSettings(retries=1, backoff_first_s=0.01, backoff_longest_s=0.1)
 BUSY_RESPONSE = (503, {"Retry-After": "0"}, b"not now")
@@ -73,15 +73,15 @@ async def test_cancelled_update_is_withdrawn_if_not_yet_sent(fake):
 
 
 async def test_temporary_file_error_resends_update_with_same_key(fake, tmp_path, monkeypatch):
-    monkeypatch.setattr("triplewire.clients.connections.sender.FILE_RETRY_S", 0.01)
-    drop, failures = Outbox.drop, [ClientError("no space")] * 2
+    monkeypatch.setattr("triplewire.clients.connections.sender.FILE_RETRY_DELAY_S", 0.01)
+    drop, failures = UpdateOutbox.remove, [ClientError("no space")] * 2
 
     def failing(self, place):
         if failures:
             raise failures.pop()
         drop(self, place)
 
-    monkeypatch.setattr(Outbox, "drop", failing)
+    monkeypatch.setattr(UpdateOutbox, "remove", failing)
     async with AsyncConnection(fake.http, outbox=tmp_path / "out", settings=FAST_RETRIES) as app:
         await app.update("INSERT DATA { <urn:a> <urn:n> 1 }")
         await app.update("INSERT DATA { <urn:a> <urn:n> 2 }")
@@ -98,7 +98,7 @@ def test_unsent_updates_stay_in_file_for_next_run(tmp_path):
 
     with connect(unreachable_url, outbox=tmp_path / "out", settings=settings) as app:
         app.send("INSERT DATA { <urn:a> <urn:n> 2 }")
-        assert len(app._inner._sender._outbox) == 2
+        assert len(app._async_connection._sender._outbox) == 2
 
 
 @pytest.mark.slow

@@ -12,16 +12,16 @@ from triplewire.broker.model import QuadDelta
 P = NamedNode("http://example.org/p")
 
 
-def append(directory, moment, count, config=None):
+def append_records(directory, moment, count, config=None):
     """Append `count` records with two quads each and the time `moment`, in a new epoch."""
     journal = Journal.open(directory, config or JournalConfig())
     try:
-        Epochs.begin(directory, journal.last_sequence)
+        Epochs.start_new(directory, journal.last_sequence)
         for number in range(journal.last_sequence + 1, journal.last_sequence + 1 + count):
             subject = NamedNode(f"http://example.org/{number}")
             graph = NamedNode("http://example.org/g")
             quads = {Quad(subject, P, Literal(f"line\n{number}")), Quad(subject, P, subject, graph)}
             journal.append(QuadDelta(frozenset(quads), frozenset()), "maker", moment.timestamp())
-            journal.settle()
+            journal.commit_last()
     finally:
         journal.close()

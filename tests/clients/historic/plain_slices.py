@@ -35,7 +35,7 @@ class Value(NamedTuple):
     sequence: int
 
 
-def moment(term):
+def parse_time(term):
     match = _DATE_TIME.fullmatch(term)
     if match is None:
         return None
@@ -47,7 +47,7 @@ def moment(term):
     return parsed.astimezone(UTC) + timedelta(microseconds=int(((fraction or ".") + "000000")[1:7]))
 
 
-def number(term):
+def parse_number(term):
     match = _NUMBER.fullmatch(term)
     parsed = float(match[1]) if match else math.inf
     return parsed if math.isfinite(parsed) else None
@@ -75,7 +75,7 @@ def observed(history, start, end, as_of=None):
     for (_, subject), objects in by_subject.items():
         parts = objects[SENSOR], objects[TIME], objects[VALUE], objects[PROPERTY] or [(None, 0)]
         for (sensor, a), (time, b), (value, c), (property_, d) in product(*parts):
-            at = moment(time)
+            at = parse_time(time)
             if at is None or not start <= at < end:
                 continue
             row = at, sensor, property_, subject, value
@@ -105,7 +105,7 @@ _TRUNCATED_FIELDS = {
 def downsampled(values, every):
     buckets = defaultdict(list)
     for row in values:
-        if (value := number(row.value)) is not None:
+        if (value := parse_number(row.value)) is not None:
             buckets[row.time.replace(**_TRUNCATED_FIELDS[every]), row.sensor, row.property].append(
                 (row, value)
             )

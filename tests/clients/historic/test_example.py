@@ -6,7 +6,7 @@ import shlex
 import threading
 
 import pytest
-from support.histories import QUICK, ROOT, documented, run
+from support.histories import QUICK, ROOT, find_documented_block, run
 from support.running import RunningBroker
 
 from triplewire.clients.sparql import SparqlClient
@@ -32,7 +32,9 @@ def count_hot_days():
 @pytest.mark.timeout(600)
 def test_documented_load_command_fills_broker_and_notifies_subscriber(tmp_path):
     added_rows, complete = [], threading.Event()
-    triplewire, history, *command = shlex.split(documented("triplewire history load conf/historic"))
+    triplewire, history, *command = shlex.split(
+        find_documented_block("triplewire history load conf/historic")
+    )
     assert (triplewire, history) == ("triplewire", "history")
     expected = count_hot_days()
     assert expected > 3

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from pyoxigraph import NamedNode
 from support.examples import examples
 
-from triplewire.clients.historic.lexical import IRI, IUNRESERVED, LANGUAGE_TAG, UNRESERVED
+from triplewire.clients.historic.lexical import IRI_PATTERN, IUNRESERVED, LANGUAGE_TAG_PATTERN, UNRESERVED
 
 PIECES = [
     *(
@@ -87,9 +87,9 @@ def test_iri_pattern_accepts_exactly_what_oxigraph_accepts(start, rest):
     try:
         NamedNode(text)
     except ValueError:
-        assert not re.fullmatch(IRI, text)
+        assert not re.fullmatch(IRI_PATTERN, text)
     else:
-        assert re.fullmatch(IRI, text)
+        assert re.fullmatch(IRI_PATTERN, text)
 
 
 @pytest.mark.parametrize(
@@ -104,7 +104,7 @@ def test_iri_pattern_accepts_exactly_what_oxigraph_accepts(start, rest):
 )
 def test_language_tag_pattern_follows_bcp_47(tag, is_one):
     """No language of 4 to 8 letters, such as `english`, has ever been registered."""
-    assert bool(re.fullmatch(LANGUAGE_TAG, tag)) is is_one
+    assert bool(re.fullmatch(LANGUAGE_TAG_PATTERN, tag)) is is_one
 
 
 def test_non_ascii_letters_are_unreserved_in_iris_but_not_in_uris():

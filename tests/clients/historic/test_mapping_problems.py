@@ -4,22 +4,22 @@ from __future__ import annotations
 
 import pytest
 
-from triplewire.clients.historic.errors import MappingError, Problems, near
+from triplewire.clients.historic.errors import MappingError, ProblemCollector, suggest_names
 
 
 def test_collector_without_problems_raises_nothing():
-    Problems("a.ttl").raise_if_any()
+    ProblemCollector("a.ttl").raise_if_any()
 
 
 def test_single_problem_is_reported_on_one_line():
-    problems = Problems("a.ttl")
+    problems = ProblemCollector("a.ttl")
     problems.add("<#A>", "there is no subject")
     with pytest.raises(MappingError, match=r"^a\.ttl: <#A>: there is no subject$"):
         problems.raise_if_any()
 
 
 def test_all_problems_are_reported_without_duplicates():
-    problems = Problems("a.ttl")
+    problems = ProblemCollector("a.ttl")
     problems.add("<#A>", "x")
     problems.add("", "y")
     problems.add("<#A>", "x")
@@ -29,5 +29,5 @@ def test_all_problems_are_reported_without_duplicates():
 
 
 def test_only_similar_names_are_suggested():
-    assert near("temlate", {"template", "constant"}) == "; did you mean template?"
-    assert near("xyz", {"template"}) == ""
+    assert suggest_names("temlate", {"template", "constant"}) == "; did you mean template?"
+    assert suggest_names("xyz", {"template"}) == ""

@@ -9,20 +9,20 @@ import pytest
 from pyoxigraph import RdfFormat, parse
 
 from triplewire.clients.historic.errors import HistoryError, SourceError
-from triplewire.clients.historic.mapping_run import RunSettings, run
-from triplewire.clients.historic.parts.report import Limit, TooManyRejected
+from triplewire.clients.historic.mapping_run import RunSettings, run_mapping
+from triplewire.clients.historic.parts.report import RejectionLimit, TooManyRejected
 from triplewire.clients.historic.plan import (
-    Constant,
-    Lookup,
-    Mapping,
-    Moment,
-    Number,
+    ConstantTerm,
+    MappingPlan,
+    MappingSource,
+    NumberFormat,
+    QuadRule,
     Reference,
-    Rule,
-    Source,
-    Template,
+    StringTemplate,
     TermMap,
     TermType,
+    TimeFormat,
+    ValueLookup,
 )
 
 SOSA = "http://www.w3.org/ns/sosa/"
@@ -46,18 +46,19 @@ INVALID_ROWS = (
 
 
 def constant_iri(text):
-    return TermMap(Constant(text), TermType.IRI)
+    return TermMap(ConstantTerm(text), TermType.IRI)
 
 
 def observation_mapping(path, **source):
-    time = Moment(zone="Europe/Berlin")
+    time = TimeFormat(zone="Europe/Berlin")
     subject = TermMap(
-        Template(("http://e/", Reference("sensor"), "/", Reference("time", reading=time))), TermType.IRI
+        StringTemplate(("http://e/", Reference("sensor"), "/", Reference("time", value_format=time))),
+        TermType.IRI,
     )
-    names = Lookup(Reference("property"), (("temperature", "http://e/temperature"),))
-    value = TermMap(Reference("value"), TermType.LITERAL, f"{XSD}decimal", reading=Number())
+    names = ValueLookup(Reference("property"), (("temperature", "http://e/temperature"),))
+    value = TermMap(Reference("value"), TermType.LITERAL, f"{XSD}decimal", value_format=NumberFormat())
     note = TermMap(Reference("property"), TermType.LITERAL, language=Reference("language"))
-    sensor = TermMap(Template(("http://e/sensor/", Reference("sensor"))), TermType.IRI)
+    sensor = TermMap(StringTemplate(("http://e/sensor/", Reference("sensor"))), TermType.IRI)
     predicate_objects = (
         (constant_iri(f"{SOSA}madeBySensor"), sensor, True),
         (
@@ -69,17 +70,17 @@ def observation_mapping(path, **source):
         (constant_iri(f"{SOSA}observedProperty"), TermMap(names, TermType.IRI), False),
         (
             constant_iri(f"{SOSA}resultTime"),
-            TermMap(Reference("time"), TermType.LITERAL, reading=time),
+            TermMap(Reference("time"), TermType.LITERAL, value_format=time),
             False,
         ),
         (constant_iri("http://e/link"), TermMap(Reference("link"), TermType.IRI), False),
         (constant_iri("http://e/note"), note, False),
     )
     rules = tuple(
-        Rule("s", subject, predicate, object_map, required=is_required)
+        QuadRule("s", subject, predicate, object_map, required=is_required)
         for predicate, object_map, is_required in predicate_objects
     )
-    return Mapping((Source("s", str(path), "csv", **source),), rules, "http://e/")
+    return MappingPlan((MappingSource("s", str(path), "csv", **source),), rules, "http://e/")
 
 
 def valid_line(number):
@@ -132,7 +133,7 @@ def ran(spark, tmp_path_factory):
     before = spark.conf.get(size)
     spark.conf.set(size, "5000")
     try:
-        report = run(spark, observation_mapping(folder / "in"), {}, str(folder / "out"))
+        report = run_mapping(spark, observation_mapping(folder / "in"), {}, str(folder / "out"))
     finally:
         spark.conf.set(size, before)
     return folder / "out", report, broken
@@ -170,8 +171,8 @@ def test_report_counts_rows_rejections_sensors_and_time_range(ran):
     assert [one.sensor for one in report.sensors] == [f"http://e/sensor/s{n}" for n in range(3)]
     assert sum(one.observations for one in report.sensors) == report.observations
     assert (report.first, report.last) == ("2020-01-01T00:00:00Z", "2020-01-28T23:00:00Z")
-    assert f"{report.rows:,}" in report.text()
-    assert json.loads(report.json())["rejected"] == len(broken)
+    assert f"{report.rows:,}" in report.to_text()
+    assert json.loads(report.to_json())["rejected"] == len(broken)
 
 
 def test_run_over_rejection_limit_writes_quarantine_but_no_manifest(spark, tmp_path):
@@ -180,9 +181,9 @@ def test_run_over_rejection_limit_writes_quarantine_but_no_manifest(spark, tmp_p
     )
     left = tmp_path / "out" / "records-of-a-run-that-was-cut-off"
     left.mkdir(parents=True)
-    settings = RunSettings(max_rejected=Limit(count=1))
+    settings = RunSettings(max_rejected=RejectionLimit(count=1))
     with pytest.raises(TooManyRejected, match="2 of 3 rows") as raised:
-        run(spark, observation_mapping(tmp_path / "x.csv"), {}, str(tmp_path / "out"), settings)
+        run_mapping(spark, observation_mapping(tmp_path / "x.csv"), {}, str(tmp_path / "out"), settings)
     assert raised.value.report.reasons == {"bad number": 2}
     assert not (tmp_path / "out" / "manifest.json").exists()
     assert not left.exists()
@@ -195,14 +196,14 @@ def test_run_refuses_to_overwrite_existing_parts(spark, tmp_path):
     (tmp_path / "out" / "manifest.json").write_text("{}")
     (tmp_path / "x.csv").write_text(f"{HEADER}\n{valid_line(1)}\n")
     with pytest.raises(HistoryError, match="has parts already"):
-        run(spark, observation_mapping(tmp_path / "x.csv"), {}, str(tmp_path / "out"))
+        run_mapping(spark, observation_mapping(tmp_path / "x.csv"), {}, str(tmp_path / "out"))
 
 
 def test_missing_file_column_or_source_name_raises_source_error(spark, tmp_path):
     with pytest.raises(SourceError, match="nothing to read"):
-        run(spark, observation_mapping(tmp_path / "none.csv"), {}, str(tmp_path / "out"))
+        run_mapping(spark, observation_mapping(tmp_path / "none.csv"), {}, str(tmp_path / "out"))
     (tmp_path / "x.csv").write_text("sensor,property\n1,2\n")
     with pytest.raises(SourceError, match="no column 'time'"):
-        run(spark, observation_mapping(tmp_path / "x.csv"), {}, str(tmp_path / "out"))
+        run_mapping(spark, observation_mapping(tmp_path / "x.csv"), {}, str(tmp_path / "out"))
     with pytest.raises(SourceError, match="no source 'y'"):
-        run(spark, observation_mapping(tmp_path / "x.csv"), {"y": "z"}, str(tmp_path / "out"))
+        run_mapping(spark, observation_mapping(tmp_path / "x.csv"), {"y": "z"}, str(tmp_path / "out"))

@@ -13,10 +13,10 @@ from pyoxigraph import BlankNode, Literal, NamedNode, RdfFormat, Triple, parse, 
 from support.examples import examples
 from support.rml_case import cases
 
-from triplewire.clients.historic.errors import MappingError, Problems
+from triplewire.clients.historic.errors import MappingError, ProblemCollector
 from triplewire.clients.historic.mappings import read_mapping
-from triplewire.clients.historic.plan import Mapping
-from triplewire.clients.historic.short_mapping.table import Table
+from triplewire.clients.historic.plan import MappingPlan
+from triplewire.clients.historic.short_mapping.table import ConfigTable
 
 EXAMPLE = Path(__file__).parents[3] / "conf" / "historic" / "seattle-temps.toml"
 SHORT_MAPPING = tomllib.loads(EXAMPLE.read_text(encoding="utf-8")) | {
@@ -72,7 +72,7 @@ def list_key_paths(value: Any, path: tuple[str | int, ...] = ()) -> list[tuple[s
     return [path, *(child_path for key, child in inner for child_path in list_key_paths(child, (*path, key)))]
 
 
-def read_plan_or_error(path: Path) -> Mapping | str:
+def read_plan_or_error(path: Path) -> MappingPlan | str:
     """Return the plan of a mapping file, or its error message."""
     try:
         return read_mapping(path)
@@ -94,10 +94,10 @@ def test_any_value_in_short_mapping_gives_plan_or_mapping_error(monkeypatch, pat
     if more and path[:-1]:
         set_at_path(document, (*path[:-1], more) if isinstance(path[-1], str) else path, value)
     monkeypatch.setattr(
-        "triplewire.clients.historic.short_mapping.mapping_file._document", lambda _: document
+        "triplewire.clients.historic.short_mapping.mapping_file._load_toml", lambda _: document
     )
     result = read_plan_or_error(EXAMPLE)
-    assert isinstance(result, Mapping) or str(EXAMPLE) in result
+    assert isinstance(result, MappingPlan) or str(EXAMPLE) in result
 
 
 @PROPERTY_SETTINGS
@@ -132,9 +132,9 @@ def test_any_changed_rml_triple_gives_consistent_plan_or_mapping_error(tmp_path,
 @PROPERTY_SETTINGS
 @given(st.dictionaries(st.text(max_size=3), ANY_VALUE, max_size=4), st.text(max_size=3))
 def test_table_getters_return_the_requested_type_for_any_value(values, name):
-    table = Table(values, "", Problems("f.toml"))
-    assert isinstance(table.text(name), str)
-    assert isinstance(table.flag(name, default=True), bool)
-    assert all(isinstance(text, str) for text in table.texts(name))
-    assert all(isinstance(inner, Table) for inner in [table.table(name), *table.tables(name)])
-    table.end()
+    table = ConfigTable(values, "", ProblemCollector("f.toml"))
+    assert isinstance(table.get_string(name), str)
+    assert isinstance(table.get_boolean(name, default=True), bool)
+    assert all(isinstance(text, str) for text in table.get_strings(name))
+    assert all(isinstance(inner, ConfigTable) for inner in [table.get_table(name), *table.get_tables(name)])
+    table.reject_unknown_keys()

@@ -6,7 +6,7 @@ from io import BytesIO
 import pytest
 from support.hand_made_parts import observations, write_parts
 
-from triplewire.clients.historic.part_files import PartFiles, PartsError, is_local, local_path
+from triplewire.clients.historic.part_files import PartFiles, PartsError, is_local_path, to_local_path
 
 LINES = observations(20)
 
@@ -20,26 +20,26 @@ def test_parts_are_read_in_manifest_order(tmp_path, gzipped):
             result += list(lines)
 
     assert result == LINES
-    assert (files.lines, files.size) == (len(LINES), len(b"".join(LINES)))
+    assert (files.total_lines, files.total_bytes) == (len(LINES), len(b"".join(LINES)))
 
 
 @pytest.mark.parametrize("size", [1, 7, 100_000, -1])
 def test_concatenated_parts_are_complete_for_any_read_size(tmp_path, size):
     read_sizes = []
     files = write_parts(tmp_path, LINES, 4, gzipped=True)
-    stream, data = files.stream(read_sizes.append), BytesIO()
+    stream, data = files.open_concatenated(read_sizes.append), BytesIO()
     while chunk := stream.read(size):
         data.write(chunk)
 
     assert data.getvalue() == b"".join(LINES)
-    assert sum(read_sizes) == files.size
+    assert sum(read_sizes) == files.total_bytes
 
 
 def test_manifest_hash_differs_only_for_different_parts(tmp_path):
     one, same, other = (
         write_parts(tmp_path / name, lines) for name, lines in (("a", LINES), ("b", LINES), ("c", LINES[1:]))
     )
-    assert one.hash == same.hash != other.hash
+    assert one.manifest_hash == same.manifest_hash != other.manifest_hash
 
 
 def test_remote_parts_are_fetched_one_at_a_time_and_removed(tmp_path):
@@ -52,7 +52,7 @@ def test_remote_parts_are_fetched_one_at_a_time_and_removed(tmp_path):
         to.write_bytes((tmp_path / "there" / name).read_bytes())
 
     files = PartFiles("hdfs://somewhere/there", fetch)
-    stream = files.stream(lambda _: None)
+    stream = files.open_concatenated(lambda _: None)
     result = b"".join(iter(stream.read, b""))
 
     assert result == b"".join(LINES)
@@ -110,8 +110,8 @@ def test_damaged_part_is_reported_by_name(tmp_path, damage):
     ],
 )
 def test_only_plain_paths_and_file_urls_are_local(directory, local):
-    assert is_local(directory) is local
+    assert is_local_path(directory) is local
 
 
 def test_file_url_is_decoded_to_a_path():
-    assert str(local_path("file:///a/b%20c")) == "/a/b c"
+    assert str(to_local_path("file:///a/b%20c")) == "/a/b c"

@@ -10,34 +10,34 @@ from hypothesis import strategies as st
 from pyoxigraph import Literal, NamedNode, Quad, RdfFormat, parse
 from support.plain_mapping import plain_mapping
 from support.plain_moments import moment
-from support.plain_terms import XSD, Broken, double, encoded, number
+from support.plain_terms import XSD, RowRejected, double, encode_template_value, number
 
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plan import (
-    Constant,
-    Encoding,
-    Lookup,
-    Mapping,
-    Moment,
-    Number,
-    Reason,
+    ConstantTerm,
+    MappingPlan,
+    MappingSource,
+    NumberFormat,
+    PercentEncoding,
+    QuadRule,
     Reference,
-    Rule,
-    Source,
-    Template,
+    RejectionReason,
+    StringTemplate,
     TermMap,
     TermType,
+    TimeFormat,
+    ValueLookup,
 )
 
-SOURCE = Source("a.csv", "a.csv", "csv")
-SUBJECT = TermMap(Constant("urn:s"), TermType.IRI)
-PREDICATE = TermMap(Constant("urn:p"), TermType.IRI)
+SOURCE = MappingSource("a.csv", "a.csv", "csv")
+SUBJECT = TermMap(ConstantTerm("urn:s"), TermType.IRI)
+PREDICATE = TermMap(ConstantTerm("urn:p"), TermType.IRI)
 
 
 def evaluate_object_map(row, term: TermMap, **more):
     """Return the objects that a term map produces from a row, and the rejection reasons."""
-    rule = Rule("a.csv", SUBJECT, PREDICATE, term, **more)
-    lines, rejections = plain_mapping([row], Mapping((SOURCE,), (rule,), "http://example.com/base/"))
+    rule = QuadRule("a.csv", SUBJECT, PREDICATE, term, **more)
+    lines, rejections = plain_mapping([row], MappingPlan((SOURCE,), (rule,), "http://example.com/base/"))
     return {line.removeprefix("<urn:s> <urn:p> ").removesuffix(" .") for line in lines}, [
         reason for _, reason in rejections
     ]
@@ -66,7 +66,7 @@ def evaluate_object_map(row, term: TermMap, **more):
 )
 def test_numbers_are_written_in_canonical_form(text, kind, expected):
     """See XSD 1.1 part 2, E.1."""
-    assert number(text, Number(), XSD + kind) == (expected, XSD + kind)
+    assert number(text, NumberFormat(), XSD + kind) == (expected, XSD + kind)
 
 
 @pytest.mark.parametrize(
@@ -81,27 +81,27 @@ def test_numbers_are_written_in_canonical_form(text, kind, expected):
     ],
 )
 def test_invalid_or_overflowing_number_is_rejected(text, kind):
-    with pytest.raises(Broken, match=Reason.BAD_NUMBER):
-        number(text, Number(), XSD + kind)
+    with pytest.raises(RowRejected, match=RejectionReason.BAD_NUMBER):
+        number(text, NumberFormat(), XSD + kind)
 
 
 @pytest.mark.parametrize(
     ("text", "reading", "expected"),
     [
-        ("1.234,50", Number(",", "."), "1234.5"),
-        ("-1 234 567", Number(".", " "), "-1234567"),
-        ("1234,5", Number(",", "."), "1234.5"),
-        ("1.2345,0", Number(",", "."), None),
-        ("1.5", Number(",", "."), None),
-        ("1.5", Number(",", ""), None),
-        ("1,5", Number(".", ","), None),
-        ("1,234.5", Number(".", ","), "1234.5"),
-        (",234", Number(".", ","), None),
+        ("1.234,50", NumberFormat(",", "."), "1234.5"),
+        ("-1 234 567", NumberFormat(".", " "), "-1234567"),
+        ("1234,5", NumberFormat(",", "."), "1234.5"),
+        ("1.2345,0", NumberFormat(",", "."), None),
+        ("1.5", NumberFormat(",", "."), None),
+        ("1.5", NumberFormat(",", ""), None),
+        ("1,5", NumberFormat(".", ","), None),
+        ("1,234.5", NumberFormat(".", ","), "1234.5"),
+        (",234", NumberFormat(".", ","), None),
     ],
 )
 def test_grouping_separator_requires_groups_of_three_digits(text, reading, expected):
     if expected is None:
-        with pytest.raises(Broken):
+        with pytest.raises(RowRejected):
             number(text, reading, XSD + "decimal")
     else:
         assert number(text, reading, XSD + "decimal")[0] == expected
@@ -117,39 +117,39 @@ def test_canonical_double_round_trips(value):
 @pytest.mark.parametrize(
     ("text", "reading", "expected"),
     [
-        ("2026-11-28", Moment(), "2026-11-28T00:00:00Z"),
-        ("2026-11-28 09:30", Moment(), "2026-11-28T09:30:00Z"),
-        ("2026-11-28T09:30:00.1230000009", Moment(), None),
-        ("2026-11-28T09:30:00.123000000", Moment(), "2026-11-28T09:30:00.123Z"),
-        ("2026-11-28T09:30:00.123456789", Moment(), "2026-11-28T09:30:00.123456Z"),
-        ("2026-11-28T09:30:00+0530", Moment(), "2026-11-28T04:00:00Z"),
-        ("2026-11-28T09:30:00-08", Moment(zone="Europe/Berlin"), "2026-11-28T17:30:00Z"),
-        ("2026-11-28T09:30", Moment(zone=""), "2026-11-28T09:30:00"),
-        ("2026-11-28T09:30+01:00", Moment(zone=""), "2026-11-28T08:30:00Z"),
-        ("2026-10-25 02:30", Moment(zone="Europe/Berlin"), "2026-10-25T00:30:00Z"),
-        ("2026-03-29 02:30", Moment(zone="Europe/Berlin"), None),
-        ("2026-03-29 03:00", Moment(zone="Europe/Berlin"), "2026-03-29T01:00:00Z"),
-        ("0001-01-01 00:00+01:00", Moment(), None),
-        ("2026-02-30", Moment(), None),
-        ("2026-11-28T24:00:00", Moment(), "2026-11-29T00:00:00Z"),
-        ("2026-11-28T23:59:60", Moment(), None),
-        ("2026-11-28T09:30:00+15:00", Moment(), None),
-        ("28.11.2026 9:30", Moment(("d.M.yyyy H:mm",)), "2026-11-28T09:30:00Z"),
-        ("28.11.2026", Moment(("yyyy-MM-dd", "dd.MM.yyyy")), "2026-11-28T00:00:00Z"),
-        ("Nov 28, 2026 12:05 AM", Moment(("MMM d, yyyy hh:mm a",)), "2026-11-28T00:05:00Z"),
-        ("2026-11-28T09", Moment(("yyyy-MM-dd'T'HH",)), "2026-11-28T09:00:00Z"),
-        ("1700000000.5", Moment(("epoch_s",)), "2023-11-14T22:13:20.5Z"),
-        (1700000000.5, Moment(("epoch_s",)), "2023-11-14T22:13:20.5Z"),
-        (1700000000123, Moment(("epoch_ms",)), "2023-11-14T22:13:20.123Z"),
-        ("-0.5", Moment(("epoch_s",)), "1969-12-31T23:59:59.5Z"),
-        ("1e9", Moment(("epoch_s",)), None),
-        ("9" * 30, Moment(("epoch_s",)), None),
-        ("", Moment(), None),
+        ("2026-11-28", TimeFormat(), "2026-11-28T00:00:00Z"),
+        ("2026-11-28 09:30", TimeFormat(), "2026-11-28T09:30:00Z"),
+        ("2026-11-28T09:30:00.1230000009", TimeFormat(), None),
+        ("2026-11-28T09:30:00.123000000", TimeFormat(), "2026-11-28T09:30:00.123Z"),
+        ("2026-11-28T09:30:00.123456789", TimeFormat(), "2026-11-28T09:30:00.123456Z"),
+        ("2026-11-28T09:30:00+0530", TimeFormat(), "2026-11-28T04:00:00Z"),
+        ("2026-11-28T09:30:00-08", TimeFormat(zone="Europe/Berlin"), "2026-11-28T17:30:00Z"),
+        ("2026-11-28T09:30", TimeFormat(zone=""), "2026-11-28T09:30:00"),
+        ("2026-11-28T09:30+01:00", TimeFormat(zone=""), "2026-11-28T08:30:00Z"),
+        ("2026-10-25 02:30", TimeFormat(zone="Europe/Berlin"), "2026-10-25T00:30:00Z"),
+        ("2026-03-29 02:30", TimeFormat(zone="Europe/Berlin"), None),
+        ("2026-03-29 03:00", TimeFormat(zone="Europe/Berlin"), "2026-03-29T01:00:00Z"),
+        ("0001-01-01 00:00+01:00", TimeFormat(), None),
+        ("2026-02-30", TimeFormat(), None),
+        ("2026-11-28T24:00:00", TimeFormat(), "2026-11-29T00:00:00Z"),
+        ("2026-11-28T23:59:60", TimeFormat(), None),
+        ("2026-11-28T09:30:00+15:00", TimeFormat(), None),
+        ("28.11.2026 9:30", TimeFormat(("d.M.yyyy H:mm",)), "2026-11-28T09:30:00Z"),
+        ("28.11.2026", TimeFormat(("yyyy-MM-dd", "dd.MM.yyyy")), "2026-11-28T00:00:00Z"),
+        ("Nov 28, 2026 12:05 AM", TimeFormat(("MMM d, yyyy hh:mm a",)), "2026-11-28T00:05:00Z"),
+        ("2026-11-28T09", TimeFormat(("yyyy-MM-dd'T'HH",)), "2026-11-28T09:00:00Z"),
+        ("1700000000.5", TimeFormat(("epoch_s",)), "2023-11-14T22:13:20.5Z"),
+        (1700000000.5, TimeFormat(("epoch_s",)), "2023-11-14T22:13:20.5Z"),
+        (1700000000123, TimeFormat(("epoch_ms",)), "2023-11-14T22:13:20.123Z"),
+        ("-0.5", TimeFormat(("epoch_s",)), "1969-12-31T23:59:59.5Z"),
+        ("1e9", TimeFormat(("epoch_s",)), None),
+        ("9" * 30, TimeFormat(("epoch_s",)), None),
+        ("", TimeFormat(), None),
     ],
 )
 def test_times_are_converted_to_utc_and_nonexistent_times_rejected(text, reading, expected):
     if expected is None:
-        with pytest.raises(Broken, match=Reason.IMPOSSIBLE_TIME):
+        with pytest.raises(RowRejected, match=RejectionReason.IMPOSSIBLE_TIME):
             moment(text, reading)
     else:
         assert moment(text, reading) == expected
@@ -168,7 +168,7 @@ def test_times_are_converted_to_utc_and_nonexistent_times_rejected(text, reading
     ],
 )
 def test_percent_encoding_matches_r2rml_examples(text, expected):
-    assert encoded(text, Encoding.IRI) == expected
+    assert encode_template_value(text, PercentEncoding.IRI) == expected
 
 
 def test_relative_iri_is_appended_to_base_without_normalization():
@@ -181,7 +181,7 @@ def test_relative_iri_is_appended_to_base_without_normalization():
     assert evaluate_object_map({"v": "http://example.com/company/Alice"}, term)[0] == {
         "<http://example.com/company/Alice>"
     }
-    assert evaluate_object_map({"v": "Bob Charles"}, term) == (set(), [Reason.BAD_IRI])
+    assert evaluate_object_map({"v": "Bob Charles"}, term) == (set(), [RejectionReason.BAD_IRI])
 
 
 @given(st.text())
@@ -196,7 +196,7 @@ def test_any_text_gives_a_literal_that_oxigraph_reads_back(text):
 @given(st.text(min_size=1))
 def test_any_text_in_template_gives_an_iri_that_oxigraph_reads_back(text):
     (result,), broken = evaluate_object_map(
-        {"v": text}, TermMap(Template(("urn:x:", Reference("v"))), TermType.IRI)
+        {"v": text}, TermMap(StringTemplate(("urn:x:", Reference("v"))), TermType.IRI)
     )
     assert not broken
     (quad,) = parse(f"<urn:s> <urn:p> {result} .\n".encode(), format=RdfFormat.N_QUADS)
@@ -204,36 +204,42 @@ def test_any_text_in_template_gives_an_iri_that_oxigraph_reads_back(text):
 
 
 def test_rejected_row_produces_no_quads_and_lists_each_reason_once():
-    number_ = Rule(
+    number_ = QuadRule(
         "a.csv",
         SUBJECT,
         PREDICATE,
-        TermMap(Reference("n"), TermType.LITERAL, XSD + "double", reading=Number()),
+        TermMap(Reference("n"), TermType.LITERAL, XSD + "double", value_format=NumberFormat()),
     )
-    iri = Rule(
+    iri = QuadRule(
         "a.csv", TermMap(Reference("i"), TermType.IRI), PREDICATE, TermMap(Reference("z"), TermType.LITERAL)
     )
-    good = Rule("a.csv", SUBJECT, PREDICATE, TermMap(Constant("x"), TermType.LITERAL))
+    good = QuadRule("a.csv", SUBJECT, PREDICATE, TermMap(ConstantTerm("x"), TermType.LITERAL))
     rows = [{"n": "x", "i": "<>", "z": None}, {"n": "1", "i": "y", "z": None}]
-    lines, rejections = plain_mapping(rows, Mapping((SOURCE,), (number_, iri, good)))
-    assert rejections == [(0, Reason.BAD_IRI), (0, Reason.BAD_NUMBER)]
+    lines, rejections = plain_mapping(rows, MappingPlan((SOURCE,), (number_, iri, good)))
+    assert rejections == [(0, RejectionReason.BAD_IRI), (0, RejectionReason.BAD_NUMBER)]
     assert len(lines) == 2
 
 
 def test_rule_is_skipped_if_a_precondition_is_null():
-    bad = TermMap(Constant("no IRI"), TermType.IRI)
-    assert evaluate_object_map({"v": None}, bad, given=(Reference("v"),)) == (set(), [])
-    assert evaluate_object_map({"v": "1"}, bad, given=(Reference("v"),)) == (set(), [Reason.BAD_IRI])
+    bad = TermMap(ConstantTerm("no IRI"), TermType.IRI)
+    assert evaluate_object_map({"v": None}, bad, preconditions=(Reference("v"),)) == (set(), [])
+    assert evaluate_object_map({"v": "1"}, bad, preconditions=(Reference("v"),)) == (
+        set(),
+        [RejectionReason.BAD_IRI],
+    )
 
 
 def test_lookups_languages_and_datatypes_from_the_row_are_validated():
-    table = TermMap(Lookup(Reference("v"), (("a", "urn:a"),)), TermType.IRI)
+    table = TermMap(ValueLookup(Reference("v"), (("a", "urn:a"),)), TermType.IRI)
     assert evaluate_object_map({"v": "a"}, table) == ({"<urn:a>"}, [])
     assert evaluate_object_map({"v": None}, table) == (set(), [])
-    assert evaluate_object_map({"v": "A"}, table) == (set(), [Reason.UNKNOWN_NAME])
+    assert evaluate_object_map({"v": "A"}, table) == (set(), [RejectionReason.UNKNOWN_NAME])
     tagged = TermMap(Reference("v"), TermType.LITERAL, language=Reference("l"))
     assert evaluate_object_map({"v": "a", "l": "en-GB"}, tagged) == ({'"a"@en-GB'}, [])
-    assert evaluate_object_map({"v": "a", "l": "english"}, tagged) == (set(), [Reason.BAD_LANGUAGE_TAG])
+    assert evaluate_object_map({"v": "a", "l": "english"}, tagged) == (
+        set(),
+        [RejectionReason.BAD_LANGUAGE_TAG],
+    )
     assert evaluate_object_map({"v": None, "l": "english"}, tagged) == (set(), [])
     typed = TermMap(Reference("v"), TermType.LITERAL, datatype=Reference("d"))
     assert evaluate_object_map({"v": "a", "d": "x"}, typed) == ({'"a"^^<http://example.com/base/x>'}, [])
@@ -242,14 +248,14 @@ def test_lookups_languages_and_datatypes_from_the_row_are_validated():
 
 def test_json_object_rejects_row_and_missing_column_raises_source_error():
     path = TermMap(Reference("$.v", ("v",)), TermType.LITERAL)
-    assert evaluate_object_map({"v": {"w": 1}}, path) == (set(), [Reason.NOT_A_VALUE])
+    assert evaluate_object_map({"v": {"w": 1}}, path) == (set(), [RejectionReason.NOT_A_VALUE])
     assert evaluate_object_map({}, path) == (set(), [])
     with pytest.raises(SourceError, match="there is no column 'v'"):
         evaluate_object_map({}, TermMap(Reference("v"), TermType.LITERAL))
 
 
 def test_blank_node_becomes_iri_derived_from_its_label():
-    term = TermMap(Template((Reference("a"), " ", Reference("b"))), TermType.BLANK)
+    term = TermMap(StringTemplate((Reference("a"), " ", Reference("b"))), TermType.BLANK)
     assert evaluate_object_map({"a": "x", "b": "y"}, term)[0] == {
         "<http://example.com/.well-known/genid/x%20y>"
     }

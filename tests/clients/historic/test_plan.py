@@ -5,30 +5,30 @@ from __future__ import annotations
 import pytest
 
 from triplewire.clients.historic.plan import (
-    Constant,
-    Mapping,
-    Moment,
+    ConstantTerm,
+    MappingPlan,
+    MappingSource,
+    QuadRule,
     Reference,
-    Rule,
-    Source,
     TermMap,
     TermType,
+    TimeFormat,
 )
 
 
 def test_source_is_looked_up_by_name():
-    source = Source("a.csv", "/data/a.csv", "csv")
-    mapping = Mapping((source,), ())
-    assert mapping.source("a.csv") is source
+    source = MappingSource("a.csv", "/data/a.csv", "csv")
+    mapping = MappingPlan((source,), ())
+    assert mapping.get_source("a.csv") is source
     with pytest.raises(StopIteration):
-        mapping.source("b.csv")
+        mapping.get_source("b.csv")
 
 
 def test_equal_rules_hash_equally():
 
-    def rule() -> Rule:
-        when = Reference("t", reading=Moment(("yyyy",), "UTC"))
+    def rule() -> QuadRule:
+        when = Reference("t", value_format=TimeFormat(("yyyy",), "UTC"))
         term = TermMap(when, TermType.IRI)
-        return Rule("a", term, TermMap(Constant("urn:p"), TermType.IRI), term, given=(when,))
+        return QuadRule("a", term, TermMap(ConstantTerm("urn:p"), TermType.IRI), term, preconditions=(when,))
 
     assert len({rule(), rule()}) == 1

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from triplewire.clients.historic.plan import Reason
+from triplewire.clients.historic.plan import RejectionReason
 
 
 def test_reason_formats_as_its_text():
-    assert f"{Reason.BAD_NUMBER}" == "bad number"
-    assert Reason("impossible time") is Reason.IMPOSSIBLE_TIME
+    assert f"{RejectionReason.BAD_NUMBER}" == "bad number"
+    assert RejectionReason("impossible time") is RejectionReason.IMPOSSIBLE_TIME
 
 
 def test_reason_texts_are_lowercase_words():
-    assert all(reason.replace("IRI", "iri").islower() and "_" not in reason for reason in Reason)
+    assert all(reason.replace("IRI", "iri").islower() and "_" not in reason for reason in RejectionReason)

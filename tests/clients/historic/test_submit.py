@@ -7,15 +7,15 @@ from pathlib import Path
 
 import pyspark
 import pytest
-from support.histories import MAPPING, documented, environment
+from support.histories import MAPPING, environment, find_documented_block
 from support.spark import SMALL_JOBS, write_worker_launcher
 
 from triplewire.clients.historic import submit
-from triplewire.clients.historic.generator import rows
-from triplewire.clients.historic.mapping_run import RunSettings, run
+from triplewire.clients.historic.generator import generate_rows
+from triplewire.clients.historic.mapping_run import RunSettings, run_mapping
 from triplewire.clients.historic.mappings import read_mapping
 from triplewire.clients.historic.part_files import PartFiles
-from triplewire.clients.historic.parts.report import Limit
+from triplewire.clients.historic.parts.report import RejectionLimit
 
 ROWS = 500
 # For so few rows, generating code takes longer than running it.
@@ -35,17 +35,17 @@ def test_path_option_prints_the_scripts_location(capsys):
 
 def test_script_runs_history_commands_with_their_exit_codes(capsys):
     assert submit.main(["generate", "--rows", "2", "-"]) == 0
-    assert capsys.readouterr().out == "".join(rows(2))
+    assert capsys.readouterr().out == "".join(generate_rows(2))
     assert submit.main(["nonsense"]) == 2
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_documented_spark_submit_command_writes_same_parts_as_local_threads(spark, tmp_path):
-    (tmp_path / "rows.csv").write_text("".join(rows(ROWS, 7, 0.05)))
+    (tmp_path / "rows.csv").write_text("".join(generate_rows(ROWS, 7, 0.05)))
     (tmp_path / "mapping.ttl").write_text(MAPPING)
     home = Path(pyspark.__file__).parent
-    submitted, _ = documented("spark-submit").split("triplewire history parts")
+    submitted, _ = find_documented_block("spark-submit").split("triplewire history parts")
     on_loopback = SMALL_JOBS | INTERPRETED | {"spark.driver.host": "127.0.0.1"}
     settings = " ".join(f"--conf {key}={value}" for key, value in on_loopback.items())
     for documented_text, replacement in (
@@ -74,7 +74,9 @@ def test_documented_spark_submit_command_writes_same_parts_as_local_threads(spar
     )
     assert process.returncode == 0, process.stderr
     mapping = read_mapping(tmp_path / "mapping.ttl")
-    expected = run(spark, mapping, {}, str(tmp_path / "threads"), RunSettings(max_rejected=Limit(count=ROWS)))
+    expected = run_mapping(
+        spark, mapping, {}, str(tmp_path / "threads"), RunSettings(max_rejected=RejectionLimit(count=ROWS))
+    )
     report = json.loads((tmp_path / "report.json").read_text())
     assert expected.quads > ROWS
     assert expected.rejected > 0

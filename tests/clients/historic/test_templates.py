@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from triplewire.clients.historic.errors import Problem
-from triplewire.clients.historic.plan import Constant, Reference, Template
-from triplewire.clients.historic.references import template
+from triplewire.clients.historic.errors import MappingProblem
+from triplewire.clients.historic.plan import ConstantTerm, Reference, StringTemplate
+from triplewire.clients.historic.references import parse_template
 
 
 @pytest.mark.parametrize(
@@ -24,19 +24,19 @@ from triplewire.clients.historic.references import template
 )
 def test_template_is_parsed_into_texts_and_references(text, parts):
     """See R2RML 7.3 for the braces and escapes."""
-    assert template(text, Reference) == Template(parts)
+    assert parse_template(text, Reference) == StringTemplate(parts)
 
 
 def test_template_without_reference_is_a_constant():
-    assert template(r"a\{b\}", Reference) == Constant("a{b}")
+    assert parse_template(r"a\{b\}", Reference) == ConstantTerm("a{b}")
 
 
 @pytest.mark.parametrize(
     "text", ["{{Name}}", "{Name", "Name}", r"{N\ame}", r"a\b", "{}", "{ }", r"{\\{Name\\}}", "{Name\\}"]
 )
 def test_malformed_template_is_rejected(text):
-    with pytest.raises(Problem, match="is not a valid template"):
-        template(text, Reference)
+    with pytest.raises(MappingProblem, match="is not a valid template"):
+        parse_template(text, Reference)
 
 
 @given(
@@ -52,8 +52,8 @@ def test_any_escaped_template_round_trips(parts):
     text = "".join(
         f"{{{escaped(part.name)}}}" if isinstance(part, Reference) else escaped(part) for part in parts
     )
-    result = template(text, Reference)
-    again = (result.value,) if isinstance(result, Constant) else result.parts
+    result = parse_template(text, Reference)
+    again = (result.value,) if isinstance(result, ConstantTerm) else result.parts
     assert [p for p in again if isinstance(p, Reference)] == [p for p in parts if isinstance(p, Reference)]
     assert "".join(p if isinstance(p, str) else "\0" for p in again) == "".join(
         p if isinstance(p, str) else "\0" for p in parts

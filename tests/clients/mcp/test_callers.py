@@ -8,14 +8,14 @@ from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
 import pytest
-from support.applications import running, until
+from support.applications import run_service, until
 
 from triplewire.broker.errors import BrokerRefused
 from triplewire.broker.model import Failure, Query
-from triplewire.clients.application import Addressed
-from triplewire.clients.mcp.callers import Callers
+from triplewire.clients.application import AddressedOperation
+from triplewire.clients.mcp.callers import McpCallerRegistry
 from triplewire.clients.mcp.errors import ToolRefused
-from triplewire.clients.mcp.limits import Limits
+from triplewire.clients.mcp.limits import McpLimits
 from triplewire.clients.settings import ClientSettings
 
 ALL = "SELECT ?o { ?s ?p ?o }"
@@ -43,7 +43,9 @@ async def make(published):
     registries = []
 
     def callers(**limits):
-        registries.append(Callers(ClientSettings(), None, Limits(**{"notify_s": 0.05, **limits}), published))
+        registries.append(
+            McpCallerRegistry(ClientSettings(), None, McpLimits(**{"notify_s": 0.05, **limits}), published)
+        )
         return registries[-1]
 
     yield callers
@@ -52,14 +54,14 @@ async def make(published):
 
 
 def subscription_request(fake, sparql=ALL):
-    return Addressed(Query(sparql), fake.ws)
+    return AddressedOperation(Query(sparql), fake.ws)
 
 
 async def test_changes_within_notify_s_are_published_once(fake, make, published, monkeypatch):
     """All changes can be read before the resource update is published."""
     notify_s, interval_over, sleep = 3600, asyncio.Event(), asyncio.sleep
     monkeypatch.setattr(asyncio, "sleep", lambda s: interval_over.wait() if s == notify_s else sleep(s))
-    subscription = await make(notify_s=notify_s).of(None).subscribe(subscription_request(fake))
+    subscription = await make(notify_s=notify_s).get_or_create(None).subscribe(subscription_request(fake))
     for number in range(10):
         await asyncio.to_thread(fake.update, f"INSERT DATA {{ <x:s> <x:p> {number} }}")
     await until(lambda: subscription.read(0, 100)["number"] == 10)
@@ -71,79 +73,79 @@ async def test_changes_within_notify_s_are_published_once(fake, make, published,
 
 async def test_each_token_gets_one_caller_and_idle_caller_is_evicted_at_limit(fake, make):
     callers = make(callers=2)
-    first, second = callers.of("a"), callers.of("b")
-    assert callers.of("a") is first
+    first, second = callers.get_or_create("a"), callers.get_or_create("b")
+    assert callers.get_or_create("a") is first
     assert first is not second
     await first.subscribe(subscription_request(fake))
-    assert callers.of(None) not in {first, second}  # replaces "b"
-    callers.of(None).calls += 1
+    assert callers.get_or_create(None) not in {first, second}  # replaces "b"
+    callers.get_or_create(None).active_calls += 1
     with pytest.raises(ToolRefused, match="too many callers"):
-        callers.of("b")
-    assert callers.of("a") is first
+        callers.get_or_create("b")
+    assert callers.get_or_create("a") is first
 
 
 async def test_refused_subscription_does_not_count_against_limit(fake, make):
     fake.refusals.append(Failure("parsing failed", 400, "line 1"))
-    caller = make(subscriptions=1).of(None)
+    caller = make(subscriptions=1).get_or_create(None)
     with pytest.raises(BrokerRefused, match="line 1"):
         await caller.subscribe(subscription_request(fake))
-    assert caller.followed == ()
+    assert caller.subscriptions == ()
     await caller.subscribe(subscription_request(fake))
 
 
 async def test_abandoned_subscription_is_evicted_for_new_one(fake, make, monkeypatch):
     clock = SimpleNamespace(monotonic=lambda: 0.0)
     monkeypatch.setattr("triplewire.clients.mcp.callers.time", clock)
-    caller = make(subscriptions=2, abandoned_s=300).of(None)
+    caller = make(subscriptions=2, abandoned_s=300).get_or_create(None)
     listened, abandoned = (
         await caller.subscribe(subscription_request(fake)),
         await caller.subscribe(subscription_request(fake)),
     )
-    caller.listens(listened.name, 1)
+    caller.adjust_listener_count(listened.id, 1)
     with pytest.raises(ToolRefused, match="there are 2 subscriptions already"):
         await caller.subscribe(subscription_request(fake))
     clock.monotonic = lambda: 301.0
     third = await caller.subscribe(subscription_request(fake))
-    assert caller.followed == (listened, third)
-    assert "needed its place" in abandoned.ended
+    assert caller.subscriptions == (listened, third)
+    assert "needed its place" in abandoned.end_reason
     await until(lambda: fake.subscriptions == 2)
 
 
 async def test_idle_subscription_ends_unless_pinned_or_listened_to(fake, make, published):
-    caller = make().of(None)
+    caller = make().get_or_create(None)
     pinned, listened, idle = [await caller.subscribe(subscription_request(fake)) for _ in range(3)]
-    caller.keep(pinned.name)
-    caller.listens(listened.name, 1)
-    await caller.end_idle(time.monotonic() + 1)
-    assert caller.followed == (pinned, listened)
-    assert "not read" in idle.ended
+    caller.pin(pinned.id)
+    caller.adjust_listener_count(listened.id, 1)
+    await caller.end_idle_subscriptions(time.monotonic() + 1)
+    assert caller.subscriptions == (pinned, listened)
+    assert "not read" in idle.end_reason
     await until(lambda: published.gone == [idle.uri])
     await until(lambda: fake.subscriptions == 2)
-    caller.listens(listened.name, -1)
-    await caller.end_idle(time.monotonic() + 1)
-    assert caller.followed == (pinned,)
+    caller.adjust_listener_count(listened.id, -1)
+    await caller.end_idle_subscriptions(time.monotonic() + 1)
+    assert caller.subscriptions == (pinned,)
 
 
 async def test_idle_caller_without_subscriptions_is_removed(fake, make):
     callers = make(callers=2, idle_s=0.1)
-    busy = callers.of("busy")
+    busy = callers.get_or_create("busy")
     subscription = await busy.subscribe(subscription_request(fake))
-    busy.listens(subscription.name, 1)
-    idle = callers.of("idle")
+    busy.adjust_listener_count(subscription.id, 1)
+    idle = callers.get_or_create("idle")
     idle.close = AsyncMock(wraps=idle.close)
-    async with running(callers.tidy()):
+    async with run_service(callers.evict_idle_forever()):
         await until(lambda: idle.close.await_count)
-    assert callers.of("idle") is not idle
-    assert callers.of("busy") is busy
+    assert callers.get_or_create("idle") is not idle
+    assert callers.get_or_create("busy") is busy
 
 
 async def test_cancelled_subscribe_completes_and_can_be_unsubscribed(fake, make):
-    caller = make().of(None)
+    caller = make().get_or_create(None)
     subscribing = asyncio.create_task(caller.subscribe(subscription_request(fake)))
     await asyncio.sleep(0)
     subscribing.cancel()
     with pytest.raises(asyncio.CancelledError):
         await subscribing
-    await until(lambda: fake.subscriptions == 1 and caller.followed[0].live is not None)
-    await caller.unsubscribe(caller.followed[0].uri)
+    await until(lambda: fake.subscriptions == 1 and caller.subscriptions[0].live is not None)
+    await caller.unsubscribe(caller.subscriptions[0].uri)
     await until(lambda: fake.subscriptions == 0)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused, ConnectionLost, ProfileError
-from triplewire.clients.mcp.errors import ToolRefused, told
+from triplewire.clients.mcp.errors import ToolRefused, describe_error
 
 
 @pytest.mark.parametrize(
@@ -25,13 +25,13 @@ from triplewire.clients.mcp.errors import ToolRefused, told
 def test_error_message_has_cause_and_advice(error, expected):
     import re
 
-    assert re.search(expected, told(error))
+    assert re.search(expected, describe_error(error))
 
 
 def test_internal_error_is_not_described():
-    assert told(KeyError("secret")) is None
+    assert describe_error(KeyError("secret")) is None
 
 
 def test_long_description_is_truncated():
     """It could be the error page of a proxy."""
-    assert len(told(BrokerRefused("http_error", 502, "x" * 100_000))) < 3000
+    assert len(describe_error(BrokerRefused("http_error", 502, "x" * 100_000))) < 3000

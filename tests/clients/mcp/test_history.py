@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from triplewire.clients.mcp.followed import FormattedChange, History
+from triplewire.clients.mcp.subscription import ChangeHistory, FormattedChange
 
 
 def change(number, rows=1):
@@ -14,29 +14,29 @@ def change(number, rows=1):
 
 @given(st.lists(st.integers(1, 6) | st.none(), max_size=20), st.integers(1, 5), st.integers(1, 10), st.data())
 def test_stored_changes_and_gap_cover_all_changes_within_limits(sizes, most_changes, most_rows, data):
-    history = History(most_changes, most_rows)
+    history = ChangeHistory(most_changes, most_rows)
     for number, rows in enumerate(sizes, 1):
         if rows is None:
-            history.lost()
+            history.skip_change()
         else:
             history.add(change(number, rows))
-    assert history.number == len(sizes)
+    assert history.last_number == len(sizes)
     since = data.draw(st.integers(0, len(sizes)))
-    gap = history.gap(since)
-    stored = [entry.number for entry in history.since(since)]
+    gap = history.describe_gap(since)
+    stored = [entry.number for entry in history.changes_after(since)]
     dropped = [] if gap is None else [*range(gap["from"], gap["to"] + 1)]
     assert dropped + stored == [*range(since + 1, len(sizes) + 1)]
     assert gap is None or dropped
-    all_stored = list(history.since(0))
+    all_stored = list(history.changes_after(0))
     assert len(all_stored) <= most_changes
     assert sum(entry.row_count for entry in all_stored) <= most_rows
 
 
 def test_skipped_change_takes_a_number_and_drops_earlier_changes():
-    history = History(10, 10)
+    history = ChangeHistory(10, 10)
     history.add(change(1))
-    history.lost()
+    history.skip_change()
     history.add(change(3))
-    assert [entry.number for entry in history.since(0)] == [3]
-    assert (history.gap(0)["from"], history.gap(0)["to"]) == (1, 2)
-    assert history.gap(2) is None
+    assert [entry.number for entry in history.changes_after(0)] == [3]
+    assert (history.describe_gap(0)["from"], history.describe_gap(0)["to"]) == (1, 2)
+    assert history.describe_gap(2) is None

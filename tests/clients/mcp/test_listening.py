@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from triplewire.clients.mcp.limits import Limits
-from triplewire.clients.mcp.server import Listeners
+from triplewire.clients.mcp.limits import McpLimits
+from triplewire.clients.mcp.server import ResourceListeners
 
 
 class LegacySession:
@@ -20,26 +20,26 @@ class LegacySession:
 
 
 async def test_session_is_notified_of_its_resource_until_removed():
-    listening, session = Listeners(Limits()), LegacySession()
-    listening.add("triplewire://subscriptions/a", session)
+    listening, session = ResourceListeners(McpLimits()), LegacySession()
+    listening.add_session("triplewire://subscriptions/a", session)
     for name in "ab":
         await listening.publish(f"triplewire://subscriptions/{name}", False)
-    listening.remove("triplewire://subscriptions/a")
+    listening.remove_session("triplewire://subscriptions/a")
     await listening.publish("triplewire://subscriptions/a", False)
     assert session.recorded == ["triplewire://subscriptions/a"]
 
 
 async def test_removed_resource_is_notified_once():
-    listening, session = Listeners(Limits()), LegacySession()
-    listening.add("x", session)
+    listening, session = ResourceListeners(McpLimits()), LegacySession()
+    listening.add_session("x", session)
     await listening.publish("x", True)
     await listening.publish("x", False)
     assert session.recorded == ["x"]
 
 
 async def test_failing_session_is_unregistered():
-    listening, session = Listeners(Limits()), LegacySession()
-    listening.add("x", session)
+    listening, session = ResourceListeners(McpLimits()), LegacySession()
+    listening.add_session("x", session)
     session.gone = True
     await listening.publish("x", False)
     session.gone = False

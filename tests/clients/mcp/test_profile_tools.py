@@ -7,9 +7,9 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from tests.support.agents import over_stdio
+from tests.support.agents import connect_over_stdio
 from tests.support.running import RunningBroker
-from triplewire.clients.mcp.limits import Limits
+from triplewire.clients.mcp.limits import McpLimits
 from triplewire.clients.mcp.schemas import profile_tools
 from triplewire.jsap.profile import Profile
 
@@ -50,7 +50,7 @@ def build_tools(*, taken=(), read_only=False):
     profile = Profile.of(DOCUMENT)
     return {
         profile_tool.tool.name: profile_tool
-        for profile_tool in profile_tools(profile, Limits(), taken, read_only=read_only)
+        for profile_tool in profile_tools(profile, McpLimits(), taken, read_only=read_only)
     }
 
 
@@ -69,7 +69,7 @@ def test_each_query_and_update_gets_tools_with_valid_unique_names():
 
 def test_long_tool_names_are_truncated_and_stay_unique():
     document = {"queries": {f"{'q' * 100}{end}": {"sparql": "ASK {}"} for end in "ab"}}
-    names = [each.tool.name for each in profile_tools(Profile.of(document), Limits(), (), read_only=False)]
+    names = [each.tool.name for each in profile_tools(Profile.of(document), McpLimits(), (), read_only=False)]
     assert len(set(names)) == 4
     assert max(map(len, names)) == 64
 
@@ -121,7 +121,7 @@ async def test_agent_updates_queries_and_subscribes_with_profile_tools(broker, t
         },
     }
     file.write_text(json.dumps(document))
-    async with over_stdio("--jsap", str(file)) as agent:
+    async with connect_over_stdio("--jsap", str(file)) as agent:
         first = await agent.call("subscribe_VALUES_of", least=5)
         assert first["rows"] == []
         for value in (1.5, 7.25):

@@ -5,11 +5,11 @@ from __future__ import annotations
 import jsonschema
 import pytest
 
-from triplewire.clients.mcp.limits import Limits
+from triplewire.clients.mcp.limits import McpLimits
 from triplewire.clients.mcp.schemas import base_tools
 
 
-@pytest.mark.parametrize("tool", base_tools(Limits(), read_only=False), ids=lambda tool: tool.name)
+@pytest.mark.parametrize("tool", base_tools(McpLimits(), read_only=False), ids=lambda tool: tool.name)
 def test_schemas_are_valid_and_allow_no_additional_arguments(tool):
     jsonschema.Draft202012Validator.check_schema(tool.input_schema)
     assert tool.input_schema["additionalProperties"] is False
@@ -21,9 +21,9 @@ def test_schemas_are_valid_and_allow_no_additional_arguments(tool):
 def test_schemas_state_the_configured_limits():
     tools = {
         tool.name: tool.input_schema["properties"]
-        for tool in base_tools(Limits(rows=7, items=3), read_only=True)
+        for tool in base_tools(McpLimits(rows=7, items=3), read_only=True)
     }
     assert tools["query"]["limit"]["maximum"] == tools["subscribe"]["limit"]["maximum"] == 7
     assert (tools["read_stream"]["limit"]["maximum"], tools["read_stream"]["limit"]["default"]) == (3, 3)
-    assert tools["read_subscription"]["wait_s"]["maximum"] == Limits().wait_s
+    assert tools["read_subscription"]["wait_s"]["maximum"] == McpLimits().wait_s
     assert "update" not in tools

@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager
 import pytest
 from mcp.shared.exceptions import MCPError
 
-from tests.support.agents import listening, over_http, over_stdio
+from tests.support.agents import connect_over_http, connect_over_stdio, run_mcp_server
 from tests.support.running import RunningBroker
 
 VALUES = "SELECT ?v WHERE { <http://x/a> <http://x/value> ?v }"
@@ -29,7 +29,7 @@ def options(broker):
 
 @pytest.fixture(scope="module")
 def url(broker):
-    with listening("--url", broker.http, "--streams-url", broker.streams) as server_url:
+    with run_mcp_server("--url", broker.http, "--streams-url", broker.streams) as server_url:
         yield server_url
 
 
@@ -39,7 +39,7 @@ def connected(url):
 
     @asynccontextmanager
     async def connect(**client):
-        async with over_http(url, **client) as agent:
+        async with connect_over_http(url, **client) as agent:
             await agent.call("update", sparql="CLEAR ALL")
             yield agent
 
@@ -52,7 +52,7 @@ def either(request, options, connected):
 
     @asynccontextmanager
     async def connect(**client):
-        async with over_stdio(*options, **client) as agent:
+        async with connect_over_stdio(*options, **client) as agent:
             await agent.call("update", sparql="CLEAR ALL")
             yield agent
 
@@ -209,7 +209,7 @@ async def test_explain_tool_describes_evaluation_and_patterns(connected):
 
 
 async def test_read_only_server_has_no_update_tool(options):
-    async with over_stdio(*options, "--read-only") as agent:
+    async with connect_over_stdio(*options, "--read-only") as agent:
         names = [tool.name for tool in (await agent.client.list_tools()).tools]
         assert "update" not in names
         assert "update" not in (agent.client.instructions or "")
@@ -219,7 +219,9 @@ async def test_read_only_server_has_no_update_tool(options):
 @pytest.mark.slow
 async def test_limits_on_subscriptions_rows_and_bytes_are_enforced(options):
     limits = ("subscriptions=2", "subscription_rows=3", "sparql_bytes=200", "answer_bytes=60")
-    async with over_stdio(*options, *(part for limit in limits for part in ("--set", limit))) as agent:
+    async with connect_over_stdio(
+        *options, *(part for limit in limits for part in ("--set", limit))
+    ) as agent:
         values = " ".join(map(str, range(4)))
         message = await agent.refused("subscribe", sparql=f"SELECT * {{ VALUES ?v {{ {values} }} }}")
         assert "more than the 3 rows" in message

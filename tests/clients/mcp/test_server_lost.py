@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from tests.support.agents import over_stdio
+from tests.support.agents import connect_over_stdio
 from tests.support.running import RunningBroker
 
 pytestmark = pytest.mark.slow
@@ -19,7 +19,7 @@ async def test_subscription_reports_lost_connection_and_continues_after_restart(
     broker = RunningBroker.start(*data, memory=False)
     port = broker.http.rpartition(":")[2]
     try:
-        async with over_stdio("--url", broker.http) as agent:
+        async with connect_over_stdio("--url", broker.http) as agent:
             await agent.call("update", sparql="INSERT DATA { <http://x/a> <http://x/value> 1 }")
             first = await agent.call("subscribe", sparql=VALUES)
             uri = first["resource"]

@@ -7,7 +7,7 @@ import asyncio
 import httpx2
 import pytest
 
-from tests.support.agents import listening, over_http, over_stdio
+from tests.support.agents import connect_over_http, connect_over_stdio, run_mcp_server
 from tests.support.secured import SecuredBroker
 
 pytestmark = pytest.mark.slow
@@ -29,30 +29,33 @@ def options(broker):
 
 @pytest.fixture(scope="module")
 def url(options):
-    with listening(*options) as server_url:
+    with run_mcp_server(*options) as server_url:
         yield server_url
 
 
 async def test_agent_has_exactly_the_rights_of_its_token(broker, url):
-    async with over_http(url, broker.token("all")) as agent:
+    async with connect_over_http(url, broker.token("all")) as agent:
         await agent.call("update", sparql=INSERT.format(1))
         assert (await agent.call("query", sparql=HIDDEN))["rows"] == [["1"]]
-    async with over_http(url, broker.token("reader")) as agent:
+    async with connect_over_http(url, broker.token("reader")) as agent:
         assert (await agent.call("query", sparql=HIDDEN))["rows"] == [["1"]]
         message = await agent.refused("update", sparql=INSERT.format(2))
         assert message.startswith("Not permitted")
         assert "403" in message
         assert "Not permitted" in await agent.refused("subscribe", sparql=HIDDEN)
-    async with over_http(url, broker.token("some")) as agent:
+    async with connect_over_http(url, broker.token("some")) as agent:
         assert (await agent.call("query", sparql=HIDDEN))["rows"] == []
-    async with over_http(url) as agent:
+    async with connect_over_http(url) as agent:
         assert "401" in await agent.refused("query", sparql=HIDDEN)
-    async with over_http(url, "not.a.token") as agent:
+    async with connect_over_http(url, "not.a.token") as agent:
         assert "401" in await agent.refused("query", sparql=HIDDEN)
 
 
 async def test_subscription_is_invisible_to_other_tokens(broker, url):
-    async with over_http(url, broker.token("all")) as owner, over_http(url, broker.token("all")) as other:
+    async with (
+        connect_over_http(url, broker.token("all")) as owner,
+        connect_over_http(url, broker.token("all")) as other,
+    ):
         first = await owner.call("subscribe", sparql=HIDDEN)
         uri = first["resource"]
         assert (await other.client.list_resources()).resources == []
@@ -77,7 +80,7 @@ async def test_stdio_server_uses_token_of_command_and_never_shows_it(broker, opt
     file = tmp_path / "token"
     token = broker.token("reader")
     file.write_text(token)
-    async with over_stdio(*options, "--token-file", str(file)) as agent:
+    async with connect_over_stdio(*options, "--token-file", str(file)) as agent:
         assert "boolean" in await agent.call("query", sparql="ASK {}")
         message = await agent.refused("update", sparql=INSERT.format(4))
         assert "Not permitted" in message
@@ -94,15 +97,15 @@ async def test_non_bearer_authorization_header_is_refused(url):
     ):
         result = await client.call_tool("query", {"sparql": "ASK {}"})
     assert result.is_error
-    assert "must be `Bearer`" in result.content[0].text
+    assert "must be `SessionTokenState`" in result.content[0].text
 
 
 async def test_subscription_ends_when_its_token_is_revoked(tmp_path):
     with SecuredBroker(tmp_path, "security.renew_s=1") as broker:
         arguments = ("--url", broker.running.https, "--ca", str(broker.authority.ca))
-        with listening(*arguments) as url:
+        with run_mcp_server(*arguments) as url:
             token = broker.token("all")
-            async with over_http(url, token) as agent:
+            async with connect_over_http(url, token) as agent:
                 first = await agent.call("subscribe", sparql=HIDDEN)
                 login = ("all", broker.secret("all"))
                 broker.http.post("/oauth/revoke", data={"token": token}, auth=login).raise_for_status()
@@ -110,5 +113,5 @@ async def test_subscription_ends_when_its_token_is_revoked(tmp_path):
                 assert read["state"] == "ended"
                 assert "token" in read["ended"]
                 assert "401" in await agent.refused("query", sparql=HIDDEN)
-            async with over_http(url, broker.token("all")) as agent:
+            async with connect_over_http(url, broker.token("all")) as agent:
                 await agent.call("subscribe", sparql=HIDDEN)

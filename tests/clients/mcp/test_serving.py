@@ -10,8 +10,8 @@ import sys
 import httpx
 import pytest
 
-from tests.support.agents import PROGRAM, listening
-from triplewire.clients.mcp.serving import Place, is_loopback
+from tests.support.agents import PROGRAM, run_mcp_server
+from triplewire.clients.mcp.serving import McpListenAddress, is_loopback
 
 PING_REQUEST = {"jsonrpc": "2.0", "id": 1, "method": "ping"}
 HEADERS = {"Accept": "application/json, text/event-stream", "Content-Type": "application/json"}
@@ -28,7 +28,7 @@ def url():
         "--set",
         "request_bytes=10000",
     )
-    with listening(*arguments, "--allow-origin", "https://ui.example") as server_url:
+    with run_mcp_server(*arguments, "--allow-origin", "https://ui.example") as server_url:
         yield server_url
 
 
@@ -93,7 +93,7 @@ def test_only_loopback_addresses_and_localhost_are_loopback(host, expected):
 
 
 def test_wildcard_address_allows_only_configured_hosts():
-    security = Place("0.0.0.0", 1, ("agents.example",)).security()
+    security = McpListenAddress("0.0.0.0", 1, ("agents.example",)).build_security_settings()
     assert security.allowed_hosts == ["agents.example"]
     assert security.enable_dns_rebinding_protection
-    assert "[2001:db8::1]:*" in Place("2001:db8::1", 1).security().allowed_hosts
+    assert "[2001:db8::1]:*" in McpListenAddress("2001:db8::1", 1).build_security_settings().allowed_hosts

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pyoxigraph import BlankNode, Literal, NamedNode, QueryResultsFormat, Store
 
-from triplewire.clients.mcp.followed import shown, shown_row
+from triplewire.clients.mcp.subscription import format_row, format_term
 
 XSD = "http://www.w3.org/2001/XMLSchema#"
 TERMS = [
@@ -24,8 +24,8 @@ def test_terms_are_formatted_as_in_tsv_results():
     for term in TERMS:
         store = Store()
         tsv = store.query(f"SELECT ?t {{ VALUES ?t {{ {term} }} }}").serialize(format=QueryResultsFormat.TSV)
-        assert shown(term) == tsv.decode().split("\n")[1]
+        assert format_term(term) == tsv.decode().split("\n")[1]
 
 
 def test_blank_node_is_a_label_and_unbound_variable_is_none():
-    assert shown_row((BlankNode("b1"), None)) == ["_:b1", None]
+    assert format_row((BlankNode("b1"), None)) == ["_:b1", None]

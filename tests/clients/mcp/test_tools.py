@@ -7,24 +7,24 @@ import json
 
 import pytest
 
+from triplewire.clients.mcp.broker_client import BrokerRouting
 from triplewire.clients.mcp.errors import ToolRefused
-from triplewire.clients.mcp.limits import Limits
-from triplewire.clients.mcp.link import Addressing
-from triplewire.clients.mcp.tools import Tools, as_text
+from triplewire.clients.mcp.limits import McpLimits
+from triplewire.clients.mcp.tools import McpTools, to_json_text
 
 
 class SlowCaller:
     """A fake caller whose broker never responds."""
 
     def __init__(self):
-        self.link = self
+        self.broker = self
 
     async def query(self, *_):
         await asyncio.Event().wait()
 
 
 def tools(**limits):
-    return Tools(Addressing("http://b", None, "http://b"), Limits(**limits), read_only=False)
+    return McpTools(BrokerRouting("http://b", None, "http://b"), McpLimits(**limits), read_only=False)
 
 
 @pytest.mark.parametrize(
@@ -50,5 +50,5 @@ async def test_tool_call_times_out():
 
 
 def test_json_text_does_not_escape_non_ascii():
-    assert as_text({"rows": [["ü"]]}) == '{"rows":[["ü"]]}'
-    assert json.loads(as_text({"a": None})) == {"a": None}
+    assert to_json_text({"rows": [["ü"]]}) == '{"rows":[["ü"]]}'
+    assert json.loads(to_json_text({"a": None})) == {"a": None}

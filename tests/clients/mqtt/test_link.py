@@ -9,7 +9,7 @@ import sys
 from contextlib import asynccontextmanager
 
 import pytest
-from support.applications import running, until
+from support.applications import run_service, until
 
 from triplewire.clients import ClientSettings
 from triplewire.clients.mqtt.link import MqttLink
@@ -23,7 +23,7 @@ def link_to(mosquitto, quick):
     @asynccontextmanager
     async def start(**settings):
         link = MqttLink(MqttSettings(host="127.0.0.1", port=mosquitto.port, **settings), quick)
-        async with running(link.run()):
+        async with run_service(link.run()):
             await asyncio.wait_for(link.connected.wait(), 30)
             yield link
 
@@ -36,7 +36,7 @@ async def process_messages(link: MqttLink, count: int) -> list[str]:
     for _ in range(count):
         message = await asyncio.wait_for(link.inbox.get(), 30)
         payloads.append(message.payload.decode())
-        link.done(message)
+        link.mark_done(message)
     return payloads
 
 
@@ -46,7 +46,7 @@ async def test_messages_arrive_in_order_with_topic_and_payload(mosquitto, link_t
         await publish("a/ü", b"\xff\x00")
         first, second = await link.inbox.get(), await link.inbox.get()
         assert (first.topic, first.payload, second.topic, second.payload) == ("a/b", b"1", "a/ü", b"\xff\x00")
-        assert first.arrived <= second.arrived
+        assert first.received_at <= second.received_at
 
 
 async def test_only_messages_matching_topic_filters_arrive(mosquitto, link_to):
@@ -85,9 +85,9 @@ async def test_broken_connection_loses_and_duplicates_nothing(mosquitto, link_to
         pending = await link.inbox.get()
         link._client._client.socket().shutdown(2)
         await until(lambda: not link.connected.is_set())
-        link.done(pending)  # its acknowledgement can't go out
+        link.mark_done(pending)  # its acknowledgement can't go out
         await until(link.connected.is_set)
-        await until(lambda: link.repeated == 10)
+        await until(lambda: link.repeated_count == 10)
         assert len(await process_messages(link, 9)) == 9
         await publish("a", "new")
         assert await process_messages(link, 1) == ["new"]
@@ -129,7 +129,7 @@ async def test_reused_packet_id_after_lost_session_is_a_new_message(mosquitto, l
         async with mosquitto.publisher() as publish:
             await publish("a", "x")
         assert await process_messages(link, 4) == ["x"] * 4
-        assert link.repeated == 0
+        assert link.repeated_count == 0
 
 
 async def test_retained_message_arrives_only_for_new_subscription(mosquitto, link_to):
@@ -148,14 +148,14 @@ async def test_qos_0_messages_beyond_queue_are_lost_and_counted(mosquitto, link_
             await publish("a", str(number), qos=0)
         await publish("a", "certain")
         await until(lambda: link.inbox.qsize() == 6)
-        assert link.lost == 3
+        assert link.lost_count == 3
         assert await process_messages(link, 6) == ["0", "1", "2", "3", "4", "certain"]
 
 
 async def test_link_retries_until_server_is_available(mosquitto, quick, caplog):
     mosquitto.stop()
     link = MqttLink(MqttSettings(host="127.0.0.1", port=mosquitto.port), quick)
-    async with running(link.run()):
+    async with run_service(link.run()):
         await until(lambda: "no connection to MQTT at 127.0.0.1" in caplog.text)
         mosquitto.start()
         await asyncio.wait_for(link.connected.wait(), 30)
@@ -165,7 +165,7 @@ async def test_silent_server_times_out_and_is_retried(caplog):
     with socket.create_server(("127.0.0.1", 0)) as server:
         settings = MqttSettings(host="127.0.0.1", port=server.getsockname()[1])
         link = MqttLink(settings, ClientSettings(timeout_s=0.2, backoff_first_s=0.01, backoff_longest_s=0.02))
-        async with asyncio.timeout(30), running(link.run()):
+        async with asyncio.timeout(30), run_service(link.run()):
             await until(lambda: caplog.text.count("no connection to MQTT") >= 2)
 
 
@@ -180,8 +180,8 @@ async def test_link_falls_back_if_the_server_closes_on_mqtt_5(quick):
 
     async with await asyncio.start_server(close_after_connect, "127.0.0.1", 0) as server:
         link = MqttLink(MqttSettings(host="127.0.0.1", port=server.sockets[0].getsockname()[1]), quick)
-        async with running(link.run()):
-            await until(lambda: "closed the connection" in link.trouble)
+        async with run_service(link.run()):
+            await until(lambda: "closed the connection" in link.last_error)
     assert versions[:2] == [5, 4]
 
 

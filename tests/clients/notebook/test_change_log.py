@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 
 from pyoxigraph import Literal
 
-from triplewire.clients.notebook.feed import ChangeLog, LoggedChange, changes_frame
+from triplewire.clients.notebook.live_state import ChangeLog, LoggedChange, changes_to_frame
 
 NOON = datetime(2026, 5, 4, 12, tzinfo=UTC)
 
@@ -19,7 +19,7 @@ def test_oldest_changes_are_dropped_beyond_row_limit():
     for number in range(4):
         log.add(change(number, [number], [number - 1] if number == 3 else []))
 
-    assert [entry.number for entry in log.held()] == [2, 3]
+    assert [entry.number for entry in log.snapshot()] == [2, 3]
     assert log.dropped == 2
 
 
@@ -30,12 +30,12 @@ def test_oversized_change_is_dropped_with_all_earlier_ones():
     log.add(change(1, range(4)))
     log.add(change(2, [1]))
 
-    assert [entry.number for entry in log.held()] == [2]
+    assert [entry.number for entry in log.snapshot()] == [2]
     assert log.dropped == 2
 
 
 def test_changes_frame_is_indexed_by_number_time_and_sign():
-    result = changes_frame(("n", "at"), [change(0, [1, 1]), change(1, [2], [1])])
+    result = changes_to_frame(("n", "at"), [change(0, [1, 1]), change(1, [2], [1])])
 
     assert result["n"].tolist() == [1, 1, 2, 1]
     assert result["at"].isna().all()
@@ -46,7 +46,7 @@ def test_changes_frame_is_indexed_by_number_time_and_sign():
 
 
 def test_empty_changes_frame_has_same_index():
-    result = changes_frame(("n",), [])
+    result = changes_to_frame(("n",), [])
 
     assert result.empty
     assert result.index.names == ["number", "at", "change"]

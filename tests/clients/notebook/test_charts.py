@@ -26,7 +26,7 @@ def live(fake):
 
 
 def count_bars(live_chart):
-    with live_chart._drawing:
+    with live_chart._draw_lock:
         return len(live_chart._figure.axes[0].patches)
 
 

@@ -4,7 +4,7 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from triplewire.clients.notebook.pictures import Choice
+from triplewire.clients.notebook.plotting import ChartSelection
 
 DATA = pd.DataFrame(
     {
@@ -19,7 +19,7 @@ DATA = pd.DataFrame(
 
 
 def test_points_are_sorted_by_x_without_missing_values():
-    (series,) = Choice("at", ("t",)).series(DATA)
+    (series,) = ChartSelection("at", ("t",)).build_series(DATA)
 
     assert series.name == "t"
     assert series.y.tolist() == [1, 3, 4]
@@ -27,24 +27,24 @@ def test_points_are_sorted_by_x_without_missing_values():
 
 
 def test_by_gives_one_sorted_series_for_each_value():
-    all_series = Choice("at", ("u",), by="room").series(DATA)
+    all_series = ChartSelection("at", ("u",), by="room").build_series(DATA)
 
     assert [(series.name, series.y.tolist()) for series in all_series] == [
         ("attic", [1.5]),
         ("hall", [2.5, 0.5]),
     ]
-    names = [series.name for series in Choice("at", ("t", "u"), by="room").series(DATA)]
+    names = [series.name for series in ChartSelection("at", ("t", "u"), by="room").build_series(DATA)]
     assert names == ["attic t", "attic u", "hall t", "hall u"]
 
 
 def test_only_last_points_are_kept():
-    (series,) = Choice("at", ("u",), points=2).series(DATA)
+    (series,) = ChartSelection("at", ("u",), points=2).build_series(DATA)
 
     assert series.y.tolist() == [0.5, 3.5]
 
 
 def test_text_x_values_keep_their_order():
-    (series,) = Choice("room", ("u",)).series(DATA)
+    (series,) = ChartSelection("room", ("u",)).build_series(DATA)
 
     assert series.x.tolist() == ["hall", "attic", "hall"]
     assert series.x.dtype == object
@@ -54,17 +54,20 @@ def test_huge_integers_are_plotted_as_doubles():
     data = pd.DataFrame(
         {"x": np.array([2**70, 1], dtype=object), "y": np.array([pd.NA, 2**64], dtype=object)}
     )
-    (series,) = Choice("x", ("y",)).series(data)
+    (series,) = ChartSelection("x", ("y",)).build_series(data)
 
     assert (series.x.tolist(), series.y.tolist()) == ([1.0], [2.0**64])
 
 
-@pytest.mark.parametrize("choice", [Choice("at", ("w",)), Choice("w", ("t",)), Choice("at", ("t",), by="w")])
+@pytest.mark.parametrize(
+    "choice",
+    [ChartSelection("at", ("w",)), ChartSelection("w", ("t",)), ChartSelection("at", ("t",), by="w")],
+)
 def test_unknown_variable_raises_and_lists_available_ones(choice):
     with pytest.raises(ValueError, match="w: not a variable of the query; there are room, at, t, u"):
-        choice.check(DATA)
+        choice.validate(DATA)
 
 
 def test_text_y_variable_raises_with_offending_value():
     with pytest.raises(ValueError, match="room is not a number everywhere: 'hall'"):
-        Choice("at", ("room",)).check(DATA)
+        ChartSelection("at", ("room",)).validate(DATA)

@@ -2,12 +2,12 @@
 
 import pytest
 
-from triplewire.clients.protocol.addresses import Addresses, socket_url
+from triplewire.clients.protocol.addresses import EndpointUrls, to_websocket_url
 
 
 @pytest.mark.parametrize("url", ["http://localhost:8000", "http://localhost:8000/"])
 def test_base_url_gives_sepa_and_graph_store_paths(url):
-    assert Addresses.of(url) == Addresses(
+    assert EndpointUrls.from_url(url) == EndpointUrls(
         query="http://localhost:8000/query",
         update="http://localhost:8000/update",
         subscribe="ws://localhost:8000/subscribe",
@@ -19,14 +19,14 @@ def test_base_url_gives_sepa_and_graph_store_paths(url):
 
 
 def test_path_with_trailing_slash_is_a_base_url():
-    endpoints = Addresses.of("https://example.org/events/")
+    endpoints = EndpointUrls.from_url("https://example.org/events/")
 
     assert endpoints.query == "https://example.org/events/query"
     assert endpoints.subscribe == "wss://example.org/events/subscribe"
 
 
 def test_other_path_is_endpoint_for_queries_and_updates():
-    endpoints = Addresses.of("https://example.org/sparql")
+    endpoints = EndpointUrls.from_url("https://example.org/sparql")
 
     assert endpoints.query == endpoints.update == "https://example.org/sparql"
     assert endpoints.subscribe == "wss://example.org/subscribe"
@@ -35,7 +35,7 @@ def test_other_path_is_endpoint_for_queries_and_updates():
 @pytest.mark.parametrize("url", ["localhost:8000", "ftp://example.org", "http://", "", "/query"])
 def test_non_http_url_raises_value_error(url):
     with pytest.raises(ValueError, match="http://"):
-        Addresses.of(url)
+        EndpointUrls.from_url(url)
 
 
 @pytest.mark.parametrize(
@@ -49,9 +49,9 @@ def test_non_http_url_raises_value_error(url):
     ],
 )
 def test_websocket_url_keeps_given_path_and_defaults_to_subscribe(url, socket):
-    assert socket_url(url) == socket
+    assert to_websocket_url(url) == socket
 
 
 def test_websocket_url_without_scheme_raises_value_error():
     with pytest.raises(ValueError, match="ws://"):
-        socket_url("localhost:9000")
+        to_websocket_url("localhost:9000")

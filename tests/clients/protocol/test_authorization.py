@@ -2,44 +2,50 @@
 
 import pytest
 
-from triplewire.clients.protocol.authorization import Authorize, FunctionTokens, Token, source_of, token_from
+from triplewire.clients.protocol.authorization import (
+    BearerToken,
+    FetchToken,
+    FunctionTokenSource,
+    as_token_source,
+    obtain_token,
+)
 
 
 class CachedTokenSource:
     def known(self, refused=None):
-        return Token("known") if refused != "known" else None
+        return BearerToken("known") if refused != "known" else None
 
 
 def test_token_function_is_called_for_every_token():
     texts = iter(["one", "two", "three"])
-    source = source_of(lambda: next(texts))
+    source = as_token_source(lambda: next(texts))
 
     assert source.known().text == "one"
     assert source.token().text == "two"
 
 
 async def test_token_function_works_with_asyncio():
-    assert (await FunctionTokens(lambda: "one").token_async("refused")).text == "one"
+    assert (await FunctionTokenSource(lambda: "one").token_async("refused")).text == "one"
 
 
 def test_no_authorization_gives_anonymous_token():
-    assert source_of(None).known() == Token(None)
+    assert as_token_source(None).known() == BearerToken(None)
 
 
 def test_token_source_is_not_wrapped():
     source = CachedTokenSource()
 
-    assert source_of(source) is source
+    assert as_token_source(source) is source
 
 
 def test_flow_yields_fetch_step_only_if_cached_token_is_unusable():
     with pytest.raises(StopIteration) as end:
-        next(token_from(CachedTokenSource()))
-    assert end.value.value == Token("known")
+        next(obtain_token(CachedTokenSource()))
+    assert end.value.value == BearerToken("known")
 
     source = CachedTokenSource()
-    flow = token_from(source, "known")
-    assert next(flow) == Authorize(source, "known")
+    flow = obtain_token(source, "known")
+    assert next(flow) == FetchToken(source, "known")
     with pytest.raises(StopIteration) as end:
-        flow.send(Token("new"))
-    assert end.value.value == Token("new")
+        flow.send(BearerToken("new"))
+    assert end.value.value == BearerToken("new")

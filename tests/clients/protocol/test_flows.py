@@ -7,24 +7,24 @@ from pyoxigraph import Literal, NamedNode, Triple
 
 from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused, ConnectionLost
 from triplewire.broker.model import Bindings, Query, Update
-from triplewire.clients.protocol.authorization import Authorize, Token
+from triplewire.clients.protocol.authorization import BearerToken, FetchToken
 from triplewire.clients.protocol.flows import (
-    ANSWERS,
-    Call,
-    Dropped,
+    RESULTS_ACCEPT_HEADER,
+    ConnectionDropped,
+    HttpCall,
+    HttpReply,
     Method,
-    Reply,
     SparqlFlows,
     Wait,
-    query_call,
-    refused,
-    update_call,
+    build_query_call,
+    build_update_call,
+    parse_error_response,
 )
 from triplewire.clients.settings import ClientSettings
 
 URL = "http://broker/query"
 JSON = {"content-type": "application/sparql-results+json; charset=utf-8"}
-EMPTY_RESULTS = Reply(200, JSON, b'{"head":{"vars":["x"]},"results":{"bindings":[]}}')
+EMPTY_RESULTS = HttpReply(200, JSON, b'{"head":{"vars":["x"]},"results":{"bindings":[]}}')
 QUERY = Query("SELECT ?x {}", ("http://g/1", "http://g/2"), ("http://g/3",))
 GRAPHS = (
     ("default-graph-uri", "http://g/1"),
@@ -47,19 +47,19 @@ def test_direct_post_query_has_dataset_in_url():
     """SPARQL 1.1 Protocol, 2.1.3."""
     call = next(query())
 
-    assert call == Call(
+    assert call == HttpCall(
         "POST",
         URL,
         GRAPHS,
-        {"content-type": "application/sparql-query", "accept": ANSWERS},
+        {"content-type": "application/sparql-query", "accept": RESULTS_ACCEPT_HEADER},
         b"SELECT ?x {}",
-        safe=True,
+        is_repeatable=True,
     )
 
 
 def test_form_query_has_dataset_in_body():
     """SPARQL 1.1 Protocol, 2.1.2."""
-    call = query_call(URL, QUERY, Method.URL_ENCODED_POST)
+    call = build_query_call(URL, QUERY, Method.URL_ENCODED_POST)
 
     assert call.headers == {"content-type": "application/x-www-form-urlencoded"}
     assert call.params == ()
@@ -71,7 +71,7 @@ def test_form_query_has_dataset_in_body():
 
 def test_get_query_has_everything_in_url():
     """SPARQL 1.1 Protocol, 2.1.1."""
-    call = query_call(URL, QUERY, Method.GET)
+    call = build_query_call(URL, QUERY, Method.GET)
 
     assert (call.method, call.params, call.body) == ("GET", (("query", "SELECT ?x {}"), *GRAPHS), b"")
 
@@ -85,13 +85,13 @@ def test_direct_post_update_has_dataset_in_url():
     assert call.params == (("using-graph-uri", "http://g/1"), ("using-named-graph-uri", "http://g/2"))
     assert call.headers["content-type"] == "application/sparql-update"
     assert call.body == b"CLEAR ALL"
-    assert not call.safe
-    assert finish(flow, Reply(204)) is None
+    assert not call.is_repeatable
+    assert finish(flow, HttpReply(204)) is None
 
 
 def test_form_update_has_dataset_in_body():
     """SPARQL 1.1 Protocol, 2.2.1."""
-    call = update_call(URL, Update("CLEAR ALL", ("http://g/1",)), Method.URL_ENCODED_POST)
+    call = build_update_call(URL, Update("CLEAR ALL", ("http://g/1",)), Method.URL_ENCODED_POST)
 
     assert call.body == b"update=CLEAR+ALL&using-graph-uri=http%3A%2F%2Fg%2F1"
 
@@ -99,7 +99,7 @@ def test_form_update_has_dataset_in_body():
 def test_update_with_get_raises_value_error():
     """GET must be safe (RFC 9110, 9.2.1)."""
     with pytest.raises(ValueError, match="GET"):
-        update_call(URL, Update("CLEAR ALL"), Method.GET)
+        build_update_call(URL, Update("CLEAR ALL"), Method.GET)
 
 
 def test_add_to_graph_posts_n_triples():
@@ -128,7 +128,7 @@ def test_ask_response_is_parsed_to_one_boolean_row():
     flow = query()
     next(flow)
 
-    assert finish(flow, Reply(200, JSON, b'{"head":{},"boolean":true}')) == Bindings(
+    assert finish(flow, HttpReply(200, JSON, b'{"head":{},"boolean":true}')) == Bindings(
         ("boolean",), ((Literal(True),),)
     )
 
@@ -137,7 +137,7 @@ def test_n_triples_response_is_parsed_to_list_of_triples():
     flow = query()
     next(flow)
 
-    answer = finish(flow, Reply(200, {"content-type": "application/n-triples"}, b'<a:b> <a:c> "d" .\n'))
+    answer = finish(flow, HttpReply(200, {"content-type": "application/n-triples"}, b'<a:b> <a:c> "d" .\n'))
 
     assert answer == [Triple(NamedNode("a:b"), NamedNode("a:c"), Literal("d"))]
 
@@ -158,7 +158,7 @@ def test_unparsable_response_raises_broker_misbehaved(media_type, body):
     next(flow)
 
     with pytest.raises(BrokerMisbehaved):
-        flow.send(Reply(200, {"content-type": media_type}, body))
+        flow.send(HttpReply(200, {"content-type": media_type}, body))
 
 
 def test_busy_broker_is_retried_after_retry_after_seconds():
@@ -166,7 +166,7 @@ def test_busy_broker_is_retried_after_retry_after_seconds():
     flow = query()
     call = next(flow)
 
-    assert flow.send(Reply(503, {"retry-after": "7"})) == Wait(7)
+    assert flow.send(HttpReply(503, {"retry-after": "7"})) == Wait(7)
     assert flow.send(None) == call
     assert finish(flow, EMPTY_RESULTS) == Bindings(("x",), ())
 
@@ -175,9 +175,9 @@ def test_retry_delay_doubles_without_usable_retry_after():
     flow = query()
     next(flow)
 
-    assert flow.send(Reply(429)) == Wait(0.5)
+    assert flow.send(HttpReply(429)) == Wait(0.5)
     flow.send(None)
-    assert flow.send(Reply(429, {"retry-after": "Fri, 31 Dec 2027 23:59:59 GMT"})) == Wait(1.0)
+    assert flow.send(HttpReply(429, {"retry-after": "Fri, 31 Dec 2027 23:59:59 GMT"})) == Wait(1.0)
 
 
 def test_retry_delay_and_number_of_retries_are_bounded():
@@ -185,10 +185,10 @@ def test_retry_delay_and_number_of_retries_are_bounded():
     next(flow)
 
     for _ in range(2):
-        assert flow.send(Reply(503, {"retry-after": "86400"})) == Wait(10)
+        assert flow.send(HttpReply(503, {"retry-after": "86400"})) == Wait(10)
         flow.send(None)
     with pytest.raises(BrokerRefused) as refusal:
-        flow.send(Reply(503, {"retry-after": "86400"}, b"closed for today"))
+        flow.send(HttpReply(503, {"retry-after": "86400"}, b"closed for today"))
 
     assert refusal.value.status == 503
 
@@ -198,9 +198,9 @@ def test_query_is_retried_once_after_dropped_connection():
     flow = query()
     call = next(flow)
 
-    assert flow.throw(Dropped("gone")) == call
-    with pytest.raises(Dropped):
-        flow.throw(Dropped("gone"))
+    assert flow.throw(ConnectionDropped("gone")) == call
+    with pytest.raises(ConnectionDropped):
+        flow.throw(ConnectionDropped("gone"))
 
 
 def test_update_is_not_retried_after_dropped_connection():
@@ -209,7 +209,7 @@ def test_update_is_not_retried_after_dropped_connection():
     next(flow)
 
     with pytest.raises(ConnectionLost):
-        flow.throw(Dropped("gone"))
+        flow.throw(ConnectionDropped("gone"))
 
 
 def test_query_is_not_retried_if_broker_is_unreachable():
@@ -225,7 +225,7 @@ def test_each_attempt_carries_current_token():
     flow = SparqlFlows(authorization=lambda: next(tokens)).query(URL, QUERY)
 
     first = next(flow)
-    flow.send(Reply(503))
+    flow.send(HttpReply(503))
     second = flow.send(None)
 
     assert first.headers["authorization"] == "Bearer one"
@@ -239,7 +239,7 @@ def test_anonymous_request_has_no_authorization_header():
 def test_sepa_error_object_gives_code_status_and_description():
     body = {"error": "parsing failed", "status_code": 400, "error_description": "no such word: SELEKT"}
 
-    error = refused(Reply(400, {}, json.dumps(body).encode()))
+    error = parse_error_response(HttpReply(400, {}, json.dumps(body).encode()))
 
     assert (error.code, error.status, error.description) == ("parsing failed", 400, "no such word: SELEKT")
 
@@ -248,19 +248,19 @@ def test_sepa_error_object_gives_code_status_and_description():
     "body", [b"Not here", b'"Not here"', b"[1]", b'{"error": {"code": 1}}', b"\xff\xfe", b"[" * 100_000]
 )
 def test_arbitrary_error_body_gives_bounded_description(body):
-    error = refused(Reply(404, {}, body))
+    error = parse_error_response(HttpReply(404, {}, body))
 
     assert error.status == 404
     assert 0 < len(error.description) <= 500
 
 
 def test_empty_error_body_still_reports_status():
-    assert str(refused(Reply(403))) == "no reason given (http_error, 403)"
+    assert str(parse_error_response(HttpReply(403))) == "no reason given (http_error, 403)"
 
 
 def test_redirect_is_reported_and_not_followed():
     """A POST must not be redirected without confirmation (RFC 9110, 15.4)."""
-    error = refused(Reply(301, {"location": "https://elsewhere/"}, b"moved"))
+    error = parse_error_response(HttpReply(301, {"location": "https://elsewhere/"}, b"moved"))
 
     assert error.description == "redirected to https://elsewhere/"
 
@@ -281,15 +281,15 @@ class FakeTokenSource:
         self.text = text
 
     def known(self, refused=None):
-        return Token(self.text) if self.text not in {None, refused} else None
+        return BearerToken(self.text) if self.text not in {None, refused} else None
 
 
 def test_token_is_fetched_if_none_is_cached():
     tokens = FakeTokenSource()
     flow = SparqlFlows(authorization=tokens).query(URL, QUERY)
 
-    assert next(flow) == Authorize(tokens, None)
-    assert flow.send(Token("one")).headers["authorization"] == "Bearer one"
+    assert next(flow) == FetchToken(tokens, None)
+    assert flow.send(BearerToken("one")).headers["authorization"] == "Bearer one"
 
 
 @pytest.mark.parametrize("operation", ["query", "update"])
@@ -300,10 +300,10 @@ def test_request_is_retried_once_with_new_token_after_401(operation):
     flow = flows.query(URL, QUERY) if operation == "query" else flows.update(URL, Update("CLEAR ALL"))
     assert next(flow).headers["authorization"] == "Bearer one"
 
-    assert flow.send(Reply(401)) == Authorize(tokens, "one")
-    assert flow.send(Token("two")).headers["authorization"] == "Bearer two"
+    assert flow.send(HttpReply(401)) == FetchToken(tokens, "one")
+    assert flow.send(BearerToken("two")).headers["authorization"] == "Bearer two"
     with pytest.raises(BrokerRefused) as raised:
-        flow.send(Reply(401, {}, b'{"error":"invalid_grant","status_code":401,"error_description":"no"}'))
+        flow.send(HttpReply(401, {}, b'{"error":"invalid_grant","status_code":401,"error_description":"no"}'))
     assert (raised.value.code, raised.value.status) == ("invalid_grant", 401)
 
 
@@ -313,7 +313,7 @@ def test_token_renewed_by_another_client_is_used_without_fetching():
     next(flow)
     tokens.text = "two"
 
-    assert flow.send(Reply(401)).headers["authorization"] == "Bearer two"
+    assert flow.send(HttpReply(401)).headers["authorization"] == "Bearer two"
 
 
 @pytest.mark.parametrize("token", [None, "always"])
@@ -322,7 +322,7 @@ def test_request_is_not_retried_with_same_token(token):
     next(flow)
 
     with pytest.raises(BrokerRefused):
-        flow.send(Reply(401))
+        flow.send(HttpReply(401))
 
 
 def test_403_raises_without_fetching_new_token():
@@ -330,7 +330,7 @@ def test_403_raises_without_fetching_new_token():
     next(flow)
 
     with pytest.raises(BrokerRefused) as raised:
-        flow.send(Reply(403))
+        flow.send(HttpReply(403))
     assert raised.value.status == 403
 
 
@@ -338,19 +338,19 @@ def test_busy_response_does_not_allow_a_second_token_retry():
     tokens = FakeTokenSource("one")
     flow = SparqlFlows(authorization=tokens).query(URL, QUERY)
     next(flow)
-    flow.send(Reply(401))
-    flow.send(Token("two"))
+    flow.send(HttpReply(401))
+    flow.send(BearerToken("two"))
     tokens.text = "two"
 
-    assert flow.send(Reply(503)) == Wait(0.5)
+    assert flow.send(HttpReply(503)) == Wait(0.5)
     assert next(flow).headers["authorization"] == "Bearer two"
     with pytest.raises(BrokerRefused):
-        flow.send(Reply(401))
+        flow.send(HttpReply(401))
 
 
 def test_reprs_do_not_contain_token():
     flow = SparqlFlows(authorization=lambda: "t0ken").query(URL, QUERY)
 
-    assert "t0ken" not in repr(next(flow)) + repr(Token("t0ken")) + repr(
-        Authorize(FakeTokenSource(), "t0ken")
+    assert "t0ken" not in repr(next(flow)) + repr(BearerToken("t0ken")) + repr(
+        FetchToken(FakeTokenSource(), "t0ken")
     )

@@ -12,18 +12,24 @@ from triplewire.broker.model import (
     Failure,
     Notification,
     Query,
-    Resume,
+    ResumePoint,
     Unsubscribed,
 )
 from triplewire.broker.wire.subscribe import (
     SubscribeMessage,
     UnsubscribeMessage,
-    decode_client,
-    encode_broker,
+    decode_client_message,
+    encode_broker_message,
 )
-from triplewire.clients.callbacks import Callbacks, Changed, Ended, Failed, FirstResults
-from triplewire.clients.live_query import State
-from triplewire.clients.protocol.session import Session
+from triplewire.clients.callbacks import (
+    Callbacks,
+    InitialResultsReceived,
+    ResultsChanged,
+    SubscriptionEnded,
+    SubscriptionFailed,
+)
+from triplewire.clients.live_query import SubscriptionState
+from triplewire.clients.protocol.session import SubscriberSession
 
 QUERY = Query("SELECT ?x { ?x ?p ?o }", ("http://g/1",))
 ONE, TWO, THREE = ((Literal(number),) for number in (1, 2, 3))
@@ -32,13 +38,13 @@ LOST = ConnectionLost("gone")
 
 @pytest.fixture
 def session():
-    session = Session()
-    session.opened()
+    session = SubscriberSession()
+    session.handle_connected()
     return session
 
 
 def outgoing(session):
-    return [decode_client(text) for text in session.outgoing()]
+    return [decode_client_message(text) for text in session.pop_outgoing()]
 
 
 def subscribe_message(label, resume=None):
@@ -47,22 +53,22 @@ def subscribe_message(label, resume=None):
 
 def receive_initial_results(session, label, spuid, *rows):
     first = BindingsDelta.first(Bindings(("x",), rows))
-    return session.received(encode_broker(Notification(spuid, label, 0, first)))
+    return session.handle_message(encode_broker_message(Notification(spuid, label, 0, first)))
 
 
 def receive_notification(session, spuid, sequence, added=(), removed=()):
     delta = BindingsDelta.between(("x",), Bindings((), removed).bag(), Bindings((), added).bag())
-    return session.received(encode_broker(Notification(spuid, None, sequence, delta)))
+    return session.handle_message(encode_broker_message(Notification(spuid, None, sequence, delta)))
 
 
 def receive_failure(session, code="parsing failed", status=400, **where):
-    return session.received(encode_broker(Failure(code, status, "no", **where)))
+    return session.handle_message(encode_broker_message(Failure(code, status, "no", **where)))
 
 
 def subscribe(session, alias=None, *rows):
     live = session.subscribe(QUERY, alias, Callbacks())
-    session.outgoing()
-    receive_initial_results(session, live.label, f"spuid:{live.label}", *rows)
+    session.pop_outgoing()
+    receive_initial_results(session, live.wire_alias, f"spuid:{live.wire_alias}", *rows)
     return live
 
 
@@ -74,12 +80,12 @@ def test_subscribe_message_has_query_dataset_and_alias(session):
 
 
 def test_subscribes_are_sent_only_once_connected():
-    session = Session()
+    session = SubscriberSession()
     session.subscribe(QUERY, "a", Callbacks())
     session.subscribe(QUERY, "b", Callbacks())
 
     before = outgoing(session)
-    session.opened()
+    session.handle_connected()
 
     assert before == []
     assert outgoing(session) == [subscribe_message("a"), subscribe_message("b")]
@@ -91,11 +97,11 @@ def test_initial_results_and_changes_become_events(session):
     (first,) = receive_initial_results(session, "mine", "spuid:1", ONE, ONE)
     (changed,) = receive_notification(session, "spuid:1", 1, [TWO], [ONE])
 
-    assert isinstance(first, FirstResults)
+    assert isinstance(first, InitialResultsReceived)
     assert first.notification.delta == BindingsDelta.first(Bindings(("x",), (ONE, ONE)))
-    assert isinstance(changed, Changed)
+    assert isinstance(changed, ResultsChanged)
     assert (changed.notification.sequence, changed.notification.alias) == (1, "mine")
-    assert (live.state, live.spuid, live.sequence) == (State.LIVE, "spuid:1", 1)
+    assert (live.state, live.spuid, live.sequence) == (SubscriptionState.LIVE, "spuid:1", 1)
     assert live.answer == [{"x": Literal(1)}, {"x": Literal(2)}]
 
 
@@ -116,17 +122,17 @@ def test_subscriptions_without_alias_are_distinguished(session):
 
     assert len({message.alias for message in outgoing(session)}) == 3
     for live in lives:
-        (first,) = receive_initial_results(session, live.label, f"spuid:{live.label}")
+        (first,) = receive_initial_results(session, live.wire_alias, f"spuid:{live.wire_alias}")
         assert first.live is live
         assert first.notification.alias is None
 
 
 def test_user_alias_equal_to_generated_alias_stays_unique(session):
     first = session.subscribe(QUERY, None, Callbacks())
-    second = session.subscribe(QUERY, first.label, Callbacks())
-    third = session.subscribe(QUERY, second.label, Callbacks())
+    second = session.subscribe(QUERY, first.wire_alias, Callbacks())
+    third = session.subscribe(QUERY, second.wire_alias, Callbacks())
 
-    assert len({first.label, second.label, third.label}) == 3
+    assert len({first.wire_alias, second.wire_alias, third.wire_alias}) == 3
 
 
 def test_second_response_to_one_subscribe_is_ignored(session):
@@ -141,8 +147,8 @@ def test_unsent_messages_are_discarded_with_their_connection(session):
     live = subscribe(session, "old")
     session.subscribe(QUERY, "new", Callbacks())
     session.unsubscribe(live)
-    session.lost(LOST)
-    session.opened()
+    session.handle_disconnected(LOST)
+    session.handle_connected()
 
     assert outgoing(session) == [subscribe_message("new")]
 
@@ -150,7 +156,7 @@ def test_unsent_messages_are_discarded_with_their_connection(session):
 def test_message_for_unknown_subscription_is_ignored(session):
     assert receive_notification(session, "spuid:unknown", 3, [ONE]) == []
     assert receive_initial_results(session, "unknown", "spuid:unknown") == []
-    assert session.received(encode_broker(Unsubscribed("spuid:unknown"))) == []
+    assert session.handle_message(encode_broker_message(Unsubscribed("spuid:unknown"))) == []
     assert receive_failure(session) == []
 
 
@@ -160,18 +166,18 @@ def test_unsubscribe_suppresses_changes_and_ends_on_confirmation(session):
     assert session.unsubscribe(live) == []
     sent = outgoing(session)
     meanwhile = receive_notification(session, "spuid:mine", 1, [TWO])
-    (ended,) = session.received(encode_broker(Unsubscribed("spuid:mine")))
+    (ended,) = session.handle_message(encode_broker_message(Unsubscribed("spuid:mine")))
 
     assert sent == [UnsubscribeMessage("spuid:mine", "mine")]
     assert meanwhile == []
-    assert ended == Ended(live, "spuid:mine")
-    assert live.state is State.ENDED
+    assert ended == SubscriptionEnded(live, "spuid:mine")
+    assert live.state is SubscriptionState.ENDED
     assert session.unsubscribe(live) == []
 
 
 def test_early_unsubscribe_waits_for_spuid_in_initial_results(session):
     live = session.subscribe(QUERY, "mine", Callbacks())
-    session.outgoing()
+    session.pop_outgoing()
     session.unsubscribe(live)
 
     before = outgoing(session)
@@ -179,36 +185,38 @@ def test_early_unsubscribe_waits_for_spuid_in_initial_results(session):
 
     assert (before, events) == ([], [])
     assert outgoing(session) == [UnsubscribeMessage("spuid:1", "mine")]
-    assert session.received(encode_broker(Unsubscribed("spuid:1"))) == [Ended(live, "spuid:1")]
+    assert session.handle_message(encode_broker_message(Unsubscribed("spuid:1"))) == [
+        SubscriptionEnded(live, "spuid:1")
+    ]
 
 
 def test_unsubscribe_while_disconnected_ends_immediately():
-    session = Session()
-    session.opened()
+    session = SubscriberSession()
+    session.handle_connected()
     live = subscribe(session, "mine", ONE)
-    session.lost(LOST)
+    session.handle_disconnected(LOST)
 
-    assert session.unsubscribe(live) == [Ended(live, "spuid:mine")]
-    session.opened()
+    assert session.unsubscribe(live) == [SubscriptionEnded(live, "spuid:mine")]
+    session.handle_connected()
     assert outgoing(session) == []
 
 
 def test_alias_is_reusable_after_subscription_ends(session):
     session.unsubscribe(subscribe(session, "mine"))
-    session.received(encode_broker(Unsubscribed("spuid:mine")))
+    session.handle_message(encode_broker_message(Unsubscribed("spuid:mine")))
 
-    assert session.subscribe(QUERY, "mine", Callbacks()).label == "mine"
+    assert session.subscribe(QUERY, "mine", Callbacks()).wire_alias == "mine"
 
 
 def test_unsubscribe_ignores_subscription_of_another_session(session):
-    other = Session()
-    other.opened()
+    other = SubscriberSession()
+    other.handle_connected()
     live = subscribe(other, "mine")
     own = subscribe(session, "mine")
 
     assert session.unsubscribe(live) == []
     assert outgoing(session) == []
-    assert own.state is live.state is State.LIVE
+    assert own.state is live.state is SubscriptionState.LIVE
 
 
 def test_refused_subscribe_does_not_affect_other_subscriptions(session):
@@ -219,7 +227,7 @@ def test_refused_subscribe_does_not_affect_other_subscriptions(session):
 
     assert failed.live is bad
     assert isinstance(failed.error, BrokerRefused)
-    assert (bad.state, good.state) == (State.ENDED, State.LIVE)
+    assert (bad.state, good.state) == (SubscriptionState.ENDED, SubscriptionState.LIVE)
 
 
 def test_failure_without_alias_fails_the_only_waiting_subscription(session):
@@ -242,25 +250,27 @@ def test_failure_with_spuid_ends_that_subscription(session):
     live = subscribe(session, "mine")
 
     assert [event.live for event in receive_failure(session, spuid="spuid:mine")] == [live]
-    assert live.state is State.ENDED
+    assert live.state is SubscriptionState.ENDED
 
 
 def test_unsubscribe_of_subscription_unknown_to_broker_succeeds(session):
     live = subscribe(session, "mine")
     session.unsubscribe(live)
 
-    assert receive_failure(session, "sid_not_found", 500, alias="mine") == [Ended(live, "spuid:mine")]
+    assert receive_failure(session, "sid_not_found", 500, alias="mine") == [
+        SubscriptionEnded(live, "spuid:mine")
+    ]
 
 
 def test_new_initial_results_after_reconnect_are_reported_as_difference(session):
     live = subscribe(session, "mine", ONE, ONE, TWO)
 
-    assert session.lost(LOST) == []
-    session.opened()
-    assert outgoing(session) == [subscribe_message("mine", Resume("spuid:mine", 0))]
+    assert session.handle_disconnected(LOST) == []
+    session.handle_connected()
+    assert outgoing(session) == [subscribe_message("mine", ResumePoint("spuid:mine", 0))]
     (changed,) = receive_initial_results(session, "mine", "spuid:new", THREE, ONE)
 
-    assert isinstance(changed, Changed)
+    assert isinstance(changed, ResultsChanged)
     assert changed.notification.delta == BindingsDelta(
         ("x",), Bindings((), (THREE,)).bag(), Bindings((), (ONE, TWO)).bag()
     )
@@ -269,16 +279,16 @@ def test_new_initial_results_after_reconnect_are_reported_as_difference(session)
 
 def test_unchanged_results_after_reconnect_cause_no_event(session):
     subscribe(session, "mine", ONE, TWO)
-    session.lost(LOST)
-    session.opened()
+    session.handle_disconnected(LOST)
+    session.handle_connected()
 
     assert receive_initial_results(session, "mine", "spuid:new", TWO, ONE) == []
 
 
 def test_changes_after_reconnect_use_new_sequence_numbers(session):
     live = subscribe(session, "mine", ONE)
-    session.lost(LOST)
-    session.opened()
+    session.handle_disconnected(LOST)
+    session.handle_connected()
     receive_initial_results(session, "mine", "spuid:new", ONE)
 
     (changed,) = receive_notification(session, "spuid:new", 1, [TWO])
@@ -289,20 +299,20 @@ def test_changes_after_reconnect_use_new_sequence_numbers(session):
 
 def test_old_spuid_is_ignored_on_new_connection(session):
     subscribe(session, "mine", ONE)
-    session.lost(LOST)
-    session.opened()
+    session.handle_disconnected(LOST)
+    session.handle_connected()
 
     assert receive_notification(session, "spuid:mine", 1, [TWO]) == []
 
 
 def test_missing_initial_results_arrive_on_next_connection(session):
     session.subscribe(QUERY, "mine", Callbacks())
-    session.lost(LOST)
-    session.opened()
+    session.handle_disconnected(LOST)
+    session.handle_connected()
 
     (first,) = receive_initial_results(session, "mine", "spuid:new", ONE)
 
-    assert isinstance(first, FirstResults)
+    assert isinstance(first, InitialResultsReceived)
 
 
 def test_sequence_zero_always_replaces_the_results(session):
@@ -321,16 +331,16 @@ def test_pending_unsubscribe_ends_when_connection_is_lost(session):
     live = subscribe(session, "mine")
     session.unsubscribe(live)
 
-    assert session.lost(LOST) == [Ended(live, "spuid:mine")]
+    assert session.handle_disconnected(LOST) == [SubscriptionEnded(live, "spuid:mine")]
 
 
 def test_lost_connection_fails_subscriptions_if_reconnect_is_disabled():
-    session = Session(reconnect=False)
-    session.opened()
+    session = SubscriberSession(reconnect=False)
+    session.handle_connected()
     live = subscribe(session, "mine")
 
-    assert session.lost(LOST) == [Failed(live, LOST)]
-    session.opened()
+    assert session.handle_disconnected(LOST) == [SubscriptionFailed(live, LOST)]
+    session.handle_connected()
     assert outgoing(session) == []
 
 
@@ -340,17 +350,17 @@ def test_lost_connection_fails_subscriptions_if_reconnect_is_disabled():
 def test_resubscribe_at_busy_broker_is_postponed_and_retried(session, code, status):
     """A broker that has just restarted is often busy."""
     live = subscribe(session, "mine", ONE)
-    session.lost(LOST)
-    session.opened()
-    session.outgoing()
+    session.handle_disconnected(LOST)
+    session.handle_connected()
+    session.pop_outgoing()
 
     assert receive_failure(session, code, status, alias="mine") == []
-    assert session.postponed
-    session.ask_again()
-    assert not session.postponed
-    assert outgoing(session) == [subscribe_message("mine", Resume("spuid:mine", 0))]
+    assert session.has_postponed_subscribes
+    session.retry_postponed()
+    assert not session.has_postponed_subscribes
+    assert outgoing(session) == [subscribe_message("mine", ResumePoint("spuid:mine", 0))]
     receive_initial_results(session, "mine", "spuid:new", ONE)
-    assert live.state is State.LIVE
+    assert live.state is SubscriptionState.LIVE
 
 
 def test_new_subscribe_at_busy_broker_fails(session):
@@ -364,19 +374,19 @@ def test_new_subscribe_at_busy_broker_fails(session):
 
 def test_postponed_subscription_can_be_unsubscribed_without_message(session):
     live = subscribe(session, "mine", ONE)
-    session.lost(LOST)
-    session.opened()
-    session.outgoing()
+    session.handle_disconnected(LOST)
+    session.handle_connected()
+    session.pop_outgoing()
     receive_failure(session, "too_many_requests", 500, alias="mine")
 
-    assert session.unsubscribe(live) == [Ended(live, None)]
-    assert not session.postponed
+    assert session.unsubscribe(live) == [SubscriptionEnded(live, None)]
+    assert not session.has_postponed_subscribes
     assert outgoing(session) == []
 
 
 def test_subscribes_in_flight_are_limited():
-    session = Session(window=2)
-    session.opened()
+    session = SubscriberSession(max_in_flight=2)
+    session.handle_connected()
     lives = [session.subscribe(QUERY, name, Callbacks()) for name in "abcde"]
 
     first_aliases = [message.alias for message in outgoing(session)]
@@ -385,16 +395,16 @@ def test_subscribes_in_flight_are_limited():
 
     assert first_aliases == ["a", "b"]
     assert [message.alias for message in outgoing(session)] == ["c", "d"]
-    assert session.unsubscribe(lives[4]) == [Ended(lives[4], None)]
+    assert session.unsubscribe(lives[4]) == [SubscriptionEnded(lives[4], None)]
 
 
 def test_unsubscribing_unanswered_subscribe_frees_its_slot():
     """The broker may have omitted the alias from its refusal."""
-    session = Session(window=1)
-    session.opened()
+    session = SubscriberSession(max_in_flight=1)
+    session.handle_connected()
     lost = session.subscribe(QUERY, "lost", Callbacks())
     session.subscribe(QUERY, "next", Callbacks())
-    session.outgoing()
+    session.pop_outgoing()
 
     session.unsubscribe(lost)
 
@@ -402,13 +412,13 @@ def test_unsubscribing_unanswered_subscribe_frees_its_slot():
 
 
 def test_in_flight_limit_starts_afresh_after_reconnect():
-    session = Session(window=1)
-    session.opened()
+    session = SubscriberSession(max_in_flight=1)
+    session.handle_connected()
     for name in "ab":
         session.subscribe(QUERY, name, Callbacks())
-    session.outgoing()
-    session.lost(LOST)
-    session.opened()
+    session.pop_outgoing()
+    session.handle_disconnected(LOST)
+    session.handle_connected()
 
     assert [message.alias for message in outgoing(session)] == ["a"]
     receive_initial_results(session, "a", "spuid:a")
@@ -417,8 +427,8 @@ def test_in_flight_limit_starts_afresh_after_reconnect():
 
 def test_each_message_carries_current_token():
     tokens = iter(["one", "two"])
-    session = Session(authorization=lambda: next(tokens))
-    session.opened()
+    session = SubscriberSession(authorization=lambda: next(tokens))
+    session.handle_connected()
     live = session.subscribe(QUERY, "mine", Callbacks())
     receive_initial_results(session, "mine", "spuid:1")
     session.unsubscribe(live)
@@ -429,8 +439,8 @@ def test_each_message_carries_current_token():
 def test_fail_all_fails_subscriptions_in_any_state(session):
     lives = [subscribe(session, "live"), session.subscribe(QUERY, "waiting", Callbacks())]
 
-    assert session.abandon(LOST) == [Failed(live, LOST) for live in lives]
-    assert session.abandon(LOST) == []
+    assert session.fail_all(LOST) == [SubscriptionFailed(live, LOST) for live in lives]
+    assert session.fail_all(LOST) == []
 
 
 @pytest.mark.parametrize(
@@ -448,7 +458,7 @@ def test_fail_all_fails_subscriptions_in_any_state(session):
 )
 def test_invalid_message_raises_broker_misbehaved(session, text):
     with pytest.raises(BrokerMisbehaved):
-        session.received(text)
+        session.handle_message(text)
 
 
 def test_empty_object_is_accepted_as_removed_results(session):
@@ -457,7 +467,7 @@ def test_empty_object_is_accepted_as_removed_results(session):
     rows = {"head": {"vars": ["x"]}, "results": {"bindings": [{"x": {"type": "uri", "value": "a:b"}}]}}
     body = {"spuid": "s", "alias": "mine", "sequence": 0, "addedResults": rows, "removedResults": {}}
 
-    (first,) = session.received(json.dumps({"notification": body}))
+    (first,) = session.handle_message(json.dumps({"notification": body}))
 
     assert first.live is live
     assert len(first.notification.delta.added) == 1
@@ -468,74 +478,74 @@ def test_empty_object_is_accepted_as_removed_results(session):
 
 def receive_resume_response(session, spuid, sequence, added=(), removed=()):
     delta = BindingsDelta.between(("x",), Bindings((), removed).bag(), Bindings((), added).bag())
-    return session.received(encode_broker(Notification(spuid, "mine", sequence, delta)))
+    return session.handle_message(encode_broker_message(Notification(spuid, "mine", sequence, delta)))
 
 
 def test_resumed_subscription_gets_missed_changes_as_one_event(session):
     live = subscribe(session, "mine", ONE)
     receive_notification(session, "spuid:mine", 1, [TWO])
-    session.lost(LOST)
-    session.opened()
+    session.handle_disconnected(LOST)
+    session.handle_connected()
 
-    assert outgoing(session) == [subscribe_message("mine", Resume("spuid:mine", 1))]
+    assert outgoing(session) == [subscribe_message("mine", ResumePoint("spuid:mine", 1))]
     (changed,) = receive_resume_response(session, "spuid:mine", 2, [THREE], [ONE])
     (next_,) = receive_notification(session, "spuid:mine", 3, [ONE])
 
-    assert isinstance(changed, Changed)
+    assert isinstance(changed, ResultsChanged)
     assert changed.notification.delta == BindingsDelta(
         ("x",), Bindings((), (THREE,)).bag(), Bindings((), (ONE,)).bag()
     )
     assert (changed.notification.sequence, next_.notification.sequence) == (2, 3)
-    assert (live.state, live.spuid, live.sequence) == (State.LIVE, "spuid:mine", 3)
+    assert (live.state, live.spuid, live.sequence) == (SubscriptionState.LIVE, "spuid:mine", 3)
     assert {row["x"].value for row in live.answer} == {"1", "2", "3"}
 
 
 def test_resume_without_missed_changes_causes_no_event(session):
     live = subscribe(session, "mine", ONE)
-    session.lost(LOST)
-    session.opened()
+    session.handle_disconnected(LOST)
+    session.handle_connected()
 
     assert receive_resume_response(session, "spuid:mine", 1) == []
-    assert (live.state, live.sequence) == (State.LIVE, 1)
+    assert (live.state, live.sequence) == (SubscriptionState.LIVE, 1)
 
 
 def test_resume_point_is_sent_on_each_connection_until_answered(session):
     subscribe(session, "mine", ONE)
     for _ in range(3):
-        session.lost(LOST)
-        session.opened()
-        assert outgoing(session) == [subscribe_message("mine", Resume("spuid:mine", 0))]
+        session.handle_disconnected(LOST)
+        session.handle_connected()
+        assert outgoing(session) == [subscribe_message("mine", ResumePoint("spuid:mine", 0))]
 
 
 @pytest.mark.parametrize(("spuid", "sequence"), [("spuid:mine", 5), ("spuid:other", 1)])
 def test_resume_response_with_wrong_spuid_or_sequence_is_ignored(session, spuid, sequence):
     live = subscribe(session, "mine", ONE)
-    session.lost(LOST)
-    session.opened()
+    session.handle_disconnected(LOST)
+    session.handle_connected()
 
     assert receive_resume_response(session, spuid, sequence, [TWO]) == []
-    assert live.state is State.WAITING
+    assert live.state is SubscriptionState.WAITING
 
 
 def test_subscription_is_not_resumed_after_invalid_message(session):
     """The results may be wrong by then."""
     subscribe(session, "mine", ONE)
     with pytest.raises(BrokerMisbehaved):
-        session.received("nonsense")
-    session.lost(LOST)
-    session.opened()
+        session.handle_message("nonsense")
+    session.handle_disconnected(LOST)
+    session.handle_connected()
     assert outgoing(session) == [subscribe_message("mine")]
     receive_initial_results(session, "mine", "spuid:new", ONE)
-    session.lost(LOST)
-    session.opened()
-    assert outgoing(session) == [subscribe_message("mine", Resume("spuid:new", 0))]
+    session.handle_disconnected(LOST)
+    session.handle_connected()
+    assert outgoing(session) == [subscribe_message("mine", ResumePoint("spuid:new", 0))]
 
 
 def test_unsubscribe_during_resume_uses_resumed_spuid(session):
     live = subscribe(session, "mine", ONE)
-    session.lost(LOST)
-    session.opened()
-    session.outgoing()
+    session.handle_disconnected(LOST)
+    session.handle_connected()
+    session.pop_outgoing()
     session.unsubscribe(live)
 
     assert receive_resume_response(session, "spuid:mine", 1, [TWO]) == []
@@ -543,8 +553,8 @@ def test_unsubscribe_during_resume_uses_resumed_spuid(session):
 
 
 def test_subscribe_is_not_resumable_if_reconnect_is_disabled():
-    session = Session(reconnect=False)
-    session.opened()
+    session = SubscriberSession(reconnect=False)
+    session.handle_connected()
     session.subscribe(QUERY, "mine", Callbacks())
 
     assert outgoing(session) == [SubscribeMessage(QUERY, "mine")]

@@ -10,10 +10,16 @@ from support.examples import examples
 
 from triplewire.broker.errors import ConnectionLost
 from triplewire.broker.model import Bindings, BindingsDelta, Failure, Notification, Query, Unsubscribed
-from triplewire.broker.wire.subscribe import SubscribeMessage, decode_client, encode_broker
-from triplewire.clients.callbacks import Callbacks, Changed, Ended, Failed, FirstResults
-from triplewire.clients.live_query import State
-from triplewire.clients.protocol.session import Session
+from triplewire.broker.wire.subscribe import SubscribeMessage, decode_client_message, encode_broker_message
+from triplewire.clients.callbacks import (
+    Callbacks,
+    InitialResultsReceived,
+    ResultsChanged,
+    SubscriptionEnded,
+    SubscriptionFailed,
+)
+from triplewire.clients.live_query import SubscriptionState
+from triplewire.clients.protocol.session import SubscriberSession
 
 QUERIES = ("one", "two", "three")
 terms = st.one_of(st.none(), st.integers(0, 2).map(Literal), st.sampled_from("ab").map(BlankNode))
@@ -33,7 +39,7 @@ class ModelBroker:
         self.created_count = 0
 
     def receive(self, text):
-        message = decode_client(text)
+        message = decode_client_message(text)
         if not isinstance(message, SubscribeMessage):
             self.subscriptions.pop(message.spuid)
             self.send(Unsubscribed(message.spuid))
@@ -68,7 +74,7 @@ class ModelBroker:
                 self.send(Notification(spuid, None, len(record[1]) - 1, delta))
 
     def send(self, message):
-        self.to_client.append(encode_broker(message))
+        self.to_client.append(encode_broker_message(message))
 
     def hang_up(self, keeps):
         self.lost = self.subscriptions | self.lost if keeps else {}
@@ -87,17 +93,17 @@ class EventObserver:
     def receive(self, event):
         assert not self.ended
         match event:
-            case FirstResults(_, notification):
+            case InitialResultsReceived(_, notification):
                 self.first += 1
                 self.rows = notification.delta.added.copy()
-            case Changed(_, notification):
+            case ResultsChanged(_, notification):
                 delta = notification.delta
                 assert self.first == 1, "a change before the first results"
                 assert delta, "an empty change"
                 assert not delta.added & delta.removed
                 assert delta.removed <= self.rows, "rows left that were never there"
                 self.rows = delta.apply(self.rows)
-            case Ended() | Failed():
+            case SubscriptionEnded() | SubscriptionFailed():
                 self.ended = True
 
 
@@ -107,7 +113,7 @@ class ReconnectionMachine(RuleBasedStateMachine):
     @initialize(window=st.integers(1, 3))
     def begin(self, window):
         self.broker = ModelBroker()
-        self.session = Session(window=window)
+        self.session = SubscriberSession(max_in_flight=window)
         self.to_broker = deque()
         self.observers = {}
         self.leaving = set()
@@ -115,7 +121,7 @@ class ReconnectionMachine(RuleBasedStateMachine):
     def handle(self, events):
         for event in events:
             self.observers[event.live].receive(event)
-        self.to_broker.extend(self.session.outgoing())
+        self.to_broker.extend(self.session.pop_outgoing())
 
     @rule(query=queries, alias=st.sampled_from([None, "a", "b"]))
     def subscribe(self, query, alias):
@@ -138,31 +144,31 @@ class ReconnectionMachine(RuleBasedStateMachine):
     def be_busy(self, times):
         self.broker.busy = times
 
-    @precondition(lambda self: not self.session.connected)
+    @precondition(lambda self: not self.session.is_connected)
     @rule()
     def connect(self):
-        self.session.opened()
+        self.session.handle_connected()
         self.handle([])
 
-    @precondition(lambda self: self.session.connected)
+    @precondition(lambda self: self.session.is_connected)
     @rule(keeps=st.booleans())
     def disconnect(self, keeps):
         """Break the connection. The broker may or may not keep the subscriptions for resuming."""
         self.broker.hang_up(keeps)
         self.to_broker.clear()
-        self.handle(self.session.lost(ConnectionLost("gone")))
+        self.handle(self.session.handle_disconnected(ConnectionLost("gone")))
 
-    @precondition(lambda self: self.session.connected and self.to_broker)
+    @precondition(lambda self: self.session.is_connected and self.to_broker)
     @rule()
     def deliver_one_to_broker(self):
         self.broker.receive(self.to_broker.popleft())
 
-    @precondition(lambda self: self.session.connected and self.broker.to_client)
+    @precondition(lambda self: self.session.is_connected and self.broker.to_client)
     @rule()
     def deliver_one_to_client(self):
-        self.handle(self.session.received(self.broker.to_client.popleft()))
+        self.handle(self.session.handle_message(self.broker.to_client.popleft()))
 
-    @precondition(lambda self: self.session.connected)
+    @precondition(lambda self: self.session.is_connected)
     @rule()
     def deliver_all(self):
         for _ in range(100):
@@ -170,35 +176,37 @@ class ReconnectionMachine(RuleBasedStateMachine):
                 self.deliver_one_to_broker()
             while self.broker.to_client:
                 self.deliver_one_to_client()
-            if self.session.postponed:
-                self.session.ask_again()
+            if self.session.has_postponed_subscribes:
+                self.session.retry_postponed()
                 self.handle([])
-            if not self.to_broker and not self.broker.to_client and not self.session.postponed:
+            if not self.to_broker and not self.broker.to_client and not self.session.has_postponed_subscribes:
                 break
         self.compare()
 
     def compare(self):
         """Check that the users have the broker's results, once every message has been delivered."""
         for live, observer in self.observers.items():
-            assert observer.ended == (live.state is State.ENDED)
+            assert observer.ended == (live.state is SubscriptionState.ENDED)
             if live in self.leaving:
-                assert live.state is State.ENDED
+                assert live.state is SubscriptionState.ENDED
             elif not observer.ended:
-                assert live.state is State.LIVE
+                assert live.state is SubscriptionState.LIVE
                 assert observer.first == 1
                 assert observer.rows == self.broker.results[live.query.sparql]
-        assert len(self.broker.subscriptions) == sum(live.state is State.LIVE for live in self.observers)
+        assert len(self.broker.subscriptions) == sum(
+            live.state is SubscriptionState.LIVE for live in self.observers
+        )
 
     @invariant()
     def session_results_match_events(self):
         """Check that the session's results equal those reconstructed from events, even with messages in flight."""
         for live, observer in getattr(self, "observers", {}).items():
             assert observer.first <= 1
-            if live.state is State.LIVE:
-                assert live.kept.rows == observer.rows
+            if live.state is SubscriptionState.LIVE:
+                assert live.results.rows == observer.rows
 
     def teardown(self):
-        if hasattr(self, "session") and not self.session.connected:
+        if hasattr(self, "session") and not self.session.is_connected:
             self.connect()
         if hasattr(self, "session"):
             self.deliver_all()

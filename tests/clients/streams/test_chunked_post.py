@@ -6,7 +6,7 @@ from support.applications import until
 
 from triplewire.broker.errors import BrokerMisbehaved, ConnectionLost
 from triplewire.clients.streams import StreamSettings
-from triplewire.clients.streams.chunked_post import Answered, ChunkedPost
+from triplewire.clients.streams.chunked_post import ChunkedPost, EarlyResponse
 
 ANSWER = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nX-A: b\r\n\r\nok"
 
@@ -74,7 +74,7 @@ async def test_early_response_stops_sending():
         await writer.drain()
 
     async with posting(work) as post:
-        with pytest.raises(Answered):
+        with pytest.raises(EarlyResponse):
             await sending(post)
         assert (await post.finish(30)).status == 401
 

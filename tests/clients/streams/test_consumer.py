@@ -252,12 +252,12 @@ def test_invalid_url_is_rejected_by_constructor():
 
 def test_deflate_blocks_from_another_compressor_are_decoded(stream, follow, item):
     """The server moves consumers between compression groups."""
-    from triplewire.broker.wire.items import encode_item
+    from triplewire.broker.wire.items import encode_event
 
     following = follow()
     stream.publish(item(1))
     other = zlib.compressobj(wbits=-15)
-    block = other.compress(encode_item(item(2))) + other.flush(zlib.Z_SYNC_FLUSH)
+    block = other.compress(encode_event(item(2))) + other.flush(zlib.Z_SYNC_FLUSH)
     for each in stream._followers:
         each.connection.sendall(b"%x\r\n%b\r\n" % (len(block), block))
     stream.until(lambda: len(following.items) == 2)

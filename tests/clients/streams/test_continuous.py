@@ -6,7 +6,7 @@ import pytest
 from support.applications import until
 
 from triplewire.broker.errors import BrokerRefused, ConnectionLost
-from triplewire.clients.protocol.authorization import Token
+from triplewire.clients.protocol.authorization import BearerToken
 from triplewire.clients.streams import AsyncContinuousPublisher, ContinuousPublisher
 
 
@@ -74,11 +74,11 @@ async def test_rejected_token_is_replaced_once(stream, quick, item):
 
     class Source:
         def known(self, refused=None):
-            return Token("old") if refused is None else None
+            return BearerToken("old") if refused is None else None
 
         async def token_async(self, refused=None):
             assert refused == "old"
-            return Token("new")
+            return BearerToken("new")
 
     stream.replies.append((401, {}, b""))
     async with AsyncContinuousPublisher(stream.url, settings=quick, authorization=Source()) as publisher:
@@ -95,7 +95,7 @@ async def test_publish_waits_while_queue_is_full(quick, item):
     with pytest.raises(TimeoutError):
         await asyncio.wait_for(publisher.publish(*map(item, range(20))), 0.1)
     assert publisher.unanswered <= 3 + 3, "the queue plus the failing POST"
-    await until(lambda: publisher._lost)
+    await until(lambda: publisher._last_connection_error)
     with pytest.raises(ConnectionLost, match="in time: can't reach"):
         await publisher.close(0.05)
 
@@ -104,7 +104,7 @@ async def test_events_queued_while_server_is_down_are_delivered_later(stream, qu
     publisher = AsyncContinuousPublisher(stream.url, settings=quick)
     right, publisher._url = publisher._url, "http://127.0.0.1:1/events/publish-cont"
     await publisher.publish(item(1))
-    await until(lambda: publisher._lost)
+    await until(lambda: publisher._last_connection_error)
     publisher._url = right
     await publisher.close()
     assert posted(stream) == [item(1)]

@@ -9,13 +9,15 @@ import pytest
 from support.fake_tracker import FakeTracker
 
 from triplewire.broker.errors import ConnectionLost
-from triplewire.clients.protocol.authorization import Authorize, Token
-from triplewire.clients.protocol.flows import Call, Wait
-from triplewire.clients.streams.driver import AsyncFollowDriver, FollowDriver
-from triplewire.clients.streams.following import Read
+from triplewire.clients.protocol.authorization import BearerToken, FetchToken
+from triplewire.clients.protocol.flows import HttpCall, Wait
+from triplewire.clients.streams.driver import AsyncConsumerDriver, ConsumerDriver
+from triplewire.clients.streams.following import ReadChunk
 from triplewire.clients.streams.settings import StreamSettings
 
-CALL = Call("GET", "http://h/events/stream?source=a", (("last-seen", "é&1"),), {"x-a": "b"}, streamed=True)
+CALL = HttpCall(
+    "GET", "http://h/events/stream?source=a", (("last-seen", "é&1"),), {"x-a": "b"}, streamed=True
+)
 
 
 def steps(*before):
@@ -26,17 +28,17 @@ def steps(*before):
 
 
 def run(flow, transport, settings=None):
-    driver = FollowDriver(settings or StreamSettings(), transport)
+    driver = ConsumerDriver(settings or StreamSettings(), transport)
     try:
-        return list(chain.from_iterable(driver.items(flow)))
+        return list(chain.from_iterable(driver.iter_batches(flow)))
     finally:
         driver.close()
 
 
 async def run_async(flow, transport, settings=None):
-    driver = AsyncFollowDriver(settings or StreamSettings(), transport)
+    driver = AsyncConsumerDriver(settings or StreamSettings(), transport)
     try:
-        return [received async for batch in driver.items(flow) for received in batch]
+        return [received async for batch in driver.iter_batches(flow) for received in batch]
     finally:
         await driver.close()
 
@@ -53,7 +55,7 @@ def reading(read):
     reply = yield CALL
     yield (reply,)
     for _ in range(read):
-        yield ((yield Read(reply)),)
+        yield ((yield ReadChunk(reply)),)
 
 
 async def test_body_chunks_are_returned_raw_without_empty_chunks(runs):
@@ -110,7 +112,7 @@ async def test_trickling_error_body_is_read_up_to_time_limit(runs):
         return httpx.Response(307, stream=Trickle())
 
     settings = StreamSettings(timeout_s=0.4)
-    for call in (dataclasses.replace(CALL, head_s=0.2), CALL):
+    for call in (dataclasses.replace(CALL, response_timeout_s=0.2), CALL):
         (reply,) = await runs(steps(call), httpx.MockTransport(answer), settings)
         assert reply.status == 307
         assert len(reply.body) < 20
@@ -130,20 +132,20 @@ async def test_driver_performs_wait_and_authorize_steps(runs):
 
     class Source:
         def token(self, refused):
-            return Token(refused)
+            return BearerToken(refused)
 
         async def token_async(self, refused):
-            return Token(refused)
+            return BearerToken(refused)
 
-    assert await runs(steps(Wait(0.001), Authorize(Source(), "t")), None) == [None, Token("t")]
+    assert await runs(steps(Wait(0.001), FetchToken(Source(), "t")), None) == [None, BearerToken("t")]
 
 
 def test_idle_timeout_raises_connection_lost(stream, quick):
     settings = dataclasses.replace(quick, silence_s=0.05)
-    call = Call("GET", f"{stream.url}/stream", streamed=True)
+    call = HttpCall("GET", f"{stream.url}/stream", streamed=True)
 
     def flow():
-        yield ((yield Read((yield call))),)
+        yield ((yield ReadChunk((yield call))),)
 
     with pytest.raises(ConnectionLost, match="no answer"):
         run(flow(), None, settings)
@@ -154,7 +156,9 @@ async def test_head_timeout_overrides_timeouts_in_settings(runs):
     with FakeTracker() as server:
         server.speaks.clear()
         with pytest.raises(ConnectionLost, match=r"no answer|no connection in time"):
-            await runs(steps(Call("GET", server.url, streamed=True, head_s=0.2)), None, settings)
+            await runs(
+                steps(HttpCall("GET", server.url, streamed=True, response_timeout_s=0.2)), None, settings
+            )
 
 
 @pytest.mark.parametrize(
@@ -181,7 +185,7 @@ async def test_announced_heartbeat_interval_shortens_idle_timeout(runs, promised
         headers = {} if promised is None else {"Triplewire-Sign-Of-Life": promised}
         return httpx.Response(200, headers=headers, stream=Pieces(b"a"))
 
-    call = dataclasses.replace(CALL, head_s=5.0)
+    call = dataclasses.replace(CALL, response_timeout_s=5.0)
     await runs(steps(call), httpx.MockTransport(answer), StreamSettings(silence_s=silence_s))
     assert seen[0].extensions["timeout"]["read"] == waited_s
 
@@ -190,18 +194,18 @@ def test_close_interrupts_wait_for_response_head():
     """Some servers delay the head until they have an event."""
     with FakeTracker({"r1": "http://r"}) as server:
         for before in (0, 1):
-            driver = FollowDriver(StreamSettings())
+            driver = ConsumerDriver(StreamSettings())
 
             def flow(before=before):
                 for _ in range(before):
                     server.speaks.set()
-                    yield Call("GET", server.url, streamed=True)
+                    yield HttpCall("GET", server.url, streamed=True)
                 server.speaks.clear()
-                yield Call("GET", server.url, streamed=True)
+                yield HttpCall("GET", server.url, streamed=True)
                 yield ("more",)
 
             ended, asked = [], len(server.asked)
-            thread = threading.Thread(target=lambda: ended.extend(driver.items(flow())))  # noqa: B023
+            thread = threading.Thread(target=lambda: ended.extend(driver.iter_batches(flow())))  # noqa: B023
             thread.start()
             deadline = time.monotonic() + 30
             while len(server.asked) <= asked + before:
@@ -216,15 +220,15 @@ def test_close_interrupts_wait_for_response_head():
 
 @pytest.mark.parametrize("step", ["read", "wait"])
 def test_close_from_another_thread_interrupts_read_and_wait(stream, step):
-    driver = FollowDriver(StreamSettings())
+    driver = ConsumerDriver(StreamSettings())
 
     def flow():
-        reply = yield Call("GET", f"{stream.url}/stream", streamed=True)
-        yield Read(reply) if step == "read" else Wait(60)
+        reply = yield HttpCall("GET", f"{stream.url}/stream", streamed=True)
+        yield ReadChunk(reply) if step == "read" else Wait(60)
         yield ("more",)
 
     ended = []
-    thread = threading.Thread(target=lambda: ended.extend(driver.items(flow())))
+    thread = threading.Thread(target=lambda: ended.extend(driver.iter_batches(flow())))
     thread.start()
     stream.until(lambda: stream.followers)
     time.sleep(0.05)

@@ -2,7 +2,7 @@ import threading
 
 import pytest
 
-from triplewire.clients.streams.filters import any_of, filters_of, quads_of, with_triple
+from triplewire.clients.streams.filters import any_of, build_filters, event_quads, with_triple
 from triplewire.clients.streams.new_items import new_item
 
 TURTLE = (
@@ -15,7 +15,7 @@ def turtle(body=TURTLE, source="s", syntax="text/turtle", **fields):
 
 
 def passing(item, *given):
-    return all(passes(item) for passes in filters_of(given))
+    return all(passes(item) for passes in build_filters(given))
 
 
 @pytest.mark.parametrize(
@@ -99,7 +99,7 @@ def test_filters_read_every_rdf_syntax(syntax, body):
 )
 def test_invalid_filter_is_rejected_when_built(name, value, why):
     with pytest.raises(ValueError, match=why):
-        filters_of([(name, value)])
+        build_filters([(name, value)])
 
 
 def test_filter_may_keep_state():
@@ -116,9 +116,9 @@ def test_filter_may_keep_state():
 
 def test_body_is_parsed_once_for_all_filters():
     item = turtle()
-    assert quads_of(item) is quads_of(item)
-    assert len(quads_of(turtle(b""))) == 0
-    assert len(quads_of(item)) == 4
+    assert event_quads(item) is event_quads(item)
+    assert len(event_quads(turtle(b""))) == 0
+    assert len(event_quads(item)) == 4
 
 
 def test_filters_work_on_several_threads():

@@ -1,198 +1,216 @@
 """Tests for the consumer's flow, driven step by step with scripted server responses."""
 
 import pytest
-from support.followed_by_hand import KNOWN, OK, ONE, TWO, URL, followed_for, following, sent_to, tracked, wire
+from support.manual_consumer import (
+    KNOWN,
+    OK,
+    ONE,
+    TWO,
+    URL,
+    consume_for,
+    make_direct_flow,
+    make_tracked_flow,
+    serialize_items,
+    tracker_assignment,
+)
 
 from triplewire.broker.errors import BrokerMisbehaved, ConnectionLost
-from triplewire.broker.wire.gap_items import GAP, Missing, gap_item
-from triplewire.broker.wire.items import Item, command_item, encode_item
+from triplewire.broker.wire.gap_markers import GAP_EVENT_TYPE, MissingEvents, create_gap_marker
+from triplewire.broker.wire.items import Item, create_command, encode_event
 from triplewire.clients.protocol.flows import Wait
-from triplewire.clients.streams.following import Gap, Read, Told
+from triplewire.clients.streams.following import ConsumerHooks, Gap, ReadChunk
 from triplewire.clients.streams.last_seen import LastSeen, LastSeenFile
 from triplewire.clients.streams.settings import StreamSettings
 
 
 def test_flow_requests_stream_reads_chunks_and_yields_batches(item):
-    flow = following().flow()
+    flow = make_direct_flow().flow()
 
     call = next(flow)
     assert (call.method, call.url, call.params, call.streamed) == ("GET", URL, (), True)
-    assert flow.send(OK) == Read(OK)
-    assert flow.send(wire(item(1), item(2))) == (item(1), item(2))
-    assert flow.send(None) == Read(OK)
+    assert flow.send(OK) == ReadChunk(OK)
+    assert flow.send(serialize_items(item(1), item(2))) == (item(1), item(2))
+    assert flow.send(None) == ReadChunk(OK)
 
 
 @pytest.mark.parametrize("end", [b"", ConnectionLost("broken")])
 def test_reconnect_resumes_after_second_to_last_event(item, end):
     lost = []
-    flow = following(Told(on_disconnect=lost.append)).flow()
-    next(flow), flow.send(OK), flow.send(wire(item(1), item(2), item(3))), flow.send(None)
+    flow = make_direct_flow(ConsumerHooks(on_disconnect=lost.append)).flow()
+    next(flow), flow.send(OK), flow.send(serialize_items(item(1), item(2), item(3))), flow.send(None)
 
     step = flow.send(end) if end == b"" else flow.throw(end)
     assert isinstance(step, Wait)
     assert lost == [None if end == b"" else end]
     assert next(flow).params == (("last-seen", "e2"),)
     flow.send(OK)
-    assert flow.send(wire(item(3), item(4))) == (item(4),)
+    assert flow.send(serialize_items(item(3), item(4))) == (item(4),)
 
 
 def test_truncated_event_is_delivered_after_reconnect(item):
-    flow = following().flow()
-    next(flow), flow.send(OK), flow.send(wire(item(1)) + wire(item(2))[:20]), flow.send(None)
+    flow = make_direct_flow().flow()
+    (
+        next(flow),
+        flow.send(OK),
+        flow.send(serialize_items(item(1)) + serialize_items(item(2))[:20]),
+        flow.send(None),
+    )
     flow.send(b""), next(flow), flow.send(OK)
 
-    assert flow.send(wire(item(2))) == (item(2),)
+    assert flow.send(serialize_items(item(2))) == (item(2),)
 
 
 def test_gap_is_reported_if_resumed_stream_starts_with_new_event(item):
     gaps = []
-    flow = following(Told(on_gap=gaps.append)).flow()
-    next(flow), flow.send(OK), flow.send(wire(item(1), item(2))), flow.send(None)
+    flow = make_direct_flow(ConsumerHooks(on_gap=gaps.append)).flow()
+    next(flow), flow.send(OK), flow.send(serialize_items(item(1), item(2))), flow.send(None)
     flow.send(b""), next(flow), flow.send(OK)
 
-    assert flow.send(wire(item(7), item(8))) == (item(7), item(8))
+    assert flow.send(serialize_items(item(7), item(8))) == (item(7), item(8))
     assert [(gap.last_seen, gap.first.event_id) for gap in gaps] == [("e2", "e7")]
 
 
 def test_no_gap_is_reported_if_history_reaches_back(item):
     gaps = []
-    flow = following(Told(on_gap=gaps.append)).flow()
-    next(flow), flow.send(OK), flow.send(wire(*map(item, range(1, 6)))), flow.send(None)
+    flow = make_direct_flow(ConsumerHooks(on_gap=gaps.append)).flow()
+    next(flow), flow.send(OK), flow.send(serialize_items(*map(item, range(1, 6)))), flow.send(None)
     flow.send(b""), next(flow), flow.send(OK)
 
-    assert flow.send(wire(*map(item, range(3, 8)))) == (item(6), item(7))
+    assert flow.send(serialize_items(*map(item, range(3, 8)))) == (item(6), item(7))
     assert gaps == []
 
 
 def test_no_gap_is_reported_if_only_one_id_is_known(item):
     gaps = []
-    flow = following(Told(on_gap=gaps.append), last_seen="e1").flow()
+    flow = make_direct_flow(ConsumerHooks(on_gap=gaps.append), last_seen="e1").flow()
 
     assert next(flow).params == (("last-seen", "e1"),)
-    flow.send(OK), flow.send(wire(item(7)))
+    flow.send(OK), flow.send(serialize_items(item(7)))
     assert gaps == []
 
 
 def test_heartbeat_is_neither_delivered_nor_used_as_position(item):
     gaps = []
-    alive = encode_item(command_item("Test-Connection", "k"))
-    flow = following(Told(on_gap=gaps.append, commands=True)).flow()
-    next(flow), flow.send(OK), flow.send(wire(item(1), item(2)) + alive), flow.send(None)
+    alive = encode_event(create_command("Test-Connection", "k"))
+    flow = make_direct_flow(ConsumerHooks(on_gap=gaps.append, deliver_commands=True)).flow()
+    next(flow), flow.send(OK), flow.send(serialize_items(item(1), item(2)) + alive), flow.send(None)
     flow.send(b"")
 
     assert next(flow).params == (("last-seen", "e1"),)
     flow.send(OK)
-    assert flow.send(alive + encode_item(command_item("Stream-Finished", "f"))) == Read(OK)
-    assert flow.send(wire(item(2), item(3))) == (item(3),)
+    assert flow.send(alive + encode_event(create_command("Stream-Finished", "f"))) == ReadChunk(OK)
+    assert flow.send(serialize_items(item(2), item(3))) == (item(3),)
     assert gaps == []
 
 
 @pytest.mark.parametrize("wanted", [True, False])
 def test_source_commands_are_delivered_only_if_requested(item, wanted):
-    started = command_item("Event-Source-Started", "c", "s")
-    flow = following(Told(filters=(lambda item: item.event_id == "e1",), commands=wanted)).flow()
+    started = create_command("Event-Source-Started", "c", "s")
+    flow = make_direct_flow(
+        ConsumerHooks(filters=(lambda item: item.event_id == "e1",), deliver_commands=wanted)
+    ).flow()
     next(flow), flow.send(OK)
 
-    assert flow.send(wire(started, item(1))) == ((started, item(1)) if wanted else (item(1),))
+    assert flow.send(serialize_items(started, item(1))) == ((started, item(1)) if wanted else (item(1),))
 
 
 def test_filtered_out_event_counts_as_processed(item):
     gaps = []
-    even = Told(filters=(lambda item: int(item.event_id[1:]) % 2 == 0,), on_gap=gaps.append)
-    flow = following(even).flow()
+    even = ConsumerHooks(filters=(lambda item: int(item.event_id[1:]) % 2 == 0,), on_gap=gaps.append)
+    flow = make_direct_flow(even).flow()
     next(flow), flow.send(OK)
 
-    assert flow.send(wire(item(1), item(2), item(3))) == (item(2),)
+    assert flow.send(serialize_items(item(1), item(2), item(3))) == (item(2),)
     flow.send(None), flow.send(b"")
     assert next(flow).params == (("last-seen", "e2"),)
     flow.send(OK)
-    assert flow.send(wire(item(3), item(4))) == (item(4),)
+    assert flow.send(serialize_items(item(3), item(4))) == (item(4),)
     assert gaps == []
 
 
 def test_interrupted_event_is_delivered_again(item):
-    consumer = following()
+    consumer = make_direct_flow()
     flow = consumer.flow()
     next(flow), flow.send(OK)
-    consumer.gives(flow.send(wire(item(1), item(2), item(3)))[0])
+    consumer.mark_delivered(flow.send(serialize_items(item(1), item(2), item(3)))[0])
     flow.close()
     assert consumer.last_seen is None
 
     flow = consumer.flow()
     next(flow), flow.send(OK)
-    one, _, _ = flow.send(wire(item(1), item(2), item(3)))
-    consumer.gives(one)
+    one, _, _ = flow.send(serialize_items(item(1), item(2), item(3)))
+    consumer.mark_delivered(one)
     consumer.done()
     flow.close()
     assert consumer.last_seen == "e1"
 
     flow = consumer.flow()
     next(flow), flow.send(OK)
-    assert flow.send(wire(item(1), item(2))) == (item(2),)
+    assert flow.send(serialize_items(item(1), item(2))) == (item(2),)
 
 
 def test_oldest_ids_are_evicted_beyond_remembered_ids(item):
-    flow = following(settings=StreamSettings(remembered_ids=2)).flow()
-    next(flow), flow.send(OK), flow.send(wire(item(1), item(2), item(3))), flow.send(None)
+    flow = make_direct_flow(settings=StreamSettings(remembered_ids=2)).flow()
+    next(flow), flow.send(OK), flow.send(serialize_items(item(1), item(2), item(3))), flow.send(None)
 
-    assert flow.send(wire(item(1), item(3))) == (item(1),)
+    assert flow.send(serialize_items(item(1), item(3))) == (item(1),)
 
 
 def test_state_file_is_saved_after_each_chunk_and_read_at_start(item, tmp_path):
     state = LastSeenFile(tmp_path / "seen")
-    flow = following(state=state).flow()
-    next(flow), flow.send(OK), flow.send(wire(item(1), item(2)))
+    flow = make_direct_flow(state=state).flow()
+    next(flow), flow.send(OK), flow.send(serialize_items(item(1), item(2)))
     assert state.read() is None
     flow.send(None)
     assert state.read() == LastSeen("e2", "e1")
 
     gaps = []
-    flow = following(Told(on_gap=gaps.append), state=state, last_seen="other").flow()
+    flow = make_direct_flow(ConsumerHooks(on_gap=gaps.append), state=state, last_seen="other").flow()
     assert next(flow).params == (("last-seen", "e1"),)
     flow.send(OK)
-    assert flow.send(wire(item(3))) == (item(3),)
+    assert flow.send(serialize_items(item(3))) == (item(3),)
     assert gaps[0].last_seen == "e2"
 
 
 def test_closing_flow_saves_only_processed_events(item, tmp_path):
     state = LastSeenFile(tmp_path / "seen")
-    consumer = following(state=state)
+    consumer = make_direct_flow(state=state)
     flow = consumer.flow()
     next(flow), flow.send(OK)
-    batch = flow.send(wire(item(1), item(2), item(3)))
+    batch = flow.send(serialize_items(item(1), item(2), item(3)))
     for each in batch[:2]:
-        consumer.gives(each)
-        consumer.had()
-    consumer.gives(batch[2])
+        consumer.mark_delivered(each)
+        consumer.mark_processed()
+    consumer.mark_delivered(batch[2])
     flow.close()
     assert state.read() == LastSeen("e2", "e1")
 
 
 def test_without_reconnect_stream_end_returns_and_loss_raises():
     settings = StreamSettings(reconnect=False)
-    flow = following(settings=settings).flow()
+    flow = make_direct_flow(settings=settings).flow()
     next(flow), flow.send(OK)
     with pytest.raises(StopIteration):
         flow.send(b"")
 
-    flow = following(settings=settings).flow()
+    flow = make_direct_flow(settings=settings).flow()
     next(flow), flow.send(OK)
     with pytest.raises(ConnectionLost):
         flow.throw(ConnectionLost("broken"))
 
 
 def test_invalid_data_raises_after_earlier_events(item):
-    flow = following().flow()
+    flow = make_direct_flow().flow()
     next(flow), flow.send(OK)
 
-    assert flow.send(wire(item(1)) + b"\r\n") == (item(1),)
+    assert flow.send(serialize_items(item(1)) + b"\r\n") == (item(1),)
     with pytest.raises(BrokerMisbehaved, match="stream of events"):
         flow.send(None)
 
 
 def test_on_reconnect_is_not_called_for_first_connection():
     reported = []
-    flow = following(Told(on_reconnect=lambda: reported.append(1))).flow()
+    flow = make_direct_flow(ConsumerHooks(on_reconnect=lambda: reported.append(1))).flow()
     next(flow), flow.send(OK)
     assert reported == []
     flow.send(b""), next(flow), flow.send(OK)
@@ -201,53 +219,55 @@ def test_on_reconnect_is_not_called_for_first_connection():
 
 def test_invalid_data_from_one_relay_is_retried_at_another(item):
     lost = []
-    consumer, clock = tracked(told=Told(on_disconnect=lost.append))
+    consumer, clock = make_tracked_flow(told=ConsumerHooks(on_disconnect=lost.append))
     flow = consumer.flow()
-    followed_for(5, flow, clock, item, node="r1")
+    consume_for(5, flow, clock, item, node="r1")
     assert isinstance(flow.send(b"\r\n"), Wait)
     assert isinstance(lost[0], BrokerMisbehaved)
     assert dict(next(flow).params)["avoid"] == "r1"
-    flow.send(sent_to(TWO, "r2")), flow.send(KNOWN)
-    assert flow.send(wire(item(5), item(6))) == (item(6),)
+    flow.send(tracker_assignment(TWO, "r2")), flow.send(KNOWN)
+    assert flow.send(serialize_items(item(5), item(6))) == (item(6),)
     flow.send(None)
     assert isinstance(flow.send(b"\r\n"), Wait)
-    next(flow), flow.send(sent_to(ONE, "r1")), flow.send(KNOWN)
+    next(flow), flow.send(tracker_assignment(ONE, "r1")), flow.send(KNOWN)
     with pytest.raises(BrokerMisbehaved):
-        flow.send(wire(item(6)) + b"\r\n")
+        flow.send(serialize_items(item(6)) + b"\r\n")
 
 
-MISSING = Missing("0011223344556677", "client-1", 7, 9)
+MISSING = MissingEvents("0011223344556677", "client-1", 7, 9)
 
 
 @pytest.mark.parametrize("commands", [False, True])
 def test_gap_marker_is_reported_after_preceding_events(item, commands):
-    marker = gap_item(MISSING, "stream-1")
+    marker = create_gap_marker(MISSING, "stream-1")
     reported = []
-    consumer = following(Told(filters=(lambda _: True,), on_gap=reported.append, commands=commands))
+    consumer = make_direct_flow(
+        ConsumerHooks(filters=(lambda _: True,), on_gap=reported.append, deliver_commands=commands)
+    )
     flow = consumer.flow()
     next(flow), flow.send(OK)
 
-    assert flow.send(wire(item(1), marker, item(2))) == (item(1),)
+    assert flow.send(serialize_items(item(1), marker, item(2))) == (item(1),)
     assert reported == []
     assert flow.send(None) == ((marker, item(2)) if commands else (item(2),))
     assert reported == [Gap("e1", marker, MISSING)]
     flow.send(None), flow.send(b"")
     assert next(flow).params == (("last-seen", "e1"),), "a marker is not a resume position"
     flow.send(OK)
-    assert flow.send(wire(marker, item(2), item(3))) == (item(3),)
+    assert flow.send(serialize_items(marker, item(2), item(3))) == (item(3),)
     assert len(reported) == 1, "a repeated marker is not reported again"
 
 
 def test_gap_marker_as_first_event_has_empty_last_seen():
     reported = []
-    flow = following(Told(on_gap=reported.append)).flow()
+    flow = make_direct_flow(ConsumerHooks(on_gap=reported.append)).flow()
     next(flow), flow.send(OK)
-    flow.send(wire(gap_item(MISSING, "s")))
+    flow.send(serialize_items(create_gap_marker(MISSING, "s")))
     assert [(gap.last_seen, gap.missing) for gap in reported] == [("", MISSING)]
 
 
 def test_invalid_gap_marker_is_delivered_as_ordinary_event():
-    other = Item("e", "s", "application/json", b'{"gap": "of the teeth"}', event_type=GAP)
-    flow = following().flow()
+    other = Item("e", "s", "application/json", b'{"gap": "of the teeth"}', event_type=GAP_EVENT_TYPE)
+    flow = make_direct_flow().flow()
     next(flow), flow.send(OK)
-    assert flow.send(wire(other)) == (other,)
+    assert flow.send(serialize_items(other)) == (other,)

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from triplewire.broker.errors import BrokerMisbehaved
-from triplewire.clients.streams.following import Decompressor
+from triplewire.clients.streams.following import StreamDecompressor
 
 TEXT = b"a stream that never ends, " * 40
 
@@ -16,8 +16,8 @@ def deflated(*blocks, wbits=zlib.MAX_WBITS):
 
 
 def inflated(coding, *data):
-    inflating = Decompressor(coding)
-    return b"".join(piece for each in data for piece in inflating.pieces(each))
+    inflating = StreamDecompressor(coding)
+    return b"".join(piece for each in data for piece in inflating.decompress(each))
 
 
 @pytest.mark.parametrize(
@@ -25,10 +25,10 @@ def inflated(coding, *data):
 )
 def test_each_flushed_block_is_decompressed_immediately(coding, wbits):
     one, two = deflated(TEXT, b"more", wbits=wbits)
-    inflating = Decompressor(coding)
+    inflating = StreamDecompressor(coding)
 
-    assert b"".join(inflating.pieces(one)) == TEXT
-    assert b"".join(inflating.pieces(two)) == b"more"
+    assert b"".join(inflating.decompress(one)) == TEXT
+    assert b"".join(inflating.decompress(two)) == b"more"
 
 
 @given(st.lists(st.binary(max_size=200), max_size=5), st.data())
@@ -54,7 +54,7 @@ def test_zlib_header_may_arrive_byte_by_byte():
 
 
 def test_highly_compressed_data_is_yielded_in_bounded_chunks():
-    pieces = list(Decompressor("deflate").pieces(deflated(bytes(16_000_000))[0]))
+    pieces = list(StreamDecompressor("deflate").decompress(deflated(bytes(16_000_000))[0]))
 
     assert sum(map(len, pieces)) == 16_000_000
     assert max(map(len, pieces)) <= 256 * 1024
@@ -71,7 +71,7 @@ def test_identity_encoding_passes_bytes_through(coding):
 
 def test_unrequested_encoding_is_rejected():
     with pytest.raises(BrokerMisbehaved, match="'br'"):
-        Decompressor("br")
+        StreamDecompressor("br")
 
 
 @pytest.mark.parametrize("data", [(b"plain text, no deflate",), (deflated(TEXT)[0], b"\xff" * 20)])

@@ -3,7 +3,7 @@ import stat
 import pytest
 
 from triplewire.broker.errors import ClientError
-from triplewire.broker.wire.items import FOLLOWED
+from triplewire.broker.wire.items import CONSUMER_LIMITS
 from triplewire.clients.streams.last_seen import LastSeen, LastSeenFile
 
 
@@ -18,21 +18,23 @@ def test_saved_position_round_trips(tmp_path):
         LastSeen("b", "a", relay),
         LastSeen("b", None, relay, 1.5),
     ):
-        file.keep(seen)
+        file.save(seen)
         assert file.read() == seen
 
 
 def test_position_with_longest_ids_round_trips(tmp_path):
     """Otherwise one event with such an ID would stop a consumer for good."""
-    seen = LastSeen("é" * (FOLLOWED.header_bytes // 2), "\U0001f600" * (FOLLOWED.header_bytes // 4))
+    seen = LastSeen(
+        "é" * (CONSUMER_LIMITS.header_bytes // 2), "\U0001f600" * (CONSUMER_LIMITS.header_bytes // 4)
+    )
     file = LastSeenFile(tmp_path / "seen")
-    file.keep(seen)
+    file.save(seen)
     assert file.read() == seen
 
 
 def test_state_file_is_private_and_leaves_no_temporary_file(tmp_path):
     file = LastSeenFile(tmp_path / "seen")
-    file.keep(LastSeen("a"))
+    file.save(LastSeen("a"))
 
     assert stat.S_IMODE(file.path.stat().st_mode) == 0o600
     assert list(tmp_path.iterdir()) == [file.path]
@@ -40,14 +42,14 @@ def test_state_file_is_private_and_leaves_no_temporary_file(tmp_path):
 
 def test_failed_save_keeps_old_state_file(tmp_path, monkeypatch):
     file = LastSeenFile(tmp_path / "seen")
-    file.keep(LastSeen("a"))
+    file.save(LastSeen("a"))
 
     def failing(*_):
         raise OSError("disk full")
 
     monkeypatch.setattr("pathlib.Path.replace", failing)
     with pytest.raises(OSError, match="disk full"):
-        file.keep(LastSeen("b"))
+        file.save(LastSeen("b"))
     assert list(tmp_path.iterdir()) == [file.path]
     assert file.read() == LastSeen("a")
 
@@ -78,5 +80,5 @@ def test_state_file_without_relay_keeps_original_format(tmp_path):
     path = tmp_path / "seen"
     path.write_text('{"last_seen": "b", "before": "a"}\n')
     assert LastSeenFile(path).read() == LastSeen("b", "a")
-    LastSeenFile(path).keep(LastSeen("b", "a"))
+    LastSeenFile(path).save(LastSeen("b", "a"))
     assert path.read_text() == '{"last_seen": "b", "before": "a"}\n'

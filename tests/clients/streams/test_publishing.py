@@ -6,10 +6,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from triplewire.broker.errors import BrokerRefused
-from triplewire.broker.wire.items import encode_item
-from triplewire.clients.protocol.flows import Dropped, Reply, Wait
+from triplewire.broker.wire.items import encode_event
+from triplewire.clients.protocol.flows import ConnectionDropped, HttpReply, Wait
 from triplewire.clients.streams import Item, StreamSettings
-from triplewire.clients.streams.publisher import PublishFlows, batches
+from triplewire.clients.streams.publisher import PublishFlows, split_into_batches
 
 URL = "http://h/events/publish"
 
@@ -23,7 +23,7 @@ def test_request_body_is_concatenated_native_events(item):
     call = next(flow(item(1), item(2)))
 
     assert (call.method, call.url, call.headers["content-type"]) == ("POST", URL, "application/ztreamy-event")
-    assert call.body == encode_item(item(1)) + encode_item(item(2))
+    assert call.body == encode_event(item(1)) + encode_event(item(2))
     assert "content-encoding" not in call.headers
 
 
@@ -38,7 +38,7 @@ def test_compressed_option_sends_gzip(item):
     call = next(flow(item(1), compressed=True))
 
     assert call.headers["content-encoding"] == "gzip"
-    assert gzip.decompress(call.body) == encode_item(item(1))
+    assert gzip.decompress(call.body) == encode_event(item(1))
 
 
 def test_publishing_no_events_sends_no_request():
@@ -49,31 +49,31 @@ def test_publishing_no_events_sends_no_request():
 def test_rejected_post_stops_later_posts(item):
     sending = flow(item(1), item(2), item(3), settings=StreamSettings(post_items=1))
     next(sending)
-    assert sending.send(Reply(200)).body == encode_item(item(2))
+    assert sending.send(HttpReply(200)).body == encode_event(item(2))
     with pytest.raises(BrokerRefused):
-        sending.send(Reply(400))
+        sending.send(HttpReply(400))
 
 
 def test_request_is_repeated_after_lost_response(item):
     sending = flow(item(1))
     call = next(sending)
-    assert sending.throw(Dropped("broken")).body == call.body
+    assert sending.throw(ConnectionDropped("broken")).body == call.body
     with pytest.raises(StopIteration):
-        sending.send(Reply(200))
+        sending.send(HttpReply(200))
 
 
 def test_publisher_waits_for_retry_after(item):
     sending = flow(item(1))
     next(sending)
-    assert sending.send(Reply(503, {"retry-after": "2"})) == Wait(2)
+    assert sending.send(HttpReply(503, {"retry-after": "2"})) == Wait(2)
 
 
 @given(st.lists(st.binary(max_size=60), max_size=20), st.integers(1, 5), st.integers(1, 400))
 def test_batches_keep_order_and_respect_limits(bodies, most_items, most_bytes):
     items = [Item(str(number), "s", "a/b", body) for number, body in enumerate(bodies)]
-    created = list(batches(items, most_items, most_bytes))
+    created = list(split_into_batches(items, most_items, most_bytes))
 
     assert [item for batch in created for item in batch] == items
     for batch in created:
         assert 1 <= len(batch) <= most_items
-        assert len(batch) == 1 or sum(len(encode_item(item)) for item in batch) <= most_bytes
+        assert len(batch) == 1 or sum(len(encode_event(item)) for item in batch) <= most_bytes

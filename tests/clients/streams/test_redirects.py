@@ -5,9 +5,9 @@ from urllib.parse import urlencode
 import pytest
 
 from triplewire.broker.errors import BrokerRefused
-from triplewire.broker.wire.items import PUBLISHED
-from triplewire.clients.protocol.flows import Reply
-from triplewire.clients.streams.places import MOST_HOPS, Origin, Trail, Trust
+from triplewire.broker.wire.items import PUBLISHER_LIMITS
+from triplewire.clients.protocol.flows import HttpReply
+from triplewire.clients.streams.servers import MAX_REDIRECTS, Origin, RedirectRoute, TokenPolicy
 
 TRACKER = "https://tracker.example/consume/events/compressed"
 STREAM = "https://host.example/events/compressed"
@@ -15,36 +15,36 @@ RELAY = "https://relay.example:8002/events/compressed"
 
 
 def redirect_to(location, status=307, **headers):
-    return Reply(status, {"location": location, **headers})
+    return HttpReply(status, {"location": location, **headers})
 
 
 def new_route(url=TRACKER, *others, trusted=()):
-    return Trail(url, Trust([url, *others], trusted))
+    return RedirectRoute(url, TokenPolicy([url, *others], trusted))
 
 
 @pytest.mark.parametrize("status", [301, 302, 303, 307, 308])
 def test_redirect_updates_url_and_relay_id(status):
     route = new_route()
-    assert (route.url, route.is_moved, route.node) == (TRACKER, False, "")
-    route.follow(redirect_to(RELAY, status, **{"triplewire-node": "r1"}), ())
-    assert (route.url, route.is_moved, route.node) == (RELAY, True, "r1")
+    assert (route.url, route.was_redirected, route.relay_id) == (TRACKER, False, "")
+    route.follow_redirect(redirect_to(RELAY, status, **{"triplewire-node": "r1"}), ())
+    assert (route.url, route.was_redirected, route.relay_id) == (RELAY, True, "r1")
 
 
 def test_relative_location_is_resolved_and_fragment_removed():
     route = new_route()
-    route.follow(redirect_to("../../events/stream?a=b#c"), ())
+    route.follow_redirect(redirect_to("../../events/stream?a=b#c"), ())
     assert route.url == "https://tracker.example/events/stream?a=b"
 
 
 def test_only_consumers_own_parameters_are_stripped_from_location():
     route = new_route()
-    route.follow(
+    route.follow_redirect(
         redirect_to(f"{RELAY}?source=a&last-seen=x&source=b&overlap=3&ask=ASK%7B%7D"),
         ("last-seen", "overlap"),
     )
     assert route.url == f"{RELAY}?source=a&source=b&ask=ASK%7B%7D"
     route = new_route()
-    route.follow(redirect_to(f"{RELAY}?last-seen=x"), ())
+    route.follow_redirect(redirect_to(f"{RELAY}?last-seen=x"), ())
     assert route.url == f"{RELAY}?last-seen=x"
 
 
@@ -68,16 +68,16 @@ def test_only_consumers_own_parameters_are_stripped_from_location():
 )
 def test_unsafe_redirect_is_rejected_without_leaking_secrets(location, why):
     with pytest.raises(BrokerRefused, match=why) as caught:
-        new_route().follow(redirect_to(location), ())
+        new_route().follow_redirect(redirect_to(location), ())
     assert TRACKER in str(caught.value)
     assert "secret" not in str(caught.value)
     assert (caught.value.code, caught.value.status) == ("bad_redirect", 307)
 
 
 def test_location_with_longest_event_id_is_accepted():
-    longest = urlencode({"last-seen": "é" * (PUBLISHED.header_bytes // 2)})
+    longest = urlencode({"last-seen": "é" * (PUBLISHER_LIMITS.header_bytes // 2)})
     route = new_route()
-    route.follow(redirect_to(f"{RELAY}?{longest}&overlap=10"), ("last-seen", "overlap"))
+    route.follow_redirect(redirect_to(f"{RELAY}?{longest}&overlap=10"), ("last-seen", "overlap"))
     assert route.url == RELAY
 
 
@@ -86,33 +86,35 @@ def test_location_with_longest_event_id_is_accepted():
 )
 def test_downgrade_to_http_is_rejected_in_any_letter_case(url):
     with pytest.raises(BrokerRefused, match=r"from https to http://relay\.example:80"):
-        new_route(url).follow(redirect_to("HTTP://relay.example/events/stream"), ())
+        new_route(url).follow_redirect(redirect_to("HTTP://relay.example/events/stream"), ())
 
 
 def test_relay_id_from_tracker_survives_failed_and_further_redirects():
     route = new_route()
     with pytest.raises(BrokerRefused):
-        route.follow(redirect_to("http://relay.example/events/stream", **{"triplewire-node": "r1"}), ())
-    assert (route.url, route.is_moved, route.node) == (TRACKER, True, "r1")
+        route.follow_redirect(
+            redirect_to("http://relay.example/events/stream", **{"triplewire-node": "r1"}), ()
+        )
+    assert (route.url, route.was_redirected, route.relay_id) == (TRACKER, True, "r1")
     route = new_route()
-    route.follow(redirect_to(RELAY, **{"triplewire-node": "r1"}), ())
-    route.follow(redirect_to("https://other.example/events/stream"), ())
-    assert route.node == "r1"
+    route.follow_redirect(redirect_to(RELAY, **{"triplewire-node": "r1"}), ())
+    route.follow_redirect(redirect_to("https://other.example/events/stream"), ())
+    assert route.relay_id == "r1"
 
 
 def test_circular_redirect_is_rejected():
     route = new_route()
-    route.follow(redirect_to(RELAY), ())
+    route.follow_redirect(redirect_to(RELAY), ())
     with pytest.raises(BrokerRefused, match="circular"):
-        route.follow(redirect_to(f"{TRACKER}?last-seen=a"), ("last-seen",))
+        route.follow_redirect(redirect_to(f"{TRACKER}?last-seen=a"), ("last-seen",))
 
 
 def test_redirects_beyond_limit_are_rejected():
     route = new_route()
-    for hop in range(MOST_HOPS):
-        route.follow(redirect_to(f"{RELAY}?hop={hop}"), ())
-    with pytest.raises(BrokerRefused, match=f"more than {MOST_HOPS} times"):
-        route.follow(redirect_to(f"{RELAY}?hop=more"), ())
+    for hop in range(MAX_REDIRECTS):
+        route.follow_redirect(redirect_to(f"{RELAY}?hop={hop}"), ())
+    with pytest.raises(BrokerRefused, match=f"more than {MAX_REDIRECTS} times"):
+        route.follow_redirect(redirect_to(f"{RELAY}?hop=more"), ())
 
 
 @pytest.mark.parametrize(
@@ -143,20 +145,20 @@ def test_redirects_beyond_limit_are_rejected():
 )
 def test_token_goes_only_to_configured_trusted_or_tracker_chosen_servers(url, hops, shared):
     route = new_route(url, trusted=["https://trusted.example"])
-    assert route.shares_token
+    assert route.may_send_token
     if shared is None:
         with pytest.raises(BrokerRefused, match="from https to http"):
-            route.follow(redirect_to(hops[0]), ())
+            route.follow_redirect(redirect_to(hops[0]), ())
         return
     for hop in hops:
-        route.follow(redirect_to(hop), ())
-    assert route.shares_token is shared
+        route.follow_redirect(redirect_to(hop), ())
+    assert route.may_send_token is shared
 
 
 def test_token_is_forwarded_to_any_configured_url():
-    route = Trail(STREAM, Trust([STREAM, RELAY]))
-    route.follow(redirect_to(RELAY), ())
-    assert route.shares_token
+    route = RedirectRoute(STREAM, TokenPolicy([STREAM, RELAY]))
+    route.follow_redirect(redirect_to(RELAY), ())
+    assert route.may_send_token
 
 
 @pytest.mark.parametrize(
@@ -170,9 +172,9 @@ def test_token_is_forwarded_to_any_configured_url():
 )
 def test_trusted_server_must_be_an_http_url(url, why):
     with pytest.raises(ValueError, match=why):
-        Trust([STREAM], [url])
+        TokenPolicy([STREAM], [url])
 
 
 def test_origin_string_includes_port_and_ipv6_brackets():
-    assert str(Origin.of("https://h/x")) == "https://h:443"
-    assert str(Origin.of("http://[::1]:8001/x")) == "http://[::1]:8001"
+    assert str(Origin.from_url("https://h/x")) == "https://h:443"
+    assert str(Origin.from_url("http://[::1]:8001/x")) == "http://[::1]:8001"

@@ -4,7 +4,7 @@ import pytest
 from support.fake_stream import FakeStream
 
 from triplewire.broker.errors import BrokerRefused
-from triplewire.clients.commands.streams.mirror import copy_items
+from triplewire.clients.commands.streams.mirror import copy_events
 from triplewire.clients.streams import AsyncStreamConsumer, AsyncStreamPublisher
 
 
@@ -27,7 +27,7 @@ async def test_mirror_marks_events_processed_only_after_publishing(stream, targe
         AsyncStreamConsumer(f"{stream.url}/priority", settings=quick) as consumer,
         AsyncStreamPublisher(target.url, settings=quick) as publisher,
     ):
-        task = asyncio.create_task(copy_items(consumer, publisher, quick, lost.append))
+        task = asyncio.create_task(copy_events(consumer, publisher, quick, lost.append))
         await wait_until(lambda: stream.followers)
         stream.publish(item(1), item(2))
         await wait_until(lambda: lost)
@@ -52,5 +52,5 @@ async def test_mirror_stops_when_target_rejects_events(stream, target, quick, it
         AsyncStreamPublisher(target.url, settings=quick) as publisher,
     ):
         with pytest.raises(BrokerRefused, match="not you"):
-            await copy_items(consumer, publisher, quick, print)
+            await copy_events(consumer, publisher, quick, print)
     assert consumer.last_seen == "none"

@@ -8,9 +8,9 @@ import pytest
 from support.secured import SecuredBroker
 
 from triplewire.broker.errors import BrokerRefused, ConnectionLost
-from triplewire.broker.wire.items import encode_item
+from triplewire.broker.wire.items import encode_event
 from triplewire.clients import ClientCredentials, cli
-from triplewire.clients.protocol.addresses import Addresses
+from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.streams import (
     AsyncContinuousPublisher,
     AsyncStreamConsumer,
@@ -48,7 +48,7 @@ def secrets(tmp_path_factory):
 @pytest.fixture
 def credentials(secured, settings, secrets):
     """Return a factory of credentials that register and fetch tokens at the HTTPS port."""
-    at = Addresses.of(secured.running.https)
+    at = EndpointUrls.from_url(secured.running.https)
 
     def of(identity):
         return ClientCredentials(identity, at.register, at.token, settings=settings, file=secrets)
@@ -114,7 +114,7 @@ def test_untrusted_certificate_raises_connection_lost(url):
 def test_commands_publish_and_consume_with_identity(secured, url, settings, tmp_path, capsysbinary):
     first, second = (new_item("s", "text/plain", body) for body in (b"one", b"two"))
     file = tmp_path / "items"
-    file.write_bytes(encode_item(first) + encode_item(second))
+    file.write_bytes(encode_event(first) + encode_event(second))
     who = ["--identity", "admin", "--url", secured.running.https, "--ca", settings.ca_file]
 
     assert cli.run(["publish", *who, url, str(file)]) == 0

@@ -1,8 +1,8 @@
 import pytest
 
-from triplewire.broker.wire.item_reader import ItemReader
-from triplewire.broker.wire.items import PUBLISHED, ItemError, encode_item
-from triplewire.clients.commands.streams.publish import Lines, Whole
+from triplewire.broker.wire.event_reader import EventReader
+from triplewire.broker.wire.items import PUBLISHER_LIMITS, ItemError, encode_event
+from triplewire.clients.commands.streams.publish import LineBodyReader, SingleBodyReader
 
 
 def bodies(source, *pieces):
@@ -11,22 +11,22 @@ def bodies(source, *pieces):
 
 
 def test_native_input_is_parsed_byte_by_byte(item):
-    wire = encode_item(item(1)) + encode_item(item(2))
-    source = ItemReader()
+    wire = encode_event(item(1)) + encode_event(item(2))
+    source = EventReader()
 
     assert [each for byte in wire for each in source.feed(bytes([byte]))] == [item(1), item(2)]
     assert source.finish() == []
 
 
 def test_truncated_event_fails_at_end_of_input(item):
-    source = ItemReader()
-    assert source.feed(encode_item(item(1))[:-1]) == []
+    source = EventReader()
+    assert source.feed(encode_event(item(1))[:-1]) == []
     with pytest.raises(ItemError, match="missing"):
         source.finish()
 
 
 def test_whole_input_becomes_one_event_with_given_headers():
-    source = Whole("s", "text/turtle", event_type="T", application_id="a")
+    source = SingleBodyReader("s", "text/turtle", event_type="T", application_id="a")
     assert source.feed(b"<a> ") == []
     source.feed(b"<b> <c> .\n")
     (created,) = source.finish()
@@ -45,23 +45,23 @@ def test_whole_input_becomes_one_event_with_given_headers():
     [(b"one\ntwo\r\n\nthree",), (b"o", b"ne\nt", b"wo\r", b"\n\n", b"thr", b"ee"), (b"one\ntwo\nthree\n",)],
 )
 def test_each_non_empty_line_becomes_an_event(pieces):
-    assert bodies(Lines("s", "text/plain"), *pieces) == [b"one", b"two", b"three"]
+    assert bodies(LineBodyReader("s", "text/plain"), *pieces) == [b"one", b"two", b"three"]
 
 
 def test_line_is_emitted_as_soon_as_it_ends():
-    assert [item.body for item in Lines("s", "text/plain").feed(b"one\ntw")] == [b"one"]
+    assert [item.body for item in LineBodyReader("s", "text/plain").feed(b"one\ntw")] == [b"one"]
 
 
-@pytest.mark.parametrize("kind", [Lines, Whole])
+@pytest.mark.parametrize("kind", [LineBodyReader, SingleBodyReader])
 def test_input_beyond_body_limit_is_rejected(kind):
     source = kind("s", "text/plain")
-    for _ in range(PUBLISHED.body_bytes // 1_000_000):
+    for _ in range(PUBLISHER_LIMITS.body_bytes // 1_000_000):
         source.feed(bytes(1_000_000))
     with pytest.raises(ItemError, match="longer than"):
         source.feed(bytes(1_000_000))
 
 
-@pytest.mark.parametrize("kind", [Lines, Whole])
+@pytest.mark.parametrize("kind", [LineBodyReader, SingleBodyReader])
 def test_invalid_headers_are_rejected_before_reading_input(kind):
     with pytest.raises(ItemError, match="Syntax"):
         kind("s", "turtle")

@@ -5,9 +5,9 @@ import zlib
 import pytest
 from support.fake_stream import FakeStream
 from support.strict_consumer import LineConsumer, LineJsonConsumer, StrictConsumer
-from support.strict_reader import Dies, StrictReader
+from support.strict_reader import StrictParseError, StrictReader
 
-from triplewire.broker.wire.items import Item, command_item, encode_item
+from triplewire.broker.wire.items import Item, create_command, encode_event
 
 WHOLE = b"Event-Id: e1\r\nSource-Id: s\r\nSyntax: text/plain\r\nBody-Length: 2\r\n\r\nab"
 SECOND = WHOLE.replace(b"e1", b"e2")
@@ -57,7 +57,7 @@ def test_strict_reader_accepts_what_ztreamy_accepts(wire):
     ],
 )
 def test_strict_reader_fails_on_input_that_breaks_ztreamy(wire, why):
-    with pytest.raises(Dies, match=why):
+    with pytest.raises(StrictParseError, match=why):
         StrictReader().feed(wire)
 
 
@@ -128,8 +128,8 @@ def test_stream_finished_stops_strict_consumer_only_on_abort(stream, clean):
     with StrictConsumer(f"{stream.url}/stream") as consumer:
         stream.until(lambda: stream.followers)
         stream.send(
-            encode_item(command_item("Stream-Finished", "f"))
-            + encode_item(command_item("Test-Connection", "t"))
+            encode_event(create_command("Stream-Finished", "f"))
+            + encode_event(create_command("Test-Connection", "t"))
         )
         stream.publish(item(1))
         consumer.until(1)
@@ -145,7 +145,7 @@ def test_stream_finished_stops_strict_consumer_only_on_abort(stream, clean):
 
 def test_strict_consumer_decodes_foreign_and_raw_deflate_blocks(stream):
     raw = zlib.compressobj(wbits=-15)
-    block = raw.compress(encode_item(item(2))) + raw.flush(zlib.Z_SYNC_FLUSH)
+    block = raw.compress(encode_event(item(2))) + raw.flush(zlib.Z_SYNC_FLUSH)
     with StrictConsumer(f"{stream.url}/compressed") as consumer:
         stream.until(lambda: stream.followers)
         stream.publish(item(1))

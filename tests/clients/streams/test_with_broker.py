@@ -16,7 +16,7 @@ from support.strict_consumer import LineConsumer, LineJsonConsumer, StrictConsum
 
 from triplewire.broker.errors import BrokerRefused
 from triplewire.clients import cli
-from triplewire.clients.commands.streams.mirror import copy_items
+from triplewire.clients.commands.streams.mirror import copy_events
 from triplewire.clients.streams import (
     AsyncContinuousPublisher,
     AsyncStreamConsumer,
@@ -187,7 +187,7 @@ async def test_mirror_copies_events_between_streams(url, item):
     copy = url.removesuffix("events") + "copy"
     consumer = AsyncStreamConsumer(f"{url}/priority", settings=QUICK, compressed=False)
     publisher = AsyncStreamPublisher(copy, settings=QUICK)
-    task = asyncio.create_task(copy_items(consumer, publisher, QUICK, print))
+    task = asyncio.create_task(copy_events(consumer, publisher, QUICK, print))
     try:
         async with AsyncStreamConsumer(copy, settings=QUICK) as follower, AsyncStreamPublisher(url) as first:
             received = asyncio.create_task(anext(follower.batches()))

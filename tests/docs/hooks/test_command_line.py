@@ -6,13 +6,13 @@ import click
 import pytest
 from command_line import command_line_page
 
-from triplewire.clients.cli import OLDER, cli
-from triplewire.clients.commands.help import commands_below
+from triplewire.clients.cli import LEGACY_NAMES, cli
+from triplewire.clients.commands.help import load_commands
 
 
 def commands(group, path):
-    for name, command in commands_below(group):
-        if name in OLDER:
+    for name, command in load_commands(group):
+        if name in LEGACY_NAMES:
             continue
         yield f"{path} {name}", command
         if isinstance(command, click.Group):

@@ -9,19 +9,19 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from support.npm import installed
+from support.npm import install_npm_packages
 from support.requirements import program
-from support.scheduling import Running
+from support.scheduling import SchedulerHarness
 from support.webhooks import WebhookServer
 
-from triplewire.broker.config import Config, build
-from triplewire.broker.config.checks import check
+from triplewire.broker.config import Config, build_section
+from triplewire.broker.config.checks import check_config
 from triplewire.gates.connectors.connectors import Connectors
 
 
 @pytest.fixture
 async def engine():
-    running = Running()
+    running = SchedulerHarness()
     yield running
     await running.scheduler.close()
 
@@ -51,8 +51,8 @@ def connector(engine, tmp_path):
 
     @asynccontextmanager
     async def run(section, writes=None, **settings):
-        config = build(Config, {section: {"a": {"directory": str(tmp_path), **settings}}})
-        check(config)
+        config = build_section(Config, {section: {"a": {"directory": str(tmp_path), **settings}}})
+        check_config(config)
         connectors = Connectors(config, engine.scheduler, writes or engine.scheduler)
         async with connectors.running():
             yield lambda: connectors.health()[section]["of"]["a"]
@@ -62,7 +62,7 @@ def connector(engine, tmp_path):
 
 @pytest.fixture(scope="session")
 def aedes_folder():
-    return installed("aedes", Path(__file__).parent / "aedes", "server.mjs")
+    return install_npm_packages("aedes", Path(__file__).parent / "aedes", "server.mjs")
 
 
 @pytest.fixture

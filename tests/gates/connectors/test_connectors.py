@@ -7,7 +7,7 @@ import sys
 
 import pytest
 from support.applications import until
-from support.scheduling import Running
+from support.scheduling import SchedulerHarness
 from support.webhooks import WebhookServer
 
 from triplewire.broker.config import load
@@ -21,7 +21,7 @@ OUTPUT = {"query": "SELECT ?v { ?s <urn:v> ?v }"}
 
 @pytest.fixture
 async def broker():
-    running = Running()
+    running = SchedulerHarness()
     yield running
     await running.scheduler.close()
 

@@ -11,8 +11,8 @@ from support.applications import until
 from triplewire.broker.config.connectors import InputConfig
 from triplewire.broker.errors import ConfigError, MalformedRequest
 from triplewire.gates.connectors.input import combine_updates
-from triplewire.gates.connectors.message import Message
-from triplewire.gates.connectors.template import Template
+from triplewire.gates.connectors.message import InputMessage
+from triplewire.gates.connectors.template import UpdateMapper
 
 ARRIVAL = datetime(2026, 10, 25, 1, 31, tzinfo=UTC)  # in the second of the two hours from 02:00 in Berlin
 DECIMAL, TIME = {"datatype": "xsd:decimal"}, {"datatype": "xsd:dateTime"}
@@ -104,7 +104,7 @@ def template(profile):
 
     def build(path="v", declared=None, sparql="INSERT DATA { _:row <urn:v> ?v }", **settings):
         update = profile(sparql, v=declared or {})
-        return Template("inputs.a", InputConfig(bindings={"v": path}, **update, **settings))
+        return UpdateMapper("inputs.a", InputConfig(bindings={"v": path}, **update, **settings))
 
     return build
 
@@ -114,7 +114,7 @@ def stored(engine):
     """Apply a message, and return the stored values."""
 
     async def apply(template, body):
-        conversion = template.convert(Message("a/b", body.encode(), ARRIVAL))
+        conversion = template.convert(InputMessage("a/b", body.encode(), ARRIVAL))
         await engine.scheduler.submit(combine_updates(conversion.updates))
         return sorted(row[0].value for row in await engine.whole("SELECT ?v { ?s <urn:v> ?v }"))
 
@@ -234,7 +234,7 @@ async def test_time_is_converted(template, stored, value, settings, expected):
 )
 def test_invalid_message_is_refused(template, settings, body, reason):
     with pytest.raises(MalformedRequest, match=reason):
-        template(**settings).convert(Message("a/b", body.encode(), ARRIVAL))
+        template(**settings).convert(InputMessage("a/b", body.encode(), ARRIVAL))
 
 
 @pytest.mark.parametrize(

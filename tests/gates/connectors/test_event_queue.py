@@ -9,13 +9,13 @@ from collections import Counter
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from support.webhooks import folded
+from support.webhooks import accumulate_notifications
 
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.errors import RequestError, StoreError
-from triplewire.broker.wire.subscribe import decode_broker
+from triplewire.broker.wire.subscribe import decode_broker_message
 from triplewire.gates.connectors.event_queue import EventQueue
-from triplewire.gates.connectors.events import Change
+from triplewire.gates.connectors.events import ResultsChange
 
 PLAIN = OutputConfig()
 
@@ -25,42 +25,42 @@ def bag(rows):
 
 
 def initial_results(rows, *variables):
-    return Change(variables or ("v",), bag(rows), Counter(), is_whole=True)
+    return ResultsChange(variables or ("v",), bag(rows), Counter(), is_initial=True)
 
 
 def change(added, removed):
-    return Change(("v",), bag(added), bag(removed))
+    return ResultsChange(("v",), bag(added), bag(removed))
 
 
 def parse_events(events):
-    return [decode_broker(event.body) for event in events]
+    return [decode_broker_message(event.body) for event in events]
 
 
 def receiver_values(events):
     """Return the values that a receiver has after applying these events."""
-    return sorted(row[0].value for row in folded(parse_events(events)).elements())
+    return sorted(row[0].value for row in accumulate_notifications(parse_events(events)).elements())
 
 
 def drain(queue):
     """Remove and return all queued events."""
     drained = []
-    while events := queue.first(2):
+    while events := queue.peek(2):
         drained += events
-        queue.drop(events)
+        queue.remove_delivered(events)
     return drained
 
 
 def test_missed_changes_become_one_event_after_a_restart(tmp_path):
     queue = EventQueue(tmp_path / "a.db", PLAIN)
-    queue.take([initial_results("ab"), change("cc", "a")])
+    queue.append_changes([initial_results("ab"), change("cc", "a")])
     queue.close()
     again = EventQueue(tmp_path / "a.db", PLAIN)
     assert (again.spuid, again.count) == (queue.spuid, 2)
-    again.take([initial_results("bcd"), initial_results("bcd")])
+    again.append_changes([initial_results("bcd"), initial_results("bcd")])
     events = drain(again)
     again.close()
     assert [each.sequence for each in parse_events(events)] == [0, 1, 2]
-    assert parse_events(events)[2].delta == decode_broker(events[2].body).delta
+    assert parse_events(events)[2].delta == decode_broker_message(events[2].body).delta
     assert receiver_values(events) == ["b", "c", "d"]
     assert len(events) == 3
 
@@ -69,8 +69,8 @@ def test_event_ids_are_unique_after_restoring_an_older_file(tmp_path):
     ids = []
     for _ in range(2):
         queue = EventQueue(tmp_path / "a.db", PLAIN)
-        queue.take([initial_results(str(len(ids)))])
-        ids.append([event.id for event in queue.first(10)])
+        queue.append_changes([initial_results(str(len(ids)))])
+        ids.append([event.id for event in queue.peek(10)])
         queue.close()
     assert ids[1][0] == ids[0][0]
     assert ids[0][0].partition("-")[0] != ids[1][1].partition("-")[0]
@@ -78,13 +78,15 @@ def test_event_ids_are_unique_after_restoring_an_older_file(tmp_path):
 
 def test_changed_query_removes_the_rows_of_the_previous_query():
     queue = EventQueue(None, PLAIN)
-    queue.take(
+    queue.append_changes(
         [
             initial_results("a"),
-            Change(("w",), Counter(['{"w":{"type":"literal","value":"x"}}']), Counter(), is_whole=True),
+            ResultsChange(
+                ("w",), Counter(['{"w":{"type":"literal","value":"x"}}']), Counter(), is_initial=True
+            ),
         ]
     )
-    _, gone, come = parse_events(queue.first(10))
+    _, gone, come = parse_events(queue.peek(10))
     assert (gone.delta.vars, len(gone.delta.removed), len(gone.delta.added)) == (("v",), 1, 0)
     assert (come.delta.vars, len(come.delta.removed), len(come.delta.added)) == (("w",), 0, 1)
 
@@ -92,10 +94,10 @@ def test_changed_query_removes_the_rows_of_the_previous_query():
 def test_failed_append_leaves_the_queue_unchanged(tmp_path):
     queue = EventQueue(tmp_path / "a.db", OutputConfig(key="v"))
     with pytest.raises(RequestError, match=r"there is no \?v in the results, but \?w"):
-        queue.take([initial_results("ab"), initial_results("c", "w")])
-    assert (queue.count, queue.bytes, queue.first(1)) == (0, 0, [])
-    queue.take([initial_results("a")])
-    assert receiver_values(queue.first(10)) == ["a"]
+        queue.append_changes([initial_results("ab"), initial_results("c", "w")])
+    assert (queue.count, queue.bytes, queue.peek(1)) == (0, 0, [])
+    queue.append_changes([initial_results("a")])
+    assert receiver_values(queue.peek(10)) == ["a"]
     queue.close()
 
 
@@ -126,13 +128,13 @@ def test_invalid_queue_file_is_reported_and_left_unchanged(tmp_path):
 
 def test_queue_is_full_at_its_limit_and_has_capacity_at_half():
     queue = EventQueue(None, OutputConfig(waiting_bytes=1000))
-    queue.take([initial_results("a")])
+    queue.append_changes([initial_results("a")])
     assert not queue.is_full
-    queue.take([change(str(number), "") for number in range(8)])
+    queue.append_changes([change(str(number), "") for number in range(8)])
     assert queue.is_full
-    assert not queue.has_room
+    assert not queue.has_capacity
     drain(queue)
-    assert (queue.count, queue.bytes, queue.has_room) == (0, 0, True)
+    assert (queue.count, queue.bytes, queue.has_capacity) == (0, 0, True)
 
 
 ROWS = st.lists(st.sampled_from("abcd"), max_size=5)
@@ -146,10 +148,10 @@ ROWS = st.lists(st.sampled_from("abcd"), max_size=5)
 def test_applying_all_events_gives_the_current_results(answers, key, size):
     queue = EventQueue(None, OutputConfig(key=key, message_bytes=size))
     before = []
-    queue.take([initial_results(before)])
+    queue.append_changes([initial_results(before)])
     for answer, is_anew in answers:
         one, other = Counter(answer), Counter(before)
-        queue.take(
+        queue.append_changes(
             [
                 initial_results(answer)
                 if is_anew

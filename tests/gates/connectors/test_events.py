@@ -7,24 +7,24 @@ from collections import Counter
 from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.model import BindingsDelta, Notification
-from triplewire.broker.wire.subscribe import decode_broker
-from triplewire.gates.connectors.events import Change, Event, parts
+from triplewire.broker.wire.subscribe import decode_broker_message
+from triplewire.gates.connectors.events import OutputEvent, ResultsChange, split_change
 
 ROOM, HALL = NamedNode("urn:room"), NamedNode("urn:hall")
 
 
 def change(added, removed=(), *, sequence=1):
     delta = BindingsDelta(("room", "t"), Counter(added), Counter(removed))
-    return Change.of(Notification("s", None, sequence, delta))
+    return ResultsChange.from_notification(Notification("s", None, sequence, delta))
 
 
 def read(part, sequence=7):
-    return decode_broker(part.body(("room", "t"), "sepa://subscription/1", sequence))
+    return decode_broker_message(part.encode_body(("room", "t"), "sepa://subscription/1", sequence))
 
 
 def test_event_body_equals_the_websocket_notification():
     row, open_ = (ROOM, Literal('თბილი "21"\n')), (HALL, None)
-    (part,) = parts(change({row: 2}, {open_: 1}), "", 1000)
+    (part,) = split_change(change({row: 2}, {open_: 1}), "", 1000)
     notification = read(part)
     assert (notification.spuid, notification.sequence) == ("sepa://subscription/1", 7)
     assert notification.delta == BindingsDelta(("room", "t"), Counter({row: 2}), Counter({open_: 1}))
@@ -38,7 +38,7 @@ def test_change_is_split_into_one_message_per_key_value():
         (HALL, Literal("1")),
         (None, Literal("1")),
     )
-    part_by_key = {part.key: part for part in parts(change([new, other, none], [old]), "room", 1000)}
+    part_by_key = {part.key: part for part in split_change(change([new, other, none], [old]), "room", 1000)}
     assert {key: part.type for key, part in part_by_key.items()} == {
         "urn:room": "triplewire.changed",
         "urn:hall": "triplewire.added",
@@ -50,7 +50,7 @@ def test_change_is_split_into_one_message_per_key_value():
 def test_large_change_is_split_into_messages_within_the_size_limit():
     rows = [(ROOM, Literal("ü" * length)) for length in (1, 500, 20, 20, 20)]
     gone = [(HALL, Literal(str(number))) for number in range(30)]
-    messages = [*parts(change(rows, gone), "", 400)]
+    messages = [*split_change(change(rows, gone), "", 400)]
     sizes = [sum(len(row.encode()) for row in (*part.added, *part.removed)) for part in messages]
     assert [size for size in sizes if size > 400] == [max(sizes)]
     assert sum((read(part).delta.added for part in messages), Counter()) == Counter(rows)
@@ -59,12 +59,12 @@ def test_large_change_is_split_into_messages_within_the_size_limit():
 
 
 def test_empty_initial_results_produce_one_message():
-    (part,) = parts(change([], sequence=0), "room", 1000)
+    (part,) = split_change(change([], sequence=0), "room", 1000)
     assert not read(part).delta
 
 
 def test_event_has_cloudevents_attributes_with_optional_partition_key():
-    event = Event(3, "run-3", "triplewire.added", "2026-05-04T12:00:00.000Z", None, b"{}")
+    event = OutputEvent(3, "run-3", "triplewire.added", "2026-05-04T12:00:00.000Z", None, b"{}")
     attributes = event.attributes("/outputs/a")
     assert attributes == {
         "specversion": "1.0",

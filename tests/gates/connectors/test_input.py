@@ -9,13 +9,13 @@ from contextlib import closing
 
 import aiomqtt
 import pytest
-from support.applications import running, seen_profile, until
+from support.applications import run_service, until, write_counter_profile
 from support.certificates import LocalAuthority
 
 from triplewire.broker.errors import EngineError, RequestError, StoreError
 from triplewire.clients.mqtt.link import MqttLink
 from triplewire.clients.mqtt.settings import MqttSettings
-from triplewire.gates.connectors.taken_messages import TakenMessages
+from triplewire.gates.connectors.input_state import InputState
 
 
 @pytest.fixture(params=["mosquitto", pytest.param("aedes", marks=pytest.mark.slow)])
@@ -26,7 +26,7 @@ def server(request):
 @pytest.fixture
 def counter(connector, tmp_path):
     """Run an input that adds each message's number to a total, which shows lost and repeated messages."""
-    settings = {"jsap": str(seen_profile(tmp_path)), "id": "SEEN"}
+    settings = {"jsap": str(write_counter_profile(tmp_path)), "id": "SEEN"}
     return lambda server, topic="site/#", **more: connector(
         "inputs", **{"url": f"mqtt://127.0.0.1:{server.port}/{topic}", **settings, **more}
     )
@@ -79,12 +79,12 @@ async def test_session_keeps_messages_and_does_not_repeat_retained_ones(server, 
 
 async def test_lost_connection_does_not_repeat_waiting_messages(server, quick):
     link = MqttLink(MqttSettings(host="127.0.0.1", port=server.port), quick)
-    async with running(link.run()):
+    async with run_service(link.run()):
         await until(link.connected.is_set)
         await publish(server, "a", *["the same"] * 10)
         await until(lambda: link.inbox.qsize() == 10)
         link._client._client.socket().shutdown(socket.SHUT_RDWR)
-        await until(lambda: link.repeated == 10)
+        await until(lambda: link.repeated_count == 10)
         assert link.inbox.qsize() == 10
 
 
@@ -137,8 +137,8 @@ async def test_failing_disk_loses_nothing(mosquitto, counter, engine, monkeypatc
             raise StoreError("the disk is full")
 
     await subscribed(counter, mosquitto)
-    keys = TakenMessages.keys
-    monkeypatch.setattr(TakenMessages, "keys", lambda *arguments: fail("state") or keys(*arguments))
+    keys = InputState.assign_keys
+    monkeypatch.setattr(InputState, "assign_keys", lambda *arguments: fail("state") or keys(*arguments))
     await publish(mosquitto, "site/a", *[add(1)] * 5)
     async with counter(mosquitto, writes=FaultyWrites(engine.scheduler, lambda _: fail("store"))) as health:
         await until(lambda: health()["taken"] == 5)
@@ -175,7 +175,7 @@ async def test_burst_does_not_overflow_the_default_queue_of_mosquitto(mosquitto_
 
 async def test_dropped_messages_of_qos_0_are_counted(mosquitto, counter, engine):
     engine.gate.clear()
-    engine.scheduler.at_once = lambda _: None  # updates wait at the gate
+    engine.scheduler.try_update_inline = lambda _: None  # updates wait at the gate
     async with counter(mosquitto, in_flight=5) as health:
         await until(lambda: "SUBACK" in mosquitto.log.read_text())
         await publish(mosquitto, "site/a", *[add(1)] * 50, qos=0)

@@ -9,36 +9,38 @@ import httpx
 import pytest
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
 from aiokafka.admin import AIOKafkaAdminClient, NewTopic
-from support.applications import seen_profile, until, until_async
+from support.applications import poll_until_equal, until, write_counter_profile
 from support.running import RunningBroker
-from support.webhooks import folded
+from support.webhooks import accumulate_notifications
 
 from triplewire.broker.config.connectors import InputConfig, OutputConfig
 from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.broker.model import Update
-from triplewire.broker.wire.subscribe import decode_broker
-from triplewire.gates.connectors.events import Event
+from triplewire.broker.wire.subscribe import decode_broker_message
+from triplewire.gates.connectors.events import OutputEvent
 from triplewire.gates.connectors.kafka import KafkaSink, KafkaSource
-from triplewire.gates.connectors.message import Away
+from triplewire.gates.connectors.message import SourceUnavailable
 from triplewire.gates.connectors.sink import Undelivered
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
 
 def events(*numbers):
-    return [Event(n, f"run-{n}", "triplewire.added", "2026", f"k{n % 3}", str(n).encode()) for n in numbers]
+    return [
+        OutputEvent(n, f"run-{n}", "triplewire.added", "2026", f"k{n % 3}", str(n).encode()) for n in numbers
+    ]
 
 
 def sink_to(kafka, topic, timeout_s=30.0):
     url = f"kafka://{kafka.address}/{topic}"
     config = OutputConfig(url=url, timeout_s=timeout_s)
-    return KafkaSink("outputs.a", "/outputs/a", config, TopicAddress.of(url), f"triplewire-{topic}")
+    return KafkaSink("outputs.a", "/outputs/a", config, TopicAddress.parse(url), f"triplewire-{topic}")
 
 
 def source_of(kafka, topic, timeout_s=30.0):
     url = f"kafka://{kafka.address}/{topic}"
     return KafkaSource(
-        "inputs.a", InputConfig(url=url, timeout_s=timeout_s), TopicAddress.of(url), f"group-{topic}"
+        "inputs.a", InputConfig(url=url, timeout_s=timeout_s), TopicAddress.parse(url), f"group-{topic}"
     )
 
 
@@ -108,19 +110,19 @@ async def test_source_redelivers_messages_until_they_are_acknowledged(kafka):
         found = []
         async with asyncio.timeout(60):
             while len(found) < count:
-                found += await source.take()
+                found += await source.receive()
         return found
 
     source = source_of(kafka, "in")
     first = await takes(source, 5)
-    await source.done(first[:2])
+    await source.acknowledge(first[:2])
     await source.close()
     again = source_of(kafka, "in")
     second = await takes(again, 3)
     await again.done(second)
     await again.close()
     assert [int(each.body) for each in first] == [0, 1, 2, 3, 4]
-    assert [each.mark for each in second] == [each.mark for each in first[2:]]
+    assert [each.delivery_id for each in second] == [each.delivery_id for each in first[2:]]
     assert (second[0].key, second[0].topic) == ("k", "in")
 
 
@@ -182,7 +184,7 @@ async def test_large_events_are_split_or_set_aside(kafka, connector, engine):
             await engine.scheduler.submit(Update(f"INSERT DATA {{ {data} }}"))
         records = await committed(kafka, "small", lambda records: records and b"last" in records[-1].value)
         assert health()["set_aside"] == 1
-    received = folded(decode_broker(record.value) for record in records)
+    received = accumulate_notifications(decode_broker_message(record.value) for record in records)
     assert sorted(row[0].value for row in received.elements()) == sorted([*map(str, range(1000)), "last"])
 
 
@@ -192,9 +194,9 @@ async def test_sink_and_source_report_a_kafka_outage_and_recover(kafka):
     kafka.stop()
     with pytest.raises(Undelivered, match="kafka://127"):
         await sink.send(events(1))
-    with pytest.raises(Away, match="kafka://127"):
-        await source.take()
-    assert source.trouble
+    with pytest.raises(SourceUnavailable, match="kafka://127"):
+        await source.receive()
+    assert source.last_error
     kafka.go_on()
     await send_with_retries(sink, events(1))
     await sink.close()
@@ -209,7 +211,7 @@ async def test_killed_broker_neither_loses_nor_duplicates_kafka_messages(kafka, 
     settings = (
         *(
             f"--set=inputs.seen.{name}"
-            for name in (f"url={place}/rooms", f"jsap={seen_profile(tmp_path)}", "id=SEEN")
+            for name in (f"url={place}/rooms", f"jsap={write_counter_profile(tmp_path)}", "id=SEEN")
         ),
         *(
             f"--set=outputs.all.{name}"
@@ -240,15 +242,15 @@ async def test_killed_broker_neither_loses_nor_duplicates_kafka_messages(kafka, 
             rows = found.json()["results"]["bindings"]
             return [row["n"]["value"] for row in rows], health["outputs"]["waiting"]
 
-        await until_async(told, ([total], 0), 120)
+        await poll_until_equal(told, ([total], 0), 120)
     finally:
         await producer.stop()
         broker.stop()
 
     def has_final_count(records):
-        rows = folded(decode_broker(record.value) for record in records)
+        rows = accumulate_notifications(decode_broker_message(record.value) for record in records)
         return [row[0].value for row in rows] == [total]
 
     records = await committed(kafka, "all", has_final_count)
-    assert [decode_broker(record.value).sequence for record in records] == [*range(len(records))]
+    assert [decode_broker_message(record.value).sequence for record in records] == [*range(len(records))]
     assert has_final_count(records)

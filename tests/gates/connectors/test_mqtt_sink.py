@@ -7,19 +7,21 @@ import pytest
 
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.config.topic_address import TopicAddress
-from triplewire.gates.connectors.events import Event
+from triplewire.gates.connectors.events import OutputEvent
 from triplewire.gates.connectors.mqtt import MqttSink
 from triplewire.gates.connectors.sink import Undelivered
 
 
 def events(count, key=None):
-    return [Event(n, f"run-{n}", "triplewire.added", "2026", key, str(n).encode()) for n in range(count)]
+    return [
+        OutputEvent(n, f"run-{n}", "triplewire.added", "2026", key, str(n).encode()) for n in range(count)
+    ]
 
 
 def sink_to(mosquitto, topic="changes/all", **settings):
     url = f"mqtt://127.0.0.1:{mosquitto.port}/{topic}"
     config = OutputConfig(url=url, timeout_s=30.0, **settings)
-    return MqttSink("outputs.a", "/outputs/a", config, TopicAddress.of(url))
+    return MqttSink("outputs.a", "/outputs/a", config, TopicAddress.parse(url))
 
 
 async def collect_messages(mosquitto, count, sent):

@@ -5,15 +5,15 @@ from __future__ import annotations
 from contextlib import asynccontextmanager
 
 import pytest
-from support.applications import running, until
-from support.scheduling import Running
-from support.webhooks import WebhookServer, folded, once
+from support.applications import run_service, until
+from support.scheduling import SchedulerHarness
+from support.webhooks import WebhookServer, accumulate_notifications, deduplicate_notifications
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.model import Query, Update
 from triplewire.gates.connectors.event_queue import EventQueue
-from triplewire.gates.connectors.output import Output
+from triplewire.gates.connectors.output import OutputConnector
 from triplewire.gates.connectors.webhook import Webhook
 
 VALUES = Query("SELECT ?v { ?s <urn:v> ?v }")
@@ -26,7 +26,7 @@ def put(*values):
 
 @pytest.fixture
 async def broker():
-    running = Running()
+    running = SchedulerHarness()
     yield running
     await running.scheduler.close()
 
@@ -47,9 +47,9 @@ def output(broker, server, tmp_path):
         config = OutputConfig(url=server.url, timeout_s=30.0, **settings)
         queue = EventQueue(tmp_path / "a.db", config)
         hook = Webhook("outputs.a", "/outputs/a", config)
-        connector = Output("a", VALUES, (queue, hook), broker.scheduler, LimitsConfig())
+        connector = OutputConnector("a", VALUES, (queue, hook), broker.scheduler, LimitsConfig())
         try:
-            async with running(connector.run()):
+            async with run_service(connector.run()):
                 yield connector
         finally:
             await connector.close()
@@ -58,7 +58,10 @@ def output(broker, server, tmp_path):
 
 
 def receiver_values(server):
-    return sorted(int(row[0].value) for row in folded(once(server.came)).elements())
+    return sorted(
+        int(row[0].value)
+        for row in accumulate_notifications(deduplicate_notifications(server.came)).elements()
+    )
 
 
 async def test_initial_results_and_each_change_are_delivered_in_order(broker, server, output):
@@ -101,7 +104,7 @@ async def test_unreachable_receiver_bounds_the_queue_and_coalesces_changes(broke
     async with output(waiting_bytes=3000) as connector:
         for value in range(200):
             await broker.scheduler.submit(put(value))
-        await until(lambda: broker.scheduler.subscribers == 0)
+        await until(lambda: broker.scheduler.subscriber_count == 0)
         assert connector.health()["waiting_bytes"] < 6000 + 200 * 400
         await until(lambda: "500" in connector.health()["trouble"])
         for value in range(200, 300):

@@ -9,8 +9,8 @@ import pytest
 
 from triplewire.broker.config.connectors import InputConfig
 from triplewire.broker.errors import ConfigError, MalformedRequest
-from triplewire.gates.connectors.message import Message
-from triplewire.gates.connectors.template import Template
+from triplewire.gates.connectors.message import InputMessage
+from triplewire.gates.connectors.template import UpdateMapper
 
 NOON = datetime(2026, 5, 4, 12, tzinfo=UTC)
 
@@ -28,13 +28,13 @@ def template(tmp_path):
     path.write_text(json.dumps({"host": "h", "updates": {"PUT": update}, "queries": {}}))
 
     def make(update_id="PUT", **bindings):
-        return Template("inputs.a", InputConfig(jsap=str(path), id=update_id, bindings=bindings))
+        return UpdateMapper("inputs.a", InputConfig(jsap=str(path), id=update_id, bindings=bindings))
 
     return make
 
 
 def message(body, **more):
-    return Message("home/kitchen/t", body.encode(), NOON, **more)
+    return InputMessage("home/kitchen/t", body.encode(), NOON, **more)
 
 
 def test_json_members_fill_the_forced_bindings(template):

@@ -9,10 +9,10 @@ from contextlib import asynccontextmanager
 import aiomqtt
 import pytest
 from support.applications import until
-from support.webhooks import folded
+from support.webhooks import accumulate_notifications
 
 from triplewire.broker.model import Update
-from triplewire.broker.wire.subscribe import decode_broker
+from triplewire.broker.wire.subscribe import decode_broker_message
 
 QUERY = "SELECT ?v { ?s <urn:v> ?v }"
 NUMBERS = [str(number) for number in range(1000)]
@@ -24,11 +24,13 @@ async def insert(engine, *values):
 
 
 def values_of(bodies):
-    return sorted(row[0].value for row in folded(map(decode_broker, bodies)).elements())
+    return sorted(
+        row[0].value for row in accumulate_notifications(map(decode_broker_message, bodies)).elements()
+    )
 
 
 def sequences_of(bodies):
-    return [decode_broker(body).sequence for body in bodies]
+    return [decode_broker_message(body).sequence for body in bodies]
 
 
 def bodies_at(receiver):

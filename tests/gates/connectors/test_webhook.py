@@ -13,12 +13,12 @@ from support.webhooks import WebhookServer
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.errors import ConfigError
 from triplewire.gates.connectors import webhook
-from triplewire.gates.connectors.events import Event
+from triplewire.gates.connectors.events import OutputEvent
 from triplewire.gates.connectors.sink import Undelivered
-from triplewire.gates.connectors.webhook import Webhook, signed, signing_key
+from triplewire.gates.connectors.webhook import Webhook, build_signature_headers, read_signing_key
 
 NOW = 1_800_000_000
-EVENT = Event(1, "run-1", "triplewire.added", "2026-05-04T12:00:00.000Z", 'räum "1" %', b'{"a":1}')
+EVENT = OutputEvent(1, "run-1", "triplewire.added", "2026-05-04T12:00:00.000Z", 'räum "1" %', b'{"a":1}')
 
 
 @pytest.fixture
@@ -38,7 +38,7 @@ async def hook(server):
 def test_signature_matches_the_standard_webhooks_reference():
     event = EVENT._replace(id="msg_p5jXN8AQM9LWM0D4loKWxJek", body=b'{"test": 2432232314}')
     key = base64.b64decode("MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw")
-    assert signed(key, event, 1614265330) == {
+    assert build_signature_headers(key, event, 1614265330) == {
         "webhook-id": "msg_p5jXN8AQM9LWM0D4loKWxJek",
         "webhook-timestamp": "1614265330",
         "webhook-signature": "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=",
@@ -119,6 +119,6 @@ def test_invalid_secret_error_names_the_setting_but_not_the_secret(tmp_path, wri
     if written is not None:
         path.write_text(written)
     with pytest.raises(ConfigError, match=expected) as raised:
-        signing_key("outputs.a.secret", str(path))
+        read_signing_key("outputs.a.secret", str(path))
     assert str(raised.value).startswith("outputs.a.secret")
     assert "AAAA" not in str(raised.value)

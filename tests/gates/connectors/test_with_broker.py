@@ -7,9 +7,9 @@ import random
 
 import httpx
 import pytest
-from support.applications import seen_profile, until
+from support.applications import until, write_counter_profile
 from support.running import RunningBroker
-from support.webhooks import WebhookServer, folded, once
+from support.webhooks import WebhookServer, accumulate_notifications, deduplicate_notifications
 
 from triplewire.clients import SparqlClient
 
@@ -65,11 +65,15 @@ def test_webhook_receives_every_change_across_broker_kills(start, server):
         broker.kill()
     broker = start(*settings)
     server.wait_for(
-        lambda: server.came and [row[0].value for row in folded(once(server.came))] == [str(update_count)]
+        lambda: (
+            server.came
+            and [row[0].value for row in accumulate_notifications(deduplicate_notifications(server.came))]
+            == [str(update_count)]
+        )
     )
     server.wait_for(lambda: health(broker)["outputs"]["waiting"] == 0)
     assert broker.stop() == 0
-    deliveries = once(server.came)
+    deliveries = deduplicate_notifications(server.came)
     assert [each.sequence for each in deliveries] == [*range(len(deliveries))]
     assert len({each.spuid for each in deliveries}) == 1
 
@@ -79,7 +83,7 @@ def test_webhook_receives_every_change_across_broker_kills(start, server):
 async def test_mqtt_messages_are_applied_once_across_broker_kills(start, tmp_path, mosquitto, kills, batch):
     settings = (
         f"--set=inputs.seen.url=mqtt://127.0.0.1:{mosquitto.port}/rooms/+",
-        f"--set=inputs.seen.jsap={seen_profile(tmp_path)}",
+        f"--set=inputs.seen.jsap={write_counter_profile(tmp_path)}",
         "--set=inputs.seen.id=SEEN",
         f"--set=inputs.seen.batch={batch}",
     )

@@ -11,12 +11,12 @@ import zlib
 
 import pytest
 from support.faults import until
-from support.raw import Raw, exchange
+from support.raw import RawHttpConnection, exchange
 from support.sparql import Sparql
 from support.subscriber import Subscriber
 
 from triplewire.broker.errors import TooManyRequests
-from triplewire.gates.http.held_bodies import Bodies
+from triplewire.gates.http.body_budget import SharedBodyBudget
 
 ASK = "GET /query?query=ASK%20%7B%7D HTTP/1.1\r\nHost: x\r\n"
 HEALTH = "GET /health HTTP/1.1\r\nHost: x\r\n\r\n"
@@ -48,14 +48,14 @@ def low_limit_broker(broker_with):
 
 
 def test_http_1_1_connection_is_reused_by_default(broker):
-    with Raw(broker.http) as raw:
+    with RawHttpConnection(broker.http) as raw:
         for _ in range(3):
             raw.send(ASK, "\r\n")
             assert raw.response()[::2] == (200, ASK_TRUE_BODY)
 
 
 def test_connection_close_header_closes_the_connection(broker):
-    with Raw(broker.http) as raw:
+    with RawHttpConnection(broker.http) as raw:
         raw.send(ASK, "Connection: close\r\n\r\n")
 
         status, headers, body = raw.response()
@@ -64,7 +64,7 @@ def test_connection_close_header_closes_the_connection(broker):
 
 
 def test_pipelined_requests_are_answered_in_order(broker):
-    with Raw(broker.http) as raw:
+    with RawHttpConnection(broker.http) as raw:
         raw.send(ASK, "\r\n", POST, "Content-Length: 6\r\n\r\nSELECT", HEALTH, ASK, "\r\n")
 
         responses = [raw.response() for _ in range(4)]
@@ -73,7 +73,7 @@ def test_pipelined_requests_are_answered_in_order(broker):
 
 
 def test_request_sent_byte_by_byte_is_served(broker):
-    with Raw(broker.http) as raw:
+    with RawHttpConnection(broker.http) as raw:
         for byte in f"{POST}Content-Length: 6\r\n\r\nASK {{}}":
             raw.send(byte)
 
@@ -91,7 +91,7 @@ def test_chunked_body_with_extensions_and_trailers_is_read(broker):
 
 def test_expect_100_continue_gets_an_interim_response(broker):
     """RFC 9110, 10.1.1. curl sends this header before large bodies."""
-    with Raw(broker.http) as raw:
+    with RawHttpConnection(broker.http) as raw:
         raw.send(POST, "Expect: 100-continue\r\nContent-Length: 6\r\n\r\n")
 
         assert raw.line() == b"HTTP/1.1 100 Continue\r\n"
@@ -101,7 +101,7 @@ def test_expect_100_continue_gets_an_interim_response(broker):
 
 
 def test_oversized_body_gets_413_instead_of_100_continue(broker):
-    with Raw(broker.http) as raw:
+    with RawHttpConnection(broker.http) as raw:
         raw.send(POST, "Expect: 100-continue\r\nContent-Length: 99999999999\r\n\r\n")
 
         assert raw.line().startswith(b"HTTP/1.1 413")
@@ -109,7 +109,7 @@ def test_oversized_body_gets_413_instead_of_100_continue(broker):
 
 @pytest.mark.parametrize("headers", ["", "Host: x\r\n", "Connection: keep-alive\r\n"])
 def test_http_1_0_response_has_a_length_and_closes_the_connection(broker, headers):
-    with Raw(broker.http) as raw:
+    with RawHttpConnection(broker.http) as raw:
         raw.send("GET /query?query=ASK%20%7B%7D HTTP/1.0\r\n", headers, "\r\n")
 
         status, fields, body = raw.response()
@@ -122,7 +122,7 @@ def test_large_http_1_0_response_is_unchunked_and_ends_with_the_connection(broke
     values = "VALUES ?a { 0 1 2 3 4 5 6 7 8 9 }"
     query = "SELECT * { " + " ".join(values.replace("?a", f"?{name}") for name in "abcd") + " }"
     expected = sparql.query(query, accept="text/csv").text
-    with Raw(broker.http) as raw:
+    with RawHttpConnection(broker.http) as raw:
         raw.send("POST /query HTTP/1.0\r\nAccept: text/csv\r\nContent-Type: application/sparql-query\r\n")
         raw.send(f"Content-Length: {len(query)}\r\n\r\n{query}")
 
@@ -137,7 +137,7 @@ def test_large_http_1_0_response_is_unchunked_and_ends_with_the_connection(broke
 def test_unsupported_upgrade_is_ignored(broker, method):
     """RFC 9110, 7.8. Java's HTTP client asks for h2c on every request, and its body must not be lost."""
     request = f"{POST}{H2C}Content-Length: 6\r\n\r\nASK {{}}" if method == "POST" else f"{ASK}{H2C}\r\n"
-    with Raw(broker.http) as raw:
+    with RawHttpConnection(broker.http) as raw:
         for _ in range(2):
             raw.send(request, HEALTH)
             assert raw.response()[::2] == (200, ASK_TRUE_BODY)
@@ -166,7 +166,7 @@ def test_unsupported_upgrade_is_ignored(broker, method):
 )
 def test_malformed_request_gets_400_and_closes_the_connection(broker, request_, expected_text):
     """The connection must close because the start of the next request is unknown."""
-    with Raw(broker.http) as raw:
+    with RawHttpConnection(broker.http) as raw:
         raw.send(request_)
 
         status, headers, body = raw.response()
@@ -176,7 +176,7 @@ def test_malformed_request_gets_400_and_closes_the_connection(broker, request_, 
 
 
 def test_oversized_headers_get_431(broker):
-    with Raw(broker.http) as raw:
+    with RawHttpConnection(broker.http) as raw:
         raw.send(ASK, "X-Filler: ", "x" * 600_000)
 
         status, _, body = raw.response()
@@ -194,7 +194,10 @@ def test_url_up_to_64_kib_is_accepted_and_a_longer_one_gets_414(broker):
 
 
 def test_incomplete_head_is_disconnected_after_the_header_timeout(short_timeout_broker):
-    with Raw(short_timeout_broker.http) as silent, Raw(short_timeout_broker.http) as slow:
+    with (
+        RawHttpConnection(short_timeout_broker.http) as silent,
+        RawHttpConnection(short_timeout_broker.http) as slow,
+    ):
         slow.send("GET /query?query=A")
         assert silent.rest() == slow.rest() == b""
 
@@ -208,7 +211,7 @@ def test_incomplete_body_gets_504_after_the_body_timeout(short_timeout_broker):
 
 
 def test_client_that_keeps_sending_a_rejected_body_slowly_is_disconnected(short_timeout_broker):
-    with Raw(short_timeout_broker.http) as raw:
+    with RawHttpConnection(short_timeout_broker.http) as raw:
         raw.send(POST, "Content-Length: 99999999999\r\n\r\nASK")
         assert raw.response()[0] == 413
         raw.send("more")
@@ -227,7 +230,7 @@ def test_client_that_sends_all_of_an_oversized_body_receives_413(low_limit_broke
 @pytest.mark.slow
 def test_half_sent_request_does_not_block_shutdown(fresh_broker):
     log = fresh_broker.log_path
-    with Raw(fresh_broker.http) as raw, Raw(fresh_broker.http) as silent:
+    with RawHttpConnection(fresh_broker.http) as raw, RawHttpConnection(fresh_broker.http) as silent:
         raw.send(POST, "Content-Length: 6\r\n\r\nASK")
         silent.send("GET /health HTTP/1.1\r\n")
         fresh_broker.process.terminate()
@@ -237,7 +240,7 @@ def test_half_sent_request_does_not_block_shutdown(fresh_broker):
 
 
 def test_idle_connection_is_closed_after_the_keep_alive_timeout(short_timeout_broker):
-    with Raw(short_timeout_broker.http) as raw:
+    with RawHttpConnection(short_timeout_broker.http) as raw:
         raw.send(HEALTH)
         assert raw.response()[0] == 200
         assert raw.rest() == b""
@@ -246,14 +249,14 @@ def test_idle_connection_is_closed_after_the_keep_alive_timeout(short_timeout_br
 def test_connection_over_the_limit_gets_503_until_another_closes(broker_with):
     short_timeout_broker = broker_with("limits.sockets=3")
     with (
-        Raw(short_timeout_broker.http) as first,
-        Raw(short_timeout_broker.http) as second,
-        Raw(short_timeout_broker.http) as third,
+        RawHttpConnection(short_timeout_broker.http) as first,
+        RawHttpConnection(short_timeout_broker.http) as second,
+        RawHttpConnection(short_timeout_broker.http) as third,
     ):
         for raw in (first, second, third):
             raw.send(HEALTH)
             assert raw.response()[0] == 200
-        with Raw(short_timeout_broker.http) as fourth:
+        with RawHttpConnection(short_timeout_broker.http) as fourth:
             status, headers, body = fourth.response()
             assert (status, headers["retry-after"]) == (503, "1")
             assert json.loads(body)["error"] == "too_many_requests"
@@ -296,7 +299,10 @@ def test_body_that_decompresses_beyond_the_limit_gets_413_and_keeps_the_connecti
 
 def test_bodies_over_the_total_limit_get_429_until_memory_is_released(low_limit_broker):
     half = "#" * 90_000
-    with Raw(low_limit_broker.http) as first, Raw(low_limit_broker.http) as second:
+    with (
+        RawHttpConnection(low_limit_broker.http) as first,
+        RawHttpConnection(low_limit_broker.http) as second,
+    ):
         first.send(POST, "Content-Length: 90001\r\n\r\n", half)
         with Sparql(low_limit_broker.http) as sparql:
             sparql.wait_for_health(status="ok")
@@ -315,16 +321,19 @@ def test_bodies_over_the_total_limit_get_429_until_memory_is_released(low_limit_
 
 
 def test_http_and_websocket_connections_count_against_the_address_limit(low_limit_broker):
-    with Raw(low_limit_broker.http) as first, Raw(low_limit_broker.http) as second:
+    with (
+        RawHttpConnection(low_limit_broker.http) as first,
+        RawHttpConnection(low_limit_broker.http) as second,
+    ):
         for raw in (first, second):
             raw.send(HEALTH)
             assert raw.response()[0] == 200
         with Subscriber(low_limit_broker.http.replace("http", "ws", 1) + "/subscribe") as subscriber:
             assert subscriber.subscribe("ASK {}")["sequence"] == 0
-            with Raw(low_limit_broker.http) as third:
+            with RawHttpConnection(low_limit_broker.http) as third:
                 third.send(HEALTH)
                 assert third.response()[0] == 200
-                with Raw(low_limit_broker.http) as fourth:
+                with RawHttpConnection(low_limit_broker.http) as fourth:
                     status, headers, body = fourth.response()
                     assert (status, headers["retry-after"]) == (429, "1")
                     assert "has 4 sockets open" in json.loads(body)["error_description"]
@@ -335,8 +344,8 @@ def test_http_and_websocket_connections_count_against_the_address_limit(low_limi
 
 def test_body_budget_admits_an_oversized_body_if_it_is_alone():
     """A total limit below the limit for one body must not make that body impossible."""
-    bodies = Bodies(10)
-    bodies.hold(15)
+    bodies = SharedBodyBudget(10)
+    bodies.reserve(15)
     with pytest.raises(TooManyRequests, match=r"limits\.bodies_bytes"):
-        bodies.hold(1)
-    assert bodies.size == 15
+        bodies.reserve(1)
+    assert bodies.reserved_bytes == 15

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from triplewire.gates.http.router import Deferred
+from triplewire.gates.http.router import LazyApplication
 
 
 def make_deferred(outcomes):
@@ -23,7 +23,7 @@ def make_deferred(outcomes):
             raise outcome
         return application
 
-    return Deferred(make), factory_calls
+    return LazyApplication(make), factory_calls
 
 
 async def test_concurrent_first_requests_create_the_application_once():

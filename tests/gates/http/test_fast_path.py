@@ -16,10 +16,10 @@ from uvicorn.server import ServerState
 
 from triplewire.broker.config import Config, SchedulerConfig
 from triplewire.broker.server.app import open_store
-from triplewire.broker.server.wiring import Admission, Broker
+from triplewire.broker.server.wiring import AccessControl, Broker
+from triplewire.gates.http.body_budget import SharedBodyBudget
 from triplewire.gates.http.connection import ConnectionLimits, HttpConnection
 from triplewire.gates.http.fast_path import FastPath, FastPathConnection
-from triplewire.gates.http.held_bodies import Bodies
 
 # `#` stands for a random digit, so that requests with equal heads have different bodies.
 QUERIES = [
@@ -79,8 +79,8 @@ async def serve_empty_broker(*, has_fast_path: bool):
     """Yield two client connections to a new broker, and the list of the paths that its ASGI application served."""
     config = Config(scheduler=SchedulerConfig(reader_isolation="thread"))
     store = open_store(config)
-    broker = Broker(config, store, Admission())
-    router, asgi_paths = broker.router(), []
+    broker = Broker(config, store, AccessControl())
+    router, asgi_paths = broker.create_router(), []
 
     async def application(scope, receive, send):
         asgi_paths.append(scope["path"])
@@ -89,7 +89,7 @@ async def serve_empty_broker(*, has_fast_path: bool):
     connection_class = partial(FastPathConnection, FastPath(router)) if has_fast_path else HttpConnection
     create_connection = partial(
         connection_class,
-        ConnectionLimits(600, 10, Bodies(2**20)),
+        ConnectionLimits(600, 10, SharedBodyBudget(2**20)),
         config=uvicorn.Config(application, log_config=None, access_log=False, timeout_keep_alive=600),
         server_state=ServerState(),
         app_state={},

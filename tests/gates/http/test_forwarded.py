@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import httpx
 import pytest
-from support.raw import Raw
+from support.raw import RawHttpConnection
 from support.running import RunningBroker
 
-from triplewire.gates.http.forwarded import Forwarded
+from triplewire.gates.http.forwarded import ProxyHeadersMiddleware
 
 PROXY, OTHER_PROXY = "10.0.0.1", "10.0.0.2"
 
@@ -20,7 +20,7 @@ async def apply_proxy_headers(peer, *headers):
         seen_scope.update(scope)
 
     scope = {"client": (peer, 5), "scheme": "http", "headers": [(b"host", b"inner"), *headers]}
-    await Forwarded(application, ["10.0.0.0/24", "::1"])(scope, None, None)
+    await ProxyHeadersMiddleware(application, ["10.0.0.0/24", "::1"])(scope, None, None)
     host = dict(seen_scope["headers"])[b"host"].decode()
     return seen_scope["client"][0], seen_scope["scheme"], host
 
@@ -77,7 +77,7 @@ def test_clients_behind_one_proxy_have_separate_rate_limits():
 
         assert [get_query_status("1.2.3.4") for _ in range(4)] == [200, 200, 200, 429]
         assert get_query_status("1.2.3.5") == 200
-        with Raw(broker.http) as raw:  # also for cached heads on the fast path
+        with RawHttpConnection(broker.http) as raw:  # also for cached heads on the fast path
             statuses = []
             for address in ("1.2.3.6",) * 4 + ("1.2.3.7",):
                 head = f"X-Forwarded-For: {address}\r\nContent-Type: application/sparql-update\r\nContent-Length: 14"
@@ -111,5 +111,5 @@ async def test_forwarded_prefix_is_accepted_only_as_a_plain_path_from_a_trusted_
         seen.update(scope)
 
     scope = {"client": (peer, 5), "scheme": "http", "headers": [(b"x-forwarded-prefix", prefix)]}
-    await Forwarded(application, ["10.0.0.0/24"])(scope, None, None)
+    await ProxyHeadersMiddleware(application, ["10.0.0.0/24"])(scope, None, None)
     assert seen.get("root_path") == expected

@@ -20,8 +20,8 @@ from triplewire.broker.errors import (
     UnsupportedMediaType,
 )
 from triplewire.gates.http.asgi import RESERVE_BODY_BYTES
-from triplewire.gates.http.parameters import Parameters
-from triplewire.gates.http.request import ClientGone, HttpRequest
+from triplewire.gates.http.parameters import UrlParameters
+from triplewire.gates.http.request import ClientDisconnected, HttpRequest
 
 
 def make_request(*parts: bytes | None, path: str = "/query", **headers: str) -> HttpRequest:
@@ -50,19 +50,19 @@ def make_request(*parts: bytes | None, path: str = "/query", **headers: str) -> 
 
 @given(st.lists(st.tuples(st.text(), st.text()), max_size=20))
 def test_encoded_parameters_round_trip_in_order(pairs):
-    parsed = Parameters.parse(urlencode(pairs).encode(), "the URL")
+    parsed = UrlParameters.parse(urlencode(pairs).encode(), "the URL")
 
     assert list(parsed.pairs) == pairs
     for name in {name for name, _ in pairs}:
         assert name in parsed
-        assert parsed.all(name) == tuple(value for key, value in pairs if key == name)
+        assert parsed.get_all(name) == tuple(value for key, value in pairs if key == name)
 
 
 @given(st.binary())
 def test_arbitrary_bytes_parse_as_parameters_or_raise_malformed_request(data):
     """Any other exception would become a 500 response."""
     try:
-        parsed = Parameters.parse(data, "the URL")
+        parsed = UrlParameters.parse(data, "the URL")
     except MalformedRequest:
         return
     assert all(isinstance(part, str) for pair in parsed.pairs for part in pair)
@@ -81,35 +81,35 @@ async def test_parsing_in_chunks_gives_the_same_result_or_error_as_parsing_at_on
     async def outcome(parse):
         try:
             result = parse(text.encode(), "the form")
-            return result if isinstance(result, Parameters) else await result
+            return result if isinstance(result, UrlParameters) else await result
         except MalformedRequest as error:
             return str(error)
 
-    assert await outcome(Parameters.parse_in_turns) == await outcome(Parameters.parse)
+    assert await outcome(UrlParameters.parse_in_chunks) == await outcome(UrlParameters.parse)
 
 
 async def test_long_form_is_limited_to_1000_parameters():
-    assert len((await Parameters.parse_in_turns(b"&".join([b"x"] * 1000), "the form")).pairs) == 1000
+    assert len((await UrlParameters.parse_in_chunks(b"&".join([b"x"] * 1000), "the form")).pairs) == 1000
     with pytest.raises(MalformedRequest, match="the form has more than 1000 parameters"):
-        await Parameters.parse_in_turns(b"&".join([b"x"] * 1001), "the form")
+        await UrlParameters.parse_in_chunks(b"&".join([b"x"] * 1001), "the form")
 
 
 async def test_decoding_a_long_form_yields_to_the_event_loop():
     body = b"update=" + b"%C3%A9" * 200_000
     request = make_request(body)
     request.limits, request.http = LimitsConfig(), HttpConfig()
-    reading = asyncio.create_task(request.form())
+    reading = asyncio.create_task(request.read_form())
     turns = 0
     while not reading.done():
         turns += 1
         await asyncio.sleep(0)
 
-    assert (await reading).one("update") == "é" * 200_000
+    assert (await reading).get_single("update") == "é" * 200_000
     assert turns > 50
 
 
 async def test_body_is_the_concatenation_of_its_parts():
-    assert await make_request(b"AS", b"", b"K ", b"{}").body() == b"ASK {}"
+    assert await make_request(b"AS", b"", b"K ", b"{}").read_body() == b"ASK {}"
 
 
 @pytest.mark.parametrize(
@@ -118,7 +118,7 @@ async def test_body_is_the_concatenation_of_its_parts():
         ((b"x" * 11,), {}, RequestTooLarge),
         ((b"x" * 6, b"x" * 5, b""), {}, RequestTooLarge),
         ((b"",), {"content_length": "11"}, RequestTooLarge),
-        ((b"x", None), {}, ClientGone),
+        ((b"x", None), {}, ClientDisconnected),
         ((b"x",), {"content_encoding": "br"}, UnsupportedMediaType),
         ((b"x",), {"content_encoding": "gzip, gzip"}, UnsupportedMediaType),
         ((b"x",), {"content_encoding": "gzip"}, MalformedRequest),
@@ -130,7 +130,7 @@ async def test_body_is_the_concatenation_of_its_parts():
 )
 async def test_unreadable_body_raises_the_matching_error(parts, headers, error):
     with pytest.raises(error):
-        await make_request(*parts, **headers).body()
+        await make_request(*parts, **headers).read_body()
 
 
 async def test_missing_body_raises_deadline_exceeded():
@@ -138,7 +138,7 @@ async def test_missing_body_raises_deadline_exceeded():
     request.receive = asyncio.Event().wait  # type: ignore[assignment]
 
     with pytest.raises(DeadlineExceeded, match=r"http\.body_timeout_s"):
-        await request.body()
+        await request.read_body()
 
 
 async def test_compressed_body_is_decompressed_and_counted_as_sent():
@@ -147,7 +147,7 @@ async def test_compressed_body_is_decompressed_and_counted_as_sent():
     request.limits = LimitsConfig(body_bytes=50)
     request.http = HttpConfig()
 
-    assert await request.body() == b"x" * 50
+    assert await request.read_body() == b"x" * 50
     assert request.received_body_bytes == len(sent)
 
 
@@ -158,7 +158,7 @@ async def test_compressed_bytes_without_output_count_against_the_limit():
     request.limits = LimitsConfig(body_bytes=110)
 
     with pytest.raises(RequestTooLarge):
-        await request.body()
+        await request.read_body()
     assert request.received_body_bytes == 111
 
 
@@ -175,7 +175,7 @@ async def test_decompressing_a_body_yields_to_the_event_loop():
     request.limits, request.http = LimitsConfig(), HttpConfig()
     task = asyncio.create_task(other())
 
-    assert await request.body() == bytes(10_000_000)
+    assert await request.read_body() == bytes(10_000_000)
     task.cancel()
     assert turns > 38
 
@@ -192,7 +192,7 @@ async def test_each_body_chunk_is_reserved_and_the_budget_may_reject_it():
     request.scope["extensions"] = {RESERVE_BODY_BYTES: reserve}
 
     with pytest.raises(TooManyRequests):
-        await request.body()
+        await request.read_body()
     assert reserved == [2, 3, 4]
 
 
@@ -205,12 +205,12 @@ def test_address_comes_from_the_connection_and_may_be_unknown():
 
 @pytest.mark.parametrize("coding", ["identity", " Identity "])
 async def test_identity_coding_leaves_the_body_unchanged(coding):
-    assert await make_request(b"x", content_encoding=coding).body() == b"x"
+    assert await make_request(b"x", content_encoding=coding).read_body() == b"x"
 
 
 @pytest.mark.parametrize("charset", ["UTF-8", "utf8", '"utf-8"', "US-ASCII"])
 async def test_utf_8_and_ascii_charsets_are_accepted(charset):
-    assert await make_request(b"x", content_type=f"text/plain; charset={charset}").text() == "x"
+    assert await make_request(b"x", content_type=f"text/plain; charset={charset}").read_text() == "x"
 
 
 async def test_large_text_is_decoded_like_a_small_one():
@@ -218,7 +218,7 @@ async def test_large_text_is_decoded_like_a_small_one():
 
     def read_text(body):
         parts = [body[offset : offset + 100_000] for offset in range(0, len(body), 100_000)]
-        return replace(make_request(*parts), http=HttpConfig(), limits=LimitsConfig()).text()
+        return replace(make_request(*parts), http=HttpConfig(), limits=LimitsConfig()).read_text()
 
     text = "x" * 3_000_000 + "é😀x" * 300_000
     body = text.encode()

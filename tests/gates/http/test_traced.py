@@ -7,8 +7,8 @@ from types import SimpleNamespace
 import pytest
 
 from triplewire.broker.errors import MalformedRequest
-from triplewire.broker.telemetry.tracing import COURSE, Course
-from triplewire.gates.http.request import ClientGone
+from triplewire.broker.telemetry.tracing import CURRENT_TRACE, Trace
+from triplewire.gates.http.request import ClientDisconnected
 from triplewire.gates.http.router import TracedGate
 
 
@@ -21,7 +21,7 @@ class RecordingTracer:
 
     def begin(self, traceparent, tracestate):
         self.begun.append((traceparent, tracestate))
-        return Course(10) if self.samples else None
+        return Trace(10) if self.samples else None
 
     def end(self, trace, failure=None):  # noqa: ARG002 - the tracer's signature
         self.ended.append(failure)
@@ -35,7 +35,7 @@ class RecordingGate:
         self.courses = []
 
     async def serve(self, request, response):  # noqa: ARG002 - the gate's signature
-        self.courses.append(COURSE.get())
+        self.courses.append(CURRENT_TRACE.get())
         if self.error is not None:
             raise self.error
 
@@ -46,8 +46,8 @@ REQUEST = SimpleNamespace(header={"traceparent": "00-a", "tracestate": None}.get
 async def test_trace_is_current_only_while_the_gate_serves():
     tracer, inner = RecordingTracer(), RecordingGate()
     await TracedGate(inner, tracer).serve(REQUEST, None)
-    assert [type(trace) for trace in inner.courses] == [Course]
-    assert COURSE.get() is None
+    assert [type(trace) for trace in inner.courses] == [Trace]
+    assert CURRENT_TRACE.get() is None
     assert tracer.begun == [("00-a", None)]
     assert tracer.ended == [None]
 
@@ -63,7 +63,7 @@ async def test_unsampled_request_has_no_trace():
     ("error", "expected_failure"),
     [
         (MalformedRequest("no"), (MalformedRequest.code, 400)),
-        (ClientGone(), None),
+        (ClientDisconnected(), None),
         (KeyError("x"), ("KeyError", 500)),
     ],
 )
@@ -72,4 +72,4 @@ async def test_failure_is_recorded_in_the_trace_and_raised_again(error, expected
     with pytest.raises(type(error)):
         await TracedGate(RecordingGate(error), tracer).serve(REQUEST, None)
     assert tracer.ended == [expected_failure]
-    assert COURSE.get() is None
+    assert CURRENT_TRACE.get() is None

@@ -12,15 +12,15 @@ from fastapi import FastAPI
 
 from triplewire.broker.config import PathsConfig, SecurityConfig
 from triplewire.broker.errors import Unauthorized
-from triplewire.broker.security.clients import Clients
-from triplewire.broker.security.guarded import Guarded
-from triplewire.broker.security.keys import Keys
+from triplewire.broker.security.clients import ClientDatabase
+from triplewire.broker.security.keys import SigningKeyStore
 from triplewire.broker.security.permissions import Permissions
-from triplewire.broker.security.registration import Registration
-from triplewire.broker.security.secrets import Attempts, Secrets
-from triplewire.broker.security.tokens import Grants, Tokens
-from triplewire.gates.oauth.routes import oauth_routes
-from triplewire.gates.oauth.server import AuthorizationServer, Parts
+from triplewire.broker.security.registration import RegistrationPolicy
+from triplewire.broker.security.secrets import FailedAttemptLimiter, SecretHasher
+from triplewire.broker.security.token_authority import TokenAuthority
+from triplewire.broker.security.tokens import TokenGranter, TokenIssuer
+from triplewire.gates.oauth.routes import create_oauth_routes
+from triplewire.gates.oauth.server import AuthorizationComponents, AuthorizationServer
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -78,29 +78,31 @@ class Office:
             path.write_text(PERMISSIONS.replace('"*"', '["*"]'))
         self.paths = PathsConfig()
         self.permissions = Permissions(path)
-        self.keys = Keys(self.folder / "security", self.security)
-        self.tokens = Tokens(self.keys, self.issuer, "triplewire")
-        self.clients = Clients(
-            self.folder / "security", most=self.security.clients, longest_s=self.security.token_s
+        self.keys = SigningKeyStore(self.folder / "security", self.security)
+        self.tokens = TokenIssuer(self.keys, self.issuer, "triplewire")
+        self.clients = ClientDatabase(
+            self.folder / "security",
+            max_clients=self.security.clients,
+            max_token_lifetime_s=self.security.token_s,
         )
-        self.guarded = Guarded(self.tokens, self.permissions, self.clients)
-        registration = Registration(self.security, self.permissions)
-        self.parts = Parts(
+        self.guarded = TokenAuthority(self.tokens, self.permissions, self.clients)
+        registration = RegistrationPolicy(self.security, self.permissions)
+        self.parts = AuthorizationComponents(
             clients=self.clients,
-            secrets=Secrets(self.security.secret_kib, self.security.secret_rounds),
+            secrets=SecretHasher(self.security.secret_kib, self.security.secret_rounds),
             registration=registration,
-            attempts=Attempts(self.security.attempts_per_minute),
-            grants=Grants(self.security, registration, self.tokens, self.clients),
+            attempts=FailedAttemptLimiter(self.security.attempts_per_minute),
+            grants=TokenGranter(self.security, registration, self.tokens, self.clients),
             tokens=self.tokens,
             keys=self.keys,
-            changed=self.guarded.changed,
+            on_revocation=self.guarded.notify_changed,
             issuer=self.issuer,
-            longest_s=self.security.token_s,
+            max_token_lifetime_s=self.security.token_s,
             body_timeout_s=0.5,
         )
         self.server = AuthorizationServer(self.parts)
         self.application = FastAPI()
-        self.application.include_router(oauth_routes(self.server, self.paths))
+        self.application.include_router(create_oauth_routes(self.server, self.paths))
 
     async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
         bearer = dict(scope["headers"]).get(b"authorization", b"").decode("latin-1")

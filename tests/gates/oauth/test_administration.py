@@ -90,7 +90,7 @@ async def test_revoked_client_loses_its_tokens_and_cannot_log_in_or_register(off
     assert (await office.guarded.access(token)).client == "sensor"
     response = await office.delete("/oauth/clients/sensor", headers=headers)
     assert (response.status_code, response.content) == (204, b"")
-    assert office.guarded.known(token) is None
+    assert office.guarded.cached_access(token) is None
     with pytest.raises(Unauthorized, match="revoked"):
         await office.guarded.access(token)
     assert is_error(await office.token("sensor", secret), 400, "unauthorized_client")
@@ -137,7 +137,7 @@ async def test_revoking_by_jti_keeps_the_clients_other_tokens(office):
     headers = await office.bearer("boss")
     secret = await office.register("sensor")
     revoked, other = [(await office.token("sensor", secret)).json()["access_token"] for _ in range(2)]
-    jti = office.tokens.check(revoked).jti
+    jti = office.tokens.verify(revoked).jti
     response = await office.delete("/oauth/clients/sensor", headers=headers, params={"jti": jti})
     assert response.status_code == 204
     with pytest.raises(Unauthorized, match="revoked"):
@@ -175,6 +175,6 @@ async def test_former_administrator_cannot_use_an_old_token(office):
     headers = await office.bearer("boss")
     path = office.folder / "permissions.toml"
     path.write_text(path.read_text().replace('["admin", "query"]', '["query"]'))
-    assert office.guarded.reread()
-    assert Scope.ADMIN not in office.permissions.of("boss")[0]
+    assert office.guarded.reload_permissions()
+    assert Scope.ADMIN not in office.permissions.for_client("boss")[0]
     assert is_error(await office.get("/oauth/clients", headers=headers), 403, "insufficient_scope")

@@ -44,7 +44,7 @@ async def test_listed_identity_registers_and_gets_credentials_and_the_public_key
     assert set(credentials) == {"client_id", "client_secret", "signature"}
     assert credentials["client_id"] == "sensor"
     assert len(credentials["client_secret"]) == 43
-    assert credentials["signature"] == office.keys.for_sepa()
+    assert credentials["signature"] == office.keys.sepa_jwk()
     assert (await office.token("sensor", credentials["client_secret"])).status_code == 201
 
 
@@ -153,11 +153,11 @@ async def test_sepa_test_identity_gets_short_lived_tokens_without_the_admin_scop
         assert await office.register("SEPATest") == "SEPATest"
     response = await office.token("SEPATest", "SEPATest")
     assert response.json()["expires_in"] == 5
-    claims = office.tokens.check(response.json()["access_token"])
+    claims = office.tokens.verify(response.json()["access_token"])
     assert Scope.ADMIN not in claims.scopes
     assert claims.expires - claims.issued_at == pytest.approx(5)
     assert is_error(await office.token("SEPATest", "sepatest"), 400, "unauthorized_client")
-    assert office.clients.page() == []
+    assert office.clients.list_clients() == []
 
 
 async def test_sepa_test_identity_is_not_special_unless_enabled(offices):
@@ -188,7 +188,7 @@ async def test_sepa_token_request_gets_201_regardless_of_its_body(office, path, 
     assert document["token_type"] == "bearer"
     assert document["expires_in"] == 3600
     assert document["scope"] == "query subscribe update"
-    claims = office.tokens.check(document["access_token"])
+    claims = office.tokens.verify(document["access_token"])
     assert (claims.client, claims.issuer) == ("sensor", ISSUER)
     assert claims.scopes == {Scope.QUERY, Scope.UPDATE, Scope.SUBSCRIBE}
 
@@ -274,7 +274,7 @@ async def test_form_token_request_gets_200_with_the_requested_and_permitted_scop
     response = await office.post("/oauth/token", data=form | {"scope": "query update"})
     assert response.status_code == 200
     assert response.json()["scope"] == response.json()["token"]["scope"] == "query update"
-    assert office.tokens.check(response.json()["access_token"]).scopes == {Scope.QUERY, Scope.UPDATE}
+    assert office.tokens.verify(response.json()["access_token"]).scopes == {Scope.QUERY, Scope.UPDATE}
     response = await office.form_token("sensor", secret, client_id="sensor", scope="query admin")
     assert response.json()["scope"] == "query"
 
@@ -370,7 +370,7 @@ async def test_each_request_gets_a_new_token_by_default(office):
     secret = await office.register("sensor")
     tokens = {(await office.token("sensor", secret)).json()["access_token"] for _ in range(2)}
     assert len(tokens) == 2
-    assert len({office.tokens.check(token).jti for token in tokens}) == 2
+    assert len({office.tokens.verify(token).jti for token in tokens}) == 2
 
 
 async def test_policy_same_returns_the_valid_token_until_scopes_change_or_it_is_revoked(offices):
@@ -416,7 +416,7 @@ async def test_client_revokes_one_token_and_listeners_are_notified(office):
     response = await revoke(office, "sensor", secret, token=revoked, token_type_hint="access_token")
     assert response.status_code == 200
     assert listener_calls == [1]
-    assert office.guarded.known(revoked) is None
+    assert office.guarded.cached_access(revoked) is None
     with pytest.raises(Unauthorized, match="revoked"):
         await office.guarded.access(revoked)
     assert (await office.guarded.access(other)).client == "sensor"

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import pytest
-from support.counting import counting
+from support.counting import measure_metric_increases
 
 from triplewire.broker.config import SecurityConfig
 from triplewire.broker.errors import RequestError
-from triplewire.broker.rights import ALL, Scope
-from triplewire.broker.security.registration import Registration
-from triplewire.broker.security.tokens import Grants, Issued
+from triplewire.broker.rights import ALL_RIGHTS, Scope
+from triplewire.broker.security.registration import RegistrationPolicy
+from triplewire.broker.security.tokens import IssuedToken, TokenGranter
 from triplewire.broker.telemetry import metrics
 
 NOW = 1_800_000_000.0
@@ -25,14 +25,14 @@ class FakeBackend:
         self.issued = 0
 
     def of(self, *_):
-        return self.scopes, ALL
+        return self.scopes, ALL_RIGHTS
 
     def lists(self, _):
         return True
 
     def issue(self, _, scopes, life_s):
         self.issued += 1
-        return Issued(f"token {self.issued}", f"jti {self.issued}", self.now + life_s, life_s, scopes)
+        return IssuedToken(f"token {self.issued}", f"jti {self.issued}", self.now + life_s, life_s, scopes)
 
     def is_revoked(self, client_id, jti, issued_at):
         return jti in self.revoked or (client_id, issued_at) in self.revoked
@@ -48,7 +48,7 @@ def backend():
 
 def make_grants(backend, **settings):
     security = SecurityConfig(**{"token_s": 100.0} | settings)
-    return Grants(security, Registration(security, backend), backend, backend, backend.clock)
+    return TokenGranter(security, RegistrationPolicy(security, backend), backend, backend, backend.clock)
 
 
 def test_token_has_only_scopes_that_are_both_requested_and_permitted(backend):
@@ -110,13 +110,13 @@ def test_number_of_remembered_tokens_is_bounded(backend, policy, kept):
     grants = make_grants(backend, token_while_valid=policy, tokens_known=3)
     for number in range(10):
         grants.grant(f"client {number}")
-    assert len(grants._last) == kept
+    assert len(grants._last_token_by_client) == kept
     assert "token 1" not in repr(grants.grant("another"))
 
 
 def test_only_newly_issued_tokens_are_counted(backend):
     grants = make_grants(backend, token_while_valid="same")
-    with counting(issued=metrics.ISSUED) as counted:
+    with measure_metric_increases(issued=metrics.TOKENS_ISSUED) as counted:
         for client in ("a", "a", "b"):
             grants.grant(client)
     assert counted == {"issued": 2}

@@ -6,7 +6,7 @@ import jwt
 import pytest
 
 from triplewire.broker.config import PathsConfig
-from triplewire.gates.oauth.routes import document
+from triplewire.gates.oauth.routes import build_metadata_document
 
 from .office import ISSUER, Office
 
@@ -56,7 +56,7 @@ async def test_metadata_of_an_issuer_with_a_path_is_at_both_standard_locations(t
 
 
 def test_metadata_uses_the_configured_paths():
-    metadata = document(PathsConfig(token="/t", keys="/k"), ISSUER)
+    metadata = build_metadata_document(PathsConfig(token="/t", keys="/k"), ISSUER)
     assert (metadata["token_endpoint"], metadata["jwks_uri"]) == (f"{ISSUER}/t", f"{ISSUER}/k")
 
 

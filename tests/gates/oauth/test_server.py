@@ -71,7 +71,7 @@ async def test_concurrent_guesses_cannot_exceed_the_attempt_limit(offices, verif
 
 
 async def _wait_until_full(pool):
-    while pool._room:  # noqa: ASYNC110 - there is no event for this
+    while pool._remaining_capacity:  # noqa: ASYNC110 - there is no event for this
         await asyncio.sleep(0.01)
 
 
@@ -79,7 +79,7 @@ async def test_login_beyond_the_hashing_queue_gets_429_and_queued_logins_finish(
     unblock = threading.Event()
     monkeypatch.setattr(office.parts.secrets, "matches", lambda *_: unblock.wait(30))
     waiting = [asyncio.create_task(office.token("nobody", "x", address=f"10.0.0.{n}")) for n in range(102)]
-    await asyncio.wait_for(_wait_until_full(office.server._trials), 30)
+    await asyncio.wait_for(_wait_until_full(office.server._hashing_pool), 30)
     response = await office.token("nobody", "x")
     assert is_error(response, 429, "too_many_requests")
     assert response.headers["retry-after"] == "1"
@@ -123,19 +123,19 @@ async def test_successful_logins_do_not_count_against_the_attempt_limit(offices)
 
 async def test_client_revoked_during_login_gets_no_token(office, monkeypatch):
     secret = await office.register("sensor")
-    login = await office.server.login([("sensor", secret)], "192.0.2.1")
+    login = await office.server.authenticate([("sensor", secret)], "192.0.2.1")
     await office.server.revoke_client("sensor", readmit=False)
     with pytest.raises(Unauthorized, match="wrong"):
-        await office.server.grant(login)
+        await office.server.issue_token(login)
     assert is_error(await office.token("sensor", secret), 400, "unauthorized_client")
 
 
 async def test_secret_replaced_during_login_gets_no_token(offices):
     office = offices(reregistration=True)
-    login = await office.server.login([("sensor", await office.register("sensor"))], "192.0.2.1")
+    login = await office.server.authenticate([("sensor", await office.register("sensor"))], "192.0.2.1")
     await office.register("sensor")
     with pytest.raises(Unauthorized, match="wrong"):
-        await office.server.grant(login)
+        await office.server.issue_token(login)
 
 
 async def test_cached_secret_is_invalid_after_the_client_is_readmitted(office):
@@ -192,7 +192,7 @@ async def test_secrets_and_tokens_are_neither_logged_nor_stored(office, caplog, 
     for hidden in (secret, token, token.split(".")[2], basic("sensor", secret).split()[1]):
         assert hidden not in caplog.text
         assert hidden.encode() not in files
-    assert secret not in repr(await office.server.login([("sensor", secret)], "192.0.2.9"))
+    assert secret not in repr(await office.server.authenticate([("sensor", secret)], "192.0.2.9"))
 
 
 async def test_hashing_storage_and_signing_run_outside_the_event_loop(offices, monkeypatch):
@@ -230,7 +230,7 @@ async def test_hashing_storage_and_signing_run_outside_the_event_loop(offices, m
 
 async def test_rejection_by_a_full_queue_is_not_a_failed_attempt(offices):
     office = offices(attempts_per_minute=1)
-    office.server._trials._room = 0
+    office.server._hashing_pool._remaining_capacity = 0
     with pytest.raises(TooManyRequests, match="log in or register at once"):
-        await office.server.login([("nobody", "x")], "192.0.2.1")
+        await office.server.authenticate([("nobody", "x")], "192.0.2.1")
     office.parts.attempts.check("192.0.2.1")

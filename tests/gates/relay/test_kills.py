@@ -7,10 +7,18 @@ from contextlib import AsyncExitStack, asynccontextmanager
 
 import httpx
 import pytest
-from support.overlay import STREAM, Overlay, Recorder, until
-from support.relay_readers import Poster, Reader
-from support.relays import Relays
-from support.resilience import Asked, Flow, check_whole, kill, links_lost, links_of, soon
+from support.overlay import STREAM, LocalOverlay, RecordingSink, until
+from support.relay_clients import RecordingConsumer, SteadyPublisher
+from support.relays import RelayProcesses
+from support.resilience import (
+    PublishingFlow,
+    TrackerProbe,
+    assert_complete,
+    count_lost_links,
+    kill_tracker,
+    links_of,
+    soon,
+)
 from support.running import RunningBroker
 from support.running_tracker import RunningTracker
 
@@ -79,46 +87,46 @@ async def test_killed_tracker_is_replaced_without_losing_events_or_links():
     async with (
         running_broker() as broker,
         two_trackers(f"tracker.registry={broker.http}") as running,
-        Overlay(*(one.http for one in running), **LONG_TIMEOUTS) as overlay,
-        Asked(running[0].http) as asked,
-        Asked(running[1].http) as others,
+        LocalOverlay(*(one.http for one in running), **LONG_TIMEOUTS) as overlay,
+        TrackerProbe(running[0].http) as asked,
+        TrackerProbe(running[1].http) as others,
     ):
         await register_streams(broker, running)
         await overlay.grow(NODE_COUNT)
-        sinks = {name: Recorder() for name in overlay.nodes}
+        sinks = {name: RecordingSink() for name in overlay.nodes}
         for name, node in overlay.nodes.items():
-            node.carry(OTHER_STREAM, sinks[name])
-            node.follow(OTHER_STREAM, 1)
+            node.add_stream(OTHER_STREAM, sinks[name])
+            node.set_consumer_count(OTHER_STREAM, 1)
         await soon(lambda: has_nodes(others, OTHER_STREAM, NODE_COUNT), what="the other stream's tracker")
         await soon(lambda: has_nodes(asked, STREAM, NODE_COUNT), what="the stream's tracker")
         await soon(lambda: has_no_nodes(asked, OTHER_STREAM))
         await soon(lambda: has_no_nodes(others, STREAM))
         async with (
-            Flow(overlay, "n00", "n03") as flow,
-            Flow(overlay, "n01", stream=OTHER_STREAM) as unconcerned,
+            PublishingFlow(overlay, "n00", "n03") as flow,
+            PublishingFlow(overlay, "n01", stream=OTHER_STREAM) as unconcerned,
         ):
             links, others_links = links_of(overlay), await others.links(OTHER_STREAM)
-            changes = (await others.figures())["changes_total"]
-            port = kill(running[0])
+            changes = (await others.fetch_metrics())["changes_total"]
+            port = kill_tracker(running[0])
             await asyncio.sleep(3.5)  # the nodes consider a tracker dead after 2.5 s
             assert links_of(overlay) == links
             running[0] = await asyncio.to_thread(
                 start_tracker, f"tracker.port={port}", f"tracker.registry={broker.http}"
             )
             await soon(lambda: tracker_matches_overlay(asked, overlay), "the tracker does not know its nodes")
-            lost = links_lost(links, links_of(overlay))
+            lost = count_lost_links(links, links_of(overlay))
             assert lost <= 0.05 * sum(map(len, links.values())) / 2
             await join(overlay, "late")
             await overlay.linked()
             await flow.stop()
             await unconcerned.stop()
-            await flow.all_have(late={"late"})
+            await flow.assert_all_received(late={"late"})
         for name, sink in sinks.items():
             if name != "n01":
                 await until(lambda: unconcerned.sent["n01"][-1] in sink.times)  # noqa: B023
-                check_whole(sink.ids, unconcerned.sent, who=name)
+                assert_complete(sink.ids, unconcerned.sent, who=name)
         assert await others.links(OTHER_STREAM) == others_links
-        assert (await others.figures())["changes_total"] == changes
+        assert (await others.fetch_metrics())["changes_total"] == changes
 
 
 async def register_streams(broker, running):
@@ -138,32 +146,34 @@ async def has_trackers(http, url, stream, wanted):
 
 
 async def test_nodes_fail_over_to_the_second_tracker_and_back_without_loss(monkeypatch):
-    monkeypatch.setattr("triplewire.gates.relay.node.trackers._BACK_S", 3.0)
+    monkeypatch.setattr("triplewire.gates.relay.node.trackers._FAILBACK_INTERVAL_S", 3.0)
     async with (
         two_trackers() as running,
-        Overlay(*(one.http for one in running), **LONG_TIMEOUTS) as overlay,
-        Asked(running[0].http) as first,
-        Asked(running[1].http) as second,
+        LocalOverlay(*(one.http for one in running), **LONG_TIMEOUTS) as overlay,
+        TrackerProbe(running[0].http) as first,
+        TrackerProbe(running[1].http) as second,
     ):
         await overlay.grow(NODE_COUNT)
         assert await second.links() == {}
-        async with Flow(overlay, "n00", "n03") as flow:
+        async with PublishingFlow(overlay, "n00", "n03") as flow:
             links = links_of(overlay)
-            port = kill(running[0])
+            port = kill_tracker(running[0])
             await join(overlay, "early")
             await soon(
                 lambda: tracker_matches_overlay(second, overlay), "not all nodes are at the next tracker"
             )
-            assert links_lost(links, links_of(overlay)) <= 2  # The new node was inserted into two links.
+            assert (
+                count_lost_links(links, links_of(overlay)) <= 2
+            )  # The new node was inserted into two links.
             await join(overlay, "late")
             await overlay.linked()
             links = links_of(overlay)
             running[0] = await asyncio.to_thread(start_tracker, f"tracker.port={port}")
             await soon(lambda: tracker_matches_overlay(first, overlay), "not all nodes came back")
-            assert links_lost(links, links_of(overlay)) <= 0.05 * sum(map(len, links.values())) / 2
+            assert count_lost_links(links, links_of(overlay)) <= 0.05 * sum(map(len, links.values())) / 2
             await join(overlay, "again")
             await flow.stop()
-            await flow.all_have(late={"early", "late", "again"})
+            await flow.assert_all_received(late={"early", "late", "again"})
 
 
 async def join(overlay, name):
@@ -182,26 +192,26 @@ async def test_killed_relays_and_lossy_links_lose_no_event(relay_count, node_cou
         stack.push_async_callback(asyncio.to_thread, tracking.stop)
         # The nodes have no capacity, so the tracker sends consumers to the relays
         overlay = await stack.enter_async_context(
-            Overlay(tracking.http, delayed=True, lost=0.01, capacity=0, **LONG_TIMEOUTS)
+            LocalOverlay(tracking.http, delayed=True, lost=0.01, capacity=0, **LONG_TIMEOUTS)
         )
-        relays = await stack.enter_async_context(Relays(overlay))
+        relays = await stack.enter_async_context(RelayProcesses(overlay))
         settings = [f"relay.{name}={value}" for name, value in LONG_TIMEOUTS.items()]
         first, *others = await asyncio.gather(*(relays.start(*settings) for _ in range(relay_count)))
         for number in range(node_count):
             await overlay.add(f"n{number:02d}")
         original_nodes = [*overlay.nodes]
-        poster = await stack.enter_async_context(Poster(relays.at(first), "poster"))
+        poster = await stack.enter_async_context(SteadyPublisher(relays.at(first), "poster"))
         for name in others:  # a relay joins the stream when its first consumer arrives
-            async with Reader(relays.at(name)) as reader:
+            async with RecordingConsumer(relays.at(name)) as reader:
                 await until(lambda: reader.given)
         readers = [
             await stack.enter_async_context(
-                Reader(f"{tracking.http}/consume/{STREAM}", region=relays.region(name))
+                RecordingConsumer(f"{tracking.http}/consume/{STREAM}", region=relays.region(name))
             )
             for name in (first, *others)
         ]
         await until(lambda: all(reader.given for reader in readers), what="a consumer has nothing")
-        flow = await stack.enter_async_context(Flow(overlay, "n00", "n01", per_s=40.0))
+        flow = await stack.enter_async_context(PublishingFlow(overlay, "n00", "n01", per_s=40.0))
 
         def has_consumer(name):
             return any(relays.at(name).startswith(reader.relay) for reader in readers if reader.relay)
@@ -216,12 +226,12 @@ async def test_killed_relays_and_lossy_links_lose_no_event(relay_count, node_cou
         await flow.stop()
         await poster.stop()
 
-        await flow.all_have(poster.sent, late=overlay.nodes.keys() - original_nodes)
+        await flow.assert_all_received(poster.sent, late=overlay.nodes.keys() - original_nodes)
         last_ids = [ids[-1] for ids in (flow.sent | poster.sent).values()]
         await until(lambda: all(last in reader.times for reader in readers for last in last_ids))
         for reader in readers:
             posted = {each for each in reader.ids if each.startswith("poster-")}
-            check_whole([each for each in reader.ids if each in posted], poster.sent, is_late=True)
-            check_whole([each for each in reader.ids if each not in posted], flow.sent)
+            assert_complete([each for each in reader.ids if each in posted], poster.sent, is_late=True)
+            assert_complete([each for each in reader.ids if each not in posted], flow.sent)
             assert not reader.told
         assert any(reader.reconnections for reader in readers)

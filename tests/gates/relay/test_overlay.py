@@ -5,15 +5,15 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from support.overlay import STREAM, Overlay, items, tracker, until
-from support.resilience import Asked, Flow, links_of, reached
+from support.overlay import STREAM, LocalOverlay, items, tracker, until
+from support.resilience import PublishingFlow, TrackerProbe, links_of, reachable_nodes
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("simulated_time")]
 
 
 async def publish(overlay, name, events, together=3, apart_s=0.0):
     """Publish events at one node, `together` at a time."""
-    await overlay.nodes[name].ready(STREAM)
+    await overlay.nodes[name].prepare_publishing(STREAM)
     for start in range(0, len(events), together):
         await overlay.nodes[name].publish(STREAM, events[start : start + together])
         await asyncio.sleep(apart_s)
@@ -38,14 +38,14 @@ async def assert_all_received(overlay, sent):
 
 def duplicates_per_event(overlay):
     """Return the mean number of duplicates that a node received for each event."""
-    counted = [node.counted for node in overlay.nodes.values()]
+    counted = [node.counters for node in overlay.nodes.values()]
     published = sum(one.published_items for one in counted)
     return sum(one.duplicate_items for one in counted) / published / len(counted)
 
 
 async def test_every_node_gets_every_event_once_and_in_order():
     """With degree d and N nodes, each node also drops d - 2 + 2/N duplicates of an event."""
-    async with tracker(improve_s=100.0) as url, Overlay(url) as overlay:
+    async with tracker(improve_s=100.0) as url, LocalOverlay(url) as overlay:
         await overlay.grow(16)
         sent = {name: items(300, name) for name in ("n00", "n07")}
         await asyncio.gather(*(publish(overlay, name, some) for name, some in sent.items()))
@@ -53,14 +53,14 @@ async def test_every_node_gets_every_event_once_and_in_order():
         assert set(overlay.degrees().values()) == {4}
         for name in sent:
             # A publisher sends one copy per link, whatever the size of the overlay.
-            counted = overlay.nodes[name].counted
+            counted = overlay.nodes[name].counters
             assert counted.data_out == 4 * counted.published + 3 * counted.parcels
         await asyncio.sleep(1.0)  # the last duplicates arrive
         assert duplicates_per_event(overlay) == pytest.approx(2 + 2 / 16, abs=0.1)
 
 
 async def test_killing_one_node_loses_no_event_at_the_others():
-    async with tracker() as url, Overlay(url) as overlay:
+    async with tracker() as url, LocalOverlay(url) as overlay:
         await overlay.grow(16)
         some = items(300, "n00")
         publishing = asyncio.create_task(publish(overlay, "n00", some, apart_s=0.01))
@@ -72,7 +72,7 @@ async def test_killing_one_node_loses_no_event_at_the_others():
 
 
 async def test_lossy_links_and_killed_nodes_lose_no_event():
-    async with tracker() as url, Overlay(url, lost=0.01) as overlay:
+    async with tracker() as url, LocalOverlay(url, lost=0.01) as overlay:
         await overlay.grow(16)
         sent = {name: items(300, name) for name in ("n00", "n03")}
         publishing = [
@@ -87,17 +87,17 @@ async def test_lossy_links_and_killed_nodes_lose_no_event():
 
 
 async def test_events_are_recovered_when_a_third_of_all_sends_is_lost():
-    async with tracker() as url, Overlay(url, lost=0.35, gap_tries=15) as overlay:
+    async with tracker() as url, LocalOverlay(url, lost=0.35, gap_tries=15) as overlay:
         await overlay.grow(8)
         some = items(300, "n00")
         await publish(overlay, "n00", some, together=1, apart_s=0.002)
         await assert_all_received(overlay, {"n00": some})
-        assert sum(node.counted.wants for node in overlay.nodes.values()) > 0
-        assert sum(node.counted.resent for node in overlay.nodes.values()) > 0
+        assert sum(node.counters.wants for node in overlay.nodes.values()) > 0
+        assert sum(node.counters.resent for node in overlay.nodes.values()) > 0
 
 
 async def test_lost_last_event_is_recovered_through_heads():
-    async with tracker() as url, Overlay(url) as overlay:
+    async with tracker() as url, LocalOverlay(url) as overlay:
         await overlay.grow(5)
         some = items(20, "n00")
         await publish(overlay, "n00", some[:19])
@@ -112,23 +112,23 @@ async def test_lost_last_event_is_recovered_through_heads():
 
 
 async def test_new_and_returning_nodes_receive_recent_events():
-    async with tracker() as url, Overlay(url, linger_s=0.2) as overlay:
+    async with tracker() as url, LocalOverlay(url, linger_s=0.2) as overlay:
         await overlay.grow(5)
         some = items(60, "n00")
         await publish(overlay, "n00", some[:20])
         await until(lambda: len(overlay.sinks["n04"].ids) == 20)
-        overlay.nodes["n04"].follow(STREAM, 0)
+        overlay.nodes["n04"].set_consumer_count(STREAM, 0)
         await until(lambda: overlay.nodes["n04"].health()["members"] == 0)
         await overlay.add("late")
         await publish(overlay, "n00", some[20:40])
-        overlay.nodes["n04"].follow(STREAM, 1)
+        overlay.nodes["n04"].set_consumer_count(STREAM, 1)
         await overlay.linked()
         await publish(overlay, "n00", some[40:])
         await assert_all_received(overlay, {"n00": some})
 
 
 async def test_events_of_a_lone_publisher_reach_the_first_node_that_joins():
-    async with tracker() as url, Overlay(url) as overlay:
+    async with tracker() as url, LocalOverlay(url) as overlay:
         await overlay.add("n00")
         some = items(30, "n00")
         await publish(overlay, "n00", some)
@@ -137,10 +137,10 @@ async def test_events_of_a_lone_publisher_reach_the_first_node_that_joins():
 
 
 async def test_all_nodes_agree_after_the_publishing_node_is_killed():
-    async with tracker(improve_s=0) as url, Overlay(url, delayed=True) as overlay:
+    async with tracker(improve_s=0) as url, LocalOverlay(url, delayed=True) as overlay:
         await overlay.grow(8)
         some = items(300, "n00")
-        await overlay.nodes["n00"].ready(STREAM)
+        await overlay.nodes["n00"].prepare_publishing(STREAM)
         for item in some:
             await overlay.nodes["n00"].publish(STREAM, [item])
             if overlay.received(["n01"])["n01"] > 50:
@@ -159,16 +159,16 @@ async def test_all_nodes_agree_after_the_publishing_node_is_killed():
 )
 async def test_overlay_recovers_while_nodes_are_replaced(node_count, replacements):
     """Nodes are killed or leave in turn. The overlay stays connected, regains its degree, and loses no event."""
-    async with tracker() as url, Overlay(url, delayed=True) as overlay, Asked(url) as asked:
+    async with tracker() as url, LocalOverlay(url, delayed=True) as overlay, TrackerProbe(url) as asked:
         await overlay.grow(node_count)
         newcomers = [f"m{number:02d}" for number in range(replacements)]
-        async with Flow(overlay, "n00", "n01", per_s=5.0) as flow:
+        async with PublishingFlow(overlay, "n00", "n01", per_s=5.0) as flow:
             for number, newcomer in enumerate(newcomers):
                 victim = f"n{number + 2:02d}"
                 await (overlay.nodes.pop(victim).close() if number % 2 else overlay.lose(victim))
-                assert reached(links_of(overlay)) == overlay.nodes.keys()
+                assert reachable_nodes(links_of(overlay)) == overlay.nodes.keys()
                 await overlay.linked()
                 await overlay.add(newcomer)
                 await overlay.linked()
-        await flow.all_have(late=newcomers)
-        assert (await asked.figures())["members"] == node_count
+        await flow.assert_all_received(late=newcomers)
+        assert (await asked.fetch_metrics())["members"] == node_count

@@ -14,11 +14,11 @@ from dataclasses import dataclass, field
 
 import pytest
 from support.overlay import until
-from support.relay_readers import Poster, Reader
-from support.resilience import check_whole
+from support.relay_clients import RecordingConsumer, SteadyPublisher
+from support.resilience import assert_complete
 from support.running_relay import RunningRelay
 from support.running_tracker import RunningTracker
-from support.sites import Site, Sites, trouble
+from support.sites import Site, Sites, why_namespaces_unavailable
 
 CUT_S = 4.0
 LONG, SHORT = "news", "traffic"
@@ -48,8 +48,8 @@ class PartitionSide:
 
     site: Site
     relays: list[RunningRelay] = field(default_factory=list)
-    readers: list[Reader] = field(default_factory=list)
-    poster: Poster | None = None
+    readers: list[RecordingConsumer] = field(default_factory=list)
+    poster: SteadyPublisher | None = None
 
 
 class TwoSiteSetup:
@@ -102,9 +102,9 @@ class TwoSiteSetup:
 
     async def _start_clients(self, stream: str, letter: str) -> None:
         side = self.sides[stream, letter]
-        sent = Reader(f"{self._tracker}/consume/{stream}", region=letter)
-        side.readers = [sent, *(Reader(f"{relay.streams}/{stream}") for relay in side.relays)]
-        side.poster = Poster(f"{side.relays[0].streams}/{stream}", f"{stream}.{letter}")
+        sent = RecordingConsumer(f"{self._tracker}/consume/{stream}", region=letter)
+        side.readers = [sent, *(RecordingConsumer(f"{relay.streams}/{stream}") for relay in side.relays)]
+        side.poster = SteadyPublisher(f"{side.relays[0].streams}/{stream}", f"{stream}.{letter}")
         for each in (*side.readers, side.poster):
             await self._stack.enter_async_context(side.site.within(each))
 
@@ -112,7 +112,7 @@ class TwoSiteSetup:
         """Return the IDs of the events published in a stream, by publisher."""
         return self.sides[stream, "a"].poster.sent | self.sides[stream, "b"].poster.sent
 
-    def readers(self, stream: str) -> list[Reader]:
+    def readers(self, stream: str) -> list[RecordingConsumer]:
         """Return the stream's consumers on both sides."""
         return [*self.sides[stream, "a"].readers, *self.sides[stream, "b"].readers]
 
@@ -136,7 +136,7 @@ class PartitionOutcome:
     """The published and received events of each stream, and the times at which the partition began and ended."""
 
     sent: dict[str, dict[str, list[str]]]
-    readers: dict[str, dict[str, list[Reader]]]
+    readers: dict[str, dict[str, list[RecordingConsumer]]]
     cut: float
     healed: float
 
@@ -173,7 +173,7 @@ async def run_partition() -> PartitionOutcome:
 @pytest.fixture(scope="module")
 def outcome():
     """Run the partition once for all tests of this module."""
-    if why := trouble():
+    if why := why_namespaces_unavailable():
         pytest.skip(why)
     return asyncio.run(run_partition())
 
@@ -196,7 +196,7 @@ def test_cached_events_reach_all_consumers_after_the_partition(outcome):
     for letter, readers in outcome.readers[LONG].items():
         for number, reader in enumerate(readers):
             who = f"consumer {number} of {letter}, which reconnected {reader.reconnections} times; told {reader.told}"
-            check_whole(reader.ids, outcome.sent[LONG], is_late=True, who=who)
+            assert_complete(reader.ids, outcome.sent[LONG], is_late=True, who=who)
             assert not reader.gaps
             assert not reader.told
 
@@ -218,7 +218,7 @@ def test_expired_events_are_reported_by_gap_markers_after_the_partition(outcome)
         # The publisher's own relay has lost nothing.
         own = f"{SHORT}.{letter}"
         came = [each for each in readers[1].ids if each.startswith(f"{own}-")]
-        check_whole(came, {own: sent[own]}, is_late=True)
+        assert_complete(came, {own: sent[own]}, is_late=True)
 
 
 def sequence_numbers(given, ids, chain):

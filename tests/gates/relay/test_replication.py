@@ -7,19 +7,19 @@ import asyncio
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from support.carriers import FakeCarrier, Overlay
+from support.carriers import FakeCarrier, InProcessOverlay
 from support.examples import examples
 from support.stepped import item
-from support.streams import kept, opened, running, until
+from support.streams import history_ids, open_memory_stream, run_background_task, until
 
 from triplewire.broker.config import StreamConfig
 from triplewire.broker.errors import Forbidden, Overloaded, StoreError
-from triplewire.broker.wire.gap_items import Missing, missing_of
-from triplewire.broker.wire.items import STREAM_FINISHED, Item, command_item
+from triplewire.broker.wire.gap_markers import MissingEvents, parse_gap_marker
+from triplewire.broker.wire.items import STREAM_FINISHED, Item, create_command
 from triplewire.gates.relay.replication import OverlayFeed
 from triplewire.gates.stream.history import file
-from triplewire.gates.stream.sources import joined
-from triplewire.gates.stream.sources.reader import StreamReader
+from triplewire.gates.stream.sources import publishing as joined
+from triplewire.gates.stream.sources.reader import HistoryReader
 from triplewire.gates.stream.stream import open_stream
 
 RETRY_DELAY_S = 0.002
@@ -36,7 +36,7 @@ async def carrier():
 
 @pytest.fixture
 async def feed(carrier):
-    made = OverlayFeed(opened(), carrier, RETRY_DELAY_S)
+    made = OverlayFeed(open_memory_stream(), carrier, RETRY_DELAY_S)
     yield made
     await made.close()
 
@@ -44,7 +44,7 @@ async def feed(carrier):
 async def test_stored_events_are_sent_but_duplicates_and_loops_are_not(feed, carrier):
     receipt = await feed.publish([item("a"), item("b"), item("a")], "us")
     assert receipt == (2, 1, 0, 2)
-    assert carrier.carried == [entry.item for entry in feed.history]
+    assert carrier.carried == [entry.event for entry in feed.history]
     assert all(each.aggregator_ids == (feed.source_id,) and each.timestamp for each in carrier.carried)
     looped = item("c", aggregator_ids=(feed.source_id,))
     assert await feed.publish([item("b"), looped, item("d")], "us") == (1, 1, 1, 3)
@@ -53,7 +53,7 @@ async def test_stored_events_are_sent_but_duplicates_and_loops_are_not(feed, car
 
 
 async def test_events_beyond_the_history_size_are_all_sent(carrier):
-    feed = OverlayFeed(opened(history_items=2), carrier)
+    feed = OverlayFeed(open_memory_stream(history_items=2), carrier)
     names = [f"e{number}" for number in range(50)]
     await feed.publish([item(name) for name in names], "us")
     assert ids(carrier.carried) == names
@@ -63,7 +63,7 @@ async def test_events_beyond_the_history_size_are_all_sent(carrier):
 async def test_publisher_waits_for_sending_but_local_consumers_do_not(feed, carrier):
     carrier.hold = asyncio.Event()
     heard = []
-    feed.listen(heard.append)
+    feed.add_batch_listener(heard.append)
     publishing = asyncio.create_task(feed.publish([item("a")], "us"))
     await until(lambda: heard)
     assert not publishing.done()
@@ -73,7 +73,7 @@ async def test_publisher_waits_for_sending_but_local_consumers_do_not(feed, carr
     await asyncio.sleep(0.01)
     assert not again.done()
     carrier.hold.set()
-    assert (await publishing).taken == (await again).duplicates == 1
+    assert (await publishing).accepted_count == (await again).duplicate_count == 1
     assert ids(carrier.carried) == ["a"]
 
 
@@ -81,33 +81,33 @@ async def test_nothing_is_stored_if_the_replicator_refuses(feed, carrier):
     carrier.refuses = Forbidden("the tracker gave no certificate")
     with pytest.raises(Forbidden, match="certificate"):
         await feed.publish([item("a")], "us")
-    assert kept(feed) == []
+    assert history_ids(feed) == []
     carrier.refuses = None
-    assert (await feed.publish([item("a")], "us")).taken == 1
+    assert (await feed.publish([item("a")], "us")).accepted_count == 1
 
 
 async def test_events_that_the_stream_refuses_are_not_sent(feed, carrier):
     with pytest.raises(Forbidden):
-        await feed.publish([item("a"), command_item(STREAM_FINISHED, "end")], "us")
-    assert carrier.carried == kept(feed) == []
+        await feed.publish([item("a"), create_command(STREAM_FINISHED, "end")], "us")
+    assert carrier.carried == history_ids(feed) == []
 
 
 async def test_unsent_events_are_retried_and_block_new_ones_meanwhile(feed, carrier):
     carrier.fails = [Overloaded("the disk is full")] + [Overloaded("still")] * 4
     with pytest.raises(Overloaded, match="disk is full"):
         await feed.publish([item("a"), item("b")], "us")
-    assert (kept(feed), feed.behind) == (["a", "b"], 2)
+    assert (history_ids(feed), feed.unsent_count) == (["a", "b"], 2)
     with pytest.raises(Overloaded, match="2 events"):
         await feed.publish([item("a"), item("c")], "us")
-    assert kept(feed) == ["a", "b"]
-    await until(lambda: not feed.behind)
+    assert history_ids(feed) == ["a", "b"]
+    await until(lambda: not feed.unsent_count)
     assert (await feed.publish([item("a"), item("c")], "us")) == (1, 1, 0, 3)
     assert ids(carrier.carried) == ["a", "b", "c"]
 
 
 async def test_retry_prepares_publishing_again(feed, carrier):
     """The node may have dropped its chain while the store was slow."""
-    forgets, publish, ready = True, carrier.publish, carrier.ready
+    forgets, publish, ready = True, carrier.publish, carrier.prepare_publishing
 
     async def forgetful(stream, items):
         if forgets:
@@ -117,12 +117,12 @@ async def test_retry_prepares_publishing_again(feed, carrier):
     async def reminded(stream):
         nonlocal forgets
         await ready(stream)
-        forgets = bool(not feed.behind)
+        forgets = bool(not feed.unsent_count)
 
-    carrier.publish, carrier.ready = forgetful, reminded
+    carrier.publish, carrier.prepare_publishing = forgetful, reminded
     with pytest.raises(Overloaded, match="who publishes"):
         await feed.publish([item("a")], "us")
-    await until(lambda: not feed.behind)
+    await until(lambda: not feed.unsent_count)
     assert ids(carrier.carried) == ["a"]
 
 
@@ -130,7 +130,7 @@ async def test_unexpected_replicator_error_loses_no_event(feed, carrier, caplog)
     carrier.fails = [ValueError("a bug")]
     with pytest.raises(Exception, match="could not be sent"):
         await feed.publish([item("a")], "us")
-    await until(lambda: not feed.behind)
+    await until(lambda: not feed.unsent_count)
     assert ids(carrier.carried) == ["a"]
     assert "a bug" in caplog.text
 
@@ -138,7 +138,7 @@ async def test_unexpected_replicator_error_loses_no_event(feed, carrier, caplog)
 async def test_events_of_a_cancelled_publish_are_still_sent(feed, carrier):
     carrier.hold = asyncio.Event()
     publishing = asyncio.create_task(feed.publish([item("a")], "us"))
-    await until(lambda: kept(feed))
+    await until(lambda: history_ids(feed))
     publishing.cancel()
     with pytest.raises(asyncio.CancelledError):
         await publishing
@@ -151,12 +151,12 @@ async def test_event_stored_by_an_earlier_process_is_sent_once_when_republished(
     loop = asyncio.get_running_loop()
     config = StreamConfig(keep=True)
     before = open_stream("events", config, loop, folder=tmp_path)
-    before.take([item("a"), item("b")], "us")
+    before.accept([item("a"), item("b")], "us")
     before.close()
     feed = OverlayFeed(open_stream("events", config, loop, folder=tmp_path), carrier)
     assert await feed.publish([item("a"), item("c")], "us") == (1, 1, 0, 3)
     assert sorted(ids(carrier.carried)) == ["a", "c"]
-    assert (await feed.publish([item("a"), item("c")], "us")).duplicates == 2
+    assert (await feed.publish([item("a"), item("c")], "us")).duplicate_count == 2
     assert len(carrier.carried) == 2
     feed.history.close()
     await feed.close()
@@ -164,24 +164,24 @@ async def test_event_stored_by_an_earlier_process_is_sent_once_when_republished(
 
 async def test_received_events_are_stored_and_not_sent_back(feed, carrier):
     theirs = [item("a", aggregator_ids=("far",), timestamp="2026-01-01T00:00:00Z"), item("b")]
-    await feed.take(theirs, "sensor-1")
+    await feed.accept_events(theirs, "sensor-1")
     await feed.publish([item("c"), item("a")], "us")
-    await feed.take([item("c"), item("d")], "")
-    assert kept(feed) == ["a", "b", "c", "d"]
-    assert next(iter(feed.history)).item.aggregator_ids == ("far", feed.source_id)
+    await feed.accept_events([item("c"), item("d")], "")
+    assert history_ids(feed) == ["a", "b", "c", "d"]
+    assert next(iter(feed.history)).event.aggregator_ids == ("far", feed.source_id)
     assert ids(carrier.carried) == ["c"]
     assert feed.counts.came == 4
 
 
 async def test_received_events_that_would_break_consumers_are_dropped(feed):
     bad = Item("bad", "s", "application/json", b"{")
-    await feed.take([item("a"), bad, command_item(STREAM_FINISHED, "end"), item("b")], "sensor-1")
-    assert kept(feed) == ["a", "b"]
+    await feed.accept_events([item("a"), bad, create_command(STREAM_FINISHED, "end"), item("b")], "sensor-1")
+    assert history_ids(feed) == ["a", "b"]
     assert feed.counts.unfit == 1
 
 
 async def test_received_events_wait_for_an_overloaded_store(carrier):
-    inner = opened()
+    inner = open_memory_stream()
     refusals = iter([Overloaded("behind"), Overloaded("behind")])
     publish = inner.publish
 
@@ -192,8 +192,8 @@ async def test_received_events_wait_for_an_overloaded_store(carrier):
 
     inner.publish = slow
     feed = OverlayFeed(inner, carrier)
-    await asyncio.wait_for(feed.take([item("a")], "them"), 30)
-    assert kept(feed) == ["a"]
+    await asyncio.wait_for(feed.accept_events([item("a")], "them"), 30)
+    assert history_ids(feed) == ["a"]
     await feed.close()
 
 
@@ -205,16 +205,16 @@ async def test_received_events_wait_while_the_disk_is_full(tmp_path, carrier, mo
     def full(*_):
         raise StoreError("there is no room")
 
-    monkeypatch.setattr(joined, "_AGAIN_KEEPING_S", 0.001)
+    monkeypatch.setattr(joined, "_STORE_ERROR_RETRY_S", 0.001)
     monkeypatch.setattr(file.HistoryFile, "append", full)
-    taking = asyncio.create_task(feed.take([item("a"), item("b")], "them"))
-    await until(lambda: inner.history.trouble)
+    taking = asyncio.create_task(feed.accept_events([item("a"), item("b")], "them"))
+    await until(lambda: inner.history.last_error)
     with pytest.raises(StoreError):
         await feed.publish([item("mine")], "us")
     assert not taking.done()
     monkeypatch.setattr(file.HistoryFile, "append", append)
     await asyncio.wait_for(taking, 30)
-    assert (kept(feed), inner.history.trouble) == (["a", "b"], "")
+    assert (history_ids(feed), inner.history.last_error) == (["a", "b"], "")
     inner.close()
     await feed.close()
 
@@ -222,7 +222,7 @@ async def test_received_events_wait_while_the_disk_is_full(tmp_path, carrier, mo
 async def test_stream_is_unavailable_while_received_events_cannot_be_stored(tmp_path, carrier, monkeypatch):
     loop = asyncio.get_running_loop()
     inner = open_stream("events", StreamConfig(keep=True), loop, folder=tmp_path)
-    feed = OverlayFeed(inner, carrier, taken_in_s=5.0)
+    feed = OverlayFeed(inner, carrier, store_timeout_s=5.0)
     clock, now = loop.time, 0.0
     monkeypatch.setattr(loop, "time", lambda: clock() + now)
     append = file.HistoryFile.append
@@ -230,66 +230,66 @@ async def test_stream_is_unavailable_while_received_events_cannot_be_stored(tmp_
     def full(*_):
         raise StoreError("there is no room")
 
-    monkeypatch.setattr(joined, "_AGAIN_KEEPING_S", 0.001)
+    monkeypatch.setattr(joined, "_STORE_ERROR_RETRY_S", 0.001)
     monkeypatch.setattr(file.HistoryFile, "append", full)
-    taking = asyncio.create_task(feed.take([item("a")], "them"))
-    await until(lambda: inner.history.trouble)
-    assert feed.is_there()
+    taking = asyncio.create_task(feed.accept_events([item("a")], "them"))
+    await until(lambda: inner.history.last_error)
+    assert feed.is_available()
     now += 6.0
-    assert not feed.is_there()
+    assert not feed.is_available()
     monkeypatch.setattr(file.HistoryFile, "append", append)
     await taking
-    assert feed.is_there()
+    assert feed.is_available()
     with monkeypatch.context() as broken:
         broken.setattr(file.HistoryFile, "append", full)
         with pytest.raises(StoreError):
             await feed.publish([item("mine")], "us")
     now += 6.0
-    assert inner.history.trouble
-    assert feed.is_there(), "no received event is waiting"
+    assert inner.history.last_error
+    assert feed.is_available(), "no received event is waiting"
     inner.close()
     await feed.close()
 
 
 async def test_gap_marker_is_stored_once_in_order_and_not_sent(feed, carrier):
-    await feed.take([item("a")], "sensor-1")
-    await feed.missing("00112233445566ff", "sensor-1", 4, 9)
-    await feed.missing("00112233445566ff", "sensor-1", 4, 9)
-    await feed.take([item("b")], "sensor-1")
-    marker = [entry.item for entry in feed.history][1]
-    assert kept(feed) == ["a", marker.event_id, "b"]
-    assert missing_of(marker) == Missing("00112233445566ff", "sensor-1", 4, 9)
+    await feed.accept_events([item("a")], "sensor-1")
+    await feed.report_gap("00112233445566ff", "sensor-1", 4, 9)
+    await feed.report_gap("00112233445566ff", "sensor-1", 4, 9)
+    await feed.accept_events([item("b")], "sensor-1")
+    marker = [entry.event for entry in feed.history][1]
+    assert history_ids(feed) == ["a", marker.event_id, "b"]
+    assert parse_gap_marker(marker) == MissingEvents("00112233445566ff", "sensor-1", 4, 9)
     assert marker.source_id == feed.source_id
     assert carrier.carried == []
 
 
 async def test_consumer_count_is_reported_until_the_feed_closes(feed, carrier):
-    feed.followed(1)
-    feed.followed(1)
-    feed.followed(-2)
+    feed.adjust_consumer_count(1)
+    feed.adjust_consumer_count(1)
+    feed.adjust_consumer_count(-2)
 
     async def read():
-        async for _ in StreamReader(feed, 0).batches(10):
+        async for _ in HistoryReader(feed, 0).batches(10):
             pass
 
-    async with running(read()):
-        assert feed.followers == 1
+    async with run_background_task(read()):
+        assert feed.consumer_count == 1
     assert [count for _, count in carrier.told] == [1, 2, 0, 1, 0]
     await feed.close()
-    feed.followed(-1)
+    feed.adjust_consumer_count(-1)
     assert len(carrier.told) == 5
     assert carrier.dropped == ["events"]
 
 
 async def test_close_waits_until_accepted_events_are_sent(carrier):
-    inner = opened()
+    inner = open_memory_stream()
     feed = OverlayFeed(inner, carrier)
     publishing = asyncio.create_task(feed.publish([item("a")], "us"))
-    await until(lambda: kept(feed))
+    await until(lambda: history_ids(feed))
     inner.close()
     await feed.close()
     assert ids(carrier.carried) == ["a"]
-    assert (await publishing).taken == 1
+    assert (await publishing).accepted_count == 1
 
 
 FAULTS = st.sampled_from([None, None, None, "refused", "lost", "abandoned"])
@@ -305,14 +305,16 @@ def test_every_event_reaches_all_nodes_once_despite_failures(rounds, history):
 
 
 async def _check_exactly_once(rounds, history):
-    overlay = Overlay()
+    overlay = InProcessOverlay()
     carriers = [overlay.node() for _ in range(3)]
-    feeds = [OverlayFeed(opened(history_items=history), round_, RETRY_DELAY_S) for round_ in carriers]
+    feeds = [
+        OverlayFeed(open_memory_stream(history_items=history), round_, RETRY_DELAY_S) for round_ in carriers
+    ]
     received_by_node = [[] for _ in feeds]
     for feed, received_ids in zip(feeds, received_by_node, strict=True):
-        feed.listen(
+        feed.add_batch_listener(
             lambda batch, received_ids=received_ids: received_ids.extend(
-                ids(entry.item for entry in batch.entries)
+                ids(entry.event for entry in batch.entries)
             )
         )
     sent = {node: [] for node in range(3)}
@@ -327,7 +329,7 @@ async def _check_exactly_once(rounds, history):
                 faulty.add(node)
             tasks.append(_publish_with_fault(fault, carriers[node], feeds[node], names))
         await asyncio.gather(*tasks)
-    await until(lambda: not any(feed.behind for feed in feeds))
+    await until(lambda: not any(feed.unsent_count for feed in feeds))
     everything = {name for names in sent.values() for name in names}
     await until(lambda: all(everything <= set(received_ids) for received_ids in received_by_node))
     await asyncio.sleep(RETRY_DELAY_S)

@@ -71,7 +71,7 @@ GRAPHS = {
 }
 
 
-def asked(sparql, query, accept):
+def query_with_accept(sparql, query, accept):
     """Send a query with this Accept header, or without one if `accept` is None, and return the response."""
     request = sparql.http.build_request("GET", "/query", params={"query": query})
     del request.headers["accept"]
@@ -83,7 +83,7 @@ def asked(sparql, query, accept):
 @pytest.mark.parametrize(("accept", "content_type"), RESULTS.items())
 def test_select_results_use_the_most_preferred_format(sparql, accept, content_type):
     """The most specific media range counts (RFC 9110, 12.5.1), and JSON is the default."""
-    response = asked(sparql, SELECT, accept)
+    response = query_with_accept(sparql, SELECT, accept)
 
     assert response.status_code == 200
     assert response.headers["content-type"] == content_type
@@ -93,7 +93,7 @@ def test_select_results_use_the_most_preferred_format(sparql, accept, content_ty
 @pytest.mark.parametrize(("accept", "content_type"), GRAPHS.items())
 def test_graph_results_use_the_most_preferred_format(sparql, accept, content_type):
     for query in (CONSTRUCT, "DESCRIBE <http://ex/s>"):
-        response = asked(sparql, query, accept)
+        response = query_with_accept(sparql, query, accept)
 
         assert response.status_code == 200
         assert response.headers["content-type"] == content_type
@@ -114,7 +114,7 @@ def test_graph_results_use_the_most_preferred_format(sparql, accept, content_typ
     ],
 )
 def test_unavailable_format_gets_406_with_the_available_formats(sparql, query, accept, offered):
-    response = asked(sparql, query, accept)
+    response = query_with_accept(sparql, query, accept)
 
     assert response.status_code == 406
     assert response.json()["error"] == "not_acceptable"
@@ -123,20 +123,20 @@ def test_unavailable_format_gets_406_with_the_available_formats(sparql, query, a
 
 def test_json_xml_csv_and_tsv_contain_the_same_rows(sparql):
     value = 'a"b,\t<é>'
-    [row] = json.loads(asked(sparql, SELECT, JSON).content)["results"]["bindings"]
+    [row] = json.loads(query_with_accept(sparql, SELECT, JSON).content)["results"]["bindings"]
     assert row == {
         "s": {"type": "uri", "value": "http://ex/s"},
         "o": {"type": "literal", "value": value, "xml:lang": "en"},
     }
-    tree = ET.fromstring(asked(sparql, SELECT, XML).content)
+    tree = ET.fromstring(query_with_accept(sparql, SELECT, XML).content)
     literal = tree.find(".//{http://www.w3.org/2005/sparql-results#}literal")
     assert literal is not None
     assert literal.text == value
-    assert list(csv.reader(io.StringIO(asked(sparql, SELECT, CSV).text))) == [
+    assert list(csv.reader(io.StringIO(query_with_accept(sparql, SELECT, CSV).text))) == [
         ["s", "o"],
         ["http://ex/s", value],
     ]
-    assert asked(sparql, SELECT, TSV).text == '?s\t?o\n<http://ex/s>\t"a\\"b,\\t<é>"@en\n'
+    assert query_with_accept(sparql, SELECT, TSV).text == '?s\t?o\n<http://ex/s>\t"a\\"b,\\t<é>"@en\n'
 
 
 @pytest.mark.parametrize(
@@ -153,7 +153,7 @@ def test_json_xml_csv_and_tsv_contain_the_same_rows(sparql):
     ids=str,
 )
 def test_every_rdf_format_contains_the_same_triples(sparql, format_):
-    response = asked(sparql, CONSTRUCT, format_.media_type)
+    response = query_with_accept(sparql, CONSTRUCT, format_.media_type)
     [quad] = pyoxigraph.parse(response.content, format=format_)
 
     assert str(quad.triple) == '<http://ex/s> <http://ex/p> "a\\"b,\\t<é>"@en'
@@ -162,9 +162,9 @@ def test_every_rdf_format_contains_the_same_triples(sparql, format_):
 @pytest.mark.parametrize("accept", [JSON, XML])
 def test_ask_result_is_available_in_every_results_format(sparql, accept):
     """The standard does not define ASK for CSV and TSV, but a word is more useful than an error."""
-    assert b"true" in asked(sparql, "ASK { ?s ?p ?o }", accept).content
-    assert asked(sparql, "ASK { ?s ?p ?o }", "text/csv").text == "true"
-    assert asked(sparql, "ASK { ?s ?p ?o }", "text/tab-separated-values").text == "true"
+    assert b"true" in query_with_accept(sparql, "ASK { ?s ?p ?o }", accept).content
+    assert query_with_accept(sparql, "ASK { ?s ?p ?o }", "text/csv").text == "true"
+    assert query_with_accept(sparql, "ASK { ?s ?p ?o }", "text/tab-separated-values").text == "true"
 
 
 def test_repeated_accept_headers_are_combined(sparql):

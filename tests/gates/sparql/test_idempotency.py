@@ -14,7 +14,7 @@ from support.secured import SecuredBroker
 
 from triplewire.broker.journal.backup import back_up
 from triplewire.broker.model import Update
-from triplewire.gates.sparql.idempotency import fingerprint_update, forwarding_headers
+from triplewire.gates.sparql.idempotency import build_forwarding_headers, fingerprint_update
 
 
 def build_insert(name):
@@ -152,10 +152,10 @@ def test_each_client_has_its_own_keys(tmp_path):
 
         # A forwarding broker is an administrator, and the keys of its clients stay separate.
         for sender in ("", "ann", "bob b:1"):
-            forwarded = forwarding_headers(Update("", key="k", sender=sender, fingerprint="0" * 32))
+            forwarded = build_forwarding_headers(Update("", key="k", sender=sender, fingerprint="0" * 32))
             assert [send("admin", "c", forwarded) for _ in range(2)] == [(200, False), (200, True)]
             assert send("some", "c", forwarded) == (403, False)
-        forwarded = forwarding_headers(
+        forwarded = build_forwarding_headers(
             Update("", key="shared", sender="all", fingerprint=fingerprint_update(Update(build_insert("a"))))
         )
         assert send("admin", "a", forwarded) == (200, True)

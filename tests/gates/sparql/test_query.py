@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from support.raw import Raw
+from support.raw import RawHttpConnection
 from support.running import RunningBroker
 
 XSD = "http://www.w3.org/2001/XMLSchema#"
@@ -179,7 +179,7 @@ def test_body_longer_than_any_allowed_query_gets_413_without_being_read():
             head = (
                 f"POST /query HTTP/1.1\r\nHost: x\r\nContent-Type: {media}\r\nContent-Length: 1000000\r\n\r\n"
             )
-            with Raw(broker.http) as raw:
+            with RawHttpConnection(broker.http) as raw:
                 raw.send(head)
                 status, _, body = raw.response("POST")
                 assert status == 413

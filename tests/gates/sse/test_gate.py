@@ -9,7 +9,7 @@ from urllib.parse import quote
 import httpx
 import pytest
 from support.events import EventStream
-from support.raw import Raw
+from support.raw import RawHttpConnection
 from support.sparql import Sparql
 from support.subscriber import bag, fold, values
 
@@ -196,7 +196,7 @@ def test_fifty_streams_share_one_evaluation_and_all_get_the_update(client):
 
 
 def test_stream_over_http_1_0_is_not_chunked(client):
-    with Raw(str(client.http.base_url)) as raw:
+    with RawHttpConnection(str(client.http.base_url)) as raw:
         raw.send(f"GET /subscribe?query={quote(ALL)} HTTP/1.0\r\nAccept: text/event-stream\r\n\r\n")
         head = list(iter(raw.line, b"\r\n"))
 

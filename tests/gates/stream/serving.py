@@ -12,8 +12,8 @@ import uvloop
 
 from triplewire.broker.config import LimitsConfig, StreamConfig, StreamGateConfig
 from triplewire.broker.security.authority import OpenAuthority
-from triplewire.broker.wire.item_reader import ItemReader
-from triplewire.broker.wire.items import FOLLOWED, Item, encode_item
+from triplewire.broker.wire.event_reader import EventReader
+from triplewire.broker.wire.items import CONSUMER_LIMITS, Item, encode_event
 from triplewire.gates.stream.port.server import StreamServer
 from triplewire.gates.stream.stream import open_stream
 
@@ -32,7 +32,7 @@ class Client:
         self.status = 0
         self.headers = {}
         self._zlib = None
-        self._items = ItemReader(FOLLOWED)
+        self._items = EventReader(CONSUMER_LIMITS)
         self._ready = []
 
     async def ask(self, method, path, *headers, body=b"", version="1.1"):
@@ -132,7 +132,7 @@ class Port:
 
     async def post(self, items, path="/events/publish", media_type="application/ztreamy-event", *headers):
         """Publish events over HTTP and return the status."""
-        body = items if isinstance(items, bytes) else b"".join(map(encode_item, items))
+        body = items if isinstance(items, bytes) else b"".join(map(encode_event, items))
         client = await self.request("POST", path, f"Content-Type: {media_type}", *headers, body=body)
         await client.close()
         return client.status

@@ -16,13 +16,18 @@ from support.streams import until
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import ShuttingDown, TooManyRequests
 from triplewire.broker.rights import Access
-from triplewire.broker.wire.items import encode_item
+from triplewire.broker.wire.items import encode_event
 from triplewire.gates.quotas import Quotas
-from triplewire.gates.stream.accounts import AskedAccounts, Hold, Ledger, OwnAccounts
-from triplewire.gates.stream.channel import Gave, Received, Requested, Take
-from triplewire.gates.stream.port.publishing import ByteAccount
+from triplewire.gates.stream.accounts import (
+    LocalQuotaAccounts,
+    QuotaSlot,
+    RemoteQuotaAccounts,
+    WorkerQuotaLedger,
+)
+from triplewire.gates.stream.channel import AcquireQuotaCall, BytesReceived, ChargeRequestCall, ReleaseQuota
+from triplewire.gates.stream.port.publishing import RequestByteMeter
 
-from .fanout.test_token_expiry import Judge
+from .fanout.test_token_expiry import FakeAuthority
 from .serving import item, serving
 from .workers.test_workers import working
 
@@ -34,7 +39,7 @@ MEDIA = "application/ztreamy-event"
 def accounts_of(**limits):
     config = LimitsConfig(**limits)
     quotas = Quotas(config)
-    return OwnAccounts(quotas, config), quotas
+    return LocalQuotaAccounts(quotas, config), quotas
 
 
 async def status_of(port, path, *headers, method="GET", body=b""):
@@ -46,7 +51,7 @@ async def status_of(port, path, *headers, method="GET", body=b""):
 
 async def test_consumers_count_against_client_subscription_quota():
     limits = {"client_subscriptions": 2}
-    async with serving(limits=limits, authority=Judge(good=Access("c"), other=Access("d"))) as port:
+    async with serving(limits=limits, authority=FakeAuthority(good=Access("c"), other=Access("d"))) as port:
         first = await port.follow("/events/stream", TOKEN)
         await port.follow("/events/compressed", TOKEN)
         refused = await port.request("GET", "/events/priority", TOKEN)
@@ -54,7 +59,7 @@ async def test_consumers_count_against_client_subscription_quota():
         await port.follow("/events/stream", "Authorization: Bearer other")
         assert (await port.request("HEAD", "/events/stream", TOKEN)).status == 200
         await first.close()
-        await until(lambda: port.server.consumers == 2)
+        await until(lambda: port.server.consumer_count == 2)
         await port.follow("/events/stream", TOKEN)
 
 
@@ -66,18 +71,18 @@ async def test_connections_and_consumers_count_against_address_socket_quota():
         await port.follow()
         refused = await port.connect()
         assert await refused.head() == 503
-        assert port.server.shed == 1
+        assert port.server.rejected_count == 1
         silent.writer.transport.abort()
         await until(lambda: len(port.server._connections) <= 1)
         last = await port.follow()
         with pytest.raises(TooManyRequests):
-            quotas.take("sockets", "", LOOPBACK)  # All ports share one account.
+            quotas.acquire("sockets", "", LOOPBACK)  # All ports share one account.
         await last.close()
-        await until(lambda: port.server.consumers == 2)
-        quotas.take("sockets", "", LOOPBACK)
+        await until(lambda: port.server.consumer_count == 2)
+        quotas.acquire("sockets", "", LOOPBACK)
 
 
-ITEM = encode_item(item("x"))
+ITEM = encode_event(item("x"))
 # What a client sends before the connection ends.
 CLIENT_INPUTS = {
     "silent": b"",
@@ -100,7 +105,7 @@ def test_quota_slots_are_released_however_connection_ends(ends):
     quotas = Quotas(limits)
 
     async def meet():
-        accounts, judge = OwnAccounts(quotas, limits), Judge(good=Access("c"))
+        accounts, judge = LocalQuotaAccounts(quotas, limits), FakeAuthority(good=Access("c"))
         async with serving(accounts=accounts, authority=judge) as port:
             for value, cut in ends:
                 client = await port.connect()
@@ -110,8 +115,8 @@ def test_quota_slots_are_released_however_connection_ends(ends):
                     client.writer.transport.abort()
 
     asyncio.run(meet())
-    assert not quotas._clients._busy
-    assert not quotas._addresses._busy
+    assert not quotas._clients._active_accounts
+    assert not quotas._addresses._active_accounts
 
 
 async def test_request_rate_limit_gives_consumers_503_and_publishers_429():
@@ -121,8 +126,8 @@ async def test_request_rate_limit_gives_consumers_503_and_publishers_429():
         "address_requests_s": 100.0,
         "address_burst": 100,
     }
-    body = encode_item(item(1))
-    async with serving(limits=limits, authority=Judge(good=Access("c"))) as port:
+    body = encode_event(item(1))
+    async with serving(limits=limits, authority=FakeAuthority(good=Access("c"))) as port:
         for _ in range(2):
             assert (await status_of(port, "/events/long-polling?non-blocking=1", TOKEN))[0] == 200
         status, wait_s = await status_of(port, "/events/stream", TOKEN)
@@ -135,17 +140,17 @@ async def test_request_rate_limit_gives_consumers_503_and_publishers_429():
         assert "limits.client_requests_s" in (await publisher.error())["error_description"]
         assert not len(port.stream.history)
     limits = {"address_requests_s": 0.001, "address_burst": 1}
-    async with serving(limits=limits, authority=Judge(good=Access("c"))) as port:
+    async with serving(limits=limits, authority=FakeAuthority(good=Access("c"))) as port:
         assert (await status_of(port, "/events/stream"))[0] == 401
         assert (await status_of(port, "/events/stream"))[0] == 503, "unauthenticated requests count too"
 
 
 async def test_byte_rate_limit_rejects_next_publish_request():
-    big = encode_item(item("big", b"x" * 30_000))
+    big = encode_event(item("big", b"x" * 30_000))
     async with serving(limits={"address_bytes_s": 100.0}) as port:
         post = ("/events/publish", f"Content-Type: {MEDIA}")
         assert (await status_of(port, *post, method="POST", body=big))[0] == 200
-        status, wait_s = await status_of(port, *post, method="POST", body=encode_item(item("small")))
+        status, wait_s = await status_of(port, *post, method="POST", body=encode_event(item("small")))
         assert status == 429
         assert 1 <= int(wait_s) <= 310
         assert len(port.stream.history) == 1
@@ -153,16 +158,18 @@ async def test_byte_rate_limit_rejects_next_publish_request():
 
 @pytest.mark.slow
 async def test_continuous_publisher_is_throttled_without_loss(monkeypatch):
-    charged, charge = [], ByteAccount.came
+    charged, charge = [], RequestByteMeter.charge_and_throttle
     monkeypatch.setattr(
-        ByteAccount, "came", lambda account, size: charged.append(size) or charge(account, size)
+        RequestByteMeter,
+        "charge_and_throttle",
+        lambda account, size: charged.append(size) or charge(account, size),
     )
     async with serving(limits={"address_bytes_s": 150_000.0}) as port:
         client = await port.connect()
         headers = ("Content-Type: application/ztreamy-stream", "Transfer-Encoding: chunked")
         await client.ask("POST", "/events/publish-cont", *headers)
         for number in range(16):
-            data = encode_item(item(number, b"x" * 30_000))
+            data = encode_event(item(number, b"x" * 30_000))
             client.writer.write(b"%x\r\n%b\r\n" % (len(data), data))
             await client.writer.drain()
         client.writer.write(b"0\r\n\r\n")
@@ -175,21 +182,21 @@ async def test_continuous_publisher_is_throttled_without_loss(monkeypatch):
 
 async def test_workers_share_quotas_and_release_them_when_killed():
     limits = {"client_subscriptions": 3, "client_requests_s": 1000.0, "address_sockets": 50}
-    async with working(authority=Judge(good=Access("c")), limits=limits) as port:
+    async with working(authority=FakeAuthority(good=Access("c")), limits=limits) as port:
         quotas = port.server._quotas
         consumers = [await port.follow("/events/stream", TOKEN) for _ in range(3)]
         for _ in range(4):  # so that both workers are likely to be asked
             assert await status_of(port, "/events/stream", TOKEN) == (503, "1")
         await consumers.pop().close()
-        await until(lambda: quotas._clients.account("c").subscriptions == 2)
+        await until(lambda: quotas._clients.get_or_create_account("c").subscriptions == 2)
         consumers.append(await port.follow("/events/stream", TOKEN))
-        assert quotas._clients.account("c").subscriptions == 3
-        assert quotas._addresses.account(LOOPBACK).sockets >= 3
+        assert quotas._clients.get_or_create_account("c").subscriptions == 3
+        assert quotas._addresses.get_or_create_account(LOOPBACK).sockets >= 3
         for pid in port.server.pids:
             os.kill(pid, signal.SIGKILL)
-        await until(lambda: port.server.replaced == 2)
-        assert quotas._clients.account("c").subscriptions == 0
-        assert quotas._addresses.account(LOOPBACK).sockets == 0
+        await until(lambda: port.server.replaced_count == 2)
+        assert quotas._clients.get_or_create_account("c").subscriptions == 0
+        assert quotas._addresses.get_or_create_account(LOOPBACK).sockets == 0
         await until(lambda: len(port.server._workers) == 2)
         await asyncio.gather(*(worker.ready for worker in port.server._workers.values()))
         await port.follow("/events/stream", TOKEN)
@@ -200,16 +207,18 @@ async def test_workers_enforce_byte_and_socket_quotas():
     async with working(limits=limits, gate={"header_timeout_s": 600}) as port:
         assert await port.post([item(1, b"x" * 40_000)]) == 200
         quotas = port.server._quotas
-        await until(lambda: quotas._addresses.account(LOOPBACK).bytes > time.monotonic() + 1)
+        await until(
+            lambda: quotas._addresses.get_or_create_account(LOOPBACK).bytes_spent_until > time.monotonic() + 1
+        )
         assert await port.post([item(2)]) == 429
-        await until(lambda: quotas._addresses.account(LOOPBACK).sockets == 0)
+        await until(lambda: quotas._addresses.get_or_create_account(LOOPBACK).sockets == 0)
         silent = [await port.connect() for _ in range(4)]
-        await until(lambda: quotas._addresses.account(LOOPBACK).sockets == 4)
+        await until(lambda: quotas._addresses.get_or_create_account(LOOPBACK).sockets == 4)
         over = await port.connect()
         assert await asyncio.wait_for(over.reader.read(), 30) == b"", "aborted without having sent a request"
         for client in silent:
             await client.close()
-        await until(lambda: quotas._addresses.account(LOOPBACK).sockets == 0)
+        await until(lambda: quotas._addresses.get_or_create_account(LOOPBACK).sockets == 0)
 
 
 class FakeCalls:
@@ -219,7 +228,7 @@ class FakeCalls:
         self.questions = []
         self.answers = []
 
-    async def ask(self, what):
+    async def call(self, what):
         self.questions.append(what)
         answer = asyncio.get_running_loop().create_future()
         self.answers.append(answer)
@@ -238,59 +247,59 @@ class RecordingChannel:
 
 async def test_worker_sends_nothing_for_clients_without_limits():
     channel, asking = RecordingChannel(), FakeCalls()
-    accounts = AskedAccounts(channel, asking, LimitsConfig())
-    assert accounts.request("", LOOPBACK) is None
-    assert accounts.take(("subscriptions", "", LOOPBACK)) is None
-    accounts.give(("subscriptions", "", LOOPBACK))
-    accounts.received("", LOOPBACK, 10)
+    accounts = RemoteQuotaAccounts(channel, asking, LimitsConfig())
+    assert accounts.charge_request("", LOOPBACK) is None
+    assert accounts.acquire(("subscriptions", "", LOOPBACK)) is None
+    accounts.release(("subscriptions", "", LOOPBACK))
+    accounts.charge_bytes("", LOOPBACK, 10)
     assert channel.messages == []
-    accounts.received("c", None, 10)
-    assert channel.messages == [Received("c", None, 10)]
-    asked = asyncio.ensure_future(accounts.request("c", None))
+    accounts.charge_bytes("c", None, 10)
+    assert channel.messages == [BytesReceived("c", None, 10)]
+    asked = asyncio.ensure_future(accounts.charge_request("c", None))
     await asyncio.sleep(0)
-    assert asking.questions == [Requested("c", None)]
+    assert asking.questions == [ChargeRequestCall("c", None)]
     asking.answers[0].set_result(None)
     await asked
 
 
 async def test_slot_is_released_only_after_its_acquisition_is_confirmed():
     channel, asking = RecordingChannel(), FakeCalls()
-    accounts = AskedAccounts(channel, asking, LimitsConfig())
+    accounts = RemoteQuotaAccounts(channel, asking, LimitsConfig())
     key = ("subscriptions", "c", LOOPBACK)
-    taken, refused, reported = Hold(accounts, key), Hold(accounts, key), []
-    refused.when_refused(lambda: reported.append("refused"))
-    taken.when_refused(lambda: reported.append("taken"))
+    taken, refused, reported = QuotaSlot(accounts, key), QuotaSlot(accounts, key), []
+    refused.on_refused(lambda: reported.append("refused"))
+    taken.on_refused(lambda: reported.append("taken"))
     await asyncio.sleep(0)
-    assert asking.questions == [Take(*key)] * 2
-    taken.give()
-    refused.give()
+    assert asking.questions == [AcquireQuotaCall(*key)] * 2
+    taken.release()
+    refused.release()
     assert channel.messages == []
     asking.answers[0].set_result(None)
     asking.answers[1].set_exception(TooManyRequests("too many"))
-    await taken.sure()
+    await taken.wait_acquired()
     with pytest.raises(TooManyRequests):
-        await refused.sure()
-    taken.give()
+        await refused.wait_acquired()
+    taken.release()
     await asyncio.sleep(0)
-    assert channel.messages == [Gave(*key)]
+    assert channel.messages == [ReleaseQuota(*key)]
     assert reported == ["refused"]
 
 
 def test_closed_ledger_releases_all_slots_once_and_refuses_new_ones():
     accounts, quotas = accounts_of(client_subscriptions=2)
     key = ("subscriptions", "c", None)
-    ledger = Ledger(quotas)
-    ledger.take(key)
-    ledger.take(key)
+    ledger = WorkerQuotaLedger(quotas)
+    ledger.acquire(key)
+    ledger.acquire(key)
     with pytest.raises(TooManyRequests):
-        ledger.take(key)
-    ledger.give(key)
+        ledger.acquire(key)
+    ledger.release(key)
     ledger.close()
     ledger.close()
-    ledger.give(key)
+    ledger.release(key)
     with pytest.raises(ShuttingDown):
-        ledger.take(key)
+        ledger.acquire(key)
     for _ in range(2):
-        accounts.take(key)
+        accounts.acquire(key)
     with pytest.raises(TooManyRequests):
-        accounts.take(key)
+        accounts.acquire(key)

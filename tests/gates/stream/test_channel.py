@@ -18,32 +18,32 @@ from triplewire.broker.errors import (
     Unauthorized,
 )
 from triplewire.gates.stream.channel import (
-    Answer,
-    Asking,
-    Authorize,
+    AuthorizeCall,
     BatchSent,
-    Channel,
-    ItemsAdded,
-    Stats,
-    Wrong,
-    packed,
+    CallResponse,
+    EventsAdded,
+    MainProcessCalls,
+    SerializedError,
+    WorkerChannel,
+    WorkerStats,
+    pack_message,
 )
-from triplewire.gates.stream.entry import Entry
+from triplewire.gates.stream.entry import StreamEntry
 
 from .serving import item
 
 MESSAGES = [
     BatchSent("e", 3),
-    ItemsAdded("e", tuple(Entry(n, item(n), 0.5) for n in range(50))),
-    Stats(1, 2, 3),
+    EventsAdded("e", tuple(StreamEntry(n, item(n), 0.5) for n in range(50))),
+    WorkerStats(1, 2, 3),
 ]
 
 
 @pytest.mark.parametrize("size", [1, 3, 1000, 10**6])
 def test_messages_are_decoded_for_any_chunk_size(size):
     received = []
-    channel = Channel(received.append, lambda: None)
-    data = b"".join(map(packed, MESSAGES))
+    channel = WorkerChannel(received.append, lambda: None)
+    data = b"".join(map(pack_message, MESSAGES))
     for start in range(0, len(data), size):
         channel.data_received(data[start : start + size])
     assert received == MESSAGES
@@ -61,8 +61,10 @@ def test_messages_are_decoded_for_any_chunk_size(size):
 )
 def test_errors_keep_class_and_attributes_across_channel(error):
     received = []
-    Channel(received.append, lambda: None).data_received(packed(Answer(1, None, Wrong.of(error))))
-    results = received[0].error.error()
+    WorkerChannel(received.append, lambda: None).data_received(
+        pack_message(CallResponse(1, None, SerializedError.from_error(error)))
+    )
+    results = received[0].error.to_error()
     assert type(results) is type(error)
     assert (results.description, results.code, results.status) == (
         error.description,
@@ -79,19 +81,19 @@ async def test_calls_resolve_in_any_order_and_fail_on_disconnect():
     lost = []
     asked = []
     answers = []
-    channel = Channel(answers.append, lambda: (asking.lost(), lost.append(1)))
-    asking = Asking(channel)
-    other = Channel(asked.append, lambda: None)
+    channel = WorkerChannel(answers.append, lambda: (asking.fail_all(), lost.append(1)))
+    asking = MainProcessCalls(channel)
+    other = WorkerChannel(asked.append, lambda: None)
     await loop.create_unix_connection(lambda: channel, sock=here)
     await loop.create_unix_connection(lambda: other, sock=there)
-    tasks = [asyncio.create_task(asking.ask(Authorize(token))) for token in "abc"]
+    tasks = [asyncio.create_task(asking.call(AuthorizeCall(token))) for token in "abc"]
     await until(lambda: len(asked) == 3)
-    other.send(Answer(asked[1].number, "B"))
-    other.send(Answer(asked[0].number, None, Wrong.of(NotFound("A"))))
-    other.send(Answer(99, "nobody's"))
+    other.send(CallResponse(asked[1].call_id, "B"))
+    other.send(CallResponse(asked[0].call_id, None, SerializedError.from_error(NotFound("A"))))
+    other.send(CallResponse(99, "nobody's"))
     await until(lambda: len(answers) == 3)
     for answer in answers:
-        asking.answered(answer)
+        asking.resolve(answer)
     assert await tasks[1] == "B"
     with pytest.raises(NotFound, match="A"):
         await tasks[0]
@@ -104,15 +106,15 @@ async def test_calls_resolve_in_any_order_and_fail_on_disconnect():
 
 async def test_channel_records_when_peer_stops_reading():
     here, there = socket.socketpair()
-    channel = Channel(lambda _: None, lambda: None)
+    channel = WorkerChannel(lambda _: None, lambda: None)
     await asyncio.get_running_loop().create_unix_connection(lambda: channel, sock=here)
     for _ in range(20):
         channel.write(bytes(100_000))
-    assert channel.unread_since is not None
+    assert channel.write_paused_at is not None
     assert channel.unread_bytes > 0
     there.setblocking(False)
     async with asyncio.timeout(30):
-        while channel.unread_since is not None:
+        while channel.write_paused_at is not None:
             try:
                 there.recv(1 << 20)
             except BlockingIOError:

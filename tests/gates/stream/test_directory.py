@@ -8,9 +8,9 @@ import pytest
 from pyoxigraph import Literal, NamedNode, RdfFormat, Store
 from support.stepped import SteppedLoop, item, stream_of
 
-from triplewire.broker.rights import OPEN, Access, Rights
-from triplewire.gates.stream.directory import Directory
-from triplewire.gates.stream.history.history import History
+from triplewire.broker.rights import OPEN_ACCESS, Access, Rights
+from triplewire.gates.stream.directory import StreamDirectory
+from triplewire.gates.stream.history.history import StreamHistory
 
 BASE = "http://localhost:8001"
 DCAT = "http://www.w3.org/ns/dcat#"
@@ -24,22 +24,24 @@ def loop():
 def feeds_of(loop, *names, **settings):
     config = stream_of(loop, **settings).config
     return {
-        name: stream_of(loop, history=History(name, config, loop.wall), source_id=f"id-{name}", **settings)
+        name: stream_of(
+            loop, history=StreamHistory(name, config, loop.wall), source_id=f"id-{name}", **settings
+        )
         for name in names
     }
 
 
-def catalogue(feeds, loop, access=OPEN, accept="application/ld+json"):
-    body, media_type = Directory(feeds, loop.wall).page(BASE, accept, access)
+def catalogue(feeds, loop, access=OPEN_ACCESS, accept="application/ld+json"):
+    body, media_type = StreamDirectory(feeds, loop.wall).render(BASE, accept, access)
     assert media_type == "application/ld+json"
     return json.loads(body)
 
 
 def test_directory_is_a_dcat_catalog_in_json_ld(loop):
     feeds = feeds_of(loop, "events", title="What happens")
-    feeds["events"].take([item(f"e{number}", source_id=f"s{number % 2}") for number in range(6)], "us")
+    feeds["events"].accept([item(f"e{number}", source_id=f"s{number % 2}") for number in range(6)], "us")
     store = Store()
-    body, _ = Directory(feeds, loop.wall).page(BASE, "*/*", OPEN)
+    body, _ = StreamDirectory(feeds, loop.wall).render(BASE, "*/*", OPEN_ACCESS)
     store.load(body, format=RdfFormat.JSON_LD)
     dataset = NamedNode(f"{BASE}/events")
 
@@ -64,13 +66,13 @@ def test_directory_is_a_dcat_catalog_in_json_ld(loop):
 
 def test_rate_and_sources_come_from_history(loop):
     feeds = feeds_of(loop, "events")
-    stream, directory = feeds["events"], Directory(feeds, loop.wall)
+    stream, directory = feeds["events"], StreamDirectory(feeds, loop.wall)
 
     def told():
-        return json.loads(directory.page(BASE, "", OPEN)[0])["dcat:dataset"][0]
+        return json.loads(directory.render(BASE, "", OPEN_ACCESS)[0])["dcat:dataset"][0]
 
     assert told()["tw:itemsPerSecond"] == 0
-    stream.take([item(f"e{number}", source_id=f"s{number}") for number in range(120)], "us")
+    stream.accept([item(f"e{number}", source_id=f"s{number}") for number in range(120)], "us")
     assert told()["tw:itemsPerSecond"] == 0, "the summary is cached briefly"
     loop.advance(2)
     assert told()["tw:itemsPerSecond"] == 2
@@ -84,7 +86,7 @@ def test_rate_and_sources_come_from_history(loop):
 def test_sources_are_sampled_from_newest_events(loop):
     feeds = feeds_of(loop, "events", history_items=10_000)
     items = [item(f"e{number}", source_id="old" if number < 1000 else "new") for number in range(6000)]
-    feeds["events"].take(items, "us")
+    feeds["events"].accept(items, "us")
     (described,) = catalogue(feeds, loop)["dcat:dataset"]
     assert (described["tw:itemsKept"], described["tw:itemsPerSecond"]) == (6000, 100)
     assert [each["dct:identifier"] for each in described["sosa:madeBySensor"]] == ["new"]
@@ -93,7 +95,7 @@ def test_sources_are_sampled_from_newest_events(loop):
 def test_overlay_stream_links_to_each_tracker(loop):
     feeds = feeds_of(loop, "a.b", overlay=True) | feeds_of(loop, "c")
     trackers = ("http://t.example:8003", "https://u.example/")
-    body, _ = Directory(feeds, loop.wall, trackers).page(BASE, "", OPEN)
+    body, _ = StreamDirectory(feeds, loop.wall, trackers).render(BASE, "", OPEN_ACCESS)
     shown, other = json.loads(body)["dcat:dataset"]
     assert shown["tw:tracker"] == [
         {"@id": "http://t.example:8003/#a.b"},
@@ -112,13 +114,13 @@ def test_directory_lists_only_readable_streams(loop):
 
 def test_directory_reflects_added_and_removed_streams(loop):
     feeds = feeds_of(loop, "a")
-    directory = Directory(feeds, loop.wall)
-    directory.page(BASE, "", OPEN)
+    directory = StreamDirectory(feeds, loop.wall)
+    directory.render(BASE, "", OPEN_ACCESS)
     feeds |= feeds_of(loop, "b")
     del feeds["a"]
-    (only,) = json.loads(directory.page(BASE, "", OPEN)[0])["dcat:dataset"]
+    (only,) = json.loads(directory.render(BASE, "", OPEN_ACCESS)[0])["dcat:dataset"]
     assert only["@id"] == f"{BASE}/b"
-    assert set(directory._known) == {"b"}
+    assert set(directory._summary_cache) == {"b"}
 
 
 @pytest.mark.parametrize(
@@ -132,14 +134,14 @@ def test_directory_reflects_added_and_removed_streams(loop):
     ],
 )
 def test_accept_header_selects_html_for_browsers(loop, accept, html):
-    _, media_type = Directory(feeds_of(loop, "a"), loop.wall).page(BASE, accept, OPEN)
+    _, media_type = StreamDirectory(feeds_of(loop, "a"), loop.wall).render(BASE, accept, OPEN_ACCESS)
     assert media_type.startswith("text/html") is html
 
 
 def test_html_page_escapes_titles_and_source_ids(loop):
     feeds = feeds_of(loop, "a", title="<script>alert(1)</script>")
-    feeds["a"].take([item("e1", source_id="<img src=x onerror=alert(2)>")], "us")
-    page = Directory(feeds, loop.wall).page(BASE, "text/html", OPEN)[0].decode()
+    feeds["a"].accept([item("e1", source_id="<img src=x onerror=alert(2)>")], "us")
+    page = StreamDirectory(feeds, loop.wall).render(BASE, "text/html", OPEN_ACCESS)[0].decode()
     assert "<script" not in page
     assert "<img" not in page
     assert "&lt;script&gt;alert(1)&lt;/script&gt;" in page

@@ -4,23 +4,23 @@ from __future__ import annotations
 
 from support.stepped import ids, item
 
-from triplewire.broker.wire.items import encode_item
-from triplewire.gates.stream.entry import Batch, Entry
+from triplewire.broker.wire.items import encode_event
+from triplewire.gates.stream.entry import EntryBatch, StreamEntry
 
 
 def batch_of(*numbers):
-    return Batch("events", tuple(Entry(number, item(f"e{number}"), 1.0) for number in numbers))
+    return EntryBatch("events", tuple(StreamEntry(number, item(f"e{number}"), 1.0) for number in numbers))
 
 
 def test_native_encoding_has_no_separator_between_events():
     batch = batch_of(1, 2)
-    assert batch.plain == encode_item(batch.entries[0].item) + encode_item(batch.entries[1].item)
-    assert batch.plain.startswith(b"Event-Id: e1\r\nSource-Id: src-1\r\nSyntax: text/turtle\r\n")
-    assert batch.plain.endswith(b"Body-Length: 13\r\n\r\n<a> <b> <c> .")
+    assert batch.native_bytes == encode_event(batch.entries[0].event) + encode_event(batch.entries[1].event)
+    assert batch.native_bytes.startswith(b"Event-Id: e1\r\nSource-Id: src-1\r\nSyntax: text/turtle\r\n")
+    assert batch.native_bytes.endswith(b"Body-Length: 13\r\n\r\n<a> <b> <c> .")
 
 
 def test_ldjson_encoding_ends_every_line_with_crlf():
-    lines = batch_of(1, 2).ldjson.split(b"\r\n")
+    lines = batch_of(1, 2).ldjson_bytes.split(b"\r\n")
     assert len(lines) == 3
     assert lines[2] == b""
     assert b'"e2"' in lines[1]
@@ -28,8 +28,8 @@ def test_ldjson_encoding_ends_every_line_with_crlf():
 
 def test_batch_encodings_are_cached():
     batch = batch_of(1, 2)
-    assert batch.plain is batch.plain
-    assert batch.ldjson is batch.ldjson
+    assert batch.native_bytes is batch.native_bytes
+    assert batch.ldjson_bytes is batch.ldjson_bytes
 
 
 def test_after_returns_entries_beyond_a_number():
@@ -38,4 +38,4 @@ def test_after_returns_entries_beyond_a_number():
     assert ids(batch.after(4)) == ["e5", "e6"]
     assert len(batch.after(6)) == 0
     assert not batch.after(6).after(2)
-    assert (batch.first, batch.last) == (4, 6)
+    assert (batch.first_number, batch.last_number) == (4, 6)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from support.stepped import Reader, SteppedLoop, ids, item, join, join_now, stream_of
+from support.stepped import BatchRecorder, SteppedLoop, ids, item, join, join_now, stream_of
 
 if TYPE_CHECKING:
     from triplewire.gates.stream.feed import Feed
@@ -14,20 +14,20 @@ def busy_stream(**settings):
     """Return a loop and a stream with three sent events and two pending ones."""
     loop = SteppedLoop()
     stream = stream_of(loop, window_s=3.0, window_most_s=3.0, **settings)
-    stream.take([item("e1"), item("e2"), item("e3")], "us")
+    stream.accept([item("e1"), item("e2"), item("e3")], "us")
     loop.settle()
-    stream.take([item("e4"), item("e5")], "us")
+    stream.accept([item("e4"), item("e5")], "us")
     loop.settle()
-    assert (stream.sent, stream.history.last) == (3, 5)
+    assert (stream.last_sent_number, stream.history.last_number) == (3, 5)
     return loop, stream
 
 
 def received_after_joining(last_seen, limit=None):
     """Return the replay and the later batches of a consumer that joins while events are pending."""
     loop, stream = busy_stream()
-    reader = Reader(stream, loop)
+    reader = BatchRecorder(stream, loop)
     first, position = join(stream, last_seen, limit)
-    stream.take([item("e6")], "us")
+    stream.accept([item("e6")], "us")
     loop.advance(10)
     return ids(first), [ids(batch.after(position)) for batch in reader.batches]
 
@@ -56,8 +56,8 @@ def test_priority_replay_includes_pending_events():
     """Ztreamy's relays lose these events when they reconnect."""
     loop, stream = busy_stream()
     first, position = join_now(stream, "e2", None)
-    reader = Reader(stream, loop)
-    stream.take([item("e6")], "us")
+    reader = BatchRecorder(stream, loop)
+    stream.accept([item("e6")], "us")
     loop.settle()
     assert ids(first) == ["e3", "e4", "e5"]
     assert [ids(batch.after(position)) for batch in reader.now] == [["e6"]]
@@ -65,10 +65,10 @@ def test_priority_replay_includes_pending_events():
 
 def test_priority_join_during_publish_gets_no_duplicates():
     loop, stream = busy_stream()
-    reader = Reader(stream, loop)
-    stream.take([item("e6")], "us")
+    reader = BatchRecorder(stream, loop)
+    stream.accept([item("e6")], "us")
     first, position = join_now(stream, "e5", None)
-    stream.take([item("e7")], "us")
+    stream.accept([item("e7")], "us")
     loop.settle()
     assert ids(first) == ["e6"]
     assert [ids(batch.after(position)) for batch in reader.now] == [["e7"]]

@@ -6,9 +6,9 @@ import asyncio
 
 import pytest
 from support.carriers import FakeCarrier
-from support.scheduling import Running
+from support.scheduling import SchedulerHarness
 from support.stepped import item
-from support.streams import kept, until
+from support.streams import history_ids, until
 
 from triplewire.broker.config import (
     Config,
@@ -28,13 +28,13 @@ from triplewire.broker.errors import (
     ShuttingDown,
 )
 from triplewire.broker.model import Update
-from triplewire.gates.stream.hub import Hub
-from triplewire.gates.stream.stream import FOLDER
+from triplewire.gates.stream.hub import StreamHub
+from triplewire.gates.stream.stream import STREAMS_FOLDER
 
 
 @pytest.fixture
 async def broker():
-    created = Running()
+    created = SchedulerHarness()
     yield created
     await created.scheduler.close()
 
@@ -51,7 +51,7 @@ async def hub_of(broker):
             limits=LimitsConfig(),
             security=SecurityConfig(enabled=security),
         )
-        hubs.append(Hub(config, broker.scheduler, broker.scheduler))
+        hubs.append(StreamHub(config, broker.scheduler, broker.scheduler))
         hubs[-1].open()
         return hubs[-1]
 
@@ -75,7 +75,7 @@ async def test_hub_creates_every_kind_of_stream_in_dependency_order(hub_of, brok
     await hub.feeds["events"].publish([item("e1"), item("e2", event_type="alarm")], "us")
     await hub.feeds["more"].publish([item("m1", event_type="alarm")], "us")
     await until(lambda: len(hub.feeds["alarms"].history) == 2 and len(hub.feeds["answers"].history) == 1)
-    assert sorted(kept(hub.feeds["both"])) == ["e1", "e2", "m1"]
+    assert sorted(history_ids(hub.feeds["both"])) == ["e1", "e2", "m1"]
     for name in ("alarms", "both", "answers", "elsewhere"):
         with pytest.raises(Forbidden, match="cannot publish"):
             await hub.feeds[name].publish([item("x")], "us")
@@ -113,9 +113,9 @@ async def test_persistent_stream_is_restored_after_restart(hub_of, tmp_path):
     await hub.feeds["events"].publish([item("e1"), item("e2")], "us")
     source_id = hub.feeds["events"].source_id
     await hub.close()
-    assert (tmp_path / FOLDER).is_dir()
+    assert (tmp_path / STREAMS_FOLDER).is_dir()
     again = hub_of(data=tmp_path, events=settings)
-    assert kept(again.feeds["events"]) == ["e1", "e2"]
+    assert history_ids(again.feeds["events"]) == ["e1", "e2"]
     assert again.feeds["events"].source_id == source_id
     assert (await again.feeds["events"].publish([item("e3")], "us")).last == 3
 
@@ -124,7 +124,7 @@ async def test_close_drains_derived_streams_and_store(hub_of, broker):
     hub = hub_of(events=StreamConfig(), copy=StreamConfig(kind="join", of=("events",), store_graph="urn:g"))
     copy = hub.feeds["copy"]
     ended = []
-    copy.when_closed(lambda: ended.append(kept(copy)))
+    copy.add_close_listener(lambda: ended.append(history_ids(copy)))
     await asyncio.sleep(0)
     await hub.feeds["events"].publish(
         [item(f"e{number}", b"<urn:a> <urn:v> %d ." % number) for number in range(300)], "us"
@@ -141,12 +141,12 @@ async def test_close_drains_derived_streams_and_store(hub_of, broker):
 async def test_streams_are_added_and_removed_at_run_time(hub_of):
     hub = hub_of(events=StreamConfig())
     changes = []
-    hub.when_changed(lambda: changes.append(set(hub.feeds)))
+    hub.add_change_listener(lambda: changes.append(set(hub.feeds)))
     hub.add("alarms", StreamConfig(kind="filter", of=("events",), only=("event-type=alarm",)))
     alarms = hub.feeds["alarms"]
     await asyncio.sleep(0)
     await hub.feeds["events"].publish([item("e1", event_type="alarm")], "us")
-    await until(lambda: kept(alarms) == ["e1"])
+    await until(lambda: history_ids(alarms) == ["e1"])
     with pytest.raises(RequestError, match="alarms is made of events"):
         await hub.remove("events")
     await hub.remove("alarms")
@@ -200,21 +200,21 @@ async def test_invalid_stream_setting_fails_startup(hub_of):
 
 async def test_failed_source_is_restarted(hub_of, monkeypatch):
     hub = hub_of(events=StreamConfig(), copy=StreamConfig(kind="join", of=("events",)))
-    monkeypatch.setattr("triplewire.gates.stream.hub._AGAIN_S", 0.01)
-    source = hub._held["copy"].source
-    passes, failing = source._passing.passes, [True]
+    monkeypatch.setattr("triplewire.gates.stream.hub._RESTART_DELAY_S", 0.01)
+    source = hub._streams["copy"].source
+    passes, failing = source._event_filter.passes, [True]
 
     def fail_once(one):
         if failing:
             raise ZeroDivisionError(failing.pop())
         return passes(one)
 
-    source._passing.passes = fail_once
+    source._event_filter.passes = fail_once
     await asyncio.sleep(0)
     await hub.feeds["events"].publish([item("e1")], "us")
     await until(lambda: not failing)
     await hub.feeds["events"].publish([item("e2")], "us")
-    await until(lambda: kept(hub.feeds["copy"]) == ["e1", "e2"])
+    await until(lambda: history_ids(hub.feeds["copy"]) == ["e1", "e2"])
 
 
 @pytest.fixture
@@ -228,7 +228,7 @@ async def carried(broker):
             "alone": StreamConfig(),
         },
     )
-    hub, carrier = Hub(config, broker.scheduler, broker.scheduler), FakeCarrier()
+    hub, carrier = StreamHub(config, broker.scheduler, broker.scheduler), FakeCarrier()
     hub.open(carrier)
     yield hub, carrier
     await hub.close()
@@ -238,11 +238,11 @@ async def test_overlay_stream_replicates_local_events_and_stores_remote_ones(car
     hub, carrier = carried
     assert set(carrier.sinks) == {"news", "more"}
     assert carrier.told == [("more", 1)]
-    assert [hub.feeds[name].sign_of_life_s for name in ("news", "more", "alone")] == [11, 11, 301]
+    assert [hub.feeds[name].heartbeat_interval_s for name in ("news", "more", "alone")] == [11, 11, 301]
     await hub.feeds["more"].publish([item("mine")], "us")
     await hub.feeds["alone"].publish([item("alone")], "us")
     assert [each.event_id for each in carrier.carried] == ["mine"]
-    await carrier.sinks["more"].take([item("theirs", b"<urn:a> <urn:b> <urn:c> .")], "them")
+    await carrier.sinks["more"].accept_events([item("theirs", b"<urn:a> <urn:b> <urn:c> .")], "them")
     await until(lambda: hub.health()["stored"] == 2)
     assert len(hub.feeds["more"].history) == 2
     health = hub.health()["of"]["more"]
@@ -258,7 +258,7 @@ async def test_overlay_stream_with_remote_store_logs_warning(broker, endpoint, c
         store=StoreConfig(query_endpoint=endpoint, update_endpoint=endpoint),
         streams={"news": StreamConfig(overlay=True, store_graph="urn:g"), "more": StreamConfig(overlay=True)},
     )
-    hub = Hub(config, broker.scheduler, broker.scheduler)
+    hub = StreamHub(config, broker.scheduler, broker.scheduler)
     hub.open(FakeCarrier())
     warned = [record.getMessage() for record in caplog.records if record.levelname == "WARNING"]
     assert [text.partition(":")[0] for text in warned] == (["news"] if endpoint else [])
@@ -268,15 +268,15 @@ async def test_overlay_stream_with_remote_store_logs_warning(broker, endpoint, c
 async def test_only_overlay_streams_report_unreachable_relays(carried):
     hub, carrier = carried
     carrier.there = False
-    streams = {name: held.stream for name, held in hub._held.items()}
-    assert {name: stream.is_there() for name, stream in streams.items()} == {
+    streams = {name: held.stream for name, held in hub._streams.items()}
+    assert {name: stream.is_overlay_reachable() for name, stream in streams.items()} == {
         "news": False,
         "more": False,
         "alone": True,
     }
     carrier.there = True
-    assert streams["news"].is_there()
-    assert streams["more"].is_there()
+    assert streams["news"].is_overlay_reachable()
+    assert streams["more"].is_overlay_reachable()
 
 
 async def test_health_reports_conflicts_missed_events_and_history_errors(hub_of, tmp_path):
@@ -285,7 +285,7 @@ async def test_health_reports_conflicts_missed_events_and_history_errors(hub_of,
     health = hub.health()
     assert (health["conflicts"], health["store_missed"], health["not_kept"]) == (1, 0, 0)
     assert (health["of"]["events"]["store_missed"], "not_kept" in health["of"]["events"]) == (0, False)
-    hub._held["events"].stream.history._trouble = "the disk is full"
+    hub._streams["events"].stream.history._append_error = "the disk is full"
     health = hub.health()
     assert (health["not_kept"], health["of"]["events"]["not_kept"]) == (1, "the disk is full")
 
@@ -294,8 +294,8 @@ async def test_derived_stream_counts_as_consumer_of_its_inputs(carried):
     hub, carrier = carried
     hub.add("both", StreamConfig(kind="join", of=("news", "alone")))
     await until(lambda: ("news", 1) in carrier.told)
-    await carrier.sinks["news"].take([item("theirs")], "them")
-    await until(lambda: kept(hub.feeds["both"]) == ["theirs"])
+    await carrier.sinks["news"].accept_events([item("theirs")], "them")
+    await until(lambda: history_ids(hub.feeds["both"]) == ["theirs"])
     await hub.remove("both")
     assert carrier.told[-1] == ("news", 0)
     hub.add("late", StreamConfig(overlay=True))
@@ -306,13 +306,13 @@ async def test_derived_stream_counts_as_consumer_of_its_inputs(carried):
 
 async def test_stream_name_is_reserved_until_removal_completes(carried):
     hub, carrier = carried
-    may_drop, drop = asyncio.Event(), carrier.drop
+    may_drop, drop = asyncio.Event(), carrier.remove_stream
 
     async def slow(stream):
         await may_drop.wait()
         await drop(stream)
 
-    carrier.drop = slow
+    carrier.remove_stream = slow
     removing = asyncio.create_task(hub.remove("news"))
     await until(lambda: "news" not in hub.feeds)
     with pytest.raises(RequestError, match="already"):
@@ -330,7 +330,7 @@ async def test_stream_name_is_reserved_until_removal_completes(carried):
 
 async def test_leaving_overlays_rejects_publishers_but_keeps_streams_open(carried):
     hub, carrier = carried
-    await hub.leave()
+    await hub.leave_overlays()
     assert sorted(carrier.dropped) == ["more", "news"]
     with pytest.raises(ShuttingDown):
         await hub.feeds["news"].publish([item("x")], "us")

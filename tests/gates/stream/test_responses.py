@@ -16,15 +16,15 @@ from triplewire.broker.errors import (
     TooManyRequests,
     Unauthorized,
 )
-from triplewire.gates.stream.fanout.forms import ZTREAMY
+from triplewire.gates.stream.fanout.formats import NATIVE_FORMAT
 from triplewire.gates.stream.responses import (
-    chunk,
-    failure,
-    gzipped,
-    preflight,
-    stream_head,
-    whole,
-    with_field,
+    add_header,
+    build_error_response,
+    build_preflight_response,
+    build_response,
+    build_stream_head,
+    encode_chunk,
+    gzip_body,
 )
 
 
@@ -37,12 +37,12 @@ def parsed(response):
 
 
 def test_chunk_has_hex_length_and_empty_data_gives_no_chunk():
-    assert chunk(b"0123456789abcdef!") == b"11\r\n0123456789abcdef!\r\n"
-    assert chunk(b"") == b""
+    assert encode_chunk(b"0123456789abcdef!") == b"11\r\n0123456789abcdef!\r\n"
+    assert encode_chunk(b"") == b""
 
 
 def test_stream_head_has_expected_headers():
-    status, headers, body = parsed(stream_head(ZTREAMY, deflate=True, framed=True))
+    status, headers, body = parsed(build_stream_head(NATIVE_FORMAT, deflate=True, chunked=True))
     assert (status, body) == (200, b"")
     assert headers.pop("Date").endswith("GMT")
     assert headers == {
@@ -55,12 +55,14 @@ def test_stream_head_has_expected_headers():
         "Access-Control-Allow-Origin": "*",
         "X-Content-Type-Options": "nosniff",
     }
-    assert "Transfer-Encoding" not in parsed(stream_head(ZTREAMY, deflate=False, framed=False))[1]
+    assert (
+        "Transfer-Encoding" not in parsed(build_stream_head(NATIVE_FORMAT, deflate=False, chunked=False))[1]
+    )
 
 
 def test_header_is_appended_to_encoded_head():
-    head = stream_head(ZTREAMY, deflate=False, framed=True)
-    status, headers, body = parsed(with_field(head, "X-One", "2"))
+    head = build_stream_head(NATIVE_FORMAT, deflate=False, chunked=True)
+    status, headers, body = parsed(add_header(head, "X-One", "2"))
     assert (status, headers.pop("X-One"), body) == (200, "2", b"")
     assert headers == parsed(head)[1]
 
@@ -83,7 +85,7 @@ def test_header_is_appended_to_encoded_head():
     ],
 )
 def test_error_response_has_expected_status_header_and_body(error, status, header, value):
-    actual_status, headers, body = parsed(failure(error))
+    actual_status, headers, body = parsed(build_error_response(error))
     assert actual_status == status
     if status < 500:
         assert json.loads(body) == error_object(error, status)
@@ -101,18 +103,18 @@ def error_object(error, status):
 
 @pytest.mark.parametrize(("error", "status"), [(Overloaded("x"), 503), (TooManyRequests("x"), 429)])
 def test_publishers_get_429_and_error_bodies(error, status):
-    actual_status, _, body = parsed(failure(error, publishing=True))
+    actual_status, _, body = parsed(build_error_response(error, publishing=True))
     assert (actual_status, json.loads(body)) == (status, error_object(error, status))
 
 
 def test_complete_response_has_content_length_and_head_omits_body():
-    _, headers, body = parsed(whole(200, b"abc", "text/plain", keep_alive=False))
+    _, headers, body = parsed(build_response(200, b"abc", "text/plain", keep_alive=False))
     assert (headers["Content-Length"], headers["Connection"], body) == ("3", "close", b"abc")
-    assert parsed(whole(200, b"abc", head_only=True))[2] == b""
-    assert gzip.decompress(gzipped(b"abc")) == b"abc"
+    assert parsed(build_response(200, b"abc", head_only=True))[2] == b""
+    assert gzip.decompress(gzip_body(b"abc")) == b"abc"
 
 
 def test_preflight_response_lists_allowed_methods():
-    status, headers, _ = parsed(preflight(("POST", "OPTIONS")))
+    status, headers, _ = parsed(build_preflight_response(("POST", "OPTIONS")))
     assert status == 200
     assert headers["Allow"] == headers["Access-Control-Allow-Methods"] == "POST, OPTIONS"

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 from support.loop_control import advance_loop_clock, run_ready_tasks
-from support.stepped import Reader, SteppedLoop, ids, item, stream_of
+from support.stepped import BatchRecorder, SteppedLoop, ids, item, stream_of
 
 from triplewire.broker.config import StreamConfig
 from triplewire.broker.errors import Forbidden, ShuttingDown, StoreError
@@ -15,12 +15,12 @@ from triplewire.broker.wire.items import (
     SOURCE_STARTED,
     STREAM_FINISHED,
     TEST_CONNECTION,
-    command_item,
-    encode_item,
+    create_command,
+    encode_event,
 )
-from triplewire.gates.stream.history.history import History
+from triplewire.gates.stream.history.history import StreamHistory
 from triplewire.gates.stream.stream import open_stream
-from triplewire.gates.stream.window import FULL_BYTES, FULL_ITEMS
+from triplewire.gates.stream.window import MAX_BATCH_BYTES, MAX_BATCH_EVENTS
 
 
 @pytest.fixture
@@ -30,29 +30,29 @@ def loop():
 
 def test_stream_adds_its_id_and_a_missing_timestamp(loop):
     stream = stream_of(loop)
-    reader = Reader(stream, loop)
-    stream.take([item("e1", aggregator_ids=("relay-1",))], "us")
+    reader = BatchRecorder(stream, loop)
+    stream.accept([item("e1", aggregator_ids=("relay-1",))], "us")
     loop.settle()
     (entry,) = reader.batches[0].entries
-    assert entry.item.aggregator_ids == ("relay-1", "stream-1")
-    assert entry.item.timestamp == "2026-01-01T00:00:00.000+00:00"
-    assert (entry.number, entry.taken_at) == (1, loop.wall())
-    assert encode_item(entry.item).endswith(b"\r\n\r\n<a> <b> <c> .")
+    assert entry.event.aggregator_ids == ("relay-1", "stream-1")
+    assert entry.event.timestamp == "2026-01-01T00:00:00.000+00:00"
+    assert (entry.number, entry.accepted_at) == (1, loop.wall())
+    assert encode_event(entry.event).endswith(b"\r\n\r\n<a> <b> <c> .")
 
 
 def test_publishers_timestamp_is_preserved(loop):
     stream = stream_of(loop)
-    stream.take([item("e1", timestamp="yesterday")], "us")
-    assert stream.history.replay("?").entries[0].item.timestamp == "yesterday"
+    stream.accept([item("e1", timestamp="yesterday")], "us")
+    assert stream.history.replay("?").entries[0].event.timestamp == "yesterday"
 
 
 def test_without_window_events_are_sent_in_next_iteration(loop):
     stream = stream_of(loop, window_s=0.0)
-    reader = Reader(stream, loop)
-    stream.take([item("e1")], "us")
-    stream.take([item("e2")], "us")
+    reader = BatchRecorder(stream, loop)
+    stream.accept([item("e1")], "us")
+    stream.accept([item("e2")], "us")
     loop.settle()
-    stream.take([item("e3")], "us")
+    stream.accept([item("e3")], "us")
     loop.settle()
     assert [ids(batch) for batch in reader.batches] == [["e1", "e2"], ["e3"]]
     assert [ids(batch) for batch in reader.now] == [["e1", "e2"], ["e3"]]
@@ -60,19 +60,19 @@ def test_without_window_events_are_sent_in_next_iteration(loop):
 
 def test_window_combines_events_that_arrive_close_together(loop):
     stream = stream_of(loop, window_s=0.5, window_most_s=0.5)
-    reader = Reader(stream, loop)
+    reader = BatchRecorder(stream, loop)
     for event_id in ("e1", "e2", "e3"):
-        stream.take([item(event_id)], "us")
+        stream.accept([item(event_id)], "us")
         loop.advance(0.2)
     loop.advance(1)
-    stream.take([item("e4")], "us")
+    stream.accept([item("e4")], "us")
     loop.settle()
     assert [ids(batch) for batch in reader.batches] == [["e1"], ["e2", "e3"]]
     assert reader.times[2] == reader.times[1] + 0.5
     loop.advance(0.5)
     assert ids(reader.batches[-1]) == ["e4"]
     loop.advance(1)
-    stream.take([item("e5")], "us")
+    stream.accept([item("e5")], "us")
     loop.settle()
     assert ids(reader.batches[-1]) == ["e5"]
     assert [ids(batch) for batch in reader.now] == [["e1"], ["e2"], ["e3"], ["e4"], ["e5"]]
@@ -80,17 +80,17 @@ def test_window_combines_events_that_arrive_close_together(loop):
 
 def test_window_adapts_to_reported_send_time(loop):
     stream = stream_of(loop, window_s=0.0, window_most_s=1.0)
-    reader = Reader(stream, loop)
-    stream.take([item("e1")], "us")
+    reader = BatchRecorder(stream, loop)
+    stream.accept([item("e1")], "us")
     loop.settle()
-    stream.took(0.2)
+    stream.record_send_time(0.2)
     began = loop.time()
-    stream.take([item("e2")], "us")
+    stream.accept([item("e2")], "us")
     loop.advance(1)
     assert reader.times[2] - began == pytest.approx(0.4)
     assert stream.window.period_s == pytest.approx(0.4)
     for number in range(3, 30):
-        stream.take([item(f"e{number}")], "us")
+        stream.accept([item(f"e{number}")], "us")
         loop.advance(1)
     assert stream.window.period_s < 1e-6
 
@@ -102,20 +102,20 @@ def test_window_counts_time_of_all_listeners(loop):
         def write(_, seconds=seconds):
             loop.now += seconds
 
-        stream.listen(write)
-    stream.take([item("e1")], "us")
+        stream.add_batch_listener(write)
+    stream.accept([item("e1")], "us")
     loop.settle()
     assert stream.window.period_s == pytest.approx(0.3)
 
 
-@pytest.mark.parametrize(("count", "body"), [(FULL_ITEMS, b""), (5, bytes(FULL_BYTES // 5))])
+@pytest.mark.parametrize(("count", "body"), [(MAX_BATCH_EVENTS, b""), (5, bytes(MAX_BATCH_BYTES // 5))])
 def test_full_batch_is_sent_before_window_ends(loop, count, body):
     stream = stream_of(loop, window_s=60.0, window_most_s=60.0)
-    reader = Reader(stream, loop)
-    stream.take([item("first")], "us")
+    reader = BatchRecorder(stream, loop)
+    stream.accept([item("first")], "us")
     loop.settle()
     for number in range(count):
-        stream.take([item(f"e{number}", body)], "us")
+        stream.accept([item(f"e{number}", body)], "us")
         loop.settle()
     assert len(reader.batches) == 2
     assert len(reader.batches[1]) == count
@@ -123,16 +123,16 @@ def test_full_batch_is_sent_before_window_ends(loop, count, body):
 
 def test_window_applies_again_after_full_batch(loop):
     stream = stream_of(loop, window_s=60.0, window_most_s=60.0)
-    reader = Reader(stream, loop)
-    stream.take([item("first")], "us")
+    reader = BatchRecorder(stream, loop)
+    stream.accept([item("first")], "us")
     loop.advance(20)
-    stream.take([item("e0")], "us")
+    stream.accept([item("e0")], "us")
     for number in range(2):
-        stream.take([item(f"large{number}", bytes(FULL_BYTES))], "us")
+        stream.accept([item(f"large{number}", bytes(MAX_BATCH_BYTES))], "us")
     loop.advance(1)
     assert reader.times[4] == 120.0
     for number in range(2):
-        stream.take([item(f"e{number + 1}")], "us")
+        stream.accept([item(f"e{number + 1}")], "us")
         loop.advance(30)
     loop.advance(60)
     assert [ids(batch) for batch in reader.batches[2:]] == [["e1", "e2"]]
@@ -141,10 +141,10 @@ def test_window_applies_again_after_full_batch(loop):
 
 def test_publish_returns_before_listeners_are_notified(loop):
     stream = stream_of(loop)
-    reader = Reader(stream, loop)
+    reader = BatchRecorder(stream, loop)
     receipt = asyncio.run(stream.publish([item("e1")], "us"))
     assert receipt == (1, 0, 0, 1)
-    assert stream.history.entry("e1")
+    assert stream.history.find_entry("e1")
     assert reader.batches == reader.now == []
     loop.settle()
     assert reader.heard == reader.heard_now == ["e1"]
@@ -152,10 +152,10 @@ def test_publish_returns_before_listeners_are_notified(loop):
 
 def test_duplicate_ids_are_dropped_and_counted_in_receipt(loop):
     stream = stream_of(loop, window_s=1.0, window_most_s=1.0)
-    reader = Reader(stream, loop)
-    assert stream.take([item("e1"), item("e2"), item("e1")], "us") == (2, 1, 0, 2)
-    assert stream.take([item("e2"), item("e3")], "others") == (1, 1, 0, 3)
-    assert stream.take([item("e3")], "others") == (0, 1, 0, 0)
+    reader = BatchRecorder(stream, loop)
+    assert stream.accept([item("e1"), item("e2"), item("e1")], "us") == (2, 1, 0, 2)
+    assert stream.accept([item("e2"), item("e3")], "others") == (1, 1, 0, 3)
+    assert stream.accept([item("e3")], "others") == (0, 1, 0, 0)
     loop.advance(3)
     assert reader.heard == ["e1", "e2", "e3"]
     assert (stream.counts.taken, stream.counts.duplicates) == (3, 3)
@@ -163,9 +163,9 @@ def test_duplicate_ids_are_dropped_and_counted_in_receipt(loop):
 
 def test_all_listeners_receive_events_in_same_order(loop):
     stream = stream_of(loop, window_s=0.1, window_most_s=0.1)
-    readers = [Reader(stream, loop) for _ in range(3)]
+    readers = [BatchRecorder(stream, loop) for _ in range(3)]
     for number in range(50):
-        stream.take([item(f"{number % 7}-{number}")], f"publisher {number % 7}")
+        stream.accept([item(f"{number % 7}-{number}")], f"publisher {number % 7}")
         loop.advance(0.03)
     loop.advance(1)
     numbers = [entry.number for batch in readers[0].batches for entry in batch.entries]
@@ -176,8 +176,8 @@ def test_all_listeners_receive_events_in_same_order(loop):
 
 def test_event_with_streams_own_id_is_dropped_as_loop(loop):
     stream = stream_of(loop)
-    reader = Reader(stream, loop)
-    receipt = stream.take([item("e1", aggregator_ids=("a", "stream-1", "b")), item("e2")], "relay")
+    reader = BatchRecorder(stream, loop)
+    receipt = stream.accept([item("e1", aggregator_ids=("a", "stream-1", "b")), item("e2")], "relay")
     loop.settle()
     assert receipt == (1, 0, 1, 1)
     assert reader.heard == ["e2"]
@@ -187,83 +187,83 @@ def test_event_with_streams_own_id_is_dropped_as_loop(loop):
 @pytest.mark.parametrize("name", [TEST_CONNECTION, SOURCE_STARTED, SOURCE_FINISHED])
 def test_allowed_commands_are_delivered_like_events(loop, name):
     stream = stream_of(loop)
-    reader = Reader(stream, loop)
-    stream.take([command_item(name, "c1", "src-1")], "us")
+    reader = BatchRecorder(stream, loop)
+    stream.accept([create_command(name, "c1", "src-1")], "us")
     loop.settle()
     assert reader.heard == ["c1"]
-    assert (stream.history.entry("c1") is None) == (name == TEST_CONNECTION)
+    assert (stream.history.find_entry("c1") is None) == (name == TEST_CONNECTION)
 
 
 def test_stream_finished_command_rejects_whole_request(loop):
     stream = stream_of(loop)
     with pytest.raises(Forbidden, match="Stream-Finished"):
-        stream.take([item("e1"), command_item(STREAM_FINISHED, "c1", "src-1")], "us")
+        stream.accept([item("e1"), create_command(STREAM_FINISHED, "c1", "src-1")], "us")
     assert len(stream.history) == 0
     assert stream.counts.taken == 0
 
 
 def test_event_is_not_delivered_if_history_write_fails(loop):
 
-    class Full(History):
+    class Full(StreamHistory):
         def add(self, _):
             raise StoreError("there is no room")
 
     stream = stream_of(loop, history=Full("events", StreamConfig(), loop.wall))
-    reader = Reader(stream, loop)
+    reader = BatchRecorder(stream, loop)
     with pytest.raises(StoreError):
-        stream.take([item("e1")], "us")
+        stream.accept([item("e1")], "us")
     loop.settle()
     assert reader.heard == []
-    assert (stream.counts.taken, stream.history.last) == (0, 0)
+    assert (stream.counts.taken, stream.history.last_number) == (0, 0)
 
 
 def test_idle_stream_sends_repeated_heartbeats(loop):
     stream = stream_of(loop, silence_s=60.0)
-    reader = Reader(stream, loop)
+    reader = BatchRecorder(stream, loop)
     loop.advance(30)
-    stream.take([item("e1")], "us")
+    stream.accept([item("e1")], "us")
     loop.advance(59)
     assert reader.heard == ["e1"]
     loop.advance(62)
     heartbeats = [batch.entries[0] for batch in reader.batches[1:]]
-    assert [heartbeat.item.command for heartbeat in heartbeats] == [TEST_CONNECTION] * 2
-    assert heartbeats[0].item.event_id != heartbeats[1].item.event_id
-    assert encode_item(heartbeats[0].item).startswith(b"Event-Id: ")
-    assert b"\r\nSource-Id: \r\nSyntax: ztreamy-command\r\nTimestamp: 2026-" in encode_item(
-        heartbeats[0].item
+    assert [heartbeat.event.command for heartbeat in heartbeats] == [TEST_CONNECTION] * 2
+    assert heartbeats[0].event.event_id != heartbeats[1].event.event_id
+    assert encode_event(heartbeats[0].event).startswith(b"Event-Id: ")
+    assert b"\r\nSource-Id: \r\nSyntax: ztreamy-command\r\nTimestamp: 2026-" in encode_event(
+        heartbeats[0].event
     )
-    assert encode_item(heartbeats[0].item).endswith(b"\r\nBody-Length: 15\r\n\r\nTest-Connection")
+    assert encode_event(heartbeats[0].event).endswith(b"\r\nBody-Length: 15\r\n\r\nTest-Connection")
     assert len(reader.now) == 3
     assert ids(stream.history) == ["e1"]
-    stream.take([item("e2")], "us")
+    stream.accept([item("e2")], "us")
     loop.settle()
-    assert reader.batches[-1].first == 4
+    assert reader.batches[-1].first_number == 4
 
 
 def test_heartbeat_id_lets_another_relay_resume(loop):
     stream, other = stream_of(loop, silence_s=60.0), stream_of(loop)
-    reader = Reader(stream, loop)
+    reader = BatchRecorder(stream, loop)
     for each in (stream, other):
-        each.take([item("e1"), item("e2")], "us")
+        each.accept([item("e1"), item("e2")], "us")
     loop.advance(61)
-    other.take([item("e3")], "us")
+    other.accept([item("e3")], "us")
     (heartbeat,) = reader.batches[-1].entries
-    assert heartbeat.item.event_id.startswith("alive:")
-    assert ids(other.history.replay(heartbeat.item.event_id).entries) == ["e3"]
-    assert ids(stream.history.replay(heartbeat.item.event_id).entries) == []
+    assert heartbeat.event.event_id.startswith("alive:")
+    assert ids(other.history.replay(heartbeat.event.event_id).entries) == ["e3"]
+    assert ids(stream.history.replay(heartbeat.event.event_id).entries) == []
 
 
 def test_heartbeats_are_suspended_while_overlay_is_unreachable(loop):
     stream = stream_of(loop, silence_s=60.0)
     is_reachable = True
-    stream.is_there = lambda: is_reachable
-    reader = Reader(stream, loop)
+    stream.is_overlay_reachable = lambda: is_reachable
+    reader = BatchRecorder(stream, loop)
     loop.advance(61)
     assert len(reader.batches) == len(reader.now) == 1
     is_reachable = False
     loop.advance(600)
     assert len(reader.batches) == len(reader.now) == 1
-    assert stream.sign_of_life_s == 61, "the announced interval does not change"
+    assert stream.heartbeat_interval_s == 61, "the announced interval does not change"
     is_reachable = True
     loop.advance(1)
     assert len(reader.batches) == len(reader.now) == 2
@@ -276,59 +276,59 @@ def test_stream_becomes_isolated_after_three_missed_heartbeats(loop, caplog):
     stream, silent = streams
     is_reachable = False
     for each in streams:
-        each.is_there = lambda: is_reachable
-    stream.take([item("e1")], "us")
+        each.is_overlay_reachable = lambda: is_reachable
+    stream.accept([item("e1")], "us")
     loop.advance(39)
-    assert not stream.absent
+    assert not stream.is_isolated
     loop.advance(2)
-    assert (stream.absent, silent.absent) == (True, False)
+    assert (stream.is_isolated, silent.is_isolated) == (True, False)
     assert [record.levelname for record in caplog.records] == ["WARNING"]
     is_reachable = True
-    assert not stream.absent, "recovery is immediate"
+    assert not stream.is_isolated, "recovery is immediate"
     loop.advance(1)
     is_reachable = False
     loop.advance(39)
-    assert not stream.absent, "the time counts from the next due heartbeat"
+    assert not stream.is_isolated, "the time counts from the next due heartbeat"
     loop.advance(2)
-    assert stream.absent
+    assert stream.is_isolated
 
 
 def test_reused_id_with_different_body_is_counted_and_logged_once_a_minute(loop, caplog):
     stream = stream_of(loop)
-    assert stream.take([item("e1"), item("e1"), item("e1", b"<x> <y> <z> .")], "us") == (1, 2, 0, 1)
+    assert stream.accept([item("e1"), item("e1"), item("e1", b"<x> <y> <z> .")], "us") == (1, 2, 0, 1)
     for _ in range(3):
-        assert stream.take([item("e1"), item("e1", b"<x> <y> <z> .")], "them") == (0, 2, 0, 0)
+        assert stream.accept([item("e1"), item("e1", b"<x> <y> <z> .")], "them") == (0, 2, 0, 0)
     assert (stream.counts.duplicates, stream.counts.conflicts) == (8, 4)
     (record,) = caplog.records
     assert record.args == ("events", "e1", "us")
     loop.advance(60)
-    stream.take([item("e1", b"")], "them")
+    stream.accept([item("e1", b"")], "them")
     assert len(caplog.records) == 2
 
 
 def test_no_heartbeat_without_listeners_or_if_disabled(loop):
     alone = stream_of(loop, silence_s=60.0)
     never = stream_of(loop, silence_s=0.0)
-    reader = Reader(never, loop)
+    reader = BatchRecorder(never, loop)
     loop.advance(1000)
-    assert alone.history.last == never.history.last == 0
+    assert alone.history.last_number == never.history.last_number == 0
     assert reader.heard == []
 
 
 def test_pending_event_suppresses_heartbeat(loop):
     stream = stream_of(loop, window_s=100.0, window_most_s=100.0, silence_s=60.0)
-    reader = Reader(stream, loop)
-    stream.take([item("e1")], "us")
+    reader = BatchRecorder(stream, loop)
+    stream.accept([item("e1")], "us")
     loop.advance(50)
-    stream.take([item("e2")], "us")
+    stream.accept([item("e2")], "us")
     loop.advance(51)
     assert reader.heard == ["e1", "e2"]
 
 
 def test_removed_listener_receives_nothing(loop):
     stream = stream_of(loop)
-    reader = Reader(stream, loop)
-    stream.take([item("e1")], "us")
+    reader = BatchRecorder(stream, loop)
+    stream.accept([item("e1")], "us")
     for end in reader.ends:
         end()
     loop.settle()
@@ -339,16 +339,16 @@ def test_removed_listener_receives_nothing(loop):
 
 def test_close_flushes_pending_events_and_rejects_new_ones(loop):
     stream = stream_of(loop, window_s=5.0, window_most_s=5.0, silence_s=60.0)
-    reader = Reader(stream, loop)
-    stream.take([item("e1")], "us")
+    reader = BatchRecorder(stream, loop)
+    stream.accept([item("e1")], "us")
     loop.settle()
-    stream.take([item("e2")], "us")
+    stream.accept([item("e2")], "us")
     stream.close()
     stream.close()
     assert reader.heard == reader.heard_now == ["e1", "e2"]
     assert reader.closed == 1
     with pytest.raises(ShuttingDown, match="events has ended"):
-        stream.take([item("e3")], "us")
+        stream.accept([item("e3")], "us")
     loop.advance(1000)
     assert reader.heard == ["e1", "e2"]
 
@@ -356,7 +356,7 @@ def test_close_flushes_pending_events_and_rejects_new_ones(loop):
 def test_stream_counts_accepted_events_and_batches(loop):
     stream = stream_of(loop)
     for number in range(3):
-        stream.take([item(f"e{number}"), item(f"f{number}")], "us")
+        stream.accept([item(f"e{number}"), item(f"f{number}")], "us")
         loop.settle()
     assert (stream.counts.taken, stream.counts.batches) == (6, 3)
 
@@ -364,13 +364,13 @@ def test_stream_counts_accepted_events_and_batches(loop):
 def test_persistent_stream_keeps_id_numbering_and_duplicates_after_restart(loop, tmp_path):
     config = StreamConfig(keep=True)
     stream = open_stream("events", config, loop, folder=tmp_path)
-    stream.take([item("e1"), item("e2")], "us")
+    stream.accept([item("e1"), item("e2")], "us")
     stream.close()
     again = open_stream("events", config, loop, folder=tmp_path)
     assert again.source_id == stream.source_id
-    assert again.sent == 2
-    assert again.take([item("e2"), item("e3")], "us") == (1, 1, 0, 3)
-    assert again.history.replay("e1").entries[0].item.aggregator_ids == (stream.source_id,)
+    assert again.last_sent_number == 2
+    assert again.accept([item("e2"), item("e3")], "us") == (1, 1, 0, 3)
+    assert again.history.replay("e1").entries[0].event.aggregator_ids == (stream.source_id,)
     again.close()
     assert [each.name for each in tmp_path.iterdir()] == ["events.items"]
 
@@ -388,7 +388,7 @@ def test_in_memory_stream_gets_new_id_and_writes_no_file(loop, tmp_path):
 async def test_batches_are_sent_on_a_real_event_loop():
     running = asyncio.get_running_loop()
     stream = open_stream("events", StreamConfig(window_s=60, window_most_s=60), running)
-    reader = Reader(stream, running)
+    reader = BatchRecorder(stream, running)
     await stream.publish([item("e1")], "us")
     await run_ready_tasks()
     for event_id in ("e2", "e3", "e4"):

@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 from support.examples import examples
-from support.stepped import Reader, SteppedLoop, ids, item, join, join_now, stream_of
+from support.stepped import BatchRecorder, SteppedLoop, ids, item, join, join_now, stream_of
 
 TICK_S = 0.001  # tolerance for rounding
 
@@ -22,19 +22,19 @@ def test_each_event_is_sent_once_in_order_within_window(least, wider, steps):
     loop = SteppedLoop()
     most = least + wider
     stream = stream_of(loop, window_s=least, window_most_s=most)
-    reader = Reader(stream, loop)
+    reader = BatchRecorder(stream, loop)
     taken = {}
     for count, pause, took in steps:
         for _ in range(count):
-            stream.take([item(f"e{len(taken) + 1}")], "us")
+            stream.accept([item(f"e{len(taken) + 1}")], "us")
             taken[len(taken) + 1] = loop.time()
-        stream.took(took)
+        stream.record_send_time(took)
         loop.advance(pause)
     loop.advance(most + TICK_S)
     numbers = [entry.number for batch in reader.batches for entry in batch.entries]
     assert numbers == list(range(1, len(taken) + 1))
     assert all(reader.times[number] - taken[number] <= most + TICK_S for number in taken)
-    moments = [reader.times[batch.first] for batch in reader.batches]
+    moments = [reader.times[batch.first_number] for batch in reader.batches]
     assert all(later - earlier >= least - TICK_S for earlier, later in pairwise(moments))
 
 
@@ -55,7 +55,7 @@ class ReconnectingConsumer:
         if self.end is None:
             last_seen = self.seen[-1] if self.seen else "none"
             first, self.position = (join_now if self.now else join)(self.stream, last_seen, None)
-            listen = self.stream.listen_now if self.now else self.stream.listen
+            listen = self.stream.add_event_listener if self.now else self.stream.add_batch_listener
             self.end = listen(self.hear)
             self.seen += ids(first)
 
@@ -82,12 +82,12 @@ class ConsumerStateMachine(RuleBasedStateMachine):
     def publish(self, count, again):
         fresh = [f"item {len(self.taken) + 1 + number}" for number in range(count)]
         old = self.taken[-1:] if again else []
-        self.stream.take([item(event_id) for event_id in (*old, *fresh)], "us")
+        self.stream.accept([item(event_id) for event_id in (*old, *fresh)], "us")
         self.taken += fresh
 
     @rule(seconds=st.sampled_from([0.0, 0.1, 0.5, 6.0]), took=st.sampled_from([0.0, 0.1, 3.0]))
     def wait(self, seconds, took):
-        self.stream.took(took)
+        self.stream.record_send_time(took)
         self.loop.advance(seconds)
 
     @rule()

@@ -7,90 +7,90 @@ import random
 
 import pytest
 
-from triplewire.gates.stream.window import HALF_LIFE_S, REST, Window
+from triplewire.gates.stream.window import HALF_LIFE_S, PERIOD_TO_SEND_TIME_RATIO, BatchingWindow
 
 
 def test_first_event_after_quiet_period_is_due_immediately():
-    window = Window(0.5, 1.0)
-    assert window.due(5.0) == -math.inf
-    window.sent(10.0, 1)
-    assert window.due(10.2) == 10.5
-    assert window.due(99.0) == 10.5
+    window = BatchingWindow(0.5, 1.0)
+    assert window.due_time(5.0) == -math.inf
+    window.record_batch(10.0, 1)
+    assert window.due_time(10.2) == 10.5
+    assert window.due_time(99.0) == 10.5
 
 
 def test_event_after_multi_event_batch_waits_minimum_period():
-    window = Window(0.5, 1.0)
-    window.sent(10.0, 3)
-    assert window.due(10.1) == 10.6
-    assert window.due(12.0) == 12.5
-    window.took(0.4)
-    assert window.due(10.1) == 10.8
-    window.sent(12.5, 1)
-    assert window.due(14.0) < 14.0
+    window = BatchingWindow(0.5, 1.0)
+    window.record_batch(10.0, 3)
+    assert window.due_time(10.1) == 10.6
+    assert window.due_time(12.0) == 12.5
+    window.record_send_time(0.4)
+    assert window.due_time(10.1) == 10.8
+    window.record_batch(12.5, 1)
+    assert window.due_time(14.0) < 14.0
 
 
 @pytest.mark.parametrize(("rate", "most"), [(4, 1.5), (40, 2.0)])
 def test_window_sends_fewer_batches_than_fixed_tick(rate, most):
     """A tick of 0.5 s sends 1.73 and 2 batches per second at these rates."""
     rng = random.Random(1)
-    window, now, batches, waiting, due = Window(0.5, 0.5), 0.0, 0, 0, math.inf
+    window, now, batches, waiting, due = BatchingWindow(0.5, 0.5), 0.0, 0, 0, math.inf
     for _ in range(20_000):
         now += rng.expovariate(rate)
         if now >= due:
-            window.sent(due, waiting)
+            window.record_batch(due, waiting)
             batches, waiting = batches + 1, 0
         if not waiting:
-            due = max(now, window.due(now))
+            due = max(now, window.due_time(now))
             assert due <= now + 0.5
         waiting += 1
     assert batches / now < most
 
 
 def test_zero_minimum_adds_no_delay_without_load():
-    window = Window(0.0, 1.0)
-    window.sent(10.0, 1)
-    assert window.due(10.1) == 10.0
+    window = BatchingWindow(0.0, 1.0)
+    window.record_batch(10.0, 1)
+    assert window.due_time(10.1) == 10.0
     assert window.period_s == 0.0
 
 
 def test_slow_write_lengthens_period_immediately():
-    window = Window(0.0, 1.0)
-    window.sent(10.0, 1)
-    window.took(0.1)
-    assert window.due(10.1) == 10.0 + REST * 0.1
+    window = BatchingWindow(0.0, 1.0)
+    window.record_batch(10.0, 1)
+    window.record_send_time(0.1)
+    assert window.due_time(10.1) == 10.0 + PERIOD_TO_SEND_TIME_RATIO * 0.1
 
 
 def test_period_never_exceeds_maximum():
-    window = Window(0.1, 1.0)
-    window.sent(10.0, 1)
-    window.took(60.0)
+    window = BatchingWindow(0.1, 1.0)
+    window.record_batch(10.0, 1)
+    window.record_send_time(60.0)
     assert window.period_s == 1.0
 
 
 @pytest.mark.parametrize(("least", "most"), [(0.0, 0.0), (0.5, 0.0), (0.5, 0.5)])
 def test_period_is_fixed_if_maximum_is_not_above_minimum(least, most):
-    window = Window(least, most)
-    window.sent(1.0, 1)
-    window.took(60.0)
-    window.sent(2.0, 1)
+    window = BatchingWindow(least, most)
+    window.record_batch(1.0, 1)
+    window.record_send_time(60.0)
+    window.record_batch(2.0, 1)
     assert window.period_s == least
 
 
 def test_period_decays_to_minimum_when_load_ends():
-    window = Window(0.01, 1.0)
-    window.sent(0.0, 1)
-    window.took(0.2)
-    window.sent(1.0, 1)
-    assert window.period_s == REST * 0.2
-    window.sent(1.0 + HALF_LIFE_S, 1)
-    assert window.period_s == pytest.approx(REST * 0.1)
-    window.sent(1.0 + 10 * HALF_LIFE_S, 1)
+    window = BatchingWindow(0.01, 1.0)
+    window.record_batch(0.0, 1)
+    window.record_send_time(0.2)
+    window.record_batch(1.0, 1)
+    assert window.period_s == PERIOD_TO_SEND_TIME_RATIO * 0.2
+    window.record_batch(1.0 + HALF_LIFE_S, 1)
+    assert window.period_s == pytest.approx(PERIOD_TO_SEND_TIME_RATIO * 0.1)
+    window.record_batch(1.0 + 10 * HALF_LIFE_S, 1)
     assert window.period_s == 0.01
 
 
 def test_slowest_reported_send_time_determines_period():
-    window = Window(0.0, 1.0)
-    window.sent(0.0, 1)
+    window = BatchingWindow(0.0, 1.0)
+    window.record_batch(0.0, 1)
     for seconds in (0.01, 0.2, 0.03):
-        window.took(seconds)
-    assert window.period_s == REST * 0.2
+        window.record_send_time(seconds)
+    assert window.period_s == PERIOD_TO_SEND_TIME_RATIO * 0.2

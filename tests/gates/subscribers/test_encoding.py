@@ -8,7 +8,7 @@ from collections import Counter
 from pyoxigraph import Literal
 
 from triplewire.broker.model import BindingsDelta
-from triplewire.gates.subscribers import outbox
+from triplewire.gates.subscribers import send_queue
 
 
 def make_delta(count):
@@ -17,20 +17,20 @@ def make_delta(count):
 
 async def test_large_delta_is_encoded_once_for_all_waiting_subscribers(monkeypatch):
     calls = []
-    encode = outbox.encode_delta
-    monkeypatch.setattr(outbox, "encode_delta", lambda delta: (calls.append(1), encode(delta))[1])
+    encode = send_queue.encode_delta
+    monkeypatch.setattr(send_queue, "encode_delta", lambda delta: (calls.append(1), encode(delta))[1])
     delta = make_delta(2000)
-    await asyncio.gather(*(outbox.encoded(delta) for _ in range(20)))
+    await asyncio.gather(*(send_queue.encode_in_background(delta) for _ in range(20)))
 
     assert calls == [1]
     assert len(delta.encoded) == 1
-    assert outbox._encoding == {}
+    assert send_queue._encoding_tasks == {}
 
 
 async def test_only_large_unencoded_deltas_need_background_encoding():
-    delta = make_delta(outbox.ROWS_ENCODED_HERE + 1)
-    assert outbox.is_large(delta)
-    assert not outbox.is_large(make_delta(outbox.ROWS_ENCODED_HERE))
-    await outbox.encoded(delta)
+    delta = make_delta(send_queue.MAX_INLINE_ENCODED_ROWS + 1)
+    assert send_queue.needs_background_encoding(delta)
+    assert not send_queue.needs_background_encoding(make_delta(send_queue.MAX_INLINE_ENCODED_ROWS))
+    await send_queue.encode_in_background(delta)
 
-    assert not outbox.is_large(delta)
+    assert not send_queue.needs_background_encoding(delta)

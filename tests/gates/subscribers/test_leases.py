@@ -7,8 +7,8 @@ import time
 from dataclasses import replace
 
 import pytest
-from support.counting import counting
-from support.judge import Judge, access
+from support.counting import measure_metric_increases
+from support.fake_authority import ScriptedAuthority, access
 from support.loop_control import run_ready_tasks
 from support.outboxes import delta_of, notification, step
 from support.streams import until
@@ -19,9 +19,9 @@ from triplewire.broker.model import Failure, Notification, Query, Unsubscribed
 from triplewire.broker.rights import Rights, Scope
 from triplewire.broker.security.authority import OpenAuthority
 from triplewire.broker.telemetry import metrics
-from triplewire.gates.subscribers.leases import Leases, outbox_for
-from triplewire.gates.subscribers.outbox import Outbox
-from triplewire.gates.subscribers.withholding import WithholdingOutbox
+from triplewire.gates.subscribers.leases import SubscriptionLeases, create_send_queue
+from triplewire.gates.subscribers.send_queue import BoundedSendQueue
+from triplewire.gates.subscribers.withholding import WithholdingSendQueue
 
 QUERY, OTHER = Query("SELECT * { ?s ?p ?o }"), Query("ASK {}")
 RESTRICTED_RIGHTS = Rights(read=frozenset({"urn:g"}))
@@ -32,23 +32,23 @@ class LeasedQueue:
 
     def __init__(self, renew_s=60.0):
         self.now = 1000.0
-        self.judge = Judge()
-        self.outbox = WithholdingOutbox(LimitsConfig())
+        self.judge = ScriptedAuthority()
+        self.outbox = WithholdingSendQueue(LimitsConfig())
         self.ended = []
-        self.leases = Leases(self.judge, self.outbox, renew_s, self.ended.extend, self.clock)
+        self.leases = SubscriptionLeases(self.judge, self.outbox, renew_s, self.ended.extend, self.clock)
 
     def clock(self):
         return self.now
 
     def subscribe(self, access, spuid, query=QUERY, alias=None):
-        self.leases.begin_anew(access, alias, query)
+        self.leases.end_replaced_subscription(access, alias, query)
         self.leases.renew(access)
-        self.leases.ask(access, alias, query)
+        self.leases.expect_subscription(access, alias, query)
         self.leases.put(Notification(spuid, alias, 0, delta_of(1)))
 
     def at(self, now):
         self.now = now
-        self.outbox.expire()
+        self.outbox.on_expiry()
 
     async def heard(self):
         """Send the queued messages, and return the spuid and the sequence number or error status of each."""
@@ -166,7 +166,7 @@ async def test_renewal_shortly_after_expiry_causes_no_error(leased):
 async def test_subscribe_after_an_explicit_renewal_replaces_nothing(leased):
     leased.subscribe(access(1010), "a", alias="x")
     leased.at(1010)
-    leased.leases.renew(access(1020, jti="2"), knowingly=True)
+    leased.leases.renew(access(1020, jti="2"), is_explicit=True)
     leased.subscribe(access(1020, jti="2"), "b", alias="x")
 
     assert leased.ended == []
@@ -193,11 +193,11 @@ async def test_subscribe_by_another_client_replaces_nothing(leased):
 
 async def test_foreign_and_unknown_subscriptions_give_the_same_error(leased):
     leased.subscribe(access(1010), "a")
-    leased.leases.check("a", access(1020, jti="2"))
+    leased.leases.check_owner("a", access(1020, jti="2"))
     texts = set()
     for spuid, caller in (("a", access(1020, client="other")), ("b", access(1020))):
         with pytest.raises(UnknownSubscription) as refused:
-            leased.leases.check(spuid, caller)
+            leased.leases.check_owner(spuid, caller)
         texts.add(refused.value.description.replace(f" {spuid} ", " ? "))
 
     assert len(texts) == 1
@@ -254,7 +254,7 @@ async def test_token_with_other_read_rights_ends_only_expired_subscriptions(leas
 async def test_initial_results_are_withheld_if_the_token_expired_meanwhile(leased):
     leased.now = 1010.0
     leased.subscribe(access(1010), "a")
-    leased.outbox.expire()
+    leased.outbox.on_expiry()
 
     assert await leased.heard() == [("a", 401)]
 
@@ -268,26 +268,26 @@ async def test_ended_subscription_gets_no_expiry_notice(leased):
     leased.at(1030)
 
     assert await leased.heard() == []
-    assert leased.leases.left_s is None
+    assert leased.leases.seconds_until_expiry is None
 
 
 async def test_subscription_with_an_expired_token_can_be_resumed(leased):
-    leased.leases.ask(access(1010), None, QUERY)
-    leased.leases.begin(notification(0, spuid="a"))
+    leased.leases.expect_subscription(access(1010), None, QUERY)
+    leased.leases.start_resumable(notification(0, spuid="a"))
     await leased.heard()
     leased.at(1010)
     leased.leases.put(step(1, "a"))
-    assert leased.leases.lose() == {"a"}
+    assert leased.leases.mark_lost() == {"a"}
     leased.leases.put(step(2, "a"))
 
-    assert leased.leases.reaches("a", 0)
-    assert leased.leases.hand_over("a", 0) is not None
+    assert leased.leases.can_replay_from("a", 0)
+    assert leased.leases.pop_missed_changes("a", 0) is not None
 
 
 async def test_timer_ends_an_expired_subscription_without_further_activity():
-    outbox, ended = WithholdingOutbox(LimitsConfig()), []
-    leases = Leases(Judge(), outbox, 0.05, ended.extend)
-    leases.ask(access(time.time() + 0.05), None, QUERY)
+    outbox, ended = WithholdingSendQueue(LimitsConfig()), []
+    leases = SubscriptionLeases(ScriptedAuthority(), outbox, 0.05, ended.extend)
+    leases.expect_subscription(access(time.time() + 0.05), None, QUERY)
     leases.put(notification(0, spuid="a"))
     await until(lambda: ended)
     leases.close()
@@ -296,15 +296,15 @@ async def test_timer_ends_an_expired_subscription_without_further_activity():
 
 
 async def test_leases_exist_only_if_security_is_enabled():
-    outbox, leases = outbox_for(OpenAuthority(), LimitsConfig(), 1.0)
-    assert (type(outbox), leases) == (Outbox, None)
-    outbox, leases = outbox_for(Judge(), LimitsConfig(), 1.0)
-    assert isinstance(outbox, WithholdingOutbox)
-    assert isinstance(leases, Leases)
+    outbox, leases = create_send_queue(OpenAuthority(), LimitsConfig(), 1.0)
+    assert (type(outbox), leases) == (BoundedSendQueue, None)
+    outbox, leases = create_send_queue(ScriptedAuthority(), LimitsConfig(), 1.0)
+    assert isinstance(outbox, WithholdingSendQueue)
+    assert isinstance(leases, SubscriptionLeases)
 
 
 async def test_expiries_and_late_renewals_are_counted_once_for_each_client(leased):
-    with counting(out=metrics.RAN_OUT, renewed=metrics.RENEWED) as counted:
+    with measure_metric_increases(out=metrics.TOKENS_EXPIRED, renewed=metrics.TOKENS_RENEWED) as counted:
         leased.subscribe(access(1010), "a")
         leased.subscribe(access(1010), "b", OTHER)
         await leased.heard()

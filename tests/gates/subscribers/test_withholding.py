@@ -7,15 +7,15 @@ from collections import Counter
 
 import pytest
 from support.loop_control import run_ready_tasks
-from support.outboxes import delta_of, notification, sent_by, step
+from support.outboxes import delta_of, drain_outbox, notification, step
 from support.streams import until
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.model import BindingsDelta, Failure, Notification, Unsubscribed
-from triplewire.broker.wire.subscribe import Renewed
-from triplewire.gates.subscribers.buffer import ROW_BYTES
-from triplewire.gates.subscribers.outbox import SlowSubscriber
-from triplewire.gates.subscribers.withholding import WithholdingOutbox
+from triplewire.broker.wire.subscribe import RenewedMessage
+from triplewire.gates.subscribers.delivery_state import ESTIMATED_ROW_BYTES
+from triplewire.gates.subscribers.send_queue import SlowSubscriber
+from triplewire.gates.subscribers.withholding import WithholdingSendQueue
 
 A, B = "sepa://subscription/1", "sepa://subscription/2"
 
@@ -25,7 +25,7 @@ def make_expiry_notice(spuid):
 
 
 def make_queue(**limits):
-    return WithholdingOutbox(LimitsConfig(**limits))
+    return WithholdingSendQueue(LimitsConfig(**limits))
 
 
 def get_numbers(bag):
@@ -58,7 +58,7 @@ async def test_withheld_changes_are_released_as_one_notification_without_delayin
     assert (get_numbers(released.delta.added), get_numbers(released.delta.removed)) == ([3], [0])
     queue.put(step(4, A))
     assert [released.sequence for released in await send_until_idle(queue)] == [2]
-    assert queue._bytes == 0
+    assert queue._queued_bytes == 0
 
 
 async def test_queued_initial_results_are_withheld_and_merged_with_later_changes():
@@ -126,14 +126,14 @@ async def test_later_changes_do_not_overtake_released_changes():
 
 
 async def test_withheld_changes_over_the_limit_raise_slow_subscriber():
-    queue = make_queue(outbox_composed_bytes=ROW_BYTES * 50)
+    queue = make_queue(outbox_composed_bytes=ESTIMATED_ROW_BYTES * 50)
     queue.put(notification(0, spuid=A))
     await send_until_idle(queue)
     queue.withhold({A: make_expiry_notice(A)})
     queue.put(notification(1, delta_of(60), A))
 
     with pytest.raises(SlowSubscriber):
-        await sent_by(queue)
+        await drain_outbox(queue)
 
 
 async def test_end_of_a_withheld_subscription_is_sent_without_its_changes():
@@ -146,7 +146,7 @@ async def test_end_of_a_withheld_subscription_is_sent_without_its_changes():
     queue.release([A])
 
     assert await send_until_idle(queue) == [make_expiry_notice(A), Unsubscribed(A)]
-    assert queue._bytes == 0
+    assert queue._queued_bytes == 0
 
 
 async def test_dropped_subscription_is_ignored_until_the_core_ends_it():
@@ -165,16 +165,16 @@ async def test_dropped_subscription_is_ignored_until_the_core_ends_it():
 
 async def test_withheld_changes_are_handed_over_on_resume():
     queue = make_queue()
-    queue.begin(notification(0, spuid=A))
+    queue.start_resumable(notification(0, spuid=A))
     await send_until_idle(queue)
     queue.withhold({A: make_expiry_notice(A)})
     queue.put(step(1, A))
     queue.finish()  # as an event stream ends
     queue.put(step(2, A))
-    assert queue.lose() == {A}
+    assert queue.mark_lost() == {A}
     queue.put(step(3, A))
 
-    change = queue.hand_over(A, 0)
+    change = queue.pop_missed_changes(A, 0)
     assert (get_numbers(change.added), get_numbers(change.removed)) == ([3], [0])
 
 
@@ -184,13 +184,13 @@ async def test_token_that_expires_during_encoding_withholds_the_notification():
 
     def on_expiry():
         queue_lengths.append(len(queue))
-        queue.until = float("inf")
+        queue.expires_at = float("inf")
         queue.withhold({A: make_expiry_notice(A)})
 
-    queue.expire = on_expiry
+    queue.on_expiry = on_expiry
     queue.put(notification(0, delta_of(5000), A))
     queue.put(notification(0, spuid=B))
-    queue.until, queue.now = 1.0, lambda: 0.0
+    queue.expires_at, queue.now = 1.0, lambda: 0.0
 
     sent_messages = []
     running = asyncio.create_task(queue.run(sent_messages.extend))
@@ -205,7 +205,7 @@ async def test_token_that_expires_during_encoding_withholds_the_notification():
 async def test_notice_is_sent_in_order_without_ending_a_subscription():
     queue = make_queue()
     queue.put(notification(0, spuid=A))
-    queue.tell(Renewed(5))
+    queue.put_notice(RenewedMessage(5))
     queue.put(step(1, A))
 
-    assert await send_until_idle(queue) == [notification(0, spuid=A), Renewed(5), step(1, A)]
+    assert await send_until_idle(queue) == [notification(0, spuid=A), RenewedMessage(5), step(1, A)]

@@ -9,13 +9,13 @@ from support.examples import examples
 from support.outbox_machine import OutboxMachine, names, plain
 
 from triplewire.broker.model import Failure, Notification
-from triplewire.gates.subscribers.withholding import WithholdingOutbox
+from triplewire.gates.subscribers.withholding import WithholdingSendQueue
 
 
 class WithholdingMachine(OutboxMachine):
     """The send queue's state machine, extended so that any set of subscriptions can be withheld."""
 
-    make = WithholdingOutbox
+    make = WithholdingSendQueue
 
     def open(self):
         super().open()

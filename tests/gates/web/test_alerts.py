@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from triplewire.gates.web.alerts import Alerts
-from triplewire.gates.web.promql import Unreadable, parsed
+from triplewire.gates.web.alerts import AlertEvaluator
+from triplewire.gates.web.promql import UnsupportedPromqlError, compile_promql
 
 EXAMPLES = yaml.safe_load(
     (Path(__file__).parents[2] / "conf" / "alerts_test.yml").read_text(encoding="utf-8")
@@ -40,7 +40,7 @@ def expand_values(text):
 
 @pytest.mark.parametrize("example", EXAMPLES["tests"], ids=lambda example: example["name"][:40])
 def test_rules_fire_for_the_same_instances_as_in_prometheus(example):
-    alerts = Alerts(list, lambda: now)
+    alerts = AlertEvaluator(list, lambda: now)
     interval = parse_duration(example.get("interval", "1m"))
     series = []
     for case in example["input_series"]:
@@ -55,14 +55,14 @@ def test_rules_fire_for_the_same_instances_as_in_prometheus(example):
                 now % interval == 0
                 and index < len(samples)
                 and samples[index] is not None
-                and name in alerts._reach
+                and name in alerts._retention_s
             ):
-                alerts.add(name, labels, now, samples[index])
-        alerts.judge(now)
+                alerts.add_sample(name, labels, now, samples[index])
+        alerts.evaluate_rules(now)
         firing_by_time[now] = [
             (rule.name, dict(labels).get("instance"), dict(labels).get("part"))
             for rule in alerts.rules
-            for labels, since in rule.since.items()
+            for labels, since in rule.active_since.items()
             if now - since >= rule.for_s
         ]
     for case in example["alert_rule_test"]:
@@ -85,16 +85,16 @@ def test_rules_fire_for_the_same_instances_as_in_prometheus(example):
 def test_unsupported_promql_is_rejected():
     """Evaluating a rule with another meaning would be worse than not evaluating it."""
     for text in ("topk(3, a)", "a / b", "rate(a[5m]) offset 1h", "a > 1 or b"):
-        with pytest.raises(Unreadable):
-            parsed(text)
+        with pytest.raises(UnsupportedPromqlError):
+            compile_promql(text)
 
 
 def test_alert_summary_names_this_broker_and_formats_the_value():
-    alerts = Alerts(list, lambda: 600.0)
+    alerts = AlertEvaluator(list, lambda: 600.0)
     for timestamp in range(0, 601, 60):
-        alerts.add("triplewire_journal_free_bytes", frozenset(), timestamp, 5e8)
-        alerts.judge(timestamp)
-    (alert,) = alerts.told()
+        alerts.add_sample("triplewire_journal_free_bytes", frozenset(), timestamp, 5e8)
+        alerts.evaluate_rules(timestamp)
+    (alert,) = alerts.list_alerts()
     assert alert["state"] == "firing"
     assert "477 MiB" in alert["summary"]
     assert "this broker" in alert["summary"].lower()

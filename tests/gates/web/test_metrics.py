@@ -10,14 +10,14 @@ import pyoxigraph
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 from support.faults import until
-from support.following import caught_up
+from support.following import wait_until_caught_up
 from support.promtool import promtool
 from support.running import RunningBroker
 from support.secured import SecuredBroker
 from support.subscriber import Subscriber
 
 from triplewire.broker.journal.feed import load_snapshot
-from triplewire.gates.web.metrics import _FIGURES
+from triplewire.gates.web.metrics import _STATE_METRICS
 
 
 def scrape(broker):
@@ -97,7 +97,7 @@ def test_leader_and_follower_export_replication_metrics(persistent_broker):
     follower = RunningBroker.start("--follow", persistent_broker.http, memory=False)
     try:
         update(persistent_broker, "INSERT DATA { <a:a> <a:b> 1 }")
-        caught_up(persistent_broker, follower)
+        wait_until_caught_up(persistent_broker, follower)
         samples = scrape(follower)
         assert samples["triplewire_following_connected"] == 1
         assert samples["triplewire_following_sequence"] == 1
@@ -118,12 +118,12 @@ def test_every_declared_metric_is_exported_by_a_leader_or_follower(persistent_br
         follower.stop()
     for page in pages:
         assert_naming_conventions(page)
-    declared = {f"triplewire_{name}" for path, name, _ in _FIGURES if not path.startswith("relay.")}
+    declared = {f"triplewire_{name}" for path, name, _ in _STATE_METRICS if not path.startswith("relay.")}
     assert declared <= exported  # tests/broker/server/test_relay.py checks the relay metrics
 
 
 def test_metrics_use_base_units_and_have_descriptions():
-    for _, name, description in _FIGURES:
+    for _, name, description in _STATE_METRICS:
         assert not name.removesuffix("_total").endswith(("_s", "_ms"))
         assert description
 

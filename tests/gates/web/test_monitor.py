@@ -7,8 +7,8 @@ import logging
 
 import pytest
 
-from triplewire.gates.web import watch
-from triplewire.gates.web.watch import RecentErrors
+from triplewire.gates.web import monitor
+from triplewire.gates.web.monitor import RecentErrors
 
 
 @pytest.fixture
@@ -28,7 +28,7 @@ def test_warnings_and_rejections_are_retained_and_repeats_are_counted(logger_and
     logger.info("%s refused", "one", extra={"is_failure": True})
     logger.info("%s refused", "one", extra={"is_failure": True})
     logger.warning("a disk is full")
-    entries = handler.told()
+    entries = handler.list_entries()
     assert [(entry["level"], entry["message"], entry["count"]) for entry in entries] == [
         ("warning", "a disk is full", 1),
         ("info", "one refused", 2),
@@ -40,14 +40,14 @@ def test_number_and_length_of_recent_errors_are_bounded(logger_and_handler):
     logger, handler = logger_and_handler
     for number in range(300):
         logger.error("%d %s", number, "x" * 10_000)
-    entries = handler.told()
+    entries = handler.list_entries()
     assert len(entries) == 100
     assert entries[0]["message"].startswith("299 x")
     assert all(len(entry["message"]) == 500 for entry in entries)
 
 
 async def test_alert_evaluation_is_retried_after_an_os_error(monkeypatch, caplog):
-    monkeypatch.setattr(watch, "_EVALUATION_INTERVAL_S", 0.01)
+    monkeypatch.setattr(monitor, "_EVALUATION_INTERVAL_S", 0.01)
     attempts = asyncio.Semaphore(0)
     loop = asyncio.get_running_loop()
 
@@ -55,7 +55,7 @@ async def test_alert_evaluation_is_retried_after_an_os_error(monkeypatch, caplog
         loop.call_soon_threadsafe(attempts.release)
         raise OSError(24, "Too many open files")
 
-    async with watch.Watch(metrics).running(), asyncio.timeout(30):
+    async with monitor.OperationsMonitor(metrics).running(), asyncio.timeout(30):
         for _ in range(2):
             await attempts.acquire()
     assert "Too many open files" in caplog.text

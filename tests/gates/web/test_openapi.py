@@ -9,7 +9,7 @@ import pytest
 from fastapi import APIRouter, FastAPI
 
 from triplewire.broker.config import PathsConfig
-from triplewire.gates.web.openapi import describe
+from triplewire.gates.web.openapi import build_openapi
 
 
 @pytest.fixture(scope="module")
@@ -27,7 +27,7 @@ def document():
         """Report the health."""
 
     app.include_router(router)
-    return describe(app, PathsConfig(update="/change"))
+    return build_openapi(app, PathsConfig(update="/change"))
 
 
 def find_references(node):
@@ -76,7 +76,7 @@ def test_every_operation_lists_authentication_and_rate_limit_errors(document):
 
 
 def test_shared_path_accepts_queries_and_updates():
-    path_item = describe(FastAPI(), PathsConfig(query="/sparql", update="/sparql"))["paths"]["/sparql"]
+    path_item = build_openapi(FastAPI(), PathsConfig(query="/sparql", update="/sparql"))["paths"]["/sparql"]
 
     assert {"application/sparql-query", "application/sparql-update"} < set(
         path_item["post"]["requestBody"]["content"]

@@ -6,25 +6,27 @@ import httpx
 import pytest
 from fastapi import FastAPI
 
-from triplewire.gates.web.assets import bundle
-from triplewire.gates.web.frame import policy_of, serve_page
+from triplewire.gates.web.assets import build_bundle
+from triplewire.gates.web.static_routes import build_security_policy, serve_page
 
-FILES = bundle([("b.js", b"export {};"), ("a.css", b"p { color: red }")])
+FILES = build_bundle([("b.js", b"export {};"), ("a.css", b"p { color: red }")])
 
 
 @pytest.fixture
 async def http():
     """Return a client for an application with one page, whose policy names the requested host."""
     app = FastAPI()
-    serve_page(app.router, "<p>x", FILES, lambda request: policy_of(f"http://{request.url.hostname}:1"))
+    serve_page(
+        app.router, "<p>x", FILES, lambda request: build_security_policy(f"http://{request.url.hostname}:1")
+    )
     async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://here") as client:
         yield client
 
 
 def test_policy_allows_at_most_one_other_origin():
-    assert "connect-src 'self'; " in policy_of()
-    assert "connect-src 'self' http://there:1; " in policy_of("http://there:1")
-    assert "require-trusted-types-for 'script'; trusted-types 'none'" in policy_of()
+    assert "connect-src 'self'; " in build_security_policy()
+    assert "connect-src 'self' http://there:1; " in build_security_policy("http://there:1")
+    assert "require-trusted-types-for 'script'; trusted-types 'none'" in build_security_policy()
 
 
 async def test_html_is_revalidated_on_each_request(http):
@@ -37,7 +39,7 @@ async def test_html_is_revalidated_on_each_request(http):
 
 
 async def test_static_files_are_cached_forever_under_a_content_hash(http):
-    assert bundle([("b.js", b"export {};"), ("a.css", b"p { color: blue }")]).base != FILES.base
+    assert build_bundle([("b.js", b"export {};"), ("a.css", b"p { color: blue }")]).base != FILES.base
     response = await http.get(f"{FILES.base}/b.js")
     assert response.text == "export {};"
     assert response.headers["cache-control"] == "public, max-age=31536000, immutable"

@@ -7,7 +7,7 @@ import json
 
 import pytest
 from support.cores import ALL, insert
-from support.scheduling import Running
+from support.scheduling import SchedulerHarness
 from support.streams import until
 from websockets.asyncio.client import connect
 
@@ -21,7 +21,7 @@ from triplewire.gates.websocket import server
 async def crowded_scheduler(monkeypatch):
     """A scheduler whose core is blocked, and a client that has sent more subscribe requests than fit into its queue."""
     monkeypatch.setattr(server, "_MAX_IN_ORDER_WAIT_S", 0.01)
-    running, limits = Running(queue_size=6), LimitsConfig()
+    running, limits = SchedulerHarness(queue_size=6), LimitsConfig()
     gate = server.WebSocketGate(running.scheduler, PathsConfig(), limits, OpenAuthority(), Quotas(limits), 0)
     port = await server.listen(gate.handle, WebSocketConfig(host="127.0.0.1", port=0), 2**20)
     url = f"ws://127.0.0.1:{port.sockets[0].getsockname()[1]}/subscribe"
@@ -30,7 +30,7 @@ async def crowded_scheduler(monkeypatch):
         blocked_update = running.submit(insert(1))
         for number in range(12):
             await client.send(json.dumps({"subscribe": {"sparql": ALL.sparql, "alias": str(number)}}))
-        await until(lambda: running.scheduler.is_crowded)
+        await until(lambda: running.scheduler.is_half_full)
         await asyncio.sleep(0.2)  # long enough for the gate to read on, if it ignored the crowded queue
         yield running, client
         running.gate.set()
@@ -48,5 +48,5 @@ async def test_delayed_subscribe_requests_all_succeed_in_order(crowded_scheduler
 async def test_client_that_disconnects_while_delayed_is_removed(crowded_scheduler):
     running, client = crowded_scheduler
     await client.close()
-    await until(lambda: not running.scheduler.subscribers)
+    await until(lambda: not running.scheduler.subscriber_count)
     assert not running.gate.is_set()

@@ -9,7 +9,7 @@ import logging
 import httpx
 import pytest
 from support.faults import until
-from support.raw import Raw
+from support.raw import RawHttpConnection
 from support.sparql import Sparql
 from support.subscriber import Subscriber
 from websockets.exceptions import ConnectionClosed
@@ -50,9 +50,9 @@ def test_ping_message_is_answered(subscriber):
     assert subscriber.subscribe(ALL)["sequence"] == 0
 
 
-def open_raw_websocket(url: str) -> Raw:
+def open_raw_websocket(url: str) -> RawHttpConnection:
     """Open a WebSocket connection on a raw socket, which does not answer pings."""
-    raw = Raw(url.replace("ws", "http", 1))
+    raw = RawHttpConnection(url.replace("ws", "http", 1))
     key = base64.b64encode(bytes(16)).decode()
     raw.send("GET /subscribe HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n")
     raw.send(f"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: {key}\r\n\r\n")
@@ -190,7 +190,7 @@ def test_subscriber_that_does_not_read_is_closed_without_affecting_others(low_li
 
 def test_incomplete_handshake_is_disconnected_after_the_open_timeout(broker_with):
     url = broker_with("websocket.open_timeout_s=0.5").ws.replace("ws", "http", 1)
-    with Raw(url) as silent, Raw(url) as slow:
+    with RawHttpConnection(url) as silent, RawHttpConnection(url) as slow:
         slow.send("GET /subscribe HT")
         assert silent.rest() == slow.rest() == b""
 
@@ -221,7 +221,7 @@ def test_plain_http_at_the_subscribe_path_gets_406_that_mentions_websocket(sparq
 def test_invalid_handshake_gets_400_on_both_ports(broker, key):
     headers = f"Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: {key}\r\n"
     for url in (broker.ws.replace("ws", "http", 1), broker.http):
-        with Raw(url) as raw:
+        with RawHttpConnection(url) as raw:
             raw.send(f"GET /subscribe HTTP/1.1\r\nHost: x\r\n{headers}\r\n")
             status, _, body = raw.response()
         assert status == 400

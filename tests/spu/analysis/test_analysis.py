@@ -10,9 +10,9 @@ from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad, Variab
 from triplewire.broker.model import QuadDelta, Query, QueryForm
 from triplewire.broker.sparql.tree import VOLATILE_FUNCTIONS
 from triplewire.jsap import Profile
-from triplewire.spu.analysis import Graphs, analyse
+from triplewire.spu.analysis import GraphSet, analyze_query
 from triplewire.spu.analysis.reasons import FullEvaluationReason
-from triplewire.spu.analysis.template import template
+from triplewire.spu.analysis.shape_analysis import analyze_shape
 
 EX = "http://e/"
 PREFIXES = {"": EX}
@@ -28,32 +28,32 @@ def quad(subject, predicate, object_, graph=None):
     return Quad(*terms, DefaultGraph() if graph is None else node(graph))
 
 
-def of(text, default=(), named=(), **more):
-    return analyse(Query(text, default, named), None, PREFIXES, **more)
+def analyze_text(text, default=(), named=(), **more):
+    return analyze_query(Query(text, default, named), None, PREFIXES, **more)
 
 
 def key_names(text):
     """Return the names of each pattern's keys."""
-    return [" ".join(key.value for key in analysis.keys) for analysis in of(text).occurrences]
+    return [" ".join(key.value for key in analysis.keys) for analysis in analyze_text(text).occurrences]
 
 
 # --- occurrences --------------------------------------------------------------------------------------------------
 
 
 def test_pattern_matches_quads_by_constants_repeated_variables_and_graph():
-    (analysis,) = of("SELECT * { ?s :p ?s }").occurrences
+    (analysis,) = analyze_text("SELECT * { ?s :p ?s }").occurrences
 
-    assert analysis.bindings(quad("a", "p", "a")) is not None
-    assert analysis.bindings(quad("a", "p", "b")) is None
-    assert analysis.bindings(quad("a", "q", "a")) is None
-    assert analysis.bindings(quad("a", "p", "a", "g")) is None
-    assert analysis.bindings(quad("a", "p", "a")) == {Variable("s"): node("a")}
+    assert analysis.match_quad(quad("a", "p", "a")) is not None
+    assert analysis.match_quad(quad("a", "p", "b")) is None
+    assert analysis.match_quad(quad("a", "q", "a")) is None
+    assert analysis.match_quad(quad("a", "p", "a", "g")) is None
+    assert analysis.match_quad(quad("a", "p", "a")) == {Variable("s"): node("a")}
 
 
 def test_constants_are_in_the_canonical_form_of_the_store():
-    (analysis,) = of('SELECT * { ?s :p 01.50 , "1"^^<http://www.w3.org/2001/XMLSchema#byte> }').occurrences[
-        :1
-    ]
+    (analysis,) = analyze_text(
+        'SELECT * { ?s :p 01.50 , "1"^^<http://www.w3.org/2001/XMLSchema#byte> }'
+    ).occurrences[:1]
 
     decimal = Literal("1.5", datatype=NamedNode("http://www.w3.org/2001/XMLSchema#decimal"))
     assert analysis.object == decimal
@@ -62,20 +62,20 @@ def test_constants_are_in_the_canonical_form_of_the_store():
 @pytest.mark.parametrize(
     ("text", "default", "named", "union", "expected"),
     [
-        ("SELECT * {?s ?p ?o}", (), (), False, Graphs(frozenset(), unnamed=True)),
-        ("SELECT * {?s ?p ?o}", (), (), True, Graphs(None, unnamed=True)),
-        ("SELECT * FROM :g {?s ?p ?o}", (), (), False, Graphs(frozenset({node("g")}))),
-        ("SELECT * FROM :g {?s ?p ?o}", (), (), True, Graphs(None, unnamed=True)),
-        ("SELECT * FROM NAMED :g {?s ?p ?o}", (), (), False, Graphs(frozenset())),
-        ("SELECT * FROM :g {?s ?p ?o}", (EX + "h",), (), True, Graphs(frozenset({node("h")}))),
-        ("SELECT * FROM :g {GRAPH :g {?s ?p ?o}}", (), (), False, Graphs(frozenset())),
-        ("SELECT * {GRAPH :g {?s ?p ?o}}", (), (EX + "g",), False, Graphs(frozenset({node("g")}))),
-        ("SELECT * {GRAPH ?g {?s ?p ?o}}", (), (), False, Graphs(None, variable=Variable("g"))),
-        ("SELECT * {GRAPH ?g {?g ?p ?o}}", (), (), False, Graphs(None)),
+        ("SELECT * {?s ?p ?o}", (), (), False, GraphSet(frozenset(), includes_default=True)),
+        ("SELECT * {?s ?p ?o}", (), (), True, GraphSet(None, includes_default=True)),
+        ("SELECT * FROM :g {?s ?p ?o}", (), (), False, GraphSet(frozenset({node("g")}))),
+        ("SELECT * FROM :g {?s ?p ?o}", (), (), True, GraphSet(None, includes_default=True)),
+        ("SELECT * FROM NAMED :g {?s ?p ?o}", (), (), False, GraphSet(frozenset())),
+        ("SELECT * FROM :g {?s ?p ?o}", (EX + "h",), (), True, GraphSet(frozenset({node("h")}))),
+        ("SELECT * FROM :g {GRAPH :g {?s ?p ?o}}", (), (), False, GraphSet(frozenset())),
+        ("SELECT * {GRAPH :g {?s ?p ?o}}", (), (EX + "g",), False, GraphSet(frozenset({node("g")}))),
+        ("SELECT * {GRAPH ?g {?s ?p ?o}}", (), (), False, GraphSet(None, variable=Variable("g"))),
+        ("SELECT * {GRAPH ?g {?g ?p ?o}}", (), (), False, GraphSet(None)),
     ],
 )
 def test_pattern_graphs_follow_from_clauses_protocol_and_union_setting(text, default, named, union, expected):
-    (analysis,) = of(text, default, named, union_default_graph=union).occurrences
+    (analysis,) = analyze_text(text, default, named, union_default_graph=union).occurrences
 
     assert analysis.graphs == expected
 
@@ -83,27 +83,29 @@ def test_pattern_graphs_follow_from_clauses_protocol_and_union_setting(text, def
 def test_creating_a_graph_affects_only_graph_clauses_that_need_no_quad():
     created = QuadDelta(frozenset(), frozenset(), frozenset({node("g")}))
 
-    assert of("SELECT * { GRAPH ?g {} }").touched(created)
-    assert of("SELECT * { GRAPH :g { OPTIONAL { ?s :p ?o } } }").touched(created)
-    assert not of("SELECT * { GRAPH :h {} }").touched(created)
-    assert not of("SELECT * { GRAPH ?g { ?s :p ?o OPTIONAL { ?s :q ?x } } }").touched(created)
+    assert analyze_text("SELECT * { GRAPH ?g {} }").is_affected_by(created)
+    assert analyze_text("SELECT * { GRAPH :g { OPTIONAL { ?s :p ?o } } }").is_affected_by(created)
+    assert not analyze_text("SELECT * { GRAPH :h {} }").is_affected_by(created)
+    assert not analyze_text("SELECT * { GRAPH ?g { ?s :p ?o OPTIONAL { ?s :q ?x } } }").is_affected_by(
+        created
+    )
 
 
 def test_zero_length_path_matches_quads_that_mention_its_end_nodes():
-    variable, constant = of("SELECT * { ?x :p* ?y }"), of("SELECT * { :a :p* ?y }")
+    variable, constant = analyze_text("SELECT * { ?x :p* ?y }"), analyze_text("SELECT * { :a :p* ?y }")
     other, mine = quad("b", "q", "c"), quad("b", "q", "a")
 
-    assert any(analysis.bindings(other) is not None for analysis in variable.occurrences)
-    assert not any(analysis.bindings(other) is not None for analysis in constant.occurrences)
-    assert any(analysis.bindings(mine) is not None for analysis in constant.occurrences)
+    assert any(analysis.match_quad(other) is not None for analysis in variable.occurrences)
+    assert not any(analysis.match_quad(other) is not None for analysis in constant.occurrences)
+    assert any(analysis.match_quad(mine) is not None for analysis in constant.occurrences)
 
 
 def test_describe_matches_quads_of_its_resource_and_of_blank_nodes():
-    analysis = of("DESCRIBE :a")
+    analysis = analyze_text("DESCRIBE :a")
 
-    assert any(o.bindings(quad("a", "p", "b")) is not None for o in analysis.occurrences)
-    assert any(o.bindings(quad(BlankNode("x"), "p", "b")) is not None for o in analysis.occurrences)
-    assert not any(o.bindings(quad("b", "p", "a")) is not None for o in analysis.occurrences)
+    assert any(o.match_quad(quad("a", "p", "b")) is not None for o in analysis.occurrences)
+    assert any(o.match_quad(quad(BlankNode("x"), "p", "b")) is not None for o in analysis.occurrences)
+    assert not any(o.match_quad(quad("b", "p", "a")) is not None for o in analysis.occurrences)
 
 
 # --- keys ---------------------------------------------------------------------------------------------------------
@@ -166,10 +168,10 @@ def test_each_pattern_gets_the_expected_keys(text, expected):
     ],
 )
 def test_query_without_keys_reports_its_full_evaluation_reason(text, reason):
-    analysis = of(text)
+    analysis = analyze_text(text)
 
-    assert reason in analysis.wellness
-    assert analysis.explain_rows().startswith(f"full: {reason.value}")
+    assert reason in analysis.full_evaluation_reasons
+    assert analysis.describe_keys().startswith(f"full: {reason.value}")
     assert not any(o.keys for o in analysis.occurrences)
 
 
@@ -178,10 +180,10 @@ def test_comparisons_without_spaces_are_not_parsed_as_an_iri():
 
 
 def test_unparsable_query_is_affected_by_every_write():
-    analysis = analyse(Query("SELECT nonsense \\ {"))
+    analysis = analyze_query(Query("SELECT nonsense \\ {"))
 
-    assert analysis.anything
-    assert analysis.touched(QuadDelta(frozenset({quad("a", "p", "b")}), frozenset()))
+    assert analysis.depends_on_everything
+    assert analysis.is_affected_by(QuadDelta(frozenset({quad("a", "p", "b")}), frozenset()))
     assert analysis.form is None
 
 
@@ -189,27 +191,27 @@ def test_unparsable_query_is_affected_by_every_write():
 
 
 def test_queries_that_differ_in_pattern_constants_share_a_template():
-    one = of('SELECT ?m { ?m :to <urn:a> ; :text "x"@en FILTER(?m != <urn:z>) }').lifted
-    two = of('SELECT ?m { ?m :to <urn:b> ; :text "y"@en FILTER(?m != <urn:z>) }').lifted
-    other = of('SELECT ?m { ?m :to <urn:b> ; :text "y"@en FILTER(?m != <urn:a>) }').lifted
+    one = analyze_text('SELECT ?m { ?m :to <urn:a> ; :text "x"@en FILTER(?m != <urn:z>) }').parameterized
+    two = analyze_text('SELECT ?m { ?m :to <urn:b> ; :text "y"@en FILTER(?m != <urn:z>) }').parameterized
+    other = analyze_text('SELECT ?m { ?m :to <urn:b> ; :text "y"@en FILTER(?m != <urn:a>) }').parameterized
 
     assert one.query == two.query != other.query
-    assert one.constants == (NamedNode("urn:a"), Literal("x", language="en"))
-    assert two.constants == (NamedNode("urn:b"), Literal("y", language="en"))
+    assert one.parameter_values == (NamedNode("urn:a"), Literal("x", language="en"))
+    assert two.parameter_values == (NamedNode("urn:b"), Literal("y", language="en"))
 
 
 def test_repeated_constant_becomes_a_single_parameter():
     """Two parameters for one constant would form a Cartesian product."""
-    one = of("SELECT ?m { ?m :to <urn:a> . <urn:a> :name ?n }").lifted
-    two = of("SELECT ?m { ?m :to <urn:b> . <urn:b> :name ?n }").lifted
+    one = analyze_text("SELECT ?m { ?m :to <urn:a> . <urn:a> :name ?n }").parameterized
+    two = analyze_text("SELECT ?m { ?m :to <urn:b> . <urn:b> :name ?n }").parameterized
 
     assert one.query == two.query
     assert one.query.sparql.count("?param0") == 3
-    assert (one.constants, two.constants) == ((NamedNode("urn:a"),), (NamedNode("urn:b"),))
+    assert (one.parameter_values, two.parameter_values) == ((NamedNode("urn:a"),), (NamedNode("urn:b"),))
 
 
 def test_constant_column_is_removed_from_the_template_and_restored_per_instance():
-    analysis = of("SELECT (<urn:a> AS ?to) ?m { ?m :to <urn:a> }").lifted
+    analysis = analyze_text("SELECT (<urn:a> AS ?to) ?m { ?m :to <urn:a> }").parameterized
 
     assert "urn:a" not in analysis.query.sparql
     assert analysis.columns == (NamedNode("urn:a"), Variable("m"))
@@ -232,21 +234,28 @@ def test_constant_column_is_removed_from_the_template_and_restored_per_instance(
     ],
 )
 def test_query_without_parameterizable_constants_has_no_template(text):
-    assert of(text).lifted is None
+    assert analyze_text(text).parameterized is None
 
 
 def test_select_with_keys_adds_unprojected_keys_and_drops_order_by():
-    analysis = of("SELECT ?v { ?s :p ?v } ORDER BY ?v")
+    analysis = analyze_text("SELECT ?v { ?s :p ?v } ORDER BY ?v")
 
     assert analysis.projected == (Variable("v"),)
-    assert analysis.certain == {Variable("v")}
-    assert analysis.asking((Variable("s"), Variable("v"))).sparql == "SELECT ?v ?s  { ?s <http://e/p> ?v }  "
+    assert analysis.certain_variables == {Variable("v")}
+    assert (
+        analysis.select_with_keys((Variable("s"), Variable("v"))).sparql
+        == "SELECT ?v ?s  { ?s <http://e/p> ?v }  "
+    )
 
 
 def test_analysis_reports_form_columns_and_certain_variables():
-    assert of("ASK { ?s ?p ?o }").form is QueryForm.ASK
-    assert of("SELECT * { ?s :p ?o OPTIONAL { ?a :p ?b } }").projected == tuple(map(Variable, "soab"))
-    assert of("SELECT * { ?s :p ?o OPTIONAL { ?a :p ?b } }").certain == set(map(Variable, "so"))
+    assert analyze_text("ASK { ?s ?p ?o }").form is QueryForm.ASK
+    assert analyze_text("SELECT * { ?s :p ?o OPTIONAL { ?a :p ?b } }").projected == tuple(
+        map(Variable, "soab")
+    )
+    assert analyze_text("SELECT * { ?s :p ?o OPTIONAL { ?a :p ?b } }").certain_variables == set(
+        map(Variable, "so")
+    )
 
 
 # --- cost -----------------------------------------------------------------------------------------------------------
@@ -254,11 +263,11 @@ def test_analysis_reports_form_columns_and_certain_variables():
 
 def test_queries_of_one_shape_are_parsed_once():
     text = 'SELECT ?m ?t {{ ?m :to <urn:user:{}> ; :from ?f ; :text ?t . ?f :name "{}" OPTIONAL {{ ?m :at ?d }} }}'
-    template.cache_clear()
+    analyze_shape.cache_clear()
     for number in range(50):
-        of(text.format(number, number))
-    assert template.cache_info().misses == 1
-    assert template.cache_info().hits >= 49
+        analyze_text(text.format(number, number))
+    assert analyze_shape.cache_info().misses == 1
+    assert analyze_shape.cache_info().hits >= 49
 
 
 # --- the applications -------------------------------------------------------------------------------------------------
@@ -268,11 +277,11 @@ def test_chat_query_has_keys_and_a_template_shared_by_all_users():
     profile = Profile.load(ROOT / "conf" / "chat" / "chat.jsap")
     mine, yours = (profile.query("SENT", receiver=f"urn:user:{name}") for name in ("me", "you"))
 
-    one, two = analyse(mine), analyse(yours)
+    one, two = analyze_query(mine), analyze_query(yours)
 
-    assert not one.wellness
-    assert one.lifted.query == two.lifted.query
-    assert set(one.lifted.constants) == {NamedNode("urn:user:me")}
-    general = analyse(one.lifted.query)
-    assert all(occurrence.columns for occurrence in general.occurrences)
-    assert general.lifted is None
+    assert not one.full_evaluation_reasons
+    assert one.parameterized.query == two.parameterized.query
+    assert set(one.parameterized.parameter_values) == {NamedNode("urn:user:me")}
+    general = analyze_query(one.parameterized.query)
+    assert all(occurrence.all_keys for occurrence in general.occurrences)
+    assert general.parameterized is None

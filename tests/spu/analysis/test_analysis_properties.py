@@ -46,10 +46,10 @@ from w3c.manifests import cases, path_of
 from triplewire.broker.model import Bindings, QuadDelta, Query, QueryForm
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query
-from triplewire.spu.analysis import analyse
-from triplewire.spu.numbers import asked
-from triplewire.spu.units.construct import StableConstruct
-from triplewire.spu.units.reached import keys_of
+from triplewire.spu.analysis import analyze_query
+from triplewire.spu.numbers import compare_in_oxigraph
+from triplewire.spu.units.construct_template import StableConstruct
+from triplewire.spu.units.key_lookup import find_key_values
 
 EX = "http://example.org/"
 XSD = "http://www.w3.org/2001/XMLSchema#"
@@ -109,9 +109,9 @@ class SmallDataset:
     def write(self, delta: QuadDelta):
         for quad in delta.deleted:
             self.store.remove(quad)
-        for graph in delta.dropped:
+        for graph in delta.dropped_graphs:
             self.store.remove_graph(graph)
-        for graph in delta.created:
+        for graph in delta.created_graphs:
             self.store.add_graph(graph)
         self.store.extend(delta.inserted)
 
@@ -144,11 +144,11 @@ class SmallDataset:
 
     def bag(self, query: Query):
         if query not in self.stable:
-            self.stable[query] = StableConstruct.of(query)
+            self.stable[query] = StableConstruct.from_query(query)
         stable = self.stable[query]
         return (stable.evaluate(self) if stable else self.evaluate(query)).bag()
 
-    def delta(self, rng: random.Random, pool) -> QuadDelta:
+    def random_delta(self, rng: random.Random, pool) -> QuadDelta:
         """Return a small random delta that is exact for the current data."""
         kind = rng.random()
         if kind < 0.06 and self.graphs:
@@ -167,29 +167,29 @@ class SmallDataset:
             self.store.remove(quad)
         for graph in set(self.store.named_graphs()) - self.graphs:
             self.store.remove_graph(graph)
-        for graph in delta.dropped:
+        for graph in delta.dropped_graphs:
             self.store.add_graph(graph)
         self.store.extend(delta.deleted)
 
 
 def check_query(dataset: SmallDataset, query: Query, rng: random.Random, deltas: int, pool=ALL_QUADS):
     """Check all guarantees of the analysis for one query, applying and undoing random deltas."""
-    analysis = analyse(query, dataset.base_iri, {}, union_default_graph=dataset.union)
+    analysis = analyze_query(query, dataset.base_iri, {}, union_default_graph=dataset.union)
     COVERAGE_COUNTS["queries"] += 1
-    COVERAGE_COUNTS["queries not understood"] += analysis._template is None
-    COVERAGE_COUNTS["queries full"] += bool(analysis.wellness)
+    COVERAGE_COUNTS["queries not understood"] += analysis._shape_analysis is None
+    COVERAGE_COUNTS["queries full"] += bool(analysis.full_evaluation_reasons)
     try:
         before = dataset.bag(query)
     except RuntimeError:
         return  # the query uses a function that the store lacks
     check_template(dataset, query, analysis, before)
-    select = not analysis.wellness and analysis.form is not None
+    select = not analysis.full_evaluation_reasons and analysis.form is not None
     for _ in range(deltas):
-        delta = dataset.delta(rng, pool)
-        key_values = list(keys_of(analysis, delta, dataset.store.quads_for_pattern, 10**6))
+        delta = dataset.random_delta(rng, pool)
+        key_values = list(find_key_values(analysis, delta, dataset.store.quads_for_pattern, 10**6))
         keyed = select and key_values and all(key_values)
         names = tuple(dict.fromkeys(name for keys in key_values for name in keys)) if keyed else ()
-        wide = analysis.asking(names)
+        wide = analysis.select_with_keys(names)
         wide_before = dataset.evaluate(wide) if keyed else None
         dataset.write(delta)
         try:
@@ -197,10 +197,10 @@ def check_query(dataset: SmallDataset, query: Query, rng: random.Random, deltas:
             wide_after = dataset.evaluate(wide) if keyed else None
             COVERAGE_COUNTS["pairs"] += 1
             COVERAGE_COUNTS["pairs changed"] += before != after
-            COVERAGE_COUNTS["pairs touched"] += analysis.touched(delta)
+            COVERAGE_COUNTS["pairs touched"] += analysis.is_affected_by(delta)
             COVERAGE_COUNTS["pairs keyed"] += bool(keyed)
             if before != after:
-                assert analysis.touched(delta), f"untouched, and changed: {query}\n{delta}\n{analysis}"
+                assert analysis.is_affected_by(delta), f"untouched, and changed: {query}\n{delta}\n{analysis}"
             if keyed:
                 check_keys(analysis, key_values, wide_before, wide_after, query, delta)
                 check_keyed_evaluation(dataset, analysis, key_values, rng, query)
@@ -222,7 +222,7 @@ def check_keys(analysis, key_values, before: Bindings, after: Bindings, query, d
 def check_keyed_evaluation(dataset: SmallDataset, analysis, key_values, rng, query):
     """Check that substituting key values returns exactly the rows that have those values."""
     keys = rng.choice(key_values)
-    wide = analysis.asking(tuple(keys))
+    wide = analysis.select_with_keys(tuple(keys))
     full, some = dataset.evaluate(wide), dataset.restricted(wide, substitutions=keys)
     column_indexes = [(full.vars.index(key.value), term) for key, term in keys.items()]
     expected = Counter(row for row in full.rows if all(row[index] == term for index, term in column_indexes))
@@ -230,7 +230,7 @@ def check_keyed_evaluation(dataset: SmallDataset, analysis, key_values, rng, que
     COVERAGE_COUNTS["restricted evaluations with rows"] += bool(expected)
     assert some.vars == full.vars
     assert some.bag() == expected, f"{keys}: {wide.sparql}"
-    query, as_values = analysis.restricted(wide, tuple(keys))
+    query, as_values = analysis.optimize_for_keys(wide, tuple(keys))
     assert dataset.restricted(query, substitutions=keys).bag() == expected, query.sparql
     if as_values and keys and not any(isinstance(term, BlankNode | Triple) for term in keys.values()):
         values = f" VALUES ({' '.join(map(str, keys))}) {{ ({' '.join(map(str, keys.values()))}) }} "
@@ -240,14 +240,14 @@ def check_keyed_evaluation(dataset: SmallDataset, analysis, key_values, rng, que
 
 def check_template(dataset: SmallDataset, query: Query, analysis, before):
     """Check that the template's rows with the query's parameter values are the query's own results."""
-    if analysis.lifted is None:
+    if analysis.parameterized is None:
         return
-    lifted = analysis.lifted
+    lifted = analysis.parameterized
     answer = dataset.evaluate(lifted.query)
     column_indexes = {name: index for index, name in enumerate(answer.vars)}
     wanted = [
         (column_indexes[name.value], term)
-        for name, term in zip(lifted.variables, lifted.constants, strict=True)
+        for name, term in zip(lifted.parameters, lifted.parameter_values, strict=True)
     ]
     conditions = [
         (column_indexes[condition.variable.value], condition.operator, condition.number)
@@ -257,7 +257,7 @@ def check_template(dataset: SmallDataset, query: Query, analysis, before):
         row
         for row in answer.rows
         if all(row[index] == term for index, term in wanted)
-        and all(asked(row[index], operator, with_) for index, operator, with_ in conditions)
+        and all(compare_in_oxigraph(row[index], operator, with_) for index, operator, with_ in conditions)
     ]
     COVERAGE_COUNTS["lifted with conditions"] += bool(conditions)
     COVERAGE_COUNTS["lifted"] += 1
@@ -490,4 +490,8 @@ def test_analysis_is_sound_for_w3c_queries_with_random_deltas(case):
 @pytest.mark.needs_data("w3c")
 def test_all_w3c_queries_are_understood():
     assert CASES
-    assert [case.name for case in CASES if analyse(Query(case.text), case.sparql, {})._template is None] == []
+    assert [
+        case.name
+        for case in CASES
+        if analyze_query(Query(case.text), case.sparql, {})._shape_analysis is None
+    ] == []

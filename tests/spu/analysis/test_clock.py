@@ -7,8 +7,14 @@ import pytest
 from triplewire.broker.model import Query
 from triplewire.broker.sparql.parser import parse_query
 from triplewire.broker.sparql.prologue import Prologue
-from triplewire.spu.analysis import analyse
-from triplewire.spu.analysis.clock import Clock, Period, Turning, clock_of, compared
+from triplewire.spu.analysis import analyze_query
+from triplewire.spu.analysis.clock import (
+    CalendarPeriod,
+    ClockUsage,
+    TimeThreshold,
+    find_clock_usage,
+    find_now_comparisons,
+)
 
 MINUTE = 60 * 10**9
 FIVE_MINUTES = '"PT5M"^^xsd:duration'
@@ -34,8 +40,8 @@ def parse(text):
     ],
 )
 def test_comparison_with_now_yields_a_threshold_in_any_arrangement(condition, later):
-    usage = clock_of(parse(f"SELECT ?s {{ ?s :p ?t FILTER({condition}) }}"))
-    assert usage == Clock(frozenset({Turning("t", later)}))
+    usage = find_clock_usage(parse(f"SELECT ?s {{ ?s :p ?t FILTER({condition}) }}"))
+    assert usage == ClockUsage(frozenset({TimeThreshold("t", later)}))
 
 
 @pytest.mark.parametrize(
@@ -48,21 +54,23 @@ def test_comparison_with_now_yields_a_threshold_in_any_arrangement(condition, la
     ],
 )
 def test_threshold_is_found_through_bind_having_and_exists(text):
-    assert clock_of(parse(text)) == Clock(frozenset({Turning("t", 5 * MINUTE)}))
+    assert find_clock_usage(parse(text)) == ClockUsage(frozenset({TimeThreshold("t", 5 * MINUTE)}))
 
 
 @pytest.mark.parametrize(
     ("condition", "period"),
     [
-        ("HOURS(NOW()) > 21", Period("hour", 0)),
-        ("?day = xsd:date(NOW())", Period("day", 0)),
-        ("?day > STRBEFORE(STR(NOW()), 'T')", Period("day", 0)),
-        ("?day = xsd:date(SUBSTR(STR(NOW()), 1, 10))", Period("day", 0)),
-        (f"MINUTES(NOW() - {FIVE_MINUTES}) = 1", Period("minute", -5 * MINUTE)),
+        ("HOURS(NOW()) > 21", CalendarPeriod("hour", 0)),
+        ("?day = xsd:date(NOW())", CalendarPeriod("day", 0)),
+        ("?day > STRBEFORE(STR(NOW()), 'T')", CalendarPeriod("day", 0)),
+        ("?day = xsd:date(SUBSTR(STR(NOW()), 1, 10))", CalendarPeriod("day", 0)),
+        (f"MINUTES(NOW() - {FIVE_MINUTES}) = 1", CalendarPeriod("minute", -5 * MINUTE)),
     ],
 )
 def test_date_part_of_now_yields_a_calendar_period(condition, period):
-    assert clock_of(parse(f"ASK {{ ?s :p ?day FILTER({condition}) }}")) == Clock(periods=frozenset({period}))
+    assert find_clock_usage(parse(f"ASK {{ ?s :p ?day FILTER({condition}) }}")) == ClockUsage(
+        periods=frozenset({period})
+    )
 
 
 @pytest.mark.parametrize(
@@ -81,21 +89,21 @@ def test_date_part_of_now_yields_a_calendar_period(condition, period):
     ],
 )
 def test_unsupported_use_of_now_is_unpredictable(text):
-    usage = clock_of(parse(text))
+    usage = find_clock_usage(parse(text))
     assert usage is not None
-    assert not usage.foreseen
+    assert not usage.is_predictable
 
 
 @pytest.mark.parametrize("text", ["SELECT ?s { ?s ?p ?t FILTER(NOW(", "SELECT NOW"])
 def test_unparsable_query_with_now_is_unpredictable(text):
     """The query may be in the dialect of a remote endpoint, so the analysis must not raise."""
-    timing = analyse(Query(text)).timing
+    timing = analyze_query(Query(text)).time_dependence
     assert timing is not None
-    assert not timing.foreseen
+    assert not timing.is_predictable
 
 
 def test_now_in_names_and_strings_is_not_a_use_of_the_clock():
-    assert clock_of(parse("SELECT ?now { ?now :now 'NOW()' }")) is None
+    assert find_clock_usage(parse("SELECT ?now { ?now :now 'NOW()' }")) is None
 
 
 @pytest.mark.parametrize(
@@ -122,10 +130,12 @@ def test_now_in_names_and_strings_is_not_a_use_of_the_clock():
     ],
 )
 def test_filters_are_normalized_only_if_all_compare_a_variable_with_now(filters, found):
-    comparisons = compared(parse(f"SELECT ?s {{ ?s :p ?t ; :q ?u {filters} }}"))
+    comparisons = find_now_comparisons(parse(f"SELECT ?s {{ ?s :p ?t ; :q ?u {filters} }}"))
     assert (comparisons if comparisons is None else [comparison[:3] for comparison in comparisons]) == found
 
 
 def test_comparison_text_has_expanded_prefixes():
-    (usage,) = compared(parse("ASK { ?s ?p ?t FILTER(x:dateTime(?t) < NOW() - 'PT1S'^^x:duration) }"))
+    (usage,) = find_now_comparisons(
+        parse("ASK { ?s ?p ?t FILTER(x:dateTime(?t) < NOW() - 'PT1S'^^x:duration) }")
+    )
     assert "".join(usage.text.split()) == f"(<{XSD}dateTime>(?t)<NOW()-'PT1S'^^<{XSD}duration>)"

@@ -7,7 +7,7 @@ from pyoxigraph import Store
 
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query
-from triplewire.spu.analysis.clock import nanoseconds
+from triplewire.spu.analysis.clock import parse_duration_ns
 
 XSD = "PREFIX xsd: <http://www.w3.org/2001/XMLSchema#>"
 
@@ -27,7 +27,7 @@ XSD = "PREFIX xsd: <http://www.w3.org/2001/XMLSchema#>"
     ],
 )
 def test_duration_is_parsed_to_nanoseconds_unless_it_has_months(text, length):
-    assert nanoseconds(text) == length
+    assert parse_duration_ns(text) == length
 
 
 @pytest.mark.parametrize("kind", ["duration", "dayTimeDuration"])

@@ -10,76 +10,81 @@ from pyoxigraph import Literal, NamedNode, Quad
 from support.stores import EX, PROLOGUE, embedded
 
 from triplewire.broker.errors import RequestTooLarge
-from triplewire.broker.model import QuadDelta, Query, QueryForm, Replay
-from triplewire.spu.analysis.analysis import analyse
-from triplewire.spu.units.choice import chosen, shared_key
+from triplewire.broker.model import QuadDelta, Query, QueryForm, ReplayRequest
+from triplewire.spu.analysis.analysis import analyze_query
+from triplewire.spu.units.choice import choose_spu, sharing_key
 from triplewire.spu.units.constructed import ConstructedSpu
 from triplewire.spu.units.grouped import GroupedSpu
-from triplewire.spu.units.joined import JoinedRows
-from triplewire.spu.units.keyed import KeyedRows
-from triplewire.spu.units.shaped import ShapedSpu
+from triplewire.spu.units.joined import JoinRowFinder
+from triplewire.spu.units.keyed import KeyedRowFinder
+from triplewire.spu.units.template import TemplateSpu
 
 # Each query with its SPU, its row finder, and whether it shares the SPU with queries that differ in constants.
 UNSHARED, SHARED = False, True
 EXPECTED_CHOICES = [
     # basic graph patterns
-    ("SELECT ?s ?o { ?s :p ?o }", ShapedSpu, JoinedRows, UNSHARED),
-    ("SELECT * { ?s ?p ?o }", ShapedSpu, JoinedRows, UNSHARED),
-    ("SELECT ?s { ?s :p ?o ; :q ?x . ?o :r ?y }", ShapedSpu, JoinedRows, UNSHARED),
-    ("SELECT ?s { ?s :p [ :q ?o ] }", ShapedSpu, JoinedRows, UNSHARED),
-    ("SELECT ?s { GRAPH ?g { ?s :p ?o } }", ShapedSpu, JoinedRows, UNSHARED),
-    ("SELECT ?s { ?s :p ?o } ORDER BY ?o", ShapedSpu, JoinedRows, UNSHARED),
-    ("SELECT ?o { :a :p ?o }", ShapedSpu, JoinedRows, SHARED),
-    ("SELECT ?o { ?s :p ?o ; :q 'x' }", ShapedSpu, JoinedRows, SHARED),
-    ("SELECT ?s { ?s :p ?v FILTER(?v > 30) }", ShapedSpu, JoinedRows, SHARED),
-    ("SELECT ?s { ?s :p ?v ; :q :a FILTER(?v > 30 && ?v <= 40) }", ShapedSpu, JoinedRows, SHARED),
-    ("ASK { ?s :p ?o }", ShapedSpu, JoinedRows, UNSHARED),
-    ("ASK { :a :p ?o }", ShapedSpu, JoinedRows, SHARED),
+    ("SELECT ?s ?o { ?s :p ?o }", TemplateSpu, JoinRowFinder, UNSHARED),
+    ("SELECT * { ?s ?p ?o }", TemplateSpu, JoinRowFinder, UNSHARED),
+    ("SELECT ?s { ?s :p ?o ; :q ?x . ?o :r ?y }", TemplateSpu, JoinRowFinder, UNSHARED),
+    ("SELECT ?s { ?s :p [ :q ?o ] }", TemplateSpu, JoinRowFinder, UNSHARED),
+    ("SELECT ?s { GRAPH ?g { ?s :p ?o } }", TemplateSpu, JoinRowFinder, UNSHARED),
+    ("SELECT ?s { ?s :p ?o } ORDER BY ?o", TemplateSpu, JoinRowFinder, UNSHARED),
+    ("SELECT ?o { :a :p ?o }", TemplateSpu, JoinRowFinder, SHARED),
+    ("SELECT ?o { ?s :p ?o ; :q 'x' }", TemplateSpu, JoinRowFinder, SHARED),
+    ("SELECT ?s { ?s :p ?v FILTER(?v > 30) }", TemplateSpu, JoinRowFinder, SHARED),
+    ("SELECT ?s { ?s :p ?v ; :q :a FILTER(?v > 30 && ?v <= 40) }", TemplateSpu, JoinRowFinder, SHARED),
+    ("ASK { ?s :p ?o }", TemplateSpu, JoinRowFinder, UNSHARED),
+    ("ASK { :a :p ?o }", TemplateSpu, JoinRowFinder, SHARED),
     # more than a basic graph pattern, with keys for every pattern
-    ("SELECT ?s { ?s :p ?o FILTER(?o != :z) }", ShapedSpu, KeyedRows, UNSHARED),
-    ("SELECT ?s ?x { ?s :p ?o OPTIONAL { ?s :q ?x } }", ShapedSpu, KeyedRows, UNSHARED),
-    ("SELECT DISTINCT ?s { ?s :p ?o }", ShapedSpu, KeyedRows, UNSHARED),
-    ("SELECT ?s ?o { ?s :p/:q ?o }", ShapedSpu, KeyedRows, UNSHARED),
-    ("SELECT ?s (STR(?o) AS ?t) { ?s :p ?o }", ShapedSpu, KeyedRows, UNSHARED),
-    ("SELECT ?s { ?s :p ?o . GRAPH :g { ?s :q ?x } }", ShapedSpu, KeyedRows, UNSHARED),
-    ("SELECT ?s { ?s :p ?o MINUS { ?s :q ?o } }", ShapedSpu, KeyedRows, UNSHARED),
-    ("SELECT ?s ?x { ?s :p :a OPTIONAL { ?s :q ?x } }", ShapedSpu, KeyedRows, SHARED),
-    ("ASK { ?s :p :a FILTER NOT EXISTS { ?s :q ?x } }", ShapedSpu, KeyedRows, SHARED),
+    ("SELECT ?s { ?s :p ?o FILTER(?o != :z) }", TemplateSpu, KeyedRowFinder, UNSHARED),
+    ("SELECT ?s ?x { ?s :p ?o OPTIONAL { ?s :q ?x } }", TemplateSpu, KeyedRowFinder, UNSHARED),
+    ("SELECT DISTINCT ?s { ?s :p ?o }", TemplateSpu, KeyedRowFinder, UNSHARED),
+    ("SELECT ?s ?o { ?s :p/:q ?o }", TemplateSpu, KeyedRowFinder, UNSHARED),
+    ("SELECT ?s (STR(?o) AS ?t) { ?s :p ?o }", TemplateSpu, KeyedRowFinder, UNSHARED),
+    ("SELECT ?s { ?s :p ?o . GRAPH :g { ?s :q ?x } }", TemplateSpu, KeyedRowFinder, UNSHARED),
+    ("SELECT ?s { ?s :p ?o MINUS { ?s :q ?o } }", TemplateSpu, KeyedRowFinder, UNSHARED),
+    ("SELECT ?s ?x { ?s :p :a OPTIONAL { ?s :q ?x } }", TemplateSpu, KeyedRowFinder, SHARED),
+    ("ASK { ?s :p :a FILTER NOT EXISTS { ?s :q ?x } }", TemplateSpu, KeyedRowFinder, SHARED),
     # keys for only some patterns, which is not enough for a shared template
-    ("SELECT ?s ?x { ?s :p ?o . ?o :q+ ?x }", ShapedSpu, KeyedRows, UNSHARED),
-    ("SELECT ?s ?x { ?s :p :a . ?s :q+ ?x }", ShapedSpu, KeyedRows, UNSHARED),
-    ("SELECT ?s ?x { ?s :p :a OPTIONAL { ?x :q ?y } }", ShapedSpu, KeyedRows, UNSHARED),
+    ("SELECT ?s ?x { ?s :p ?o . ?o :q+ ?x }", TemplateSpu, KeyedRowFinder, UNSHARED),
+    ("SELECT ?s ?x { ?s :p :a . ?s :q+ ?x }", TemplateSpu, KeyedRowFinder, UNSHARED),
+    ("SELECT ?s ?x { ?s :p :a OPTIONAL { ?x :q ?y } }", TemplateSpu, KeyedRowFinder, UNSHARED),
     # aggregates
-    ("SELECT ?s (COUNT(*) AS ?n) { ?s :p ?o } GROUP BY ?s", GroupedSpu, JoinedRows, UNSHARED),
-    ("SELECT (COUNT(?o) AS ?n) { ?s :p ?o }", GroupedSpu, JoinedRows, UNSHARED),
-    ("SELECT (SUM(?o) AS ?n) { ?s :p ?o }", GroupedSpu, JoinedRows, UNSHARED),
+    ("SELECT ?s (COUNT(*) AS ?n) { ?s :p ?o } GROUP BY ?s", GroupedSpu, JoinRowFinder, UNSHARED),
+    ("SELECT (COUNT(?o) AS ?n) { ?s :p ?o }", GroupedSpu, JoinRowFinder, UNSHARED),
+    ("SELECT (SUM(?o) AS ?n) { ?s :p ?o }", GroupedSpu, JoinRowFinder, UNSHARED),
     (
         "SELECT ?x (COUNT(*) AS ?n) { ?s :p ?o OPTIONAL { ?s :q ?x } } GROUP BY ?x",
         GroupedSpu,
-        KeyedRows,
+        KeyedRowFinder,
         UNSHARED,
     ),
-    ("SELECT (COUNT(*) AS ?n) { ?s :p :a OPTIONAL { ?s :q ?x } }", GroupedSpu, KeyedRows, UNSHARED),
-    ("SELECT ?s (COUNT(*) AS ?n) { ?s :p :a ; :q ?x } GROUP BY ?s", GroupedSpu, JoinedRows, SHARED),
-    ("SELECT ?s (AVG(?o) AS ?n) { ?s :p ?o } GROUP BY ?s", GroupedSpu, JoinedRows, UNSHARED),
-    ("SELECT ?s (SUM(?v) AS ?n) { ?s :p ?v ; :q :a } GROUP BY ?s", GroupedSpu, JoinedRows, SHARED),
+    ("SELECT (COUNT(*) AS ?n) { ?s :p :a OPTIONAL { ?s :q ?x } }", GroupedSpu, KeyedRowFinder, UNSHARED),
+    ("SELECT ?s (COUNT(*) AS ?n) { ?s :p :a ; :q ?x } GROUP BY ?s", GroupedSpu, JoinRowFinder, SHARED),
+    ("SELECT ?s (AVG(?o) AS ?n) { ?s :p ?o } GROUP BY ?s", GroupedSpu, JoinRowFinder, UNSHARED),
+    ("SELECT ?s (SUM(?v) AS ?n) { ?s :p ?v ; :q :a } GROUP BY ?s", GroupedSpu, JoinRowFinder, SHARED),
     (
         "SELECT ?s (MAX(?x) AS ?n) { ?s :p ?o OPTIONAL { ?o :q ?x } } GROUP BY ?s",
         GroupedSpu,
-        KeyedRows,
+        KeyedRowFinder,
         UNSHARED,
     ),
     (
         "SELECT ?s (COUNT(?x) AS ?n) { ?s :p ?o OPTIONAL { ?s :q ?x } } GROUP BY ?s",
         GroupedSpu,
-        KeyedRows,
+        KeyedRowFinder,
         UNSHARED,
     ),
     # CONSTRUCT
-    ("CONSTRUCT { ?s :made ?o } { ?s :p ?o ; :q ?x }", ConstructedSpu, JoinedRows, UNSHARED),
-    ("CONSTRUCT WHERE { ?s :p ?o }", ConstructedSpu, JoinedRows, UNSHARED),
-    ("CONSTRUCT { ?s :made [] } { ?s :p ?o OPTIONAL { ?s :q ?x } }", ConstructedSpu, KeyedRows, UNSHARED),
-    ("CONSTRUCT { :a :made ?o } { :a :p ?o }", ConstructedSpu, JoinedRows, UNSHARED),
+    ("CONSTRUCT { ?s :made ?o } { ?s :p ?o ; :q ?x }", ConstructedSpu, JoinRowFinder, UNSHARED),
+    ("CONSTRUCT WHERE { ?s :p ?o }", ConstructedSpu, JoinRowFinder, UNSHARED),
+    (
+        "CONSTRUCT { ?s :made [] } { ?s :p ?o OPTIONAL { ?s :q ?x } }",
+        ConstructedSpu,
+        KeyedRowFinder,
+        UNSHARED,
+    ),
+    ("CONSTRUCT { :a :made ?o } { :a :p ?o }", ConstructedSpu, JoinRowFinder, UNSHARED),
 ]
 FULLY_EVALUATED_QUERIES = [
     "SELECT ?s { ?s :p ?o } LIMIT 3",
@@ -107,7 +112,7 @@ FULLY_EVALUATED_QUERIES = [
 
 
 def choose_for(text, most_rows=1000):
-    return chosen(analyse(Query(PROLOGUE + text)), analyse, most_rows)
+    return choose_spu(analyze_query(Query(PROLOGUE + text)), analyze_query, most_rows)
 
 
 @pytest.mark.parametrize(("text", "unit", "way", "shared"), EXPECTED_CHOICES)
@@ -115,12 +120,12 @@ def test_query_gets_the_cheapest_exact_spu(text, unit, way, shared):
     query = Query(PROLOGUE + text)
     choice = choose_for(text)
     assert choice is not None
-    assert type(choice.unit) is unit
-    assert type(choice.unit.way) is way
+    assert type(choice.spu) is unit
+    assert type(choice.spu.row_finder) is way
     assert (choice.key != query) is shared
     if shared:
-        assert choice.key == shared_key(analyse(query))
-        assert choice.analysis.query == analyse(query).lifted.query
+        assert choice.key == sharing_key(analyze_query(query))
+        assert choice.analysis.query == analyze_query(query).parameterized.query
     else:
         assert choice.analysis.query == query
 
@@ -147,11 +152,11 @@ def test_join_enforces_the_limit_on_changed_rows(text):
     rest = (Quad(NamedNode(f"{EX}{number}"), NamedNode(f"{EX}q"), NamedNode(f"{EX}a")) for number in range(6))
     delta = QuadDelta(frozenset((*quads, *rest)), frozenset())
     for max_rows, refused in ((5, True), (6, False)):
-        store, finder = embedded(), choose_for(text, max_rows).unit.way
-        finder.before(delta, store)
-        store.replay(Replay(delta, 0, leap=True))
+        store, finder = embedded(), choose_for(text, max_rows).spu.row_finder
+        finder.before_write(delta, store)
+        store.replay(ReplayRequest(delta, 0, skips_records=True))
         with pytest.raises(RequestTooLarge) if refused else nullcontext():
-            finder.after(delta, store)
+            finder.after_write(delta, store)
 
 
 @pytest.mark.parametrize(
@@ -162,9 +167,9 @@ def test_join_enforces_the_limit_on_changed_rows(text):
     ],
 )
 def test_full_evaluation_of_a_shared_template_is_assumed_to_cost_more(text, keys):
-    costs = choose_for(text).unit.way._costs
-    assert costs.is_worth(keys)
-    assert not costs.is_worth(keys + 1)
+    costs = choose_for(text).spu.row_finder._cost_model
+    assert costs.is_keyed_cheaper(keys)
+    assert not costs.is_keyed_cheaper(keys + 1)
 
 
 @pytest.mark.parametrize(
@@ -180,27 +185,27 @@ def test_full_evaluation_of_a_shared_template_is_assumed_to_cost_more(text, keys
     ],
 )
 def test_sharing_key_is_equal_only_for_queries_that_differ_in_constants(one, other, alike):
-    keys = [shared_key(analyse(Query(PROLOGUE + text))) for text in (one, other)]
+    keys = [sharing_key(analyze_query(Query(PROLOGUE + text))) for text in (one, other)]
     assert (keys[0] == keys[1]) is alike
 
 
 def test_queries_over_different_graphs_have_different_sharing_keys():
     text = f"{PROLOGUE} SELECT ?o {{ :a :p ?o }}"
     queries = [Query(text), Query(text, ("urn:g",)), Query(text, (), ("urn:g",))]
-    assert len({shared_key(analyse(query)) for query in queries}) == 3
+    assert len({sharing_key(analyze_query(query)) for query in queries}) == 3
 
 
 def test_select_and_ask_have_different_sharing_keys():
-    analysis = analyse(Query(f"{PROLOGUE} SELECT ?o {{ :a :p ?o }}"))
-    assert shared_key(replace(analysis, form=QueryForm.ASK)) != shared_key(analysis)
+    analysis = analyze_query(Query(f"{PROLOGUE} SELECT ?o {{ :a :p ?o }}"))
+    assert sharing_key(replace(analysis, form=QueryForm.ASK)) != sharing_key(analysis)
 
 
 def test_query_without_constants_is_its_own_sharing_key():
     query = Query(f"{PROLOGUE} SELECT ?s {{ ?s :p ?o }}")
-    assert shared_key(analyse(query)) == query
+    assert sharing_key(analyze_query(query)) == query
 
 
 def test_pattern_with_more_than_16_triples_is_evaluated_by_key():
     few, many = (" . ".join(f"?s :p{number} ?o{number}" for number in range(count)) for count in (16, 17))
-    assert isinstance(choose_for(f"SELECT * {{ {few} }}").unit.way, JoinedRows)
-    assert isinstance(choose_for(f"SELECT * {{ {many} }}").unit.way, KeyedRows)
+    assert isinstance(choose_for(f"SELECT * {{ {few} }}").spu.row_finder, JoinRowFinder)
+    assert isinstance(choose_for(f"SELECT * {{ {many} }}").spu.row_finder, KeyedRowFinder)

@@ -15,9 +15,9 @@ from support.stores import embedded
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import BrokerError, SparqlSyntaxError
 from triplewire.broker.model import BindingsDelta, Query, Update
-from triplewire.spu.analysis.analysis import analyse
-from triplewire.spu.units.choice import chosen
-from triplewire.spu.units.construct import StableConstruct
+from triplewire.spu.analysis.analysis import analyze_query
+from triplewire.spu.units.choice import choose_spu
+from triplewire.spu.units.construct_template import StableConstruct
 from triplewire.spu.units.constructed import ConstructedSpu
 from triplewire.spu.units.naive import NaiveSpu
 
@@ -79,22 +79,22 @@ class SingleInstanceSpu:
     """Adapter that gives a `ConstructedSpu` with one instance the simple methods of `NaiveSpu`."""
 
     def __init__(self, query):
-        choice = chosen(analyse(query), analyse, LimitsConfig().answer_rows)
+        choice = choose_spu(analyze_query(query), analyze_query, LimitsConfig().answer_rows)
         assert choice is not None, query.sparql
-        assert isinstance(choice.unit, ConstructedSpu), query.sparql
-        self.unit, self.query = choice.unit, query
-        self.case = self.unit.case_of(choice.analysis, shared=False)
-        self.unit.join(self.case)
+        assert isinstance(choice.spu, ConstructedSpu), query.sparql
+        self.unit, self.query = choice.spu, query
+        self.case = self.unit.instance_for(choice.analysis, shared=False)
+        self.unit.add_instance(self.case)
 
-    def before(self, delta, store):
-        self.unit.before(delta, store)
+    def before_write(self, delta, store):
+        self.unit.before_write(delta, store)
 
-    def first(self, store):
+    def current_results(self, store):
         return self.unit.initial_results(self.query, self.case, store)
 
-    def after(self, delta, store):
+    def reevaluate(self, delta, store):
         return self.unit.after_write(delta, store).get(self.case) or BindingsDelta(
-            self.case.names, Counter(), Counter()
+            self.case.column_names, Counter(), Counter()
         )
 
 
@@ -105,8 +105,10 @@ def make_spu(query):
 
 def apply_update(store, text, *spus):
     """Apply an update, and return the delta of each SPU."""
-    delta = store.apply(Update(PROLOGUE + text), lambda change: [spu.before(change, store) for spu in spus])
-    return [spu.after(delta, store) for spu in spus]
+    delta = store.apply(
+        Update(PROLOGUE + text), lambda change: [spu.before_write(change, store) for spu in spus]
+    )
+    return [spu.reevaluate(delta, store) for spu in spus]
 
 
 @settings(max_examples=examples(150), deadline=None, suppress_health_check=list(HealthCheck))
@@ -121,7 +123,7 @@ def test_deltas_and_initial_results_agree_with_naive_spu(asked_queries, data, te
         store.apply(Update(f"{PROLOGUE} INSERT DATA {{ {block} }}"))
     pairs = [(make_spu(query), NaiveSpu(query)) for query in asked_queries]
     for spu, naive in pairs:
-        assert spu.first(store).bag() == naive.first(store).bag()
+        assert spu.current_results(store).bag() == naive.current_results(store).bag()
     for text in texts:
         try:
             deltas = apply_update(store, text, *(spu for pair in pairs for spu in pair))
@@ -131,8 +133,8 @@ def test_deltas_and_initial_results_agree_with_naive_spu(asked_queries, data, te
             asked_queries, deltas[::2], deltas[1::2], pairs, strict=True
         ):
             assert ours == theirs, query.sparql
-            first = spu.first(store)
-            assert (first.vars, first.bag()) == (ours.vars, naive.first(store).bag()), query.sparql
+            first = spu.current_results(store)
+            assert (first.vars, first.bag()) == (ours.vars, naive.current_results(store).bag()), query.sparql
 
 
 @settings(max_examples=examples(100), deadline=None, suppress_health_check=list(HealthCheck))
@@ -146,9 +148,9 @@ def test_state_loaded_before_later_updates_is_brought_up_to_date(query, data, te
     for text in texts:
         with suppress(BrokerError):  # refused: nothing has changed
             assert not apply_update(store, text, adapter)[0]
-    now = adapter.unit.take(adapter.case, loaded, store)
-    if StableConstruct.of(query) is None:  # blank node labels depend on the history
-        assert now.bag() == NaiveSpu(query).first(store).bag()
+    now = adapter.unit.install(adapter.case, loaded, store)
+    if StableConstruct.from_query(query) is None:  # blank node labels depend on the history
+        assert now.bag() == NaiveSpu(query).current_results(store).bag()
 
 
 def delta_sizes(deltas):
@@ -159,7 +161,7 @@ def delta_sizes(deltas):
 @pytest.mark.parametrize("pattern", ["?s :p ?o", "?s :p _:any", "?s :p _:any FILTER(?s != :z)"])
 def test_triple_is_added_with_its_first_solution_and_removed_with_its_last(pattern):
     store, spu = embedded(), make_spu(Query(f"{PROLOGUE} CONSTRUCT {{ ?s a :Thing }} {{ {pattern} }}"))
-    assert not spu.first(store).rows
+    assert not spu.current_results(store).rows
     for text, expected in (
         ("INSERT DATA { :a :p 1 , 2 }", (1, 0)),
         ("INSERT DATA { :a :p 3 }", (0, 0)),
@@ -169,13 +171,13 @@ def test_triple_is_added_with_its_first_solution_and_removed_with_its_last(patte
         ("DELETE DATA { :b :p 1 }", (0, 1)),
     ):
         assert delta_sizes(*apply_update(store, text, spu)) == expected, text
-    assert not spu.first(store).rows
+    assert not spu.current_results(store).rows
 
 
 def test_duplicate_solutions_get_distinct_and_stable_blank_nodes():
     query = Query(f"{PROLOGUE} CONSTRUCT {{ ?s :made [] }} {{ ?s :p _:any }}")
     store, spu = embedded(), make_spu(query)
-    spu.first(store)
+    spu.current_results(store)
     (first_delta,) = apply_update(store, "INSERT DATA { :a :p 1 , 2 }", spu)
     (third,) = apply_update(store, "INSERT DATA { :a :p 3 }", spu)
     (removal,) = apply_update(store, "DELETE DATA { :a :p 1 }", spu)
@@ -183,14 +185,14 @@ def test_duplicate_solutions_get_distinct_and_stable_blank_nodes():
     assert removal.removed == third.added, "the newest duplicate is removed first"
     (reinsertion,) = apply_update(store, "INSERT DATA { :a :p 4 }", spu)
     assert reinsertion.added == removal.removed
-    assert spu.first(store).bag() == first_delta.added + third.added
+    assert spu.current_results(store).bag() == first_delta.added + third.added
 
 
 def test_unbound_and_invalid_triples_are_left_out():
     """SPARQL 1.1 Query, 16.2."""
     text = "CONSTRUCT { ?s :made ?x . ?o :of ?s . ?s ?x :b } { ?s :p ?o OPTIONAL { ?s :q ?x } }"
     store, spu = embedded(), make_spu(Query(PROLOGUE + text))
-    spu.first(store)
+    spu.current_results(store)
     assert delta_sizes(*apply_update(store, "INSERT DATA { :a :p 1 }", spu)) == (0, 0)
     assert delta_sizes(*apply_update(store, "INSERT DATA { :a :p :b }", spu)) == (1, 0)
     assert delta_sizes(*apply_update(store, "INSERT DATA { :a :q 1 }", spu)) == (1, 0)
@@ -201,7 +203,7 @@ def test_unbound_and_invalid_triples_are_left_out():
 def test_syntax_error_refers_to_the_original_query_text():
     query = Query(f"{PROLOGUE} CONSTRUCT {{ ?s :made ?o }} {{ ?s :p ?o BIND(1 AS ?o) }}")
     with pytest.raises(SparqlSyntaxError) as ours:
-        make_spu(query).first(embedded())
+        make_spu(query).current_results(embedded())
     with pytest.raises(SparqlSyntaxError) as theirs:
         embedded().evaluate(query)
     assert ours.value.description == theirs.value.description
@@ -214,8 +216,8 @@ def test_no_state_remains_after_all_solutions_are_removed():
         for template in ("?s :made ?o", "?s :made [ :value ?o ]")
     )
     for spu in (plain, blank):
-        spu.first(store)
+        spu.current_results(store)
     apply_update(store, "INSERT DATA { :a :p 1 , 2 . :b :p 3 }", plain, blank)
     apply_update(store, "DELETE WHERE { ?s :p ?o }", plain, blank)
     for spu in (plain, blank):
-        assert not any(map(dict, spu.unit._made))
+        assert not any(map(dict, spu.unit._state))

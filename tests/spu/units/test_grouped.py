@@ -9,21 +9,21 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from pyoxigraph import Literal
-from support.adding_up import adds_up
+from support.accumulated_results import assert_changes_match_results
 from support.examples import examples
 from support.sparql_strategies import PROLOGUE
 from support.stores import embedded
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.engine.core import Core
-from triplewire.broker.engine.subscriptions import Subscriptions
-from triplewire.broker.model import Bindings, Query, Subscribe, Update
-from triplewire.spu.analysis.analysis import analyse
-from triplewire.spu.units.choice import chosen
-from triplewire.spu.units.grouped import GroupedSpu, _as_told
+from triplewire.broker.engine.subscriptions import SubscriptionRegistry
+from triplewire.broker.model import Bindings, Query, SubscribeRequest, Update
+from triplewire.spu.analysis.analysis import analyze_query
+from triplewire.spu.units.choice import choose_spu
+from triplewire.spu.units.grouped import GroupedSpu, _order_stored_rows
 
 SPARQL = SparqlConfig()
-ANALYSE = partial(analyse, base_iri=SPARQL.base_iri, prefixes=SPARQL.prefixes)
+ANALYSE = partial(analyze_query, base_iri=SPARQL.base_iri, prefixes=SPARQL.prefixes)
 SHAPES = [
     "SELECT ?s (AVG(?v) AS ?mean) {{ ?o :by ?s ; :value ?v }} GROUP BY ?s",
     "SELECT ?s (SUM(?v) AS ?all) (COUNT(*) AS ?n) {{ ?o :by ?s ; :value ?v . ?s :room {room} }} GROUP BY ?s",
@@ -66,7 +66,7 @@ changes = st.one_of(
 @settings(max_examples=examples(250), deadline=None, suppress_health_check=list(HealthCheck))
 @given(blocks, st.lists(cases, min_size=1, max_size=6), st.lists(changes, min_size=1, max_size=8))
 def test_aggregate_notifications_add_up_as_values_and_groups_change(data, texts, updates):
-    adds_up(ANALYSE, data, texts, updates)
+    assert_changes_match_results(ANALYSE, data, texts, updates)
 
 
 @settings(max_examples=examples(250), deadline=None, suppress_health_check=list(HealthCheck))
@@ -75,23 +75,23 @@ def test_groups_loaded_before_later_updates_are_brought_up_to_date(data, text, u
     store = embedded()
     store.apply(Update(f"{PROLOGUE} INSERT DATA {{ {data} }}"))
     query = Query(text)
-    choice = chosen(ANALYSE(query), ANALYSE, 1000)
-    spu = choice.unit
-    instance = spu.case_of(ANALYSE(query), shared=choice.key != query)
-    spu.join(instance)
+    choice = choose_spu(ANALYSE(query), ANALYSE, 1000)
+    spu = choice.spu
+    instance = spu.instance_for(ANALYSE(query), shared=choice.key != query)
+    spu.add_instance(instance)
     loaded = spu.load(query, instance, store)
     bag = None
     for number, update in enumerate(updates):
         if number == loaded_after:
-            bag = spu.take(instance, loaded, store).bag()
-        delta = store.apply(Update(PROLOGUE + update), lambda delta: spu.before(delta, store))
+            bag = spu.install(instance, loaded, store).bag()
+        delta = store.apply(Update(PROLOGUE + update), lambda delta: spu.before_write(delta, store))
         change = spu.after_write(delta, store).get(instance)
         if bag is None:
             assert change is None, "no change is reported before the state is installed"
         elif change is not None:
             bag = change.apply(bag)
     if bag is None:
-        bag = spu.take(instance, loaded, store).bag()
+        bag = spu.install(instance, loaded, store).bag()
     assert bag == store.evaluate(query).bag()
 
 
@@ -141,7 +141,7 @@ observations = st.lists(
 def test_latest_value_queries_add_up_in_every_formulation(data, updates):
     prologue = "PREFIX xsd: <http://www.w3.org/2001/XMLSchema#> "
     texts = [prologue + PROLOGUE + text for text in LATEST_VALUE_QUERIES]
-    adds_up(ANALYSE, data, texts, [prologue + text for text in updates])
+    assert_changes_match_results(ANALYSE, data, texts, [prologue + text for text in updates])
 
 
 fickle_triples = st.one_of(
@@ -177,19 +177,21 @@ def _round_numbers(bag):
 )
 def test_order_dependent_aggregates_remove_only_rows_that_were_sent(data, updates):
     """A sum of doubles, or the minimum of `1` and `1.0`, can differ between evaluations."""
-    adds_up(ANALYSE, data, [PROLOGUE + text for text in ORDER_DEPENDENT_QUERIES], updates, _round_numbers)
+    assert_changes_match_results(
+        ANALYSE, data, [PROLOGUE + text for text in ORDER_DEPENDENT_QUERIES], updates, _round_numbers
+    )
 
 
 def test_stored_rows_follow_the_order_of_a_new_evaluation():
     fresh = Bindings(("x", "s"), ((1, "c"), (2, "a"), (3, "b"), (4, "d")))
     stored_rows = Counter([(2.5, "a"), (3.5, "b"), (1, "c"), (9, "e")])
-    assert _as_told(fresh, stored_rows, {"s"}).rows == ((1, "c"), (2.5, "a"), (3.5, "b"), (9, "e"))
+    assert _order_stored_rows(fresh, stored_rows, {"s"}).rows == ((1, "c"), (2.5, "a"), (3.5, "b"), (9, "e"))
 
 
 @pytest.mark.parametrize("shape", SHAPES)
 def test_aggregate_queries_with_group_keys_use_the_grouped_spu(shape):
-    choice = chosen(ANALYSE(Query(PROLOGUE + shape.format(room="<urn:hall>"))), ANALYSE, 1000)
-    assert isinstance(choice.unit, GroupedSpu)
+    choice = choose_spu(ANALYSE(Query(PROLOGUE + shape.format(room="<urn:hall>"))), ANALYSE, 1000)
+    assert isinstance(choice.spu, GroupedSpu)
 
 
 @pytest.mark.parametrize(
@@ -203,15 +205,15 @@ def test_aggregate_queries_with_group_keys_use_the_grouped_spu(shape):
     ],
 )
 def test_aggregates_without_usable_group_keys_do_not_use_the_grouped_spu(text):
-    choice = chosen(ANALYSE(Query(PROLOGUE + text)), ANALYSE, 1000)
-    assert choice is None or not isinstance(choice.unit, GroupedSpu)
+    choice = choose_spu(ANALYSE(Query(PROLOGUE + text)), ANALYSE, 1000)
+    assert choice is None or not isinstance(choice.spu, GroupedSpu)
 
 
 def test_update_of_300_groups_gives_correct_results():
     store = embedded()
-    core = Core(store, Subscriptions(LimitsConfig(), analyse=ANALYSE))
+    core = Core(store, SubscriptionRegistry(LimitsConfig(), analyze=ANALYSE))
     query = Query(f"{PROLOGUE} SELECT ?s (SUM(?v) AS ?n) {{ ?o :by ?s ; :value ?v }} GROUP BY ?s")
-    ((_, first),) = core.handle(Subscribe(query, 1)).messages
+    ((_, first),) = core.handle(SubscribeRequest(query, 1)).messages
     bag = Counter(first.delta.added)
     for value in (1, 2):
         block = " . ".join(f":o{i}x{value} :by :s{i} ; :value {value}" for i in range(300))
@@ -234,4 +236,4 @@ def test_update_of_300_groups_gives_correct_results():
 )
 def test_exists_outside_where_changes_groups_whose_solutions_stay(query):
     updates = [f"{verb} DATA {{ :a :p :a }}" for verb in ("DELETE", "INSERT")]
-    adds_up(ANALYSE, ":a :q :c . :b :q :a . :a :p :a", [PROLOGUE + query], updates)
+    assert_changes_match_results(ANALYSE, ":a :q :c . :b :q :a . :a :p :a", [PROLOGUE + query], updates)

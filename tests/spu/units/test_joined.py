@@ -8,15 +8,15 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad
-from support.deltas import World
+from support.deltas import ModelDataset
 from support.examples import examples
 from support.stores import EX, PROLOGUE, embedded
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import OverBudget, RequestTooLarge
-from triplewire.broker.model import QuadDelta, Query, Replay, Update
-from triplewire.spu.analysis.analysis import analyse
-from triplewire.spu.units.joined import JoinedRows
+from triplewire.broker.model import QuadDelta, Query, ReplayRequest, Update
+from triplewire.spu.analysis.analysis import analyze_query
+from triplewire.spu.units.joined import JoinRowFinder
 
 # --- data: few terms, so that many quads join; predicates also occur as nodes ------------------------------------
 
@@ -53,7 +53,7 @@ def quad_subsets(draw):
 @st.composite
 def histories(draw):
     """Draw a list of large exact deltas, the first of which fills the store."""
-    world, deltas = World(), []
+    world, deltas = ModelDataset(), []
     broad = draw(
         st.sampled_from(
             [
@@ -132,17 +132,18 @@ MAX_ROWS = 1500  # some patterns are Cartesian products
 
 def make_finder(query, max_rows=10_000):
     """Return the join row finder for a query."""
-    pattern = analyse(query).pattern
+    pattern = analyze_query(query).basic_graph_pattern
     assert pattern is not None
-    return JoinedRows(pattern, max_rows)
+    return JoinRowFinder(pattern, max_rows)
 
 
 def apply_delta(store, delta, *finders):
     """Apply a delta, and return the added and removed rows of each row finder."""
     store.replay(
-        Replay(delta, 0, leap=True), lambda change: [finder.before(change, store) for finder in finders]
+        ReplayRequest(delta, 0, skips_records=True),
+        lambda change: [finder.before_write(change, store) for finder in finders],
     )
-    return [finder.after(delta, store) for finder in finders]
+    return [finder.after_write(delta, store) for finder in finders]
 
 
 def evaluate_bag(store, query, column_indexes):
@@ -161,16 +162,16 @@ def test_join_finds_the_difference_between_two_evaluations(asked_queries, deltas
     tracked = {query: (make_finder(query, MAX_ROWS), Counter()) for query in asked_queries}
     for delta in deltas:
         store.replay(
-            Replay(delta, 0, leap=True),
-            lambda change: [finder.before(change, store) for finder, _ in tracked.values()],
+            ReplayRequest(delta, 0, skips_records=True),
+            lambda change: [finder.before_write(change, store) for finder, _ in tracked.values()],
         )
         for query, (finder, before) in tuple(tracked.items()):
             try:
-                after = evaluate_bag(store, query, finder.places)
+                after = evaluate_bag(store, query, finder.column_indexes)
             except RequestTooLarge:
                 del tracked[query]
                 continue
-            added, removed = finder.after(delta, store)
+            added, removed = finder.after_write(delta, store)
             assert not removed - before, query.sparql
             assert not added - after, query.sparql
             assert added - removed == after - before, query.sparql
@@ -195,7 +196,7 @@ def test_join_is_correct_when_a_subject_crosses_the_prefetch_limit(text, width):
     few |= {Quad(C, R, Literal(1), DEFAULT), Quad(D, R, Literal(2), DEFAULT), Quad(A, POINTS, D, DEFAULT)}
     many = {Quad(A, POINTS, Literal(number), DEFAULT) for number in range(width)}
     store, finder = embedded(), make_finder(query)
-    world, bag = World(), evaluate_bag(store, query, finder.places)
+    world, bag = ModelDataset(), evaluate_bag(store, query, finder.column_indexes)
     for deleted, inserted in (
         (set(), few),
         (few, many),
@@ -207,7 +208,7 @@ def test_join_is_correct_when_a_subject_crosses_the_prefetch_limit(text, width):
         delta = world.exact(frozenset(deleted), frozenset(inserted), frozenset(), frozenset())
         world = world.after(delta)
         ((added, removed),) = apply_delta(store, delta, finder)
-        after = evaluate_bag(store, query, finder.places)
+        after = evaluate_bag(store, query, finder.column_indexes)
         assert (added, removed) == (after - bag, bag - after)
         bag = after
     assert world.quads
@@ -218,13 +219,13 @@ class CountingStore:
 
     def __init__(self, store):
         self._store = store
-        self.looked = []
-        self.taken = 0
+        self.lookups = []
+        self.quads_read = 0
 
     def match(self, *pattern):
-        self.looked.append(pattern)
+        self.lookups.append(pattern)
         for quad in self._store.match(*pattern):
-            self.taken += 1
+            self.quads_read += 1
             yield quad
 
 
@@ -236,41 +237,49 @@ def insertion(*quads):
 @pytest.mark.parametrize("known", [(), (P,), (P, Q)])
 def test_star_needs_one_lookup_for_all_its_changed_quads(known):
     store, finder = embedded(), make_finder(Query(f"{PROLOGUE} SELECT * {{ ?s :p ?o ; :q ?x ; :r ?y }}"))
-    store.replay(Replay(insertion(*(Quad(A, one, Literal(1), DEFAULT) for one in known)), 0, leap=True))
+    store.replay(
+        ReplayRequest(insertion(*(Quad(A, one, Literal(1), DEFAULT) for one in known)), 0, skips_records=True)
+    )
     delta = insertion(*(Quad(A, one, Literal(1), DEFAULT) for one in (P, Q, R) if one not in known))
     counting = CountingStore(store)
-    store.replay(Replay(delta, 0, leap=True), lambda change: finder.before(change, counting))
-    assert finder.after(delta, counting)[0].total() == 1
-    assert counting.looked == [(A, None, None, DEFAULT)]
+    store.replay(
+        ReplayRequest(delta, 0, skips_records=True), lambda change: finder.before_write(change, counting)
+    )
+    assert finder.after_write(delta, counting)[0].total() == 1
+    assert counting.lookups == [(A, None, None, DEFAULT)]
 
 
 def test_subject_with_many_quads_is_not_read_completely():
     store, finder = embedded(), make_finder(Query(f"{PROLOGUE} SELECT * {{ ?s :p ?o ; :q ?x }}"))
     wide = [Quad(A, WIDE, Literal(number), DEFAULT) for number in range(1000)]
     delta = insertion(Quad(A, P, B, DEFAULT), Quad(A, Q, B, DEFAULT))
-    store.replay(Replay(insertion(*wide), 0, leap=True))
+    store.replay(ReplayRequest(insertion(*wide), 0, skips_records=True))
     counting = CountingStore(store)
-    store.replay(Replay(delta, 0, leap=True), lambda change: finder.before(change, counting))
-    assert finder.after(delta, counting)[0].total() == 1
-    assert counting.taken < 100
+    store.replay(
+        ReplayRequest(delta, 0, skips_records=True), lambda change: finder.before_write(change, counting)
+    )
+    assert finder.after_write(delta, counting)[0].total() == 1
+    assert counting.quads_read < 100
 
 
 def test_quads_that_match_no_pattern_cause_no_further_lookup():
     finder = make_finder(Query(f"{PROLOGUE} SELECT * {{ ?s :p :a . ?s :q ?x }}"))
     counting = CountingStore(embedded())
     delta = insertion(Quad(A, P, A, G), Quad(A, R, A, DEFAULT), Quad(A, P, B, DEFAULT))
-    assert finder.after(delta, counting) == (Counter(), Counter())
-    assert not [pattern for pattern in counting.looked if pattern[0] != A]
+    assert finder.after_write(delta, counting) == (Counter(), Counter())
+    assert not [pattern for pattern in counting.lookups if pattern[0] != A]
 
 
 def test_pattern_outside_a_star_is_looked_up_with_its_predicate():
     store, finder = embedded(), make_finder(Query(f"{PROLOGUE} SELECT * {{ ?s :p ?o . ?o :q ?x }}"))
-    store.replay(Replay(insertion(Quad(B, Q, C, DEFAULT)), 0, leap=True))
+    store.replay(ReplayRequest(insertion(Quad(B, Q, C, DEFAULT)), 0, skips_records=True))
     counting = CountingStore(store)
     delta = insertion(Quad(A, P, B, DEFAULT))
-    store.replay(Replay(delta, 0, leap=True), lambda change: finder.before(change, counting))
-    assert finder.after(delta, counting)[0].total() == 1
-    assert counting.looked == [(B, Q, None, DEFAULT)]
+    store.replay(
+        ReplayRequest(delta, 0, skips_records=True), lambda change: finder.before_write(change, counting)
+    )
+    assert finder.after_write(delta, counting)[0].total() == 1
+    assert counting.lookups == [(B, Q, None, DEFAULT)]
 
 
 def test_patterns_with_bound_variables_are_joined_first():
@@ -280,16 +289,18 @@ def test_patterns_with_bound_variables_are_joined_first():
     store.apply(Update(f"{PROLOGUE} INSERT DATA {{ {things} . :n1 :p :n2 }}"))
     counting = CountingStore(store)
     delta = insertion(Quad(NamedNode(f"{EX}n2"), Q, C, DEFAULT))
-    store.replay(Replay(delta, 0, leap=True), lambda change: finder.before(change, counting))
-    assert finder.after(delta, counting)[0].total() == 1
-    assert counting.taken < 10
+    store.replay(
+        ReplayRequest(delta, 0, skips_records=True), lambda change: finder.before_write(change, counting)
+    )
+    assert finder.after_write(delta, counting)[0].total() == 1
+    assert counting.quads_read < 10
 
 
 def test_failed_write_leaves_no_state_for_the_next():
     store, finder = embedded(), make_finder(Query(f"{PROLOGUE} SELECT * {{ ?s :p ?o ; :q ?x }}"))
     store.apply(Update(f"{PROLOGUE} INSERT DATA {{ :a :p 1 , 2 ; :q 3 }}"))
     one, four, five = (Quad(A, p, Literal(value), DEFAULT) for p, value in ((P, 1), (Q, 4), (P, 5)))
-    finder.before(QuadDelta(frozenset([four]), frozenset([one])), store)
+    finder.before_write(QuadDelta(frozenset([four]), frozenset([one])), store)
     ((added, removed),) = apply_delta(store, insertion(five), finder)
     assert (added, removed) == (Counter([(A, Literal(5), Literal(3))]), Counter())
 
@@ -297,11 +308,13 @@ def test_failed_write_leaves_no_state_for_the_next():
 @pytest.mark.parametrize("where", ["?a :p ?b . ?c :q ?d", "?a :p ?b . ?c :q ?c"])
 def test_join_stops_reading_at_its_step_budget(where):
     store, finder = embedded(), make_finder(Query(f"{PROLOGUE} SELECT * {{ {where} }}"), 100_000)
-    store.replay(Replay(insertion(*(Quad(A, Q, Literal(n)) for n in range(12_000))), 0, leap=True))
+    store.replay(
+        ReplayRequest(insertion(*(Quad(A, Q, Literal(n)) for n in range(12_000))), 0, skips_records=True)
+    )
     counting = CountingStore(store)
     with pytest.raises(OverBudget):
-        finder.having({Quad(A, P, B)}, counting)
-    assert counting.taken < 11_000
+        finder.solutions_using({Quad(A, P, B)}, counting)
+    assert counting.quads_read < 11_000
 
 
 @pytest.mark.parametrize("comes", [True, False])
@@ -309,11 +322,15 @@ def test_more_changed_rows_than_the_limit_are_refused(comes):
     store, finder = embedded(), make_finder(Query(f"{PROLOGUE} SELECT ?x {{ ?s :p _:b ; :q ?x }}"), 12)
     four, three = (frozenset(Quad(A, Q, Literal(i), DEFAULT) for i in range(count)) for count in (4, 3))
     stored = frozenset(Quad(A, P, Literal(i), DEFAULT) for i in range(4))
-    store.replay(Replay(QuadDelta(stored if comes else stored | four, frozenset()), 0, leap=True))
+    store.replay(
+        ReplayRequest(QuadDelta(stored if comes else stored | four, frozenset()), 0, skips_records=True)
+    )
     with pytest.raises(RequestTooLarge, match=r"limits\.answer_rows"):
         apply_delta(store, QuadDelta(four, frozenset()) if comes else QuadDelta(frozenset(), four), finder)
     store.replay(
-        Replay(QuadDelta(frozenset(), three) if comes else QuadDelta(three, frozenset()), 0, leap=True)
+        ReplayRequest(
+            QuadDelta(frozenset(), three) if comes else QuadDelta(three, frozenset()), 0, skips_records=True
+        )
     )
     ((added, removed),) = apply_delta(
         store, QuadDelta(three, frozenset()) if comes else QuadDelta(frozenset(), three), finder
@@ -326,4 +343,4 @@ def test_more_changed_rows_than_the_limit_are_refused(comes):
     ("text", "words"), [("?s :p ?o", "one pattern"), ("?s :p ?o ; :q ?x", "joined from the change outwards")]
 )
 def test_description_distinguishes_one_pattern_from_a_join(text, words):
-    assert make_finder(Query(f"{PROLOGUE} SELECT * {{ {text} }}")).words.startswith(words)
+    assert make_finder(Query(f"{PROLOGUE} SELECT * {{ {text} }}")).description.startswith(words)

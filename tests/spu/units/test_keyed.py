@@ -16,9 +16,9 @@ from support.stores import embedded
 
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import Query, Update
-from triplewire.spu.analysis.analysis import analyse
+from triplewire.spu.analysis.analysis import analyze_query
 from triplewire.spu.units import keyed
-from triplewire.spu.units.keyed import KeyedRows
+from triplewire.spu.units.keyed import KeyedRowFinder
 
 # Patterns with their own keys and overlapping rows: one row agrees with the keys of several changed quads.
 SHAPES = [
@@ -53,16 +53,16 @@ changes = st.one_of(
 def has_keys(analysis):
     """Check whether a query can be evaluated by key."""
     return (
-        not analysis.anything
-        and not analysis.wellness
-        and any(occurrence.columns for occurrence in analysis.occurrences)
+        not analysis.depends_on_everything
+        and not analysis.full_evaluation_reasons
+        and any(occurrence.all_keys for occurrence in analysis.occurrences)
     )
 
 
 def query_with_all_keys(analysis):
     """Return the query that the row finder evaluates, which has all keys among its columns."""
-    return analysis.asking(
-        tuple(dict.fromkeys(key for occurrence in analysis.occurrences for key in occurrence.columns))
+    return analysis.select_with_keys(
+        tuple(dict.fromkeys(key for occurrence in analysis.occurrences for key in occurrence.all_keys))
     )
 
 
@@ -80,23 +80,25 @@ def test_keyed_evaluation_finds_the_difference_between_two_evaluations(
     for block in data:
         store.apply(Update(f"{PROLOGUE} INSERT DATA {{ {block} }}"))
     finders, bags = {}, {}
-    for analysis in map(analyse, map(Query, query_texts)):
+    for analysis in map(analyze_query, map(Query, query_texts)):
         query = query_with_all_keys(analysis)
         if has_keys(analysis):
             with suppress(BrokerError):  # a random text that Oxigraph refuses
                 bags[query] = store.evaluate(query).bag()
-                finders[query] = KeyedRows(analysis, whole_in_keys)
+                finders[query] = KeyedRowFinder(analysis, whole_in_keys)
     assume(finders)
     for text in updates_:
         try:
             delta = store.apply(
-                Update(text), lambda delta: [finder.before(delta, store) for finder in finders.values()]
+                Update(text), lambda delta: [finder.before_write(delta, store) for finder in finders.values()]
             )
         except BrokerError:
             continue  # refused, so the next `before_write` starts afresh
         for query, finder in finders.items():
             after = store.evaluate(query).bag()
-            assert finder.after(delta, store) == (after - bags[query], bags[query] - after), query.sparql
+            assert finder.after_write(delta, store) == (after - bags[query], bags[query] - after), (
+                query.sparql
+            )
             bags[query] = after
 
 
@@ -121,24 +123,26 @@ class RecordingStore:
     def perf_counter(self):
         return self._now
 
-    def change(self, text, finder):
+    def apply_update(self, text, finder):
         """Apply an update. Return the added and removed rows, and the key values evaluated before the write."""
         self.given.clear()
-        delta = self.store.apply(Update(PROLOGUE + text), lambda change: finder.before(change, self))
+        delta = self.store.apply(Update(PROLOGUE + text), lambda change: finder.before_write(change, self))
         before = self.given.copy()
-        changes = finder.after(delta, self)
+        changes = finder.after_write(delta, self)
         assert self.given == before * 2, "the same key values are evaluated before and after"
         return changes, before
 
 
 def make_finder(text, *settings_):
     """Return the keyed row finder for a query."""
-    return KeyedRows(analyse(Query(PROLOGUE + text)), *settings_)
+    return KeyedRowFinder(analyze_query(Query(PROLOGUE + text)), *settings_)
 
 
 def test_row_that_agrees_with_several_keys_is_counted_once():
     store_spy, finder = RecordingStore(), make_finder("SELECT ?s { ?s :p ?o . ?o :q ?x FILTER(?s != :z) }")
-    (added, removed), given = store_spy.change("INSERT DATA { :a :p :b . :b :q 1 , 2 . :c :p :b }", finder)
+    (added, removed), given = store_spy.apply_update(
+        "INSERT DATA { :a :p :b . :b :q 1 , 2 . :c :p :b }", finder
+    )
     assert sorted(added.values()) == [1, 1, 1, 1]
     assert not removed
     assert {tuple(sorted(keys, key=str)) for keys in given} == {
@@ -153,15 +157,15 @@ def test_subsumed_key_values_are_not_evaluated():
         RecordingStore(),
         make_finder("SELECT ?s ?x { ?s :p ?o OPTIONAL { ?s :q ?x } ?o :r ?y }", 2),
     )
-    store_spy.change("INSERT DATA { :x :r 1 . :y :r 1 }", finder)
-    (added, _), given = store_spy.change("INSERT DATA { :a :p :x , :y ; :q 3 . :b :p :x }", finder)
+    store_spy.apply_update("INSERT DATA { :x :r 1 . :y :r 1 }", finder)
+    (added, _), given = store_spy.apply_update("INSERT DATA { :a :p :x , :y ; :q 3 . :b :p :x }", finder)
     assert added.total() == 3
     assert sorted(map(len, given)) == [1, 2]
 
 
 def test_star_query_is_evaluated_once_per_subject():
     store_spy, finder = RecordingStore(), make_finder("SELECT ?s ?x { ?s :p ?o ; :q ?x FILTER(?x > 0) }")
-    (added, _), given = store_spy.change("INSERT DATA { :a :p 1 , 2 ; :q 3 }", finder)
+    (added, _), given = store_spy.apply_update("INSERT DATA { :a :p 1 , 2 ; :q 3 }", finder)
     assert added.total() == 2
     assert [list(map(str, keys)) for keys in given] == [["?s"]]
 
@@ -169,20 +173,20 @@ def test_star_query_is_evaluated_once_per_subject():
 @pytest.mark.parametrize("text", ["INSERT DATA { :a :r 1 }", "INSERT DATA { GRAPH :g { :a :p 1 } }", ""])
 def test_delta_that_matches_no_pattern_causes_no_evaluation(text):
     store_spy, finder = RecordingStore(), make_finder("SELECT ?s { ?s :p ?o FILTER(?o > 0) }")
-    assert store_spy.change(text, finder) == ((Counter(), Counter()), [])
+    assert store_spy.apply_update(text, finder) == ((Counter(), Counter()), [])
 
 
 def test_pattern_without_keys_causes_full_evaluation():
     store_spy, finder = RecordingStore(), make_finder("SELECT ?s ?y { { ?s :p ?o } UNION { ?y :r ?z } }")
-    (added, _), given = store_spy.change("INSERT DATA { :b :r :c }", finder)
+    (added, _), given = store_spy.apply_update("INSERT DATA { :b :r :c }", finder)
     assert (added.total(), given) == (1, [None])
 
 
 def test_unknown_delta_causes_full_evaluation():
     store_spy, finder = RecordingStore(), make_finder("SELECT ?s { ?s :p ?o FILTER(?o > 0) }")
-    finder.before(None, store_spy)
+    finder.before_write(None, store_spy)
     store_spy.store.apply(Update(f"{PROLOGUE} INSERT DATA {{ :a :p 1 }}"))
-    added, removed = finder.after(None, store_spy)
+    added, removed = finder.after_write(None, store_spy)
     assert (added.total(), removed, store_spy.given) == (1, Counter(), [None, None])
 
 
@@ -199,8 +203,10 @@ def test_unknown_delta_causes_full_evaluation():
 )
 def test_key_lookup_reaches_only_the_affected_keys(pattern, change, came):
     store_spy, finder = RecordingStore(), make_finder(f"SELECT DISTINCT ?d {{ {pattern} }}")
-    store_spy.change("INSERT DATA { :d1 a :D ; :state :s1 . :d2 a :D ; :state :s2 . :s1 :value 1 }", finder)
-    (rows, _), given = store_spy.change(f"INSERT DATA {{ {change} }}", finder)
+    store_spy.apply_update(
+        "INSERT DATA { :d1 a :D ; :state :s1 . :d2 a :D ; :state :s2 . :s1 :value 1 }", finder
+    )
+    (rows, _), given = store_spy.apply_update(f"INSERT DATA {{ {change} }}", finder)
     assert {row[0].value.rpartition("/")[2] for row in rows} <= came
     terms = {term.value.rpartition("/")[2] for keys in given for term in keys.values()}
     assert terms & {"d2", "d9"}
@@ -209,11 +215,11 @@ def test_key_lookup_reaches_only_the_affected_keys(pattern, change, came):
 
 def test_failed_write_leaves_no_state_for_the_next():
     store_spy, finder = RecordingStore(), make_finder("SELECT ?s ?o { ?s :p ?o FILTER(?o > 0) }")
-    store_spy.change("INSERT DATA { :a :p 1 }", finder)
+    store_spy.apply_update("INSERT DATA { :a :p 1 }", finder)
     gone = store_spy.store.apply(Update(f"{PROLOGUE} DELETE DATA {{ :a :p 1 }}"))
     store_spy.store.apply(Update(f"{PROLOGUE} INSERT DATA {{ :a :p 1 }}"))
-    finder.before(gone, store_spy)
-    (added, removed), _ = store_spy.change("INSERT DATA { :b :p 2 }", finder)
+    finder.before_write(gone, store_spy)
+    (added, removed), _ = store_spy.apply_update("INSERT DATA { :b :p 2 }", finder)
     assert (added.total(), removed) == (1, Counter())
 
 
@@ -224,35 +230,35 @@ def insert_subjects(count, value):
 
 def test_full_evaluation_is_chosen_above_the_default_number_of_keys():
     store_spy, finder = RecordingStore(), make_finder("SELECT ?s { ?s :p ?o FILTER(?o > 0) }", 3)
-    assert store_spy.change(insert_subjects(3, 1), finder)[1] != [None]
-    assert store_spy.change(insert_subjects(4, 2), finder)[1] == [None]
+    assert store_spy.apply_update(insert_subjects(3, 1), finder)[1] != [None]
+    assert store_spy.apply_update(insert_subjects(4, 2), finder)[1] == [None]
 
 
 def test_measured_costs_decide_between_keyed_and_full_evaluation(monkeypatch):
     store_spy = RecordingStore(key_s=1, whole_s=5)
     monkeypatch.setattr(keyed, "time", SimpleNamespace(perf_counter=store_spy.perf_counter))
     finder = make_finder("SELECT ?s ?o { ?s :p ?o FILTER(?o > 0) }", 3)
-    assert None not in store_spy.change(insert_subjects(1, 1), finder)[1]
-    assert store_spy.change(insert_subjects(4, 2), finder)[1] == [None]
-    (added, _), given = store_spy.change(insert_subjects(5, 3), finder)
+    assert None not in store_spy.apply_update(insert_subjects(1, 1), finder)[1]
+    assert store_spy.apply_update(insert_subjects(4, 2), finder)[1] == [None]
+    (added, _), given = store_spy.apply_update(insert_subjects(5, 3), finder)
     assert (added.total(), len(given)) == (5, 5)
-    (added, _), given = store_spy.change(insert_subjects(6, 4), finder)
+    (added, _), given = store_spy.apply_update(insert_subjects(6, 4), finder)
     assert (added.total(), given) == (6, [None])
 
 
 def test_too_many_key_values_cause_full_evaluation(monkeypatch):
-    monkeypatch.setattr(keyed, "_MOST_KEYS", 5)
+    monkeypatch.setattr(keyed, "_MAX_KEY_VALUES", 5)
     store_spy, finder = RecordingStore(), make_finder("SELECT ?s { ?s :p ?o FILTER(?o > 0) }")
-    assert len(store_spy.change(insert_subjects(5, 1), finder)[1]) == 5
-    assert store_spy.change(insert_subjects(6, 2), finder)[1] == [None]
+    assert len(store_spy.apply_update(insert_subjects(5, 1), finder)[1]) == 5
+    assert store_spy.apply_update(insert_subjects(6, 2), finder)[1] == [None]
 
 
 def test_rows_include_unprojected_keys_at_the_reported_indexes():
     store_spy, finder = RecordingStore(), make_finder("SELECT ?x { ?s :p ?o . ?o :q ?x FILTER(?x > 0) }")
-    (added, _), _ = store_spy.change("INSERT DATA { :a :p :b . :b :q 1 }", finder)
+    (added, _), _ = store_spy.apply_update("INSERT DATA { :a :p :b . :b :q 1 }", finder)
     ((row, count),) = added.items()
     assert count == 1
-    assert {name: row[index].value.rpartition("/")[2] for name, index in finder.places.items()} == {
+    assert {name: row[index].value.rpartition("/")[2] for name, index in finder.column_indexes.items()} == {
         "x": "1",
         "o": "b",
         "s": "a",

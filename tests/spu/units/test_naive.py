@@ -38,10 +38,10 @@ class ScriptedDataset:
 @given(rows, st.lists(rows, max_size=5))
 def test_deltas_are_the_bag_differences_of_successive_results(first, later):
     dataset, spu = ScriptedDataset(first, *later), NaiveSpu(SELECT)
-    bag = spu.first(dataset).bag()
+    bag = spu.current_results(dataset).bag()
     for answer in later:
-        spu.before(None, dataset)
-        delta = spu.after(None, dataset)
+        spu.before_write(None, dataset)
+        delta = spu.reevaluate(None, dataset)
         assert delta == BindingsDelta.between(("o",), bag, Counter(answer))
         bag = delta.apply(bag)
     assert bag == Counter([first, *later][-1])
@@ -51,26 +51,26 @@ def test_deltas_are_the_bag_differences_of_successive_results(first, later):
 def test_initial_results_are_evaluated_once_for_all_subscribers():
     one, two = [(Literal(2),), (Literal(1),)], [(Literal(1),), (Literal(2),), (Literal(3),)]
     dataset, spu = ScriptedDataset(one, two), NaiveSpu(SELECT)
-    assert spu.first(dataset).rows == spu.first(dataset).rows == tuple(one)
-    spu.after(None, dataset)
-    assert spu.first(dataset).rows == tuple(two)
+    assert spu.current_results(dataset).rows == spu.current_results(dataset).rows == tuple(one)
+    spu.reevaluate(None, dataset)
+    assert spu.current_results(dataset).rows == tuple(two)
     assert len(dataset.asked) == 2
 
 
 def test_before_write_evaluates_nothing():
     dataset = ScriptedDataset()
     spu = NaiveSpu(SELECT)
-    spu.before(None, dataset)
-    spu.before(QuadDelta(frozenset(), frozenset()), dataset)
+    spu.before_write(None, dataset)
+    spu.before_write(QuadDelta(frozenset(), frozenset()), dataset)
     assert dataset.asked == []
 
 
 def test_reordered_results_are_stored_without_a_notification():
     one, two = [(Literal(1),), (Literal(2),)], [(Literal(2),), (Literal(1),)]
     dataset, spu = ScriptedDataset(one, two), NaiveSpu(SELECT)
-    spu.first(dataset)
-    assert not spu.after(None, dataset)
-    assert spu.first(dataset).rows == tuple(two)
+    spu.current_results(dataset)
+    assert not spu.reevaluate(None, dataset)
+    assert spu.current_results(dataset).rows == tuple(two)
 
 
 def test_failed_evaluation_raises_and_keeps_the_previous_results():
@@ -79,11 +79,11 @@ def test_failed_evaluation_raises_and_keeps_the_previous_results():
         NaiveSpu(SELECT),
     )
     with pytest.raises(RequestError):
-        spu.first(dataset)
-    spu.first(dataset)
+        spu.current_results(dataset)
+    spu.current_results(dataset)
     with pytest.raises(RequestError):
-        spu.after(None, dataset)
-    delta = spu.after(None, dataset)
+        spu.reevaluate(None, dataset)
+    delta = spu.reevaluate(None, dataset)
     assert (delta.added, delta.removed) == (Counter([(Literal(2),)]), Counter([(Literal(1),)]))
 
 
@@ -103,9 +103,9 @@ def test_failed_evaluation_raises_and_keeps_the_previous_results():
 def test_every_query_form_reports_its_changed_rows(text, added, removed):
     store, spu = embedded(), NaiveSpu(Query(PROLOGUE + text))
     store.apply(Update(f"{PROLOGUE} INSERT DATA {{ :s :p 1 }}"))
-    spu.first(store)
-    assert not spu.after(None, store)
+    spu.current_results(store)
+    assert not spu.reevaluate(None, store)
     store.apply(Update(f"{PROLOGUE} INSERT DATA {{ :s :p 2 }}"))
-    delta = spu.after(None, store)
+    delta = spu.reevaluate(None, store)
     assert (delta.added.total(), delta.removed.total()) == (added, removed)
-    assert not spu.after(None, store)
+    assert not spu.reevaluate(None, store)

@@ -14,15 +14,15 @@ from support.stores import embedded
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.engine.core import Core
-from triplewire.broker.engine.subscriptions import Subscriptions
-from triplewire.broker.model import Query, Subscribe, Update
+from triplewire.broker.engine.subscriptions import SubscriptionRegistry
+from triplewire.broker.model import Query, SubscribeRequest, Update
 from triplewire.broker.sparql.parser import parse_query
-from triplewire.spu.analysis.analysis import analyse
-from triplewire.spu.units.choice import chosen
-from triplewire.spu.units.sliced import Slice, SlicedSpu, without_slice
+from triplewire.spu.analysis.analysis import analyze_query
+from triplewire.spu.units.choice import choose_spu
+from triplewire.spu.units.sliced import OrderedLimit, SlicedSpu, split_ordered_limit
 
 SPARQL = SparqlConfig()
-ANALYSE = partial(analyse, base_iri=SPARQL.base_iri, prefixes=SPARQL.prefixes)
+ANALYSE = partial(analyze_query, base_iri=SPARQL.base_iri, prefixes=SPARQL.prefixes)
 ORDERS = ["DESC(?v)", "ASC(?v)", "?v"]
 PATTERNS = [
     "?s :value ?v",
@@ -72,17 +72,17 @@ def assert_valid_top_rows(bag, text, order, limit, store):
 def test_notifications_add_up_to_valid_top_rows_after_every_update(data, pattern, order, limit, updates):
     text = f"{PROLOGUE} SELECT ?s ?v {{ {pattern} }}"
     store = embedded()
-    core = Core(store, Subscriptions(LimitsConfig(), analyse=ANALYSE))
+    core = Core(store, SubscriptionRegistry(LimitsConfig(), analyze=ANALYSE))
     core.handle(Update(f"{PROLOGUE} INSERT DATA {{ {data} }}"))
     query = Query(f"{text} ORDER BY {order} LIMIT {limit}")
-    ((_, first),) = core.handle(Subscribe(query, 1)).messages
+    ((_, first),) = core.handle(SubscribeRequest(query, 1)).messages
     bag = Counter(first.delta.added)
     for update in updates:
         for _, notification in core.handle(Update(f"{PROLOGUE} {update}")).messages:
             assert not notification.delta.removed - bag
             bag = notification.delta.apply(bag)
         assert_valid_top_rows(bag, text, order, limit, store)
-    ((_, late),) = core.handle(Subscribe(query, 2)).messages
+    ((_, late),) = core.handle(SubscribeRequest(query, 2)).messages
     assert Counter(late.delta.added) == bag
 
 
@@ -93,22 +93,22 @@ def test_top_rows_loaded_before_later_updates_are_brought_up_to_date(data, updat
     store = embedded()
     store.apply(Update(f"{PROLOGUE} INSERT DATA {{ {data} }}"))
     query = Query(f"{text} ORDER BY DESC(?v) LIMIT 3")
-    spu = chosen(ANALYSE(query), ANALYSE, 1000).unit
-    instance = spu.case_of(ANALYSE(query), shared=False)
-    spu.join(instance)
+    spu = choose_spu(ANALYSE(query), ANALYSE, 1000).spu
+    instance = spu.instance_for(ANALYSE(query), shared=False)
+    spu.add_instance(instance)
     loaded = spu.load(query, instance, store)
     for update in updates:
-        delta = store.apply(Update(f"{PROLOGUE} {update}"), lambda delta: spu.before(delta, store))
+        delta = store.apply(Update(f"{PROLOGUE} {update}"), lambda delta: spu.before_write(delta, store))
         assert not spu.after_write(delta, store), "no change is reported before the state is installed"
-    assert_valid_top_rows(spu.take(instance, loaded, store).bag(), text, "DESC(?v)", 3, store)
+    assert_valid_top_rows(spu.install(instance, loaded, store).bag(), text, "DESC(?v)", 3, store)
 
 
 def test_tied_row_stays_in_the_results_until_it_is_removed():
-    core = Core(embedded(), Subscriptions(LimitsConfig(), analyse=ANALYSE))
+    core = Core(embedded(), SubscriptionRegistry(LimitsConfig(), analyze=ANALYSE))
     some = " . ".join(f":s{number} :value 21" for number in range(200))
     core.handle(Update(f"{PROLOGUE} INSERT DATA {{ {some} . :top :value 30 }}"))
     query = Query(f"{PROLOGUE} SELECT ?s {{ ?s :value ?v }} ORDER BY DESC(?v) LIMIT 3")
-    ((_, first),) = core.handle(Subscribe(query, 1)).messages
+    ((_, first),) = core.handle(SubscribeRequest(query, 1)).messages
     assert first.delta.added.total() == 3
     assert not core.handle(Update(f"{PROLOGUE} INSERT DATA {{ :more :value 21 . :less :value 3 }}")).messages
     ((_, notification),) = core.handle(Update(f"{PROLOGUE} DELETE DATA {{ :top :value 30 }}")).messages
@@ -118,8 +118,11 @@ def test_tied_row_stays_in_the_results_until_it_is_removed():
 @pytest.mark.parametrize(
     ("text", "part"),
     [
-        ("SELECT * { ?s :p ?v } ORDER BY DESC(?v) LIMIT 3", Slice("v", True, 3)),
-        ("SELECT * { ?s :p ?v }\norder by ?v\nlimit 10 # } ORDER BY ?s LIMIT 1", Slice("v", False, 10)),
+        ("SELECT * { ?s :p ?v } ORDER BY DESC(?v) LIMIT 3", OrderedLimit("v", True, 3)),
+        (
+            "SELECT * { ?s :p ?v }\norder by ?v\nlimit 10 # } ORDER BY ?s LIMIT 1",
+            OrderedLimit("v", False, 10),
+        ),
         ("SELECT * { ?s :p ?v } ORDER BY ?v ?s LIMIT 3", None),
         ("SELECT * { ?s :p ?v } ORDER BY DESC(?v + 1) LIMIT 3", None),
         ("SELECT * { ?s :p ?v } ORDER BY ?v LIMIT 3 OFFSET 1", None),
@@ -127,11 +130,11 @@ def test_tied_row_stays_in_the_results_until_it_is_removed():
     ],
 )
 def test_only_order_by_one_variable_with_limit_is_split_off(text, part):
-    parts = without_slice(parse_query(text))
+    parts = split_ordered_limit(parse_query(text))
     assert (parts and parts[1]) == part
 
 
 @pytest.mark.parametrize("pattern", PATTERNS)
 def test_order_by_with_limit_uses_the_sliced_spu(pattern):
     text = f"{PROLOGUE} SELECT ?s {{ {pattern} }} ORDER BY ?v LIMIT 2"
-    assert isinstance(chosen(ANALYSE(Query(text)), ANALYSE, 1000).unit, SlicedSpu)
+    assert isinstance(choose_spu(ANALYSE(Query(text)), ANALYSE, 1000).spu, SlicedSpu)

@@ -11,8 +11,8 @@ from pyoxigraph import Literal, NamedNode, Quad, Store
 from support.examples import examples
 
 from triplewire.spu.numbers import XSD
-from triplewire.spu.units.best import Unknown, ordered
-from triplewire.spu.units.totals import EXTREMES, Totals, measuring
+from triplewire.spu.units.top_values import NeedsEvaluation, to_order_key
+from triplewire.spu.units.totals import _EXTREME_FUNCTIONS, RunningTotals, totals_expressions
 
 FUNCTIONS = ("COUNT", "SUM", "AVG", "MIN", "MAX")
 P = NamedNode("urn:p")
@@ -60,7 +60,7 @@ def aggregate_in_store(group, functions):
         store.add(Quad(subject, P, P))
         if value is not None:
             store.add(Quad(subject, NamedNode("urn:v"), value))
-    requested = [f"{item}(?v)" for item in FUNCTIONS] + measuring(functions, "v")
+    requested = [f"{item}(?v)" for item in FUNCTIONS] + totals_expressions(functions, "v")
     columns = " ".join(f"({text} AS ?c{number})" for number, text in enumerate(requested))
     (row,) = store.query(f"SELECT {columns} {{ ?s <urn:p> ?o OPTIONAL {{ ?s <urn:v> ?v }} }}")
     return tuple(row)[: len(FUNCTIONS)], tuple(row)[len(FUNCTIONS) :]
@@ -76,25 +76,25 @@ def aggregate_in_store(group, functions):
 def test_running_totals_agree_with_oxigraph_or_request_an_evaluation(first, more, rng, requested):
     functions = frozenset(requested)
     group = list(first)
-    totals = Totals.measured(functions, aggregate_in_store(group, functions)[1])
+    totals = RunningTotals.from_columns(functions, aggregate_in_store(group, functions)[1])
     if rng.random() < 0.3:
-        totals, group = Totals(functions), []
+        totals, group = RunningTotals(functions), []
     for coming in more:
         going = rng.sample(group, rng.randint(0, len(group)))
         change = Counter(coming)
         change.subtract(going)
         for value, count in sorted(change.items(), key=lambda item: -item[1]):
             if count:
-                totals.change(value, count)
+                totals.update_count(value, count)
         group = list((Counter(group) + Counter(coming) - Counter(going)).elements())
         expected = dict(zip(FUNCTIONS, aggregate_in_store(group, functions)[0], strict=True))
         for function in functions:
             try:
-                actual = totals.result(function, len(group))
-            except Unknown:
+                actual = totals.compute_aggregate(function, len(group))
+            except NeedsEvaluation:
                 continue
-            if function in EXTREMES and actual is not None:  # either of two equal values is correct
-                assert ordered(actual) == ordered(expected[function]), (function, group)
+            if function in _EXTREME_FUNCTIONS and actual is not None:  # either of two equal values is correct
+                assert to_order_key(actual) == to_order_key(expected[function]), (function, group)
             else:
                 assert actual == expected[function], (function, group)
 
@@ -104,26 +104,26 @@ def test_running_totals_agree_with_oxigraph_or_request_an_evaluation(first, more
 def test_replacing_values_needs_no_evaluation(function):
     functions = frozenset([function])
     group = [Literal(number) for number in range(1000)]
-    totals = Totals.measured(functions, aggregate_in_store(group, functions)[1])
+    totals = RunningTotals.from_columns(functions, aggregate_in_store(group, functions)[1])
     for number in range(1000, 1060):
-        totals.change(Literal(number), 1)
-        totals.change(Literal(number - 1), -1)
+        totals.update_count(Literal(number), 1)
+        totals.update_count(Literal(number - 1), -1)
         group[-1] = Literal(number)
         if function != "MIN":
             assert (
-                totals.result(function, len(group))
+                totals.compute_aggregate(function, len(group))
                 == dict(zip(FUNCTIONS, aggregate_in_store(group, functions)[0], strict=True))[function]
             )
 
 
 def test_max_needs_an_evaluation_only_after_its_reserve_is_used_up():
-    totals = Totals(frozenset(["MAX"]))
+    totals = RunningTotals(frozenset(["MAX"]))
     for number in range(1000):
-        totals.change(Literal(number), 1)
+        totals.update_count(Literal(number), 1)
     for number in range(999, 940, -1):
-        totals.change(Literal(number), -1)
-        assert totals.result("MAX", number) == Literal(number - 1)
+        totals.update_count(Literal(number), -1)
+        assert totals.compute_aggregate("MAX", number) == Literal(number - 1)
     for number in range(940, 800, -1):
-        totals.change(Literal(number), -1)
-    with pytest.raises(Unknown):
-        totals.result("MAX", 800)
+        totals.update_count(Literal(number), -1)
+    with pytest.raises(NeedsEvaluation):
+        totals.compute_aggregate("MAX", 800)

@@ -9,7 +9,14 @@ import pytest
 from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import strategies as st
 from pyoxigraph import Literal, NamedNode
-from support.equivalence import Disagreement, Gone, Judged, Tally, reproduction, shrunk
+from support.equivalence import (
+    CheckedCore,
+    CoverageCounts,
+    NotificationMismatch,
+    UnsubscribeStep,
+    format_reproduction,
+    shrink_steps,
+)
 from support.examples import examples
 from support.query_strategies import (
     FULL,
@@ -24,14 +31,14 @@ from support.query_strategies import (
     counting_cases,
     queries,
 )
-from support.random_updates import NUMBERS, Updates, wishes
+from support.random_updates import NUMBERS, UpdateGenerator, find_wanted_patterns
 
 from triplewire.broker.model import Query, Update
 from triplewire.spu.units.constructed import ConstructedSpu
 from triplewire.spu.units.grouped import GroupedSpu
-from triplewire.spu.units.joined import JoinedRows
-from triplewire.spu.units.keyed import KeyedRows
-from triplewire.spu.units.shaped import ShapedSpu
+from triplewire.spu.units.joined import JoinRowFinder
+from triplewire.spu.units.keyed import KeyedRowFinder
+from triplewire.spu.units.template import TemplateSpu
 
 EXAMPLES = int(os.environ.get("TRIPLEWIRE_EXAMPLES", examples(80)))
 # Hypothesis does not shrink here, because the equivalence check shrinks a disagreement itself.
@@ -68,30 +75,34 @@ def can_tie(term):
 
 def run_scenario(tally, subscribed, steps, seed, union, numbers):  # noqa: PLR0913, PLR0917
     """Load data, subscribe, run the given steps, and then apply random updates that affect the queries."""
-    judged = Judged(tally, union=union)
+    judged = CheckedCore(tally, union=union)
     rng = Random(seed)
     try:
         for step in [INITIAL_DATA] * (rng.random() < 0.8) + [*subscribed, *steps]:
             judged.take(step)
         quads = list(judged.store.dataset.store)
-        wanted = [wish for query in judged.queries for wish in wishes(judged.analyse(query), NAMED_GRAPHS)]
+        wanted = [
+            wish
+            for query in judged.queries
+            for wish in find_wanted_patterns(judged.analyse(query), NAMED_GRAPHS)
+        ]
         if numbers is EXACT_NUMBERS:  # the queries' own constants must not bring ties into the data either
             wanted = [wish for wish in wanted if not can_tie(wish.object)]
-        updates = Updates(rng, quads, wanted, numbers)
+        updates = UpdateGenerator(rng, quads, wanted, numbers)
         for number in range(15):
             present = sorted(judged.store.dataset.store, key=str)
             judged.take(updates.any(present) if len(present) < 200 else Update("CLEAR ALL"))
             judged.take(INITIAL_DATA if number % 6 == 5 else rng.choice(subscribed))
-            judged.take(Gone(rng.choice(subscribed)))
-    except Disagreement:
-        pytest.fail(reproduction(shrunk(judged.steps, union=union), union=union), pytrace=False)
+            judged.take(UnsubscribeStep(rng.choice(subscribed)))
+    except NotificationMismatch:
+        pytest.fail(format_reproduction(shrink_steps(judged.steps, union=union), union=union), pytrace=False)
     finally:
         judged.store.close()
 
 
 def run_examples(query_lists, step_lists, numbers=NUMBERS):
     """Run generated examples, check that they compared enough, and return the names of the SPUs whose results changed."""
-    tally = Tally()
+    tally = CoverageCounts()
 
     @RELAXED
     @given(query_lists, step_lists, seeds, unions)
@@ -111,7 +122,11 @@ def test_spus_agree_with_naive_spu_for_all_query_forms():
         st.lists(queries, min_size=2, max_size=8),
         st.lists(st.one_of(changes(), changes(), changes(), queries), max_size=6),
     )
-    assert spu_names >= {"Naive", tally_name(ShapedSpu, KeyedRows), tally_name(ConstructedSpu, JoinedRows)}
+    assert spu_names >= {
+        "Naive",
+        tally_name(TemplateSpu, KeyedRowFinder),
+        tally_name(ConstructedSpu, JoinRowFinder),
+    }
 
 
 @pytest.mark.hypothesis
@@ -121,7 +136,7 @@ def test_spus_agree_with_naive_spu_for_aggregates():
         st.lists(st.one_of(changes(plain), changes(plain), changes(plain), aggregates), max_size=6),
         EXACT_NUMBERS,
     )
-    assert tally_name(GroupedSpu, JoinedRows) in spu_names
+    assert tally_name(GroupedSpu, JoinRowFinder) in spu_names
 
 
 @pytest.mark.hypothesis
@@ -130,7 +145,7 @@ def test_shared_spus_agree_with_naive_spu_for_many_instances():
         st.lists(cases(), min_size=4, max_size=16).map(lambda subscribed: [*subscribed, subscribed[0]]),
         st.lists(st.one_of(changes(), changes(), changes(), cases(), st.just(HUB)), max_size=6),
     )
-    assert tally_name(ShapedSpu, JoinedRows) in spu_names
+    assert tally_name(TemplateSpu, JoinRowFinder) in spu_names
 
 
 @pytest.mark.hypothesis
@@ -140,12 +155,12 @@ def test_shared_spus_agree_with_naive_spu_for_every_spelling_of_a_constant():
         st.lists(constant_cases, min_size=8, max_size=24),
         st.lists(changes(constants), min_size=4, max_size=10),
     )
-    assert tally_name(ShapedSpu, JoinedRows) in spu_names
+    assert tally_name(TemplateSpu, JoinRowFinder) in spu_names
 
 
 def test_graph_variable_around_a_sub_select_is_not_used_as_a_key():
     """Oxigraph leaves the variable unbound unless something else binds it."""
-    judged = Judged(Tally())
+    judged = CheckedCore(CoverageCounts())
     inner = "{ SELECT DISTINCT * { ?s :p ?o } } OPTIONAL { ?s :q ?s }"
     judged.take(Query(f"PREFIX : <http://example.org/> SELECT * {{ GRAPH ?g {{ {inner} }} }}"))
     for text in (

@@ -6,7 +6,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from bench.fanout.processes import BUILD, free_port, started
+from bench.fanout.processes import BUILD, free_port, start_server
 
 from .peer import Address, Peer
 
@@ -38,7 +38,7 @@ class Faye(Peer):
         port = free_port()
         program = Path(_FOLDER) / "server.js"
         program.write_text(_SERVER)
-        self._process = started(["node", str(program), str(port)], port, log=BUILD / "faye.log")
+        self._process = start_server(["node", str(program), str(port)], port, log=BUILD / "faye.log")
         return Address(
             pids=[self._process.pid],
             port=port,

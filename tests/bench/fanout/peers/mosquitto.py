@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from bench.fanout.processes import BUILD, free_port, started
+from bench.fanout.processes import BUILD, free_port, start_server
 
 from .peer import Address, Peer, program
 
@@ -31,5 +31,5 @@ class Mosquitto(Peer):
     def start(self) -> Address:
         port = free_port()
         command = [program("mosquitto") or "mosquitto", "-c", self._configured(_CONFIG.format(port=port))]
-        self._process = started(command, port, log=BUILD / "mosquitto.log")
+        self._process = start_server(command, port, log=BUILD / "mosquitto.log")
         return Address(pids=[self._process.pid], port=port, protocol="mqtt", sink="mqtt")

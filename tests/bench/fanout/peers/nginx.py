@@ -9,7 +9,7 @@ import resource
 import time
 from pathlib import Path
 
-from bench.fanout.processes import BUILD, family, free_port, started
+from bench.fanout.processes import BUILD, free_port, process_tree, start_server
 
 from .peer import Address, Peer, program
 
@@ -56,7 +56,7 @@ class Nginx(Peer):
     """nginx server with one nchan channel, delivered as chunks of endless HTTP responses."""
 
     name = "nchan"
-    several = True
+    supports_workers = True
 
     @staticmethod
     def missing() -> str:
@@ -78,9 +78,9 @@ class Nginx(Peer):
         )
         folder = str(Path(config).parent)
         command = [program("nginx") or "nginx", "-p", folder, "-c", config, "-e", "stderr"]
-        self._process = started(command, port, log=BUILD / "nginx.log")
+        self._process = start_server(command, port, log=BUILD / "nginx.log")
         until = time.monotonic() + 5  # the master listens before it has made its workers
-        while len(pids := family(self._process.pid)) <= self.processes and time.monotonic() < until:
+        while len(pids := process_tree(self._process.pid)) <= self.processes and time.monotonic() < until:
             time.sleep(0.02)
         return Address(
             pids=pids,

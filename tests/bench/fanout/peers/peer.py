@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from bench.fanout.processes import ended
+from bench.fanout.processes import stop_server
 
 if TYPE_CHECKING:
     import subprocess
@@ -49,7 +49,7 @@ class Peer:
 
     name = ""
     modes: tuple[Mode, ...] = (PLAIN,)
-    several = False  # whether it can use several processes, and so exceed the open-file limit of one
+    supports_workers = False  # whether it can use several processes, and so exceed the open-file limit of one
 
     def __init__(self, mode: Mode, processes: int = 1) -> None:
         self.mode, self.processes = mode, processes
@@ -72,7 +72,7 @@ class Peer:
     def stop(self) -> None:
         """Stop the server and remove its files."""
         if self._process is not None:
-            ended(self._process)
+            stop_server(self._process)
         if self._folder is not None:
             self._folder.cleanup()
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from bench.fanout.processes import family
+from bench.fanout.processes import process_tree
 from support.running import RunningBroker
 
 from .peer import DEFLATE, PLAIN, WINDOW, Address, Mode, Peer
@@ -13,7 +13,7 @@ class Triplewire(Peer):
 
     name = "triplewire"
     modes = (PLAIN, WINDOW, DEFLATE)
-    several = True
+    supports_workers = True
 
     def __init__(self, mode: Mode, processes: int = 1) -> None:
         super().__init__(mode, processes)
@@ -30,7 +30,7 @@ class Triplewire(Peer):
         self._broker = RunningBroker.start("--stream-workers", str(workers), *settings)
         kind = "compressed" if self.mode.deflate else "stream"
         return Address(
-            pids=family(self._broker.process.pid),
+            pids=process_tree(self._broker.process.pid),
             port=int(self._broker.streams.rsplit(":", 1)[1]),
             protocol="deflate" if self.mode.deflate else "http",
             sink="http",

@@ -5,7 +5,7 @@ from __future__ import annotations
 import importlib.util
 import sys
 
-from bench.fanout.processes import BUILD, free_port, started
+from bench.fanout.processes import BUILD, free_port, start_server
 
 from .peer import Address, Peer
 
@@ -35,7 +35,7 @@ class ZeroMQ(Peer):
     def start(self) -> Address:
         port, publish_port = free_port(), free_port()
         command = [sys.executable, "-c", _PROGRAM, str(port), str(publish_port)]
-        self._process = started(command, port, log=BUILD / "zeromq.log")
+        self._process = start_server(command, port, log=BUILD / "zeromq.log")
         return Address(
             pids=[self._process.pid], port=port, protocol="zeromq", sink="zeromq", publish_port=publish_port
         )

@@ -1,5 +1,5 @@
 import pytest
-from support.cli_running import running
+from support.cli_running import run_cli_process
 from support.fake_stream import FakeStream
 
 from triplewire.broker.wire.items import Item
@@ -20,7 +20,7 @@ def test_relay_with_two_urls_mirrors_events_across_disconnects_and_restarts(stre
     with FakeStream() as target:
         target.replies.append((503, {"Retry-After": "0"}, b""))
         target.cuts_posts = 1
-        with running("relay", "--state", state, stream.url, target.url) as process:
+        with run_cli_process("relay", "--state", state, stream.url, target.url) as process:
             stream.until(lambda: stream.followers)
             stream.publish(item(1), item(2))
             stream.until(lambda: len(target.items) == 2)
@@ -29,7 +29,7 @@ def test_relay_with_two_urls_mirrors_events_across_disconnects_and_restarts(stre
             stream.until(lambda: len(target.items) == 3)
         assert process.returncode == 0
         stream.publish(item(4))
-        with running("relay", "--state", state, stream.url, target.url):
+        with run_cli_process("relay", "--state", state, stream.url, target.url):
             stream.until(lambda: len(target.items) == 4)
 
         assert list(target.items) == [item(number) for number in range(1, 5)]

@@ -49,10 +49,10 @@ def test_relay_without_identity_has_no_login(started):
 
 def test_relay_on_the_network_needs_explicit_security_settings(started, capsys):
     arguments = ["relay", "--tracker", TRACKER, "--stream", "news", "--host", "192.0.2.1"]
-    assert cli.run(arguments) == cli.USAGE
+    assert cli.run(arguments) == cli.EXIT_USAGE
     assert "without authentication" in capsys.readouterr().err
     arguments += ["--secure", "--set", "security.provider=https://broker:8443"]
-    assert cli.run(arguments) == cli.USAGE
+    assert cli.run(arguments) == cli.EXIT_USAGE
     assert "tls.host" in capsys.readouterr().err
     assert cli.run([*arguments, "--set", "tls.certificate=c.pem", "--set", "tls.key=k.pem"]) == 0
     (config,) = started
@@ -75,6 +75,6 @@ def test_relay_on_the_network_needs_explicit_security_settings(started, capsys):
     ],
 )
 def test_invalid_relay_options_are_refused(started, capsys, arguments, why):
-    assert cli.run(["relay", *arguments]) == cli.USAGE
+    assert cli.run(["relay", *arguments]) == cli.EXIT_USAGE
     assert why in capsys.readouterr().err
     assert not started

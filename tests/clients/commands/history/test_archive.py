@@ -8,11 +8,11 @@ import json
 import shutil
 
 import pytest
-from support.archives import broker_at
+from support.archives import start_persistent_broker
 from support.following import journal, rows, update
 from support.spark import shared_session
 
-from triplewire.clients.cli import REFUSED, USAGE, run
+from triplewire.clients.cli import EXIT_REFUSED, EXIT_USAGE, run
 
 pytestmark = pytest.mark.slow
 
@@ -58,7 +58,7 @@ def archived_broker(tmp_path_factory):
     """A running broker with four observations and one replaced value, its archive, and a copy that no test changes."""
     folder = tmp_path_factory.mktemp("archived")
     data, archive = folder / "data", folder / "archive"
-    with broker_at(data) as broker:
+    with start_persistent_broker(data) as broker:
         insert_four_observations(broker)
         replace_room_temperature(broker, 1)
         replace_room_temperature(broker, 2)
@@ -164,14 +164,17 @@ def test_rollup_loads_statistics_and_updates_only_those_with_late_observations(a
     ],
 )
 def test_query_rejects_contradictory_options_as_usage_error(tmp_path, capsys, arguments, wanted):
-    assert run_history("query", "--archive", tmp_path, *arguments) == USAGE
+    assert run_history("query", "--archive", tmp_path, *arguments) == EXIT_USAGE
     assert wanted in capsys.readouterr().err
 
 
 def test_missing_archive_and_unreachable_broker_are_reported(tmp_path, capsys):
-    assert run_history("query", "--archive", tmp_path, "--sensor", "urn:s", "--from", "2020-01-01") == REFUSED
+    assert (
+        run_history("query", "--archive", tmp_path, "--sensor", "urn:s", "--from", "2020-01-01")
+        == EXIT_REFUSED
+    )
     assert "there is no archive" in capsys.readouterr().err
     out = tmp_path / "out"
-    assert run_history("archive", "--url", "http://127.0.0.1:9", "--out", out, "--once") == REFUSED
+    assert run_history("archive", "--url", "http://127.0.0.1:9", "--out", out, "--once") == EXIT_REFUSED
     assert "127.0.0.1:9" in capsys.readouterr().err
     assert not list(out.glob("manifest/*"))

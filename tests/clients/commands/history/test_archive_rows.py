@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from triplewire.clients.commands.history.archive_rows import FORMATS, write_rows
+from triplewire.clients.commands.history.archive_rows import OUTPUT_FORMATS, write_rows
 
 XSD = "http://www.w3.org/2001/XMLSchema#"
 COLUMNS = ("time", "property", "value", "sequence")
@@ -49,6 +49,6 @@ def test_table_output_aligns_columns_and_escapes_line_feeds():
     assert "\\u000A" in lines[2]
 
 
-@pytest.mark.parametrize("format_", FORMATS)
+@pytest.mark.parametrize("format_", OUTPUT_FORMATS)
 def test_empty_result_prints_at_most_the_header(format_):
     assert render_rows(format_, []).split() in ([], ["time,property,value,sequence"], list(COLUMNS))

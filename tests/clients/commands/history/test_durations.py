@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 import click
 import pytest
 
-from triplewire.clients.commands.history.options import Duration, Time
+from triplewire.clients.commands.history.options import DurationParam, TimeParam
 
 
 @pytest.mark.parametrize(
@@ -21,18 +21,18 @@ from triplewire.clients.commands.history.options import Duration, Time
     ],
 )
 def test_duration_is_parsed_from_number_and_unit(text, wanted):
-    assert Duration().convert(text, None, None) == wanted
-    assert Duration().convert(wanted, None, None) == wanted
+    assert DurationParam().convert(text, None, None) == wanted
+    assert DurationParam().convert(wanted, None, None) == wanted
 
 
 @pytest.mark.parametrize("text", ["", "10", "s", "-1s", "1y", "1 000s", "9" * 30 + "d"])
 def test_malformed_or_huge_duration_is_rejected(text):
     with pytest.raises(click.BadParameter, match=r"duration|too long"):
-        Duration().convert(text, None, None)
+        DurationParam().convert(text, None, None)
 
 
 def test_time_is_parsed_with_local_default_zone_and_invalid_time_is_rejected():
-    convert = Time().convert
+    convert = TimeParam().convert
     assert convert("2026-05-04T10:00:00+02:00", None, None) == datetime(2026, 5, 4, 8, tzinfo=UTC)
     assert convert("2026-05-04", None, None) == datetime(2026, 5, 4).astimezone()
     assert abs(convert("now", None, None) - datetime.now(UTC)) < timedelta(minutes=1)

@@ -102,7 +102,9 @@ def mapped(form, tmp_path, monkeypatch):
     (tmp_path / "a.csv").write_text("station,time,value\n")
     arguments = (tmp_path / "a.csv", "--mapping", form)
     monkeypatch.setattr(
-        cli_history_load, "_map", lambda job, *_, **__: produced.append(write_parts(Path(job.out), LINES))
+        cli_history_load,
+        "_run_mapping_job",
+        lambda job, *_, **__: produced.append(write_parts(Path(job.out), LINES)),
     )
     produced = []
     assert run_load(*arguments, "--url", "http://127.0.0.1:9") == 3

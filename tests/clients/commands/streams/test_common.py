@@ -1,8 +1,8 @@
 import pytest
 from support.fake_stream import FakeStream
 
-from triplewire.broker.wire.item_reader import ItemReader
-from triplewire.broker.wire.items import Item, encode_item
+from triplewire.broker.wire.event_reader import EventReader
+from triplewire.broker.wire.items import Item, encode_event
 from triplewire.clients import cli
 
 
@@ -56,7 +56,7 @@ def test_token_is_sent_by_consume_and_publish(stream, tmp_path):
     stream.publish(item(1))
     assert consume(stream, "--token", "t", "--last-seen", "none", "--count", "1") == 0
     file = tmp_path / "empty"
-    file.write_bytes(encode_item(item(2)))
+    file.write_bytes(encode_event(item(2)))
     assert cli.run(["publish", "--token", "t", stream.url, str(file)]) == 0
 
     assert [headers["authorization"] for *_, headers in stream.requests] == ["Bearer t", "Bearer t"]
@@ -67,4 +67,4 @@ def test_consume_prints_the_format_that_publish_reads(stream, tmp_path, capsysbi
     assert consume(stream, "--last-seen", "none", "--count", "2") == 0
     wire = capsysbinary.readouterr().out
 
-    assert ItemReader().feed(wire) == [item(1), item(2)]
+    assert EventReader().feed(wire) == [item(1), item(2)]

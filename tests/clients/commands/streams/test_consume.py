@@ -2,12 +2,12 @@ import json
 import signal
 
 import pytest
-from support.cli_running import running
+from support.cli_running import run_cli_process
 from support.fake_stream import FakeStream
 from support.fake_tracker import FakeTracker
 
-from triplewire.broker.wire.gap_items import ANY_CHAIN, Missing, gap_item
-from triplewire.broker.wire.items import Item, encode_item
+from triplewire.broker.wire.gap_markers import ANY_CHAIN, MissingEvents, create_gap_marker
+from triplewire.broker.wire.items import Item, encode_event
 from triplewire.clients import cli
 
 
@@ -26,18 +26,18 @@ def consume(stream, *arguments):
 
 
 def test_events_are_printed_as_they_arrive(stream):
-    with running("consume", stream.url) as process:
+    with run_cli_process("consume", stream.url) as process:
         stream.until(lambda: stream.followers)
         for number in range(3):
             stream.publish(item(number))
-            wire = encode_item(item(number))
+            wire = encode_event(item(number))
             assert process.stdout.read(len(wire)) == wire
 
     assert (process.returncode, process.errors) == (0, "")
 
 
 def test_lost_connection_is_reported_and_reopened(stream):
-    with running("consume", "--format", "bodies", stream.url) as process:
+    with run_cli_process("consume", "--format", "bodies", stream.url) as process:
         stream.until(lambda: stream.followers)
         stream.publish(item(1))
         assert process.stdout.readline() == b"body 1\n"
@@ -52,7 +52,7 @@ def test_lost_connection_is_reported_and_reopened(stream):
 @pytest.mark.parametrize(
     ("form", "printed"),
     [
-        ("items", encode_item(item(1)).decode()),
+        ("items", encode_event(item(1)).decode()),
         ("bodies", "body 1\n"),
         ("ldjson", None),
     ],
@@ -100,12 +100,12 @@ def test_gap_is_reported_with_the_surrounding_event_ids(stream, tmp_path, capsys
 
 def test_gap_markers_are_reported_and_not_printed_as_events(stream, capsysbinary):
     lost = (
-        Missing("00ff", "client\x1b", 7, 9),
-        Missing("00ff", "", 12, 12),
-        Missing(ANY_CHAIN, "", 3600, 7200),
+        MissingEvents("00ff", "client\x1b", 7, 9),
+        MissingEvents("00ff", "", 12, 12),
+        MissingEvents(ANY_CHAIN, "", 3600, 7200),
     )
     for missing in lost:
-        stream.publish(gap_item(missing, "s"))
+        stream.publish(create_gap_marker(missing, "s"))
     stream.publish(item(1))
 
     assert consume(stream, "--last-seen", "none", "--count", "1", "--format", "bodies") == 0

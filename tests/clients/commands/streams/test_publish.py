@@ -1,8 +1,8 @@
 import pytest
-from support.cli_running import running
+from support.cli_running import run_cli_process
 from support.fake_stream import FakeStream
 
-from triplewire.broker.wire.items import Item, encode_item
+from triplewire.broker.wire.items import Item, encode_event
 from triplewire.clients import cli
 
 
@@ -19,7 +19,7 @@ def item(number, **fields):
 @pytest.mark.parametrize("options", [[], ["--json"], ["--compressed"]])
 def test_events_of_a_file_are_published_in_order(stream, tmp_path, capsys, options):
     file = tmp_path / "items"
-    file.write_bytes(encode_item(item(1)) + encode_item(item(2)))
+    file.write_bytes(encode_event(item(1)) + encode_event(item(2)))
 
     assert cli.run(["publish", *options, stream.url, str(file)]) == 0
     assert list(stream.items) == [item(1), item(2)]
@@ -39,7 +39,9 @@ def test_syntax_option_publishes_a_file_as_one_event(stream, tmp_path):
 
 
 def test_lines_from_a_pipe_are_published_as_they_arrive(stream):
-    with running("publish", "--syntax", "text/plain", "--source", "s", "--lines", stream.url) as process:
+    with run_cli_process(
+        "publish", "--syntax", "text/plain", "--source", "s", "--lines", stream.url
+    ) as process:
         process.stdin.write(b"one\n")
         process.stdin.flush()
         stream.until(lambda: stream.items)
@@ -54,7 +56,7 @@ def test_lines_from_a_pipe_are_published_as_they_arrive(stream):
 
 def test_malformed_event_exits_with_1_and_gives_its_number(stream, tmp_path, capsys):
     file = tmp_path / "items"
-    file.write_bytes(encode_item(item(1)) + b"\r\n")
+    file.write_bytes(encode_event(item(1)) + b"\r\n")
 
     assert cli.run(["publish", stream.url, str(file)]) == 1
     assert "event 2" in capsys.readouterr().err

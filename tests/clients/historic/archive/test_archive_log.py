@@ -6,8 +6,14 @@ import json
 
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 
-from triplewire.clients.historic.archive.archive import LIVE_SCHEMA, LOG, Archive, Manifest, logged_files
-from triplewire.clients.historic.journal.place import Place
+from triplewire.clients.historic.archive.archive import (
+    LIVE_SCHEMA,
+    SINK_LOG_FOLDER,
+    Archive,
+    ArchiveManifest,
+    list_relocated_files,
+)
+from triplewire.clients.historic.journal.origin import JournalPosition
 
 FOLDER = "live/00000001/changes"
 
@@ -19,7 +25,7 @@ class FakeHadoopFolder:
         self.path = path
         self.uri = path.as_uri()
 
-    def names(self, name):
+    def list_names(self, name):
         return sorted(file.name for file in (self.path / name).iterdir())
 
     def read(self, name):
@@ -28,7 +34,7 @@ class FakeHadoopFolder:
 
 def write_sink_log(path, **texts):
     """Write the files of a sink log. An entry that starts with `-` removes a path."""
-    log = path / FOLDER / LOG
+    log = path / FOLDER / SINK_LOG_FOLDER
     log.mkdir(parents=True)
     for name, entries in texts.items():
         lines = [
@@ -43,12 +49,15 @@ def test_relocated_files_are_listed_from_newest_compact_log_onward(tmp_path):
     write_sink_log(
         tmp_path, _8=[f"{old}/z"], _9__compact=[f"{old}/a", f"{old}/b%20c"], _10=[f"{old}/d", f"-{old}/a"]
     )
-    assert logged_files(FakeHadoopFolder(tmp_path), FOLDER) == ["day=2026-05-04/b c", "day=2026-05-04/d"]
+    assert list_relocated_files(FakeHadoopFolder(tmp_path), FOLDER) == [
+        "day=2026-05-04/b c",
+        "day=2026-05-04/d",
+    ]
 
 
 def test_archive_at_original_path_needs_no_relocated_files(tmp_path):
     write_sink_log(tmp_path, _0=[f"{tmp_path.as_uri()}/{FOLDER}/day=2026-05-04/a"])
-    assert logged_files(FakeHadoopFolder(tmp_path), FOLDER) is None
+    assert list_relocated_files(FakeHadoopFolder(tmp_path), FOLDER) is None
 
 
 def test_moved_archive_returns_only_logged_files_with_their_day(spark, tmp_path):
@@ -60,6 +69,8 @@ def test_moved_archive_returns_only_logged_files_with_their_day(spark, tmp_path)
         rows.coalesce(1).write.mode("append").partitionBy("day").parquet(str(changes))
     first, _ = sorted((changes / "day=2026-05-04").glob("*.parquet"))
     write_sink_log(tmp_path, _0=[f"file:///old/{FOLDER}/day=2026-05-04/{first.name}"])
-    manifest = Manifest("urn:a", 1, Place(0, "e"), 0, ())
-    result = Archive(spark, str(tmp_path)).live(manifest).select(F.col("day").cast("string")).collect()
+    manifest = ArchiveManifest("urn:a", 1, JournalPosition(0, "e"), 0, ())
+    result = (
+        Archive(spark, str(tmp_path)).read_live_rows(manifest).select(F.col("day").cast("string")).collect()
+    )
     assert [day for (day,) in result] == ["2026-05-04"]

@@ -11,16 +11,21 @@ import httpx
 import pyoxigraph
 import pytest
 from pyoxigraph import QueryResultsFormat
-from support.archives import archived, broker_at, fill, told
+from support.archives import (
+    read_archive_rows,
+    read_journal_rows,
+    send_sample_updates,
+    start_persistent_broker,
+)
 from support.faults import until
 from support.following import journal, update
 
-from triplewire.broker.journal.segment import first_sequences
+from triplewire.broker.journal.segment import list_segment_starts
 from triplewire.clients.historic.archive.archive import Archive
-from triplewire.clients.historic.archive.archiving import ArchiveSettings, Archiving, log
+from triplewire.clients.historic.archive.archiving import Archiver, ArchiveSettings, log
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.journal.options import JournalOptions
-from triplewire.clients.historic.journal.place import JournalGap
+from triplewire.clients.historic.journal.origin import JournalGap
 
 RUN_ONCE = ArchiveSettings()
 WAIT_S = 120.0
@@ -33,7 +38,7 @@ SMALL_JOURNAL_OPTIONS = (
 
 def run_archiver(spark, options, out, settings=RUN_ONCE):
     archive = Archive(spark, str(out))
-    Archiving(archive, options, settings).run(threading.Event())
+    Archiver(archive, options, settings).run(threading.Event())
     return archive
 
 
@@ -60,38 +65,42 @@ def query_all_quads(broker):
 def test_archive_equals_journal_and_can_be_continued_after_moving(spark, tmp_path):
     """Spark's sink log still names the old location."""
     data = tmp_path / "data"
-    with broker_at(data) as broker:
-        fill(broker, 5)
+    with start_persistent_broker(data) as broker:
+        send_sample_updates(broker, 5)
     options = JournalOptions(data=str(data))
     archive = run_archiver(spark, options, tmp_path / "out")
-    assert archived(archive.changes()) == told(data)
-    assert len(told(data)) > 15
+    assert read_archive_rows(archive.read_changes()) == read_journal_rows(data)
+    assert len(read_journal_rows(data)) > 15
     (tmp_path / "elsewhere").mkdir()
     moved = tmp_path / "elsewhere" / "new name"
     shutil.move(tmp_path / "out", moved)
-    assert archived(Archive(spark, str(moved)).changes()) == told(data)
-    with broker_at(data) as broker:
-        fill(broker, 3, first=5)
-        assert archived(run_archiver(spark, options, moved).changes()) == told(data)
+    assert read_archive_rows(Archive(spark, str(moved)).read_changes()) == read_journal_rows(data)
+    with start_persistent_broker(data) as broker:
+        send_sample_updates(broker, 3, first=5)
+        assert read_archive_rows(run_archiver(spark, options, moved).read_changes()) == read_journal_rows(
+            data
+        )
 
 
 def test_archive_of_trimmed_journal_starts_with_dataset_from_snapshot(spark, tmp_path):
     data = tmp_path / "data"
-    with broker_at(data, *SMALL_JOURNAL_OPTIONS) as broker:
-        fill(broker, 150)
+    with start_persistent_broker(data, *SMALL_JOURNAL_OPTIONS) as broker:
+        send_sample_updates(broker, 150)
         deadline = time.monotonic() + WAIT_S
         while journal(broker)["first_sequence"] == 1:
             assert time.monotonic() < deadline
-            fill(broker, 10, first=150)
+            send_sample_updates(broker, 10, first=150)
             update(broker, "DELETE { ?s :p ?o } WHERE { ?s :p ?o }")
         everything = query_all_quads(broker)
         by_url = run_archiver(spark, JournalOptions(url=broker.http), tmp_path / "by-url")
-        rows = archived(by_url.changes())
+        rows = read_archive_rows(by_url.read_changes())
         assert replay_changes(rows) == everything
         assert not [count for count in Counter(rows).values() if count > 1]
-    first = first_sequences(data)[0]
-    rows = archived(run_archiver(spark, JournalOptions(data=str(data)), tmp_path / "out").changes())
-    assert [row for row in rows if row[0] >= first] == told(data, first - 1)
+    first = list_segment_starts(data)[0]
+    rows = read_archive_rows(
+        run_archiver(spark, JournalOptions(data=str(data)), tmp_path / "out").read_changes()
+    )
+    assert [row for row in rows if row[0] >= first] == read_journal_rows(data, first - 1)
     assert {row[0] for row in rows if row[0] < first} <= {first - 1}
     assert replay_changes(rows) == everything
 
@@ -99,17 +108,17 @@ def test_archive_of_trimmed_journal_starts_with_dataset_from_snapshot(spark, tmp
 def test_expired_records_raise_journal_gap_with_first_retained_record(spark, tmp_path):
     """An archive with a silent gap would be worse than no archive."""
     data = tmp_path / "data"
-    with broker_at(data) as broker:
-        fill(broker, 3)
+    with start_persistent_broker(data) as broker:
+        send_sample_updates(broker, 3)
     run_archiver(spark, JournalOptions(data=str(data)), tmp_path / "out")
-    with broker_at(data, *SMALL_JOURNAL_OPTIONS) as broker:
+    with start_persistent_broker(data, *SMALL_JOURNAL_OPTIONS) as broker:
         deadline = time.monotonic() + WAIT_S
         while journal(broker)["first_sequence"] <= 5:
             assert time.monotonic() < deadline
-            fill(broker, 30)
+            send_sample_updates(broker, 30)
         with pytest.raises(JournalGap, match="begin a new archive"):
             run_archiver(spark, JournalOptions(url=broker.http), tmp_path / "out")
-    first = first_sequences(data)[0]
+    first = list_segment_starts(data)[0]
     with pytest.raises(JournalGap, match=f"record 4 .* begins with record {first}: begin a new archive"):
         run_archiver(spark, JournalOptions(data=str(data)), tmp_path / "out")
 
@@ -117,65 +126,72 @@ def test_expired_records_raise_journal_gap_with_first_retained_record(spark, tmp
 def test_journal_restored_from_backup_raises_journal_gap(spark, tmp_path):
     """The restored journal reuses sequence numbers that the archive already has."""
     data, backup = tmp_path / "data", tmp_path / "backup"
-    with broker_at(data) as broker:
-        fill(broker, 2)
+    with start_persistent_broker(data) as broker:
+        send_sample_updates(broker, 2)
     shutil.copytree(data, backup)
-    with broker_at(data) as broker:
-        fill(broker, 2, first=2)
+    with start_persistent_broker(data) as broker:
+        send_sample_updates(broker, 2, first=2)
     run_archiver(spark, JournalOptions(data=str(data)), tmp_path / "out")
     shutil.rmtree(data)
     backup.rename(data)
-    with broker_at(data) as broker:
-        fill(broker, 5, first=10)
+    with start_persistent_broker(data) as broker:
+        send_sample_updates(broker, 5, first=10)
     with pytest.raises(JournalGap, match="lost record 4"):
         run_archiver(spark, JournalOptions(data=str(data)), tmp_path / "out")
 
 
 def test_continuous_archiver_has_all_changes_when_stopped(spark, tmp_path):
     data, out = tmp_path / "data", tmp_path / "out"
-    with broker_at(data) as broker:
+    with start_persistent_broker(data) as broker:
         archive = Archive(spark, str(out))
         stopped = threading.Event()
-        running = Archiving(archive, JournalOptions(data=str(data)), ArchiveSettings(every_s=0.2))
+        running = Archiver(archive, JournalOptions(data=str(data)), ArchiveSettings(every_s=0.2))
         thread = threading.Thread(target=running.run, args=(stopped,))
         thread.start()
         try:
-            fill(broker, 30)
-            until(lambda: archive.manifest() is not None and not archive.changes().isEmpty(), WAIT_S)
-            fill(broker, 10, first=30)
+            send_sample_updates(broker, 30)
+            until(
+                lambda: archive.read_manifest() is not None and not archive.read_changes().isEmpty(), WAIT_S
+            )
+            send_sample_updates(broker, 10, first=30)
         finally:
             stopped.set()
             thread.join()
-    assert archived(archive.changes()) == told(data)
+    assert read_archive_rows(archive.read_changes()) == read_journal_rows(data)
 
 
 def test_missing_journal_is_reported_and_creates_no_archive(spark, tmp_path):
     with pytest.raises(HistoryError, match="nowhere: there is no journal"):
         run_archiver(spark, JournalOptions(data=str(tmp_path / "nowhere")), tmp_path / "out")
     with pytest.raises(HistoryError, match="there is no archive"):
-        Archive(spark, str(tmp_path / "out")).changes()
+        Archive(spark, str(tmp_path / "out")).read_changes()
 
 
 def test_continuous_archiver_resumes_after_broker_restart(spark, tmp_path, caplog):
     data, out = tmp_path / "data", tmp_path / "out"
-    with broker_at(data) as broker:
-        fill(broker, 2)
+    with start_persistent_broker(data) as broker:
+        send_sample_updates(broker, 2)
         archive = Archive(spark, str(out))
         stopped = threading.Event()
-        running = Archiving(archive, JournalOptions(url=broker.http), ArchiveSettings(every_s=0.2))
+        running = Archiver(archive, JournalOptions(url=broker.http), ArchiveSettings(every_s=0.2))
         thread = threading.Thread(target=running.run, args=(stopped,))
         thread.start()
         try:
-            until(lambda: archive.manifest() is not None and not archive.changes().isEmpty(), WAIT_S)
+            until(
+                lambda: archive.read_manifest() is not None and not archive.read_changes().isEmpty(), WAIT_S
+            )
             port = broker.http.rpartition(":")[2]
             broker.kill()
             until(lambda: any(record.name == log.name for record in caplog.records), WAIT_S)
-            with broker_at(data, f"--set=http.port={port}") as again:
-                fill(again, 2, first=2)
-                until(lambda: len(archived(archive.changes())) == len(told(data)), WAIT_S)
+            with start_persistent_broker(data, f"--set=http.port={port}") as again:
+                send_sample_updates(again, 2, first=2)
+                until(
+                    lambda: len(read_archive_rows(archive.read_changes())) == len(read_journal_rows(data)),
+                    WAIT_S,
+                )
                 stopped.set()
                 thread.join()
         finally:
             stopped.set()
             thread.join()
-    assert archived(archive.changes()) == told(data)
+    assert read_archive_rows(archive.read_changes()) == read_journal_rows(data)

@@ -7,7 +7,11 @@ from datetime import UTC, datetime
 import pytest
 from pyspark.sql import functions as F  # noqa: N812
 
-from triplewire.clients.historic.archive.slices import iri_term, moment_of, number_of
+from triplewire.clients.historic.archive.slices import (
+    format_iri_term,
+    parse_number_literal,
+    parse_time_literal,
+)
 
 XSD = "http://www.w3.org/2001/XMLSchema#"
 NUMBERS = {
@@ -40,7 +44,9 @@ def test_only_valid_xsd_numbers_and_times_are_parsed(spark):
     rows = [(term,) for term in [*NUMBERS, *TIMESTAMPS]]
     frame = spark.createDataFrame(rows, "term string")
     term = F.col("term")
-    result = frame.select("term", number_of(term).alias("number"), moment_of(term).alias("moment")).collect()
+    result = frame.select(
+        "term", parse_number_literal(term).alias("number"), parse_time_literal(term).alias("moment")
+    ).collect()
     assert {row.term: row.number for row in result if row.term in NUMBERS} == NUMBERS
     moments = {
         row.term: row.moment and row.moment.astimezone(UTC) for row in result if row.term in TIMESTAMPS
@@ -51,8 +57,8 @@ def test_only_valid_xsd_numbers_and_times_are_parsed(spark):
 @pytest.mark.parametrize("iri", ["a b", "relative", "http://x/>", "http://x/\n", ""])
 def test_invalid_iri_is_rejected(iri):
     with pytest.raises(ValueError, match="absolute IRI"):
-        iri_term(iri)
+        format_iri_term(iri)
 
 
 def test_iri_term_has_angle_brackets():
-    assert iri_term("urn:x") == "<urn:x>"
+    assert format_iri_term("urn:x") == "<urn:x>"

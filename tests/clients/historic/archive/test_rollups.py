@@ -9,7 +9,12 @@ import pyoxigraph
 import pytest
 from pyoxigraph import Literal, NamedNode, RdfFormat
 
-from triplewire.clients.historic.archive.rollups import STATISTICS, Rollup, results, rollup_lines
+from triplewire.clients.historic.archive.rollups import (
+    STATISTICS,
+    RollupSettings,
+    build_rollup_lines,
+    select_rollup_results,
+)
 from triplewire.clients.historic.lexical import SOSA
 
 XSD = "http://www.w3.org/2001/XMLSchema#"
@@ -40,7 +45,7 @@ def index_by_subject(quads):
 
 def test_each_statistic_is_an_observation_with_interval_procedure_and_provenance(spark):
     samples = spark.createDataFrame(SAMPLES, SCHEMA)
-    quads = parse_lines(rollup_lines(samples, Rollup("hour", ARCHIVE, BASE)))
+    quads = parse_lines(build_rollup_lines(samples, RollupSettings("hour", ARCHIVE, BASE)))
     result = index_by_subject(quads)
     observed = {
         subject: properties
@@ -80,18 +85,18 @@ def test_each_statistic_is_an_observation_with_interval_procedure_and_provenance
 
 def test_same_samples_give_same_quads_and_other_period_gives_other_iris(spark):
     samples = spark.createDataFrame(SAMPLES[:1], SCHEMA)
-    hourly = Rollup("hour", ARCHIVE, BASE, ("mean",))
-    quads = parse_lines(rollup_lines(samples, hourly))
-    assert parse_lines(rollup_lines(samples, hourly)) == quads
-    day = parse_lines(rollup_lines(samples, Rollup("day", ARCHIVE, BASE, ("mean",))))
+    hourly = RollupSettings("hour", ARCHIVE, BASE, ("mean",))
+    quads = parse_lines(build_rollup_lines(samples, hourly))
+    assert parse_lines(build_rollup_lines(samples, hourly)) == quads
+    day = parse_lines(build_rollup_lines(samples, RollupSettings("day", ARCHIVE, BASE, ("mean",))))
     assert not {quad.subject for quad in day if "/rollup/" in str(quad.subject)} & {
         quad.subject for quad in quads
     }
     assert "2026-05-05T10:00:00Z" in str(day)
-    (row,) = results(samples, hourly).collect()
+    (row,) = select_rollup_results(samples, hourly).collect()
     assert row.number == 2.5
     assert {str(quad.subject) for quad in quads if quad.predicate.value == f"{SOSA}hasSimpleResult"} == {
         row.observation
     }
     with pytest.raises(ValueError, match="absolute IRI"):
-        rollup_lines(samples, Rollup("hour", ARCHIVE, "no base"))
+        build_rollup_lines(samples, RollupSettings("hour", ARCHIVE, "no base"))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from triplewire.clients.historic.lexical import genid
+from triplewire.clients.historic.lexical import skolem_iri_prefix
 
 
 @pytest.mark.parametrize(
@@ -18,4 +18,4 @@ from triplewire.clients.historic.lexical import genid
 )
 def test_skolem_prefix_is_at_the_root_of_the_base_host(base, expected):
     """RFC 8615 puts well-known paths directly below the host."""
-    assert genid(base) == expected
+    assert skolem_iri_prefix(base) == expected

@@ -7,23 +7,23 @@ import json
 from functools import reduce
 
 import pytest
-from support.plain_mapping import plain_mapping_of
+from support.plain_mapping import map_sources
 from support.record_lines import lines_in
 
-from triplewire.clients.historic.execution.execution import apply_rules, joined, records
+from triplewire.clients.historic.execution.execution import apply_rules, build_join_records, build_records
 from triplewire.clients.historic.plan import (
-    Constant,
-    Join,
-    Mapping,
-    Number,
+    ConstantTerm,
+    JoinSpec,
+    MappingPlan,
+    MappingSource,
+    NumberFormat,
+    QuadRule,
     Reference,
-    Rule,
-    Source,
-    Template,
+    StringTemplate,
     TermMap,
     TermType,
 )
-from triplewire.clients.historic.sources.sources import table_of
+from triplewire.clients.historic.sources.sources import open_table
 
 READINGS = (
     {"id": "1", "station": "a", "value": "20.5", "kind": "t"},
@@ -42,40 +42,47 @@ STATIONS = (
     {"name": "bad iri", "site": "<x>", "kinds": ["t"]},
     {"name": None, "site": "west", "kinds": ["t"]},
 )
-ID = TermMap(Template(("http://e/", Reference("id"))), TermType.IRI)
-SITE = TermMap(Template(("http://site/", Reference("site", ("site",)))), TermType.IRI)
-RAW_SITE = TermMap(Template(("http://site/", Reference("site", ("site",)))), TermType.LITERAL)
+ID = TermMap(StringTemplate(("http://e/", Reference("id"))), TermType.IRI)
+SITE = TermMap(StringTemplate(("http://site/", Reference("site", ("site",)))), TermType.IRI)
+RAW_SITE = TermMap(StringTemplate(("http://site/", Reference("site", ("site",)))), TermType.LITERAL)
 NAME = Reference("name", ("name",))
 STATION = Reference("station")
 
 
 def join_rule(number, object_map, join, **more):
-    return Rule(
-        "readings", ID, TermMap(Constant(f"urn:{number}"), TermType.IRI), object_map, join=join, **more
+    return QuadRule(
+        "readings", ID, TermMap(ConstantTerm(f"urn:{number}"), TermType.IRI), object_map, join=join, **more
     )
 
 
 RULES = (
-    Rule(
+    QuadRule(
         "readings",
         ID,
-        TermMap(Constant("urn:value"), TermType.IRI),
-        TermMap(Reference("value"), TermType.LITERAL, reading=Number()),
+        TermMap(ConstantTerm("urn:value"), TermType.IRI),
+        TermMap(Reference("value"), TermType.LITERAL, value_format=NumberFormat()),
     ),
-    join_rule(0, SITE, Join("stations", ((STATION, NAME),))),
+    join_rule(0, SITE, JoinSpec("stations", ((STATION, NAME),))),
     join_rule(
-        1, RAW_SITE, Join("stations", ((STATION, NAME), (Reference("kind"), Reference("k", ("kinds", 0)))))
+        1,
+        RAW_SITE,
+        JoinSpec("stations", ((STATION, NAME), (Reference("kind"), Reference("k", ("kinds", 0))))),
     ),
-    join_rule(2, SITE, Join("stations"), given=(Reference("kind"),)),
-    join_rule(3, SITE, Join("stations", ((Template(("s-", STATION)), Template(("s-", NAME))),))),
+    join_rule(2, SITE, JoinSpec("stations"), preconditions=(Reference("kind"),)),
     join_rule(
-        4, SITE, Join("stations", ((Constant("a"), NAME),)), graph=TermMap(Constant("urn:g"), TermType.IRI)
+        3, SITE, JoinSpec("stations", ((StringTemplate(("s-", STATION)), StringTemplate(("s-", NAME))),))
+    ),
+    join_rule(
+        4,
+        SITE,
+        JoinSpec("stations", ((ConstantTerm("a"), NAME),)),
+        graph=TermMap(ConstantTerm("urn:g"), TermType.IRI),
     ),
     # One parent row has an invalid subject, and is skipped.
     join_rule(
         5,
         TermMap(Reference("site", ("site",)), TermType.IRI, base="http://raw/"),
-        Join("stations", ((STATION, NAME),)),
+        JoinSpec("stations", ((STATION, NAME),)),
     ),
 )
 
@@ -90,13 +97,13 @@ def made(spark, tmp_path_factory):
         writer.writerows(READINGS)
     (folder / "stations.jsonl").write_text("".join(f"{json.dumps(row)}\n" for row in STATIONS))
     sources = (
-        Source("readings", str(folder / "readings.csv"), "csv"),
-        Source("stations", str(folder / "stations.jsonl"), "jsonl"),
+        MappingSource("readings", str(folder / "readings.csv"), "csv"),
+        MappingSource("stations", str(folder / "stations.jsonl"), "jsonl"),
     )
-    mapping = Mapping(sources, RULES, "http://base/")
-    tables = {source.name: table_of(spark, source) for source in sources}
+    mapping = MappingPlan(sources, RULES, "http://base/")
+    tables = {source.name: open_table(spark, source) for source in sources}
     rows = apply_rules(tables["readings"], mapping)
-    frames = [records(rows), *joined(rows, tables, mapping.base_iri)]
+    frames = [build_records(rows), *build_join_records(rows, tables, mapping.base_iri)]
     assert len(frames) == len(RULES)
     return mapping, lines_in(reduce(lambda one, other: one.unionByName(other), frames))
 
@@ -105,7 +112,7 @@ def test_joins_match_reference_evaluator(made):
     """The rules cover zero to two keys, templates, constants, nulls, and invalid rows on both sides."""
     mapping, result = made
     nulled = [{name: value or None for name, value in row.items()} for row in READINGS]
-    expected, rejections = plain_mapping_of({"readings": nulled, "stations": STATIONS}, mapping)
+    expected, rejections = map_sources({"readings": nulled, "stations": STATIONS}, mapping)
     assert {line for line in result if line.startswith("<")} == expected
     rejected = [json.loads(line) for line in result if not line.startswith("<")]
     assert [

@@ -11,23 +11,23 @@ from hypothesis import strategies as st
 from support.plain_mapping import plain_mapping
 from support.record_lines import lines_in
 
-from triplewire.clients.historic.execution.execution import apply_rules, records
+from triplewire.clients.historic.execution.execution import apply_rules, build_records
 from triplewire.clients.historic.plan import (
-    Constant,
-    Encoding,
-    Lookup,
-    Mapping,
-    Moment,
-    Number,
+    ConstantTerm,
+    MappingPlan,
+    MappingSource,
+    NumberFormat,
+    PercentEncoding,
+    QuadRule,
     Reference,
-    Rule,
-    Source,
-    Template,
+    StringTemplate,
     TermMap,
     TermType,
+    TimeFormat,
+    ValueLookup,
 )
-from triplewire.clients.historic.sources.sources import table_of
-from triplewire.clients.historic.sources.table import Table
+from triplewire.clients.historic.sources.sources import open_table
+from triplewire.clients.historic.sources.table import SourceTable
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 XSD = "http://www.w3.org/2001/XMLSchema#"
@@ -147,12 +147,12 @@ def lists_of(values, size):
 
 
 def constant_iri(value):
-    return TermMap(Constant(value), TermType.IRI)
+    return TermMap(ConstantTerm(value), TermType.IRI)
 
 
 def rules_for_objects(*objects, subject):
     return tuple(
-        Rule("s", subject, constant_iri(f"http://p/{number}"), object_map)
+        QuadRule("s", subject, constant_iri(f"http://p/{number}"), object_map)
         for number, object_map in enumerate(objects)
     )
 
@@ -163,7 +163,7 @@ def column_literal(name="x", **more):
 
 def assert_matches_reference(table, mapping, rows):
     """Assert that Spark and the reference evaluator produce the same quads, and reject the same rows for the same reasons."""
-    result = lines_in(records(apply_rules(table, mapping)))
+    result = lines_in(build_records(apply_rules(table, mapping)))
     lines = {line for line in result if line.startswith("<")}
     expected, rejections = plain_mapping(rows, mapping)
     reasons_by_row: dict[int, set[str]] = {}
@@ -181,14 +181,14 @@ def string_table(spark, mapping, rows):
     frame = spark.createDataFrame(data, f"place bigint, row struct<{fields}>").selectExpr(
         "row", "'f' AS file", "0L AS block", "place", "'' AS raw", "CAST(NULL AS string) AS fault"
     )
-    return Table(mapping.sources[0], frame, frame)
+    return SourceTable(mapping.sources[0], frame, frame)
 
 
 def csv_mapping(mapping_rules):
-    return Mapping((Source("s", "", "csv", nulls=()),), mapping_rules, "http://base/x/")
+    return MappingPlan((MappingSource("s", "", "csv", nulls=()),), mapping_rules, "http://base/x/")
 
 
-SUBJECT = TermMap(Template(("http://s/", Reference("n"))), TermType.IRI)
+SUBJECT = TermMap(StringTemplate(("http://s/", Reference("n"))), TermType.IRI)
 
 
 def numbered_rows(values):
@@ -204,10 +204,12 @@ def test_escaping_and_percent_encoding_match_reference(spark, values):
         rules_for_objects(
             column_literal(),
             column_literal(datatype="http://d/t"),
-            TermMap(Template(("http://t/", Reference("x"), "/e")), TermType.IRI),
-            TermMap(Template(("http://t/", Reference("x"))), TermType.IRI, encoding=Encoding.URI),
-            TermMap(Template((Reference("x"), "-", Reference("n"))), TermType.IRI),
-            TermMap(Template(("a", Reference("x"))), TermType.LITERAL),
+            TermMap(StringTemplate(("http://t/", Reference("x"), "/e")), TermType.IRI),
+            TermMap(
+                StringTemplate(("http://t/", Reference("x"))), TermType.IRI, encoding=PercentEncoding.URI
+            ),
+            TermMap(StringTemplate((Reference("x"), "-", Reference("n"))), TermType.IRI),
+            TermMap(StringTemplate(("a", Reference("x"))), TermType.LITERAL),
             TermMap(Reference("x"), TermType.BLANK),
             subject=SUBJECT,
         )
@@ -233,7 +235,9 @@ def test_number_parsing_matches_reference_for_each_datatype(spark, values):
     for datatype in ("integer", "decimal", "double", None):
         datatype_iri = f"{XSD}{datatype}" if datatype else None
         mapping = csv_mapping(
-            rules_for_objects(column_literal(datatype=datatype_iri, reading=Number()), subject=SUBJECT)
+            rules_for_objects(
+                column_literal(datatype=datatype_iri, value_format=NumberFormat()), subject=SUBJECT
+            )
         )
         assert_matches_reference(string_table(spark, mapping, rows), mapping, rows)
 
@@ -243,9 +247,9 @@ def test_number_parsing_matches_reference_for_each_datatype(spark, values):
 @pytest.mark.usefixtures("large_input_settings")
 def test_decimal_and_grouping_separators_match_reference(spark, values):
     rows = numbered_rows([*values, "1.234,5", "1,5", "12.34", "-1.234.567,89", "1.234e3"])
-    for reading in (Number(",", "."), Number(".", ","), Number(",")):
+    for reading in (NumberFormat(",", "."), NumberFormat(".", ","), NumberFormat(",")):
         mapping = csv_mapping(
-            rules_for_objects(column_literal(datatype=f"{XSD}decimal", reading=reading), subject=SUBJECT)
+            rules_for_objects(column_literal(datatype=f"{XSD}decimal", value_format=reading), subject=SUBJECT)
         )
         assert_matches_reference(string_table(spark, mapping, rows), mapping, rows)
 
@@ -256,11 +260,12 @@ def test_decimal_and_grouping_separators_match_reference(spark, values):
 def test_iso_times_match_reference_in_zones_with_and_without_daylight_saving(spark, values):
     rows = numbered_rows(values)
     for zone in ZONES:
-        reading = Moment(zone=zone)
+        reading = TimeFormat(zone=zone)
         subject = TermMap(
-            Template(("http://s/", Reference("n"), "/", Reference("x", reading=reading))), TermType.IRI
+            StringTemplate(("http://s/", Reference("n"), "/", Reference("x", value_format=reading))),
+            TermType.IRI,
         )
-        mapping = csv_mapping(rules_for_objects(column_literal(reading=reading), subject=subject))
+        mapping = csv_mapping(rules_for_objects(column_literal(value_format=reading), subject=subject))
         assert_matches_reference(string_table(spark, mapping, rows), mapping, rows)
 
 
@@ -277,7 +282,9 @@ EPOCHS = st.one_of(
 def test_epoch_seconds_and_milliseconds_match_reference(spark, values):
     rows = numbered_rows(values)
     for format_ in ("epoch_s", "epoch_ms"):
-        mapping = csv_mapping(rules_for_objects(column_literal(reading=Moment((format_,))), subject=SUBJECT))
+        mapping = csv_mapping(
+            rules_for_objects(column_literal(value_format=TimeFormat((format_,))), subject=SUBJECT)
+        )
         assert_matches_reference(string_table(spark, mapping, rows), mapping, rows)
 
 
@@ -296,12 +303,12 @@ def test_first_matching_time_pattern_is_used_also_for_joined_columns(spark):
         {"n": str(number), "x": value, "y": value[:10], "z": value[11:]}
         for number, value in enumerate(values)
     ]
-    reading = Moment(
+    reading = TimeFormat(
         ("dd.MM.yyyy HH:mm", "yyyy/MM/dd h:mm a", "yyyy/MM/dd", "dd.MM.yyyy HH:mmXXX"), "Europe/Berlin"
     )
-    joined = Reference("{y} {z}", joined=(Reference("y"), " ", Reference("z")))
-    other = TermMap(joined, TermType.LITERAL, reading=reading)
-    mapping = csv_mapping(rules_for_objects(column_literal(reading=reading), other, subject=SUBJECT))
+    joined = Reference("{y} {z}", joined_parts=(Reference("y"), " ", Reference("z")))
+    other = TermMap(joined, TermType.LITERAL, value_format=reading)
+    mapping = csv_mapping(rules_for_objects(column_literal(value_format=reading), other, subject=SUBJECT))
     assert_matches_reference(string_table(spark, mapping, rows), mapping, rows)
 
 
@@ -323,21 +330,26 @@ JSON_ROWS = st.fixed_dictionaries(
 
 
 def json_mapping(path):
-    subject = TermMap(Template(("http://s/", Reference("n", ("n",)))), TermType.IRI)
+    subject = TermMap(StringTemplate(("http://s/", Reference("n", ("n",)))), TermType.IRI)
     x, y, tag = (Reference(name, (name,)) for name in ("x", "y", "tag"))
     produced = rules_for_objects(
         TermMap(y, TermType.LITERAL),
         TermMap(Reference("deep", ("deep", "x y")), TermType.LITERAL, language=tag),
         TermMap(Reference("all", ("x", None)), TermType.LITERAL),
-        TermMap(Template(("http://o/", Reference("all", ("x", None)), "/", y)), TermType.IRI),
+        TermMap(StringTemplate(("http://o/", Reference("all", ("x", None)), "/", y)), TermType.IRI),
         TermMap(Reference("first", ("x", 0)), TermType.LITERAL, datatype=f"{XSD}string"),
-        TermMap(Lookup(tag, (("en", "English"), ("1", "one"))), TermType.LITERAL),
+        TermMap(ValueLookup(tag, (("en", "English"), ("1", "one"))), TermType.LITERAL),
         subject=subject,
     )
-    needed = Rule(
-        "s", subject, constant_iri("http://p/x"), TermMap(x, TermType.LITERAL), required=True, given=(y,)
+    needed = QuadRule(
+        "s",
+        subject,
+        constant_iri("http://p/x"),
+        TermMap(x, TermType.LITERAL),
+        required=True,
+        preconditions=(y,),
     )
-    return Mapping((Source("s", str(path), "jsonl"),), (*produced, needed), "http://base/")
+    return MappingPlan((MappingSource("s", str(path), "jsonl"),), (*produced, needed), "http://base/")
 
 
 # With the optimizations for large inputs, Spark takes a minute to plan this mapping.
@@ -351,4 +363,4 @@ def test_json_values_and_paths_match_reference(spark, tmp_path_factory, request,
     path = tmp_path_factory.mktemp("json") / "rows.jsonl"
     path.write_text("".join(f"{json.dumps(row)}\n" for row in rows))
     mapping = json_mapping(path)
-    assert_matches_reference(table_of(spark, mapping.sources[0]), mapping, rows)
+    assert_matches_reference(open_table(spark, mapping.sources[0]), mapping, rows)

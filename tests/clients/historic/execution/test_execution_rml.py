@@ -13,8 +13,8 @@ import pytest
 from support.record_lines import lines_in
 from support.rml_case import EXCEPTIONS, cases
 
-from triplewire.clients.historic.execution.execution import apply_rules, joined, records
-from triplewire.clients.historic.sources.sources import table_of
+from triplewire.clients.historic.execution.execution import apply_rules, build_join_records, build_records
+from triplewire.clients.historic.sources.sources import open_table
 
 pytestmark = pytest.mark.slow
 # RML-Core has no CSV sources. These cases have a missing column, a join, and values that need escaping.
@@ -26,11 +26,11 @@ def lines_from_spark(spark, mapping):
     used = {rule.source for rule in mapping.rules} | {
         rule.join.parent for rule in mapping.rules if rule.join is not None
     }
-    tables = {source.name: table_of(spark, source) for source in mapping.sources if source.name in used}
+    tables = {source.name: open_table(spark, source) for source in mapping.sources if source.name in used}
     lines = []
     for table in tables.values():
         rows = apply_rules(table, mapping)
-        for frame in (records(rows), *joined(rows, tables, mapping.base_iri)):
+        for frame in (build_records(rows), *build_join_records(rows, tables, mapping.base_iri)):
             lines += lines_in(frame)
     return lines
 

@@ -7,14 +7,14 @@ import re
 import pytest
 
 from triplewire.clients.historic.execution.terms import (
-    BAD_BRACKETS,
-    SHAPE,
+    INVALID_IPV6_HOST,
+    IRI_SHAPE,
     STRAY_PERCENT,
-    is_safe_start,
+    is_safe_iri_prefix,
 )
-from triplewire.clients.historic.lexical import IRI
+from triplewire.clients.historic.lexical import IRI_PATTERN
 
-IRI_SHAPE_REGEX = re.compile(SHAPE.replace(r"\z", r"\Z"))
+IRI_SHAPE_REGEX = re.compile(IRI_SHAPE.replace(r"\z", r"\Z"))
 VALID_IRIS = (
     "http://e/x",
     "http://user:pw@e:80/a?b#c",
@@ -52,10 +52,10 @@ def test_java_iri_patterns_agree_with_the_python_pattern(text):
     result = (
         bool(IRI_SHAPE_REGEX.search(text))
         and not re.search(STRAY_PERCENT, text)
-        and not re.search(BAD_BRACKETS, text)
+        and not re.search(INVALID_IPV6_HOST, text)
     )
     assert result == (text in VALID_IRIS)
-    assert result == (re.fullmatch(IRI, text) is not None)
+    assert result == (re.fullmatch(IRI_PATTERN, text) is not None)
 
 
 @pytest.mark.parametrize(
@@ -75,4 +75,4 @@ def test_java_iri_patterns_agree_with_the_python_pattern(text):
     ],
 )
 def test_iri_prefix_is_safe_only_after_the_authority_has_ended(text, is_safe):
-    assert is_safe_start(text) == is_safe
+    assert is_safe_iri_prefix(text) == is_safe

@@ -9,10 +9,10 @@ import pytest
 from support.record_lines import lines_in
 
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.execution.rdf import rdf_records, rdf_table
-from triplewire.clients.historic.mapping_run import run
-from triplewire.clients.historic.parts.quarantine import numbered
-from triplewire.clients.historic.plan import Mapping, Source
+from triplewire.clients.historic.execution.rdf import build_rdf_records, read_rdf_table
+from triplewire.clients.historic.mapping_run import run_mapping
+from triplewire.clients.historic.parts.quarantine import add_line_numbers
+from triplewire.clients.historic.plan import MappingPlan, MappingSource
 
 LINES = (
     "# a comment",
@@ -31,8 +31,8 @@ GENID = "<http://base/.well-known/genid/a%20b.nq-"
 
 def test_valid_lines_are_canonicalized_and_invalid_lines_are_rejected(spark, tmp_path):
     (tmp_path / "a b.nq").write_text("\n".join(LINES))
-    table = rdf_table(spark, Source("s", str(tmp_path), "nquads"))
-    produced = rdf_records(table, "http://base/")
+    table = read_rdf_table(spark, MappingSource("s", str(tmp_path), "nquads"))
+    produced = build_rdf_records(table, "http://base/")
     result = lines_in(produced)
     quads = [line for line in result if line.startswith("<")]
     assert quads == [
@@ -46,7 +46,7 @@ def test_valid_lines_are_canonicalized_and_invalid_lines_are_rejected(spark, tmp
     assert {row["raw"]: row["reasons"] for row in broken} == {
         LINES[number]: ["bad line"] for number in (4, 7, 8, 9)
     }
-    lines = numbered(table.frame, table).select("line", "raw").collect()
+    lines = add_line_numbers(table.frame, table).select("line", "raw").collect()
     assert {row.line: row.raw for row in lines} == {
         number: line for number, line in enumerate(LINES, 1) if line and not line.startswith("#")
     }
@@ -58,7 +58,9 @@ def test_equally_named_files_in_two_directories_get_distinct_blank_node_iris(spa
         (tmp_path / place / "x.nt").write_text("_:n <http://e/p> 1 .\n".replace(" 1 ", " <http://e/o> "))
     names = {}
     for path in (str(tmp_path), f"{tmp_path}/*/x.nt", f"{tmp_path}/a", f"{tmp_path}/a/x.nt"):
-        lines = lines_in(rdf_records(rdf_table(spark, Source("s", path, "ntriples")), "http://base/"))
+        lines = lines_in(
+            build_rdf_records(read_rdf_table(spark, MappingSource("s", path, "ntriples")), "http://base/")
+        )
         names[path.removeprefix(str(tmp_path))] = [line.split("genid/")[1].split(">")[0] for line in lines]
     assert {path: sorted(result) for path, result in names.items()} == {
         "": ["a%2Fx.nt-n", "b%2Fx.nt-n"],
@@ -74,12 +76,12 @@ def test_rdf_source_needs_no_rules_and_duplicates_are_removed(spark, tmp_path):
     (tmp_path / "in" / "b.nt.gz").write_bytes(
         gzip.compress(f"{LINES[1]}\n".encode() + b'<a:a> <a:b> "\xff" .\n')
     )
-    mapping = Mapping((Source("s", str(tmp_path / "in"), "ntriples"),), ())
-    report = run(spark, mapping, {}, str(tmp_path / "out"))
+    mapping = MappingPlan((MappingSource("s", str(tmp_path / "in"), "ntriples"),), ())
+    report = run_mapping(spark, mapping, {}, str(tmp_path / "out"))
     assert (report.rows, report.quads, report.duplicates) == (4, 1, 1)
     assert report.reasons == {"bad line": 1, "bad encoding": 1}
 
 
 def test_missing_rdf_file_raises_source_error(spark, tmp_path):
     with pytest.raises(SourceError, match="none"):
-        rdf_table(spark, Source("s", str(tmp_path / "none.nt"), "ntriples"))
+        read_rdf_table(spark, MappingSource("s", str(tmp_path / "none.nt"), "ntriples"))

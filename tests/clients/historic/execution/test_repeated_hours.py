@@ -4,14 +4,19 @@ from __future__ import annotations
 
 import pytest
 
-from triplewire.clients.historic.execution.repeated_hours import Row, may_repeat, second_hours, spans
-from triplewire.clients.historic.plan import Moment
+from triplewire.clients.historic.execution.repeated_hours import (
+    TransitionRow,
+    can_repeat,
+    find_second_hour_rows,
+    group_into_spans,
+)
+from triplewire.clients.historic.plan import TimeFormat
 
 
 def rows_at_times(*clocks, file="a", series="", first=0):
     """Return rows at these wall-clock times, written as h.mm. The hour from 2 to 3 o'clock repeats."""
     return [
-        Row(
+        TransitionRow(
             file,
             0,
             first + index,
@@ -39,22 +44,27 @@ def rows_at_times(*clocks, file="a", series="", first=0):
 )
 def test_row_order_identifies_rows_in_the_second_hour(clocks, second, unclear):
     """Rows may be oldest first, newest first or sorted by time. A single pass through the hour is ambiguous."""
-    result, left = second_hours(rows_at_times(*clocks))
-    assert {row.place for row in result} == second
+    result, left = find_second_hour_rows(rows_at_times(*clocks))
+    assert {row.index for row in result} == second
     assert len(left) == unclear
 
 
 def test_interleaved_series_and_separate_files_are_resolved_independently():
     one, other = rows_at_times(1, 2, 2, 3, series="one"), rows_at_times(1, 2, 2, 3, series="other", first=4)
-    result, _ = second_hours([*one, *other, *rows_at_times(1, 2, 2, 3, file="b")])
-    assert {(row.file, row.place) for row in result} == {("a", 2), ("a", 6), ("b", 2)}
+    result, _ = find_second_hour_rows([*one, *other, *rows_at_times(1, 2, 2, 3, file="b")])
+    assert {(row.file, row.index) for row in result} == {("a", 2), ("a", 6), ("b", 2)}
     turns = [
-        Row("a", 0, 2 * row.place + (row.series == "other"), row.shown, row.is_repeated, row.series)
+        TransitionRow(
+            "a", 0, 2 * row.index + (row.series == "other"), row.wall_time_us, row.is_repeated, row.series
+        )
         for row in one
     ]
-    turns += [Row("a", 0, 2 * (row.place - 4) + 1, row.shown, row.is_repeated, row.series) for row in other]
-    result, _ = second_hours(turns)
-    assert spans(turns, result) == {"a": [(0, 4, 5)]}
+    turns += [
+        TransitionRow("a", 0, 2 * (row.index - 4) + 1, row.wall_time_us, row.is_repeated, row.series)
+        for row in other
+    ]
+    result, _ = find_second_hour_rows(turns)
+    assert group_into_spans(turns, result) == {"a": [(0, 4, 5)]}
 
 
 @pytest.mark.parametrize(
@@ -71,4 +81,4 @@ def test_interleaved_series_and_separate_files_are_resolved_independently():
 )
 def test_only_wall_clock_formats_in_daylight_saving_zones_can_repeat(formats, zone, expected):
     """A date means midnight, which repeats in only a few zones."""
-    assert may_repeat(Moment(formats, zone)) is expected
+    assert can_repeat(TimeFormat(formats, zone)) is expected

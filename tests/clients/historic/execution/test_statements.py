@@ -6,9 +6,9 @@ import pytest
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 from support.record_lines import lines_of
 
-from triplewire.clients.historic.execution.statements import Said, statements
-from triplewire.clients.historic.execution.term_maps import Made
-from triplewire.clients.historic.execution.texts import Steps
+from triplewire.clients.historic.execution.statements import QuadColumns, build_subject_record
+from triplewire.clients.historic.execution.term_maps import TermColumn
+from triplewire.clients.historic.execution.texts import ColumnSteps
 
 SOSA = "http://www.w3.org/ns/sosa/"
 TYPE = "<http://www.w3.org/1999/02/22-rdf-syntax-ns#type>"
@@ -17,23 +17,23 @@ COLUMNS = "s string, o string, p string, many array<string>, n string, yes boole
 
 
 def constant_term(text):
-    return lambda: Made(F.lit(text), constant=text)
+    return lambda: TermColumn(F.lit(text), constant=text)
 
 
 def column_term(name, *, many=False):
-    return lambda: Made(F.col(name), many=many)
+    return lambda: TermColumn(F.col(name), is_array=many)
 
 
 def quad_factory(*terms, given=None):
     """Return a function that builds the quad's columns later, because columns need a Spark session."""
     factories = [column_term("s"), *terms]
-    return lambda: Said(tuple(term() for term in factories), None if given is None else F.col(given))
+    return lambda: QuadColumns(tuple(term() for term in factories), None if given is None else F.col(given))
 
 
 def build_record(spark, row, *factories):
-    steps = Steps()
-    record = statements(F.col("s"), [factory() for factory in factories], steps, "key")
-    frame = steps.on(spark.createDataFrame([row], COLUMNS)).select(*record.columns(F.lit(1)))
+    steps = ColumnSteps()
+    record = build_subject_record(F.col("s"), [factory() for factory in factories], steps, "key")
+    frame = steps.add_to(spark.createDataFrame([row], COLUMNS)).select(*record.to_named_columns(F.lit(1)))
     (result,) = frame.collect()
     return result
 

@@ -6,32 +6,32 @@ import pytest
 from support.plain_mapping import plain_mapping
 from support.tables import mapping_of
 
-from triplewire.clients.historic.execution.term_maps import constant_term
-from triplewire.clients.historic.plan import Constant, Rule, TermMap, TermType
+from triplewire.clients.historic.execution.term_maps import build_constant_term
+from triplewire.clients.historic.plan import ConstantTerm, QuadRule, TermMap, TermType
 
 XSD = "http://www.w3.org/2001/XMLSchema#"
 BASE = "http://base/"
 TERMS = (
-    TermMap(Constant("http://e/x"), TermType.IRI),
-    TermMap(Constant("x y"), TermType.IRI),
-    TermMap(Constant("x"), TermType.IRI),
-    TermMap(Constant("x"), TermType.IRI, base="urn:other:"),
-    TermMap(Constant("a b/\u00e4%"), TermType.BLANK),
-    TermMap(Constant('say "hi"\n\t\\\x00\x7f'), TermType.LITERAL),
-    TermMap(Constant("x"), TermType.LITERAL, datatype=f"{XSD}string"),
-    TermMap(Constant("1"), TermType.LITERAL, datatype=f"{XSD}integer"),
-    TermMap(Constant("1"), TermType.LITERAL, datatype="relative"),
-    TermMap(Constant("1"), TermType.LITERAL, datatype="http://e/<>"),
-    TermMap(Constant("x"), TermType.LITERAL, language=Constant("de-AT")),
-    TermMap(Constant("x"), TermType.LITERAL, language=Constant("no tag")),
-    TermMap(Constant(""), TermType.LITERAL),
+    TermMap(ConstantTerm("http://e/x"), TermType.IRI),
+    TermMap(ConstantTerm("x y"), TermType.IRI),
+    TermMap(ConstantTerm("x"), TermType.IRI),
+    TermMap(ConstantTerm("x"), TermType.IRI, base="urn:other:"),
+    TermMap(ConstantTerm("a b/\u00e4%"), TermType.BLANK),
+    TermMap(ConstantTerm('say "hi"\n\t\\\x00\x7f'), TermType.LITERAL),
+    TermMap(ConstantTerm("x"), TermType.LITERAL, datatype=f"{XSD}string"),
+    TermMap(ConstantTerm("1"), TermType.LITERAL, datatype=f"{XSD}integer"),
+    TermMap(ConstantTerm("1"), TermType.LITERAL, datatype="relative"),
+    TermMap(ConstantTerm("1"), TermType.LITERAL, datatype="http://e/<>"),
+    TermMap(ConstantTerm("x"), TermType.LITERAL, language=ConstantTerm("de-AT")),
+    TermMap(ConstantTerm("x"), TermType.LITERAL, language=ConstantTerm("no tag")),
+    TermMap(ConstantTerm(""), TermType.LITERAL),
 )
 
 
 @pytest.mark.parametrize("term", TERMS)
 def test_constant_term_matches_reference_or_is_none_if_invalid(term):
-    subject = TermMap(Constant("urn:s"), TermType.IRI)
-    lines, rejections = plain_mapping([{}], mapping_of("x", "csv", Rule("s", subject, subject, term)))
-    produced = constant_term(term, BASE)
+    subject = TermMap(ConstantTerm("urn:s"), TermType.IRI)
+    lines, rejections = plain_mapping([{}], mapping_of("x", "csv", QuadRule("s", subject, subject, term)))
+    produced = build_constant_term(term, BASE)
     assert (produced is None) == bool(rejections)
     assert {f"<urn:s> <urn:s> {produced} ."} == lines or (produced is None and not lines)

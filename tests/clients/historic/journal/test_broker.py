@@ -7,14 +7,19 @@ import json
 
 import httpx
 import pytest
-from support.archives import broker_at, fill
+from support.archives import send_sample_updates, start_persistent_broker
 from support.faults import until
 from support.following import journal
 
 from triplewire.broker.journal.inspection import dump
-from triplewire.clients.historic.journal.broker import JournalBroker
-from triplewire.clients.historic.journal.place import JournalGap, OriginAway, OriginError, Place
-from triplewire.clients.protocol.authorization import source_of
+from triplewire.clients.historic.journal.broker import HttpJournalOrigin
+from triplewire.clients.historic.journal.origin import (
+    JournalGap,
+    JournalPosition,
+    JournalReadError,
+    JournalUnavailable,
+)
+from triplewire.clients.protocol.authorization import as_token_source
 from triplewire.clients.settings import ClientSettings
 
 UNLIMITED_BYTES = 1 << 62
@@ -22,7 +27,7 @@ FREQUENT_SNAPSHOT_OPTIONS = ("--set=journal.segment_bytes=4096", "--set=journal.
 
 
 def create_origin(url, tokens=None):
-    return JournalBroker(url, source_of(tokens), ClientSettings(timeout_s=30))
+    return HttpJournalOrigin(url, as_token_source(tokens), ClientSettings(timeout_s=30))
 
 
 def wait_for_snapshots(broker):
@@ -31,35 +36,37 @@ def wait_for_snapshots(broker):
 
 
 def test_http_origin_reads_records_and_snapshot_and_detects_gaps(tmp_path):
-    with broker_at(tmp_path, *FREQUENT_SNAPSHOT_OPTIONS) as broker:
-        fill(broker, 60)
+    with start_persistent_broker(tmp_path, *FREQUENT_SNAPSHOT_OPTIONS) as broker:
+        send_sample_updates(broker, 60)
         origin = create_origin(broker.http)
-        begin = origin.beginning()
-        assert begin.place.sequence == 0
-        assert begin.until == journal(broker)["last_sequence"]
-        end = origin.end(begin.place, UNLIMITED_BYTES)
-        assert end.sequence == begin.until
-        assert list(origin.records(begin.place, end.sequence)) == list(dump(tmp_path, up_to=end.sequence))
-        assert begin.place.sequence < origin.end(begin.place, 1000).sequence < end.sequence
-        assert origin.end(end, UNLIMITED_BYTES) == end
-        until(lambda: origin.beginning().snapshot is not None)
+        begin = origin.find_start()
+        assert begin.position.sequence == 0
+        assert begin.snapshot_end_sequence == journal(broker)["last_sequence"]
+        end = origin.find_batch_end(begin.position, UNLIMITED_BYTES)
+        assert end.sequence == begin.snapshot_end_sequence
+        assert list(origin.read_records(begin.position, end.sequence)) == list(
+            dump(tmp_path, up_to=end.sequence)
+        )
+        assert begin.position.sequence < origin.find_batch_end(begin.position, 1000).sequence < end.sequence
+        assert origin.find_batch_end(end, UNLIMITED_BYTES) == end
+        until(lambda: origin.find_start().snapshot is not None)
         wait_for_snapshots(broker)
-        snapshot = origin.beginning().snapshot
-        (part,) = origin.snapshot_parts(snapshot)
-        texts = list(origin.snapshot_texts(snapshot, part))
+        snapshot = origin.find_start().snapshot
+        (part,) = origin.list_snapshot_parts(snapshot)
+        texts = list(origin.read_snapshot_part(snapshot, part))
         assert all(text.endswith(b"\n") for text in texts)
         assert sum(text.count(b"\n") for text in texts) > snapshot // 2
         with pytest.raises(JournalGap, match="has been replaced by"):
-            list(origin.snapshot_texts(snapshot - 1, part))
+            list(origin.read_snapshot_part(snapshot - 1, part))
         with pytest.raises(JournalGap, match="begin a new archive"):
-            origin.end(Place(3, "another"), UNLIMITED_BYTES)
+            origin.find_batch_end(JournalPosition(3, "another"), UNLIMITED_BYTES)
         with pytest.raises(JournalGap, match="begin a new archive"):
-            origin.end(Place(end.sequence + 5, end.epoch), UNLIMITED_BYTES)
+            origin.find_batch_end(JournalPosition(end.sequence + 5, end.epoch), UNLIMITED_BYTES)
 
 
 def test_unreachable_broker_raises_retryable_error_with_address():
-    with pytest.raises(OriginAway, match=r"127\.0\.0\.1:9"):
-        create_origin("http://127.0.0.1:9").beginning()
+    with pytest.raises(JournalUnavailable, match=r"127\.0\.0\.1:9"):
+        create_origin("http://127.0.0.1:9").find_start()
 
 
 def test_broker_without_journal_raises_read_error(tmp_path):
@@ -67,8 +74,8 @@ def test_broker_without_journal_raises_read_error(tmp_path):
 
     broker = RunningBroker.start()
     try:
-        with pytest.raises(OriginError, match="there is no journal to follow"):
-            create_origin(broker.http).beginning()
+        with pytest.raises(JournalReadError, match="there is no journal to follow"):
+            create_origin(broker.http).find_start()
     finally:
         broker.stop()
 
@@ -79,11 +86,13 @@ def origin_with_mock_transport(monkeypatch, answer):
     client = httpx.Client
 
     def create_client(self):
-        from triplewire.clients.historic.journal.broker import _Bearer
+        from triplewire.clients.historic.journal.broker import _BearerTokenAuth
 
-        return client(transport=httpx.MockTransport(answer), auth=_Bearer(self._tokens, self._base))
+        return client(
+            transport=httpx.MockTransport(answer), auth=_BearerTokenAuth(self._tokens, self._base_url)
+        )
 
-    monkeypatch.setattr(JournalBroker, "_client", create_client)
+    monkeypatch.setattr(HttpJournalOrigin, "_create_client", create_client)
     return origin
 
 
@@ -91,10 +100,10 @@ def test_response_that_is_not_a_journal_raises_read_error(monkeypatch):
     origin = origin_with_mock_transport(
         monkeypatch, lambda _: httpx.Response(200, content=iter([b"<html>" * 100]))
     )
-    with pytest.raises(OriginError, match="invalid journal feed"):
-        origin.end(Place(0, ""), UNLIMITED_BYTES)
-    with pytest.raises(OriginError, match="not a snapshot"):
-        list(origin.snapshot_texts(1, "1"))
+    with pytest.raises(JournalReadError, match="invalid journal feed"):
+        origin.find_batch_end(JournalPosition(0, ""), UNLIMITED_BYTES)
+    with pytest.raises(JournalReadError, match="not a snapshot"):
+        list(origin.read_snapshot_part(1, "1"))
 
 
 def test_snapshot_with_missing_quads_raises_read_error(monkeypatch):
@@ -103,8 +112,8 @@ def test_snapshot_with_missing_quads_raises_read_error(monkeypatch):
     origin = origin_with_mock_transport(
         monkeypatch, lambda _: httpx.Response(200, content=iter([data[:50], data[50:]]))
     )
-    with pytest.raises(OriginError, match=r"1 of .* 3 quads"):
-        list(origin.snapshot_texts(4, "4"))
+    with pytest.raises(JournalReadError, match=r"1 of .* 3 quads"):
+        list(origin.read_snapshot_part(4, "4"))
 
 
 def test_unauthorized_request_is_retried_once_and_then_reported(monkeypatch):
@@ -115,6 +124,6 @@ def test_unauthorized_request_is_retried_once_and_then_reported(monkeypatch):
         return httpx.Response(401, json={"error_description": "who are you?"})
 
     origin = origin_with_mock_transport(monkeypatch, answer)
-    with pytest.raises(OriginError, match="401 who are you"):
-        origin.end(Place(0, ""), UNLIMITED_BYTES)
+    with pytest.raises(JournalReadError, match="401 who are you"):
+        origin.find_batch_end(JournalPosition(0, ""), UNLIMITED_BYTES)
     assert seen == ["Bearer first", "Bearer first"]

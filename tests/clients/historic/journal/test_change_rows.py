@@ -7,15 +7,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad, Triple
 
-from triplewire.broker.journal.quad_lines import lines
-from triplewire.broker.journal.record import Record
+from triplewire.broker.journal.quad_lines import serialize_quads
+from triplewire.broker.journal.record import JournalRecord
 from triplewire.broker.model import QuadDelta
 from triplewire.clients.historic.journal.change_rows import (
     ChangeRow,
     QuadTexts,
-    arrow_batches,
-    quads_of,
-    rows_of,
+    iter_arrow_batches,
+    iter_change_rows,
+    split_quad_lines,
 )
 
 IRIS = st.sampled_from(
@@ -42,31 +42,40 @@ def expected_texts(quad):
 
 @given(st.sets(QUADS, max_size=20))
 def test_quad_lines_split_into_the_same_terms_as_oxigraph(quads):
-    assert sorted(quads_of(lines(quads)), key=str) == sorted(map(expected_texts, quads), key=str)
+    assert sorted(split_quad_lines(serialize_quads(quads)), key=str) == sorted(
+        map(expected_texts, quads), key=str
+    )
 
 
 def test_invalid_quad_line_raises_syntax_error():
     with pytest.raises(SyntaxError):
-        list(quads_of(b"<http://a> <http://b>\n"))
+        list(split_quad_lines(b"<http://a> <http://b>\n"))
 
 
 def test_record_rows_list_removals_before_additions():
     p = NamedNode("http://example.org/p")
     old, new = Quad(p, p, Literal(1)), Quad(p, p, Literal(2), p)
-    record = Record.of(QuadDelta(frozenset({new}), frozenset({old})), 7, 1_000, "who")
-    assert list(rows_of(record)) == [
+    record = JournalRecord.from_delta(QuadDelta(frozenset({new}), frozenset({old})), 7, 1_000, "who")
+    assert list(iter_change_rows(record)) == [
         ChangeRow(7, 1_000, "who", False, expected_texts(old)),
         ChangeRow(7, 1_000, "who", True, expected_texts(new)),
     ]
-    assert list(rows_of(Record.of(QuadDelta(frozenset(), frozenset(), frozenset({p})), 8, 1, ""))) == []
+    assert (
+        list(
+            iter_change_rows(
+                JournalRecord.from_delta(QuadDelta(frozenset(), frozenset(), frozenset({p})), 8, 1, "")
+            )
+        )
+        == []
+    )
 
 
 def test_arrow_batches_are_limited_by_rows_and_bytes():
     small = ChangeRow(1, 1, "", True, QuadTexts(None, "<a:a>", "<a:a>", "<a:a>"))
-    assert [batch.num_rows for batch in arrow_batches([small] * 25_000)] == [10_000, 10_000, 5_000]
+    assert [batch.num_rows for batch in iter_arrow_batches([small] * 25_000)] == [10_000, 10_000, 5_000]
     large = small._replace(quad=small.quad._replace(object="x" * 1024 * 1024))
-    assert [batch.num_rows for batch in arrow_batches([large] * 9)] == [4, 4, 1]
-    (batch,) = arrow_batches([small])
+    assert [batch.num_rows for batch in iter_arrow_batches([large] * 9)] == [4, 4, 1]
+    (batch,) = iter_arrow_batches([small])
     assert batch.to_pylist()[0] == {
         "sequence": 1,
         "time": batch.to_pylist()[0]["time"],

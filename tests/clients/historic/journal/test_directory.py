@@ -11,13 +11,13 @@ from pyoxigraph import NamedNode, Quad, Store
 
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.journal.journal import Journal
-from triplewire.broker.journal.segment import first_sequences
-from triplewire.broker.journal.snapshot_writer import checkpoint
+from triplewire.broker.journal.segment import list_segment_starts
+from triplewire.broker.journal.snapshot_writer import take_snapshot
 from triplewire.broker.model import QuadDelta
-from triplewire.clients.historic.journal.directory import JournalDirectory
-from triplewire.clients.historic.journal.place import JournalGap, OriginError, Place
+from triplewire.clients.historic.journal.directory import DirectoryJournalOrigin
+from triplewire.clients.historic.journal.origin import JournalGap, JournalPosition, JournalReadError
 
-from ..histories import P, append
+from ..histories import P, append_records
 
 PAST = datetime.now(UTC) - timedelta(hours=1)
 UNLIMITED_BYTES = 1 << 62
@@ -42,30 +42,30 @@ def insert_delta(number):
 
 
 def read_sequences(origin, after, upto):
-    return [record.sequence for record in origin.records(after, upto)]
+    return [record.sequence for record in origin.read_records(after, upto)]
 
 
 def test_split_ranges_cover_every_record_exactly_once(tmp_path):
-    append(tmp_path, PAST, 40, SMALL_JOURNAL)
-    origin = JournalDirectory(tmp_path)
-    begin = origin.beginning()
-    assert (begin.place.sequence, begin.snapshot, begin.time_ms) == (0, None, int(PAST.timestamp() * 1000))
-    end = origin.end(begin.place, UNLIMITED_BYTES)
+    append_records(tmp_path, PAST, 40, SMALL_JOURNAL)
+    origin = DirectoryJournalOrigin(tmp_path)
+    begin = origin.find_start()
+    assert (begin.position.sequence, begin.snapshot, begin.time_ms) == (0, None, int(PAST.timestamp() * 1000))
+    end = origin.find_batch_end(begin.position, UNLIMITED_BYTES)
     assert end.sequence == 40
-    assert origin.end(end, UNLIMITED_BYTES) == end
-    pieces = origin.pieces(Place(3, ""), 38)
+    assert origin.find_batch_end(end, UNLIMITED_BYTES) == end
+    pieces = origin.split_range(JournalPosition(3, ""), 38)
     assert len(pieces) > 5
     assert [number for after, upto in pieces for number in read_sequences(origin, after, upto)] == [
         *range(4, 39)
     ]
-    assert origin.pieces(end, 40) == []
+    assert origin.split_range(end, 40) == []
 
 
 def test_small_batch_limit_still_advances_through_all_records(tmp_path):
-    append(tmp_path, PAST, 40, SMALL_JOURNAL)
-    origin = JournalDirectory(tmp_path)
-    places = [origin.beginning().place]
-    while (end := origin.end(places[-1], 1)) != places[-1]:
+    append_records(tmp_path, PAST, 40, SMALL_JOURNAL)
+    origin = DirectoryJournalOrigin(tmp_path)
+    places = [origin.find_start().position]
+    while (end := origin.find_batch_end(places[-1], 1)) != places[-1]:
         places.append(end)
     assert places[-1].sequence == 40
     assert len(places) > 5
@@ -74,72 +74,77 @@ def test_small_batch_limit_still_advances_through_all_records(tmp_path):
 def test_record_is_readable_only_after_it_can_no_longer_be_undone(tmp_path, monkeypatch):
     clock = FakeTime(time.time())
     monkeypatch.setattr("triplewire.clients.historic.journal.directory.time", clock)
-    append(tmp_path, PAST, 2)
+    append_records(tmp_path, PAST, 2)
     journal = Journal.open(tmp_path, JournalConfig())
     try:
-        origin = JournalDirectory(tmp_path)
-        begin = origin.beginning().place
+        origin = DirectoryJournalOrigin(tmp_path)
+        begin = origin.find_start().position
         journal.append(insert_delta("refused"), "", clock.time())
-        assert origin.end(begin, UNLIMITED_BYTES).sequence == 2
+        assert origin.find_batch_end(begin, UNLIMITED_BYTES).sequence == 2
         journal.undo_last()
-        assert origin.end(begin, UNLIMITED_BYTES).sequence == 2
+        assert origin.find_batch_end(begin, UNLIMITED_BYTES).sequence == 2
         journal.append(insert_delta("instead"), "", clock.time())
-        journal.settle()
-        origin.settle()
-        assert origin.end(begin, UNLIMITED_BYTES).sequence == 3
-        (record,) = origin.records(Place(2, ""), 3)
+        journal.commit_last()
+        origin.wait_until_settled()
+        assert origin.find_batch_end(begin, UNLIMITED_BYTES).sequence == 3
+        (record,) = origin.read_records(JournalPosition(2, ""), 3)
         assert b"instead" in record.inserted
     finally:
         journal.close()
 
 
 def test_trimmed_segments_raise_journal_gap_and_move_the_start(tmp_path):
-    append(tmp_path, PAST, 40, SMALL_JOURNAL)
+    append_records(tmp_path, PAST, 40, SMALL_JOURNAL)
     journal = Journal.open(tmp_path, SMALL_JOURNAL)
     try:
-        origin = JournalDirectory(tmp_path)
-        late = origin.records(Place(0, ""), 40)
+        origin = DirectoryJournalOrigin(tmp_path)
+        late = origin.read_records(JournalPosition(0, ""), 40)
         assert next(late).sequence == 1
-        checkpoint(journal, Store(), SMALL_JOURNAL, time.time())
-        first = first_sequences(tmp_path)[0]
+        take_snapshot(journal, Store(), SMALL_JOURNAL, time.time())
+        first = list_segment_starts(tmp_path)[0]
         assert first > 20
         with pytest.raises(JournalGap, match=f"no longer retained; it begins with record {first}"):
             list(late)
         with pytest.raises(
             JournalGap, match=rf"record 11 .* it begins with record {first}.*journal\.keep_bytes"
         ):
-            origin.end(Place(10, ""), UNLIMITED_BYTES)
-        begin = JournalDirectory(tmp_path).beginning()
-        assert (begin.place.sequence, begin.snapshot, begin.until) == (first - 1, 40, 40)
-        assert origin.snapshot_parts(40) == []
+            origin.find_batch_end(JournalPosition(10, ""), UNLIMITED_BYTES)
+        begin = DirectoryJournalOrigin(tmp_path).find_start()
+        assert (begin.position.sequence, begin.snapshot, begin.snapshot_end_sequence) == (first - 1, 40, 40)
+        assert origin.list_snapshot_parts(40) == []
         with pytest.raises(JournalGap, match="snapshot 7 no longer exists"):
-            origin.snapshot_parts(7)
+            origin.list_snapshot_parts(7)
     finally:
         journal.close()
 
 
 def test_sequence_number_reused_in_another_epoch_raises_journal_gap(tmp_path):
-    append(tmp_path / "a", PAST, 3)
+    append_records(tmp_path / "a", PAST, 3)
     shutil.copytree(tmp_path / "a", tmp_path / "b")
-    append(tmp_path / "a", PAST, 3)
-    origin = JournalDirectory(tmp_path / "a")
-    place = origin.end(origin.beginning().place, UNLIMITED_BYTES)
-    append(tmp_path / "b", PAST, 5)
-    append(tmp_path / "b", PAST, 5)
+    append_records(tmp_path / "a", PAST, 3)
+    origin = DirectoryJournalOrigin(tmp_path / "a")
+    place = origin.find_batch_end(origin.find_start().position, UNLIMITED_BYTES)
+    append_records(tmp_path / "b", PAST, 5)
+    append_records(tmp_path / "b", PAST, 5)
     with pytest.raises(JournalGap, match="lost record 6"):
-        JournalDirectory(tmp_path / "b").end(place, UNLIMITED_BYTES)
-    assert JournalDirectory(tmp_path / "b").end(place._replace(epoch=""), UNLIMITED_BYTES).sequence == 13
+        DirectoryJournalOrigin(tmp_path / "b").find_batch_end(place, UNLIMITED_BYTES)
+    assert (
+        DirectoryJournalOrigin(tmp_path / "b")
+        .find_batch_end(place._replace(epoch=""), UNLIMITED_BYTES)
+        .sequence
+        == 13
+    )
 
 
 def test_missing_or_damaged_journal_raises_read_error_with_location(tmp_path):
-    with pytest.raises(OriginError, match="there is no journal"):
-        JournalDirectory(tmp_path / "none").beginning()
-    append(tmp_path, PAST, 3)
+    with pytest.raises(JournalReadError, match="there is no journal"):
+        DirectoryJournalOrigin(tmp_path / "none").find_start()
+    append_records(tmp_path, PAST, 3)
     (path,) = (tmp_path / "journal").iterdir()
     data = bytearray(path.read_bytes())
     data[120] ^= 1
     path.write_bytes(data)
-    with pytest.raises(OriginError, match=path.name):
-        JournalDirectory(tmp_path).end(Place(0, ""), UNLIMITED_BYTES)
-    with pytest.raises(OriginError, match=path.name):
-        list(JournalDirectory(tmp_path).records(Place(0, ""), 3))
+    with pytest.raises(JournalReadError, match=path.name):
+        DirectoryJournalOrigin(tmp_path).find_batch_end(JournalPosition(0, ""), UNLIMITED_BYTES)
+    with pytest.raises(JournalReadError, match=path.name):
+        list(DirectoryJournalOrigin(tmp_path).read_records(JournalPosition(0, ""), 3))

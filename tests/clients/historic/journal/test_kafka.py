@@ -6,12 +6,12 @@ import time
 
 import pytest
 from support.following import rows, update
-from support.sharing import Sharing
+from support.sharing import SharedDatasetCluster
 
 from triplewire.clients.cli import run
 from triplewire.clients.historic.archive.archive import Archive
 from triplewire.clients.historic.journal.options import JournalOptions
-from triplewire.clients.historic.journal.place import JournalGap, OriginError, Place
+from triplewire.clients.historic.journal.origin import JournalGap, JournalPosition, JournalReadError
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 UNLIMITED_BYTES = 1 << 40
@@ -20,13 +20,13 @@ SOSA = "PREFIX sosa: <http://www.w3.org/ns/sosa/> PREFIX xsd: <http://www.w3.org
 
 @pytest.fixture
 def sharing(kafka):
-    brokers = Sharing(kafka, "journal.snapshot_bytes=3000", "journal.keep_s=0")
+    brokers = SharedDatasetCluster(kafka, "journal.snapshot_bytes=3000", "journal.keep_s=0")
     yield brokers
     brokers.stop()
 
 
 def create_origin(sharing):
-    return JournalOptions(url=f"kafka://{sharing.kafka.address}/{sharing.topic}").origin()
+    return JournalOptions(url=f"kafka://{sharing.kafka.address}/{sharing.topic}").create_origin()
 
 
 def expire_all_records(sharing):
@@ -35,7 +35,7 @@ def expire_all_records(sharing):
     deadline = time.monotonic() + 60
     while time.monotonic() < deadline:
         try:
-            create_origin(sharing).end(Place(0, ""), UNLIMITED_BYTES)
+            create_origin(sharing).find_batch_end(JournalPosition(0, ""), UNLIMITED_BYTES)
         except JournalGap:
             return
         time.sleep(0.1)
@@ -44,23 +44,23 @@ def expire_all_records(sharing):
 
 def test_kafka_origin_resumes_at_bookmark_and_detects_gaps(sharing):
     origin = create_origin(sharing)
-    with pytest.raises(OriginError, match="no broker has its journal there"):
-        origin.beginning()
+    with pytest.raises(JournalReadError, match="no broker has its journal there"):
+        origin.find_start()
     broker = sharing.start()
     for number in range(3):
         update(broker, f"INSERT DATA {{ :a :p {number} }}")
-    first = origin.end(origin.beginning().place, 1)
-    last = origin.end(first, UNLIMITED_BYTES)
-    assert (first.sequence, last.sequence, origin.end(last, UNLIMITED_BYTES)) == (1, 3, last)
+    first = origin.find_batch_end(origin.find_start().position, 1)
+    last = origin.find_batch_end(first, UNLIMITED_BYTES)
+    assert (first.sequence, last.sequence, origin.find_batch_end(last, UNLIMITED_BYTES)) == (1, 3, last)
     for place in (first, last._replace(sequence=1)):
-        assert [record.sequence for record in origin.records(place, 3)] == [2, 3]
+        assert [record.sequence for record in origin.read_records(place, 3)] == [2, 3]
     for epoch in (f"{first.epoch}0", f"{UNLIMITED_BYTES}:1:0", "a-directory"):
         with pytest.raises(JournalGap, match="begin a new archive"):
-            origin.end(Place(1, epoch), UNLIMITED_BYTES)
+            origin.find_batch_end(JournalPosition(1, epoch), UNLIMITED_BYTES)
     expire_all_records(sharing)
     for _ in range(2):  # First with an empty topic, then with a later record.
         with pytest.raises(JournalGap, match="no longer has record 4"):
-            origin.end(last, UNLIMITED_BYTES)
+            origin.find_batch_end(last, UNLIMITED_BYTES)
         update(broker, "INSERT DATA { :a :p 4 }")
 
 
@@ -80,7 +80,7 @@ def test_archive_and_rollup_include_snapshot_and_topic_records(sharing, spark, t
         observe(value)
         topic = f"{sharing.kafka.address}/{sharing.topic}"
         assert run(["history", "archive", "--kafka", topic, "--out", archive, "--once"]) == 0
-    assert Archive(spark, archive).changes().count() == 3 * 4 + 1
+    assert Archive(spark, archive).read_changes().count() == 3 * 4 + 1
     options = ["--archive", archive, "--url", broker.http, "--from", "2020-05-04", "--statistic", "mean"]
     assert run(["history", "rollup", *options]) == 0
     means = f"{SOSA} SELECT ?v {{ ?o sosa:hasSimpleResult ?v FILTER NOT EXISTS {{ ?o sosa:resultTime ?t }} }}"

@@ -9,20 +9,26 @@ import pytest
 from pyspark.sql.streaming.datasource import ReadAllAvailable, ReadMaxBytes
 
 from triplewire.clients.historic.journal.options import JournalOptions
-from triplewire.clients.historic.journal.place import OriginError, Place
-from triplewire.clients.historic.journal.source import JournalStream, Piece, first_place, number, rows_between
+from triplewire.clients.historic.journal.origin import JournalPosition, JournalReadError
+from triplewire.clients.historic.journal.source import (
+    JournalStreamReader,
+    RecordRangePartition,
+    parse_integer_option,
+    parse_start_position,
+    read_partition,
+)
 
-from ..histories import append
+from ..histories import append_records
 
 PAST = datetime.now(UTC) - timedelta(hours=1)
 
 
 def create_reader(directory, **options):
-    return JournalStream({"data": str(directory), **options})
+    return JournalStreamReader({"data": str(directory), **options})
 
 
 def test_offsets_advance_only_when_records_are_appended(tmp_path):
-    append(tmp_path, PAST, 10)
+    append_records(tmp_path, PAST, 10)
     reader = create_reader(tmp_path)
     start = reader.initialOffset()
     assert start["sequence"] == 0
@@ -30,7 +36,7 @@ def test_offsets_advance_only_when_records_are_appended(tmp_path):
     assert end["sequence"] == 10
     assert reader.latestOffset(end, ReadAllAvailable()) is end
     assert reader.partitions(end, end) == []
-    append(tmp_path, PAST, 3)
+    append_records(tmp_path, PAST, 3)
     later = reader.latestOffset(end, ReadAllAvailable())
     assert later["sequence"] == 13
     assert later["epoch"] != end["epoch"]
@@ -38,7 +44,7 @@ def test_offsets_advance_only_when_records_are_appended(tmp_path):
 
 
 def test_default_read_limit_bounds_the_batch(tmp_path):
-    append(tmp_path, PAST, 10)
+    append_records(tmp_path, PAST, 10)
     reader = create_reader(tmp_path, batch_bytes="300")
     assert reader.getDefaultReadLimit() == ReadMaxBytes(300)
     end = reader.latestOffset(reader.initialOffset(), reader.getDefaultReadLimit())
@@ -46,19 +52,19 @@ def test_default_read_limit_bounds_the_batch(tmp_path):
 
 
 def test_available_now_trigger_ignores_later_records(tmp_path):
-    append(tmp_path, PAST, 4)
+    append_records(tmp_path, PAST, 4)
     reader = create_reader(tmp_path)
     reader.prepareForTriggerAvailableNow()
     start = reader.initialOffset()
     half = reader.latestOffset(start, ReadMaxBytes(1))
-    append(tmp_path, PAST, 4)
+    append_records(tmp_path, PAST, 4)
     end = reader.latestOffset(half, ReadAllAvailable())
     assert (half["sequence"], end["sequence"]) == (1, 4)
     assert reader.latestOffset(end, ReadAllAvailable()) is end
 
 
 def test_pickled_reader_and_partitions_read_the_requested_records(tmp_path):
-    append(tmp_path, PAST, 6)
+    append_records(tmp_path, PAST, 6)
     reader = pickle.loads(pickle.dumps(create_reader(tmp_path)))
     pieces = pickle.loads(
         pickle.dumps(reader.partitions({"sequence": 1, "epoch": ""}, {"sequence": 5, "epoch": ""}))
@@ -66,14 +72,16 @@ def test_pickled_reader_and_partitions_read_the_requested_records(tmp_path):
     rows = [row for piece in pieces for batch in reader.read(piece) for row in batch.to_pylist()]
     assert sorted({row["sequence"] for row in rows}) == [2, 3, 4, 5]
     assert len(rows) == 8
-    again = rows_between(JournalOptions(data=str(tmp_path)), Piece(Place(1, ""), 5))
+    again = read_partition(
+        JournalOptions(data=str(tmp_path)), RecordRangePartition(JournalPosition(1, ""), 5)
+    )
     assert [row for batch in again for row in batch.to_pylist()] == rows
 
 
 def test_integer_options_are_parsed_and_invalid_values_rejected():
-    assert first_place({}) is None
-    assert first_place({"after": "3", "epoch": "e"}) == Place(3, "e")
-    assert number({}, "snapshot", 4) == 4
+    assert parse_start_position({}) is None
+    assert parse_start_position({"after": "3", "epoch": "e"}) == JournalPosition(3, "e")
+    assert parse_integer_option({}, "snapshot", 4) == 4
     for options in ({}, {"snapshot": "-1"}, {"snapshot": "x"}, {"snapshot": "\u0663"}):
-        with pytest.raises(OriginError, match="`snapshot` must be a number"):
-            number(options, "snapshot")
+        with pytest.raises(JournalReadError, match="`snapshot` must be a number"):
+            parse_integer_option(options, "snapshot")

@@ -16,10 +16,10 @@ from support.kafka import RunningKafka
 from support.requirements import program
 from support.spark import write_worker_launcher
 
-from triplewire.broker.journal.quad_lines import WRITER
-from triplewire.broker.journal.record import Record, encode
+from triplewire.broker.journal.quad_lines import OXIGRAPH_VERSION
+from triplewire.broker.journal.record import JournalRecord, encode_record
 from triplewire.broker.model import QuadDelta
-from triplewire.clients.historic.journal.change_rows import rows_of
+from triplewire.clients.historic.journal.change_rows import iter_change_rows
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
@@ -75,8 +75,8 @@ def two_records():
         Quad(NamedNode("urn:a"), NamedNode("urn:t"), Literal(text), NamedNode("urn:g"))
         for text in ("é\n1", "2")
     )
-    yield Record.of(QuadDelta(frozenset([old]), frozenset()), 1, 1_700_000_000_000, "me")
-    yield Record.of(QuadDelta(frozenset([new]), frozenset([old])), 2, 1_700_000_000_500, "")
+    yield JournalRecord.from_delta(QuadDelta(frozenset([old]), frozenset()), 1, 1_700_000_000_000, "me")
+    yield JournalRecord.from_delta(QuadDelta(frozenset([new]), frozenset([old])), 2, 1_700_000_000_500, "")
 
 
 async def test_kafka_source_yields_committed_changes_in_batch_and_streaming_mode(tmp_path, monkeypatch):
@@ -89,8 +89,8 @@ async def test_kafka_source_yields_committed_changes_in_batch_and_streaming_mode
         first, second = two_records()
         for record, is_committed in ((first, True), (second, False), (second, True)):
             await producer.begin_transaction()
-            headers = [("writer", WRITER.encode())]
-            await producer.send_and_wait("dataset", encode(record), headers=headers)
+            headers = [("writer", OXIGRAPH_VERSION.encode())]
+            await producer.send_and_wait("dataset", encode_record(record), headers=headers)
             await (producer.commit_transaction() if is_committed else producer.abort_transaction())
         await producer.stop()
         arguments = [kafka.address, "dataset", jars, str(tmp_path)]
@@ -104,7 +104,7 @@ async def test_kafka_source_yields_committed_changes_in_batch_and_streaming_mode
     expected = [
         [row.sequence, row.time_ms, row.client, row.added, *row.quad]
         for record in (first, second)
-        for row in rows_of(record)
+        for row in iter_change_rows(record)
     ]
     batch_rows, streamed = map(json.loads, process.stdout.splitlines()[-2:])
     assert batch_rows == streamed == sorted(expected, key=str)

@@ -2,17 +2,17 @@
 
 import pytest
 
-from triplewire.clients.historic.loading.online import ChunkSettings, ChunkSize
+from triplewire.clients.historic.loading.online import ChunkSettings, ChunkSizer
 
-SETTINGS = ChunkSettings(target_s=0.02, least_lines=50, most_lines=10_000, first_lines=500)
+SETTINGS = ChunkSettings(target_s=0.02, min_lines=50, max_lines=10_000, initial_lines=500)
 
 
 def converged_size(line_s, overhead_s=0.0):
     """Return the chunk size after 50 responses, if each line takes the broker `line_s` seconds."""
-    size = ChunkSize(SETTINGS, overhead_s)
+    size = ChunkSizer(SETTINGS, overhead_s)
     for _ in range(50):
-        size.took(size.lines, overhead_s + size.lines * line_s)
-    return size.lines
+        size.record_duration(size.next_lines, overhead_s + size.next_lines * line_s)
+    return size.next_lines
 
 
 @pytest.mark.parametrize("line_s", [10e-6, 40e-6, 200e-6])
@@ -31,24 +31,24 @@ def test_network_latency_does_not_shrink_chunks():
 
 def test_one_slow_response_at_most_halves_the_chunk_size():
     """A snapshot can delay a single response."""
-    size = ChunkSize(SETTINGS)
+    size = ChunkSizer(SETTINGS)
     for _ in range(20):
-        size.took(size.lines, size.lines * 10e-6)
-    before = size.lines
-    size.took(size.lines, 3.0)
+        size.record_duration(size.next_lines, size.next_lines * 10e-6)
+    before = size.next_lines
+    size.record_duration(size.next_lines, 3.0)
 
-    assert before // 2 <= size.lines < before
+    assert before // 2 <= size.next_lines < before
     for _ in range(40):
-        size.took(size.lines, size.lines * 10e-6)
-    assert size.lines == pytest.approx(before, rel=0.1)
+        size.record_duration(size.next_lines, size.next_lines * 10e-6)
+    assert size.next_lines == pytest.approx(before, rel=0.1)
 
 
 def test_too_large_response_caps_size_even_below_the_minimum():
-    size = ChunkSize(SETTINGS)
-    size.too_large(60)
+    size = ChunkSizer(SETTINGS)
+    size.record_too_large(60)
     for _ in range(20):
-        size.took(size.lines, 1e-6)
+        size.record_duration(size.next_lines, 1e-6)
 
-    assert size.lines == 30
-    size.too_large(1)
-    assert size.lines == 1
+    assert size.next_lines == 30
+    size.record_too_large(1)
+    assert size.next_lines == 1

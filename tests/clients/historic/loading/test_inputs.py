@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from triplewire.clients.historic.loading.resume import Inputs, bytes_of, fingerprint
+from triplewire.clients.historic.loading.resume import InputsFile, fingerprint_inputs, total_source_bytes
 
 
 @pytest.fixture
@@ -17,7 +17,7 @@ def files(tmp_path):
 
 
 def fingerprint_of(files, *sources, more=()):
-    return fingerprint(files / "mapping.toml", [str(files / source) for source in sources], *more)
+    return fingerprint_inputs(files / "mapping.toml", [str(files / source) for source in sources], *more)
 
 
 @pytest.mark.parametrize("source", ["one.csv", "*.csv", "folder", "f*/deep"])
@@ -45,9 +45,9 @@ def test_changed_or_new_file_changes_the_fingerprint(files, source, changed):
 
 def test_total_bytes_covers_all_path_forms_and_is_infinite_if_remote(files):
     (files / "a [1].csv").write_text("12345")
-    assert bytes_of([str(files / "a [1].csv")]) == 5
-    assert bytes_of([f"{{{files}/one.csv,{files}/two.csv}}", str(files / "folder")]) == 50
-    assert bytes_of(["hdfs://host/a.csv"]) == float("inf")
+    assert total_source_bytes([str(files / "a [1].csv")]) == 5
+    assert total_source_bytes([f"{{{files}/one.csv,{files}/two.csv}}", str(files / "folder")]) == 50
+    assert total_source_bytes(["hdfs://host/a.csv"]) == float("inf")
 
 
 def test_modification_time_changes_the_fingerprint(files):
@@ -65,28 +65,28 @@ def test_extra_options_change_the_fingerprint(files):
 
 
 def test_remote_sources_are_fingerprinted_by_path(files):
-    one, same, other = (fingerprint(files / "mapping.toml", [f"hdfs://a/{name}"]) for name in "bbc")
+    one, same, other = (fingerprint_inputs(files / "mapping.toml", [f"hdfs://a/{name}"]) for name in "bbc")
     assert one == same != other
 
 
 def test_inputs_file_matches_saved_values_until_removed(tmp_path):
     environment = {"XDG_STATE_HOME": str(tmp_path)}
-    inputs = Inputs("hdfs://a/parts", environment)
-    assert not inputs.made("f", "m")
-    inputs.keep("f", "m")
+    inputs = InputsFile("hdfs://a/parts", environment)
+    assert not inputs.matches("f", "m")
+    inputs.save("f", "m")
 
-    assert Inputs("hdfs://a/parts/", environment).made("f", "m")
-    assert not inputs.made("f", "other")
-    assert not inputs.made("other", "m")
-    assert not Inputs("hdfs://a/other", environment).made("f", "m")
-    inputs.forget()
-    inputs.forget()
-    assert not inputs.made("f", "m")
+    assert InputsFile("hdfs://a/parts/", environment).matches("f", "m")
+    assert not inputs.matches("f", "other")
+    assert not inputs.matches("other", "m")
+    assert not InputsFile("hdfs://a/other", environment).matches("f", "m")
+    inputs.remove()
+    inputs.remove()
+    assert not inputs.matches("f", "m")
 
 
 def test_corrupt_inputs_file_does_not_match(tmp_path):
-    inputs = Inputs("parts", {"XDG_STATE_HOME": str(tmp_path)})
-    inputs.keep("f", "m")
+    inputs = InputsFile("parts", {"XDG_STATE_HOME": str(tmp_path)})
+    inputs.save("f", "m")
     (path,) = (tmp_path / "triplewire").iterdir()
     path.write_text("[" * 60_000)
-    assert not inputs.made("f", "m")
+    assert not inputs.matches("f", "m")

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 from pyoxigraph import Literal, NamedNode, Quad, RdfFormat, Store, serialize
 
 from triplewire.broker.update.plain_data import plain_data_quads
-from triplewire.clients.historic.loading.insert_data import UnloadableLine, insert_data
+from triplewire.clients.historic.loading.insert_data import UnloadableLine, build_insert_updates
 
 TEXTS = st.text(max_size=20) | st.sampled_from(
     ["{", "} }", "PREFIX a: <b>", "version 1", "a\\u007B", "@base <a> ."]
@@ -35,7 +35,7 @@ def serialize_quad(quad):
 @given(st.lists(QUADS, max_size=20))
 def test_updates_insert_exactly_the_given_quads(quads):
     store = Store()
-    for update in insert_data([serialize_quad(quad) for quad in quads]):
+    for update in build_insert_updates([serialize_quad(quad) for quad in quads]):
         store.update(update.decode())
 
     assert set(store) == set(quads)
@@ -48,7 +48,7 @@ def test_updates_take_the_brokers_fast_path(quads):
     lines = [
         serialize_quad(Quad(quad.subject, quad.predicate, quad.object, NamedNode("g:1"))) for quad in quads
     ]
-    (update,) = insert_data(lines)
+    (update,) = build_insert_updates(lines)
     result = plain_data_quads(update.decode(), "", "http://localhost/")
 
     assert result is not None
@@ -56,13 +56,13 @@ def test_updates_take_the_brokers_fast_path(quads):
 
 
 def test_small_graphs_share_one_update():
-    assert len(insert_data([b"<a:s> <a:p> <a:o> <g:%d> .\n" % n for n in range(100)])) == 1
-    assert len(insert_data([b"<a:s> <a:p> <a:%d> <g:%d> .\n" % (n, n % 2) for n in range(100)])) == 2
+    assert len(build_insert_updates([b"<a:s> <a:p> <a:o> <g:%d> .\n" % n for n in range(100)])) == 1
+    assert len(build_insert_updates([b"<a:s> <a:p> <a:%d> <g:%d> .\n" % (n, n % 2) for n in range(100)])) == 2
 
 
 def test_triples_go_into_the_default_graph_argument():
     store = Store()
-    for update in insert_data(
+    for update in build_insert_updates(
         [b"<a:s> <a:p> 'x' .\n".replace(b"'", b'"'), b"<a:s> <a:p> <a:o> <g:1> .\n"], "g:2"
     ):
         store.update(update.decode())
@@ -71,8 +71,8 @@ def test_triples_go_into_the_default_graph_argument():
 
 
 def test_blank_lines_and_comments_are_skipped():
-    assert insert_data([b"\n", b"# a comment\n", b" \t\r\n"]) == []
-    assert insert_data([b'<a:s>\t<a:p> "x"<g:1>. # why\r\n']) == [
+    assert build_insert_updates([b"\n", b"# a comment\n", b" \t\r\n"]) == []
+    assert build_insert_updates([b'<a:s>\t<a:p> "x"<g:1>. # why\r\n']) == [
         b'INSERT DATA {\nGRAPH <g:1> {\n<a:s>\t<a:p> "x" .\n}\n}'
     ]
 
@@ -92,6 +92,6 @@ def test_blank_lines_and_comments_are_skipped():
 )
 def test_invalid_line_or_blank_node_is_rejected_with_its_index(line, reason):
     with pytest.raises(UnloadableLine, match=reason) as caught:
-        insert_data([b"<a:s> <a:p> <a:o> .\n", line])
+        build_insert_updates([b"<a:s> <a:p> <a:o> .\n", line])
 
     assert caught.value.index == 1

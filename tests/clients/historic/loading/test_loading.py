@@ -16,7 +16,7 @@ def test_repeated_load_sends_nothing_unless_restarted_or_graph_differs(fake, tmp
     files = open_parts(str(tmp_path))
     with SparqlClient(fake.http) as client:
         line_counts = [
-            load_into_broker(files, client, fake.http, settings, anew=anew).lines
+            load_into_broker(files, client, fake.http, settings, restart=anew).lines
             for settings, anew in [
                 (None, False),
                 (None, False),
@@ -35,7 +35,7 @@ def test_local_parts_are_opened_without_spark(tmp_path):
         raise AssertionError
 
     files = open_parts(tmp_path.as_uri(), never)
-    assert files.lines == len(LINES)
+    assert files.total_lines == len(LINES)
 
 
 def test_directory_without_manifest_raises_parts_error(tmp_path):

@@ -31,11 +31,11 @@ def parse_quads(lines):
 def test_new_directory_gets_a_snapshot_and_no_journal_records(tmp_path, engine):
     progress = []
     files = write_parts(tmp_path / "parts", LINES, 3, gzipped=True)
-    load_offline(files, tmp_path / "data", engine=engine, told=progress.append)
+    load_offline(files, tmp_path / "data", engine=engine, on_progress=progress.append)
 
     assert read_stored_quads(tmp_path / "data", engine) == parse_quads(LINES)
     assert list(dump(tmp_path / "data")) == []
-    assert progress[-1] == files.size
+    assert progress[-1] == files.total_bytes
 
 
 def test_existing_directory_journals_only_new_quads(tmp_path):

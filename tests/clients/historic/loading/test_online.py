@@ -14,10 +14,10 @@ from triplewire.broker.errors import BrokerRefused, ConnectionLost
 from triplewire.clients.historic.loading.online import (
     ChunkSettings,
     LoadInterrupted,
-    OnlineLoad,
+    OnlineLoader,
     OnlineSettings,
 )
-from triplewire.clients.historic.loading.resume import START, Position, progress_file
+from triplewire.clients.historic.loading.resume import START_POSITION, LoadPosition, locate_progress_file
 from triplewire.clients.historic.part_files import PartsError
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.sparql import SparqlClient
@@ -25,8 +25,8 @@ from triplewire.clients.sparql import SparqlClient
 pytestmark = pytest.mark.slow
 
 LINES = observations(400)
-FIXED_CHUNKS = ChunkSettings(first_lines=100, least_lines=100, most_lines=100)
-SAVE_EVERY_CHUNK = OnlineSettings(chunks=FIXED_CHUNKS, keep_s=0.0)
+FIXED_CHUNKS = ChunkSettings(initial_lines=100, min_lines=100, max_lines=100)
+SAVE_EVERY_CHUNK = OnlineSettings(chunks=FIXED_CHUNKS, save_interval_s=0.0)
 
 
 @pytest.fixture
@@ -36,7 +36,7 @@ def client(fake):
 
 
 def progress_file_for(files, url="http://a/"):
-    return progress_file(files.directory, files.hash, url, os.environ)
+    return locate_progress_file(files.directory, files.manifest_hash, url, os.environ)
 
 
 def parse_quads(lines):
@@ -45,7 +45,7 @@ def parse_quads(lines):
 
 def create_loader(client, files, settings=SAVE_EVERY_CHUNK, **more):
     more.setdefault("sleep", lambda _: None)
-    return OnlineLoad(client, files, progress_file_for(files), settings, **more)
+    return OnlineLoader(client, files, progress_file_for(files), settings, **more)
 
 
 def reply_after_lines(fake, line_count, replies):
@@ -61,12 +61,12 @@ def count_updates(fake):
 def test_all_parts_are_loaded_in_chunks_with_progress(fake, client, tmp_path, gzipped):
     progress = []
     files = write_parts(tmp_path, LINES, 3, gzipped=gzipped)
-    loaded = create_loader(client, files, told=progress.append).run()
+    loaded = create_loader(client, files, on_progress=progress.append).run()
 
     assert set(fake.store) == parse_quads(LINES)
-    assert (loaded.lines, loaded.before, loaded.requests) == (len(LINES), 0, 12)
+    assert (loaded.lines, loaded.previously_loaded_lines, loaded.requests) == (len(LINES), 0, 12)
     assert progress == [0, *(part * 400 + chunk for part in range(3) for chunk in (100, 200, 300, 400))]
-    assert progress_file_for(files).read() == Position(3)
+    assert progress_file_for(files).read() == LoadPosition(3)
 
 
 def test_every_request_has_the_clients_low_priority(fake, tmp_path):
@@ -81,21 +81,23 @@ def test_resumed_load_skips_acknowledged_lines(fake, client, tmp_path):
     create_loader(client, files).run()
     before = count_updates(fake)
     loaded = create_loader(client, files).run()
-    assert (loaded.lines, loaded.before, count_updates(fake) - before) == (0, len(LINES), 3)
+    assert (loaded.lines, loaded.previously_loaded_lines, count_updates(fake) - before) == (0, len(LINES), 3)
 
-    progress_file_for(files).keep(Position(1, 250))
+    progress_file_for(files).save(LoadPosition(1, 250))
     loaded = create_loader(client, files).run()
-    assert (loaded.lines, loaded.before) == (len(LINES) - 650, 650)
-    assert not loaded.anew
+    assert (loaded.lines, loaded.previously_loaded_lines) == (len(LINES) - 650, 650)
+    assert not loaded.was_restarted
 
 
-@pytest.mark.parametrize("position", [Position(0, 1), Position(1), Position(1, 250), Position(3)])
+@pytest.mark.parametrize(
+    "position", [LoadPosition(0, 1), LoadPosition(1), LoadPosition(1, 250), LoadPosition(3)]
+)
 def test_load_restarts_if_broker_lost_acknowledged_lines(fake, client, tmp_path, position):
     files = write_parts(tmp_path, LINES, 3)
-    progress_file_for(files).keep(position)
+    progress_file_for(files).save(position)
     loaded = create_loader(client, files).run()
 
-    assert loaded.anew
+    assert loaded.was_restarted
     assert set(fake.store) == parse_quads(LINES)
 
 
@@ -106,14 +108,14 @@ def test_one_deleted_quad_does_not_restart_the_load(fake, client, tmp_path):
     fake.store.remove(gone)
     loaded = create_loader(client, files).run()
 
-    assert not loaded.anew
+    assert not loaded.was_restarted
     assert gone not in fake.store
 
 
 def test_load_resumes_if_token_may_not_query(fake, client, tmp_path):
     files = write_parts(tmp_path, LINES, 3)
-    progress_file_for(files).keep(Position(1))
-    loaded = create_loader(client, files, told=reply_after_lines(fake, 400, [(403, {}, b"no")])).run()
+    progress_file_for(files).save(LoadPosition(1))
+    loaded = create_loader(client, files, on_progress=reply_after_lines(fake, 400, [(403, {}, b"no")])).run()
 
     assert loaded.lines == 800
     assert set(fake.store) == parse_quads(LINES[400:])
@@ -123,7 +125,9 @@ def test_load_resumes_if_token_may_not_query(fake, client, tmp_path):
 def test_retryable_status_is_retried_with_backoff(fake, client, tmp_path, status):
     waits = []
     on_progress = reply_after_lines(fake, 0, [(status, {}, b"not now")] * 5)
-    loaded = create_loader(client, write_parts(tmp_path, LINES), sleep=waits.append, told=on_progress).run()
+    loaded = create_loader(
+        client, write_parts(tmp_path, LINES), sleep=waits.append, on_progress=on_progress
+    ).run()
 
     assert set(fake.store) == parse_quads(LINES)
     assert len(waits) == 5
@@ -136,11 +140,11 @@ def test_long_outage_interrupts_load_and_saves_progress(fake, client, tmp_path):
     on_progress = reply_after_lines(fake, 200, [(503, {}, b"not now")] * 10_000)
     settings = OnlineSettings(chunks=FIXED_CHUNKS, give_up_s=0.05)
     with pytest.raises(LoadInterrupted, match=r"not now.*200 of 1200 lines are loaded"):
-        create_loader(client, files, settings, told=on_progress).run()
+        create_loader(client, files, settings, on_progress=on_progress).run()
 
-    assert progress_file_for(files).read() == Position(0, 200)
+    assert progress_file_for(files).read() == LoadPosition(0, 200)
     fake.replies.clear()
-    assert create_loader(client, files).run().before == 200
+    assert create_loader(client, files).run().previously_loaded_lines == 200
     assert set(fake.store) == parse_quads(LINES)
 
 
@@ -161,14 +165,16 @@ def test_client_error_status_ends_load_and_saves_progress(fake, client, tmp_path
     files = write_parts(tmp_path, LINES)
     on_progress = reply_after_lines(fake, 100, [(status, {}, b"never")])
     with pytest.raises(BrokerRefused, match="never"):
-        create_loader(client, files, told=on_progress).run()
+        create_loader(client, files, on_progress=on_progress).run()
 
-    assert progress_file_for(files).read() == Position(0, 100)
+    assert progress_file_for(files).read() == LoadPosition(0, 100)
 
 
 def test_chunk_rejected_as_too_large_is_halved(fake, client, tmp_path):
     files = write_parts(tmp_path, LINES, 1)
-    loaded = create_loader(client, files, told=reply_after_lines(fake, 0, [(413, {}, b"too much")] * 2)).run()
+    loaded = create_loader(
+        client, files, on_progress=reply_after_lines(fake, 0, [(413, {}, b"too much")] * 2)
+    ).run()
 
     assert set(fake.store) == parse_quads(LINES)
     sizes = [request["body"].count(" .\n") for request in fake.requests[3:]]
@@ -180,7 +186,7 @@ def test_chunk_rejected_as_too_large_is_halved(fake, client, tmp_path):
 def test_single_line_rejected_as_too_large_ends_the_load(fake, client, tmp_path):
     on_progress = reply_after_lines(fake, 0, [(413, {}, b"too much")] * 100)
     with pytest.raises(BrokerRefused, match="too much"):
-        create_loader(client, write_parts(tmp_path, LINES, 1), told=on_progress).run()
+        create_loader(client, write_parts(tmp_path, LINES, 1), on_progress=on_progress).run()
 
 
 def test_invalid_line_is_reported_by_part_and_line_number(fake, client, tmp_path):
@@ -203,7 +209,7 @@ def test_part_with_wrong_line_count_raises_parts_error(client, tmp_path, change)
 
     with pytest.raises(PartsError, match="its manifest says"):
         create_loader(client, files).run()
-    assert progress_file_for(files).read() != Position(1)
+    assert progress_file_for(files).read() != LoadPosition(1)
 
 
 def test_load_into_graph_also_verifies_progress_in_that_graph(fake, client, tmp_path):
@@ -212,7 +218,7 @@ def test_load_into_graph_also_verifies_progress_in_that_graph(fake, client, tmp_
     create_loader(client, files, settings).run()
 
     assert {quad.graph_name.value for quad in fake.store} == {"g:1"}
-    assert not create_loader(client, files, settings).run().anew
+    assert not create_loader(client, files, settings).run().was_restarted
 
 
 def test_load_completes_after_broker_is_killed_and_restarted(tmp_path):
@@ -224,12 +230,12 @@ def test_load_completes_after_broker_is_killed_and_restarted(tmp_path):
     result = []
     try:
         with SparqlClient(broker.http, settings=ClientSettings(urgency=6)) as client:
-            load = OnlineLoad(
+            load = OnlineLoader(
                 client,
                 files,
                 progress_file_for(files),
-                OnlineSettings(keep_s=0.1),
-                told=lambda lines: half.set() if lines > files.lines // 3 else None,
+                OnlineSettings(save_interval_s=0.1),
+                on_progress=lambda lines: half.set() if lines > files.total_lines // 3 else None,
             )
             thread = threading.Thread(target=lambda: result.append(load.run()))
             thread.start()
@@ -238,7 +244,7 @@ def test_load_completes_after_broker_is_killed_and_restarted(tmp_path):
             broker = RunningBroker.start(*arguments, "--http-port", str(port), memory=False)
             thread.join(60)
             assert result
-            assert not result[0].anew
+            assert not result[0].was_restarted
             dump = httpx.get(
                 f"{broker.http}/rdf-graph-store?default",
                 headers={"Accept": "application/n-triples"},
@@ -260,7 +266,7 @@ def test_restarted_broker_without_journal_receives_everything_again(tmp_path):
             broker.kill()
             broker = RunningBroker.start("--http-port", str(port))
             loaded = create_loader(client, files).run()
-            assert loaded.anew
+            assert loaded.was_restarted
             assert client.ask(f"ASK {{ {LINES[0].decode()} }}")
     finally:
         broker.kill()
@@ -268,5 +274,5 @@ def test_restarted_broker_without_journal_receives_everything_again(tmp_path):
 
 def test_progress_of_other_parts_is_ignored(tmp_path):
     files = write_parts(tmp_path, LINES, 4)
-    progress_file_for(files).keep(Position(2))
-    assert progress_file_for(write_parts(tmp_path, LINES, 3)).read() == START
+    progress_file_for(files).save(LoadPosition(2))
+    assert progress_file_for(write_parts(tmp_path, LINES, 3)).read() == START_POSITION

@@ -5,7 +5,12 @@ import os
 import pytest
 
 from triplewire.clients.historic.errors import HistoryError
-from triplewire.clients.historic.loading.resume import START, Position, ProgressFile, progress_file
+from triplewire.clients.historic.loading.resume import (
+    START_POSITION,
+    LoadPosition,
+    ProgressFile,
+    locate_progress_file,
+)
 
 
 def progress_in(path, manifest="m", destination="d"):
@@ -13,17 +18,17 @@ def progress_in(path, manifest="m", destination="d"):
 
 
 def test_saved_position_is_read_back_without_leftover_files(tmp_path):
-    assert progress_in(tmp_path).read() == START
-    progress_in(tmp_path).keep(Position(1, 2))
-    progress_in(tmp_path).keep(Position(3, 4))
+    assert progress_in(tmp_path).read() == START_POSITION
+    progress_in(tmp_path).save(LoadPosition(1, 2))
+    progress_in(tmp_path).save(LoadPosition(3, 4))
 
-    assert progress_in(tmp_path).read() == Position(3, 4)
+    assert progress_in(tmp_path).read() == LoadPosition(3, 4)
     assert [path.name for path in tmp_path.iterdir()] == ["progress.json"]
 
 
 def test_position_saved_for_another_manifest_reads_as_start(tmp_path):
-    progress_in(tmp_path).keep(Position(1, 2))
-    assert progress_in(tmp_path, manifest="other").read() == START
+    progress_in(tmp_path).save(LoadPosition(1, 2))
+    assert progress_in(tmp_path, manifest="other").read() == START_POSITION
 
 
 @pytest.mark.parametrize(
@@ -45,20 +50,20 @@ def test_malformed_progress_file_is_rejected_with_advice(tmp_path, text):
 
 
 def test_failed_save_keeps_the_previous_position(tmp_path, monkeypatch):
-    progress_in(tmp_path).keep(Position(1, 2))
+    progress_in(tmp_path).save(LoadPosition(1, 2))
 
     def full(_):
         raise OSError(28, "No space left on device")
 
     monkeypatch.setattr(os, "fsync", full)
     with pytest.raises(OSError, match="space"):
-        progress_in(tmp_path).keep(Position(3, 4))
-    assert progress_in(tmp_path).read() == Position(1, 2)
+        progress_in(tmp_path).save(LoadPosition(3, 4))
+    assert progress_in(tmp_path).read() == LoadPosition(1, 2)
     assert len(list(tmp_path.iterdir())) == 1
 
 
 def test_progress_file_is_hidden_beside_local_parts_per_destination(tmp_path):
-    one, other = (progress_file(str(tmp_path), "m", url, {}) for url in ("http://a/", "http://b/"))
+    one, other = (locate_progress_file(str(tmp_path), "m", url, {}) for url in ("http://a/", "http://b/"))
 
     assert one.path.parent == other.path.parent == tmp_path
     assert one.path != other.path
@@ -68,7 +73,7 @@ def test_progress_file_is_hidden_beside_local_parts_per_destination(tmp_path):
 def test_progress_file_of_remote_parts_is_in_the_state_directory(tmp_path):
     environment = {"XDG_STATE_HOME": str(tmp_path / "state")}
     files = {
-        progress_file(directory, "m", url, environment).path
+        locate_progress_file(directory, "m", url, environment).path
         for directory in ("hdfs://a/b", "hdfs://a/c", "hdfs://a/c/")
         for url in ("http://a/", "http://b/")
     }

@@ -3,7 +3,7 @@
 import pytest
 from support.hand_made_parts import observations, write_parts
 
-from triplewire.clients.historic.loading.loading import fetch_with
+from triplewire.clients.historic.loading.loading import create_hadoop_fetcher
 from triplewire.clients.historic.part_files import PartFiles, PartsError
 
 LINES = observations(50)
@@ -11,18 +11,18 @@ LINES = observations(50)
 
 def test_parts_are_fetched_through_hadoop(tmp_path, spark):
     write_parts(tmp_path / "a b", LINES, 3, gzipped=True)
-    files = PartFiles("hdfs://there", fetch_with(spark, f"file://{tmp_path}/a b/"))
-    stream = files.stream(lambda _: None)
+    files = PartFiles("hdfs://there", create_hadoop_fetcher(spark, f"file://{tmp_path}/a b/"))
+    stream = files.open_concatenated(lambda _: None)
     assert b"".join(iter(stream.read, b"")) == b"".join(LINES)
 
 
 def test_missing_remote_file_raises_file_not_found(tmp_path, spark):
     with pytest.raises(FileNotFoundError, match=r"none\.nq"):
-        fetch_with(spark, tmp_path.as_uri())("none.nq", tmp_path / "copy")
+        create_hadoop_fetcher(spark, tmp_path.as_uri())("none.nq", tmp_path / "copy")
     with pytest.raises(PartsError, match="never finished"):
-        PartFiles("hdfs://there", fetch_with(spark, tmp_path.as_uri()))
+        PartFiles("hdfs://there", create_hadoop_fetcher(spark, tmp_path.as_uri()))
 
 
 def test_unknown_file_system_scheme_raises_parts_error(tmp_path, spark):
     with pytest.raises(PartsError, match="nowhere"):
-        PartFiles("nowhere://there", fetch_with(spark, "nowhere://there"))
+        PartFiles("nowhere://there", create_hadoop_fetcher(spark, "nowhere://there"))

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from triplewire.clients.historic.parts.quarantine import numbered
-from triplewire.clients.historic.plan import Source
-from triplewire.clients.historic.sources.table import Table
+from triplewire.clients.historic.parts.quarantine import add_line_numbers
+from triplewire.clients.historic.plan import MappingSource
+from triplewire.clients.historic.sources.table import SourceTable
 
 LOCATION_SCHEMA = "file string, block bigint, place bigint"
-SOURCE = Source("s", "", "csv")
+SOURCE = MappingSource("s", "", "csv")
 
 
 def collect_line_numbers(rows, table):
-    return sorted((row.file, row.place, row.line) for row in numbered(rows, table).collect())
+    return sorted((row.file, row.place, row.line) for row in add_line_numbers(rows, table).collect())
 
 
 def test_line_number_adds_lines_of_preceding_splits_of_the_same_file(spark):
@@ -28,7 +28,7 @@ def test_line_number_adds_lines_of_preceding_splits_of_the_same_file(spark):
     rejected = [("a", 100, 8), ("a", 0, 50), ("b", 0, 0)]
     rows = spark.createDataFrame(rejected, LOCATION_SCHEMA)
     expected = [("a", 8, 5), ("a", 50, 1), ("b", 0, 1)]
-    assert collect_line_numbers(rows, Table(SOURCE, rows, lines)) == expected
+    assert collect_line_numbers(rows, SourceTable(SOURCE, rows, lines)) == expected
 
 
 def test_multiline_rows_are_numbered_by_summed_heights(spark):
@@ -36,7 +36,7 @@ def test_multiline_rows_are_numbered_by_summed_heights(spark):
         [("a", 0, 0, 1), ("a", 0, 1, 3), ("a", 0, 2, 1), ("b", 0, 0, 9)], f"{LOCATION_SCHEMA}, height int"
     )
     rows = spark.createDataFrame([("a", 0, 2), ("a", 0, 1), ("a", 0, 9)], LOCATION_SCHEMA)
-    assert collect_line_numbers(rows, Table(SOURCE, rows, lines)) == [
+    assert collect_line_numbers(rows, SourceTable(SOURCE, rows, lines)) == [
         ("a", 1, 2),
         ("a", 2, 5),
         ("a", 9, None),

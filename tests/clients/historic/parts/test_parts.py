@@ -9,19 +9,19 @@ import random
 import pytest
 
 from triplewire.clients.historic.errors import HistoryError
-from triplewire.clients.historic.execution.records import records_of
-from triplewire.clients.historic.part_files import Part, PartFiles
+from triplewire.clients.historic.execution.records import records_from_lines
+from triplewire.clients.historic.part_files import PartEntry, PartFiles
 from triplewire.clients.historic.parts import sorting
 from triplewire.clients.historic.parts.parts import (
-    Manifest,
     PartSettings,
-    mapping_hash,
-    number_of,
-    summary,
+    PartsManifest,
+    hash_mapping,
+    parse_partition_number,
+    summarize_output,
     write_parts,
     write_records,
 )
-from triplewire.clients.historic.parts.sorting import REJECTED, TOLD, Sample
+from triplewire.clients.historic.parts.sorting import REJECTED_KIND, STATISTICS_KIND, RecordSample
 
 LINES = [
     f'<http://e/{number:03}> <urn:p> "{text}" .'
@@ -55,11 +55,11 @@ def read_parts(out):
 def test_parts_are_globally_sorted_and_distinct_and_keep_subjects_together(
     spark, tmp_path, compression, monkeypatch
 ):
-    monkeypatch.setattr(sorting, "_SMALL", 1)
-    frame = records_of(lines_frame(spark, shuffled(LINES + LINES[:50] + REJECTION_LINES)), rows=1)
+    monkeypatch.setattr(sorting, "_SMALL_INPUT_BYTES", 1)
+    frame = records_from_lines(lines_frame(spark, shuffled(LINES + LINES[:50] + REJECTION_LINES)), rows=1)
     settings = PartSettings(compression, part_bytes=2000)
-    written = write_records(frame, str(tmp_path), settings, Sample(frame, 1.0))
-    parts, report = summary(spark, written)
+    written = write_records(frame, str(tmp_path), settings, RecordSample(frame, 1.0))
+    parts, report = summarize_output(spark, written)
     assert len(parts) > 3
     result = []
     for part in parts:
@@ -70,23 +70,25 @@ def test_parts_are_globally_sorted_and_distinct_and_keep_subjects_together(
         result += lines
     assert result == sorted(LINES, key=str.encode)
     assert (report.rows, report.duplicates) == (350, 50)
-    assert [row.value for row in spark.read.text(written.of(REJECTED)).collect()] == REJECTION_LINES
-    assert not written.has(TOLD)
+    assert [
+        row.value for row in spark.read.text(written.path_of_kind(REJECTED_KIND)).collect()
+    ] == REJECTION_LINES
+    assert not written.has_kind(STATISTICS_KIND)
     assert not (tmp_path / "manifest.json").exists()
 
 
 def test_manifest_lists_parts_mapping_and_sources(spark, tmp_path):
     manifest = write_parts(lines_frame(spark, LINES), str(tmp_path / "out"), mapping="m", sources=("a", "b"))
     document = json.loads((tmp_path / "out" / "manifest.json").read_text())
-    assert document == json.loads(manifest.document())
+    assert document == json.loads(manifest.to_json())
     assert (document["mapping"], document["sources"], document["version"]) == ("m", ["a", "b"], 1)
     assert read_parts(tmp_path / "out") == [sorted(LINES, key=str.encode)]
-    assert manifest.lines == len(LINES)
+    assert manifest.total_lines == len(LINES)
 
 
 @pytest.mark.slow
 def test_interrupted_run_cannot_be_loaded_and_does_not_affect_next_run(spark, tmp_path):
-    write_records(records_of(lines_frame(spark, LINES[:9])), str(tmp_path), PartSettings(), None)
+    write_records(records_from_lines(lines_frame(spark, LINES[:9])), str(tmp_path), PartSettings(), None)
     with pytest.raises(HistoryError, match="never finished"):
         PartFiles(str(tmp_path))
     write_parts(lines_frame(spark, LINES[9:12]), str(tmp_path))
@@ -114,10 +116,10 @@ def test_empty_input_gives_manifest_without_parts(spark, tmp_path):
 
 
 def test_partition_number_is_parsed_from_spark_file_name():
-    assert number_of("part-00012-3f-7.c000.txt.gz") == 12
-    assert number_of("file:/part-1-x/kind=told/part-00003-3f-7.c000.txt") == 3
+    assert parse_partition_number("part-00012-3f-7.c000.txt.gz") == 12
+    assert parse_partition_number("file:/part-1-x/kind=told/part-00003-3f-7.c000.txt") == 3
     with pytest.raises(ValueError, match="_SUCCESS"):
-        number_of("_SUCCESS")
+        parse_partition_number("_SUCCESS")
 
 
 def test_writing_parts_restores_spark_settings(spark, tmp_path):
@@ -133,5 +135,9 @@ def test_unknown_compression_is_rejected_with_valid_choices():
 
 
 def test_manifest_sums_lines_and_mapping_hash_depends_on_content():
-    assert Manifest((Part("a", 2, 20), Part("b", 3, 30))).lines == 5
-    assert mapping_hash(Part("a", 2, 20)) == mapping_hash(Part("a", 2, 20)) != mapping_hash(Part("a", 2, 21))
+    assert PartsManifest((PartEntry("a", 2, 20), PartEntry("b", 3, 30))).total_lines == 5
+    assert (
+        hash_mapping(PartEntry("a", 2, 20))
+        == hash_mapping(PartEntry("a", 2, 20))
+        != hash_mapping(PartEntry("a", 2, 21))
+    )

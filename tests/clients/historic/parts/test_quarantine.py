@@ -6,33 +6,33 @@ import json
 
 import pytest
 
-from triplewire.clients.historic.execution.execution import apply_rules, records
+from triplewire.clients.historic.execution.execution import apply_rules, build_records
 from triplewire.clients.historic.parts.parts import PartSettings, write_records
-from triplewire.clients.historic.parts.quarantine import LONGEST_RAW, Quarantine
+from triplewire.clients.historic.parts.quarantine import MAX_RAW_CHARS, Quarantine
 from triplewire.clients.historic.plan import (
-    Mapping,
-    Number,
+    MappingPlan,
+    MappingSource,
+    NumberFormat,
+    QuadRule,
     Reference,
-    Rule,
-    Source,
-    Template,
+    StringTemplate,
     TermMap,
     TermType,
 )
-from triplewire.clients.historic.sources.sources import table_of
+from triplewire.clients.historic.sources.sources import open_table
 
-SUBJECT = TermMap(Template(("http://e/", Reference("x"))), TermType.IRI)
-VALUE = TermMap(Reference("y"), TermType.LITERAL, reading=Number())
-LONG_CELL = "z" * (LONGEST_RAW + 5)
+SUBJECT = TermMap(StringTemplate(("http://e/", Reference("x"))), TermType.IRI)
+VALUE = TermMap(Reference("y"), TermType.LITERAL, value_format=NumberFormat())
+LONG_CELL = "z" * (MAX_RAW_CHARS + 5)
 
 
 def build_quarantine(spark, folder, out, *names):
     """Map the same two columns of each named source, and return the run's quarantine."""
-    sources = tuple(Source(name, str(folder / name), "csv") for name in names)
-    rules = tuple(Rule(name, SUBJECT, SUBJECT, VALUE, required=True) for name in names)
-    mapping = Mapping(sources, rules)
-    tables = [table_of(spark, source) for source in sources]
-    first, *others = [records(apply_rules(table, mapping)) for table in tables]
+    sources = tuple(MappingSource(name, str(folder / name), "csv") for name in names)
+    rules = tuple(QuadRule(name, SUBJECT, SUBJECT, VALUE, required=True) for name in names)
+    mapping = MappingPlan(sources, rules)
+    tables = [open_table(spark, source) for source in sources]
+    first, *others = [build_records(apply_rules(table, mapping)) for table in tables]
     for frame in others:
         first = first.unionByName(frame)
     return Quarantine(spark, write_records(first, str(out), PartSettings(), None), tables)
@@ -51,7 +51,7 @@ def found(spark, tmp_path_factory):
 
 def test_rejections_are_counted_by_reason_and_repeated_header_is_ignored(found):
     quarantine, _ = found
-    rows, reasons = quarantine.counts()
+    rows, reasons = quarantine.count_rejections()
     assert rows == 6
     assert reasons == {"bad number": 4, "missing value": 1, "too many columns": 1}
 
@@ -74,9 +74,9 @@ def test_quarantine_is_written_sorted_with_line_numbers_and_truncated_text(found
         ("b.csv", 2, "one", ["too many columns"], "5,5,5"),
         ("two", 2, "two", ["bad number"], "6,also ba"),
     ]
-    assert len(rows[3]["raw"]) == LONGEST_RAW
+    assert len(rows[3]["raw"]) == MAX_RAW_CHARS
     assert rows[0]["why"] == ["y: 'bad' is not a number with a decimal point"]
-    assert quarantine.examples(str(folder / "rejected"))["bad number"] == (
+    assert quarantine.read_examples(str(folder / "rejected"))["bad number"] == (
         f"{folder}/one/a.csv:3: y: 'bad' is not a number with a decimal point"
     )
 
@@ -84,7 +84,7 @@ def test_quarantine_is_written_sorted_with_line_numbers_and_truncated_text(found
 def test_run_without_rejections_writes_no_quarantine(spark, tmp_path):
     (tmp_path / "one").write_text("x,y\n1,1\n")
     quarantine = build_quarantine(spark, tmp_path, tmp_path / "out", "one")
-    assert quarantine.counts() == (0, {})
-    assert quarantine.frame() is None
+    assert quarantine.count_rejections() == (0, {})
+    assert quarantine.build_frame() is None
     quarantine.write(str(tmp_path / "rejected"))
     assert not (tmp_path / "rejected").exists()

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import json
 
-from triplewire.clients.historic.parts.report import Coverage, Report
+from triplewire.clients.historic.parts.report import MappingReport, SensorCoverage
 
 
 def sensor_coverage(number):
-    return Coverage(f"http://e/s{number}", 1000 - number, None if number else "2020-01-01T00:00:00Z", None)
+    return SensorCoverage(
+        f"http://e/s{number}", 1000 - number, None if number else "2020-01-01T00:00:00Z", None
+    )
 
 
-FULL_REPORT = Report(
+FULL_REPORT = MappingReport(
     rows=12_345,
     quads=60_000,
     observations=12_000,
@@ -29,7 +31,7 @@ FULL_REPORT = Report(
 
 
 def test_text_report_aligns_columns_and_lists_at_most_twenty_sensors():
-    lines = FULL_REPORT.text().splitlines()
+    lines = FULL_REPORT.to_text().splitlines()
     assert lines[:9] == [
         "rows in                12,345",
         "quads out              60,000",
@@ -51,7 +53,7 @@ def test_text_report_aligns_columns_and_lists_at_most_twenty_sensors():
 
 
 def test_text_report_omits_empty_sections():
-    assert Report(1, 2, 0, 0, 0).text().splitlines() == [
+    assert MappingReport(1, 2, 0, 0, 0).to_text().splitlines() == [
         "rows in                     1",
         "quads out                   2",
         "observations                0",
@@ -61,8 +63,8 @@ def test_text_report_omits_empty_sections():
 
 
 def test_json_report_has_every_field():
-    document = json.loads(FULL_REPORT.json())
-    assert document == FULL_REPORT.document() | {"sensors": list(document["sensors"]), "notes": []}
+    document = json.loads(FULL_REPORT.to_json())
+    assert document == FULL_REPORT.to_dict() | {"sensors": list(document["sensors"]), "notes": []}
     assert document["reasons"] == {"bad number": 40, "impossible time": 6}
     assert document["sensors"][0] == {
         "sensor": "http://e/s0",
@@ -70,4 +72,4 @@ def test_json_report_has_every_field():
         "first": "2020-01-01T00:00:00Z",
         "last": None,
     }
-    assert set(document) == set(Report.__slots__)
+    assert set(document) == set(MappingReport.__slots__)

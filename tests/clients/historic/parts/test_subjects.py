@@ -7,22 +7,22 @@ import random
 import pytest
 
 from triplewire.clients.historic.execution.records import (
-    MADE,
+    IS_OBSERVATION,
+    QUAD_COUNT,
     QUADS,
-    ROWS,
+    ROW_COUNT,
     SENSOR,
     SUBJECT,
     TIME,
-    TYPED,
-    micros,
-    records_of,
+    parse_epoch_micros,
+    records_from_lines,
 )
-from triplewire.clients.historic.parts.parts import PartSettings, summary, write_records
-from triplewire.clients.historic.parts.sorting import REJECTED, Sample
+from triplewire.clients.historic.parts.parts import PartSettings, summarize_output, write_records
+from triplewire.clients.historic.parts.sorting import REJECTED_KIND, RecordSample
 
 SOSA = "http://www.w3.org/ns/sosa/"
 TYPE = "<http://www.w3.org/1999/02/22-rdf-syntax-ns#type>"
-SCHEMA = f"{SUBJECT} string, {QUADS} string, {MADE} int, {TYPED} boolean, {SENSOR} string, {TIME} bigint, {ROWS} int"
+SCHEMA = f"{SUBJECT} string, {QUADS} string, {QUAD_COUNT} int, {IS_OBSERVATION} boolean, {SENSOR} string, {TIME} bigint, {ROW_COUNT} int"
 
 
 def random_records(rng, subjects, rows):
@@ -53,13 +53,15 @@ def random_records(rng, subjects, rows):
 @pytest.mark.parametrize("how", [(3, 200, 10_000), (40, 150, 3), (2, 300, 5)])
 def test_merged_records_equal_sorted_set_of_lines_also_for_large_subjects(spark, tmp_path, monkeypatch, how):
     subjects, rows, large = how
-    monkeypatch.setattr("triplewire.clients.historic.parts.sorting._LARGE", large)
+    monkeypatch.setattr("triplewire.clients.historic.parts.sorting._LARGE_SUBJECT_RECORDS", large)
     rng = random.Random(subjects)
     given = random_records(rng, subjects, rows)
     frame = spark.createDataFrame(given, SCHEMA)
-    written = write_records(frame, str(tmp_path), PartSettings("none", part_bytes=2000), Sample(frame, 1.0))
-    assert written.has_large == (large < 10_000)
-    parts, report = summary(spark, written)
+    written = write_records(
+        frame, str(tmp_path), PartSettings("none", part_bytes=2000), RecordSample(frame, 1.0)
+    )
+    assert written.has_large_subjects == (large < 10_000)
+    parts, report = summarize_output(spark, written)
     texts = [(tmp_path / part.name).read_text().splitlines() for part in parts]
     lines = {line for entry in given if entry[0] and entry[1] for line in entry[1].split("\n")}
     assert [line for text in texts for line in text] == sorted(lines, key=str.encode)
@@ -83,7 +85,7 @@ def test_merged_records_equal_sorted_set_of_lines_also_for_large_subjects(spark,
             times[subject] = max(time, times.get(subject, 0))
     assert report.last == f"1970-01-01T00:00:0{max(times.values()) // 1_000_000}Z"
     assert report.first == f"1970-01-01T00:00:0{min(times.values()) // 1_000_000}Z"
-    rejected = spark.read.text(written.of(REJECTED)).collect()
+    rejected = spark.read.text(written.path_of_kind(REJECTED_KIND)).collect()
     assert sorted(row.value for row in rejected) == [f'{{"raw":"{number}"}}' for number in range(4)]
 
 
@@ -94,9 +96,9 @@ def test_single_line_records_give_same_parts_as_grouped_records(spark, tmp_path)
         spark.createDataFrame(given, SCHEMA), str(tmp_path / "a"), PartSettings("none"), None
     )
     frame = spark.createDataFrame([(line,) for line in lines], "line string")
-    single = write_records(records_of(frame), str(tmp_path / "b"), PartSettings("none"), None)
-    (part,), one = summary(spark, whole)
-    (same,), other = summary(spark, single)
+    single = write_records(records_from_lines(frame), str(tmp_path / "b"), PartSettings("none"), None)
+    (part,), one = summarize_output(spark, whole)
+    (same,), other = summarize_output(spark, single)
     assert (tmp_path / "a" / part.name).read_bytes() == (tmp_path / "b" / same.name).read_bytes()
     assert (one.sensors, one.first, one.last, one.observations, one.duplicates) == (
         other.sensors,
@@ -109,4 +111,7 @@ def test_single_line_records_give_same_parts_as_grouped_records(spark, tmp_path)
 
 def test_time_text_is_parsed_to_epoch_microseconds_or_null(spark):
     frame = spark.createDataFrame([("1970-01-01T00:00:01Z",), ("never",)], "t string")
-    assert [row.m for row in frame.select(micros(frame.t).alias("m")).collect()] == [1_000_000, None]
+    assert [row.m for row in frame.select(parse_epoch_micros(frame.t).alias("m")).collect()] == [
+        1_000_000,
+        None,
+    ]

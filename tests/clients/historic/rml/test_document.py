@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from triplewire.clients.historic.errors import MappingError, Problem
-from triplewire.clients.historic.rml.document import Document
+from triplewire.clients.historic.errors import MappingError, MappingProblem
+from triplewire.clients.historic.rml.document import RmlDocument
 
 RML = "@prefix rml: <http://w3id.org/rml/> . @prefix rr: <http://www.w3.org/ns/r2rml#> . @prefix ex: <http://example.com/> .\n"
 
 
-def parse_document(directory, text: str) -> Document:
+def parse_document(directory, text: str) -> RmlDocument:
     path = directory / "a.ttl"
     path.write_text(RML + text, encoding="utf-8")
-    return Document(path, "http://localhost/")
+    return RmlDocument(path, "http://localhost/")
 
 
 def test_invalid_turtle_is_reported_with_file_and_line(tmp_path):
@@ -23,7 +23,7 @@ def test_invalid_turtle_is_reported_with_file_and_line(tmp_path):
 
 def test_missing_mapping_file_is_reported_with_its_path(tmp_path):
     with pytest.raises(MappingError, match=r"b\.ttl: can't be read: No such file"):
-        Document(tmp_path / "b.ttl", "http://localhost/")
+        RmlDocument(tmp_path / "b.ttl", "http://localhost/")
 
 
 def test_triples_maps_are_recognized_by_type_or_properties(tmp_path):
@@ -31,32 +31,34 @@ def test_triples_maps_are_recognized_by_type_or_properties(tmp_path):
         tmp_path,
         "<#A> rml:subjectMap [] . <#B> rr:predicateObjectMap [] . <#S> rml:source 'x' . ex:C a rr:TriplesMap .",
     )
-    assert [str(node) for node in result.triples_maps()] == ["<#A>", "<#B>", "<http://example.com/C>"]
+    assert [str(node) for node in result.list_triples_maps()] == ["<#A>", "<#B>", "<http://example.com/C>"]
 
 
 def test_foreign_properties_are_ignored_and_misspelled_properties_rejected(tmp_path):
     (node,) = parse_document(
         tmp_path, "<#A> a rml:TriplesMap ; ex:note 'x' ; rml:subjectMap [] ."
-    ).triples_maps()
-    node.check()
-    (node,) = parse_document(tmp_path, "<#A> rml:subjectMap [] ; rml:predicateObjectMaps [] .").triples_maps()
+    ).list_triples_maps()
+    node.validate_properties()
+    (node,) = parse_document(
+        tmp_path, "<#A> rml:subjectMap [] ; rml:predicateObjectMaps [] ."
+    ).list_triples_maps()
     with pytest.raises(
-        Problem, match="predicateObjectMaps is not allowed here; did you mean predicateObjectMap"
+        MappingProblem, match="predicateObjectMaps is not allowed here; did you mean predicateObjectMap"
     ):
-        node.check()
+        node.validate_properties()
 
 
 def test_single_valued_property_is_rejected_if_repeated_across_namespaces(tmp_path):
-    (node,) = parse_document(tmp_path, "<#A> rml:subjectMap <#b> ; rr:subjectMap <#c> .").triples_maps()
-    with pytest.raises(Problem, match="subjectMap occurs 2 times"):
-        node.node("subjectMap", "subject map")
-    assert len(node.nodes("subjectMap", "subject map")) == 2
+    (node,) = parse_document(tmp_path, "<#A> rml:subjectMap <#b> ; rr:subjectMap <#c> .").list_triples_maps()
+    with pytest.raises(MappingProblem, match="subjectMap occurs 2 times"):
+        node.get_child("subjectMap", "subject map")
+    assert len(node.get_children("subjectMap", "subject map")) == 2
 
 
 def test_literal_and_resource_are_rejected_in_each_others_place(tmp_path):
-    (node,) = parse_document(tmp_path, "<#A> rml:subjectMap 'x' ; rml:baseIRI [] .").triples_maps()
-    with pytest.raises(Problem, match="subjectMap is a text"):
-        node.nodes("subjectMap", "subject map")
-    with pytest.raises(Problem, match="baseIRI must be a text"):
-        node.text("baseIRI")
-    assert node.text("subject") is None
+    (node,) = parse_document(tmp_path, "<#A> rml:subjectMap 'x' ; rml:baseIRI [] .").list_triples_maps()
+    with pytest.raises(MappingProblem, match="subjectMap is a text"):
+        node.get_children("subjectMap", "subject map")
+    with pytest.raises(MappingProblem, match="baseIRI must be a text"):
+        node.get_text("baseIRI")
+    assert node.get_text("subject") is None

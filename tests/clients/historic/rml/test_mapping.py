@@ -4,10 +4,18 @@ from __future__ import annotations
 
 import pytest
 from support.mapping_files import CSV, JSON, rml
-from support.plain_mapping import plain_mapping, plain_mapping_of
+from support.plain_mapping import map_sources, plain_mapping
 
 from triplewire.clients.historic.errors import MappingError
-from triplewire.clients.historic.plan import Constant, Join, Reason, Reference, Template, TermMap, TermType
+from triplewire.clients.historic.plan import (
+    ConstantTerm,
+    JoinSpec,
+    Reference,
+    RejectionReason,
+    StringTemplate,
+    TermMap,
+    TermType,
+)
 
 TYPE = "<http://www.w3.org/1999/02/22-rdf-syntax-ns#type>"
 
@@ -60,7 +68,7 @@ def test_r2rml_table_is_a_csv_file_beside_the_mapping(tmp_path):
     (source,) = mapping.sources
     assert (source.name, source.path, source.format) == ("Students", str(tmp_path / "Students.csv"), "csv")
     (rule,) = mapping.rules
-    assert rule.subject.expression == Template(("http://example.com/", Reference("ID")))
+    assert rule.subject.expression == StringTemplate(("http://example.com/", Reference("ID")))
     assert rule.object.expression == Reference("Name")
 
 
@@ -76,12 +84,12 @@ def test_parent_map_with_join_condition_becomes_a_join(tmp_path):
         """,
     )
     (rule,) = mapping.rules
-    assert rule.join == Join("b.csv", ((Reference("town"), Reference("name")),))
+    assert rule.join == JoinSpec("b.csv", ((Reference("town"), Reference("name")),))
     rows = {
         "a.csv": [{"id": "1", "town": "x"}, {"id": "2", "town": None}, {"id": "3", "town": "y"}],
         "b.csv": [{"id": "7", "name": "x"}, {"id": "8", "name": "x"}, {"id": "9", "name": None}],
     }
-    lines, rejections = plain_mapping_of(rows, mapping)
+    lines, rejections = map_sources(rows, mapping)
     joined = "<http://example.com/a/1> <http://example.com/in> <http://example.com/b/%d> ."
     assert (lines, rejections) == ({joined % 7, joined % 8}, [])
 
@@ -98,7 +106,7 @@ def test_parent_map_without_join_condition_uses_the_same_row(tmp_path):
     )
     (rule,) = mapping.rules
     assert rule.join is None
-    assert rule.object == TermMap(Template(("http://example.com/b/", Reference("id"))), TermType.IRI)
+    assert rule.object == TermMap(StringTemplate(("http://example.com/b/", Reference("id"))), TermType.IRI)
 
 
 def test_json_array_elements_keep_their_natural_datatypes(tmp_path):
@@ -131,7 +139,7 @@ def test_typed_columns_are_canonicalized_and_ill_typed_rows_rejected(tmp_path):
         {"v": "1", "t": "2026-02-30"},
     ]
     lines, rejections = plain_mapping(rows, mapping)
-    assert rejections == [(1, Reason.BAD_NUMBER), (2, Reason.IMPOSSIBLE_TIME)]
+    assert rejections == [(1, RejectionReason.BAD_NUMBER), (2, RejectionReason.IMPOSSIBLE_TIME)]
     xsd = "http://www.w3.org/2001/XMLSchema#"
     assert lines == {
         f'<http://example.com/s> <http://example.com/v> "20.5"^^<{xsd}decimal> .',
@@ -212,7 +220,7 @@ def test_constant_graph_is_kept_and_default_graph_becomes_none(tmp_path):
     )
     assert {rule.graph for rule in mapping.rules} == {
         None,
-        TermMap(Constant("http://example.com/g"), TermType.IRI),
+        TermMap(ConstantTerm("http://example.com/g"), TermType.IRI),
     }
 
 

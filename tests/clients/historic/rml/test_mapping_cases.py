@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import pytest
-from support.rml_case import EXCEPTIONS, cases, plain
+from support.rml_case import EXCEPTIONS, cases, evaluate_in_python
 
 
 @pytest.mark.parametrize("case", cases(), ids=str)
 def test_reference_evaluator_output_matches_rml_test_case(case, tmp_path):
     if str(case) in EXCEPTIONS:
         with pytest.raises(AssertionError):
-            case.check(tmp_path, plain)
+            case.check(tmp_path, evaluate_in_python)
         return
-    case.check(tmp_path, plain)
+    case.check(tmp_path, evaluate_in_python)

@@ -7,14 +7,14 @@ from support.mapping_files import CSV, JSON, rml
 
 from triplewire.clients.historic.errors import MappingError
 from triplewire.clients.historic.plan import (
-    Constant,
-    Encoding,
-    Moment,
-    Number,
+    ConstantTerm,
+    NumberFormat,
+    PercentEncoding,
     Reference,
-    Template,
+    StringTemplate,
     TermMap,
     TermType,
+    TimeFormat,
 )
 
 XSD = "http://www.w3.org/2001/XMLSchema#"
@@ -40,32 +40,34 @@ def parse_subject_map(directory, text: str) -> TermMap:
     [
         ("rml:reference 'v'", TermMap(Reference("v"), TermType.LITERAL)),
         ("rr:column 'v'", TermMap(Reference("v"), TermType.LITERAL)),
-        ("rml:template 'x{v}'", TermMap(Template(("x", Reference("v"))), TermType.IRI)),
+        ("rml:template 'x{v}'", TermMap(StringTemplate(("x", Reference("v"))), TermType.IRI)),
         (
             "rml:template 'x{v}' ; rml:termType rml:Literal",
-            TermMap(Template(("x", Reference("v"))), TermType.LITERAL),
+            TermMap(StringTemplate(("x", Reference("v"))), TermType.LITERAL),
         ),
         (
             "rml:template 'x{v}' ; rml:language 'de'",
-            TermMap(Template(("x", Reference("v"))), TermType.LITERAL, language=Constant("de")),
+            TermMap(StringTemplate(("x", Reference("v"))), TermType.LITERAL, language=ConstantTerm("de")),
         ),
         ("rml:reference 'v' ; rml:termType rml:IRI", TermMap(Reference("v"), TermType.IRI)),
         ("rml:reference 'v' ; rr:termType rr:BlankNode", TermMap(Reference("v"), TermType.BLANK)),
         (
             "rml:template '{v}' ; rml:termType rml:URI",
-            TermMap(Template((Reference("v"),)), TermType.IRI, encoding=Encoding.URI),
+            TermMap(StringTemplate((Reference("v"),)), TermType.IRI, encoding=PercentEncoding.URI),
         ),
-        ("rml:constant ex:o", TermMap(Constant("http://example.com/o"), TermType.IRI)),
-        ("rml:constant 'o'", TermMap(Constant("o"), TermType.LITERAL)),
-        ("rml:constant 'o'@de", TermMap(Constant("o"), TermType.LITERAL, language=Constant("de"))),
-        ("rml:constant 5", TermMap(Constant("5"), TermType.LITERAL, datatype=XSD + "integer")),
+        ("rml:constant ex:o", TermMap(ConstantTerm("http://example.com/o"), TermType.IRI)),
+        ("rml:constant 'o'", TermMap(ConstantTerm("o"), TermType.LITERAL)),
+        ("rml:constant 'o'@de", TermMap(ConstantTerm("o"), TermType.LITERAL, language=ConstantTerm("de"))),
+        ("rml:constant 5", TermMap(ConstantTerm("5"), TermType.LITERAL, datatype=XSD + "integer")),
         (
             "rml:reference 'v' ; rml:datatype xsd:double",
-            TermMap(Reference("v"), TermType.LITERAL, datatype=XSD + "double", reading=Number()),
+            TermMap(Reference("v"), TermType.LITERAL, datatype=XSD + "double", value_format=NumberFormat()),
         ),
         (
             "rml:reference 'v' ; rml:datatype xsd:dateTime",
-            TermMap(Reference("v"), TermType.LITERAL, datatype=XSD + "dateTime", reading=Moment(zone="")),
+            TermMap(
+                Reference("v"), TermType.LITERAL, datatype=XSD + "dateTime", value_format=TimeFormat(zone="")
+            ),
         ),
         (
             "rml:reference 'v' ; rml:datatype xsd:date",
@@ -77,7 +79,7 @@ def parse_subject_map(directory, text: str) -> TermMap:
         ),
         (
             "rml:reference 'v' ; rml:datatypeMap [ rml:template '{d}' ]",
-            TermMap(Reference("v"), TermType.LITERAL, datatype=Template((Reference("d"),))),
+            TermMap(Reference("v"), TermType.LITERAL, datatype=StringTemplate((Reference("d"),))),
         ),
     ],
 )

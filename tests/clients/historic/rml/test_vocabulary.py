@@ -4,7 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from triplewire.clients.historic.rml.vocabulary import IGNORED, PROPERTIES, UNSUPPORTED, word
+from triplewire.clients.historic.rml.vocabulary import (
+    IGNORED_PROPERTIES,
+    PROPERTIES_BY_ROLE,
+    UNSUPPORTED_PROPERTIES,
+    rml_local_name,
+)
 
 
 @pytest.mark.parametrize(
@@ -20,10 +25,10 @@ from triplewire.clients.historic.rml.vocabulary import IGNORED, PROPERTIES, UNSU
     ],
 )
 def test_rml_namespaces_share_local_names_and_csvw_keeps_its_prefix(iri, expected):
-    assert word(iri) == expected
+    assert rml_local_name(iri) == expected
 
 
 def test_unsupported_and_ignored_properties_do_not_overlap():
-    assert not UNSUPPORTED.keys() & IGNORED
-    assert "template" in PROPERTIES["subject map"]
-    assert "language" not in PROPERTIES["subject map"]
+    assert not UNSUPPORTED_PROPERTIES.keys() & IGNORED_PROPERTIES
+    assert "template" in PROPERTIES_BY_ROLE["subject map"]
+    assert "language" not in PROPERTIES_BY_ROLE["subject map"]

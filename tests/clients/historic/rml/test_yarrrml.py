@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from support.plain_mapping import plain_mapping, plain_mapping_of
+from support.plain_mapping import map_sources, plain_mapping
 
 from triplewire.clients.historic.errors import MappingError
 from triplewire.clients.historic.mappings import read_mapping
@@ -80,7 +80,7 @@ mappings:
     assert (works.iterator, works.path) == ("$.works[*]", str(tmp_path / "work.json"))
     assert (people.delimiter, people.format) == (";", "csv")
     rows = {works.name: [{"nr": 1, "author": {"id": "b"}}], people.name: [{"id": "a"}, {"id": "b"}]}
-    assert plain_mapping_of(rows, mapping)[0] == {"<http://e/book/1> <http://e/by> <http://e/person/b> ."}
+    assert map_sources(rows, mapping)[0] == {"<http://e/book/1> <http://e/by> <http://e/person/b> ."}
 
 
 def test_every_source_and_subject_combination_is_mapped(tmp_path):
@@ -94,7 +94,7 @@ mappings:
 """
     mapping = read_yarrrml(tmp_path, text)
     rows = {"a.csv": [{"id": "1", "v": "a"}], "b.csv": [{"id": "2", "v": "b"}]}
-    assert plain_mapping_of(rows, mapping)[0] == {
+    assert map_sources(rows, mapping)[0] == {
         f'<http://b/{letter}/{number}> <http://b/p> "{value}" .'
         for letter in "xy"
         for number, value in ((1, "a"), (2, "b"))

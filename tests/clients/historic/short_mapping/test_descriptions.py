@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from support.mapping_files import form
-from support.plain_mapping import plain_mapping_of
+from support.plain_mapping import map_sources
 
 from triplewire.clients.historic.errors import MappingError
 
@@ -42,7 +42,7 @@ def test_description_from_separate_file_uses_the_observations_sensor_iris(tmp_pa
         "a.csv": [{"s": "7", "t": "2026-07-01", "v": "1"}],
         "stations.csv": [{"id": "7", "name": "Dach", "lat": "52.50", "lon": "-13.4", "model": None}],
     }
-    lines, rejections = plain_mapping_of(rows, mapping)
+    lines, rejections = map_sources(rows, mapping)
     assert not rejections
     start = "<https://example.org/sensor/7> "
     assert {line.removeprefix(start) for line in lines if line.startswith(start)} == {
@@ -60,7 +60,7 @@ def test_description_with_constants_needs_no_file(tmp_path):
         tmp_path,
         HEAD + 'sensor = "sensor/roof"\nlabel = { text = "Roof" }\nlatitude = 52.5\naltitude = 34\n',
     )
-    lines, _ = plain_mapping_of({"a.csv": [{"s": "7", "t": "2026-07-01", "v": "1"}]}, mapping)
+    lines, _ = map_sources({"a.csv": [{"s": "7", "t": "2026-07-01", "v": "1"}]}, mapping)
     assert {
         line.split(" ", 2)[2] for line in lines if line.startswith("<https://example.org/sensor/roof>")
     } == {

@@ -6,15 +6,15 @@ from pathlib import Path
 
 import pytest
 
-from triplewire.clients.historic.errors import MappingError, Problems
-from triplewire.clients.historic.plan import Source
-from triplewire.clients.historic.short_mapping.mapping_file import read_source
-from triplewire.clients.historic.short_mapping.table import Table
+from triplewire.clients.historic.errors import MappingError, ProblemCollector
+from triplewire.clients.historic.plan import MappingSource
+from triplewire.clients.historic.short_mapping.mapping_file import parse_source
+from triplewire.clients.historic.short_mapping.table import ConfigTable
 
 
-def parse_source_table(**values) -> Source:
-    problems = Problems("f.toml")
-    result = read_source(Table(values, "source", problems), Path("/forms"))
+def parse_source_table(**values) -> MappingSource:
+    problems = ProblemCollector("f.toml")
+    result = parse_source(ConfigTable(values, "source", problems), Path("/forms"))
     problems.raise_if_any()
     return result
 
@@ -54,7 +54,7 @@ def test_explicit_source_keys_override_defaults():
         multiline=True,
         nulls=["", -999],
     )
-    assert result == Source(
+    assert result == MappingSource(
         "s3a://bucket/data",
         "s3a://bucket/data",
         "csv",
@@ -65,7 +65,7 @@ def test_explicit_source_keys_override_defaults():
         columns=("a", "b"),
         multiline=True,
         nulls=("", "-999"),
-        trimmed=True,
+        trim_cells=True,
     )
 
 

@@ -7,8 +7,8 @@ import re
 import pytest
 
 from triplewire.clients.historic.short_mapping.units import (
-    SYMBOLS,
-    UNIT,
+    QUDT_UNIT,
+    UNIT_IRI_BY_SYMBOL,
 )
 
 
@@ -24,15 +24,17 @@ from triplewire.clients.historic.short_mapping.units import (
     ],
 )
 def test_common_symbols_map_to_qudt_units(symbol, name):
-    assert SYMBOLS[symbol] == UNIT + name
+    assert UNIT_IRI_BY_SYMBOL[symbol] == QUDT_UNIT + name
 
 
 def test_no_symbol_is_listed_for_two_units():
-    from triplewire.clients.historic.short_mapping.units import _NAMES
+    from triplewire.clients.historic.short_mapping.units import _SYMBOLS_BY_UNIT
 
-    symbols = [symbol for result in _NAMES.values() for symbol in result]
+    symbols = [symbol for result in _SYMBOLS_BY_UNIT.values() for symbol in result]
     assert len(symbols) == len(set(symbols))
 
 
 def test_unit_iris_need_no_percent_encoding():
-    assert all(re.fullmatch("[A-Za-z0-9_-]+", iri.removeprefix(UNIT)) for iri in SYMBOLS.values())
+    assert all(
+        re.fullmatch("[A-Za-z0-9_-]+", iri.removeprefix(QUDT_UNIT)) for iri in UNIT_IRI_BY_SYMBOL.values()
+    )

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 from support.record_lines import lines_in
-from support.tables import found, literals, mapping_of
+from support.tables import literals, mapping_of, read_source_rows
 
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.execution.execution import apply_rules, records
-from triplewire.clients.historic.plan import Source
-from triplewire.clients.historic.sources.sources import table_of
+from triplewire.clients.historic.execution.execution import apply_rules, build_records
+from triplewire.clients.historic.plan import MappingSource
+from triplewire.clients.historic.sources.sources import open_table
 
 XSD = "http://www.w3.org/2001/XMLSchema#"
 # Each entry has a Spark SQL expression and its expected literal.
@@ -38,7 +38,7 @@ def test_typed_columns_give_natural_literals_and_nulls_give_none(spark, tmp_path
     frame = spark.sql(f"SELECT 1 AS n, {columns} UNION ALL SELECT 2, {nulls}")
     frame.write.format(format_).save(str(tmp_path / "in"))
     mapping = mapping_of(tmp_path / "in", format_, *literals(*LITERALS_BY_TYPE), nulls=())
-    produced = lines_in(records(apply_rules(table_of(spark, mapping.sources[0]), mapping)))
+    produced = lines_in(build_records(apply_rules(open_table(spark, mapping.sources[0]), mapping)))
     assert set(produced) == {
         f"<http://e/1> <urn:{name}> {literal} ." for name, (_, literal) in LITERALS_BY_TYPE.items()
     }
@@ -49,7 +49,7 @@ def test_rows_are_numbered_per_file_and_include_partition_columns(spark, tmp_pat
     frame = spark.range(6).selectExpr("id AS n", "DATE'2026-01-01' + CAST(id DIV 3 AS INT) AS day")
     frame.coalesce(1).write.format(format_).partitionBy("day").save(str(tmp_path / "in"))
     assert (tmp_path / "in" / "_SUCCESS").exists()
-    rows = found(spark, tmp_path / "in", format_)
+    rows = read_source_rows(spark, tmp_path / "in", format_)
     assert sorted((row.row["day"], row.line, row.row["n"]) for row in rows) == [
         (f"2026-01-0{1 + number // 3}", 1 + number % 3, number) for number in range(6)
     ]
@@ -59,17 +59,17 @@ def test_rows_are_numbered_per_file_and_include_partition_columns(spark, tmp_pat
 def test_array_column_rejects_its_row_as_not_a_value(spark, tmp_path):
     spark.sql("SELECT 1 AS n, array(1, 2) AS list").write.parquet(str(tmp_path / "in"))
     mapping = mapping_of(tmp_path / "in", "parquet", *literals("list"))
-    (line,) = lines_in(records(apply_rules(table_of(spark, mapping.sources[0]), mapping)))
+    (line,) = lines_in(build_records(apply_rules(open_table(spark, mapping.sources[0]), mapping)))
     assert '"reasons":["not a value"]' in line
 
 
 @pytest.mark.parametrize("format_", ["parquet", "orc"])
 def test_missing_or_wrongly_formatted_file_raises_source_error(spark, tmp_path, format_):
     with pytest.raises(SourceError, match="none can't be read as"):
-        table_of(spark, Source("s", str(tmp_path / "none"), format_))
+        open_table(spark, MappingSource("s", str(tmp_path / "none"), format_))
     (tmp_path / "empty").mkdir()
     with pytest.raises(SourceError, match="empty"):
-        table_of(spark, Source("s", str(tmp_path / "empty"), format_))
+        open_table(spark, MappingSource("s", str(tmp_path / "empty"), format_))
     (tmp_path / "in").write_text("x,y\n1,2\n")
     with pytest.raises(SourceError, match="in can't be read as"):
-        table_of(spark, Source("s", str(tmp_path / "in"), format_))
+        open_table(spark, MappingSource("s", str(tmp_path / "in"), format_))

@@ -6,11 +6,11 @@ import gzip
 from contextlib import contextmanager
 
 import pytest
-from support.tables import found
+from support.tables import read_source_rows
 
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.plan import Source
-from triplewire.clients.historic.sources.sources import table_of
+from triplewire.clients.historic.plan import MappingSource
+from triplewire.clients.historic.sources.sources import open_table
 
 SPLIT = "spark.sql.files.maxPartitionBytes"
 
@@ -48,7 +48,7 @@ def test_each_file_is_read_with_its_own_header(spark, tmp_path):
         f='"x","y"\n9,10\n',
     )
     (tmp_path / "g.csv.gz").write_bytes(gzip.compress(b"x,y\n11,12\n"))
-    assert located_cells(found(spark, tmp_path, "csv")) == [
+    assert located_cells(read_source_rows(spark, tmp_path, "csv")) == [
         ("a.csv", 2, {"x": "1", "y": "2"}),
         ("a.csv", 4, {"x": "3", "y": "4"}),
         ("b.csv", 2, {"x": "6", "y": "5"}),
@@ -73,7 +73,7 @@ def test_invalid_lines_have_correct_numbers_across_splits(spark, tmp_path):
     (tmp_path / "a.csv").write_bytes(data)
     (tmp_path / "b.csv.gz").write_bytes(gzip.compress(data))
     with split_size(spark, "200"):
-        rows = found(spark, tmp_path, "csv")
+        rows = read_source_rows(spark, tmp_path, "csv")
     for file in ("a.csv", "b.csv.gz"):
         assert {row.line: row.fault for row in rows if row.file == file and row.fault} == {
             number: reason for number, (_, reason) in broken.items()
@@ -86,7 +86,7 @@ def test_invalid_lines_have_correct_numbers_across_splits(spark, tmp_path):
 def test_quoted_cells_follow_rfc_4180(spark, tmp_path):
     text = 'x,y\n"a,b","say ""hi"""\n" a ", b \n"",\n5" pipe,6\n'
     write_csv_files(tmp_path, a=text)
-    rows = located_cells(found(spark, tmp_path / "a.csv", "csv", nulls=()))
+    rows = located_cells(read_source_rows(spark, tmp_path / "a.csv", "csv", nulls=()))
     assert rows == [
         ("a.csv", 2, {"x": "a,b", "y": 'say "hi"'}),
         ("a.csv", 3, {"x": " a ", "y": " b "}),
@@ -127,13 +127,13 @@ def test_quoted_cells_follow_rfc_4180(spark, tmp_path):
 )
 def test_dialect_options_and_unusual_column_names_are_supported(spark, tmp_path, text, options, expected):
     write_csv_files(tmp_path, a=text)
-    rows = found(spark, tmp_path / "a.csv", "csv", **options)
+    rows = read_source_rows(spark, tmp_path / "a.csv", "csv", **options)
     assert [row.row for row in rows] == [expected]
 
 
 def test_multiline_row_has_the_number_of_its_first_line(spark, tmp_path):
     write_csv_files(tmp_path, a='x,y\n"a\nb",1\nc,2\n"d\n\ne",3\nf\ng,5\n', b="\ufeffy,x\n1,z\n")
-    rows = found(spark, tmp_path, "csv", multiline=True)
+    rows = read_source_rows(spark, tmp_path, "csv", multiline=True)
     assert [(row.file, row.line, row.row, row.fault) for row in rows] == [
         ("a.csv", 2, {"x": "a\nb", "y": "1"}, None),
         ("a.csv", 4, {"x": "c", "y": "2"}, None),
@@ -160,4 +160,4 @@ def test_multiline_row_has_the_number_of_its_first_line(spark, tmp_path):
 def test_unreadable_csv_source_raises_source_error_with_cause(spark, tmp_path, files, options, message):
     write_csv_files(tmp_path, **files)
     with pytest.raises(SourceError, match=message):
-        table_of(spark, Source("s", str(tmp_path), "csv", **options))
+        open_table(spark, MappingSource("s", str(tmp_path), "csv", **options))

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import pytest
 
-from triplewire.clients.historic.plan import Source
-from triplewire.clients.historic.sources.csv_layout import Wanted, layout_of
+from triplewire.clients.historic.plan import MappingSource
+from triplewire.clients.historic.sources.csv_layout import ExpectedColumns, detect_layout
 
-SOURCE = Source("s", "s.csv", "csv")
+SOURCE = MappingSource("s", "s.csv", "csv")
 
 
 def layout_for_columns(text, *names, time="time", **more):
-    return layout_of(
-        text, Source("s", "s.csv", "csv", **more), Wanted(frozenset((time, *names)), frozenset((time,)))
+    return detect_layout(
+        text,
+        MappingSource("s", "s.csv", "csv", **more),
+        ExpectedColumns(frozenset((time, *names)), frozenset((time,))),
     )
 
 
@@ -40,12 +42,12 @@ def layout_for_columns(text, *names, time="time", **more):
 def test_header_is_the_line_with_most_expected_names(text, names, columns, head):
     result = layout_for_columns(text, *names)
     assert result.columns == columns
-    assert len(result.head) == head
+    assert len(result.preamble_lines) == head
 
 
 def test_header_is_first_line_if_no_columns_are_expected():
-    result = layout_of("a;b,c\n1,2\n", SOURCE)
-    assert (result.columns, result.head) == (("a;b", "c"), ("a;b,c",))
+    result = detect_layout("a;b,c\n1,2\n", SOURCE)
+    assert (result.columns, result.preamble_lines) == (("a;b", "c"), ("a;b,c",))
 
 
 def test_unclosed_quote_in_title_does_not_hide_the_header():

@@ -8,13 +8,13 @@ import pytest
 
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.sources.files import (
-    base_of,
-    below,
-    files_at,
-    paths_of,
-    shown,
-    size_of,
-    start_of,
+    display_path,
+    estimate_total_bytes,
+    find_base_path,
+    list_files,
+    read_file_head,
+    relative_file_path,
+    to_reader_paths,
 )
 
 GLOB_LIKE_NAME = "a [1] {b} *?\u00e4 50%.csv"
@@ -39,7 +39,7 @@ def folder(tmp_path):
 
 
 def list_relative_names(spark, path, folder):
-    return [shown(uri).removeprefix(f"{folder}/") for uri in files_at(spark, str(path))]
+    return [display_path(uri).removeprefix(f"{folder}/") for uri in list_files(spark, str(path))]
 
 
 def test_listing_expands_directories_and_globs_and_skips_hidden_files(spark, folder):
@@ -54,21 +54,24 @@ def test_listing_expands_directories_and_globs_and_skips_hidden_files(spark, fol
 
 
 def test_file_name_with_glob_characters_is_read_literally(spark, folder):
-    (uri,) = [uri for uri in files_at(spark, str(folder)) if "50" in uri]
-    assert [row.value for row in spark.read.text(paths_of([uri])).collect()] == [GLOB_LIKE_NAME, "rest"]
-    assert start_of(spark, uri).decode() == f"{GLOB_LIKE_NAME}\nrest"
+    (uri,) = [uri for uri in list_files(spark, str(folder)) if "50" in uri]
+    assert [row.value for row in spark.read.text(to_reader_paths([uri])).collect()] == [
+        GLOB_LIKE_NAME,
+        "rest",
+    ]
+    assert read_file_head(spark, uri).decode() == f"{GLOB_LIKE_NAME}\nrest"
 
 
 @pytest.mark.parametrize(("path", "message"), [("none", "nothing to read"), ("*.txt", "nothing to read")])
 def test_path_without_match_raises_source_error_with_the_path(spark, folder, path, message):
     with pytest.raises(SourceError, match=message) as raised:
-        files_at(spark, str(folder / path))
+        list_files(spark, str(folder / path))
     assert str(folder / path) in str(raised.value)
 
 
 def test_empty_directory_raises_source_error(spark, tmp_path):
     with pytest.raises(SourceError, match="there are no files in it"):
-        files_at(spark, str(tmp_path))
+        list_files(spark, str(tmp_path))
 
 
 @pytest.mark.parametrize("data", [b"x,y\nz", b"x,y\r\nz", b"x,y", b"", b"\n\n", b"\xff\x00 z\n"])
@@ -76,7 +79,7 @@ def test_file_head_is_returned_decompressed(spark, tmp_path, data):
     (tmp_path / "a.csv").write_bytes(data)
     (tmp_path / "a.csv.gz").write_bytes(gzip.compress(data))
     for name in ("a.csv", "a.csv.gz"):
-        assert start_of(spark, (tmp_path / name).as_uri()) == data
+        assert read_file_head(spark, (tmp_path / name).as_uri()) == data
 
 
 def test_missing_endless_or_corrupt_file_head_raises_source_error(spark, tmp_path):
@@ -85,26 +88,29 @@ def test_missing_endless_or_corrupt_file_head_raises_source_error(spark, tmp_pat
         if name != "none.csv":
             path.write_bytes(b"x" * (1 << 20))
         with pytest.raises(SourceError, match=name):
-            start_of(spark, path.as_uri())
+            read_file_head(spark, path.as_uri())
 
 
 def test_compressed_file_is_estimated_at_six_times_its_size(spark, tmp_path):
     (tmp_path / "a").write_bytes(b"x" * 10)
     (tmp_path / "b.gz").write_bytes(b"x" * 10)
-    assert size_of(spark, [(tmp_path / name).as_uri() for name in ("a", "b.gz")]) == 70
+    assert estimate_total_bytes(spark, [(tmp_path / name).as_uri() for name in ("a", "b.gz")]) == 70
 
 
 def test_file_path_is_relative_to_wildcard_free_prefix_of_source(spark):
     uris = ["file:///d/a%20b/x.nt", "file:///d/c/x.nt"]
     for path in ("/d", "/d/", "/d/*/x.nt", "file:///d", "file:/d/**"):
-        assert [below(base_of(spark, path), uri) for uri in uris] == ["a b/x.nt", "c/x.nt"]
-    assert below(base_of(spark, "/d/c/x.nt"), uris[1]) == "x.nt"
-    assert below("/elsewhere", uris[0]) == "x.nt"
+        assert [relative_file_path(find_base_path(spark, path), uri) for uri in uris] == [
+            "a b/x.nt",
+            "c/x.nt",
+        ]
+    assert relative_file_path(find_base_path(spark, "/d/c/x.nt"), uris[1]) == "x.nt"
+    assert relative_file_path("/elsewhere", uris[0]) == "x.nt"
 
 
 def test_local_uri_is_displayed_as_path_and_remote_uri_unchanged():
-    assert shown("file:///a%20b/c") == "/a b/c"
-    assert shown("hdfs://host/a%20b") == "hdfs://host/a%20b"
+    assert display_path("file:///a%20b/c") == "/a b/c"
+    assert display_path("hdfs://host/a%20b") == "hdfs://host/a%20b"
 
 
 def test_relative_path_resolves_against_python_working_directory(spark, tmp_path, monkeypatch):
@@ -112,4 +118,4 @@ def test_relative_path_resolves_against_python_working_directory(spark, tmp_path
     (tmp_path / "a.csv").write_text("a\n1\n")
     monkeypatch.chdir(tmp_path)
     for path in ("a.csv", "./a.csv", "*.csv"):
-        assert [shown(uri) for uri in files_at(spark, path)] == [str(tmp_path / "a.csv")]
+        assert [display_path(uri) for uri in list_files(spark, path)] == [str(tmp_path / "a.csv")]

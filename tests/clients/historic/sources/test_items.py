@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 from support.record_lines import lines_in
-from support.tables import found, literals, mapping_of
+from support.tables import literals, mapping_of, read_source_rows
 
-from triplewire.broker.wire.items import Item, encode_item
+from triplewire.broker.wire.items import Item, encode_event
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.execution.execution import apply_rules, records
-from triplewire.clients.historic.plan import Reference, Source
+from triplewire.clients.historic.execution.execution import apply_rules, build_records
+from triplewire.clients.historic.plan import MappingSource, Reference
 from triplewire.clients.historic.sources import items
-from triplewire.clients.historic.sources.sources import table_of
+from triplewire.clients.historic.sources.sources import open_table
 
 JSON_EVENT = Item(
     "e1",
@@ -29,13 +29,13 @@ BINARY_EVENT = Item("e3", "src", "application/octet-stream", b"\xff\xfe")
 
 
 def test_events_become_rows_and_invalid_events_become_faults(spark, tmp_path):
-    wire = b"".join(map(encode_item, (JSON_EVENT, TEXT_EVENT, BINARY_EVENT)))
+    wire = b"".join(map(encode_event, (JSON_EVENT, TEXT_EVENT, BINARY_EVENT)))
     unfit = b"Event-Id: e4\r\nSource-Id: src\r\nSyntax: nonsense\r\nBody-Length: 2\r\n\r\nab"
-    (tmp_path / "a.items").write_bytes(wire + unfit + encode_item(JSON_EVENT))
-    (tmp_path / "b.items").write_bytes(encode_item(TEXT_EVENT) + b"no item at all\r\n\r\n")
-    (tmp_path / "c.items").write_bytes(encode_item(JSON_EVENT)[:-5])
+    (tmp_path / "a.items").write_bytes(wire + unfit + encode_event(JSON_EVENT))
+    (tmp_path / "b.items").write_bytes(encode_event(TEXT_EVENT) + b"no item at all\r\n\r\n")
+    (tmp_path / "c.items").write_bytes(encode_event(JSON_EVENT)[:-5])
     (tmp_path / "d.items").write_bytes(b"")
-    rows = found(spark, tmp_path, "items")
+    rows = read_source_rows(spark, tmp_path, "items")
     assert [(row.file[0], row.line, row.fault, row.row and row.row["event_id"]) for row in rows] == [
         ("a", 1, None, "e1"),
         ("a", 2, None, "e2"),
@@ -67,7 +67,7 @@ def test_events_become_rows_and_invalid_events_become_faults(spark, tmp_path):
 
 
 def test_mapping_can_reference_members_of_json_body(spark, tmp_path):
-    (tmp_path / "a.items").write_bytes(encode_item(JSON_EVENT) + encode_item(TEXT_EVENT))
+    (tmp_path / "a.items").write_bytes(encode_event(JSON_EVENT) + encode_event(TEXT_EVENT))
     rules = literals(
         Reference("t", ("json", "temperature")),
         Reference("tag", ("json", "tags", None)),
@@ -75,7 +75,7 @@ def test_mapping_can_reference_members_of_json_body(spark, tmp_path):
         subject=("http://e/", Reference("event_id")),
     )
     mapping = mapping_of(tmp_path / "a.items", "items", *rules)
-    produced = lines_in(records(apply_rules(table_of(spark, mapping.sources[0]), mapping)))
+    produced = lines_in(build_records(apply_rules(open_table(spark, mapping.sources[0]), mapping)))
     assert set(produced) == {
         '<http://e/e1> <urn:t> "2.15E1"^^<http://www.w3.org/2001/XMLSchema#double> .',
         '<http://e/e1> <urn:tag> "a" .',
@@ -85,11 +85,11 @@ def test_mapping_can_reference_members_of_json_body(spark, tmp_path):
 
 
 def test_events_keep_file_order_across_chunk_boundaries(monkeypatch):
-    monkeypatch.setattr(items, "_PIECE", 7)
-    wire = b"".join(map(encode_item, (JSON_EVENT, TEXT_EVENT, JSON_EVENT)))
-    assert [row["event_id"] for row in items._rows(memoryview(wire))] == ["e1", "e2", "e1"]
+    monkeypatch.setattr(items, "_CHUNK_BYTES", 7)
+    wire = b"".join(map(encode_event, (JSON_EVENT, TEXT_EVENT, JSON_EVENT)))
+    assert [row["event_id"] for row in items._parse_events(memoryview(wire))] == ["e1", "e2", "e1"]
 
 
 def test_missing_event_file_raises_source_error(spark, tmp_path):
     with pytest.raises(SourceError, match="none"):
-        table_of(spark, Source("s", str(tmp_path / "none"), "items"))
+        open_table(spark, MappingSource("s", str(tmp_path / "none"), "items"))

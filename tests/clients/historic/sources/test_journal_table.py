@@ -5,27 +5,27 @@ from __future__ import annotations
 import time
 
 import pytest
-from support.archives import broker_at, fill, told
+from support.archives import read_journal_rows, send_sample_updates, start_persistent_broker
 from support.record_lines import lines_in
-from support.tables import found, literals, mapping_of
+from support.tables import literals, mapping_of, read_source_rows
 
-from triplewire.clients.historic.execution.execution import apply_rules, records
-from triplewire.clients.historic.plan import Reference, Source
-from triplewire.clients.historic.sources.sources import journal_table, table_of
+from triplewire.clients.historic.execution.execution import apply_rules, build_records
+from triplewire.clients.historic.plan import MappingSource, Reference
+from triplewire.clients.historic.sources.sources import open_table, read_journal_table
 
 
 @pytest.fixture(scope="module")
 def data(tmp_path_factory):
     """Return the data directory of a stopped broker that applied three updates."""
     directory = tmp_path_factory.mktemp("journal")
-    with broker_at(directory) as broker:
-        fill(broker, 3)
+    with start_persistent_broker(directory) as broker:
+        send_sample_updates(broker, 3)
     time.sleep(1.2)  # A record is readable only after one second, when it can no longer be undone.
     return directory
 
 
 def test_each_change_is_a_row_numbered_by_its_record(spark, data):
-    rows = found(spark, data, "journal")
+    rows = read_source_rows(spark, data, "journal")
     produced = sorted(
         (
             row.line,
@@ -34,7 +34,7 @@ def test_each_change_is_a_row_numbered_by_its_record(spark, data):
         )
         for row in rows
     )
-    assert produced == sorted((row[0], row[3], *row[4:]) for row in told(data))
+    assert produced == sorted((row[0], row[3], *row[4:]) for row in read_journal_rows(data))
     assert {row.file for row in rows} == {data.name}
     assert sum(not row.row["added"] for row in rows) == 2
 
@@ -42,8 +42,8 @@ def test_each_change_is_a_row_numbered_by_its_record(spark, data):
 def test_journal_columns_keep_their_types_in_a_mapping(spark, data):
     subject = ("http://e/", Reference("sequence"))
     mapping = mapping_of(data, "journal", *literals("added", "object", subject=subject))
-    produced = set(lines_in(records(apply_rules(table_of(spark, mapping.sources[0]), mapping))))
-    number = told(data)[-1][0]
+    produced = set(lines_in(build_records(apply_rules(open_table(spark, mapping.sources[0]), mapping))))
+    number = read_journal_rows(data)[-1][0]
     assert (
         f'<http://e/{number}> <urn:added> "false"^^<http://www.w3.org/2001/XMLSchema#boolean> .' in produced
     )
@@ -52,11 +52,11 @@ def test_journal_columns_keep_their_types_in_a_mapping(spark, data):
 
 def test_empty_journal_has_no_rows(spark, tmp_path):
     """Spark then reads a placeholder partition."""
-    with broker_at(tmp_path):
+    with start_persistent_broker(tmp_path):
         pass
-    assert found(spark, tmp_path, "journal") == []
+    assert read_source_rows(spark, tmp_path, "journal") == []
 
 
 def test_missing_journal_error_names_the_path(spark, tmp_path):
     with pytest.raises(Exception, match="none"):
-        journal_table(spark, Source("s", str(tmp_path / "none"), "journal")).frame.collect()
+        read_journal_table(spark, MappingSource("s", str(tmp_path / "none"), "journal")).frame.collect()

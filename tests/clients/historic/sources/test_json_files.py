@@ -8,13 +8,13 @@ import json
 import pytest
 from support.plain_mapping import plain_mapping
 from support.record_lines import lines_in
-from support.tables import found, literals, mapping_of
+from support.tables import literals, mapping_of, read_source_rows
 
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.execution.execution import apply_rules, records
-from triplewire.clients.historic.plan import Reference, Source
-from triplewire.clients.historic.sources.json_files import json_lines_table
-from triplewire.clients.historic.sources.sources import table_of
+from triplewire.clients.historic.execution.execution import apply_rules, build_records
+from triplewire.clients.historic.plan import MappingSource, Reference
+from triplewire.clients.historic.sources.json_files import read_json_lines_table
+from triplewire.clients.historic.sources.sources import open_table
 
 DOCUMENT = {
     "name": "station",
@@ -44,7 +44,7 @@ def test_json_lines_skip_blanks_and_keep_line_numbers_of_invalid_lines(spark, tm
     ]
     (tmp_path / "a.jsonl").write_bytes(b"\xef\xbb\xbf" + b"\n".join(lines) + b"\n")
     (tmp_path / "b.jsonl.gz").write_bytes(gzip.compress(b"\r\n".join(lines[:3])))
-    rows = found(spark, tmp_path, "jsonl")
+    rows = read_source_rows(spark, tmp_path, "jsonl")
     assert [(row.file, row.line, row.fault, row.row) for row in rows] == [
         ("a.jsonl", 1, None, {"a": 1, "b": [1, {"c": "x"}]}),
         ("a.jsonl", 3, "bad line", None),
@@ -76,7 +76,7 @@ def test_json_lines_skip_blanks_and_keep_line_numbers_of_invalid_lines(spark, tm
 )
 def test_iterator_selects_array_elements_and_object_members(spark, tmp_path, iterator, expected):
     (tmp_path / "a.json").write_text(json.dumps(DOCUMENT, indent=1))
-    rows = found(spark, tmp_path / "a.json", "json", iterator=iterator)
+    rows = read_source_rows(spark, tmp_path / "a.json", "json", iterator=iterator)
     assert [(row.row["t"], row.row.get("v")) for row in rows] == expected
     assert [row.line for row in rows] == list(range(1, len(rows) + 1))
 
@@ -96,7 +96,7 @@ def test_invalid_document_gives_one_faulty_row_and_empty_document_none(spark, tm
     }
     for name, data in texts.items():
         (tmp_path / f"{name}.json").write_bytes(data)
-    rows = found(spark, tmp_path, "json", iterator="$[*]")
+    rows = read_source_rows(spark, tmp_path, "json", iterator="$[*]")
     assert [(row.file[0], row.line, row.fault, row.row) for row in rows] == [
         ("a", 1, None, {"x": 1}),
         ("a", 2, None, 7),
@@ -109,7 +109,7 @@ def test_invalid_document_gives_one_faulty_row_and_empty_document_none(spark, tm
         ("i", 1, "bad line", None),
     ]
     assert rows[4].raw == '[{"x": 4}, '
-    (row,) = found(spark, tmp_path / "d.json", "json")
+    (row,) = read_source_rows(spark, tmp_path / "d.json", "json")
     assert row.row == {"x": 5}
 
 
@@ -130,7 +130,7 @@ def test_each_json_value_keeps_its_own_type(spark, tmp_path):
     paths = {"v": ("v",), "each": ("deep", "list", None), "first": ("deep", "list", 0), "extra": ("extra",)}
     rules = literals(*(Reference(name, steps) for name, steps in paths.items()), subject=subject)
     mapping = mapping_of(path, "jsonl", *rules)
-    produced = lines_in(records(apply_rules(table_of(spark, mapping.sources[0]), mapping)))
+    produced = lines_in(build_records(apply_rules(open_table(spark, mapping.sources[0]), mapping)))
     expected, rejections = plain_mapping(rows, mapping)
     assert {line for line in produced if line.startswith("<")} == expected
     rejected = [json.loads(line) for line in produced if not line.startswith("<")]
@@ -142,16 +142,16 @@ def test_each_json_value_keeps_its_own_type(spark, tmp_path):
 
 def test_missing_json_file_raises_source_error(spark, tmp_path):
     with pytest.raises(SourceError, match=r"none\.jsonl: there is nothing to read"):
-        json_lines_table(spark, Source("s", str(tmp_path / "none.jsonl"), "jsonl"))
+        read_json_lines_table(spark, MappingSource("s", str(tmp_path / "none.jsonl"), "jsonl"))
 
 
 def test_json_is_decoded_with_the_sources_encoding(spark, tmp_path):
     """RFC 8259 requires UTF-8 for interchange, but RML lets a source declare another encoding."""
     (tmp_path / "a.json").write_bytes(json.dumps(DOCUMENT).encode("utf-16"))
-    rows = found(spark, tmp_path / "a.json", "json", iterator="$.stations[*]", encoding="UTF-16")
+    rows = read_source_rows(spark, tmp_path / "a.json", "json", iterator="$.stations[*]", encoding="UTF-16")
     assert [row.row["id"] for row in rows] == ["a", "b", "c", "d"]
     (tmp_path / "a.jsonl").write_bytes('{"a": "21 °C"}\n{"a": "€"}\n'.encode("windows-1252"))
-    rows = found(spark, tmp_path / "a.jsonl", "jsonl", encoding="windows-1252")
+    rows = read_source_rows(spark, tmp_path / "a.jsonl", "jsonl", encoding="windows-1252")
     assert [(row.line, row.row["a"]) for row in rows] == [(1, "21 °C"), (2, "€")]
     with pytest.raises(SourceError, match="UTF-16"):
-        found(spark, tmp_path / "a.jsonl", "jsonl", encoding="UTF-16")
+        read_source_rows(spark, tmp_path / "a.jsonl", "jsonl", encoding="UTF-16")

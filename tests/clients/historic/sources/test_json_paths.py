@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from triplewire.clients.historic.errors import Problem
-from triplewire.clients.historic.references import json_path
+from triplewire.clients.historic.errors import MappingProblem
+from triplewire.clients.historic.references import parse_json_path
 
 
 @pytest.mark.parametrize(
@@ -31,15 +31,15 @@ from triplewire.clients.historic.references import json_path
     ],
 )
 def test_json_path_is_parsed_into_names_indexes_and_wildcards(text, expected):
-    assert json_path(text) == expected
+    assert parse_json_path(text) == expected
 
 
 @pytest.mark.parametrize(
     "text", ["$.students[*]]", "$..a", "$.a[?(@.b)]", "$.a[1:2]", "$.", "a..b", "", "$a", "$['a", "$[01]"]
 )
 def test_filters_slices_descendants_and_malformed_paths_are_rejected(text):
-    with pytest.raises(Problem, match="supported JSONPath"):
-        json_path(text)
+    with pytest.raises(MappingProblem, match="supported JSONPath"):
+        parse_json_path(text)
 
 
 @given(st.lists(st.text(min_size=0, max_size=8) | st.integers(0, 99), max_size=5))
@@ -50,4 +50,4 @@ def test_any_member_name_can_be_written_in_quotes(steps):
     )
     if any(isinstance(step, str) and "\n" in step for step in steps):
         return
-    assert json_path(written) == tuple(steps)
+    assert parse_json_path(written) == tuple(steps)

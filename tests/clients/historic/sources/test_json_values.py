@@ -9,12 +9,12 @@ from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.sources.table import (
-    _member,
-    all_of,
-    at_each,
-    json_at,
-    unwrapped,
-    wrapped,
+    _format_member_step,
+    expand_json_children,
+    get_json_at_path,
+    get_json_step_of_each,
+    parse_json_with_marker,
+    unwrap_marked_json,
 )
 
 TEXTS = (
@@ -36,7 +36,9 @@ TEXTS = (
 
 def test_json_text_with_trailing_content_parses_as_null(spark):
     frame = spark.createDataFrame([(text,) for text in TEXTS], "text string")
-    result = frame.select("text", F.to_json(unwrapped(wrapped(F.col("text")))).alias("value")).collect()
+    result = frame.select(
+        "text", F.to_json(unwrap_marked_json(parse_json_with_marker(F.col("text")))).alias("value")
+    ).collect()
     values = {row.text: row.value and json.loads(row.value) for row in result}
     assert [text for text in TEXTS if values[text] is None] == [*TEXTS[3:]]
     assert [values[text] for text in TEXTS[:3]] == [1, {"a": [1]}, "x"]
@@ -45,15 +47,15 @@ def test_json_text_with_trailing_content_parses_as_null(spark):
 def test_path_steps_select_members_and_elements_or_null(spark):
     document = {"a b": {"it's": [1, {"x": 2}], 'say "x"': 3, "1a": 4}, "o": {"x": 5, "y": 6}}
     value = F.try_parse_json(F.lit(json.dumps(document)))
-    one = F.array(json_at(value, ("o",), "variant"))
+    one = F.array(get_json_at_path(value, ("o",), "variant"))
     columns = {
-        "quote": json_at(value, ("a b", "it's", 1, "x"), "string"),
-        "quotes": json_at(value, ("a b", 'say "x"'), "string"),
-        "digit": json_at(value, ("a b", "1a"), "string"),
-        "nothing": json_at(value, ("a b", 7), "string"),
-        "root": F.to_json(json_at(value, (), "variant")),
-        "members": F.to_json(all_of(one)),
-        "each": F.to_json(at_each(one, "x")),
+        "quote": get_json_at_path(value, ("a b", "it's", 1, "x"), "string"),
+        "quotes": get_json_at_path(value, ("a b", 'say "x"'), "string"),
+        "digit": get_json_at_path(value, ("a b", "1a"), "string"),
+        "nothing": get_json_at_path(value, ("a b", 7), "string"),
+        "root": F.to_json(get_json_at_path(value, (), "variant")),
+        "members": F.to_json(expand_json_children(one)),
+        "each": F.to_json(get_json_step_of_each(one, "x")),
     }
     (row,) = spark.range(1).select(*[column.alias(name) for name, column in columns.items()]).collect()
     assert json.loads(row.root) == document
@@ -64,4 +66,4 @@ def test_path_steps_select_members_and_elements_or_null(spark):
 def test_member_name_with_both_kinds_of_quotes_is_rejected():
     """Spark's JSON paths have no escapes."""
     with pytest.raises(SourceError, match="both kinds of quotes"):
-        _member("a'\"")
+        _format_member_step("a'\"")

@@ -6,7 +6,7 @@ import gzip
 
 import pytest
 
-from triplewire.clients.historic.sources.files import sampled_lines
+from triplewire.clients.historic.sources.files import sample_lines
 
 
 def collect_lines(frame):
@@ -27,7 +27,7 @@ def files(tmp_path):
 
 def test_sample_has_complete_distinct_lines_spread_over_all_files(spark, files):
     uris, lines = files
-    result = collect_lines(sampled_lines(spark, uris, 0.1, "UTF-8"))
+    result = collect_lines(sample_lines(spark, uris, 0.1, "UTF-8"))
     numbers = [int(line.split()[1]) for line in result]
     assert result == [lines[number] for number in numbers]
     assert numbers == sorted(set(numbers))
@@ -38,14 +38,14 @@ def test_sample_has_complete_distinct_lines_spread_over_all_files(spark, files):
 
 def test_full_fraction_samples_nearly_every_line_once(spark, files):
     uris, lines = files
-    result = collect_lines(sampled_lines(spark, uris, 1.0, "UTF-8"))
+    result = collect_lines(sample_lines(spark, uris, 1.0, "UTF-8"))
     assert len(set(result)) == len(result)
     assert set(result) <= set(lines)
     assert len(result) > 0.99 * len(lines)
 
 
 def test_sample_is_a_local_relation_without_scan(spark, files):
-    frame = sampled_lines(spark, files[0], 0.01, "UTF-8").selectExpr("upper(value) AS u")
+    frame = sample_lines(spark, files[0], 0.01, "UTF-8").selectExpr("upper(value) AS u")
     plan = frame._jdf.queryExecution().optimizedPlan().toString()
     assert plan.startswith("LocalRelation")
 
@@ -53,13 +53,13 @@ def test_sample_is_a_local_relation_without_scan(spark, files):
 def test_compressed_file_or_endless_line_cannot_be_sampled(spark, tmp_path):
     packed = tmp_path / "a.csv.gz"
     packed.write_bytes(gzip.compress(b"a\nb\n" * 1000))
-    assert sampled_lines(spark, [packed.as_uri()], 0.5, "UTF-8") is None
+    assert sample_lines(spark, [packed.as_uri()], 0.5, "UTF-8") is None
     long = tmp_path / "long"
     long.write_bytes(b"x" * 1_000_000)
-    assert sampled_lines(spark, [long.as_uri()], 0.01, "UTF-8") is None
+    assert sample_lines(spark, [long.as_uri()], 0.01, "UTF-8") is None
 
 
 def test_sample_decodes_charset_and_strips_carriage_returns(spark, tmp_path):
     path = tmp_path / "a"
     path.write_bytes("gr\u00fcn\r\n".encode("latin-1") * 2000)
-    assert set(collect_lines(sampled_lines(spark, [path.as_uri()], 0.2, "ISO-8859-1"))) == {"gr\u00fcn"}
+    assert set(collect_lines(sample_lines(spark, [path.as_uri()], 0.2, "ISO-8859-1"))) == {"gr\u00fcn"}

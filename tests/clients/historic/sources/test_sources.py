@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.plan import Source
-from triplewire.clients.historic.sources.sources import pin_splits, table_of
+from triplewire.clients.historic.plan import MappingSource
+from triplewire.clients.historic.sources.sources import open_table, pin_file_splits
 
 PINNED = "spark.sql.files.minPartitionNum"
 
@@ -15,17 +15,17 @@ def test_unknown_format_is_rejected_with_valid_choices(spark):
     with pytest.raises(
         SourceError, match="s: the format 'xls' is not one of csv, json, jsonl, parquet, orc, items"
     ):
-        table_of(spark, Source("s", "x.xls", "xls"))
+        open_table(spark, MappingSource("s", "x.xls", "xls"))
 
 
 def test_file_splits_are_pinned_unless_already_configured(spark):
     before = spark.conf.get(PINNED, None)
     try:
         spark.conf.unset(PINNED)
-        pin_splits(spark)
+        pin_file_splits(spark)
         assert spark.conf.get(PINNED) == str(spark.sparkContext.defaultParallelism)
         spark.conf.set(PINNED, "7")
-        pin_splits(spark)
+        pin_file_splits(spark)
         assert spark.conf.get(PINNED) == "7"
     finally:
         spark.conf.unset(PINNED)

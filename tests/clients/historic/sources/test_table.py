@@ -7,8 +7,8 @@ import json
 import pytest
 
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.plan import Reference, Source
-from triplewire.clients.historic.sources.table import Table, before_all
+from triplewire.clients.historic.plan import MappingSource, Reference
+from triplewire.clients.historic.sources.table import SourceTable, steps_before_wildcard
 
 ROW = (
     "named_struct('x', 'NA', 'y', named_struct('z', array(10, 20), 'd', array(-999.0D, double('NaN'), 1.5D)),"
@@ -19,7 +19,7 @@ ROW = (
 @pytest.fixture(scope="module")
 def table(spark):
     frame = spark.range(1000).selectExpr(f"{ROW} AS row")
-    return Table(Source("s", "", "parquet", nulls=("NA", "-")), frame, frame)
+    return SourceTable(MappingSource("s", "", "parquet", nulls=("NA", "-")), frame, frame)
 
 
 def test_references_resolve_into_structs_arrays_and_json_with_null_markers(spark, table):
@@ -29,8 +29,11 @@ def test_references_resolve_into_structs_arrays_and_json_with_null_markers(spark
         "over": Reference("y.z[9]", ("y", "z", 9)),
         "json": Reference("j.k[0]", ("j", "k", 0)),
     }
-    cells = {name: table.cell(reference) for name, reference in references.items()}
-    numbers = [table.cell(Reference("y.d", ("y", "d", place), missing=("-999",)))[0] for place in range(3)]
+    cells = {name: table.resolve_reference(reference) for name, reference in references.items()}
+    numbers = [
+        table.resolve_reference(Reference("y.d", ("y", "d", place), missing_markers=("-999",)))[0]
+        for place in range(3)
+    ]
     columns = [column.alias(name) for name, (column, _) in cells.items()]
     (row,) = table.frame.limit(1).select(*columns, *numbers).collect()
     assert row[-3:] == (None, None, 1.5)
@@ -41,16 +44,16 @@ def test_references_resolve_into_structs_arrays_and_json_with_null_markers(spark
 @pytest.mark.parametrize("reference", [Reference("w"), Reference("X"), Reference("y.w", ("y", "w"))])
 def test_missing_column_error_lists_available_columns(table, reference):
     with pytest.raises(SourceError, match=rf"s: there is no column '{reference.name}'; there are x, y, j"):
-        table.cell(reference)
+        table.resolve_reference(reference)
 
 
 def test_sample_is_a_repeatable_fraction_of_the_rows(table):
-    counts = {table.sampled(0.1).frame.count() for _ in range(2)}
+    counts = {table.sample(0.1).frame.count() for _ in range(2)}
     assert len(counts) == 1
     assert 50 < counts.pop() < 200
 
 
 def test_path_prefix_ends_at_first_wildcard():
-    assert before_all(("a", 0, None, "b")) == ("a", 0)
-    assert before_all(("a",)) == ("a",)
-    assert before_all(()) == ()
+    assert steps_before_wildcard(("a", 0, None, "b")) == ("a", 0)
+    assert steps_before_wildcard(("a",)) == ("a",)
+    assert steps_before_wildcard(()) == ()

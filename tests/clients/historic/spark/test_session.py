@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from triplewire.clients.historic.spark.session import session_settings
+from triplewire.clients.historic.spark.session import build_session_settings
 
 
 def test_session_uses_utc_and_ansi_mode(spark):
@@ -23,19 +23,19 @@ def test_local_session_listens_only_on_loopback(spark):
 
 def test_user_settings_override_defaults_but_not_required_settings():
     user_settings = {"spark.driver.memory": "7g", "spark.sql.session.timeZone": "Asia/Tokyo"}
-    merged = session_settings("local[*]", user_settings)
+    merged = build_session_settings("local[*]", user_settings)
     assert merged["spark.driver.memory"] == "7g"
     assert merged["spark.sql.session.timeZone"] == "UTC"
 
 
 def test_cluster_session_gets_no_local_defaults():
     """Remote executors must be able to reach the driver."""
-    assert "spark.driver.host" not in session_settings("spark://master:7077", {})
-    assert "spark.driver.memory" not in session_settings("", {})
+    assert "spark.driver.host" not in build_session_settings("spark://master:7077", {})
+    assert "spark.driver.memory" not in build_session_settings("", {})
 
 
 def test_user_java_options_are_appended_to_the_defaults():
-    chosen = session_settings("local[1]", {"spark.driver.extraJavaOptions": "-Xss4m"})
+    chosen = build_session_settings("local[1]", {"spark.driver.extraJavaOptions": "-Xss4m"})
     options = chosen["spark.driver.extraJavaOptions"].split()
     assert options[0] == "-Dfile.encoding=UTF-8"
     assert options[-1] == "-Xss4m"
@@ -57,8 +57,8 @@ def test_spark_starts_without_log_output(tmp_path):
 
 
 def test_short_run_disables_code_generation_only_for_local_master():
-    chosen = session_settings("local[*]", {"spark.sql.shuffle.partitions": "7"}, is_short=True)
+    chosen = build_session_settings("local[*]", {"spark.sql.shuffle.partitions": "7"}, is_short=True)
     assert chosen["spark.sql.codegen.wholeStage"] == "false"
     assert chosen["spark.sql.shuffle.partitions"] == "7"
     assert "-XX:TieredStopAtLevel=1" in chosen["spark.driver.extraJavaOptions"]
-    assert session_settings("yarn", {}, is_short=True) == session_settings("yarn", {})
+    assert build_session_settings("yarn", {}, is_short=True) == build_session_settings("yarn", {})

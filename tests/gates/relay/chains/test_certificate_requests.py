@@ -3,120 +3,117 @@
 from __future__ import annotations
 
 import pytest
-from support.chained import CHAIN, chain_of
 from support.fake_link import FakeLink
+from support.signed_batches import CHAIN, make_chain_id
 
-from triplewire.gates.relay.node.announced_chains import (
-    CertificateRequests,
-    Head,
-)
-from triplewire.gates.relay.protocol.messages import MOST_NEEDED, Need
+from triplewire.gates.relay.node.chain_router import CertificateFetcher, ChainHead
+from triplewire.gates.relay.protocol.messages import MAX_CERTIFICATES_PER_REQUEST, CertificateRequest
 
-HEAD = Head(1, 5, 3)
+HEAD = ChainHead(1, 5, 3)
 
 
 def request_sizes(link):
     """Return the number of chains in each certificate request sent over the link."""
-    return [len(need.chains) for need in link.of(Need)]
+    return [len(need.chains) for need in link.of(CertificateRequest)]
 
 
 def test_certificates_are_requested_in_limited_groups():
-    needs, link = CertificateRequests(1_000), FakeLink("a")
-    chains = [chain_of(number) for number in range(2 * MOST_NEEDED + 50)]
+    needs, link = CertificateFetcher(1_000), FakeLink("a")
+    chains = [make_chain_id(number) for number in range(2 * MAX_CERTIFICATES_PER_REQUEST + 50)]
     for chain in chains:
-        needs.told(chain, link, HEAD)
-    needs.ask(0.0)
+        needs.record_mention(chain, link, HEAD)
+    needs.send_requests(0.0)
     for number, chain in enumerate(chains):
-        assert len(request_sizes(link)) == number // MOST_NEEDED + 1
-        assert needs.came(chain, 0.1) == {link: HEAD}
-    assert request_sizes(link) == [MOST_NEEDED, MOST_NEEDED, 50]
-    assert [chain for need in link.of(Need) for chain in need.chains] == chains
-    assert len(needs) == 0 and needs.came(CHAIN, 0.2) == {}
+        assert len(request_sizes(link)) == number // MAX_CERTIFICATES_PER_REQUEST + 1
+        assert needs.resolve(chain, 0.1) == {link: HEAD}
+    assert request_sizes(link) == [MAX_CERTIFICATES_PER_REQUEST, MAX_CERTIFICATES_PER_REQUEST, 50]
+    assert [chain for need in link.of(CertificateRequest) for chain in need.chains] == chains
+    assert len(needs) == 0 and needs.resolve(CHAIN, 0.2) == {}
 
 
 def test_second_announcer_is_asked_only_after_the_first_times_out():
-    needs, a, b = CertificateRequests(1_000), FakeLink("a"), FakeLink("b")
-    needs.told(CHAIN, a, HEAD)
-    needs.ask(0.0)
-    needs.told(CHAIN, b, Head(4, 9, 4))
-    needs.told(CHAIN, a, Head(1, 6, 3))
-    needs.told(CHAIN, b)
-    needs.ask(0.9)
+    needs, a, b = CertificateFetcher(1_000), FakeLink("a"), FakeLink("b")
+    needs.record_mention(CHAIN, a, HEAD)
+    needs.send_requests(0.0)
+    needs.record_mention(CHAIN, b, ChainHead(4, 9, 4))
+    needs.record_mention(CHAIN, a, ChainHead(1, 6, 3))
+    needs.record_mention(CHAIN, b)
+    needs.send_requests(0.9)
     assert (request_sizes(a), request_sizes(b)) == ([1], [])
-    needs.ask(1.0)
+    needs.send_requests(1.0)
     assert (request_sizes(a), request_sizes(b)) == ([1], [1])
-    assert needs.came(CHAIN, 1.1) == {a: Head(1, 6, 3), b: Head(4, 9, 4)}
+    assert needs.resolve(CHAIN, 1.1) == {a: ChainHead(1, 6, 3), b: ChainHead(4, 9, 4)}
 
 
 def test_invented_chains_are_dropped_after_three_attempts():
-    needs, liar, b = CertificateRequests(1_000), FakeLink("liar"), FakeLink("b")
+    needs, liar, b = CertificateFetcher(1_000), FakeLink("liar"), FakeLink("b")
     for number in range(500):
-        needs.told(chain_of(number), liar, HEAD)
-    needs.ask(0.0)
-    needs.told(CHAIN, b, HEAD)
+        needs.record_mention(make_chain_id(number), liar, HEAD)
+    needs.send_requests(0.0)
+    needs.record_mention(CHAIN, b, HEAD)
     now = 0.0
     while len(needs) > 1:
         now += 1.0
-        needs.ask(now)
+        needs.send_requests(now)
         assert now < 100
     assert request_sizes(b)[0] == 1
     assert sum(request_sizes(liar)) == 1_500
 
 
 def test_flood_of_invented_chains_does_not_block_other_links():
-    needs, liar, b = CertificateRequests(1_000), FakeLink("liar"), FakeLink("b")
+    needs, liar, b = CertificateFetcher(1_000), FakeLink("liar"), FakeLink("b")
     made_up = 0
     for now in range(20):
         for _ in range(1_000):
-            needs.told(chain_of(made_up := made_up + 1), liar, HEAD)
-        needs.parcel(CHAIN, b, float(now))
+            needs.record_mention(make_chain_id(made_up := made_up + 1), liar, HEAD)
+        needs.record_batch(CHAIN, b, float(now))
         assert request_sizes(b) == [1] * (now + 1)
-        assert needs.came(CHAIN, now + 0.1) == {b: None}
+        assert needs.resolve(CHAIN, now + 0.1) == {b: None}
 
 
 @pytest.mark.parametrize("liar_is_first", [True, False])
 def test_real_chain_among_invented_ones_is_requested_from_the_honest_link(liar_is_first):
-    needs, liar, b = CertificateRequests(1_000), FakeLink("liar"), FakeLink("b")
-    for number in range(MOST_NEEDED):
-        needs.told(chain_of(number), liar, HEAD)
+    needs, liar, b = CertificateFetcher(1_000), FakeLink("liar"), FakeLink("b")
+    for number in range(MAX_CERTIFICATES_PER_REQUEST):
+        needs.record_mention(make_chain_id(number), liar, HEAD)
     for link in (liar, b) if liar_is_first else (b, liar):
-        needs.told(CHAIN, link, HEAD)
-    needs.ask(0.0)
+        needs.record_mention(CHAIN, link, HEAD)
+    needs.send_requests(0.0)
     assert request_sizes(b) == [1]
 
 
 def test_number_of_pending_certificates_is_bounded():
-    needs, links = CertificateRequests(10), [FakeLink(str(number)) for number in range(100)]
+    needs, links = CertificateFetcher(10), [FakeLink(str(number)) for number in range(100)]
     for number in range(100):
-        needs.told(chain_of(number), links[0], HEAD)
+        needs.record_mention(make_chain_id(number), links[0], HEAD)
     assert len(needs) == 10
     for number, link in enumerate(links[1:]):
         for which in range(100):
-            needs.told(chain_of(100 * number + which), link, HEAD)
+            needs.record_mention(make_chain_id(100 * number + which), link, HEAD)
     assert 80 <= len(needs) < 300
 
 
 def test_closed_link_passes_its_requests_to_other_announcers():
-    needs, a, b = CertificateRequests(1_000), FakeLink("a"), FakeLink("b")
+    needs, a, b = CertificateFetcher(1_000), FakeLink("a"), FakeLink("b")
     for number in range(2):
-        needs.told(chain_of(number), a, HEAD)
-    needs.told(chain_of(1), b, HEAD)
-    needs.ask(0.0)
-    needs.closed(a)
-    needs.ask(0.1)
-    assert [need.chains for need in b.of(Need)] == [(chain_of(1),)]
-    needs.closed(b)
-    needs.closed(b)
+        needs.record_mention(make_chain_id(number), a, HEAD)
+    needs.record_mention(make_chain_id(1), b, HEAD)
+    needs.send_requests(0.0)
+    needs.remove_link(a)
+    needs.send_requests(0.1)
+    assert [need.chains for need in b.of(CertificateRequest)] == [(make_chain_id(1),)]
+    needs.remove_link(b)
+    needs.remove_link(b)
     assert len(needs) == 0
 
 
 def test_unknown_batches_trigger_one_request_per_link_and_second():
-    needs, a, b = CertificateRequests(1_000), FakeLink("a"), FakeLink("b")
+    needs, a, b = CertificateFetcher(1_000), FakeLink("a"), FakeLink("b")
     for number in range(100):
-        needs.parcel(chain_of(number), a, number / 100)
-    needs.parcel(CHAIN, b, 0.5)
+        needs.record_batch(make_chain_id(number), a, number / 100)
+    needs.record_batch(CHAIN, b, 0.5)
     assert (len(needs), request_sizes(a), request_sizes(b)) == (2, [1], [1])
-    needs.came(chain_of(0), 1.0)
-    needs.parcel(chain_of(0), a, 1.0)
+    needs.resolve(make_chain_id(0), 1.0)
+    needs.record_batch(make_chain_id(0), a, 1.0)
     assert request_sizes(a) == [1, 1]
-    assert needs.came(chain_of(0), 1.1) == {a: None}
+    assert needs.resolve(make_chain_id(0), 1.1) == {a: None}

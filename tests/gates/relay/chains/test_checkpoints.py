@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from triplewire.broker.errors import StoreError
-from triplewire.gates.relay.chains.checkpoints import Checkpoints
+from triplewire.gates.relay.chains.checkpoints import ChainCheckpoints
 
 A, B, C = b"chain--a", b"chain--b", b"chain--c"
 
@@ -29,90 +29,100 @@ def clock():
 
 @pytest.fixture
 def open_(tmp_path, clock):
-    return lambda whose="me", last=10, most=100: Checkpoints(
+    return lambda whose="me", last=10, most=100: ChainCheckpoints(
         tmp_path / "news.places", whose, last, most, clock
     )
 
 
 def open_caught_up(open_, **settings):
     checkpoints = open_(**settings)
-    checkpoints.begun()
+    checkpoints.finish_catch_up()
     return checkpoints
 
 
 def test_stream_stays_new_until_its_first_catch_up_finishes(open_):
-    assert (open_().is_new, open_().after(A)) == (True, None)
+    assert (open_().is_new, open_().get_resume_point(A)) == (True, None)
     places = open_()
-    places.gave(A, 5)
+    places.set_position(A, 5)
     places.write()
     again = open_()
-    assert (again.is_new, again.believed, again.after(A), again.after(B)) == (True, True, 4, None)
-    again.begun()
+    assert (again.is_new, again.is_trusted, again.get_resume_point(A), again.get_resume_point(B)) == (
+        True,
+        True,
+        4,
+        None,
+    )
+    again.finish_catch_up()
     again.write()
-    assert (open_().is_new, open_().after(B)) == (False, 0)
+    assert (open_().is_new, open_().get_resume_point(B)) == (False, 0)
 
 
 def test_positions_survive_reopening(open_, clock):
     places = open_caught_up(open_)
-    places.gave(A, 5)
-    places.own(B)
+    places.set_position(A, 5)
+    places.mark_local(B)
     clock.now += 1
-    places.pass_time(is_there=True)
+    places.write_if_due(has_neighbors=True)
     again = open_()
-    assert (again.is_new, again.believed, again.there) == (False, True, clock.now)
-    assert (again.after(A), again.after(B), again.after(C)) == (4, None, 0)
-    assert again.unknown([], 60.0) == [A]
-    assert again.unknown([A], 60.0) == []
+    assert (again.is_new, again.is_trusted, again.last_connected_at) == (False, True, clock.now)
+    assert (again.get_resume_point(A), again.get_resume_point(B), again.get_resume_point(C)) == (4, None, 0)
+    assert again.find_forgotten_chains([], 60.0) == [A]
+    assert again.find_forgotten_chains([A], 60.0) == []
     clock.now += 100
-    assert again.unknown([], 60.0) == []
+    assert again.find_forgotten_chains([], 60.0) == []
 
 
 def test_file_is_written_once_a_second_after_changes_and_rarely_otherwise(open_, clock, tmp_path):
     places = open_caught_up(open_)
     path = tmp_path / "news.places"
-    places.gave(A, 2)
+    places.set_position(A, 2)
     clock.now += 0.5
-    places.pass_time(is_there=True)
+    places.write_if_due(has_neighbors=True)
     assert not path.exists()
     clock.now += 0.5
-    places.pass_time(is_there=True)
+    places.write_if_due(has_neighbors=True)
     written = path.read_bytes()
     for step_s, is_there, is_written in ((29, True, False), (2, False, False), (1, True, True)):
         clock.now += step_s
-        places.pass_time(is_there=is_there)
+        places.write_if_due(has_neighbors=is_there)
         assert (path.read_bytes() != written) == is_written
 
 
 def test_file_ahead_of_its_stream_or_of_another_stream_is_not_trusted(open_):
     places = open_caught_up(open_, last=10)
-    places.gave(A, 5)
-    places.took(12)
+    places.set_position(A, 5)
+    places.set_last_event(12)
     places.write()
-    assert open_(last=12).after(A) == 4
+    assert open_(last=12).get_resume_point(A) == 4
     for settings in ({"last": 11}, {"last": 12, "whose": "another"}):
         again = open_(**settings)
-        assert (again.is_new, again.believed, again.after(A)) == (False, False, 0)
+        assert (again.is_new, again.is_trusted, again.get_resume_point(A)) == (False, False, 0)
 
 
 def test_frozen_checkpoints_ignore_new_positions(open_):
     places = open_caught_up(open_)
-    places.gave(A, 5)
+    places.set_position(A, 5)
     places.freeze()
-    places.gave(A, 9)
+    places.set_position(A, 9)
     places.write()
-    assert open_().after(A) == 4
+    assert open_().get_resume_point(A) == 4
 
 
 def test_least_recently_active_chain_is_evicted(open_):
     places = open_caught_up(open_, most=2)
     for chain, following in ((A, 2), (B, 2), (A, 3), (C, 2)):
-        places.gave(chain, following)
-    assert (len(places), places.after(A), places.after(B), places.after(C)) == (2, 2, 0, 1)
+        places.set_position(chain, following)
+    assert (
+        len(places),
+        places.get_resume_point(A),
+        places.get_resume_point(B),
+        places.get_resume_point(C),
+    ) == (2, 2, 0, 1)
 
 
 def test_write_failure_is_logged_once_and_read_failure_names_the_file(open_, tmp_path, caplog):
     places = open_caught_up(open_)
-    places.gave(A, 5)
+    places.set_position(A, 5)
     draft = tmp_path / "news.places.draft"
     draft.mkdir()
     places.write()
@@ -120,7 +130,7 @@ def test_write_failure_is_logged_once_and_read_failure_names_the_file(open_, tmp
     assert caplog.text.count("cannot write") == 1
     draft.rmdir()
     places.write()
-    assert open_().after(A) == 4
+    assert open_().get_resume_point(A) == 4
     (tmp_path / "news.places").unlink()
     (tmp_path / "news.places").mkdir()
     with pytest.raises(StoreError, match=r"news\.places"):
@@ -131,13 +141,13 @@ def test_write_failure_is_logged_once_and_read_failure_names_the_file(open_, tmp
 def test_truncated_or_corrupted_file_is_not_trusted(tmp_path_factory, data):
     path = tmp_path_factory.mktemp("places") / "p"
     chains = data.draw(st.dictionaries(st.binary(min_size=8, max_size=8), st.integers(1, 2**63), max_size=4))
-    places = Checkpoints(path, "me", 1, 10)
-    places.begun()
+    places = ChainCheckpoints(path, "me", 1, 10)
+    places.finish_catch_up()
     for chain, following in chains.items():
-        places.gave(chain, following)
+        places.set_position(chain, following)
     places.write()
-    again = Checkpoints(path, "me", 1, 10)
-    assert {chain: again.after(chain) for chain in chains} == {c: n - 1 for c, n in chains.items()}
+    again = ChainCheckpoints(path, "me", 1, 10)
+    assert {chain: again.get_resume_point(chain) for chain in chains} == {c: n - 1 for c, n in chains.items()}
     whole = path.read_bytes()
     if data.draw(st.booleans()):
         damaged = whole[: data.draw(st.integers(0, len(whole) - 1))]
@@ -145,14 +155,14 @@ def test_truncated_or_corrupted_file_is_not_trusted(tmp_path_factory, data):
         at, other = data.draw(st.integers(0, len(whole) - 1)), data.draw(st.integers(1, 255))
         damaged = whole[:at] + bytes([whole[at] ^ other]) + whole[at + 1 :]
     path.write_bytes(damaged)
-    again = Checkpoints(path, "me", 1, 10)
-    assert not again.believed
-    assert all(again.after(chain) == 0 for chain in chains)
+    again = ChainCheckpoints(path, "me", 1, 10)
+    assert not again.is_trusted
+    assert all(again.get_resume_point(chain) == 0 for chain in chains)
 
 
 def test_file_has_the_documented_layout(open_, tmp_path, clock):
     places = open_caught_up(open_)
-    places.gave(A, 5)
+    places.set_position(A, 5)
     places.write()
     data = (tmp_path / "news.places").read_bytes()
     assert data[:-4] == struct.pack("<4sQdI8sQd", b"TWSp", 10, 0.0, 1, A, 5, clock.now)

@@ -6,14 +6,14 @@ import asyncio
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from support.overlay import Recorder, items, until
+from support.overlay import RecordingSink, items, until
 
 from triplewire.broker.errors import Overloaded
 from triplewire.gates.relay.chains import delivery
 from triplewire.gates.relay.chains.counts import NodeCounts
 from triplewire.gates.relay.chains.delivery import DeliveryQueue
-from triplewire.gates.relay.chains.gaps import GapMarker, Piece
-from triplewire.gates.relay.protocol.parcels import seal
+from triplewire.gates.relay.chains.gaps import BatchSlice, GapMarker
+from triplewire.gates.relay.protocol.signed_batches import sign_batch
 
 pytestmark = pytest.mark.usefixtures("simulated_time")
 
@@ -22,7 +22,7 @@ CHAIN = b"12345678"
 
 
 def make_slice(events, first=1, *, since=None):
-    return Piece(seal(CHAIN, first, events, KEY), since or first)
+    return BatchSlice(sign_batch(CHAIN, first, events, KEY), since or first)
 
 
 def make_queue(sink, most=10, room=lambda: None):
@@ -31,7 +31,7 @@ def make_queue(sink, most=10, room=lambda: None):
 
 
 async def test_batches_and_markers_are_delivered_in_order():
-    sink = Recorder()
+    sink = RecordingSink()
     some = items(5)
     gives, counted = make_queue(sink)
     gives.put([make_slice(some[:3], since=2), GapMarker(CHAIN, 4, 8), make_slice(some[3:], 9)])
@@ -44,18 +44,18 @@ async def test_batches_and_markers_are_delivered_in_order():
 
 
 async def test_overloaded_sink_is_retried_and_other_failures_become_gaps(monkeypatch):
-    monkeypatch.setattr(delivery, "_AGAIN_S", 0.01)
+    monkeypatch.setattr(delivery, "_SINK_RETRY_DELAY_S", 0.01)
 
-    class FailingSink(Recorder):
+    class FailingSink(RecordingSink):
         tries = 0
 
-        async def take(self, some, publisher):
+        async def accept_events(self, some, publisher):
             self.tries += 1
             if self.tries in {1, 2}:
                 raise Overloaded("not now")
             if self.tries == 4:
                 raise ValueError("a bug")
-            await super().take(some, publisher)
+            await super().accept_events(some, publisher)
 
     sink = FailingSink()
     some = items(3)
@@ -72,7 +72,7 @@ async def test_failing_capacity_callback_does_not_stop_deliveries(caplog):
     def room():
         raise ValueError("a bug")
 
-    sink = Recorder()
+    sink = RecordingSink()
     gives, _ = make_queue(sink, room=room)
     for number in range(1, 4):
         gives.put([make_slice(items(1), number)])
@@ -82,12 +82,12 @@ async def test_failing_capacity_callback_does_not_stop_deliveries(caplog):
 
 
 async def test_signed_batch_with_malformed_events_becomes_a_gap():
-    sink = Recorder()
+    sink = RecordingSink()
     gives, counted = make_queue(sink)
-    good = seal(CHAIN, 1, items(2), KEY)
-    content = good.data[: good.start] + b"x" * (len(good.data) - good.start - 64)
-    bad = type(good)(CHAIN, 1, 2, content + KEY.sign(content), good.start)
-    gives.put([Piece(bad, 1), make_slice(items(1), 3)])
+    good = sign_batch(CHAIN, 1, items(2), KEY)
+    content = good.data[: good.events_offset] + b"x" * (len(good.data) - good.events_offset - 64)
+    bad = type(good)(CHAIN, 1, 2, content + KEY.sign(content), good.events_offset)
+    gives.put([BatchSlice(bad, 1), make_slice(items(1), 3)])
     await until(lambda: len(sink.ids) == 1)
     assert sink.gaps == [(CHAIN.hex(), 1, 2)]
     assert counted.gaps == 1
@@ -95,13 +95,13 @@ async def test_signed_batch_with_malformed_events_becomes_a_gap():
 
 
 async def test_capacity_callback_runs_once_the_queue_is_half_empty():
-    sink = Recorder(may_take=asyncio.Event())
+    sink = RecordingSink(may_take=asyncio.Event())
     told = []
     gives, _ = make_queue(sink, 4, lambda: told.append(len(gives)))
     for number in range(1, 5):
-        assert not gives.full
+        assert not gives.is_full
         gives.put([make_slice(items(1), number)])
-    assert gives.full
+    assert gives.is_full
     await asyncio.sleep(0.02)
     assert not told
     sink.may_take.set()
@@ -111,13 +111,13 @@ async def test_capacity_callback_runs_once_the_queue_is_half_empty():
 
 
 async def test_close_drains_the_queue_but_does_not_wait_for_a_stuck_sink(monkeypatch):
-    sink = Recorder()
+    sink = RecordingSink()
     gives, _ = make_queue(sink)
     gives.put([make_slice(items(1), number) for number in range(1, 50)])
     await gives.close()
     assert len(sink.ids) == 49
-    monkeypatch.setattr(delivery, "_LAST_S", 0.05)
-    stuck = Recorder(may_take=asyncio.Event())
+    monkeypatch.setattr(delivery, "_CLOSE_TIMEOUT_S", 0.05)
+    stuck = RecordingSink(may_take=asyncio.Event())
     gives, _ = make_queue(stuck)
     gives.put([make_slice(items(1))])
     await gives.close()

@@ -2,137 +2,143 @@
 
 from __future__ import annotations
 
-from support.chained import CHAIN, chain_of
+from support.signed_batches import CHAIN, make_chain_id
 
-from triplewire.gates.relay.chains.duplicates import Duplicates
+from triplewire.gates.relay.chains.duplicates import DuplicateFilter
 
 
 def test_events_in_order_are_new_only_once():
-    duplicates = Duplicates()
+    duplicates = DuplicateFilter()
 
-    assert duplicates.new(CHAIN, 1, 3, 0.0) == [(1, 3)]
-    assert duplicates.new(CHAIN, 4, 4, 0.0) == [(4, 4)]
-    assert duplicates.new(CHAIN, 1, 3, 0.0) == []
-    assert duplicates.new(CHAIN, 4, 4, 0.0) == []
-    assert duplicates.unseen(CHAIN, 1, 9) == [(5, 9)]
+    assert duplicates.mark_seen(CHAIN, 1, 3, 0.0) == [(1, 3)]
+    assert duplicates.mark_seen(CHAIN, 4, 4, 0.0) == [(4, 4)]
+    assert duplicates.mark_seen(CHAIN, 1, 3, 0.0) == []
+    assert duplicates.mark_seen(CHAIN, 4, 4, 0.0) == []
+    assert duplicates.find_unseen(CHAIN, 1, 9) == [(5, 9)]
 
 
 def test_gaps_are_filled_in_any_order():
-    duplicates = Duplicates()
-    duplicates.new(CHAIN, 1, 1, 0.0)
-    duplicates.new(CHAIN, 10, 10, 0.0)
+    duplicates = DuplicateFilter()
+    duplicates.mark_seen(CHAIN, 1, 1, 0.0)
+    duplicates.mark_seen(CHAIN, 10, 10, 0.0)
 
-    assert duplicates.unseen(CHAIN, 1, 10) == [(2, 9)]
-    assert duplicates.new(CHAIN, 5, 6, 0.0) == [(5, 6)]
-    assert duplicates.unseen(CHAIN, 1, 10) == [(2, 4), (7, 9)]
-    assert duplicates.new(CHAIN, 2, 2, 0.0) == [(2, 2)]
-    assert duplicates.new(CHAIN, 9, 9, 0.0) == [(9, 9)]
-    assert duplicates.unseen(CHAIN, 1, 10) == [(3, 4), (7, 8)]
-    assert duplicates.new(CHAIN, 3, 12, 0.0) == [(3, 4), (7, 8), (11, 12)]
-    assert duplicates.seen(CHAIN, 1, 12)
+    assert duplicates.find_unseen(CHAIN, 1, 10) == [(2, 9)]
+    assert duplicates.mark_seen(CHAIN, 5, 6, 0.0) == [(5, 6)]
+    assert duplicates.find_unseen(CHAIN, 1, 10) == [(2, 4), (7, 9)]
+    assert duplicates.mark_seen(CHAIN, 2, 2, 0.0) == [(2, 2)]
+    assert duplicates.mark_seen(CHAIN, 9, 9, 0.0) == [(9, 9)]
+    assert duplicates.find_unseen(CHAIN, 1, 10) == [(3, 4), (7, 8)]
+    assert duplicates.mark_seen(CHAIN, 3, 12, 0.0) == [(3, 4), (7, 8), (11, 12)]
+    assert duplicates.is_duplicate(CHAIN, 1, 12)
 
 
 def test_checking_for_duplicates_records_nothing():
     """The batch may be forged, and must not hide the real one."""
-    duplicates = Duplicates()
+    duplicates = DuplicateFilter()
 
-    assert not duplicates.seen(CHAIN, 5, 6)
-    assert duplicates.unseen(CHAIN, 5, 6) == [(5, 6)]
-    assert duplicates.new(CHAIN, 5, 6, 0.0) == [(5, 6)]
-    assert duplicates.seen(CHAIN, 5, 6)
-    assert not duplicates.seen(CHAIN, 6, 7)
-    assert duplicates.unseen(CHAIN, 6, 9) == [(7, 9)]
+    assert not duplicates.is_duplicate(CHAIN, 5, 6)
+    assert duplicates.find_unseen(CHAIN, 5, 6) == [(5, 6)]
+    assert duplicates.mark_seen(CHAIN, 5, 6, 0.0) == [(5, 6)]
+    assert duplicates.is_duplicate(CHAIN, 5, 6)
+    assert not duplicates.is_duplicate(CHAIN, 6, 7)
+    assert duplicates.find_unseen(CHAIN, 6, 9) == [(7, 9)]
 
 
 def test_events_before_the_first_batch_count_as_seen():
-    duplicates = Duplicates()
-    duplicates.new(CHAIN, 100, 101, 0.0)
+    duplicates = DuplicateFilter()
+    duplicates.mark_seen(CHAIN, 100, 101, 0.0)
 
-    assert duplicates.new(CHAIN, 98, 99, 0.0) == []
+    assert duplicates.mark_seen(CHAIN, 98, 99, 0.0) == []
 
 
 def test_events_after_a_set_start_count_as_new():
-    duplicates = Duplicates()
-    duplicates.begin(CHAIN, 90, 0.0)
+    duplicates = DuplicateFilter()
+    duplicates.start_after(CHAIN, 90, 0.0)
 
-    assert duplicates.new(CHAIN, 100, 100, 0.0) == [(100, 100)]
-    assert duplicates.unseen(CHAIN, 1, 100) == [(91, 99)]
-    assert duplicates.new(CHAIN, 89, 92, 0.0) == [(91, 92)]
-    duplicates.begin(CHAIN, 0, 0.0)
-    assert duplicates.new(CHAIN, 1, 1, 0.0) == []
+    assert duplicates.mark_seen(CHAIN, 100, 100, 0.0) == [(100, 100)]
+    assert duplicates.find_unseen(CHAIN, 1, 100) == [(91, 99)]
+    assert duplicates.mark_seen(CHAIN, 89, 92, 0.0) == [(91, 92)]
+    duplicates.start_after(CHAIN, 0, 0.0)
+    assert duplicates.mark_seen(CHAIN, 1, 1, 0.0) == []
 
 
 def test_false_start_claim_cannot_hide_signed_batches():
-    duplicates = Duplicates()
-    duplicates.begin(CHAIN, 2**62, 0.0)
+    duplicates = DuplicateFilter()
+    duplicates.start_after(CHAIN, 2**62, 0.0)
 
-    assert not duplicates.seen(CHAIN, 5, 5)
-    assert duplicates.new(CHAIN, 5, 5, 0.0) == [(5, 5)]
-    assert duplicates.new(CHAIN, 6, 6, 0.0) == [(6, 6)]
+    assert not duplicates.is_duplicate(CHAIN, 5, 5)
+    assert duplicates.mark_seen(CHAIN, 5, 5, 0.0) == [(5, 5)]
+    assert duplicates.mark_seen(CHAIN, 6, 6, 0.0) == [(6, 6)]
 
 
 def test_lowest_start_claim_wins():
-    duplicates = Duplicates()
-    duplicates.begin(CHAIN, 50, 0.0)
-    duplicates.begin(CHAIN, 20, 0.0)
-    duplicates.begin(CHAIN, 70, 0.0)
+    duplicates = DuplicateFilter()
+    duplicates.start_after(CHAIN, 50, 0.0)
+    duplicates.start_after(CHAIN, 20, 0.0)
+    duplicates.start_after(CHAIN, 70, 0.0)
 
-    duplicates.new(CHAIN, 100, 100, 0.0)
+    duplicates.mark_seen(CHAIN, 100, 100, 0.0)
 
-    assert duplicates.unseen(CHAIN, 1, 100) == [(21, 99)]
+    assert duplicates.find_unseen(CHAIN, 1, 100) == [(21, 99)]
 
 
 def test_evicted_chain_still_recognizes_replayed_events():
-    duplicates = Duplicates(chains=2)
+    duplicates = DuplicateFilter(max_chains=2)
     for number in range(3):
-        duplicates.new(chain_of(number), 1, 5, float(number))
+        duplicates.mark_seen(make_chain_id(number), 1, 5, float(number))
 
-    duplicates.new(chain_of(1), 6, 6, 3.0)
-    assert duplicates.unseen(chain_of(0), 1, 9) == [(6, 9)]
-    assert duplicates.new(chain_of(0), 5, 7, 4.0) == [(6, 7)]
-    duplicates.begin(chain_of(2), 0, 4.0)
-    assert duplicates.seen(chain_of(2), 1, 5)
+    duplicates.mark_seen(make_chain_id(1), 6, 6, 3.0)
+    assert duplicates.find_unseen(make_chain_id(0), 1, 9) == [(6, 9)]
+    assert duplicates.mark_seen(make_chain_id(0), 5, 7, 4.0) == [(6, 7)]
+    duplicates.start_after(make_chain_id(2), 0, 4.0)
+    assert duplicates.is_duplicate(make_chain_id(2), 1, 5)
 
 
 def test_idle_chains_expire():
-    duplicates = Duplicates(idle_s=600.0)
+    duplicates = DuplicateFilter(idle_s=600.0)
 
     def has_gap_by_chain():
         """Return which chains still have their gap. An evicted chain counts everything as seen."""
-        return [not duplicates.seen(chain_of(number), 1, 3) for number in range(3)]
+        return [not duplicates.is_duplicate(make_chain_id(number), 1, 3) for number in range(3)]
 
     for number, now in ((0, 0.0), (1, 500.0)):
-        duplicates.new(chain_of(number), 1, 1, now)
-        duplicates.new(chain_of(number), 3, 3, now)
+        duplicates.mark_seen(make_chain_id(number), 1, 1, now)
+        duplicates.mark_seen(make_chain_id(number), 3, 3, now)
     assert has_gap_by_chain() == [True, True, True]
     for first in (1, 3):
-        duplicates.new(chain_of(2), first, first, 600.0)
+        duplicates.mark_seen(make_chain_id(2), first, first, 600.0)
     assert has_gap_by_chain() == [False, True, True]
 
-    duplicates.new(chain_of(1), 4, 4, 700.0)
+    duplicates.mark_seen(make_chain_id(1), 4, 4, 700.0)
     duplicates.expire(1_200.0)
 
     assert has_gap_by_chain() == [False, True, False]
 
 
 def test_memory_of_evicted_chains_is_bounded():
-    duplicates = Duplicates(chains=2)
+    duplicates = DuplicateFilter(max_chains=2)
     for number in range(5):
-        duplicates.new(chain_of(number), 1, 5, float(number))
+        duplicates.mark_seen(make_chain_id(number), 1, 5, float(number))
 
-    assert [duplicates.seen(chain_of(number), 1, 5) for number in range(5)] == [False, True, True, True, True]
+    assert [duplicates.is_duplicate(make_chain_id(number), 1, 5) for number in range(5)] == [
+        False,
+        True,
+        True,
+        True,
+        True,
+    ]
 
 
 def test_gap_limit_evicts_the_lowest_gaps_of_the_chain_with_most():
-    duplicates = Duplicates(gaps=10)
-    duplicates.new(chain_of(1), 1, 1, 0.0)
-    duplicates.new(chain_of(1), 3, 3, 0.0)
+    duplicates = DuplicateFilter(max_gaps=10)
+    duplicates.mark_seen(make_chain_id(1), 1, 1, 0.0)
+    duplicates.mark_seen(make_chain_id(1), 3, 3, 0.0)
     for number in range(1, 101, 2):
-        duplicates.new(chain_of(2), number, number, 0.0)
+        duplicates.mark_seen(make_chain_id(2), number, number, 0.0)
 
-    assert duplicates.unseen(chain_of(1), 1, 3) == [(2, 2)]
-    missing = duplicates.unseen(chain_of(2), 1, 99)
+    assert duplicates.find_unseen(make_chain_id(1), 1, 3) == [(2, 2)]
+    missing = duplicates.find_unseen(make_chain_id(2), 1, 99)
     assert len(missing) <= 9
     assert missing[-1] == (98, 98)
-    assert duplicates.seen(chain_of(2), 2, 2)
+    assert duplicates.is_duplicate(make_chain_id(2), 2, 2)
     assert missing == [(number, number) for number in range(missing[0][0], 99, 2)]

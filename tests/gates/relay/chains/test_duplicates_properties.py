@@ -6,10 +6,10 @@ from itertools import pairwise
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from support.chained import chain_of
 from support.examples import examples
+from support.signed_batches import make_chain_id
 
-from triplewire.gates.relay.chains.duplicates import Duplicates
+from triplewire.gates.relay.chains.duplicates import DuplicateFilter
 
 STEPS = st.lists(
     st.tuples(
@@ -23,22 +23,26 @@ class SetModel:
     """Reference model of one chain, which stores every seen number in a set."""
 
     def __init__(self):
-        self.seen = None  # until the first batch
+        self.is_duplicate = None  # until the first batch
         self.begun = None
 
-    def begin(self, after):
-        if self.seen is None:
+    def start_after(self, after):
+        if self.is_duplicate is None:
             self.begun = after if self.begun is None else min(after, self.begun)
 
-    def unseen(self, first, last):
-        return [number for number in range(first, last + 1) if self.seen is None or number not in self.seen]
+    def find_unseen(self, first, last):
+        return [
+            number
+            for number in range(first, last + 1)
+            if self.is_duplicate is None or number not in self.is_duplicate
+        ]
 
-    def new(self, first, last):
-        if self.seen is None:
+    def mark_seen(self, first, last):
+        if self.is_duplicate is None:
             floor = first - 1 if self.begun is None else min(self.begun, first - 1)
-            self.seen = set(range(floor + 1))
-        found = self.unseen(first, last)
-        self.seen.update(found)
+            self.is_duplicate = set(range(floor + 1))
+        found = self.find_unseen(first, last)
+        self.is_duplicate.update(found)
         return found
 
 
@@ -52,35 +56,37 @@ def expand_ranges(ranges):
 @settings(max_examples=examples(500))
 @given(STEPS)
 def test_filter_agrees_with_a_set_of_numbers(steps):
-    duplicates = Duplicates()
+    duplicates = DuplicateFilter()
     naive = [SetModel() for _ in range(3)]
     for time, (what, which, first, count) in enumerate(steps):
-        chain, model, last = chain_of(which), naive[which], first + count - 1
+        chain, model, last = make_chain_id(which), naive[which], first + count - 1
         if what == "begin":
-            duplicates.begin(chain, first - 1, time)
-            model.begin(first - 1)
+            duplicates.start_after(chain, first - 1, time)
+            model.start_after(first - 1)
         elif what == "look":
-            assert expand_ranges(duplicates.unseen(chain, first, last)) == model.unseen(first, last)
-            assert duplicates.seen(chain, first, last) == (not model.unseen(first, last))
+            assert expand_ranges(duplicates.find_unseen(chain, first, last)) == model.find_unseen(first, last)
+            assert duplicates.is_duplicate(chain, first, last) == (not model.find_unseen(first, last))
         else:
-            assert expand_ranges(duplicates.new(chain, first, last, time)) == model.new(first, last)
-        assert expand_ranges(duplicates.unseen(chain, 1, 50)) == model.unseen(1, 50)
+            assert expand_ranges(duplicates.mark_seen(chain, first, last, time)) == model.mark_seen(
+                first, last
+            )
+        assert expand_ranges(duplicates.find_unseen(chain, 1, 50)) == model.find_unseen(1, 50)
 
 
 @settings(max_examples=examples(500))
 @given(STEPS, st.integers(1, 3), st.integers(1, 3), st.integers(1, 20))
 def test_small_limits_never_make_an_event_new_twice(steps, chains, gaps, idle_s):
-    duplicates = Duplicates(chains=chains, gaps=gaps, idle_s=idle_s)
+    duplicates = DuplicateFilter(max_chains=chains, max_gaps=gaps, idle_s=idle_s)
     had = [set() for _ in range(3)]
     for time, (what, which, first, count) in enumerate(steps):
         if what == "begin":
-            duplicates.begin(chain_of(which), first - 1, time)
+            duplicates.start_after(make_chain_id(which), first - 1, time)
         elif what == "new":
-            found = expand_ranges(duplicates.new(chain_of(which), first, first + count - 1, time))
+            found = expand_ranges(duplicates.mark_seen(make_chain_id(which), first, first + count - 1, time))
             # `chains` chains are active and as many are remembered, so with two or more, none of the three is
             # forgotten.
             assert chains == 1 or not had[which].intersection(found)
             had[which].update(found)
         # The last unseen range of each started chain is its future, not a gap.
-        unseen = [duplicates.unseen(chain_of(number), 1, 50) for number in range(3) if had[number]]
+        unseen = [duplicates.find_unseen(make_chain_id(number), 1, 50) for number in range(3) if had[number]]
         assert sum(len(ranges) - 1 for ranges in unseen if ranges != [(1, 50)]) <= gaps

@@ -5,19 +5,19 @@ from __future__ import annotations
 from random import Random
 
 import pytest
-from support.chained import CHAIN
+from support.signed_batches import CHAIN
 
-from triplewire.gates.relay.chains.gaps import Chain, Gap, Schedule
+from triplewire.gates.relay.chains.gaps import ChainGap, ChainState, GapSchedule
 
 
 def make_gap(due, first=2, last=3):
     """Return a proven gap that is due at the given time."""
-    return Gap(Chain(CHAIN, 0.0), first, last, due, proven=True)
+    return ChainGap(ChainState(CHAIN, 0.0), first, last, due, is_proven=True)
 
 
 def make_schedule(tries=5):
     """Return a schedule with a p99 delay of 100 ms."""
-    return Schedule(Random(1), tries, 100.0)
+    return GapSchedule(Random(1), tries, 100.0)
 
 
 def test_gaps_are_popped_in_order_of_due_time():
@@ -26,32 +26,32 @@ def test_gaps_are_popped_in_order_of_due_time():
     for each in gaps:
         times.put(each)
 
-    assert times.next() == 1.0
-    assert times.pop(0.9) is None
-    assert [times.pop(3.0) for _ in range(4)] == [gaps[1], gaps[2], gaps[0], None]
+    assert times.next_deadline() == 1.0
+    assert times.pop_due(0.9) is None
+    assert [times.pop_due(3.0) for _ in range(4)] == [gaps[1], gaps[2], gaps[0], None]
 
 
 def test_postponed_gap_needs_no_new_entry():
     times, later = make_schedule(), make_gap(1.0)
     times.put(later)
-    later.due = 5.0
+    later.due_at = 5.0
 
-    assert times.next() == 5.0
-    assert times.pop(4.9) is None
-    assert times.pop(5.0) is later
+    assert times.next_deadline() == 5.0
+    assert times.pop_due(4.9) is None
+    assert times.pop_due(5.0) is later
 
 
 def test_gap_moved_earlier_is_popped_once_at_the_new_time():
     times, sooner = make_schedule(), make_gap(5.0)
     times.put(sooner)
-    sooner.due = 1.0
+    sooner.due_at = 1.0
     times.put(sooner)
 
-    assert times.pop(1.0) is sooner
-    sooner.due = 9.0
+    assert times.pop_due(1.0) is sooner
+    sooner.due_at = 9.0
     times.put(sooner)
-    assert times.pop(8.0) is None
-    assert times.pop(9.0) is sooner
+    assert times.pop_due(8.0) is None
+    assert times.pop_due(9.0) is sooner
 
 
 def test_closed_and_lost_gaps_are_never_due():
@@ -60,10 +60,10 @@ def test_closed_and_lost_gaps_are_never_due():
     times.put(closed)
     times.put(lost)
     closed.close()
-    lost.lost = True
+    lost.is_lost = True
 
-    assert times.next() is None
-    assert times.pop(10.0) is None
+    assert times.next_deadline() is None
+    assert times.pop_due(10.0) is None
 
 
 def test_filled_gaps_do_not_accumulate_in_the_heap():
@@ -76,29 +76,36 @@ def test_filled_gaps_do_not_accumulate_in_the_heap():
         filled.close()
 
     assert len(times._heap) <= 1_024
-    assert times.next() == 50.0
+    assert times.next_deadline() == 50.0
 
 
 @pytest.mark.parametrize("tries", [1, 5, 10_000])
 def test_retry_delays_grow_up_to_a_limit(tries):
     times = make_schedule(tries)
 
-    waits = [times.again(tried, 0.0) for tried in range(1, tries + 1)]
+    waits = [times.pick_retry_time(tried, 0.0) for tried in range(1, tries + 1)]
 
     assert max(waits) <= 11.0
     assert 0.3 <= waits[0] <= 0.33 or tries == 1
     assert waits[-1] >= 5.0
-    assert times.patience_s + sum(waits) <= times.longest_s
+    assert times.initial_wait_s + sum(waits) <= times.max_gap_wait_s
 
 
 def test_remainder_of_a_split_gap_keeps_its_request_state():
     whole = make_gap(1.0, 2, 9)
-    whole.tried, whole.absent, whole.asked = 2, {"a"}, 8
+    whole.attempts, whole.absent_peers, whole.requested_until = 2, {"a"}, 8
 
-    rest = whole.behind(6)
-    whole.absent.clear()
+    rest = whole.copy_from(6)
+    whole.absent_peers.clear()
 
-    assert (rest.first, rest.last, rest.tried, rest.absent, rest.asked, rest.proven) == (
+    assert (
+        rest.first,
+        rest.last,
+        rest.attempts,
+        rest.absent_peers,
+        rest.requested_until,
+        rest.is_proven,
+    ) == (
         6,
         9,
         2,

@@ -15,9 +15,15 @@ from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.errors import EngineError
 from triplewire.gates.relay.chains import publishing
 from triplewire.gates.relay.chains.counts import NodeCounts
-from triplewire.gates.relay.chains.publishing import PublishingChain, all_left
-from triplewire.gates.relay.protocol.parcels import ParcelLimits, chain_name, is_proven, unpack, verify
-from triplewire.gates.relay.protocol.tickets import decoded
+from triplewire.gates.relay.chains.publishing import PublishingChain, wait_until_sent
+from triplewire.gates.relay.protocol.signed_batches import (
+    BatchLimits,
+    derive_chain_id,
+    unpack_events,
+    verify_batch,
+    verify_key_proof,
+)
+from triplewire.gates.relay.protocol.tickets import decode_base64url
 
 
 def make_chain(sent, **settings_):
@@ -37,29 +43,33 @@ def test_published_events_are_sent_once_in_order_and_within_the_batch_size(calls
         for count, size, pause_s in calls:
             some = items(count, size=size)
             expected += [item.event_id for item in some]
-            waiting.append(asyncio.create_task(all_left(chain.append(some))))
+            waiting.append(asyncio.create_task(wait_until_sent(chain.append(some))))
             await asyncio.sleep(pause_s)
         await asyncio.gather(*waiting)
         return chain, sent, expected
 
     chain, sent, expected = asyncio.run(publish())
-    assert [item.event_id for parcel in sent for item in unpack(parcel)] == expected
+    assert [item.event_id for parcel in sent for item in unpack_events(parcel)] == expected
     following = 1
     for parcel in sent:
-        assert (parcel.chain, parcel.first) == (chain.name, following)
-        assert verify(parcel, Ed25519PublicKey.from_public_bytes(decoded(chain.key)))
-        assert len(parcel.items) <= 1_500 or parcel.count == 1
+        assert (parcel.chain, parcel.first) == (chain.chain_id, following)
+        assert verify_batch(parcel, Ed25519PublicKey.from_public_bytes(decode_base64url(chain.public_key)))
+        assert len(parcel.encoded_events) <= 1_500 or parcel.count == 1
         following = parcel.last + 1
 
 
 async def test_key_proof_is_valid_only_for_its_stream_node_and_key():
     one, other = make_chain([]), make_chain([])
-    key, proof = decoded(one.key), decoded(one.proof)
-    assert (one.name, one.name == other.name) == (chain_name("news", "n", key), False)
-    assert is_proven("news", "n", key, proof)
-    for stream, node, another in (("new", "n", key), ("news", "m", key), ("news", "n", decoded(other.key))):
-        assert not is_proven(stream, node, another, proof)
-    assert not is_proven("news", "n", key[1:], proof)
+    key, proof = decode_base64url(one.public_key), decode_base64url(one.key_proof)
+    assert (one.chain_id, one.chain_id == other.chain_id) == (derive_chain_id("news", "n", key), False)
+    assert verify_key_proof("news", "n", key, proof)
+    for stream, node, another in (
+        ("new", "n", key),
+        ("news", "m", key),
+        ("news", "n", decode_base64url(other.public_key)),
+    ):
+        assert not verify_key_proof(stream, node, another, proof)
+    assert not verify_key_proof("news", "n", key[1:], proof)
 
 
 @pytest.mark.usefixtures("simulated_time")
@@ -71,7 +81,7 @@ async def test_first_event_after_a_pause_is_sent_at_once_and_later_ones_are_batc
     second, third = chain.append(items(1)), chain.append(items(2))
     assert len(sent) == 1
     assert second == third
-    await all_left([*second, *third])
+    await wait_until_sent([*second, *third])
     assert [parcel.count for parcel in sent] == [1, 3]
 
 
@@ -82,28 +92,30 @@ async def test_flush_sends_pending_events_once():
     left = chain.append(items(1))
     chain.flush()
     chain.flush()
-    await all_left(left)
+    await wait_until_sent(left)
     assert len(sent) == 2
 
 
 async def test_oversized_event_fails_without_leaving_a_gap(monkeypatch):
-    seal = publishing.seal
-    monkeypatch.setattr(publishing, "seal", lambda *given: seal(*given, ParcelLimits(items_bytes=1_000)))
+    seal = publishing.sign_batch
+    monkeypatch.setattr(
+        publishing, "sign_batch", lambda *given: seal(*given, BatchLimits(max_events_bytes=1_000))
+    )
     sent = []
     chain = make_chain(sent)
     with pytest.raises(EngineError, match="cannot send"):
-        await all_left(chain.append(items(1, size=2_000)))
-    await all_left(chain.append(items(1)))
+        await wait_until_sent(chain.append(items(1, size=2_000)))
+    await wait_until_sent(chain.append(items(1)))
     assert [parcel.first for parcel in sent] == [1]
 
 
 async def test_send_failure_is_raised_to_the_publisher_and_later_events_are_sent(caplog):
     sent = []
     chain = make_chain(sent)
-    chain._send = lambda _: {}["nothing"]
+    chain._send_batch = lambda _: {}["nothing"]
     with pytest.raises(EngineError, match="KeyError"):
-        await all_left(chain.append(items(1)))
+        await wait_until_sent(chain.append(items(1)))
     assert "KeyError" in caplog.text
-    chain._send = sent.append
-    await all_left(chain.append(items(1)))
+    chain._send_batch = sent.append
+    await wait_until_sent(chain.append(items(1)))
     assert len(sent) == 1

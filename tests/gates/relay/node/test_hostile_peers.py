@@ -15,12 +15,12 @@ import time
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from support.attacker import Attacker
-from support.overlay import STREAM, Overlay, items, tracker, until
-from support.resilience import Flow
+from support.overlay import STREAM, LocalOverlay, items, tracker, until
+from support.resilience import PublishingFlow
 
-from triplewire.gates.relay.protocol.messages import LINK_LIMITS, Certified
-from triplewire.gates.relay.protocol.parcels import chain_name, varint
-from triplewire.gates.relay.protocol.tickets import TrackerKey, encoded
+from triplewire.gates.relay.protocol.messages import LINK_LIMITS, CertificateMessage
+from triplewire.gates.relay.protocol.signed_batches import derive_chain_id, encode_varint
+from triplewire.gates.relay.protocol.tickets import TrackerKey, encode_base64url
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("simulated_time")]
 
@@ -30,7 +30,7 @@ PUBLISHERS = ("n01", "n02")
 @pytest.fixture
 async def three():
     """Three honest nodes."""
-    async with tracker(improve_s=0) as url, Overlay(url) as overlay:
+    async with tracker(improve_s=0) as url, LocalOverlay(url) as overlay:
         await overlay.grow(3)
         yield overlay
 
@@ -43,10 +43,12 @@ async def attacked(overlay, *, publishes=False, ignored=None):
     """
     async with Attacker(overlay.trackers[0]) as attacker:
         await attacker.linked(*overlay.nodes)
-        async with Flow(overlay, *PUBLISHERS) as flow:
+        async with PublishingFlow(overlay, *PUBLISHERS) as flow:
             yield attacker
             await flow.stop()
-            await flow.all_have(but=(attacker.name, attacker.chain.hex()) if publishes else ignored)
+            await flow.assert_all_received(
+                but=(attacker.name, attacker.chain.hex()) if publishes else ignored
+            )
 
 
 async def wait_for_batch(wire, chain=None):
@@ -68,26 +70,26 @@ async def test_forged_certificates_are_refused_and_close_their_link(three):
         key = attacker.public
         later = time.time() + 60
         forged = [
-            forger.certificate(STREAM, key, "", attacker.name, "ws://a", later),
-            _alter_claims(wire.tokens[0], key=encoded(key)),
+            forger.sign_certificate(STREAM, key, "", attacker.name, "ws://a", later),
+            _alter_claims(wire.tokens[0], key=encode_base64url(key)),
             _alter_claims(wire.tokens[0], node=attacker.name),
-            _strip_signature(wire.tokens[0], key=encoded(key)),
+            _strip_signature(wire.tokens[0], key=encode_base64url(key)),
         ]
         for count, token in enumerate(forged, 1):
-            await wire.say(*[Certified(token)] * 40)
+            await wire.say(*[CertificateMessage(token)] * 40)
             assert await wire.ended() == 1002
-            assert node.counted.certificates_refused == count
+            assert node.counters.certificates_refused == count
             await until(lambda: node._links.get("a00") is None)
             wire = attacker.wires["n00"] = await attacker.share("n00")
-        await wire.say(Certified(attacker.names["n00"].ticket))
-        await until(lambda: node.counted.certificates_refused == len(forged) + 1)
+        await wire.say(CertificateMessage(attacker.names["n00"].ticket))
+        await until(lambda: node.counters.certificates_refused == len(forged) + 1)
         await wire.say(attacker.parcel(1, items(1, "forged")))
-        await until(lambda: node.counted.uncertified == 1)
+        await until(lambda: node.counters.uncertified == 1)
         await attacker.certified()
-        await wire.say(Certified(attacker.token))
+        await wire.say(CertificateMessage(attacker.token))
         await wire.say(attacker.parcel(1, items(1, "a00"), key=Ed25519PrivateKey.generate()))
-        await until(lambda: three.nodes["n00"].counted.forged == 1)
-        assert three.nodes["n01"].counted.certificates_refused == 0
+        await until(lambda: three.nodes["n00"].counters.forged == 1)
+        assert three.nodes["n01"].counters.certificates_refused == 0
 
 
 _JOIN_BOMB = (
@@ -98,14 +100,19 @@ MALFORMED_FRAMES = {
     "nothing": b"",
     "text": "PARCEL",
     "a type that there is not": b"\x63\x00",
-    "an oversized parcel": b"\x01" + bytes(8) + b"\x01\x01" + varint(LINK_LIMITS.parcel.items_bytes + 1),
-    "a parcel with no end": b"\x01" + bytes(8) + b"\x01\x01" + varint(5000) + b"x" * 10,
-    "the last of all numbers": b"\x01" + bytes(8) + varint(2**63 - 1) + b"\x05\x00" + bytes(64),
-    "a control message over its limit": b"\x03" + varint(LINK_LIMITS.control_bytes + 1) + b"x" * 70_000,
-    "JSON that is deep": b"\x03" + varint(len(_JOIN_BOMB)) + _JOIN_BOMB,
+    "an oversized parcel": b"\x01"
+    + bytes(8)
+    + b"\x01\x01"
+    + encode_varint(LINK_LIMITS.batch.max_events_bytes + 1),
+    "a parcel with no end": b"\x01" + bytes(8) + b"\x01\x01" + encode_varint(5000) + b"x" * 10,
+    "the last of all numbers": b"\x01" + bytes(8) + encode_varint(2**63 - 1) + b"\x05\x00" + bytes(64),
+    "a control message over its limit": b"\x03"
+    + encode_varint(LINK_LIMITS.max_control_bytes + 1)
+    + b"x" * 70_000,
+    "JSON that is deep": b"\x03" + encode_varint(len(_JOIN_BOMB)) + _JOIN_BOMB,
     "a stream's name that is none": b"\x04\x04\xff\xfe/\x00",
     "a thousand messages and one": b"\x04\x04news" * 1001,
-    "an oversized frame": bytes(LINK_LIMITS.frame_bytes + 1),
+    "an oversized frame": bytes(LINK_LIMITS.max_frame_bytes + 1),
 }
 
 
@@ -123,7 +130,7 @@ async def test_malformed_frame_closes_only_its_own_link(three):
         assert codes.pop("an oversized frame") == 1009
         assert set(codes.values()) == {1002}, codes
         assert (
-            node.counted.misfit >= len(MALFORMED_FRAMES) - 2
+            node.counters.misfit >= len(MALFORMED_FRAMES) - 2
         )  # The WebSocket layer rejects text and oversized frames.
         assert all(wire.is_open for peer, wire in attacker.wires.items() if peer != "n00")
 
@@ -133,7 +140,7 @@ async def test_publisher_of_gaps_does_not_make_nodes_overload_the_tracker(three)
     async with attacked(three, publishes=True) as attacker:
         await attacker.certified()
         for wire in attacker.wires.values():
-            await wire.say(Certified(attacker.token))
+            await wire.say(CertificateMessage(attacker.token))
         refused = {name: [] for name in three.nodes}
         for number in range(1, 600, 40):
             parcels = [attacker.parcel(number + 2 * k, items(1, "a00")) for k in range(20)]
@@ -147,28 +154,32 @@ async def test_publisher_of_gaps_does_not_make_nodes_overload_the_tracker(three)
 
 
 async def test_flood_of_valid_certificates_is_limited_by_relay_chains():
-    async with tracker(improve_s=0) as url, Overlay(url, chains=200) as overlay:
+    async with tracker(improve_s=0) as url, LocalOverlay(url, chains=200) as overlay:
         await overlay.grow(3)
         key = TrackerKey(Ed25519PrivateKey.generate())
         for node in overlay.nodes.values():
-            node._tracked.keys.add(key.jwks(), "http://a-test")
+            node._trackers.keys.add(key.export_jwks(), "http://a-test")
         async with attacked(overlay, ignored=("x", "")) as attacker:
-            await until(lambda: len(overlay.nodes["n00"]._chains) == len(PUBLISHERS))
+            await until(lambda: len(overlay.nodes["n00"]._memberships_by_chain) == len(PUBLISHERS))
             wire = attacker.wires["n00"]
             later = time.time() + 600
             for _ in range(600):
                 signer = Ed25519PrivateKey.generate()
                 token, chain = make_certificate(key, signer, later)
-                await wire.say(Certified(token), attacker.parcel(1, items(1, "x"), chain=chain, key=signer))
-            await until(lambda: overlay.nodes["n00"].counted.certificates_refused >= 300)
+                await wire.say(
+                    CertificateMessage(token), attacker.parcel(1, items(1, "x"), chain=chain, key=signer)
+                )
+            await until(lambda: overlay.nodes["n00"].counters.certificates_refused >= 300)
             for node in overlay.nodes.values():
-                assert len(node._chains) <= 200
+                assert len(node._memberships_by_chain) <= 200
 
 
 def make_certificate(key, signer, expires):
     """Return a certificate for the signer's chain, and the chain's ID."""
     public = signer.public_key().public_bytes_raw()
-    return key.certificate(STREAM, public, "", "x", "ws://x", expires), chain_name(STREAM, "x", public)
+    return key.sign_certificate(STREAM, public, "", "x", "ws://x", expires), derive_chain_id(
+        STREAM, "x", public
+    )
 
 
 def _decode_jwt_part(token, index):
@@ -176,7 +187,7 @@ def _decode_jwt_part(token, index):
 
 
 def _encode_jwt_part(document):
-    return encoded(json.dumps(document).encode())
+    return encode_base64url(json.dumps(document).encode())
 
 
 def _alter_claims(token, **claims):

@@ -18,9 +18,9 @@ from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.errors import Forbidden, ProtocolError, Unauthorized
 from triplewire.gates.relay.chains.counts import NodeCounts
 from triplewire.gates.relay.node import link, links
-from triplewire.gates.relay.node.links import NODE, SUBPROTOCOL, Links
-from triplewire.gates.relay.protocol.messages import Leave, Wanted, encode
-from triplewire.gates.relay.protocol.statuses import Neighbour
+from triplewire.gates.relay.node.links import NODE_HEADER, SUBPROTOCOL, LinkManager
+from triplewire.gates.relay.protocol.messages import LeaveMessage, ResendRequest, encode_message
+from triplewire.gates.relay.protocol.statuses import Neighbor
 
 pytestmark = pytest.mark.usefixtures("simulated_time")
 
@@ -33,12 +33,12 @@ class RecordingHandler:
     def __init__(self, name: str, **options):
         settings = {"port": 0, **options.pop("settings", {})}
         self.name = name
-        self.counted = NodeCounts()
-        self.targets: dict[str, Neighbour] = {}
+        self.counters = NodeCounts()
+        self.targets: dict[str, Neighbor] = {}
         self.got: list[tuple[str, bytes]] = []
         self.ended: list[str] = []
         self.missed: list[str] = []
-        self.links = Links(name, RelayConfig(**settings), self, self.counted, **options)
+        self.links = LinkManager(name, RelayConfig(**settings), self, self.counters, **options)
         self.scheme = "wss" if options.get("tls") else "ws"
 
     @property
@@ -46,28 +46,28 @@ class RecordingHandler:
         return f"{self.scheme}://127.0.0.1:{self.links.port}/links"
 
     def reach(self, other, ticket=VALID_TICKET):
-        self.targets[other.name] = Neighbour(other.name, other.at, ticket)
+        self.targets[other.name] = Neighbor(other.name, other.at, ticket)
         self.links.dial(other.name)
 
     async def admit(self, _peer, ticket):
         if ticket != VALID_TICKET:
             raise Unauthorized("the ticket is not good")
 
-    def wanted(self, peer):
+    def get_dial_target(self, peer):
         return self.targets.get(peer)
 
-    def opened(self, link):
+    def on_link_opened(self, link):
         pass
 
-    def received(self, link, message):
+    def on_frame(self, link, message):
         if message == b"wrong":
             raise ProtocolError("that is no message")
         self.got.append((link.peer, message))
 
-    def closed(self, link):
+    def on_link_closed(self, link):
         self.ended.append(link.peer)
 
-    def failed(self, peer):
+    def on_dial_failed(self, peer):
         self.missed.append(peer)
 
 
@@ -95,16 +95,16 @@ async def pair():
 
 
 async def test_messages_arrive_in_order_in_both_directions_and_in_few_frames(pair):
-    sent = [encode(Wanted(bytes(8), number, number)) for number in range(1, 500)]
+    sent = [encode_message(ResendRequest(bytes(8), number, number)) for number in range(1, 500)]
     for message in sent:
         pair.a.links.get("b").send(message)
-        pair.b.links.get("a").send_parcel(message)
+        pair.b.links.get("a").send_batch(message)
     await until(lambda: sum(len(data) for _, data in pair.a.got) == sum(map(len, sent)))
     await until(lambda: sum(len(data) for _, data in pair.b.got) == sum(map(len, sent)))
     assert b"".join(data for _, data in pair.b.got) == b"".join(sent)
     assert b"".join(data for _, data in pair.a.got) == b"".join(sent)
     assert len(pair.b.got) < 10
-    assert pair.a.counted.control_out == pair.b.counted.data_out == len(sent)
+    assert pair.a.counters.control_out == pair.b.counters.data_out == len(sent)
 
 
 async def test_simultaneous_dials_keep_the_link_of_the_smaller_id(pair):
@@ -112,21 +112,21 @@ async def test_simultaneous_dials_keep_the_link_of_the_smaller_id(pair):
     for _ in range(3):
         pair.b.links.dial("a")
         await asyncio.sleep(0.05)
-    assert pair.a.links.get("b").dialled
-    assert not pair.b.links.get("a").dialled
+    assert pair.a.links.get("b").is_outgoing
+    assert not pair.b.links.get("a").is_outgoing
     pair.a.links.get("b").send(b"still there")
     await until(lambda: ("a", b"still there") in pair.b.got)
 
 
 async def test_lost_link_is_redialed_while_it_is_wanted(pair):
     old = pair.b.links.get("a")
-    old.cut()
-    await until(lambda: pair.b.links.get("a") not in {None, old} and pair.a.counted.links_opened == 2)
+    old.abort()
+    await until(lambda: pair.b.links.get("a") not in {None, old} and pair.a.counters.links_opened == 2)
     assert "a" in pair.b.ended and "b" in pair.a.ended
     pair.a.targets.clear()
-    pair.b.links.get("a").cut()
+    pair.b.links.get("a").abort()
     await until(lambda: len(pair.a.links) == 0)
-    assert pair.a.counted.links_opened == 2
+    assert pair.a.counters.links_opened == 2
 
 
 async def test_round_trips_are_measured_at_both_ends(pair):
@@ -137,32 +137,32 @@ async def test_round_trips_are_measured_at_both_ends(pair):
     "headers",
     [
         {},
-        {NODE: "a"},
+        {NODE_HEADER: "a"},
         {"Authorization": f"Bearer {VALID_TICKET}"},
-        {NODE: "a", "Authorization": "Bearer bad"},
-        {NODE: "a", "Authorization": f"Basic {VALID_TICKET}"},
+        {NODE_HEADER: "a", "Authorization": "Bearer bad"},
+        {NODE_HEADER: "a", "Authorization": f"Basic {VALID_TICKET}"},
     ],
 )
 async def test_link_without_a_valid_ticket_is_refused_with_401(pair, headers):
-    before = pair.b.counted.links_refused
+    before = pair.b.counters.links_refused
     with pytest.raises(InvalidStatus) as refused:
         await connect(pair.b.at, additional_headers=headers, subprotocols=[SUBPROTOCOL])
     response = refused.value.response
     assert response.status_code == 401
     assert response.headers["WWW-Authenticate"].startswith("Bearer")
     assert b'"status_code": 401' in response.body
-    assert pair.b.counted.links_refused == before + 1
+    assert pair.b.counters.links_refused == before + 1
 
 
 async def test_links_and_unauthenticated_connections_are_limited():
     async with LinkedPair(settings={"links": 1}) as pair:
-        headers = {NODE: "c", "Authorization": f"Bearer {VALID_TICKET}"}
+        headers = {NODE_HEADER: "c", "Authorization": f"Bearer {VALID_TICKET}"}
         with pytest.raises(InvalidStatus) as refused:
             await connect(pair.b.at, additional_headers=headers, subprotocols=[SUBPROTOCOL])
         assert refused.value.response.status_code == 429
         assert refused.value.response.headers["Retry-After"]
         strangers = [await asyncio.open_connection("127.0.0.1", pair.b.links.port) for _ in range(120)]
-        await until(lambda: len(pair.b.links._strangers) == 100)
+        await until(lambda: len(pair.b.links._unauthenticated) == 100)
         assert await strangers[0][0].read() == b""  # The oldest connections were aborted.
         pair.a.links.get("b").send(b"still there")
         await until(lambda: pair.b.got)
@@ -178,12 +178,12 @@ async def test_connection_that_never_finishes_its_request_is_closed(pair):
     with suppress(ConnectionError):
         await asyncio.wait_for(reader.read(), 30)
     writer.close()
-    await until(lambda: not pair.b.links._strangers)
+    await until(lambda: not pair.b.links._unauthenticated)
 
 
 @pytest.mark.parametrize("frame", [b"wrong", "text", 20_000_000])
 async def test_invalid_frame_closes_only_its_own_link(pair, frame):
-    headers = {NODE: "c", "Authorization": f"Bearer {VALID_TICKET}"}
+    headers = {NODE_HEADER: "c", "Authorization": f"Bearer {VALID_TICKET}"}
     async with connect(
         pair.b.at, additional_headers=headers, subprotocols=[SUBPROTOCOL], max_size=None
     ) as stranger:
@@ -200,7 +200,7 @@ async def test_invalid_frame_closes_only_its_own_link(pair, frame):
 
 async def test_data_before_admission_aborts_the_connection(pair):
     port = pair.b.links.port
-    head = f"GET /links HTTP/1.1\r\nHost: x\r\n{NODE}: c\r\nAuthorization: Bearer {VALID_TICKET}\r\nConnection: Upgrade\r\n"
+    head = f"GET /links HTTP/1.1\r\nHost: x\r\n{NODE_HEADER}: c\r\nAuthorization: Bearer {VALID_TICKET}\r\nConnection: Upgrade\r\n"
     head += f"Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Protocol: {SUBPROTOCOL}\r\n"
     head += "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n"
     slow = asyncio.Event()
@@ -224,7 +224,7 @@ async def test_data_before_admission_aborts_the_connection(pair):
 
 @pytest.mark.slow
 async def test_pongs_to_a_peer_that_does_not_read_are_bounded(pair):
-    headers = {NODE: "c", "Authorization": f"Bearer {VALID_TICKET}"}
+    headers = {NODE_HEADER: "c", "Authorization": f"Bearer {VALID_TICKET}"}
     async with connect(pair.b.at, additional_headers=headers, subprotocols=[SUBPROTOCOL]) as stranger:
         await until(lambda: pair.b.links.get("c"))
         link = pair.b.links.get("c")
@@ -250,11 +250,11 @@ async def test_slow_peer_loses_the_oldest_batches_but_no_control_message():
             link.send_parcel(parcel + bytes((number % 256,)))
             await asyncio.sleep(0)
             assert link.waiting_bytes <= 400_000
-        link.send(encode(Leave("news")))
-        assert pair.a.counted.dropped > 100
+        link.send(encode_message(LeaveMessage("news")))
+        assert pair.a.counters.dropped > 100
         reading.resume_reading()
-        await until(lambda: any(encode(Leave("news")) in data for _, data in pair.b.got))
-        assert pair.b.got[-1][1].endswith(bytes((299 % 256,)) + encode(Leave("news")))
+        await until(lambda: any(encode_message(LeaveMessage("news")) in data for _, data in pair.b.got))
+        assert pair.b.got[-1][1].endswith(bytes((299 % 256,)) + encode_message(LeaveMessage("news")))
 
 
 async def test_link_to_a_silent_peer_is_aborted():
@@ -264,18 +264,18 @@ async def test_link_to_a_silent_peer_is_aborted():
         pair.a.targets.clear()
         pair.b.links.get("a")._connection.transport.pause_reading()
         await until(lambda: "b" in pair.a.ended, 2)
-        assert pair.a.counted.links_lost == 1
+        assert pair.a.counters.links_lost == 1
 
 
 async def test_messages_sent_right_after_the_handshake_are_not_lost(pair, monkeypatch):
-    monkeypatch.setattr(links, "_LIVED_S", 0.0)  # These links are short-lived.
+    monkeypatch.setattr(links, "_STABLE_LINK_S", 0.0)  # These links are short-lived.
     for number in range(20):
         pair.a.targets.clear()
-        pair.b.links.get("a").cut()
+        pair.b.links.get("a").abort()
         await until(lambda: len(pair.a.links) == len(pair.b.links) == 0)
         hello, hi = b"hello %d" % number, b"hi %d" % number
-        pair.a.opened = partial(lambda text, link: link.send(text), hello)
-        pair.b.opened = partial(lambda text, link: link.send(text), hi)
+        pair.a.on_link_opened = partial(lambda text, link: link.send(text), hello)
+        pair.b.on_link_opened = partial(lambda text, link: link.send(text), hi)
         pair.a.reach(pair.b)
         await until(partial(pair.b.got.__contains__, ("a", hello)))
         await until(partial(pair.a.got.__contains__, ("b", hi)))
@@ -291,11 +291,11 @@ async def test_dial_right_after_a_finished_dial_task_connects():
 
 
 async def test_close_does_not_wait_for_unreachable_peers(monkeypatch):
-    monkeypatch.setattr(links, "_AGAIN_S", 60.0)
+    monkeypatch.setattr(links, "_FIRST_REDIAL_DELAY_S", 60.0)
     a, b = RecordingHandler("a"), RecordingHandler("b")
     await a.links.listen()
     for peer in ("b", "c"):
-        a.targets[peer] = Neighbour(peer, "ws://127.0.0.1:9/links", VALID_TICKET)
+        a.targets[peer] = Neighbor(peer, "ws://127.0.0.1:9/links", VALID_TICKET)
         a.links.dial(peer)
     await until(lambda: sorted(a.missed) == ["b", "c"])
     b.reach(a)
@@ -304,7 +304,7 @@ async def test_close_does_not_wait_for_unreachable_peers(monkeypatch):
     async with asyncio.timeout(3):
         await a.links.close()
     await until(lambda: b.ended == ["a"])
-    assert b.counted.links_lost == 0
+    assert b.counters.links_lost == 0
     await b.links.close()
 
 
@@ -319,7 +319,7 @@ async def test_process_stall_does_not_move_the_last_received_time_into_the_futur
             simulated_time.now += 0.4
             for _ in range(5):
                 await asyncio.sleep(0)
-                assert connection.heard <= connection.loop.time()
+                assert connection.last_received_at <= connection.loop.time()
 
 
 async def test_slow_admission_does_not_count_as_silence():
@@ -333,12 +333,12 @@ async def test_slow_admission_does_not_count_as_silence():
         c = RecordingHandler("c", settings={"ping_s": 100, "silent_s": 100})
         await c.links.listen()
         c.reach(pair.b)
-        await until(lambda: pair.b.links._strangers)
+        await until(lambda: pair.b.links._unauthenticated)
         await asyncio.sleep(0.6)
         slow.set()
         await until(lambda: pair.b.links.get("c") and c.links.get("b"))
         await asyncio.sleep(0.2)
-        assert (c.counted.links_opened, pair.b.counted.links_lost) == (1, 0)
+        assert (c.counters.links_opened, pair.b.counters.links_lost) == (1, 0)
         await c.links.close()
 
 
@@ -347,7 +347,7 @@ async def test_unreachable_peer_is_reported_and_retried():
     await b.links.listen()
     port = b.links.port
     await b.links.close()
-    a.targets["b"] = Neighbour("b", f"ws://127.0.0.1:{port}/links", VALID_TICKET)
+    a.targets["b"] = Neighbor("b", f"ws://127.0.0.1:{port}/links", VALID_TICKET)
     a.links.dial("b")
     await until(lambda: len(a.missed) >= 2)
     b = RecordingHandler("b", settings={"port": port})
@@ -398,10 +398,10 @@ async def test_link_port_also_serves_pages():
 
 
 async def test_link_that_closes_at_once_is_redialed_with_backoff(pair):
-    pair.b.opened = lambda link: link.cut()
-    pair.b.links.get("a").cut()
+    pair.b.on_link_opened = lambda link: link.cut()
+    pair.b.links.get("a").abort()
     await asyncio.sleep(1.5)
-    assert 2 < pair.a.counted.links_opened < 8
+    assert 2 < pair.a.counters.links_opened < 8
 
 
 async def test_impaired_link_keeps_the_order_under_varying_delays():
@@ -428,11 +428,11 @@ async def test_impaired_link_keeps_the_order_under_varying_delays():
 
 async def test_close_sends_everything_queued_first(pair):
     for number in range(1000):
-        pair.a.links.get("b").send_parcel(b"%04d" % number)
+        pair.a.links.get("b").send_batch(b"%04d" % number)
     await pair.a.links.close()
     await until(lambda: len(pair.b.links) == 0)
     assert b"".join(data for _, data in pair.b.got).endswith(b"0999")
-    assert pair.b.counted.links_lost == 0
+    assert pair.b.counters.links_lost == 0
 
 
 @pytest.mark.parametrize("leaving", ["a", "b"])
@@ -442,20 +442,20 @@ async def test_close_waits_for_a_peer_that_reads_slowly(pair, leaving):
     transport = there.links.get(leaving)._connection.transport
     transport.pause_reading()
     for number in range(200):
-        here.links.get(there.name).send_parcel(b"%04d" % number + bytes(40_000))
+        here.links.get(there.name).send_batch(b"%04d" % number + bytes(40_000))
     ending = asyncio.create_task(here.links.close())
     await asyncio.sleep(0.5)
     transport.resume_reading()
     await ending
     await until(lambda: len(there.links) == 0)
     assert sum(len(data) for _, data in there.got) == 200 * 40_004
-    assert (here.counted.links_lost, there.counted.links_lost) == (0, 0)
+    assert (here.counters.links_lost, there.counters.links_lost) == (0, 0)
 
 
 async def test_close_times_out_if_the_peer_does_not_read(pair, monkeypatch):
-    monkeypatch.setattr(link, "GOODBYE_S", 0.2)
+    monkeypatch.setattr(link, "DRAIN_TIMEOUT_S", 0.2)
     pair.b.links.get("a")._connection.transport.pause_reading()
-    pair.a.links.get("b").send_parcel(bytes(4_000_000))
+    pair.a.links.get("b").send_batch(bytes(4_000_000))
     _, writer = await asyncio.open_connection("127.0.0.1", pair.a.links.port)
     async with asyncio.timeout(3):
         await pair.a.links.close()
@@ -463,9 +463,9 @@ async def test_close_times_out_if_the_peer_does_not_read(pair, monkeypatch):
 
 
 async def test_unexpected_error_while_opening_a_link_is_retried(monkeypatch):
-    monkeypatch.setattr(links, "_AGAIN_S", 0.01)
+    monkeypatch.setattr(links, "_FIRST_REDIAL_DELAY_S", 0.01)
     a, b = RecordingHandler("a"), RecordingHandler("b")
-    tries, opened = [], a.links._opened
+    tries, opened = [], a.links._connect
 
     async def connect_failing_once(target):
         tries.append(target)
@@ -477,7 +477,7 @@ async def test_unexpected_error_while_opening_a_link_is_retried(monkeypatch):
         if len(tries) == 2:
             raise KeyError("another")
 
-    a.links._opened, a.opened = connect_failing_once, fails_once
+    a.links._connect, a.on_link_opened = connect_failing_once, fails_once
     await a.links.listen()
     await b.links.listen()
     a.reach(b)

@@ -8,26 +8,26 @@ from contextlib import suppress
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from support.overlay import STREAM, Overlay, Recorder, items, neighbours_of, tracker, until
+from support.overlay import STREAM, LocalOverlay, RecordingSink, items, neighbors_of, tracker, until
 from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 
 from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.errors import Forbidden, NotFound, Overloaded, ShuttingDown
-from triplewire.gates.relay.node.links import NODE, SUBPROTOCOL
-from triplewire.gates.relay.node.node import Node
+from triplewire.gates.relay.node.links import NODE_HEADER, SUBPROTOCOL
+from triplewire.gates.relay.node.node import RelayNode
 from triplewire.gates.relay.protocol.messages import (
-    Certified,
-    Heads,
-    Join,
-    Leave,
-    Need,
-    Wanted,
-    decode,
-    encode,
+    CertificateMessage,
+    CertificateRequest,
+    HeadsMessage,
+    JoinMessage,
+    LeaveMessage,
+    ResendRequest,
+    decode_frame,
+    encode_message,
 )
-from triplewire.gates.relay.protocol.parcels import chain_name, seal
-from triplewire.gates.relay.protocol.statuses import Neighbour, StreamInstructions
+from triplewire.gates.relay.protocol.signed_batches import derive_chain_id, sign_batch
+from triplewire.gates.relay.protocol.statuses import Neighbor, StreamInstructions
 from triplewire.gates.relay.protocol.tickets import TrackerKey
 from triplewire.gates.relay.tracker.access import TrackerAccess
 
@@ -37,7 +37,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("simulated_time")]
 @pytest.fixture
 async def overlay():
     """Provide three nodes that are all linked with each other."""
-    async with tracker() as url, Overlay(url) as three:
+    async with tracker() as url, LocalOverlay(url) as three:
         await three.grow(3)
         yield three
 
@@ -45,7 +45,7 @@ async def overlay():
 def add_trusted_key(overlay, name) -> TrackerKey:
     """Create a tracker key, and make the node trust it."""
     key = TrackerKey(Ed25519PrivateKey.generate())
-    overlay.nodes[name]._tracked.keys.add(key.jwks(), "http://a-test")
+    overlay.nodes[name]._trackers.keys.add(key.export_jwks(), "http://a-test")
     return key
 
 
@@ -55,7 +55,7 @@ class RawPeer:
     def __init__(self, node, name, ticket):
         self._connecting = connect(
             node.links_at,
-            additional_headers={NODE: name, "Authorization": f"Bearer {ticket}"},
+            additional_headers={NODE_HEADER: name, "Authorization": f"Bearer {ticket}"},
             subprotocols=[SUBPROTOCOL],
             max_size=None,
         )
@@ -72,24 +72,24 @@ class RawPeer:
 
     async def _receive_messages(self):
         async for frame in self.link:
-            self.heard += decode(frame)
+            self.heard += decode_frame(frame)
 
     async def say(self, *messages):
         for message in messages:
-            await self.link.send(encode(message))
+            await self.link.send(encode_message(message))
 
 
 async def test_invalid_or_foreign_tickets_are_refused_with_401(overlay):
     node = overlay.nodes["n00"]
     key = add_trusted_key(overlay, "n00")
     later, stranger = time.time() + 600, TrackerKey(Ed25519PrivateKey.generate())
-    certificate = key.certificate(STREAM, bytes(32), "", "x", "ws://x", later)
+    certificate = key.sign_certificate(STREAM, bytes(32), "", "x", "ws://x", later)
     bad = [
-        key.ticket(STREAM, "x", "n01", "e", later),
-        key.ticket(STREAM, "n02", "n00", "e", later),
-        key.ticket("other", "x", "n00", "e", later),
-        key.ticket(STREAM, "x", "n00", "e", time.time() - 60),
-        stranger.ticket(STREAM, "x", "n00", "e", later),
+        key.sign_ticket(STREAM, "x", "n01", "e", later),
+        key.sign_ticket(STREAM, "n02", "n00", "e", later),
+        key.sign_ticket("other", "x", "n00", "e", later),
+        key.sign_ticket(STREAM, "x", "n00", "e", time.time() - 60),
+        stranger.sign_ticket(STREAM, "x", "n00", "e", later),
         certificate,
         "no.ticket.atall",
     ]
@@ -98,92 +98,94 @@ async def test_invalid_or_foreign_tickets_are_refused_with_401(overlay):
             async with RawPeer(node, "x", ticket):
                 pass
         assert refused.value.response.status_code == 401
-    assert node.counted.links_refused == len(bad)
+    assert node.counters.links_refused == len(bad)
 
 
 async def test_unassigned_peer_with_a_valid_ticket_gets_no_events(overlay):
     node = overlay.nodes["n00"]
-    ticket = add_trusted_key(overlay, "n00").ticket(STREAM, "x", "n00", "e", time.time() + 600)
+    ticket = add_trusted_key(overlay, "n00").sign_ticket(STREAM, "x", "n00", "e", time.time() + 600)
     async with RawPeer(node, "x", ticket) as stranger:
-        await stranger.say(Join(STREAM, ticket))
-        await overlay.nodes["n01"].ready(STREAM)
+        await stranger.say(JoinMessage(STREAM, ticket))
+        await overlay.nodes["n01"].prepare_publishing(STREAM)
         await overlay.nodes["n01"].publish(STREAM, items(5))
         await until(lambda: len(overlay.sinks["n00"].ids) == 5)
-        assert len(neighbours_of(node)) == 2
-        await until(lambda: stranger.heard == [Leave(STREAM)])
+        assert len(neighbors_of(node)) == 2
+        await until(lambda: stranger.heard == [LeaveMessage(STREAM)])
         await until(lambda: stranger.link.close_code == 1000)
-    assert set(neighbours_of(node)) == {"n01", "n02"}
+    assert set(neighbors_of(node)) == {"n01", "n02"}
 
 
 async def test_ticket_for_one_stream_does_not_join_another(overlay):
     node = overlay.nodes["n00"]
-    node.carry("other", Recorder())
-    node.follow("other", 1)
-    ticket = add_trusted_key(overlay, "n00").ticket("other", "x", "n00", "e", time.time() + 600)
+    node.add_stream("other", RecordingSink())
+    node.set_consumer_count("other", 1)
+    ticket = add_trusted_key(overlay, "n00").sign_ticket("other", "x", "n00", "e", time.time() + 600)
     async with RawPeer(node, "x", ticket) as stranger:
-        await stranger.say(Join(STREAM, ticket))
-        await until(lambda: stranger.heard == [Leave(STREAM)])
-        assert node.counted.links_refused == 1
+        await stranger.say(JoinMessage(STREAM, ticket))
+        await until(lambda: stranger.heard == [LeaveMessage(STREAM)])
+        assert node.counters.links_refused == 1
 
 
 async def test_forged_and_uncertified_batches_are_counted_and_not_forwarded(overlay):
     node = overlay.nodes["n00"]
-    await overlay.nodes["n01"].ready(STREAM)
+    await overlay.nodes["n01"].prepare_publishing(STREAM)
     await overlay.nodes["n01"].publish(STREAM, items(3, "true"))
     await until(lambda: len(overlay.sinks["n00"].ids) == 3)
-    chain = overlay.nodes["n01"]._members[STREAM].own.name
+    chain = overlay.nodes["n01"]._memberships[STREAM].local_chain.chain_id
     mine = Ed25519PrivateKey.generate()
     key = add_trusted_key(overlay, "n00")
     later = time.time() + 600
-    ticket = key.ticket(STREAM, "x", "n00", "e", later)
+    ticket = key.sign_ticket(STREAM, "x", "n00", "e", later)
     public = mine.public_key().public_bytes_raw()
     async with RawPeer(node, "x", ticket) as stranger:
-        await stranger.say(Join(STREAM, ticket))
-        await stranger.say(seal(bytes(8), 1, items(1, "none"), mine))
-        await until(lambda: node.counted.uncertified == 1)
+        await stranger.say(JoinMessage(STREAM, ticket))
+        await stranger.say(sign_batch(bytes(8), 1, items(1, "none"), mine))
+        await until(lambda: node.counters.uncertified == 1)
         liar = TrackerKey(Ed25519PrivateKey.generate())
-        made_up = liar.certificate(STREAM, public, "somebody", "x", "ws://x:1/links", later)
-        await stranger.say(Certified(made_up))
-        await until(lambda: node.counted.certificates_refused == 1)
-        await stranger.say(seal(chain, 4, items(1, "forged"), mine))
-        await until(lambda: node.counted.forged == 1)
+        made_up = liar.sign_certificate(STREAM, public, "somebody", "x", "ws://x:1/links", later)
+        await stranger.say(CertificateMessage(made_up))
+        await until(lambda: node.counters.certificates_refused == 1)
+        await stranger.say(sign_batch(chain, 4, items(1, "forged"), mine))
+        await until(lambda: node.counters.forged == 1)
         await until(lambda: stranger.link.close_code == 1002)
     # The forged batch has not hidden the real one.
     await overlay.nodes["n01"].publish(STREAM, items(3, "true"))
     await until(lambda: len(overlay.sinks["n00"].ids) == len(overlay.sinks["n02"].ids) == 6)
     assert all(each.startswith("true") for each in overlay.sinks["n00"].ids + overlay.sinks["n02"].ids)
-    assert overlay.nodes["n02"].counted.forged == 0
+    assert overlay.nodes["n02"].counters.forged == 0
 
 
 async def test_resend_request_for_an_unjoined_stream_is_ignored(overlay):
     node = overlay.nodes["n00"]
-    await node.ready(STREAM)
+    await node.prepare_publishing(STREAM)
     await node.publish(STREAM, items(3))
-    chain = node._members[STREAM].own.name
-    node.carry("other", Recorder())
-    node.follow("other", 1)
-    ticket = add_trusted_key(overlay, "n00").ticket("other", "x", "n00", "e", time.time() + 600)
+    chain = node._memberships[STREAM].local_chain.chain_id
+    node.add_stream("other", RecordingSink())
+    node.set_consumer_count("other", 1)
+    ticket = add_trusted_key(overlay, "n00").sign_ticket("other", "x", "n00", "e", time.time() + 600)
     async with RawPeer(node, "x", ticket) as stranger:
-        await stranger.say(Wanted(chain, 1, 3))
-        await until(lambda: node.counted.misfit == 1)
+        await stranger.say(ResendRequest(chain, 1, 3))
+        await until(lambda: node.counters.misfit == 1)
         assert stranger.heard == []
 
 
 async def test_heads_wait_until_the_key_of_their_certificate_is_fetched(overlay, monkeypatch):
     node, later = overlay.nodes["n00"], time.time() + 600
     newer, publisher = TrackerKey(Ed25519PrivateKey.generate()), Ed25519PrivateKey.generate().public_key()
-    chain = chain_name(STREAM, "x", publisher.public_bytes_raw())
-    token = newer.certificate(STREAM, publisher.public_bytes_raw(), "", "x", "ws://x:1/links", later)
+    chain = derive_chain_id(STREAM, "x", publisher.public_bytes_raw())
+    token = newer.sign_certificate(STREAM, publisher.public_bytes_raw(), "", "x", "ws://x:1/links", later)
 
     async def learn():
         await asyncio.sleep(0.05)
-        node._tracked.keys.add(newer.jwks(), "http://another")
+        node._trackers.keys.add(newer.export_jwks(), "http://another")
 
-    monkeypatch.setattr(node._unverified, "_learn", learn)
-    ticket = add_trusted_key(overlay, "n00").ticket(STREAM, "x", "n00", "e", later)
+    monkeypatch.setattr(node._unverified_messages, "_refresh_keys", learn)
+    ticket = add_trusted_key(overlay, "n00").sign_ticket(STREAM, "x", "n00", "e", later)
     async with RawPeer(node, "x", ticket) as stranger:
-        await stranger.say(Join(STREAM, ticket), Certified(token), Heads({chain: (3, 7)}))
-        heads = node._members[STREAM].forwarding._sequencer
+        await stranger.say(
+            JoinMessage(STREAM, ticket), CertificateMessage(token), HeadsMessage({chain: (3, 7)})
+        )
+        heads = node._memberships[STREAM].forwarder._sequencer
         await until(lambda: chain in heads._chains and heads._chains[chain].claims == {"x": (3, 7)})
 
 
@@ -191,77 +193,77 @@ async def test_heads_of_an_unknown_chain_trigger_a_certificate_request(overlay):
     node, later = overlay.nodes["n00"], time.time() + 600
     key, mine = add_trusted_key(overlay, "n00"), Ed25519PrivateKey.generate()
     public = mine.public_key().public_bytes_raw()
-    chain = chain_name(STREAM, "x", public)
-    ticket = key.ticket(STREAM, "x", "n00", "e", later)
+    chain = derive_chain_id(STREAM, "x", public)
+    ticket = key.sign_ticket(STREAM, "x", "n00", "e", later)
     for name in ("n01", "n02"):
-        overlay.nodes[name]._tracked.keys.add(key.jwks(), "http://a-test")
+        overlay.nodes[name]._trackers.keys.add(key.export_jwks(), "http://a-test")
     async with RawPeer(node, "x", ticket) as stranger:
-        await stranger.say(Heads({chain: (3, 4)}))
-        await stranger.say(Join(STREAM, ticket), Heads({chain: (3, 4)}, {chain: 4}))
-        await until(lambda: stranger.heard == [Need((chain,))])
-        token = key.certificate(STREAM, public, "", "x", "ws://x:1/links", later)
-        await stranger.say(Certified(token, begun=True))
-        heads = node._members[STREAM].forwarding._sequencer
+        await stranger.say(HeadsMessage({chain: (3, 4)}))
+        await stranger.say(JoinMessage(STREAM, ticket), HeadsMessage({chain: (3, 4)}, {chain: 4}))
+        await until(lambda: stranger.heard == [CertificateRequest((chain,))])
+        token = key.sign_certificate(STREAM, public, "", "x", "ws://x:1/links", later)
+        await stranger.say(CertificateMessage(token, has_events=True))
+        heads = node._memberships[STREAM].forwarder._sequencer
         await until(lambda: chain in heads._chains and heads._chains[chain].claims == {"x": (4, 4)})
-        await stranger.say(seal(chain, 4, items(1), mine))
+        await stranger.say(sign_batch(chain, 4, items(1), mine))
         for each in overlay.sinks.values():
             await until(lambda each=each: len(each.ids) == 1)
             assert not each.gaps
-        assert len(node._announced) == 0
+        assert len(node._chain_router) == 0
 
 
 async def test_batch_of_an_unknown_chain_triggers_a_certificate_request(overlay):
     node, later = overlay.nodes["n00"], time.time() + 600
     key, mine = add_trusted_key(overlay, "n00"), Ed25519PrivateKey.generate()
     public = mine.public_key().public_bytes_raw()
-    chain = chain_name(STREAM, "x", public)
-    ticket = key.ticket(STREAM, "x", "n00", "e", later)
+    chain = derive_chain_id(STREAM, "x", public)
+    ticket = key.sign_ticket(STREAM, "x", "n00", "e", later)
     async with RawPeer(node, "x", ticket) as stranger:
-        await stranger.say(Join(STREAM, ticket), seal(chain, 1, items(1), mine))
-        await until(lambda: stranger.heard == [Need((chain,))])
-        token = key.certificate(STREAM, public, "", "x", "ws://x:1/links", later)
-        await stranger.say(Certified(token, begun=True), seal(chain, 2, items(1), mine))
+        await stranger.say(JoinMessage(STREAM, ticket), sign_batch(chain, 1, items(1), mine))
+        await until(lambda: stranger.heard == [CertificateRequest((chain,))])
+        token = key.sign_certificate(STREAM, public, "", "x", "ws://x:1/links", later)
+        await stranger.say(CertificateMessage(token, has_events=True), sign_batch(chain, 2, items(1), mine))
         await until(lambda: len(overlay.sinks["n00"].ids) == 1)
-        assert node.counted.uncertified == 1
+        assert node.counters.uncertified == 1
 
 
 async def test_new_node_fetches_more_certificates_than_fit_into_a_send_queue():
-    async with tracker() as url, Overlay(url, link_bytes=250_000) as overlay:
+    async with tracker() as url, LocalOverlay(url, link_bytes=250_000) as overlay:
         one = await overlay.add("n00")
-        key, member, size = add_trusted_key(overlay, "n00"), one._members[STREAM], 0
+        key, member, size = add_trusted_key(overlay, "n00"), one._memberships[STREAM], 0
         for _ in range(700):
             public = Ed25519PrivateKey.generate().public_key().public_bytes_raw()
-            token = key.certificate(STREAM, public, "", "x", "ws://x:1/links", time.time() + 600)
-            certificate = one._tracked.keys.certificate(token, time.time())
-            member.forwarding.certified(certificate, token, "x", begun=True)
-            member.forwarding._chains[certificate.chain].newest = 5
-            one._chains[certificate.chain] = member
+            token = key.sign_certificate(STREAM, public, "", "x", "ws://x:1/links", time.time() + 600)
+            certificate = one._trackers.keys.verify_certificate(token, time.time())
+            member.forwarder.add_certificate(certificate, token, "x", has_events=True)
+            member.forwarder._chains[certificate.chain].newest = 5
+            one._memberships_by_chain[certificate.chain] = member
             size += len(token)
         assert size > 250_000
         late = await overlay.add("late")
-        late._tracked.keys.add(key.jwks(), "http://a-test")
-        await until(lambda: len(late._chains) == 700)
-        assert late.counted.links_lost == one.counted.links_lost == 0
-        assert late.counted.control_in_bytes < 2 * size
+        late._trackers.keys.add(key.export_jwks(), "http://a-test")
+        await until(lambda: len(late._memberships_by_chain) == 700)
+        assert late.counters.links_lost == one.counters.links_lost == 0
+        assert late.counters.control_in_bytes < 2 * size
 
 
 async def test_certificates_are_sent_only_to_peers_with_a_ticket(overlay):
     one = overlay.nodes["n01"]
-    await one.ready(STREAM)
+    await one.prepare_publishing(STREAM)
     await one.publish(STREAM, items(3))
     await until(lambda: len(overlay.sinks["n00"].ids) == 3)
-    chain = one._members[STREAM].own.name
+    chain = one._memberships[STREAM].local_chain.chain_id
     late = await overlay.add("late")
     await until(lambda: len(overlay.sinks["late"].ids) == 3)
-    assert not late._members[STREAM].forwarding._chains[chain].fresh
+    assert not late._memberships[STREAM].forwarder._chains[chain].is_seen_from_start
     assert not overlay.sinks["late"].gaps
     node = overlay.nodes["n00"]
-    node.carry("other", Recorder())
-    node.follow("other", 1)
-    ticket = add_trusted_key(overlay, "n00").ticket("other", "x", "n00", "e", time.time() + 600)
+    node.add_stream("other", RecordingSink())
+    node.set_consumer_count("other", 1)
+    ticket = add_trusted_key(overlay, "n00").sign_ticket("other", "x", "n00", "e", time.time() + 600)
     async with RawPeer(node, "x", ticket) as stranger:
-        await stranger.say(Need((chain,)))
-        await until(lambda: node.counted.misfit == 1)
+        await stranger.say(CertificateRequest((chain,)))
+        await until(lambda: node.counters.misfit == 1)
         assert stranger.heard == []
 
 
@@ -272,71 +274,73 @@ async def test_flood_of_tokens_with_unknown_keys_aborts_only_its_link(overlay, m
         await asyncio.sleep(0.5)
         raise ValueError("a bug")
 
-    monkeypatch.setattr(node._unverified, "_learn", learn)
-    ticket = add_trusted_key(overlay, "n00").ticket(STREAM, "x", "n00", "e", later)
-    unknown = TrackerKey(Ed25519PrivateKey.generate()).ticket(STREAM, "x", "n00", "e", later)
+    monkeypatch.setattr(node._unverified_messages, "_refresh_keys", learn)
+    ticket = add_trusted_key(overlay, "n00").sign_ticket(STREAM, "x", "n00", "e", later)
+    unknown = TrackerKey(Ed25519PrivateKey.generate()).sign_ticket(STREAM, "x", "n00", "e", later)
     async with RawPeer(node, "x", ticket) as stranger:
         with suppress(ConnectionClosed):
-            await stranger.say(*[Join(STREAM, unknown)] * 1_001)
+            await stranger.say(*[JoinMessage(STREAM, unknown)] * 1_001)
         await until(lambda: node._links.get("x") is None)
-    await until(lambda: not len(node._unverified))
+    await until(lambda: not len(node._unverified_messages))
     async with RawPeer(node, "x", ticket) as stranger:
-        await stranger.say(Join(STREAM, unknown))
-        await until(lambda: stranger.heard == [Leave(STREAM)])
-    assert len(neighbours_of(node)) == 2
+        await stranger.say(JoinMessage(STREAM, unknown))
+        await until(lambda: stranger.heard == [LeaveMessage(STREAM)])
+    assert len(neighbors_of(node)) == 2
 
 
 async def test_expired_certificate_is_refused_only_while_a_tracker_renews_them(overlay):
     node = overlay.nodes["n00"]
     mine = Ed25519PrivateKey.generate()
     key = add_trusted_key(overlay, "n00")
-    ticket = key.ticket(STREAM, "x", "n00", "e", time.time() + 600)
+    ticket = key.sign_ticket(STREAM, "x", "n00", "e", time.time() + 600)
     public = mine.public_key().public_bytes_raw()
-    name = chain_name(STREAM, "x", public)
-    token = key.certificate(STREAM, public, "", "x", "ws://x:1/links", time.time() + 600)
+    name = derive_chain_id(STREAM, "x", public)
+    token = key.sign_certificate(STREAM, public, "", "x", "ws://x:1/links", time.time() + 600)
     async with RawPeer(node, "x", ticket) as stranger:
-        await stranger.say(Join(STREAM, ticket), Certified(token), seal(name, 1, items(1), mine))
+        await stranger.say(
+            JoinMessage(STREAM, ticket), CertificateMessage(token), sign_batch(name, 1, items(1), mine)
+        )
         await until(lambda: len(overlay.sinks["n00"].ids) == 1)
-        chain = node._members[STREAM].forwarding._chains[name]
+        chain = node._memberships[STREAM].forwarder._chains[name]
         ended = time.time() - 100
         object.__setattr__(chain.certificate, "expires", ended)
-        await stranger.say(seal(name, 2, items(1), mine))
+        await stranger.say(sign_batch(name, 2, items(1), mine))
         await until(lambda: len(overlay.sinks["n00"].ids) == 2)
-        talk = node._tracked._talks[node._tracked._home]
+        talk = node._trackers._clients[node._trackers._default_tracker]
         talk.answering_since -= 100
-        await stranger.say(seal(name, 3, items(1), mine))
-        await until(lambda: node.counted.uncertified == 1)
+        await stranger.say(sign_batch(name, 3, items(1), mine))
+        await until(lambda: node.counters.uncertified == 1)
         assert len(overlay.sinks["n00"].ids) == 2
 
 
 async def test_outdated_instructions_are_ignored(overlay):
     node = overlay.nodes["n00"]
-    member = node._members[STREAM]
+    member = node._memberships[STREAM]
     epoch, counter = member._epoch, member._counter
-    before = set(neighbours_of(node))
-    ignored = node.counted.instructions_ignored
-    node.instructed(STREAM, epoch, StreamInstructions(counter - 1), None)
-    assert node.counted.instructions_ignored == ignored + 1
-    node.instructed("unknown", epoch, StreamInstructions(counter + 1), None)
+    before = set(neighbors_of(node))
+    ignored = node.counters.instructions_ignored
+    node.apply_instructions(STREAM, epoch, StreamInstructions(counter - 1), None)
+    assert node.counters.instructions_ignored == ignored + 1
+    node.apply_instructions("unknown", epoch, StreamInstructions(counter + 1), None)
     await asyncio.sleep(0.05)
-    assert set(neighbours_of(node)) == before
+    assert set(neighbors_of(node)) == before
     assert (member._epoch, member._counter) == (epoch, counter)
 
 
 async def test_slow_sink_does_not_delay_forwarding_and_later_gets_everything():
-    async with tracker() as url, Overlay(url, sink_parcels=5) as overlay:
+    async with tracker() as url, LocalOverlay(url, sink_parcels=5) as overlay:
         await overlay.grow(3)
         slow = overlay.sinks["n01"]
         slow.may_take = asyncio.Event()
-        await overlay.nodes["n00"].ready(STREAM)
+        await overlay.nodes["n00"].prepare_publishing(STREAM)
         some = items(200, "n00")
         for item in some:
             await overlay.nodes["n00"].publish(STREAM, [item])
             await asyncio.sleep(0.006)
         await until(lambda: len(overlay.sinks["n02"].ids) == 200)
         assert slow.ids == []
-        assert overlay.nodes["n01"].counted.parcels > 20
-        assert len(overlay.nodes["n01"]._members[STREAM].forwarding._delivery) <= 6
+        assert overlay.nodes["n01"].counters.parcels > 20
+        assert len(overlay.nodes["n01"]._memberships[STREAM].forwarder._delivery_queue) <= 6
         slow.may_take.set()
         await until(lambda: len(slow.ids) == 200)
         assert slow.ids == [item.event_id for item in some]
@@ -344,37 +348,37 @@ async def test_slow_sink_does_not_delay_forwarding_and_later_gets_everything():
 
 
 async def test_events_evicted_before_a_slow_sink_took_them_become_a_gap():
-    async with tracker() as url, Overlay(url, sink_parcels=2, kept_bytes=3_000, gap_tries=2) as overlay:
+    async with tracker() as url, LocalOverlay(url, sink_parcels=2, kept_bytes=3_000, gap_tries=2) as overlay:
         await overlay.grow(2)
         slow = overlay.sinks["n01"]
         slow.may_take = asyncio.Event()
-        await overlay.nodes["n00"].ready(STREAM)
+        await overlay.nodes["n00"].prepare_publishing(STREAM)
         some = items(60, "n00")
         for item in some:
             await overlay.nodes["n00"].publish(STREAM, [item])
             await asyncio.sleep(0.006)
-        await until(lambda: overlay.nodes["n01"].counted.items == 60)
+        await until(lambda: overlay.nodes["n01"].counters.items == 60)
         slow.may_take.set()
         await until(lambda: slow.ids and slow.ids[-1] == some[-1].event_id)
         assert len(slow.gaps) == 1
         _, first, last = slow.gaps[0]
         ids = [item.event_id for item in some]
         assert slow.ids == ids[: first - 1] + ids[last:]
-        assert overlay.nodes["n01"].counted.gaps == 1
+        assert overlay.nodes["n01"].counters.gaps == 1
 
 
 async def test_events_that_no_neighbor_has_are_fetched_from_the_origin():
-    async with tracker(improve_s=100.0) as url, Overlay(url, gap_tries=5) as overlay:
+    async with tracker(improve_s=100.0) as url, LocalOverlay(url, gap_tries=5) as overlay:
         await overlay.grow(8)
-        far = next(name for name in overlay.nodes if name not in neighbours_of(overlay.nodes["n00"]))
+        far = next(name for name in overlay.nodes if name not in neighbors_of(overlay.nodes["n00"]))
         if far == "n00":
             far = next(
                 name
                 for name in overlay.nodes
-                if name != "n00" and name not in neighbours_of(overlay.nodes["n00"])
+                if name != "n00" and name not in neighbors_of(overlay.nodes["n00"])
             )
         # Only the origin will have the middle batch.
-        await overlay.nodes["n00"].ready(STREAM)
+        await overlay.nodes["n00"].prepare_publishing(STREAM)
         some = items(12, "n00")
         await overlay.nodes["n00"].publish(STREAM, some[:4])
         await until(lambda: len(overlay.sinks[far].ids) == 4)
@@ -384,33 +388,33 @@ async def test_events_that_no_neighbor_has_are_fetched_from_the_origin():
         overlay.networks["n00"].silent.clear()
         for name in overlay.nodes:
             if name not in {"n00", far}:
-                overlay.nodes[name]._members[STREAM].forwarding._sequencer.wants = lambda now: []  # noqa: ARG005
+                overlay.nodes[name]._memberships[STREAM].forwarder._sequencer.pop_requests = lambda now: []  # noqa: ARG005
         await overlay.nodes["n00"].publish(STREAM, some[8:])
         await until(lambda: len(overlay.sinks[far].ids) == 12, what=lambda: str(overlay.sinks[far].ids))
         assert overlay.sinks[far].ids == [item.event_id for item in some]
-        assert overlay.nodes[far].counted.origins >= 1
+        assert overlay.nodes[far].counters.origins >= 1
         await until(lambda: "n00" not in {link.peer for link in overlay.nodes[far]._links})
 
 
 async def test_concurrently_published_events_share_batches(overlay):
     node = overlay.nodes["n00"]
-    await node.ready(STREAM)
+    await node.prepare_publishing(STREAM)
     some = items(200, "n00")
     await asyncio.gather(*(node.publish(STREAM, [item]) for item in some))
-    assert node.counted.published_items == 200
-    assert node.counted.published <= 5
+    assert node.counters.published_items == 200
+    assert node.counters.published <= 5
     await until(lambda: len(overlay.sinks["n01"].ids) == 200)
     assert overlay.sinks["n01"].ids == [item.event_id for item in some]
     many = items(100, "n00", size=3_000)
-    before = node.counted.published
+    before = node.counters.published
     await node.publish(STREAM, many)
-    assert node.counted.published - before == 300_000 // (64 * 1024) + 1
+    assert node.counters.published - before == 300_000 // (64 * 1024) + 1
     await until(lambda: len(overlay.sinks["n01"].ids) == 300)
 
 
 async def test_events_of_a_cancelled_publish_are_still_sent(overlay):
     node = overlay.nodes["n00"]
-    await node.ready(STREAM)
+    await node.prepare_publishing(STREAM)
     await node.publish(STREAM, items(1, "first"))
     task = asyncio.create_task(node.publish(STREAM, items(1, "second")))
     await asyncio.sleep(0)
@@ -420,27 +424,27 @@ async def test_events_of_a_cancelled_publish_are_still_sent(overlay):
 
 
 async def test_publishing_fails_without_a_tracker_an_unknown_stream_or_after_close():
-    node = Node(RelayConfig(node="lonely", port=0, trackers=("http://127.0.0.1:9",), dial_s=0.3))
-    node.carry(STREAM, Recorder())
+    node = RelayNode(RelayConfig(node="lonely", port=0, trackers=("http://127.0.0.1:9",), dial_s=0.3))
+    node.add_stream(STREAM, RecordingSink())
     await node.start()
     with pytest.raises(Overloaded, match="no tracker"):
-        await node.ready(STREAM)
+        await node.prepare_publishing(STREAM)
     with pytest.raises(Overloaded):
         await node.publish(STREAM, items(1))
     with pytest.raises(NotFound):
-        await node.ready("other")
+        await node.prepare_publishing("other")
     await node.close()
     with pytest.raises(ShuttingDown):
-        await node.ready(STREAM)
-    node.carry("more", Recorder())
-    node.follow(STREAM, 3)
-    await node.drop(STREAM)
+        await node.prepare_publishing(STREAM)
+    node.add_stream("more", RecordingSink())
+    node.set_consumer_count(STREAM, 3)
+    await node.remove_stream(STREAM)
 
 
 async def get_publish_error(node, stream=STREAM):
     """Return why the node cannot publish, or "" if it can."""
     try:
-        await node.ready(stream)
+        await node.prepare_publishing(stream)
     except (Forbidden, Overloaded) as error:
         return error.description
     return ""
@@ -454,20 +458,20 @@ async def wait_for_publish_error(node, expected):
 
 
 async def test_node_refused_from_a_stream_is_unavailable_until_readmitted(monkeypatch):
-    async with tracker(heartbeat_s=0.5, rejoin_s=0.0) as url, Overlay(url, dial_s=0.4) as overlay:
+    async with tracker(heartbeat_s=0.5, rejoin_s=0.0) as url, LocalOverlay(url, dial_s=0.4) as overlay:
         await overlay.grow(3)
         node = overlay.nodes["n00"]
-        await node.ready(STREAM)
+        await node.prepare_publishing(STREAM)
         with monkeypatch.context() as patched:
-            patched.setattr(TrackerAccess, "refusal", lambda *_: "not for you")
+            patched.setattr(TrackerAccess, "get_refusal_reason", lambda *_: "not for you")
             await wait_for_publish_error(node, "not for you")
-            assert not neighbours_of(node)
+            assert not neighbors_of(node)
             with pytest.raises(Forbidden, match="not for you"):
                 await node.publish(STREAM, items(1))
-            await until(lambda: not node.is_there(STREAM))
+            await until(lambda: not node.is_available(STREAM))
         await wait_for_publish_error(node, "")
         await overlay.linked()
-        assert node.is_there(STREAM)
+        assert node.is_available(STREAM)
         await node.publish(STREAM, items(1))
         await until(lambda: len(overlay.sinks["n01"].ids) == 1)
 
@@ -477,23 +481,23 @@ async def test_node_rejected_by_its_tracker_cannot_publish(monkeypatch):
     def turned_away(*_):
         raise Forbidden("no node of ours")
 
-    async with tracker(heartbeat_s=0.5) as url, Overlay(url) as overlay:
+    async with tracker(heartbeat_s=0.5) as url, LocalOverlay(url) as overlay:
         node = await overlay.add("n00")
-        await node.ready(STREAM)
+        await node.prepare_publishing(STREAM)
         with monkeypatch.context() as patched:
-            patched.setattr(TrackerAccess, "node", staticmethod(turned_away))
+            patched.setattr(TrackerAccess, "check_node_owner", staticmethod(turned_away))
             await wait_for_publish_error(node, "refuses this node")
-            assert not node.is_there(STREAM)
+            assert not node.is_available(STREAM)
         await wait_for_publish_error(node, "")
-        assert node.is_there(STREAM)
+        assert node.is_available(STREAM)
 
 
 async def test_publishing_resumes_when_the_permission_returns(monkeypatch):
-    async with tracker(heartbeat_s=0.5) as url, Overlay(url) as overlay:
+    async with tracker(heartbeat_s=0.5) as url, LocalOverlay(url) as overlay:
         node = await overlay.add("n00")
-        await node.ready(STREAM)
+        await node.prepare_publishing(STREAM)
         with monkeypatch.context() as patched:
-            patched.setattr(TrackerAccess, "publisher", lambda *_: None)
+            patched.setattr(TrackerAccess, "get_publisher_name", lambda *_: None)
             await wait_for_publish_error(node, "does not let this node publish")
         await wait_for_publish_error(node, "")
 
@@ -501,69 +505,72 @@ async def test_publishing_resumes_when_the_permission_returns(monkeypatch):
 async def test_publisher_waits_for_renewal_of_an_expired_certificate(overlay):
     """Without a tracker, the expired certificate stays in use."""
     late = await overlay.add("late", follows=False, linger_s=1.0)
-    await late.ready(STREAM)
-    own, talk = late._members[STREAM].own, late._tracked._talks[late._tracked._home]
-    assert own.expires > time.time() + 100
+    await late.prepare_publishing(STREAM)
+    own, talk = (
+        late._memberships[STREAM].local_chain,
+        late._trackers._clients[late._trackers._default_tracker],
+    )
+    assert own.certificate_expires > time.time() + 100
     await until(lambda: late.health()["members"] == 0)
-    own.token, own.expires = "of.long.ago", time.time() - 60
+    own.certificate_token, own.certificate_expires = "of.long.ago", time.time() - 60
     talk.answering_since = None
-    await late.ready(STREAM)
-    assert own.token == "of.long.ago"
-    await until(lambda: own.token != "of.long.ago")  # replaced by the tracker's next reply
+    await late.prepare_publishing(STREAM)
+    assert own.certificate_token == "of.long.ago"
+    await until(lambda: own.certificate_token != "of.long.ago")  # replaced by the tracker's next reply
     await until(lambda: late.health()["members"] == 0)
-    own.token, own.expires = "of.long.ago", time.time() - 60
+    own.certificate_token, own.certificate_expires = "of.long.ago", time.time() - 60
     talk.answering_since = asyncio.get_running_loop().time() - 100
-    await late.ready(STREAM)
-    assert own.token != "of.long.ago"
-    assert own.expires > time.time() + 100
+    await late.prepare_publishing(STREAM)
+    assert own.certificate_token != "of.long.ago"
+    assert own.certificate_expires > time.time() + 100
 
 
 async def test_unreachable_node_becomes_unavailable():
     settings = {"heartbeat_s": 0.5, "unlinked_s": 0.2, "forgive_s": 100.0}
-    async with tracker(**settings) as url, Overlay(url, dial_s=0.5) as overlay:
+    async with tracker(**settings) as url, LocalOverlay(url, dial_s=0.5) as overlay:
         for name in ("n00", "n01"):
             await overlay.add(name)
         lost = await overlay.add("n02", links_at="ws://127.0.0.1:9/links")
-        assert lost.is_there(STREAM)  # during the dial timeout
-        member = lost._members[STREAM]
-        await until(lambda: member._counter and not member.wanted)
-        await until(lambda: not lost.is_there(STREAM))
+        assert lost.is_available(STREAM)  # during the dial timeout
+        member = lost._memberships[STREAM]
+        await until(lambda: member._counter and not member.assigned_neighbors)
+        await until(lambda: not lost.is_available(STREAM))
         with pytest.raises(Overloaded, match="not linked"):
-            await lost.ready(STREAM)
-        assert all(overlay.nodes[name].is_there(STREAM) for name in ("n00", "n01"))
-        assert not lost.is_there("other")
+            await lost.prepare_publishing(STREAM)
+        assert all(overlay.nodes[name].is_available(STREAM) for name in ("n00", "n01"))
+        assert not lost.is_available("other")
 
 
 async def test_node_that_lost_all_neighbors_is_unavailable_until_one_arrives():
     settings = {"heartbeat_s": 0.5, "silent_s": 100.0, "gone_s": 100.0, "unlinked_s": 100.0}
-    async with tracker(**settings) as url, Overlay(url, dial_s=0.5) as overlay:
+    async with tracker(**settings) as url, LocalOverlay(url, dial_s=0.5) as overlay:
         await overlay.grow(2)
         node = overlay.nodes["n01"]
-        await node.ready(STREAM)
+        await node.prepare_publishing(STREAM)
         await overlay.lose("n00")
-        await until(lambda: not node.is_there(STREAM))
+        await until(lambda: not node.is_available(STREAM))
         with pytest.raises(Overloaded, match="not linked"):
-            await node.ready(STREAM)
+            await node.prepare_publishing(STREAM)
         await overlay.add("n02")
-        await until(lambda: node.is_there(STREAM))
-        await node.ready(STREAM)
+        await until(lambda: node.is_available(STREAM))
+        await node.prepare_publishing(STREAM)
 
 
 async def test_only_node_of_a_stream_is_available_even_without_its_tracker():
-    async with Overlay(dial_s=0.3) as overlay:
+    async with LocalOverlay(dial_s=0.3) as overlay:
         async with tracker() as url:
             overlay.trackers = (url,)
             node = await overlay.add("n00", follows=False)
-            assert node.is_there(STREAM)
-            node.follow(STREAM, 1)
-            assert node.is_there(STREAM)
-            await node.ready(STREAM)
+            assert node.is_available(STREAM)
+            node.set_consumer_count(STREAM, 1)
+            assert node.is_available(STREAM)
+            await node.prepare_publishing(STREAM)
             await asyncio.sleep(0.6)  # twice the dial timeout
-            assert node.is_there(STREAM)
+            assert node.is_available(STREAM)
         await until(lambda: node.health()["tracker_trouble"])
         await asyncio.sleep(0.6)
-        assert node.is_there(STREAM)
-        await node.ready(STREAM)
+        assert node.is_available(STREAM)
+        await node.prepare_publishing(STREAM)
 
 
 async def test_expired_token_keeps_the_link_but_a_forged_one_closes_it(overlay):
@@ -571,35 +578,35 @@ async def test_expired_token_keeps_the_link_but_a_forged_one_closes_it(overlay):
     key = add_trusted_key(overlay, "n00")
     forger = TrackerKey(Ed25519PrivateKey.generate())
     forger.kid = key.kid
-    ticket = key.ticket(STREAM, "x", "n00", "e", later)
+    ticket = key.sign_ticket(STREAM, "x", "n00", "e", later)
     async with RawPeer(node, "x", ticket) as stranger:
         ended = time.time() - 60
         await stranger.say(
-            Join(STREAM, key.ticket(STREAM, "x", "n00", "e", ended)),
-            Certified(key.certificate(STREAM, bytes(32), "", "x", "ws://x", ended)),
+            JoinMessage(STREAM, key.sign_ticket(STREAM, "x", "n00", "e", ended)),
+            CertificateMessage(key.sign_certificate(STREAM, bytes(32), "", "x", "ws://x", ended)),
         )
-        await until(lambda: (node.counted.links_refused, node.counted.certificates_refused) == (1, 1))
-        await until(lambda: stranger.heard == [Leave(STREAM)])
+        await until(lambda: (node.counters.links_refused, node.counters.certificates_refused) == (1, 1))
+        await until(lambda: stranger.heard == [LeaveMessage(STREAM)])
         with suppress(ConnectionClosed):
-            await stranger.say(Join(STREAM, forger.ticket(STREAM, "x", "n00", "e", later)))
+            await stranger.say(JoinMessage(STREAM, forger.sign_ticket(STREAM, "x", "n00", "e", later)))
         await until(lambda: stranger.link.close_code == 1002)
-    assert node.counted.links_refused == 2
+    assert node.counters.links_refused == 2
 
 
 async def test_removed_stream_is_left_and_its_idle_links_close(overlay):
-    await overlay.nodes["n00"].drop(STREAM)
-    await until(lambda: "n00" not in neighbours_of(overlay.nodes["n01"]))
+    await overlay.nodes["n00"].remove_stream(STREAM)
+    await until(lambda: "n00" not in neighbors_of(overlay.nodes["n01"]))
     await until(lambda: overlay.nodes["n00"].health()["links"] == 0)
-    await overlay.nodes["n00"].drop(STREAM)
-    assert overlay.nodes["n00"].status([]).carries == ()
+    await overlay.nodes["n00"].remove_stream(STREAM)
+    assert overlay.nodes["n00"].build_status([]).carries == ()
 
 
 async def test_pending_events_are_sent_before_a_stream_is_removed(overlay):
     one = overlay.nodes["n00"]
-    await one.ready(STREAM)
+    await one.prepare_publishing(STREAM)
     published = [asyncio.create_task(one.publish(STREAM, items(1))) for _ in range(3)]
     await asyncio.sleep(0)
-    await one.drop(STREAM)
+    await one.remove_stream(STREAM)
     async with asyncio.timeout(30):
         await asyncio.gather(*published)
     await until(lambda: len(overlay.sinks["n01"].ids) == 3)
@@ -608,7 +615,7 @@ async def test_pending_events_are_sent_before_a_stream_is_removed(overlay):
 async def test_publishing_after_the_linger_time_rejoins_the_stream(overlay):
     """A slow store can delay `publish` until the node has left the stream."""
     late = await overlay.add("late", follows=False, linger_s=1.0)
-    await late.ready(STREAM)
+    await late.prepare_publishing(STREAM)
     await until(lambda: late.health()["members"] == 0)
     await late.publish(STREAM, items(1))
     await until(lambda: len(overlay.sinks["n01"].ids) == 1)
@@ -616,24 +623,24 @@ async def test_publishing_after_the_linger_time_rejoins_the_stream(overlay):
 
 async def test_short_lived_publisher_hands_over_its_events_before_exiting(overlay):
     short = await overlay.add("short", follows=False)
-    await short.ready(STREAM)
+    await short.prepare_publishing(STREAM)
     await short.publish(STREAM, items(2))
-    await short.drop(STREAM)
+    await short.remove_stream(STREAM)
     await short.close()
     del overlay.nodes["short"]
     await until(lambda: all(len(overlay.sinks[name].ids) == 2 for name in overlay.nodes))
 
 
 async def test_events_sent_to_a_dead_neighbor_reach_the_next_before_shutdown():
-    async with tracker() as url, Overlay(url) as overlay:
+    async with tracker() as url, LocalOverlay(url) as overlay:
         await overlay.grow(2)
         node = overlay.nodes["n00"]
-        await node.ready(STREAM)
+        await node.prepare_publishing(STREAM)
         overlay.networks["n00"].silent.add("n01")
         await node.publish(STREAM, items(2))
         await overlay.lose("n01")
-        await until(lambda: not neighbours_of(node))
-        ending = asyncio.create_task(node.drop(STREAM))
+        await until(lambda: not neighbors_of(node))
+        ending = asyncio.create_task(node.remove_stream(STREAM))
         await overlay.add("n02")
         await ending
         await until(lambda: len(overlay.sinks["n02"].ids) == 2)
@@ -642,63 +649,65 @@ async def test_events_sent_to_a_dead_neighbor_reach_the_next_before_shutdown():
 
 async def test_one_link_carries_all_streams_of_two_nodes(overlay):
     for name in ("n00", "n01"):
-        overlay.nodes[name].carry("more", Recorder())
-        overlay.nodes[name].follow("more", 1)
+        overlay.nodes[name].add_stream("more", RecordingSink())
+        overlay.nodes[name].set_consumer_count("more", 1)
     links = overlay.nodes["n00"]._links
-    await until(lambda: "n01" in overlay.nodes["n00"]._members["more"].forwarding.neighbours)
+    await until(lambda: "n01" in overlay.nodes["n00"]._memberships["more"].forwarder.neighbors)
     assert len(links) == 2
     link = links.get("n01")
-    await overlay.nodes["n00"].drop("more")
+    await overlay.nodes["n00"].remove_stream("more")
     await asyncio.sleep(0.2)
     assert links.get("n01") is link
-    assert "n01" in neighbours_of(overlay.nodes["n00"])
+    assert "n01" in neighbors_of(overlay.nodes["n00"])
 
 
 async def test_neighbor_with_a_wrong_address_is_reported_unreachable(overlay):
     node = overlay.nodes["n00"]
-    member = node._members[STREAM]
-    wanted = (*member.wanted.values(), Neighbour("zz", "ws://127.0.0.1:9/links", "a.b.c"))
-    node.instructed(STREAM, member._epoch, StreamInstructions(member._counter + 1, wanted), None)
-    await until(lambda: member.status().neighbours.get("zz", 1) is None)
-    await until(lambda: node.counted.dials_failed >= 2)
-    node.instructed(STREAM, member._epoch, StreamInstructions(member._counter + 1, wanted[:2]), None)
-    await until(lambda: "zz" not in node._links._dialling)
-    assert "zz" not in member.status().neighbours
+    member = node._memberships[STREAM]
+    wanted = (*member.assigned_neighbors.values(), Neighbor("zz", "ws://127.0.0.1:9/links", "a.b.c"))
+    node.apply_instructions(STREAM, member._epoch, StreamInstructions(member._counter + 1, wanted), None)
+    await until(lambda: member.build_status().neighbours.get("zz", 1) is None)
+    await until(lambda: node.counters.dials_failed >= 2)
+    node.apply_instructions(STREAM, member._epoch, StreamInstructions(member._counter + 1, wanted[:2]), None)
+    await until(lambda: "zz" not in node._links._dial_tasks)
+    assert "zz" not in member.build_status().neighbours
 
 
 async def test_neighbor_that_never_dials_is_reported_unreachable():
-    async with tracker() as url, Overlay(url, dial_s=0.4) as overlay:
+    async with tracker() as url, LocalOverlay(url, dial_s=0.4) as overlay:
         node = await overlay.add("n00")
-        member = node._members[STREAM]
-        await until(lambda: node.counted.instructions)
-        wanted = (Neighbour("a0", "ws://127.0.0.1:9/links", "a.b.c"),)
-        node.instructed(STREAM, member._epoch, StreamInstructions(member._counter + 1, wanted), None)
-        assert "a0" not in member.status().neighbours
-        await until(lambda: member.missed == {"a0"})
-        assert node.counted.dials_failed == 0
+        member = node._memberships[STREAM]
+        await until(lambda: node.counters.instructions)
+        wanted = (Neighbor("a0", "ws://127.0.0.1:9/links", "a.b.c"),)
+        node.apply_instructions(STREAM, member._epoch, StreamInstructions(member._counter + 1, wanted), None)
+        assert "a0" not in member.build_status().neighbours
+        await until(lambda: member.unreachable_neighbors == {"a0"})
+        assert node.counters.dials_failed == 0
 
 
 async def test_shared_link_carries_only_the_streams_that_both_ends_have_joined(overlay):
-    sink = Recorder()
-    for name, recorder in (("n00", Recorder()), ("n01", sink)):
-        overlay.nodes[name].carry("more", recorder)
-        overlay.nodes[name].follow("more", 1)
+    sink = RecordingSink()
+    for name, recorder in (("n00", RecordingSink()), ("n01", sink)):
+        overlay.nodes[name].add_stream("more", recorder)
+        overlay.nodes[name].set_consumer_count("more", 1)
     publisher, bystander = overlay.nodes["n00"], overlay.nodes["n02"]
-    bystander.carry("more", Recorder())
-    await publisher.ready("more")
+    bystander.add_stream("more", RecordingSink())
+    await publisher.prepare_publishing("more")
     await publisher.publish("more", items(5, size=10_000))
     await until(lambda: len(sink.ids) == 5)
 
-    await publisher.ready(STREAM)
+    await publisher.prepare_publishing(STREAM)
     await publisher.publish(STREAM, items(1, "marker"))
     await until(lambda: overlay.sinks["n02"].ids)
-    assert bystander.counted.data_in_bytes < 10_000
+    assert bystander.counters.data_in_bytes < 10_000
 
 
 async def test_node_adopts_the_delay_that_its_tracker_estimates(overlay):
     """The estimate decides how long the node waits before it asks for a missing item."""
     node = overlay.nodes["n00"]
-    member = node._members[STREAM]
-    instructions = StreamInstructions(member._counter, tuple(member.wanted.values()), p99_ms=432.0)
-    node.instructed(STREAM, member._epoch, instructions, None)
-    assert member.forwarding._sequencer.p99_ms == 432.0
+    member = node._memberships[STREAM]
+    instructions = StreamInstructions(
+        member._counter, tuple(member.assigned_neighbors.values()), p99_ms=432.0
+    )
+    node.apply_instructions(STREAM, member._epoch, instructions, None)
+    assert member.forwarder._sequencer.p99_ms == 432.0

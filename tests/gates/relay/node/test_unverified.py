@@ -6,8 +6,8 @@ import asyncio
 
 from support.overlay import until
 
-from triplewire.gates.relay.node.unverified import Unverified
-from triplewire.gates.relay.protocol.messages import Leave
+from triplewire.gates.relay.node.unverified import UnverifiedMessageQueue
+from triplewire.gates.relay.protocol.messages import LeaveMessage
 
 
 class FakeLink:
@@ -18,10 +18,10 @@ class FakeLink:
     def __init__(self):
         self.is_cut = False
 
-    def cut(self):
+    def abort(self):
         self.is_cut = True
 
-    def handle(self, what):
+    def run_guarded(self, what):
         what()
 
 
@@ -33,19 +33,19 @@ async def test_queued_messages_are_replayed_in_order_after_one_key_refresh():
         await may_learn.wait()
 
     unproven, a, b = (
-        Unverified(learn, lambda link, message: told.append((link, message))),
+        UnverifiedMessageQueue(learn, lambda link, message: told.append((link, message))),
         FakeLink(),
         FakeLink(),
     )
-    some = [(a, Leave("one")), (b, Leave("two")), (a, Leave("three"))]
+    some = [(a, LeaveMessage("one")), (b, LeaveMessage("two")), (a, LeaveMessage("three"))]
     for link, message in some:
         unproven.put(link, message)
     await until(lambda: bool(asked))
-    assert (unproven.holds(a), unproven.holds(FakeLink()), told) == (True, False, [])
+    assert (unproven.has_messages_from(a), unproven.has_messages_from(FakeLink()), told) == (True, False, [])
     may_learn.set()
     await until(lambda: told == some)
     assert len(unproven) == 0
-    unproven.put(b, Leave("four"))
+    unproven.put(b, LeaveMessage("four"))
     await until(lambda: len(told) == 4)
     assert len(asked) == 2
 
@@ -56,18 +56,22 @@ async def test_messages_are_replayed_even_if_the_key_refresh_fails(caplog):
     async def learn():
         raise ValueError("a bug")
 
-    unproven = Unverified(learn, lambda _, message: told.append(message))
+    unproven = UnverifiedMessageQueue(learn, lambda _, message: told.append(message))
     for name in ("one", "two"):
-        unproven.put(FakeLink(), Leave(name))
-        await until(lambda name=name: told[-1:] == [Leave(name)])
+        unproven.put(FakeLink(), LeaveMessage(name))
+        await until(lambda name=name: told[-1:] == [LeaveMessage(name)])
     assert "a bug" in caplog.text
 
 
 async def test_full_queue_aborts_the_link_that_overflows_it():
-    unproven, good, bad = Unverified(asyncio.Event().wait, lambda *_: None), FakeLink(), FakeLink()
-    unproven.put(good, Leave("one"))
+    unproven, good, bad = (
+        UnverifiedMessageQueue(asyncio.Event().wait, lambda *_: None),
+        FakeLink(),
+        FakeLink(),
+    )
+    unproven.put(good, LeaveMessage("one"))
     for _ in range(1_000):
-        unproven.put(bad, Leave("two"))
+        unproven.put(bad, LeaveMessage("two"))
     assert (len(unproven), good.is_cut, bad.is_cut) == (1_000, False, True)
     await unproven.close()
     assert len(unproven) == 0

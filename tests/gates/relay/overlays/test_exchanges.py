@@ -7,21 +7,26 @@ import random
 
 import pytest
 
-from triplewire.gates.relay.overlays.exchanges import PROPOSALS, Most, _sum_ms, exchange
-from triplewire.gates.relay.overlays.graph import Graph
-from triplewire.gates.relay.overlays.paths import fastest
+from triplewire.gates.relay.overlays.exchanges import (
+    MAX_PROPOSALS,
+    SearchBudget,
+    _sum_delays_ms,
+    try_exchanges,
+)
+from triplewire.gates.relay.overlays.graph import OverlayGraph
+from triplewire.gates.relay.overlays.paths import find_shortest_routes
 
 RING = ["aA", "bB", "Ab", "Ba"]
 
 
 def make_ring():
     """Return a ring of four nodes that crosses between two regions, lowercase and uppercase, at every link."""
-    graph = Graph(2)
+    graph = OverlayGraph(2)
     for node in "abAB":
         graph.add(node)
     for a, b in RING:
         graph.link(a, b)
-    graph.changed()
+    graph.pop_changed_nodes()
     return graph
 
 
@@ -36,44 +41,46 @@ def links(graph):
 @pytest.mark.parametrize("judges", [["a", "b", "A", "B"], ["a"]])
 def test_faster_exchange_is_kept(judges):
     graph = make_ring()
-    improved = exchange(graph, delay_by_case, judges, lambda: ("a", "A", "b", "B"), hop_ms=0.5)
+    improved = try_exchanges(graph, delay_by_case, judges, lambda: ("a", "A", "b", "B"), hop_ms=0.5)
     assert links(graph) == {frozenset(pair) for pair in ("ab", "AB", "Ab", "Ba")}
-    assert improved.changed == set("abAB")
+    assert improved.changed_nodes == set("abAB")
 
 
 def test_exchange_without_gain_is_undone():
     graph = make_ring()
-    improved = exchange(graph, lambda _a, _b: 1.0, graph.nodes, lambda: ("a", "A", "b", "B"), hop_ms=0.5)
+    improved = try_exchanges(graph, lambda _a, _b: 1.0, graph.nodes, lambda: ("a", "A", "b", "B"), hop_ms=0.5)
     assert links(graph) == {frozenset(pair) for pair in RING}
-    assert improved.changed == frozenset()
+    assert improved.changed_nodes == frozenset()
 
 
 def test_exchange_that_disconnects_the_graph_is_undone():
-    graph = Graph(2)
+    graph = OverlayGraph(2)
     for node in "abcABC":
         graph.add(node)
     for pair in ("ab", "bc", "cA", "AB", "BC", "Ca"):
         graph.link(*pair)
     before = links(graph)
-    exchange(graph, delay_by_case, ["a"], lambda: ("a", "C", "c", "A"), hop_ms=0.5)
+    try_exchanges(graph, delay_by_case, ["a"], lambda: ("a", "C", "c", "A"), hop_ms=0.5)
     assert links(graph) == before
 
 
 def test_search_gives_up_after_repeated_failed_proposals():
     asked = []
     assert (
-        exchange(make_ring(), delay_by_case, ["a"], lambda: asked.append(1), hop_ms=0.5, most=Most(9)).tries
+        try_exchanges(
+            make_ring(), delay_by_case, ["a"], lambda: asked.append(1), hop_ms=0.5, budget=SearchBudget(9)
+        ).attempts
         == 0
     )
-    assert len(asked) == PROPOSALS
+    assert len(asked) == MAX_PROPOSALS
     proposed = iter([None, None, ("a", "A", "b", "B")])
-    assert exchange(
-        make_ring(), delay_by_case, ["a"], lambda: next(proposed), hop_ms=0.5, most=Most(9)
-    ).changed
+    assert try_exchanges(
+        make_ring(), delay_by_case, ["a"], lambda: next(proposed), hop_ms=0.5, budget=SearchBudget(9)
+    ).changed_nodes
 
 
 def make_cycle(count=8, degree=2):
-    graph = Graph(degree)
+    graph = OverlayGraph(degree)
     for number in range(count):
         graph.add(str(number))
     for number in range(count):
@@ -83,10 +90,15 @@ def make_cycle(count=8, degree=2):
 
 def count_attempts_and_searches(graph, judges, proposed, *most):
     proposals = iter(proposed)
-    improved = exchange(
-        graph, lambda _a, _b: 1.0, judges, lambda: next(proposals, None), hop_ms=0.5, most=Most(*most)
+    improved = try_exchanges(
+        graph,
+        lambda _a, _b: 1.0,
+        judges,
+        lambda: next(proposals, None),
+        hop_ms=0.5,
+        budget=SearchBudget(*most),
     )
-    return improved.tries, improved.looks
+    return improved.attempts, improved.searches
 
 
 def test_attempts_after_the_first_search_from_only_four_nodes():
@@ -119,7 +131,10 @@ def test_round_ends_at_the_first_kept_exchange():
         asked.append(1)
         return ("a", "A", "b", "B")
 
-    assert exchange(make_ring(), delay_by_case, ["a"], propose, hop_ms=0.5, most=Most(9)).tries == 1
+    assert (
+        try_exchanges(make_ring(), delay_by_case, ["a"], propose, hop_ms=0.5, budget=SearchBudget(9)).attempts
+        == 1
+    )
     assert asked == [1]
 
 
@@ -131,6 +146,8 @@ def test_delay_sum_agrees_with_the_shortest_routes():
     ms = {frozenset((a, b)): rng.uniform(1, 50) for a in graph.peers for b in graph.peers[a]}
     links = {a: [(b, ms[frozenset((a, b))]) for b in graph.peers[a]] for a in graph.peers}
     for source in graph.nodes:
-        routes = fastest(graph.peers.__getitem__, lambda a, b: ms[frozenset((a, b))], source)
-        assert _sum_ms(links, source) == pytest.approx(sum(route.delay_ms for route in routes.values()))
-    assert _sum_ms(links | {"far": []}, "0") == math.inf
+        routes = find_shortest_routes(graph.peers.__getitem__, lambda a, b: ms[frozenset((a, b))], source)
+        assert _sum_delays_ms(links, source) == pytest.approx(
+            sum(route.delay_ms for route in routes.values())
+        )
+    assert _sum_delays_ms(links | {"far": []}, "0") == math.inf

@@ -7,13 +7,13 @@ from itertools import pairwise
 from hypothesis import given
 from hypothesis import strategies as st
 
-from triplewire.gates.relay.overlays.graph import Graph
+from triplewire.gates.relay.overlays.graph import OverlayGraph
 
 names = st.sampled_from("abcdefgh")
 
 
 def make_graph(*links, degree=4):
-    graph = Graph(degree)
+    graph = OverlayGraph(degree)
     for link in links:
         for node in link:
             if node not in graph.peers:
@@ -25,25 +25,25 @@ def make_graph(*links, degree=4):
 
 def test_node_is_open_while_it_has_a_free_slot():
     graph = make_graph("ab", "ac", degree=2)
-    assert graph.free("a") == 0
-    assert list(graph.open) == ["b", "c"]
+    assert graph.count_free_slots("a") == 0
+    assert list(graph.open_nodes) == ["b", "c"]
     graph.unlink("a", "b")
-    assert list(graph.open) == ["b", "c", "a"]
+    assert list(graph.open_nodes) == ["b", "c", "a"]
 
 
 def test_changed_nodes_are_reported_once_and_only_for_net_changes():
     graph = make_graph("ab", "cd", "x")
-    graph.changed()
-    graph.cross("a", "b", "c", "d")
+    graph.pop_changed_nodes()
+    graph.exchange_links("a", "b", "c", "d")
     graph.link("x", "a")
     graph.unlink("x", "a")
     assert graph.remove("x") == []
-    assert graph.changed() == set("abcd")
-    assert graph.changed() == frozenset()
+    assert graph.pop_changed_nodes() == set("abcd")
+    assert graph.pop_changed_nodes() == frozenset()
 
-    graph.cross("a", "c", "b", "d")
-    graph.cross("a", "b", "c", "d")
-    assert graph.changed() == frozenset()
+    graph.exchange_links("a", "c", "b", "d")
+    graph.exchange_links("a", "b", "c", "d")
+    assert graph.pop_changed_nodes() == frozenset()
 
 
 def test_removing_a_node_removes_its_links():
@@ -57,21 +57,21 @@ def test_removing_a_node_removes_its_links():
 
 def test_changes_can_be_measured_against_reported_neighbors():
     graph = make_graph("ab", "cd")
-    graph.suppose({"a": ["b"], "c": ["x"]})
-    assert graph.changed() == set("bcd")
+    graph.set_baseline({"a": ["b"], "c": ["x"]})
+    assert graph.pop_changed_nodes() == set("bcd")
 
 
 def test_component_search_stops_once_a_small_component_is_complete():
     chain = [f"{at:03}" for at in range(300)]
     graph = make_graph(("x", "y"), *pairwise(chain))
-    small, large = graph.parts(["x", "000"])
+    small, large = graph.find_components(["x", "000"])
     assert small == ["x", "y"]
     assert len(large) < 10
 
 
 @given(st.lists(st.tuples(names, names)), st.lists(names, unique=True))
 def test_components_agree_with_a_plain_breadth_first_search(links, roots):
-    graph = Graph(8)
+    graph = OverlayGraph(8)
     for name in "abcdefgh":
         graph.add(name)
     for a, b in links:
@@ -84,6 +84,6 @@ def test_components_agree_with_a_plain_breadth_first_search(links, roots):
             reached += [peer for peer in graph.peers[node] if peer not in reached]
         expected[root] = frozenset(reached) & set(roots)
 
-    parts = graph.parts(roots)
+    parts = graph.find_components(roots)
     assert {frozenset(part) & set(roots) for part in parts} == set(expected.values())
     assert sum(len(part) for part in parts) == len({node for part in parts for node in part})

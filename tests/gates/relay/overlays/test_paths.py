@@ -10,7 +10,15 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from triplewire.gates.relay.overlays.paths import Figures, Route, fastest, figures, hops, quantile, way
+from triplewire.gates.relay.overlays.paths import (
+    DelayStatistics,
+    ShortestRoute,
+    compute_delay_statistics,
+    count_hops,
+    find_shortest_routes,
+    quantile,
+    trace_path,
+)
 
 LINE = {"a": ["b"], "b": ["a", "c"], "c": ["b"], "lone": []}
 
@@ -39,12 +47,12 @@ def graphs(draw):
 
 @given(graphs(), st.sampled_from([0.0, 0.5, 20.0]))
 def test_routes_agree_with_bellman_ford_and_follow_real_links(links, hop_ms):
-    routes = fastest(links.__getitem__, lambda a, b: links[a][b], "0", hop_ms)
+    routes = find_shortest_routes(links.__getitem__, lambda a, b: links[a][b], "0", hop_ms)
     expected = bellman_ford(links, "0", hop_ms)
 
     assert {node: route.delay_ms for node, route in routes.items()} == pytest.approx(expected)
     for node, route in routes.items():
-        nodes = way(routes, node)
+        nodes = trace_path(routes, node)
         assert nodes[0] == "0" and nodes[-1] == node
         taken = sum(links[a][b] + hop_ms for a, b in pairwise(nodes))
         assert taken == pytest.approx(route.delay_ms)
@@ -53,32 +61,36 @@ def test_routes_agree_with_bellman_ford_and_follow_real_links(links, hop_ms):
 
 def test_delays_may_differ_by_direction():
     delays = {("a", "b"): 1.0, ("b", "a"): 5.0}
-    there = fastest(lambda node: "ab".replace(node, ""), lambda a, b: delays[a, b], "a")
-    back = fastest(lambda node: "ab".replace(node, ""), lambda a, b: delays[a, b], "b")
+    there = find_shortest_routes(lambda node: "ab".replace(node, ""), lambda a, b: delays[a, b], "a")
+    back = find_shortest_routes(lambda node: "ab".replace(node, ""), lambda a, b: delays[a, b], "b")
 
-    assert there == {"a": Route(0.0, ""), "b": Route(1.0, "a")}
+    assert there == {"a": ShortestRoute(0.0, ""), "b": ShortestRoute(1.0, "a")}
     assert back["a"].delay_ms == 5.0
 
 
 def test_unreachable_node_has_no_route():
-    routes = fastest(LINE.__getitem__, unit_delay, "a", 0.5)
+    routes = find_shortest_routes(LINE.__getitem__, unit_delay, "a", 0.5)
 
     assert "lone" not in routes
-    assert way(routes, "lone") == []
-    assert way(routes, "c") == ["a", "b", "c"]
-    assert hops(LINE.__getitem__, "a") == {"a": 0, "b": 1, "c": 2}
+    assert trace_path(routes, "lone") == []
+    assert trace_path(routes, "c") == ["a", "b", "c"]
+    assert count_hops(LINE.__getitem__, "a") == {"a": 0, "b": 1, "c": 2}
 
 
 def test_statistics_cover_ordered_pairs_of_connected_nodes():
     """Four pairs are one link apart and two are two apart. A link takes 1 ms, and forwarding 0.5 ms."""
-    found = figures(list(LINE), LINE.__getitem__, unit_delay, 0.5)
+    found = compute_delay_statistics(list(LINE), LINE.__getitem__, unit_delay, 0.5)
 
-    assert found == Figures(mean_ms=2.0, p50_ms=1.5, p99_ms=3.0, most_ms=3.0, diameter_hops=2, pairs=6)
+    assert found == DelayStatistics(
+        mean_ms=2.0, p50_ms=1.5, p99_ms=3.0, most_ms=3.0, diameter_hops=2, pairs=6
+    )
 
 
 @pytest.mark.parametrize("nodes", [[], ["lone"]])
 def test_statistics_are_zero_without_any_pair(nodes):
-    assert figures(nodes, LINE.__getitem__, unit_delay) == Figures(0.0, 0.0, 0.0, 0.0, 0, 0)
+    assert compute_delay_statistics(nodes, LINE.__getitem__, unit_delay) == DelayStatistics(
+        0.0, 0.0, 0.0, 0.0, 0, 0
+    )
 
 
 def test_sampled_statistics_are_reproducible_and_close_to_the_full_ones():
@@ -88,13 +100,13 @@ def test_sampled_statistics_are_reproducible_and_close_to_the_full_ones():
     def weight(a, b):
         return ring[a][b]
 
-    every = figures(list(ring), ring.__getitem__, weight)
-    some = figures(list(ring), ring.__getitem__, weight, sources=20, seed=3)
+    every = compute_delay_statistics(list(ring), ring.__getitem__, weight)
+    some = compute_delay_statistics(list(ring), ring.__getitem__, weight, source_count=20, seed=3)
     assert every.pairs == 60 * 59
     assert some.pairs == 20 * 59
-    assert some == figures(list(ring), ring.__getitem__, weight, sources=20, seed=3)
+    assert some == compute_delay_statistics(list(ring), ring.__getitem__, weight, source_count=20, seed=3)
     assert some.mean_ms == pytest.approx(every.mean_ms, rel=0.05)
-    assert every == figures(list(ring), ring.__getitem__, weight, sources=60)
+    assert every == compute_delay_statistics(list(ring), ring.__getitem__, weight, source_count=60)
 
 
 @given(st.lists(st.integers(0, 99), min_size=1), st.sampled_from([0.0, 0.01, 0.5, 0.99, 1.0]))

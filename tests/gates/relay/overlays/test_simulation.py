@@ -6,7 +6,7 @@ import random
 from functools import cache
 
 import pytest
-from support.overlay_simulation import Regions, built, flooded, largest_part
+from support.overlay_simulation import AwsRegionModel, build_overlay, largest_component_size, simulate_flood
 
 from triplewire.gates.relay.overlays.paths import quantile
 
@@ -17,7 +17,7 @@ LARGE_NODE_COUNT = 2048
 
 @cache
 def large_overlay():
-    return built(Regions(LARGE_NODE_COUNT, seed=5), choice="detour", seed=5)
+    return build_overlay(AwsRegionModel(LARGE_NODE_COUNT, seed=5), choice="detour", seed=5)
 
 
 def mean(values):
@@ -42,8 +42,8 @@ def test_spread_of_node_delays_is_close_to_that_of_unicast():
 @pytest.mark.parametrize(("count", "tries", "rdp"), [(16, 160, 1.2), (64, 192, 1.12)])
 def test_link_exchanges_bring_a_small_overlay_close_to_unicast(count, tries, rdp):
     for seed in range(3):
-        world = Regions(count, seed=seed)
-        tracker = built(world, knows="reports", seed=seed)
+        world = AwsRegionModel(count, seed=seed)
+        tracker = build_overlay(world, knows="reports", seed=seed)
         tracker.improve(tries)
         measured, unicast = tracker.measured(), world.unicast_ms()
         assert measured.mean_ms <= rdp * mean(unicast)
@@ -53,10 +53,10 @@ def test_link_exchanges_bring_a_small_overlay_close_to_unicast(count, tries, rdp
 @pytest.mark.parametrize("choice", ["detour", "uniform"])
 def test_estimated_delays_match_simulated_flooding(choice):
     """The tracker only knows half round trips, while true delays differ by direction."""
-    tracker = built(Regions(128, seed=2), knows="reports", choice=choice)
+    tracker = build_overlay(AwsRegionModel(128, seed=2), knows="reports", choice=choice)
     estimate, neighbours, true = tracker.estimate(), tracker.neighbours(), []
     for source in tracker.world.nodes:
-        arrived, _ = flooded(neighbours, tracker.world.one_way_ms, source)
+        arrived, _ = simulate_flood(neighbours, tracker.world.one_way_ms, source)
         true += [at for node, at in arrived.items() if node != source]
 
     assert estimate.mean_ms == pytest.approx(mean(true), rel=0.035)
@@ -67,22 +67,22 @@ def test_overlay_stays_connected_after_losing_a_fifth_or_a_region():
     tracker, rng = large_overlay(), random.Random(1)
     nodes, neighbours = tracker.world.nodes, tracker.neighbours()
     alive = rng.sample(nodes, len(nodes) * 4 // 5)
-    assert largest_part(alive, neighbours) >= 0.997 * len(alive)
+    assert largest_component_size(alive, neighbours) >= 0.997 * len(alive)
     for gone in ("us-east-1", "sa-east-1", "ap-south-1"):
         alive = [node for node in nodes if tracker.world.region(node) != gone]
-        assert largest_part(alive, neighbours) >= 0.995 * len(alive)
+        assert largest_component_size(alive, neighbours) >= 0.995 * len(alive)
 
 
 def test_overlay_stays_connected_and_fast_under_churn():
-    world, rng = Regions(256, seed=3), random.Random(3)
-    tracker = built(world, knows="reports", seed=3)
+    world, rng = AwsRegionModel(256, seed=3), random.Random(3)
+    tracker = build_overlay(world, knows="reports", seed=3)
     before, after = tracker.measured().mean_ms, []
     for number in range(4 * 256):
         gone = rng.choice(world.nodes)
         world.take_over(f"new-{number}", gone)
         assert tracker.leave(gone) <= 6
-        assert largest_part(tracker.topology, tracker.topology.neighbours) == 255
-        assert all(len(tracker.topology.neighbours(node)) == 4 for node in tracker.topology)
+        assert largest_component_size(tracker.topology, tracker.topology.get_neighbors) == 255
+        assert all(len(tracker.topology.get_neighbors(node)) == 4 for node in tracker.topology)
         assert tracker.join(f"new-{number}") == 5
         if number % 256 == 255:
             after.append(tracker.measured().mean_ms)
@@ -92,13 +92,13 @@ def test_overlay_stays_connected_and_fast_under_churn():
 def test_honest_nodes_get_nearly_all_events_when_a_fifth_does_not_forward():
     missed = total = 0
     for seed in range(5):
-        world, rng = Regions(64, seed=seed), random.Random(seed)
-        tracker = built(world, knows="reports", seed=seed)
+        world, rng = AwsRegionModel(64, seed=seed), random.Random(seed)
+        tracker = build_overlay(world, knows="reports", seed=seed)
         tracker.improve(64)
         silent = frozenset(rng.sample(world.nodes, 13))
         for source in world.nodes:
             if source not in silent:
-                arrived, _ = flooded(tracker.neighbours(), world.one_way_ms, source, silent=silent)
+                arrived, _ = simulate_flood(tracker.neighbours(), world.one_way_ms, source, silent=silent)
                 missed += sum(node not in arrived for node in world.nodes if node not in silent)
                 total += 51
     assert missed <= 0.01 * total

@@ -10,10 +10,10 @@ from collections import Counter
 from itertools import combinations
 
 import pytest
-from support.overlay_simulation import Regions, built, largest_part
+from support.overlay_simulation import AwsRegionModel, build_overlay, largest_component_size
 
-from triplewire.gates.relay.overlays.exchanges import Most
-from triplewire.gates.relay.overlays.topology import REFUSED, Topology
+from triplewire.gates.relay.overlays.exchanges import SearchBudget
+from triplewire.gates.relay.overlays.topology import MAX_BLOCKED_PEERS, Topology
 
 
 def uniform_delay(here, there):
@@ -34,20 +34,20 @@ def make_topology(count, between=uniform_delay, **options):
 
 
 def links_of(topology):
-    return {frozenset((a, b)) for a in topology for b in topology.neighbours(a)}
+    return {frozenset((a, b)) for a in topology for b in topology.get_neighbors(a)}
 
 
 def check_invariants(topology, degree=4):
     """Check that the graph is simple, connected and symmetric, and that all possible slots are filled."""
     count = len(topology)
     for node in topology:
-        peers = topology.neighbours(node)
+        peers = topology.get_neighbors(node)
         assert node not in peers
-        assert all(node in topology.neighbours(peer) for peer in peers)
+        assert all(node in topology.get_neighbors(peer) for peer in peers)
         assert len(peers) <= degree
-    free = sum(min(degree, count - 1) - len(topology.neighbours(node)) for node in topology)
+    free = sum(min(degree, count - 1) - len(topology.get_neighbors(node)) for node in topology)
     assert free == (0 if count <= degree else count * degree % 2)
-    assert largest_part(topology, topology.neighbours) == count
+    assert largest_component_size(topology, topology.get_neighbors) == count
 
 
 def has_perfect_matching(nodes, linked):
@@ -91,14 +91,14 @@ def test_all_slots_stay_filled_while_nodes_join_and_leave(degree, choice):
 @pytest.mark.parametrize("choice", ["detour", "uniform"])
 @pytest.mark.slow
 def test_join_or_leave_in_a_large_overlay_changes_few_nodes(choice):
-    world = Regions(2048)
-    tracker = built(world, choice=choice)
+    world = AwsRegionModel(2048)
+    tracker = build_overlay(world, choice=choice)
 
     topology, rng = tracker.topology, random.Random(2)
     told = Counter()
     for number in range(500):
         gone = rng.choice(world.nodes)
-        peers = topology.neighbours(gone)
+        peers = topology.get_neighbors(gone)
         linked = links_of_among(topology, peers)
         world.take_over(f"new-{number}", gone)
         changed = tracker.leave(gone)
@@ -111,21 +111,21 @@ def test_join_or_leave_in_a_large_overlay_changes_few_nodes(choice):
 
 
 def links_of_among(topology, nodes):
-    return {frozenset((a, b)) for a in nodes for b in topology.neighbours(a) & nodes}
+    return {frozenset((a, b)) for a in nodes for b in topology.get_neighbors(a) & nodes}
 
 
 def test_join_and_leave_return_exactly_the_changed_nodes():
     topology = make_topology(30)
-    before = {node: topology.neighbours(node) for node in topology}
+    before = {node: topology.get_neighbors(node) for node in topology}
     changed = topology.join("new")
-    assert changed == {"new"} | {node for node in before if topology.neighbours(node) != before[node]}
+    assert changed == {"new"} | {node for node in before if topology.get_neighbors(node) != before[node]}
     assert topology.join("new") == frozenset()
 
-    before = {node: topology.neighbours(node) for node in topology}
+    before = {node: topology.get_neighbors(node) for node in topology}
     changed = topology.leave("new")
-    assert changed == {node for node in topology if topology.neighbours(node) != before[node]}
+    assert changed == {node for node in topology if topology.get_neighbors(node) != before[node]}
     assert topology.leave("new") == frozenset()
-    assert topology.neighbours("new") == frozenset()
+    assert topology.get_neighbors("new") == frozenset()
 
 
 def test_first_node_is_reported_as_changed():
@@ -135,19 +135,19 @@ def test_first_node_is_reported_as_changed():
 
 
 PROGRAM = """
-from triplewire.gates.relay.overlays.exchanges import Most
+from triplewire.gates.relay.overlays.exchanges import SearchBudget
 from triplewire.gates.relay.overlays.topology import Topology
 t = Topology(lambda a, b: 0.1 if a[0] == b[0] else 70.0, seed=5)
 for n in range(60):
     t.join(f"{'abcde'[n % 5]}{n}")
 for n in range(0, 60, 7):
     t.leave(f"{'abcde'[n % 5]}{n}")
-t.refuse("b1", sorted(t.neighbours("b1"))[0])
+t.block_pair("b1", sorted(t.get_neighbors("b1"))[0])
 t.adopt("x", ["b1", "c2"])
 t.adopt("y", ["x", "d3"])
-t.settle()
-t.improve(most=Most(20))
-print([(n, sorted(t.neighbours(n))) for n in t])
+t.repair()
+t.improve(budget=SearchBudget(20))
+print([(n, sorted(t.get_neighbors(n))) for n in t])
 """
 
 
@@ -206,10 +206,10 @@ def test_reported_links_survive_a_restart(seed):
     nodes = list(old)
     rng.shuffle(nodes)
     for node in nodes[4:]:
-        new.adopt(node, [*sorted(old.neighbours(node)), f"gone-{node}"])
+        new.adopt(node, [*sorted(old.get_neighbors(node)), f"gone-{node}"])
     for node in nodes[:4]:
         new.adopt(node, [])
-    changed = new.settle()
+    changed = new.repair()
 
     check_invariants(new)
     kept = links_of(old) & links_of(new)
@@ -222,8 +222,8 @@ def test_restart_with_complete_reports_changes_no_node():
     old = make_topology(50)
     new = make_restarted(old)
     for node in old:
-        new.adopt(node, sorted(old.neighbours(node)))
-    assert new.settle() == frozenset()
+        new.adopt(node, sorted(old.get_neighbors(node)))
+    assert new.repair() == frozenset()
     assert links_of(new) == links_of(old)
 
 
@@ -231,25 +231,25 @@ def test_adopted_links_are_created_only_by_repair():
     topology = Topology(uniform_delay)
     topology.adopt("a", ["b", "c"])
     topology.adopt("b", [])
-    assert topology.neighbours("a") == frozenset()
-    topology.settle()
-    assert topology.neighbours("a") == {"b"}
+    assert topology.get_neighbors("a") == frozenset()
+    topology.repair()
+    assert topology.get_neighbors("a") == {"b"}
     topology.adopt("c", [])
-    assert topology.neighbours("c") == frozenset()
-    topology.settle()
-    assert topology.neighbours("c") == {"a", "b"}
+    assert topology.get_neighbors("c") == frozenset()
+    topology.repair()
+    assert topology.get_neighbors("c") == {"a", "b"}
 
 
 @pytest.mark.parametrize("is_first", [True, False])
 def test_false_report_displaces_no_real_link(is_first):
     old = make_topology(40)
     new = make_restarted(old)
-    reports = [(node, old.neighbours(node)) for node in old]
+    reports = [(node, old.get_neighbors(node)) for node in old]
     reports.insert(0 if is_first else len(reports), ("liar", list(old)))
     for node, reported in reports:
         new.adopt(node, reported)
-        assert all(len(new.neighbours(peer)) <= 4 for peer in new)
-    new.settle()
+        assert all(len(new.get_neighbors(peer)) <= 4 for peer in new)
+    new.repair()
 
     check_invariants(new)
     # The liar joins like any new node, by insertion into two links.
@@ -269,13 +269,13 @@ def test_false_reports_in_a_running_overlay_cannot_target_a_victim():
             topology.adopt(f"liar{number}", [victim])
         for node in nodes:
             if rng.random() < 0.4:
-                topology.adopt(node, sorted(topology.neighbours(node)))
-        topology.settle()
+                topology.adopt(node, sorted(topology.get_neighbors(node)))
+        topology.repair()
 
         check_invariants(topology)
         # Each liar is inserted into two links that it does not choose.
         assert len(before - links_of(topology)) <= 2 * 4
-        beside += sum(node.startswith("liar") for node in topology.neighbours(victim))
+        beside += sum(node.startswith("liar") for node in topology.get_neighbors(victim))
     # By chance, 4 of 27 neighbors are liars. If their reports counted, the victim would have 2 each time.
     assert beside <= 40
 
@@ -284,7 +284,7 @@ def test_nodes_that_report_no_links_are_placed_like_new_nodes():
     topology = Topology(delay_by_region, seed=3)
     for number in range(200):
         topology.adopt(f"{'abcd'[number % 4]}{number}", [])
-    assert topology.settle() == set(topology)
+    assert topology.repair() == set(topology)
     check_invariants(topology)
     crossing = [link for link in links_of(topology) if len({node[0] for node in link}) == 2]
     assert len(crossing) < len(links_of(topology)) / 3
@@ -295,7 +295,7 @@ def test_repair_connects_components_without_free_slots():
     for ring in ("abcd", "efgh"):
         for at, node in enumerate(ring):
             topology.adopt(node, [ring[at - 1], ring[(at + 1) % 4]])
-    assert topology.settle()
+    assert topology.repair()
     check_invariants(topology, 2)
     assert len(links_of(topology)) == 8
 
@@ -304,14 +304,14 @@ def test_repair_connects_components_without_free_slots():
 def test_blocked_pair_gets_other_neighbors_and_stays_apart(degree):
     topology = make_topology(30, degree=degree)
     for node in list(topology):
-        peer = min(topology.neighbours(node))
-        changed = topology.refuse(node, peer)
+        peer = min(topology.get_neighbors(node))
+        changed = topology.block_pair(node, peer)
         assert len(changed) <= 4
-        assert peer not in topology.neighbours(node)
+        assert peer not in topology.get_neighbors(node)
         topology.leave("n29" if node != "n29" else "n28")
-        assert peer not in topology.neighbours(node)
+        assert peer not in topology.get_neighbors(node)
         check_invariants(topology, degree)
-        topology.forgive(peer, node)
+        topology.unblock_pair(peer, node)
         topology.join("n29")
         topology.join("n28")
         check_invariants(topology, degree)
@@ -319,41 +319,41 @@ def test_blocked_pair_gets_other_neighbors_and_stays_apart(degree):
 
 def test_only_two_nodes_are_linked_again_after_unblocking():
     topology = make_topology(2)
-    assert topology.refuse("n0", "n1") == {"n0", "n1"}
-    assert topology.settle() == frozenset()
-    assert topology.neighbours("n0") == frozenset()
-    topology.forgive("n1", "n0")
-    assert topology.settle() == {"n0", "n1"}
+    assert topology.block_pair("n0", "n1") == {"n0", "n1"}
+    assert topology.repair() == frozenset()
+    assert topology.get_neighbors("n0") == frozenset()
+    topology.unblock_pair("n1", "n0")
+    assert topology.repair() == {"n0", "n1"}
 
 
 def test_blocking_oneself_or_an_unknown_node_changes_nothing():
     topology = make_topology(2)
-    assert topology.refuse("n0", "n0") == frozenset()
-    assert topology.refuse("n0", "nobody") == frozenset()
+    assert topology.block_pair("n0", "n0") == frozenset()
+    assert topology.block_pair("n0", "nobody") == frozenset()
     topology.leave("n1")
     topology.join("n1")
-    assert topology.neighbours("n0") == {"n1"}
+    assert topology.get_neighbors("n0") == {"n1"}
 
 
 def test_oldest_blocks_of_a_node_are_lifted_beyond_the_limit():
-    topology = make_topology(REFUSED + 20, degree=2)
-    for number in range(1, REFUSED + 20):
-        topology.refuse("n0", f"n{number}")
-        assert topology.neighbours("n0") or number > REFUSED - 2
+    topology = make_topology(MAX_BLOCKED_PEERS + 20, degree=2)
+    for number in range(1, MAX_BLOCKED_PEERS + 20):
+        topology.block_pair("n0", f"n{number}")
+        assert topology.get_neighbors("n0") or number > MAX_BLOCKED_PEERS - 2
     for number in range(1, 15):
         topology.leave(f"n{number + 40}")
-    assert topology.settle() is not None
-    assert topology.neighbours("n0") <= {f"n{number}" for number in range(1, 20)}
-    assert topology.neighbours("n0")
+    assert topology.repair() is not None
+    assert topology.get_neighbors("n0") <= {f"n{number}" for number in range(1, 20)}
+    assert topology.get_neighbors("n0")
 
 
 def test_exchanges_keep_the_degree_and_lower_the_mean_delay():
-    world = Regions(32, seed=4)
-    tracker = built(world, choice="uniform", knows="delays")
+    world = AwsRegionModel(32, seed=4)
+    tracker = build_overlay(world, choice="uniform", knows="delays")
     before = tracker.figures().mean_ms
     for _ in range(100):
         mean_ms = tracker.figures().mean_ms
-        changed = tracker.topology.improve().changed
+        changed = tracker.topology.improve().changed_nodes
         assert len(changed) in {0, 4}
         if changed:
             check_invariants(tracker.topology)
@@ -365,15 +365,15 @@ def test_exchanges_keep_the_degree_and_lower_the_mean_delay():
 
 @pytest.mark.parametrize("count", range(6))
 def test_complete_graph_has_no_exchanges(count):
-    assert make_topology(count).improve(most=Most(5)).changed == frozenset()
+    assert make_topology(count).improve(budget=SearchBudget(5)).changed_nodes == frozenset()
 
 
 def test_exchanges_evaluated_from_a_sample_improve_a_large_overlay():
-    world = Regions(100, seed=4)
-    tracker = built(world, choice="uniform", knows="delays")
+    world = AwsRegionModel(100, seed=4)
+    tracker = build_overlay(world, choice="uniform", knows="delays")
     before = tracker.figures().mean_ms
     for _ in range(10):
-        tracker.topology.improve(most=Most(2))
+        tracker.topology.improve(budget=SearchBudget(2))
     check_invariants(tracker.topology)
     assert tracker.figures().mean_ms < before
 
@@ -391,12 +391,14 @@ def test_leave_before_repair_keeps_slots_free_for_later_reports():
         first.join(node)
     again = Topology(lambda _, __: 1.0, seed=2)
     for node in nodes[:16]:
-        again.adopt(node, sorted(first.neighbours(node)))
+        again.adopt(node, sorted(first.get_neighbors(node)))
     again.leave(nodes[3])
-    assert all(again.neighbours(node) <= first.neighbours(node) for node in again)
+    assert all(again.get_neighbors(node) <= first.get_neighbors(node) for node in again)
     for node in nodes[16:]:
-        again.adopt(node, sorted(first.neighbours(node)))
-    again.settle()
-    kept = [(node, peer) for node in nodes for peer in first.neighbours(node) if nodes[3] not in {node, peer}]
-    assert all(peer in again.neighbours(node) for node, peer in kept)
-    assert {len(again.neighbours(node)) for node in again} == {4}
+        again.adopt(node, sorted(first.get_neighbors(node)))
+    again.repair()
+    kept = [
+        (node, peer) for node in nodes for peer in first.get_neighbors(node) if nodes[3] not in {node, peer}
+    ]
+    assert all(peer in again.get_neighbors(node) for node, peer in kept)
+    assert {len(again.get_neighbors(node)) for node in again} == {4}

@@ -6,9 +6,9 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 from support.examples import examples
-from support.overlay_simulation import largest_part
+from support.overlay_simulation import largest_component_size
 
-from triplewire.gates.relay.overlays.exchanges import Most
+from triplewire.gates.relay.overlays.exchanges import SearchBudget
 from triplewire.gates.relay.overlays.topology import Topology
 
 names = st.integers(0, 13).map(lambda number: f"{'abc'[number % 3]}{number}")
@@ -29,14 +29,14 @@ class TopologyMachine(RuleBasedStateMachine):
     )
     def begin(self, degree, choice, seed):
         self.degree = degree
-        self.topology = Topology(delay_by_region, degree=degree, choice=choice, seed=seed, sampled=4)
+        self.topology = Topology(delay_by_region, degree=degree, choice=choice, seed=seed, sample_size=4)
         self.told = {}
         self.refused = set()
         self.is_adopting = False
 
     def tell(self, changed):
         for node in changed:
-            self.told[node] = self.topology.neighbours(node)
+            self.told[node] = self.topology.get_neighbors(node)
 
     @rule(node=names)
     def join(self, node):
@@ -51,10 +51,10 @@ class TopologyMachine(RuleBasedStateMachine):
     def leave(self, node):
         self.told.pop(node, None)
         self.refused = {pair for pair in self.refused if node not in pair}
-        peers = self.topology.neighbours(node)
+        peers = self.topology.get_neighbors(node)
         changed = self.topology.leave(node)
         if not self.refused and not self.is_adopting:
-            assert peers <= changed | {p for p in peers if self.topology.neighbours(p) == self.told[p]}
+            assert peers <= changed | {p for p in peers if self.topology.get_neighbors(p) == self.told[p]}
         self.tell(changed)
         self.settle()
 
@@ -63,19 +63,19 @@ class TopologyMachine(RuleBasedStateMachine):
         self.topology.adopt(node, reported)
         self.told[node] = frozenset(reported)
         self.is_adopting = True
-        assert all(len(self.topology.neighbours(peer)) <= self.degree for peer in self.topology)
-        assert all(peer not in self.topology.neighbours(peer) for peer in self.topology)
+        assert all(len(self.topology.get_neighbors(peer)) <= self.degree for peer in self.topology)
+        assert all(peer not in self.topology.get_neighbors(peer) for peer in self.topology)
 
     @rule()
     def settle(self):
-        self.tell(self.topology.settle())
+        self.tell(self.topology.repair())
         self.is_adopting = False
 
     @rule(node=names, peer=names)
     def refuse(self, node, peer):
         self.settle()
         is_one = node != peer and node in self.topology and peer in self.topology
-        changed = self.topology.refuse(node, peer)
+        changed = self.topology.block_pair(node, peer)
         if is_one:
             self.refused.add(frozenset((node, peer)))
         else:
@@ -84,34 +84,34 @@ class TopologyMachine(RuleBasedStateMachine):
 
     @rule(node=names, peer=names)
     def forgive(self, node, peer):
-        self.topology.forgive(node, peer)
+        self.topology.unblock_pair(node, peer)
         self.refused.discard(frozenset((node, peer)))
         self.settle()
 
     @rule(tries=st.integers(1, 5))
     def improve(self, tries):
         self.settle()
-        before = {node: self.topology.neighbours(node) for node in self.topology}
-        changed = self.topology.improve(most=Most(tries)).changed
+        before = {node: self.topology.get_neighbors(node) for node in self.topology}
+        changed = self.topology.improve(budget=SearchBudget(tries)).changed_nodes
         assert len(changed) in {0, 4}
-        assert all(len(self.topology.neighbours(node)) == len(before[node]) for node in before)
+        assert all(len(self.topology.get_neighbors(node)) == len(before[node]) for node in before)
         self.tell(changed)
 
     @invariant()
     def is_whole(self):
         topology, degree, count = self.topology, self.degree, len(self.topology)
-        links = {frozenset((a, b)) for a in topology for b in topology.neighbours(a)}
+        links = {frozenset((a, b)) for a in topology for b in topology.get_neighbors(a)}
         assert all(len(link) == 2 for link in links)
         assert not links & self.refused
-        assert all(a in topology.neighbours(b) for a in topology for b in topology.neighbours(a))
-        assert all(len(topology.neighbours(node)) <= degree for node in topology)
+        assert all(a in topology.get_neighbors(b) for a in topology for b in topology.get_neighbors(a))
+        assert all(len(topology.get_neighbors(node)) <= degree for node in topology)
         if self.is_adopting:
             return
-        assert self.told == {node: topology.neighbours(node) for node in topology}
+        assert self.told == {node: topology.get_neighbors(node) for node in topology}
         if not self.refused:
-            free = sum(min(degree, count - 1) - len(topology.neighbours(node)) for node in topology)
+            free = sum(min(degree, count - 1) - len(topology.get_neighbors(node)) for node in topology)
             assert free == (0 if count <= degree else count * degree % 2)
-            assert largest_part(topology, topology.neighbours) == count
+            assert largest_component_size(topology, topology.get_neighbors) == count
 
 
 TestOverlay = TopologyMachine.TestCase
@@ -119,7 +119,7 @@ TestOverlay.settings = settings(max_examples=examples(100), stateful_step_count=
 
 
 def test_small_overlay_is_complete_even_with_a_small_sample_size():
-    topology = Topology(delay_by_region, degree=6, seed=1, sampled=4)
+    topology = Topology(delay_by_region, degree=6, seed=1, sample_size=4)
     for node in ("a6", "a0", "c2", "c5", "b1", "a3", "b4"):
         topology.join(node)
-    assert {len(topology.neighbours(node)) for node in topology} == {6}
+    assert {len(topology.get_neighbors(node)) for node in topology} == {6}

@@ -7,51 +7,51 @@ from contextlib import suppress
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from support.chained import CHAIN, chain_of, sealed, unsigned
 from support.examples import examples
+from support.signed_batches import CHAIN, make_chain_id, placeholder_batch, signed_batch
 
 from triplewire.broker.errors import ProtocolError
 from triplewire.gates.relay.protocol.messages import (
     LINK_LIMITS,
-    MOST_NEEDED,
-    Absent,
-    Certified,
-    Heads,
-    Join,
-    Leave,
+    MAX_CERTIFICATES_PER_REQUEST,
+    AbsentMessage,
+    CertificateMessage,
+    CertificateRequest,
+    HeadsMessage,
+    JoinMessage,
+    LeaveMessage,
     LinkLimits,
-    Need,
-    Resent,
-    Wanted,
-    decode,
-    encode,
-    frames,
-    heads_of,
+    ResendRequest,
+    ResentBatch,
+    coalesce_messages,
+    decode_frame,
+    encode_message,
+    split_heads,
 )
-from triplewire.gates.relay.protocol.parcels import MOST, ParcelLimits, varint
+from triplewire.gates.relay.protocol.signed_batches import MAX_VARINT, BatchLimits, encode_varint
 
 WORDS = st.text("abcXYZ019_-", min_size=1, max_size=40)
 CHAINS = st.binary(min_size=8, max_size=8)
-NUMBERS = st.one_of(st.integers(1, 300), st.integers(1, MOST - 1))
+NUMBERS = st.one_of(st.integers(1, 300), st.integers(1, MAX_VARINT - 1))
 RANGES = st.tuples(NUMBERS, NUMBERS).map(sorted)
 TOKENS = st.tuples(WORDS, WORDS, WORDS).map(".".join)
 NAMES = st.text("abcXYZ019_-.", min_size=1, max_size=40).filter(
     lambda name: name not in {".", "..", "streams", "secure"}
 )
-PARCELS = st.builds(sealed, st.integers(1, 1_000), st.integers(1, 3), CHAINS)
+PARCELS = st.builds(signed_batch, st.integers(1, 1_000), st.integers(1, 3), CHAINS)
 MESSAGES = st.one_of(
     PARCELS,
-    st.builds(Resent, PARCELS),
-    st.builds(Certified, TOKENS, st.booleans()),
-    st.builds(Need, st.lists(CHAINS, min_size=1, max_size=5).map(tuple)),
-    st.builds(Join, NAMES, TOKENS),
-    st.builds(Leave, NAMES),
-    st.builds(Heads, st.dictionaries(CHAINS, RANGES.map(tuple), max_size=5)),
+    st.builds(ResentBatch, PARCELS),
+    st.builds(CertificateMessage, TOKENS, st.booleans()),
+    st.builds(CertificateRequest, st.lists(CHAINS, min_size=1, max_size=5).map(tuple)),
+    st.builds(JoinMessage, NAMES, TOKENS),
+    st.builds(LeaveMessage, NAMES),
+    st.builds(HeadsMessage, st.dictionaries(CHAINS, RANGES.map(tuple), max_size=5)),
     st.tuples(CHAINS, st.lists(NUMBERS, min_size=3, max_size=3, unique=True).map(sorted)).map(
-        lambda parts: Heads({parts[0]: (parts[1][0], parts[1][2])}, {parts[0]: parts[1][1]})
+        lambda parts: HeadsMessage({parts[0]: (parts[1][0], parts[1][2])}, {parts[0]: parts[1][1]})
     ),
-    st.tuples(CHAINS, RANGES).map(lambda parts: Wanted(parts[0], *parts[1])),
-    st.tuples(CHAINS, RANGES).map(lambda parts: Absent(parts[0], *parts[1])),
+    st.tuples(CHAINS, RANGES).map(lambda parts: ResendRequest(parts[0], *parts[1])),
+    st.tuples(CHAINS, RANGES).map(lambda parts: AbsentMessage(parts[0], *parts[1])),
 )
 TOKEN = "aa.bb.cc"
 
@@ -59,30 +59,32 @@ TOKEN = "aa.bb.cc"
 @settings(max_examples=examples(300))
 @given(st.lists(MESSAGES, min_size=1, max_size=6))
 def test_messages_round_trip_alone_and_combined(messages):
-    encoded = [encode(message) for message in messages]
+    encoded = [encode_message(message) for message in messages]
 
-    assert [found for data in encoded for found in decode(data)] == messages
-    assert decode(b"".join(encoded)) == messages
+    assert [found for data in encoded for found in decode_frame(data)] == messages
+    assert decode_frame(b"".join(encoded)) == messages
 
 
 def test_lone_batch_is_decoded_and_encoded_without_a_copy():
-    frame = sealed().data
+    frame = signed_batch().data
 
-    (parcel,) = decode(frame)
+    (parcel,) = decode_frame(frame)
 
-    assert encode(parcel) is frame
-    assert next(frames([frame])) is frame
+    assert encode_message(parcel) is frame
+    assert next(coalesce_messages([frame])) is frame
 
 
 def test_heads_with_empty_ranges_round_trip():
-    message = Heads({CHAIN: (8, 7), chain_of(1): (1, 0), chain_of(2): (3, 7)}, {chain_of(2): 8})
+    message = HeadsMessage(
+        {CHAIN: (8, 7), make_chain_id(1): (1, 0), make_chain_id(2): (3, 7)}, {make_chain_id(2): 8}
+    )
 
-    assert decode(encode(message)) == [message]
+    assert decode_frame(encode_message(message)) == [message]
 
 
 @given(st.lists(st.binary(min_size=1, max_size=60), max_size=30), st.integers(1, 100), st.integers(1, 8))
 def test_messages_are_coalesced_into_as_few_frames_as_the_limits_allow(encoded, joined, most):
-    found = list(frames(encoded, LinkLimits(joined_bytes=joined, messages=most)))
+    found = list(coalesce_messages(encoded, LinkLimits(max_coalesced_bytes=joined, max_messages=most)))
 
     assert b"".join(found) == b"".join(encoded)
     rest = list(encoded)
@@ -98,41 +100,43 @@ def test_messages_are_coalesced_into_as_few_frames_as_the_limits_allow(encoded, 
 
 
 def test_many_heads_are_split_into_several_messages():
-    heads = {chain_of(number): (2**60, MOST - 1) for number in range(4_500)}
-    recent = {chain_of(number): 2**62 for number in range(0, 4_500, 2)}
+    heads = {make_chain_id(number): (2**60, MAX_VARINT - 1) for number in range(4_500)}
+    recent = {make_chain_id(number): 2**62 for number in range(0, 4_500, 2)}
 
-    messages = list(heads_of(Heads(heads, recent)))
+    messages = list(split_heads(HeadsMessage(heads, recent)))
 
     assert len(messages) == 3
-    assert all(decode(encode(message)) == [message] for message in messages)
-    assert {chain: head for message in messages for chain, head in message.heads.items()} == heads
-    assert {chain: number for message in messages for chain, number in message.recent.items()} == recent
-    assert list(heads_of(Heads({}))) == []
+    assert all(decode_frame(encode_message(message)) == [message] for message in messages)
+    assert {chain: head for message in messages for chain, head in message.cached_ranges.items()} == heads
+    assert {
+        chain: number for message in messages for chain, number in message.backfill_starts.items()
+    } == recent
+    assert list(split_heads(HeadsMessage({}))) == []
 
 
 @settings(max_examples=examples(500))
 @given(st.binary(max_size=80))
 def test_arbitrary_bytes_decode_consistently_or_raise_protocol_error(data):
     with suppress(ProtocolError):
-        assert decode(b"".join(map(encode, decode(data)))) == decode(data)
+        assert decode_frame(b"".join(map(encode_message, decode_frame(data)))) == decode_frame(data)
 
 
 @settings(max_examples=examples(500))
 @given(st.lists(MESSAGES, min_size=1, max_size=3), st.data())
 def test_damaged_frame_raises_nothing_but_protocol_error(messages, data):
-    frame = bytearray(b"".join(map(encode, messages)))
+    frame = bytearray(b"".join(map(encode_message, messages)))
     frame[data.draw(st.integers(0, len(frame) - 1))] = data.draw(st.integers(0, 255))
     del frame[data.draw(st.integers(1, len(frame))) :]
     with suppress(ProtocolError):
-        decode(bytes(frame))
+        decode_frame(bytes(frame))
 
 
 def _control_message(kind, data):
-    return bytes((kind,)) + varint(len(data)) + data
+    return bytes((kind,)) + encode_varint(len(data)) + data
 
 
 def _chain_with_numbers(*numbers):
-    return CHAIN + b"".join(map(varint, numbers))
+    return CHAIN + b"".join(map(encode_varint, numbers))
 
 
 @pytest.mark.parametrize(
@@ -141,7 +145,7 @@ def _chain_with_numbers(*numbers):
         (b"", "without a message"),
         (b"\x00", r"message 1 at byte 0: .*type 0"),
         (b"\x0b\x00", "type 11"),
-        (encode(Leave("s")) + b"\xff", "message 2 at byte 3: .*type 255"),
+        (encode_message(LeaveMessage("s")) + b"\xff", "message 2 at byte 3: .*type 255"),
         (b"\x04", "length at byte 1: .*truncated"),
         (b"\x04\x05abcd", "length: 1 bytes of 5 are missing"),
         (_control_message(4, b"x" * 201), "length: 201 bytes.* 200"),
@@ -161,7 +165,10 @@ def _chain_with_numbers(*numbers):
         (_control_message(5, CHAIN[:3]), "chain: 5 bytes of 8 are missing"),
         (_control_message(5, _chain_with_numbers(1, 1)), "recent at byte 10: .*truncated"),
         (_control_message(5, _chain_with_numbers(0, 0, 1)), "heads: 0 to 0"),
-        (_control_message(5, _chain_with_numbers(MOST, 1, 1)), f"heads: {MOST} to {MOST + 1}"),
+        (
+            _control_message(5, _chain_with_numbers(MAX_VARINT, 1, 1)),
+            f"heads: {MAX_VARINT} to {MAX_VARINT + 1}",
+        ),
         (_control_message(5, _chain_with_numbers(1, 0, 2) * 2), "twice"),
         (_control_message(9, b""), "need: 0 chains"),
         (_control_message(9, CHAIN + b"x"), "chain: 7 bytes of 8 are missing"),
@@ -171,68 +178,75 @@ def _chain_with_numbers(*numbers):
         (_control_message(7, _chain_with_numbers(1, 2, 3)), "last: 1 unexpected"),
         (_control_message(7, b""), "chain: 8 bytes"),
         (b"\x08", "starts with the byte 1"),
-        (b"\x08" + sealed(1, 2).data, "count: .*not 2"),
-        (sealed(1, 2).data, "count: .*not 2"),
-        (encode(Leave("s")) * 6, "byte 15: more than 5 messages"),
+        (b"\x08" + signed_batch(1, 2).data, "count: .*not 2"),
+        (signed_batch(1, 2).data, "count: .*not 2"),
+        (encode_message(LeaveMessage("s")) * 6, "byte 15: more than 5 messages"),
         (bytes(1_100), "1100 bytes.* 1099"),
     ],
 )
 def test_malformed_frame_error_names_the_problem_and_position(frame, why):
     limits = LinkLimits(
-        ParcelLimits(items=1, items_bytes=998), control_bytes=200, messages=5, joined_bytes=300
+        BatchLimits(max_events=1, max_events_bytes=998),
+        max_control_bytes=200,
+        max_messages=5,
+        max_coalesced_bytes=300,
     )
 
     with pytest.raises(ProtocolError, match=why):
-        decode(frame, limits)
+        decode_frame(frame, limits)
 
 
 def test_too_many_heads_or_certificate_requests_are_refused():
-    heads = b"".join(chain_of(number) + b"\x01\x00\x01" for number in range(1_501))
+    heads = b"".join(make_chain_id(number) + b"\x01\x00\x01" for number in range(1_501))
 
     with pytest.raises(ProtocolError, match="more than 1500"):
-        decode(_control_message(5, heads))
+        decode_frame(_control_message(5, heads))
     with pytest.raises(ProtocolError, match="201 chains"):
-        decode(_control_message(9, b"".join(map(chain_of, range(MOST_NEEDED + 1)))))
+        decode_frame(
+            _control_message(9, b"".join(map(make_chain_id, range(MAX_CERTIFICATES_PER_REQUEST + 1))))
+        )
 
 
 @pytest.mark.parametrize(
     "message",
     [
-        Leave("a b"),
-        Leave("x" * 256),
-        Join("s", "no token"),
-        Join("streams", TOKEN),
-        Certified("a" * 8_190 + ".b.c"),
-        Certified("a.b.c\n"),
-        Heads({CHAIN: (0, 1)}),
-        Heads({CHAIN: (5, 3)}),
-        Heads({b"short": (1, 1)}),
-        Heads({CHAIN: (3, 5)}, {CHAIN: 2}),
-        Heads({CHAIN: (3, 5)}, {CHAIN: 7}),
-        Heads({chain_of(number): (1, 1) for number in range(1_501)}),
-        Need(()),
-        Need((b"short",)),
-        Need(tuple(map(chain_of, range(MOST_NEEDED + 1)))),
-        Wanted(CHAIN, 2, 1),
-        Wanted(CHAIN, 0, 1),
-        Absent(b"", 1, 1),
-        Absent(CHAIN, 1, MOST + 1),
+        LeaveMessage("a b"),
+        LeaveMessage("x" * 256),
+        JoinMessage("s", "no token"),
+        JoinMessage("streams", TOKEN),
+        CertificateMessage("a" * 8_190 + ".b.c"),
+        CertificateMessage("a.b.c\n"),
+        HeadsMessage({CHAIN: (0, 1)}),
+        HeadsMessage({CHAIN: (5, 3)}),
+        HeadsMessage({b"short": (1, 1)}),
+        HeadsMessage({CHAIN: (3, 5)}, {CHAIN: 2}),
+        HeadsMessage({CHAIN: (3, 5)}, {CHAIN: 7}),
+        HeadsMessage({make_chain_id(number): (1, 1) for number in range(1_501)}),
+        CertificateRequest(()),
+        CertificateRequest((b"short",)),
+        CertificateRequest(tuple(map(make_chain_id, range(MAX_CERTIFICATES_PER_REQUEST + 1)))),
+        ResendRequest(CHAIN, 2, 1),
+        ResendRequest(CHAIN, 0, 1),
+        AbsentMessage(b"", 1, 1),
+        AbsentMessage(CHAIN, 1, MAX_VARINT + 1),
     ],
     ids=repr,
 )
 def test_encoding_an_invalid_message_raises_value_error(message):
     with pytest.raises(ValueError, match=r".{10}"):
-        encode(message)
+        encode_message(message)
 
 
 def test_largest_batch_fits_into_a_frame_when_resent():
-    limits = LinkLimits(ParcelLimits(items=1, items_bytes=400), control_bytes=10, joined_bytes=10)
-    parcel = sealed(2**40, 1, body=b"x" * 300)
+    limits = LinkLimits(
+        BatchLimits(max_events=1, max_events_bytes=400), max_control_bytes=10, max_coalesced_bytes=10
+    )
+    parcel = signed_batch(2**40, 1, body=b"x" * 300)
 
-    assert decode(encode(Resent(parcel)), limits) == [Resent(parcel)]
-    assert LINK_LIMITS.frame_bytes > 16 * 1024 * 1024
+    assert decode_frame(encode_message(ResentBatch(parcel)), limits) == [ResentBatch(parcel)]
+    assert LINK_LIMITS.max_frame_bytes > 16 * 1024 * 1024
 
 
 def test_repr_hides_tokens_and_batch_data():
-    assert TOKEN not in repr([Certified(TOKEN), Join("s", TOKEN)])
-    assert len(repr(Resent(unsigned(1, size=10_000)))) < 200
+    assert TOKEN not in repr([CertificateMessage(TOKEN), JoinMessage("s", TOKEN)])
+    assert len(repr(ResentBatch(placeholder_batch(1, size=10_000)))) < 200

@@ -5,28 +5,28 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from triplewire.gates.relay.protocol.rate_limits import RateLimits
+from triplewire.gates.relay.protocol.rate_limits import KeyedRateLimiter
 
 
 def test_each_key_gets_a_burst_and_then_a_steady_rate():
-    paces = RateLimits(2.0, 3)
-    assert [paces.may("a", 0.0) for _ in range(4)] == [True, True, True, False]
-    assert paces.may("b", 0.0)
-    assert [paces.may("a", moment) for moment in (1.9, 2.0, 2.1, 4.0)] == [False, True, False, True]
+    paces = KeyedRateLimiter(2.0, 3)
+    assert [paces.try_acquire("a", 0.0) for _ in range(4)] == [True, True, True, False]
+    assert paces.try_acquire("b", 0.0)
+    assert [paces.try_acquire("a", moment) for moment in (1.9, 2.0, 2.1, 4.0)] == [False, True, False, True]
 
 
 def test_charge_may_exceed_the_burst():
-    paces = RateLimits(1.0, 2)
-    paces.spend("a", 10, 0.0)
-    assert not paces.may("a", 8.9)
-    assert paces.may("a", 9.0)
-    paces.spend("b", 0, 0.0)
+    paces = KeyedRateLimiter(1.0, 2)
+    paces.charge("a", 10, 0.0)
+    assert not paces.try_acquire("a", 8.9)
+    assert paces.try_acquire("a", 9.0)
+    paces.charge("b", 0, 0.0)
     assert len(paces) == 1
 
 
 def test_zero_interval_disables_the_limit():
-    paces = RateLimits(0.0, 1)
-    assert all(paces.may("a", 0.0) for _ in range(1000))
+    paces = KeyedRateLimiter(0.0, 1)
+    assert all(paces.try_acquire("a", 0.0) for _ in range(1000))
     assert len(paces) == 0
 
 
@@ -36,16 +36,16 @@ def test_zero_interval_disables_the_limit():
     st.integers(1, 5),
 )
 def test_no_key_exceeds_its_burst_plus_rate_in_any_window(asked, step_s, at_once):
-    paces = RateLimits(step_s, at_once)
+    paces = KeyedRateLimiter(step_s, at_once)
     now = 0.0
     did = {name: [] for name in "abc"}
     for name, later_s in asked:
         now += later_s
-        if paces.may(name, now):
+        if paces.try_acquire(name, now):
             did[name].append(now)
     for times in did.values():
         for first, since in enumerate(times):
             for last in range(first, len(times)):
                 assert last - first + 1 <= at_once + (times[last] - since) / step_s + 1e-6
-    paces.forget(now + at_once * step_s + 1.0)
+    paces.evict_idle(now + at_once * step_s + 1.0)
     assert len(paces) == 0

@@ -10,19 +10,19 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from support.any_json import any_json
-from support.simulated_nodes import a_status
+from support.simulated_nodes import make_node_status
 
 from triplewire.broker.errors import MalformedRequest, ProtocolError
 from triplewire.gates.relay.protocol.statuses import (
-    Instructions,
-    Neighbour,
-    Status,
+    Neighbor,
+    NodeStatus,
     StatusLimits,
     StreamInstructions,
     StreamStatus,
+    TrackerInstructions,
 )
 
-LIMITS = StatusLimits(streams=8, neighbours=8)
+LIMITS = StatusLimits(max_streams=8, max_neighbors=8)
 
 words = st.text("abcXYZ019_-", min_size=1, max_size=12)
 nodes = st.from_regex(r"[A-Za-z0-9_-][A-Za-z0-9_.-]{0,10}", fullmatch=True)
@@ -45,7 +45,7 @@ published = st.builds(
     proof=st.from_regex(r"[A-Za-z0-9_-]{86}", fullmatch=True),
 )
 statuses = st.builds(
-    a_status,
+    make_node_status,
     node=nodes,
     instance=words,
     region=st.text(st.characters(blacklist_categories=["Cc", "Cs"]), max_size=64),
@@ -59,14 +59,14 @@ statuses = st.builds(
 
 @given(statuses)
 def test_status_round_trips(status):
-    assert Status.read(status.node, status.encode(), LIMITS) == status
+    assert NodeStatus.parse(status.node, status.encode(), LIMITS) == status
 
 
 neighbours = st.builds(
-    Neighbour, nodes, st.sampled_from(["ws://a:1/links", "wss://[2001:db8::1]/x/links"]), st.text(max_size=40)
+    Neighbor, nodes, st.sampled_from(["ws://a:1/links", "wss://[2001:db8::1]/x/links"]), st.text(max_size=40)
 )
 instructions = st.builds(
-    Instructions,
+    TrackerInstructions,
     words,
     st.floats(0, 3600),
     st.dictionaries(
@@ -89,26 +89,28 @@ instructions = st.builds(
 def test_instructions_round_trip_on_one_line(sent):
     body = sent.encode()
     assert b"\n" not in body
-    assert Instructions.read(body, LIMITS) == sent
-    assert Instructions.read(body.decode(), LIMITS) == sent
+    assert TrackerInstructions.parse(body, LIMITS) == sent
+    assert TrackerInstructions.parse(body.decode(), LIMITS) == sent
 
 
 def test_repr_of_instructions_hides_tickets_and_certificates():
-    said = Instructions("e", 3.0, {"S": StreamInstructions(1, (Neighbour("n", "ws://h", "tkt"),), "crt")})
+    said = TrackerInstructions(
+        "e", 3.0, {"S": StreamInstructions(1, (Neighbor("n", "ws://h", "tkt"),), "crt")}
+    )
     assert "tkt" not in repr(said)
     assert "crt" not in repr(said)
 
 
 def test_single_neighbor_round_trips_and_is_validated():
-    neighbour = Neighbour("n", "ws://h:1/links", "t")
-    assert Neighbour.read(json.dumps(neighbour.document())) == neighbour
+    neighbour = Neighbor("n", "ws://h:1/links", "t")
+    assert Neighbor.parse(json.dumps(neighbour.to_json())) == neighbour
     with pytest.raises(ProtocolError, match=r"^links_at: expected a URL"):
-        Neighbour.read(b'{"node": "n", "links_at": "http://h", "ticket": ""}')
+        Neighbor.parse(b'{"node": "n", "links_at": "http://h", "ticket": ""}')
 
 
 def status_with_field(path, value):
     """Return an encoded status whose field at `path` is set to `value`, or removed if that is `...`."""
-    document = json.loads(a_status("n", streams={"S": StreamStatus("e", 1, {"m": 1.0})}).encode())
+    document = json.loads(make_node_status("n", streams={"S": StreamStatus("e", 1, {"m": 1.0})}).encode())
     *parent_path, last = path
     parent = document
     for name in parent_path:
@@ -179,7 +181,7 @@ def status_with_field(path, value):
 )
 def test_invalid_status_error_names_the_field(path, value, said):
     with pytest.raises(MalformedRequest, match="^" + re.escape(said)):
-        Status.read("n", status_with_field(path, value), LIMITS)
+        NodeStatus.parse("n", status_with_field(path, value), LIMITS)
 
 
 @pytest.mark.parametrize(
@@ -195,42 +197,44 @@ def test_invalid_status_error_names_the_field(path, value, said):
 )
 def test_body_that_is_not_a_small_json_object_is_refused(body, said):
     with pytest.raises(MalformedRequest, match="^" + re.escape(said)):
-        Status.read("n", body, LIMITS)
+        NodeStatus.parse("n", body, LIMITS)
 
 
 def test_too_many_streams_or_neighbors_are_refused():
     many = {f"s{number}": StreamStatus() for number in range(9)}
     with pytest.raises(MalformedRequest, match=r"^streams: expected at most 8"):
-        Status.read("n", a_status("n", streams=many).encode(), LIMITS)
+        NodeStatus.parse("n", make_node_status("n", streams=many).encode(), LIMITS)
     crowd = {"S": StreamStatus(neighbours={f"m{number}": 1.0 for number in range(9)})}
     with pytest.raises(MalformedRequest, match=r"^streams\.S\.neighbours: expected at most 8"):
-        Status.read("n", a_status("n", streams=crowd).encode(), LIMITS)
+        NodeStatus.parse("n", make_node_status("n", streams=crowd).encode(), LIMITS)
 
 
 @pytest.mark.parametrize("node", ["", ".", "..", "a/b", "a b", "x" * 65, "é"])
 def test_invalid_node_id_is_refused(node):
     with pytest.raises(MalformedRequest, match=r"^node: expected a node ID"):
-        Status.read(node, a_status("n").encode(), LIMITS)
+        NodeStatus.parse(node, make_node_status("n").encode(), LIMITS)
 
 
 @pytest.mark.parametrize("name", ["counter", "neighbours", "certificate", "p99_ms", "refused"])
 def test_stream_instructions_without_a_required_field_are_refused(name):
-    document = json.loads(Instructions("e", 3.0, {"S": StreamInstructions(1)}).encode())
+    document = json.loads(TrackerInstructions("e", 3.0, {"S": StreamInstructions(1)}).encode())
     del document["streams"]["S"][name]
     with pytest.raises(ProtocolError, match=rf"^streams\.S\.{name}: is required"):
-        Instructions.read(json.dumps(document), LIMITS)
+        TrackerInstructions.parse(json.dumps(document), LIMITS)
 
 
 def test_optional_fields_get_defaults_and_unknown_fields_are_ignored():
     """Older and newer nodes send such statuses. The node ID comes from the URL, never from the body."""
     body = b'{"node":"x","instance":"i","links_at":"ws://h/","capacity":1,"streams":{"S":{"neighbours":{},"new":1}}}'
-    expected = Status(node="n", instance="i", links_at="ws://h", capacity=1, streams={"S": StreamStatus()})
-    assert Status.read("n", body, LIMITS) == expected
+    expected = NodeStatus(
+        node="n", instance="i", links_at="ws://h", capacity=1, streams={"S": StreamStatus()}
+    )
+    assert NodeStatus.parse("n", body, LIMITS) == expected
 
 
 def test_error_for_a_key_with_a_lone_surrogate_can_be_encoded():
     with pytest.raises(MalformedRequest) as raised:
-        Status.read("n", status_with_field(["streams", "\ud800"], {}), LIMITS)
+        NodeStatus.parse("n", status_with_field(["streams", "\ud800"], {}), LIMITS)
     assert str(raised.value).encode().startswith(b"streams.")
 
 
@@ -269,10 +273,10 @@ def error_message(read, body, error):
 @given(st.sampled_from(FIELD_PATHS), json_values)
 def test_any_json_in_any_field_gives_a_status_or_an_encodable_error(path, value):
     body = status_with_field(path, value)
-    said = error_message(lambda body: Status.read("n", body, LIMITS), body, MalformedRequest)
+    said = error_message(lambda body: NodeStatus.parse("n", body, LIMITS), body, MalformedRequest)
     if said is None:
-        status = Status.read("n", body, LIMITS)
-        assert Status.read("n", status.encode(), LIMITS) == status
+        status = NodeStatus.parse("n", body, LIMITS)
+        assert NodeStatus.parse("n", status.encode(), LIMITS) == status
     else:
         assert said.encode()
         assert len(said) < 500
@@ -281,5 +285,5 @@ def test_any_json_in_any_field_gives_a_status_or_an_encodable_error(path, value)
 @given(json_values)
 def test_any_json_as_stream_instructions_is_parsed_or_raises_protocol_error(value):
     body = json.dumps({"epoch": "e", "heartbeat_s": 3, "streams": {"S": value}})
-    said = error_message(lambda body: Instructions.read(body, LIMITS), body, ProtocolError)
+    said = error_message(lambda body: TrackerInstructions.parse(body, LIMITS), body, ProtocolError)
     assert said is None or said.startswith("streams.S")

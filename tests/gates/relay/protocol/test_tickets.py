@@ -14,14 +14,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from triplewire.broker.errors import ConfigError, ProtocolError, Unauthorized
-from triplewire.gates.relay.protocol.parcels import chain_name
+from triplewire.gates.relay.protocol.signed_batches import derive_chain_id
 from triplewire.gates.relay.protocol.tickets import (
-    LEEWAY_S,
-    Forged,
+    MAX_CLOCK_SKEW_S,
+    ForgedToken,
     TrackerKey,
-    TrackerKeys,
-    decoded,
-    encoded,
+    TrustedTrackerKeys,
+    decode_base64url,
+    encode_base64url,
 )
 
 NOW = 1_800_000_000.0
@@ -32,30 +32,30 @@ NODE_KEY = Ed25519PrivateKey.generate().public_key()
 
 
 def trusted_keys(*trackers, remembered=100):
-    keys = TrackerKeys(remembered)
+    keys = TrustedTrackerKeys(remembered)
     for number, tracker in enumerate(trackers or (TRACKER,), 1):
-        keys.add(tracker.jwks(), f"http://{number}")
+        keys.add(tracker.export_jwks(), f"http://{number}")
     return keys
 
 
 def make_ticket(tracker=TRACKER, expires=NOW + 300):
-    return tracker.ticket("S", "b", "a", "epoch", expires)
+    return tracker.sign_ticket("S", "b", "a", "epoch", expires)
 
 
 def make_certificate(tracker=TRACKER, expires=NOW + 300):
-    return tracker.certificate(
+    return tracker.sign_certificate(
         "S", NODE_KEY.public_bytes_raw(), "client", "node", "ws://node:8002/links", expires
     )
 
 
 def test_ticket_names_two_nodes_and_a_stream():
-    ticket = trusted_keys().ticket(make_ticket(), NOW)
+    ticket = trusted_keys().verify_ticket(make_ticket(), NOW)
     assert (ticket.stream, ticket.nodes, ticket.expires) == ("S", {"a", "b"}, NOW + 300)
 
 
 def test_certificate_names_the_publisher_node_and_key():
-    found = trusted_keys().certificate(make_certificate(), NOW)
-    chain = chain_name("S", "node", NODE_KEY.public_bytes_raw())
+    found = trusted_keys().verify_certificate(make_certificate(), NOW)
+    chain = derive_chain_id("S", "node", NODE_KEY.public_bytes_raw())
     assert (found.stream, found.chain, found.publisher, found.node) == ("S", chain, "client", "node")
     assert found.links_at == "ws://node:8002/links"
     assert found.key.public_bytes_raw() == NODE_KEY.public_bytes_raw()
@@ -65,9 +65,9 @@ def test_certificate_names_the_publisher_node_and_key():
 def test_ticket_and_certificate_are_not_interchangeable():
     keys = trusted_keys()
     with pytest.raises(Unauthorized, match="tw-link"):
-        keys.ticket(make_certificate(), NOW)
+        keys.verify_ticket(make_certificate(), NOW)
     with pytest.raises(Unauthorized, match="tw-chain"):
-        keys.certificate(make_ticket(), NOW)
+        keys.verify_certificate(make_ticket(), NOW)
 
 
 def altered_ticket(header=None, claims=None, key=PRIVATE, algorithm="EdDSA"):
@@ -100,9 +100,9 @@ def altered_ticket(header=None, claims=None, key=PRIVATE, algorithm="EdDSA"):
         ({}, {"iss": ...}),
         ({}, {"exp": ...}),
         ({}, {"exp": "soon"}),
-        ({}, {"exp": NOW - LEEWAY_S}),
-        ({}, {"iat": NOW + LEEWAY_S + 1}),
-        ({}, {"nbf": NOW + LEEWAY_S + 1}),
+        ({}, {"exp": NOW - MAX_CLOCK_SKEW_S}),
+        ({}, {"iat": NOW + MAX_CLOCK_SKEW_S + 1}),
+        ({}, {"nbf": NOW + MAX_CLOCK_SKEW_S + 1}),
         ({}, {"stream": ".."}),
         ({}, {"stream": ...}),
         ({}, {"nodes": ["a"]}),
@@ -116,11 +116,11 @@ def altered_ticket(header=None, claims=None, key=PRIVATE, algorithm="EdDSA"):
 )
 def test_signed_ticket_with_an_invalid_header_or_claim_is_refused(header, claims):
     with pytest.raises(Unauthorized):
-        trusted_keys().ticket(altered_ticket(header, claims), NOW)
+        trusted_keys().verify_ticket(altered_ticket(header, claims), NOW)
 
 
 def test_unaltered_ticket_is_accepted():
-    assert trusted_keys().ticket(altered_ticket(), NOW).nodes == {"a", "b"}
+    assert trusted_keys().verify_ticket(altered_ticket(), NOW).nodes == {"a", "b"}
 
 
 def test_ticket_signed_with_another_algorithm_or_key_is_refused():
@@ -132,7 +132,7 @@ def test_ticket_signed_with_another_algorithm_or_key_is_refused():
     )
     for token in (unsigned, secret, elliptic, large, altered_ticket(key=Ed25519PrivateKey.generate())):
         with pytest.raises(Unauthorized):
-            trusted_keys().ticket(token, NOW)
+            trusted_keys().verify_ticket(token, NOW)
 
 
 @given(st.integers(0, 2**32), st.integers(1, 255))
@@ -145,7 +145,7 @@ def test_ticket_with_one_changed_byte_is_refused(at, change):
     if _same_bytes(token, other):
         return  # The last character of a base64 part has unused bits.
     with pytest.raises(Unauthorized):
-        keys.ticket(other, NOW)
+        keys.verify_ticket(other, NOW)
 
 
 def _same_bytes(token, other):
@@ -161,27 +161,27 @@ def _same_bytes(token, other):
 @pytest.mark.parametrize("token", ["", "x", "a.b.c", "a." * 5000, "\ud800", "é.é.é"])
 def test_malformed_token_is_refused(token):
     with pytest.raises(Unauthorized):
-        trusted_keys().ticket(token, NOW)
+        trusted_keys().verify_ticket(token, NOW)
 
 
 def test_cached_ticket_expires_after_the_allowed_clock_skew():
     keys = trusted_keys()
     token = make_ticket()
-    assert keys.ticket(token, NOW) is keys.ticket(token, NOW + 300 + LEEWAY_S - 1)
+    assert keys.verify_ticket(token, NOW) is keys.verify_ticket(token, NOW + 300 + MAX_CLOCK_SKEW_S - 1)
     with pytest.raises(Unauthorized, match="expired"):
-        keys.ticket(token, NOW + 300 + LEEWAY_S)
+        keys.verify_ticket(token, NOW + 300 + MAX_CLOCK_SKEW_S)
 
 
 def test_token_cache_evicts_the_least_recently_used(monkeypatch):
     keys = trusted_keys(remembered=2)
     first, second, third = (make_ticket(expires=NOW + life) for life in (10, 20, 30))
-    said = keys.ticket(first, NOW)
-    keys.ticket(second, NOW)
-    assert keys.ticket(first, NOW) is said
-    keys.ticket(third, NOW)  # evicts the second
-    assert keys.ticket(first, NOW) is said
-    found = keys.ticket(second, NOW)
-    assert keys.ticket(second, NOW) is found
+    said = keys.verify_ticket(first, NOW)
+    keys.verify_ticket(second, NOW)
+    assert keys.verify_ticket(first, NOW) is said
+    keys.verify_ticket(third, NOW)  # evicts the second
+    assert keys.verify_ticket(first, NOW) is said
+    found = keys.verify_ticket(second, NOW)
+    assert keys.verify_ticket(second, NOW) is found
 
 
 def test_only_a_wrong_signature_for_a_known_key_counts_as_forged():
@@ -189,52 +189,55 @@ def test_only_a_wrong_signature_for_a_known_key_counts_as_forged():
     stranger = Ed25519PrivateKey.generate()
     secret = altered_ticket(key=PRIVATE.public_key().public_bytes_raw().hex(), algorithm="HS256")
     for token in (altered_ticket(key=stranger), secret):
-        with pytest.raises(Forged):
-            keys.ticket(token, NOW)
+        with pytest.raises(ForgedToken):
+            keys.verify_ticket(token, NOW)
     for token in (
         altered_ticket({"kid": "another"}, key=stranger),
         altered_ticket(
-            claims={"exp": NOW - LEEWAY_S}, key=stranger
+            claims={"exp": NOW - MAX_CLOCK_SKEW_S}, key=stranger
         ),  # The expiry is checked before the signature.
-        altered_ticket(claims={"exp": NOW - LEEWAY_S}),
+        altered_ticket(claims={"exp": NOW - MAX_CLOCK_SKEW_S}),
         altered_ticket(claims={"stream": ".."}),
         make_certificate(),
         "a.b.c",
     ):
         with pytest.raises(Unauthorized) as refused:
-            keys.ticket(token, NOW)
-        assert not isinstance(refused.value, Forged)
+            keys.verify_ticket(token, NOW)
+        assert not isinstance(refused.value, ForgedToken)
 
 
 def test_previous_tracker_key_stays_trusted_for_one_rotation():
-    first, second, third = (TrackerKey.open(None, lambda: NOW) for _ in range(3))
-    keys = TrackerKeys()
-    keys.add(first.jwks(), TRACKER_URL)
-    keys.add(second.jwks(), TRACKER_URL)
-    keys.add(second.jwks(), TRACKER_URL)  # fetched again
-    assert keys.ticket(make_ticket(first), NOW)
-    assert keys.ticket(make_ticket(second), NOW)
-    keys.add(third.jwks(), TRACKER_URL)
-    assert not keys.knows(make_ticket(first))
-    assert keys.knows(make_ticket(second))
-    assert keys.knows(make_ticket(third))
+    first, second, third = (TrackerKey.load_or_create(None, lambda: NOW) for _ in range(3))
+    keys = TrustedTrackerKeys()
+    keys.add(first.export_jwks(), TRACKER_URL)
+    keys.add(second.export_jwks(), TRACKER_URL)
+    keys.add(second.export_jwks(), TRACKER_URL)  # fetched again
+    assert keys.verify_ticket(make_ticket(first), NOW)
+    assert keys.verify_ticket(make_ticket(second), NOW)
+    keys.add(third.export_jwks(), TRACKER_URL)
+    assert not keys.has_key_for(make_ticket(first))
+    assert keys.has_key_for(make_ticket(second))
+    assert keys.has_key_for(make_ticket(third))
 
 
 def test_urls_that_share_a_key_are_aliases_and_key_ids_cannot_be_stolen():
-    keys, other = TrackerKeys(), TrackerKey.open(None)
-    keys.add(TRACKER.jwks(), TRACKER_URL)
-    keys.add(TRACKER.jwks(), "http://two")
-    keys.add(other.jwks(), "http://three")
-    assert (keys.same(TRACKER_URL), keys.same("http://two")) == (["http://two"], [TRACKER_URL])
-    assert keys.same("http://three") == keys.same("http://unknown") == []
+    keys, other = TrustedTrackerKeys(), TrackerKey.load_or_create(None)
+    keys.add(TRACKER.export_jwks(), TRACKER_URL)
+    keys.add(TRACKER.export_jwks(), "http://two")
+    keys.add(other.export_jwks(), "http://three")
+    assert (keys.find_aliases(TRACKER_URL), keys.find_aliases("http://two")) == (
+        ["http://two"],
+        [TRACKER_URL],
+    )
+    assert keys.find_aliases("http://three") == keys.find_aliases("http://unknown") == []
     for _ in range(2):
-        keys.add(TrackerKey.open(None).jwks(), TRACKER_URL)
-    assert keys.knows(make_ticket())
-    assert keys.same("http://two") == []
+        keys.add(TrackerKey.load_or_create(None).export_jwks(), TRACKER_URL)
+    assert keys.has_key_for(make_ticket())
+    assert keys.find_aliases("http://two") == []
     for _ in range(2):
-        keys.add(TrackerKey.open(None).jwks(), "http://two")
-    assert not keys.knows(make_ticket())
-    mine = TrackerKey.open(None).jwks()
+        keys.add(TrackerKey.load_or_create(None).export_jwks(), "http://two")
+    assert not keys.has_key_for(make_ticket())
+    mine = TrackerKey.load_or_create(None).export_jwks()
     mine["keys"][0]["kid"] = TRACKER.kid
     with pytest.raises(ProtocolError, match="thumbprint"):
         keys.add(mine, "http://two")
@@ -252,16 +255,16 @@ def test_urls_that_share_a_key_are_aliases_and_key_ids_cannot_be_stolen():
         {"keys": [{"kty": "OKP", "crv": "Ed25519", "x": "AA", "kid": "k"}]},
         {"keys": [{"kty": "OKP", "crv": "Ed25519", "x": "!!", "kid": "k"}]},
         {"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": "k"}]},
-        {"keys": [TRACKER.jwks()["keys"][0]] * 17},
+        {"keys": [TRACKER.export_jwks()["keys"][0]] * 17},
     ],
 )
 def test_invalid_jwk_set_is_refused(jwks):
     with pytest.raises(ProtocolError):
-        TrackerKeys().add(jwks, TRACKER_URL)
+        TrustedTrackerKeys().add(jwks, TRACKER_URL)
 
 
 def test_exported_jwk_set_is_standard_and_other_key_types_are_ignored():
-    jwks = json.loads(json.dumps(TRACKER.jwks()))
+    jwks = json.loads(json.dumps(TRACKER.export_jwks()))
     claims = jwt.decode(
         make_ticket(),
         jwt.PyJWK(jwks["keys"][0]).key,
@@ -271,22 +274,22 @@ def test_exported_jwk_set_is_standard_and_other_key_types_are_ignored():
     )
     assert claims["nodes"] == ["a", "b"]
     assert set(jwks["keys"][0]) == {"kty", "crv", "x", "use", "alg", "kid"}
-    keys = TrackerKeys()
+    keys = TrustedTrackerKeys()
     keys.add(json.dumps({"keys": [{"kty": "EC", "crv": "P-256"}, *jwks["keys"]]}), TRACKER_URL)
-    assert keys.knows(make_ticket())
+    assert keys.has_key_for(make_ticket())
 
 
 def test_key_is_stored_in_a_private_file(tmp_path):
     directory = tmp_path / "made" / "here"
-    first = TrackerKey.open(directory)
+    first = TrackerKey.load_or_create(directory)
     file = directory / "tracker-key.pem"
     assert stat.S_IMODE(file.stat().st_mode) == 0o600
     assert stat.S_IMODE(directory.stat().st_mode) == 0o700
-    assert TrackerKey.open(directory).kid == first.kid
+    assert TrackerKey.load_or_create(directory).kid == first.kid
     file.chmod(0o644)
-    TrackerKey.open(directory)
+    TrackerKey.load_or_create(directory)
     assert stat.S_IMODE(file.stat().st_mode) == 0o600
-    assert TrackerKey.open(None).kid != first.kid
+    assert TrackerKey.load_or_create(None).kid != first.kid
 
 
 @pytest.mark.parametrize(
@@ -296,7 +299,7 @@ def test_invalid_key_file_is_a_config_error_and_stays_untouched(tmp_path, conten
     file = tmp_path / "tracker-key.pem"
     file.write_bytes(content)
     with pytest.raises(ConfigError, match="private key"):
-        TrackerKey.open(tmp_path)
+        TrackerKey.load_or_create(tmp_path)
     assert file.read_bytes() == content
 
 
@@ -307,24 +310,24 @@ def test_key_file_of_another_type_is_a_config_error(tmp_path):
     pem = other.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
     (tmp_path / "tracker-key.pem").write_bytes(pem)
     with pytest.raises(ConfigError, match="Ed25519 key"):
-        TrackerKey.open(tmp_path)
+        TrackerKey.load_or_create(tmp_path)
 
 
 def test_unusable_key_directory_error_names_the_setting(tmp_path):
     (tmp_path / "file").touch()
     with pytest.raises(ConfigError, match=r"^tracker\.data: "):
-        TrackerKey.open(tmp_path / "file")
+        TrackerKey.load_or_create(tmp_path / "file")
 
 
 @given(st.binary(max_size=40))
 def test_base64url_round_trips_without_padding(data):
-    assert decoded(encoded(data)) == data
-    assert "=" not in encoded(data)
+    assert decode_base64url(encode_base64url(data)) == data
+    assert "=" not in encode_base64url(data)
 
 
 @given(st.text(max_size=40))
 def test_decoding_arbitrary_text_raises_nothing_but_value_error(word):
     try:
-        decoded(word)
+        decode_base64url(word)
     except ValueError:
         return

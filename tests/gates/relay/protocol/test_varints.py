@@ -7,12 +7,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from triplewire.broker.errors import ProtocolError
-from triplewire.gates.relay.protocol.parcels import MOST, read_varint, varint
+from triplewire.gates.relay.protocol.signed_batches import MAX_VARINT, encode_varint, read_varint
 
 
-@given(st.integers(0, MOST), st.binary(max_size=3), st.binary(max_size=3))
+@given(st.integers(0, MAX_VARINT), st.binary(max_size=3), st.binary(max_size=3))
 def test_varint_round_trips_at_any_offset(number, before, behind):
-    written = varint(number)
+    written = encode_varint(number)
 
     found, end = read_varint(before + written + behind, len(before), "number")
 
@@ -27,7 +27,7 @@ def test_each_number_has_only_one_encoding(data):
     except ProtocolError:
         return
 
-    assert varint(number) == data[:end]
+    assert encode_varint(number) == data[:end]
 
 
 @pytest.mark.parametrize(
@@ -45,7 +45,7 @@ def test_malformed_varint_error_names_the_field(data, why):
         read_varint(data, 0, "count")
 
 
-@pytest.mark.parametrize("number", [-1, MOST + 1])
+@pytest.mark.parametrize("number", [-1, MAX_VARINT + 1])
 def test_number_out_of_range_cannot_be_encoded(number):
     with pytest.raises(ValueError, match="is not a number from 0"):
-        varint(number)
+        encode_varint(number)

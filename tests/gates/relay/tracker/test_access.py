@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import pytest
-from support.authorities import World
+from support.authorities import SecurityHarness
 
 from triplewire.broker.config import SecurityConfig
 from triplewire.broker.errors import ConfigError, Forbidden, Unauthorized
-from triplewire.broker.rights import OPEN, Access, Rights, Scope
+from triplewire.broker.rights import OPEN_ACCESS, Access, Rights, Scope
 from triplewire.broker.security.authority import OpenAuthority
 from triplewire.broker.security.permissions import Permissions
-from triplewire.gates.relay.tracker.access import TrackerAccess, judging
+from triplewire.gates.relay.tracker.access import TrackerAccess, create_tracker_security
 
 PERMISSIONS = """
 [clients.relay]
@@ -37,7 +37,7 @@ class FakeRegistry:
         self.streams = None  # None allows every stream.
         self.publishers = {}
 
-    def takes(self, stream):
+    def allows_stream(self, stream):
         return self.streams is None or stream in self.streams
 
     def may_publish(self, stream, client):
@@ -54,7 +54,7 @@ def world(tmp_path):
     """Provide an authority with the clients of `PERMISSIONS`."""
     path = tmp_path / "permissions.toml"
     path.write_text(PERMISSIONS)
-    made = World(tmp_path / "security")
+    made = SecurityHarness(tmp_path / "security")
     made.permissions = Permissions(path)
     made.guarded._permissions = made.permissions
     made.write = path.write_text
@@ -68,37 +68,43 @@ def access(world, registry):
 
 async def authenticate_client(world, access, client, life_s=60):
     token = world.tokens.issue(client, ALL_SCOPES, life_s).token
-    return await access.of(f"Bearer {token}")
+    return await access.authenticate(f"Bearer {token}")
 
 
 async def test_without_security_every_client_may_do_everything(registry):
     access = TrackerAccess(OpenAuthority(), registry)
-    asks = await access.of(None)
+    asks = await access.authenticate(None)
 
-    assert asks is OPEN
-    access.node("n", asks, asks)
-    assert access.refusal("news", asks) == ""
-    assert access.publisher("news", asks) == ""
-    access.read("news", asks)
-    assert access.visible(["a", "b"], asks) == ["a", "b"]
-    access.administer(asks)
+    assert asks is OPEN_ACCESS
+    access.check_node_owner("n", asks, asks)
+    assert access.get_refusal_reason("news", asks) == ""
+    assert access.get_publisher_name("news", asks) == ""
+    access.check_can_read("news", asks)
+    assert access.filter_visible(["a", "b"], asks) == ["a", "b"]
+    access.check_is_admin(asks)
     assert access.is_admin(asks)
 
 
 @pytest.mark.parametrize("header", [None, "Basic YTpi", "Bearer", "Bearer x.y.z"])
 async def test_missing_or_malformed_token_is_refused_with_a_challenge(access, header):
     with pytest.raises(Unauthorized) as caught:
-        await access.of(header)
+        await access.authenticate(header)
     assert caught.value.challenge.startswith("Bearer")
 
 
 async def test_node_has_the_stream_rights_of_its_client(world, access):
     relay = await authenticate_client(world, access, "relay")
 
-    access.node("eu-1", relay, None)
-    assert (access.refusal("news", relay), access.publisher("news", relay)) == ("", "relay")
-    assert (access.refusal("traffic", relay), access.publisher("traffic", relay)) == ("", None)
-    assert "may not follow" in access.refusal("secrets", relay)
+    access.check_node_owner("eu-1", relay, None)
+    assert (access.get_refusal_reason("news", relay), access.get_publisher_name("news", relay)) == (
+        "",
+        "relay",
+    )
+    assert (access.get_refusal_reason("traffic", relay), access.get_publisher_name("traffic", relay)) == (
+        "",
+        None,
+    )
+    assert "may not follow" in access.get_refusal_reason("secrets", relay)
 
 
 async def test_client_without_the_subscribe_scope_cannot_run_a_node(world, access):
@@ -106,51 +112,51 @@ async def test_client_without_the_subscribe_scope_cannot_run_a_node(world, acces
     sensor = await authenticate_client(world, access, "sensor")
 
     with pytest.raises(Forbidden, match="subscribe"):
-        access.node("s", sensor, None)
-    assert access.refusal("news", sensor)
+        access.check_node_owner("s", sensor, None)
+    assert access.get_refusal_reason("news", sensor)
 
 
 async def test_live_node_belongs_to_its_client(world, access):
     relay, again = [await authenticate_client(world, access, "relay") for _ in "12"]
     other = await authenticate_client(world, access, "other-relay")
 
-    access.node("n", again, relay)
+    access.check_node_owner("n", again, relay)
     with pytest.raises(Forbidden, match="another client"):
-        access.node("n", other, relay)
-    access.node("n", other, None)
+        access.check_node_owner("n", other, relay)
+    access.check_node_owner("n", other, None)
 
 
 def test_clients_with_the_same_name_from_different_issuers_differ():
     one, two = (Access("relay", ALL_SCOPES, issuer=issuer) for issuer in ("https://a", "https://b"))
     with pytest.raises(Forbidden):
-        TrackerAccess.node("n", one, two)
+        TrackerAccess.check_node_owner("n", one, two)
 
 
 async def test_publishing_needs_both_permission_and_a_registry_entry(world, access, registry):
     relay = await authenticate_client(world, access, "relay")
     registry.publishers = {"news": {"sensor"}, "traffic": {"relay"}}
 
-    assert access.publisher("news", relay) is None
-    assert access.publisher("traffic", relay) is None
+    assert access.get_publisher_name("news", relay) is None
+    assert access.get_publisher_name("traffic", relay) is None
     registry.publishers = {"news": {"relay"}}
-    assert access.publisher("news", relay) == "relay"
+    assert access.get_publisher_name("news", relay) == "relay"
 
 
 async def test_stream_that_the_registry_refuses_admits_no_node(world, access, registry):
     relay = await authenticate_client(world, access, "relay")
     registry.streams = {"traffic"}
 
-    assert "registry" in access.refusal("news", relay)
-    assert access.refusal("traffic", relay) == ""
+    assert "registry" in access.get_refusal_reason("news", relay)
+    assert access.get_refusal_reason("traffic", relay) == ""
 
 
 async def test_expired_token_loses_all_rights(world, access):
     relay = await authenticate_client(world, access, "relay", life_s=5)
-    assert access.refusal("news", relay) == ""
+    assert access.get_refusal_reason("news", relay) == ""
     world.clock.now += 5
 
-    assert "expired" in access.refusal("news", relay)
-    assert access.publisher("news", relay) is None
+    assert "expired" in access.get_refusal_reason("news", relay)
+    assert access.get_publisher_name("news", relay) is None
     with pytest.raises(Unauthorized, match="expired"):
         await authenticate_client(world, access, "relay", life_s=-1)
 
@@ -158,9 +164,9 @@ async def test_expired_token_loses_all_rights(world, access):
 async def test_changed_permissions_apply_at_once_and_notify_listeners(world, access):
     relay = await authenticate_client(world, access, "relay")
     told = []
-    end = access.listen(lambda: told.append(access.publisher("news", relay)))
+    end = access.listen(lambda: told.append(access.get_publisher_name("news", relay)))
     world.write(PERMISSIONS.replace('publish = ["news"]', "publish = []"))
-    assert world.guarded.reread()
+    assert world.guarded.reload_permissions()
 
     assert told == [None]
     end()
@@ -172,41 +178,41 @@ async def test_clients_see_only_their_streams_and_admins_see_all(world, access):
     ]
     streams = ["news", "secrets", "traffic"]
 
-    assert access.visible(streams, relay) == ["news", "traffic"]
-    assert access.visible(streams, admin) == streams
-    access.read("secrets", admin)
-    access.read("news", relay)
+    assert access.filter_visible(streams, relay) == ["news", "traffic"]
+    assert access.filter_visible(streams, admin) == streams
+    access.check_can_read("secrets", admin)
+    access.check_can_read("news", relay)
     with pytest.raises(Forbidden, match="secrets"):
-        access.read("secrets", relay)
+        access.check_can_read("secrets", relay)
     with pytest.raises(Forbidden):
-        access.visible(streams, sensor)
-    access.administer(admin)
+        access.filter_visible(streams, sensor)
+    access.check_is_admin(admin)
     with pytest.raises(Forbidden):
-        access.administer(relay)
+        access.check_is_admin(relay)
 
 
 def test_disabled_security_gives_an_open_authority():
-    judged = judging(SecurityConfig())
+    judged = create_tracker_security(SecurityConfig())
     assert isinstance(judged.authority, OpenAuthority)
     assert judged.reread()
 
 
 def test_enabled_security_needs_an_https_issuer():
     with pytest.raises(ConfigError, match=r"security\.provider at a tracker"):
-        judging(SecurityConfig(enabled=True))
+        create_tracker_security(SecurityConfig(enabled=True))
     with pytest.raises(ConfigError, match=r"security\.provider must be an https: URL"):
-        judging(SecurityConfig(enabled=True, issuer="http://broker.example"))
+        create_tracker_security(SecurityConfig(enabled=True, issuer="http://broker.example"))
 
 
 async def test_token_of_another_issuer_is_refused(world, tmp_path):
     settings = SecurityConfig(enabled=True, issuer="https://127.0.0.1:1", provider_timeout_s=1)
-    authority = judging(settings).authority
+    authority = create_tracker_security(settings).authority
     token = world.tokens.issue("relay", ALL_SCOPES, 60).token
     with pytest.raises(Unauthorized, match="another issuer's"):
         await authority.access(token)
 
 
 def test_without_a_permissions_file_clients_get_all_scopes_but_admin():
-    judged = judging(SecurityConfig(enabled=True, provider="https://provider.example"))
-    granted = judged.authority._permissions.of("anybody", provider=True)
+    judged = create_tracker_security(SecurityConfig(enabled=True, provider="https://provider.example"))
+    granted = judged.authority._permissions.for_client("anybody", provider=True)
     assert granted == (ALL_SCOPES - {Scope.ADMIN}, Rights())

@@ -15,21 +15,21 @@ from hypothesis import strategies as st
 from pyoxigraph import Literal, NamedNode
 from support.any_json import any_json
 from support.examples import examples
-from support.simulated_nodes import KEY, a_status, publishes
+from support.simulated_nodes import KEY, make_node_status, publisher_statuses
 
 from triplewire.broker.config import Config
 from triplewire.broker.config.overlay import TrackerConfig
 from triplewire.broker.errors import Forbidden, Unauthorized
-from triplewire.broker.rights import OPEN, Access, Rights, Scope
+from triplewire.broker.rights import OPEN_ACCESS, Access, Rights, Scope
 from triplewire.broker.security.authority import OpenAuthority
 from triplewire.gates.quotas import Quotas
-from triplewire.gates.relay.protocol.parcels import chain_name
-from triplewire.gates.relay.protocol.statuses import Instructions, StatusLimits, StreamStatus
-from triplewire.gates.relay.protocol.tickets import TrackerKey, TrackerKeys, decoded
+from triplewire.gates.relay.protocol.signed_batches import derive_chain_id
+from triplewire.gates.relay.protocol.statuses import StatusLimits, StreamStatus, TrackerInstructions
+from triplewire.gates.relay.protocol.tickets import TrackerKey, TrustedTrackerKeys, decode_base64url
 from triplewire.gates.relay.tracker.access import TrackerAccess
-from triplewire.gates.relay.tracker.app import Tracker
-from triplewire.gates.relay.tracker.registry import Registry
-from triplewire.gates.relay.tracker.tracking import Tracking
+from triplewire.gates.relay.tracker.app import TrackerApp
+from triplewire.gates.relay.tracker.registry import StreamRegistry
+from triplewire.gates.relay.tracker.state import TrackerState
 
 SETTINGS = TrackerConfig(collect_s=0.0, improve_s=0.0, statuses_per_s=1000.0, status_bytes=4096)
 
@@ -43,9 +43,9 @@ class NameAuthority:
             "bob": Access("bob", frozenset({Scope.SUBSCRIBE}), Rights(follow=frozenset({"S"}))),
             "root": Access("root", frozenset({Scope.ADMIN, Scope.SUBSCRIBE})),
         }
-        self.changed = []
+        self.notify_changed = []
 
-    def known(self, _):
+    def cached_access(self, _):
         return None
 
     async def access(self, token):
@@ -53,12 +53,12 @@ class NameAuthority:
             raise Unauthorized("the token is not good", challenge='Bearer error="invalid_token"')
         return self.accesses[token]
 
-    def still(self, access):
+    def revalidate(self, access):
         return self.accesses.get(access.client)
 
     def listen(self, changed):
-        self.changed.append(changed)
-        return lambda: self.changed.remove(changed)
+        self.notify_changed.append(changed)
+        return lambda: self.notify_changed.remove(changed)
 
 
 class Clock:
@@ -74,12 +74,12 @@ class TrackerHarness:
     def __init__(self, authority=None, limits=None, **settings):
         config = replace(Config(), tracker=replace(SETTINGS, **settings), limits=limits or Config().limits)
         self.clock = Clock()
-        self.key = TrackerKey.open(None)
-        self.registry = registry = Registry(config.tracker, config.paths)
+        self.key = TrackerKey.load_or_create(None)
+        self.registry = registry = StreamRegistry(config.tracker, config.paths)
         access = TrackerAccess(authority or OpenAuthority(), registry)
         self.quotas = Quotas(config.limits)
-        self.tracking = Tracking(config.tracker, self.key, now=self.clock.now, judge=access, seed=1)
-        self.tracker = Tracker(
+        self.tracking = TrackerState(config.tracker, self.key, now=self.clock.now, policy=access, seed=1)
+        self.tracker = TrackerApp(
             config,
             self.tracking,
             key=self.key,
@@ -102,7 +102,7 @@ class TrackerHarness:
 
     async def crowd(self, count, **more):
         for number in range(count):
-            answer = await self.put(a_status(f"n{number}", region=f"r{number % 2}", **more))
+            answer = await self.put(make_node_status(f"n{number}", region=f"r{number % 2}", **more))
             assert answer.status_code == 200, answer.text
 
 
@@ -125,15 +125,15 @@ def assert_error(response, status, code):
 async def test_status_is_answered_with_uncacheable_instructions():
     async with running_harness() as tracker:
         await tracker.crowd(5)
-        answer = await tracker.put(a_status("n0", number=2))
+        answer = await tracker.put(make_node_status("n0", number=2))
         assert answer.headers["content-type"].startswith("application/json")
         assert answer.headers["cache-control"] == "no-store"
-        said = Instructions.read(answer.content, StatusLimits())
+        said = TrackerInstructions.parse(answer.content, StatusLimits())
         assert said.heartbeat_s == SETTINGS.heartbeat_s
         assert {neighbour.node for neighbour in said.streams["S"].neighbours} == {"n1", "n2", "n3", "n4"}
-        keys = TrackerKeys()
+        keys = TrustedTrackerKeys()
         keys.add((await tracker.get("/keys")).content, "http://t")
-        ticket = keys.ticket(said.streams["S"].neighbours[0].ticket, time.time())
+        ticket = keys.verify_ticket(said.streams["S"].neighbours[0].ticket, time.time())
         assert "n0" in ticket.nodes
 
 
@@ -151,7 +151,7 @@ async def test_invalid_status_is_refused_with_400_and_registers_nothing(node, bo
     async with running_harness() as tracker:
         answer = await tracker.http.put(f"/nodes/{node}", content=body)
         assert said in assert_error(answer, 400, "bad_request")
-        assert tracker.tracking.state()["nodes"] == 0
+        assert tracker.tracking.collect_metrics()["nodes"] == 0
 
 
 STATUS_FIELDS = (
@@ -175,7 +175,7 @@ def test_any_json_in_a_status_field_gives_200_or_400(member, value):
 
     async def check():
         async with running_harness() as tracker:
-            document = json.loads(a_status("n").encode())
+            document = json.loads(make_node_status("n").encode())
             document[member] = value
             answer = await tracker.http.put("/nodes/n", content=json.dumps(document).encode())
             if answer.status_code != 200:
@@ -208,13 +208,13 @@ async def test_oversized_or_compressed_status_is_refused():
 async def test_too_frequent_statuses_give_429_for_that_node_only():
     async with running_harness(statuses_per_s=2.0) as tracker:
         for _ in range(2):
-            assert (await tracker.put(a_status("a"))).status_code == 200
-        answer = await tracker.put(a_status("a"))
+            assert (await tracker.put(make_node_status("a"))).status_code == 200
+        answer = await tracker.put(make_node_status("a"))
         assert_error(answer, 429, "too_many_requests")
         assert answer.headers["retry-after"] == "1"
-        assert (await tracker.put(a_status("b"))).status_code == 200
+        assert (await tracker.put(make_node_status("b"))).status_code == 200
         tracker.clock.now += 1
-        assert (await tracker.put(a_status("a"))).status_code == 200
+        assert (await tracker.put(make_node_status("a"))).status_code == 200
 
 
 @asynccontextmanager
@@ -227,49 +227,49 @@ async def client_at_another_address(tracker):
 
 async def test_requests_from_another_address_do_not_use_up_a_nodes_rate_limit():
     async with running_harness(statuses_per_s=2.0) as tracker, client_at_another_address(tracker) as stranger:
-        assert (await tracker.put(a_status("a"))).status_code == 200
+        assert (await tracker.put(make_node_status("a"))).status_code == 200
         for code in (400, 400, 429, 429):
             assert (await stranger.put("/nodes/a", content=b"rubbish")).status_code == code
         for code in (409, 409, 429, 429):
             answer = await stranger.get("/nodes/a/instructions?instance=x")
             assert answer.status_code == code
-        assert (await tracker.put(a_status("a"))).status_code == 200
+        assert (await tracker.put(make_node_status("a"))).status_code == 200
         assert_error(await tracker.get("/nodes/a/instructions?instance=x"), 409, "node_in_use")
 
 
 async def test_status_with_many_streams_or_proofs_counts_as_several():
     async with running_harness(statuses_per_s=10.0, status_bytes=262_144) as tracker:
-        named = a_status("n", carries=tuple(f"s{number}" for number in range(1000)), streams={})
+        named = make_node_status("n", carries=tuple(f"s{number}" for number in range(1000)), streams={})
         assert (await tracker.put(named)).status_code == 200
         assert_error(await tracker.put(named), 429, "too_many_requests")
-        streams = publishes("x", *(f"s{number}" for number in range(90)))  # another node's proofs
+        streams = publisher_statuses("x", *(f"s{number}" for number in range(90)))  # another node's proofs
         for code in (200, 429):
-            assert (await tracker.put(a_status("p", streams=streams))).status_code == code
-        assert tracker.tracking.counted.proofs == 90
+            assert (await tracker.put(make_node_status("p", streams=streams))).status_code == code
+        assert tracker.tracking.counters.proofs == 90
         tracker.clock.now += 2.5
         for _ in range(5):
-            assert (await tracker.put(a_status("p", streams=streams))).status_code == 200
-        assert tracker.tracking.counted.proofs == 90
-        assert tracker.tracking.counted.unproven == 540
+            assert (await tracker.put(make_node_status("p", streams=streams))).status_code == 200
+        assert tracker.tracking.counters.proofs == 90
+        assert tracker.tracking.counters.unproven == 540
 
 
 async def test_unread_registry_refuses_no_node_and_gives_no_instructions():
     settings = {"registry": "http://127.0.0.1:1", "unregistered": "refuse"}
     async with running_harness(**settings) as tracker:
-        status = a_status("a", streams=publishes("a", "news", "other"))
+        status = make_node_status("a", streams=publisher_statuses("a", "news", "other"))
         for _ in range(2):
             answer = await tracker.put(status)
             assert answer.json()["streams"] == {}
             tracker.clock.now += 20
-            tracker.tracking.pass_time(tracker.clock.now)
+            tracker.tracking.tick(tracker.clock.now)
         described, identifier = NamedNode("urn:s"), NamedNode("http://purl.org/dc/terms/identifier")
         may = NamedNode("urn:triplewire:mayPublish")
         triples = [(described, identifier, Literal("news")), (described, may, Literal("*"))]
-        assert await tracker.registry._take(triples)
-        tracker.tracking.judge(tracker.clock.now)
+        assert await tracker.registry._apply_triples(triples)
+        tracker.tracking.reauthorize_nodes(tracker.clock.now)
         for _ in range(20):
             tracker.clock.now += 0.5
-            tracker.tracking.pass_time(tracker.clock.now)
+            tracker.tracking.tick(tracker.clock.now)
             said = (await tracker.put(status)).json()["streams"]
         assert "registry" in said["other"]["refused"]
         assert said["news"]["refused"] == ""
@@ -278,23 +278,23 @@ async def test_unread_registry_refuses_no_node_and_gives_no_instructions():
 
 async def test_second_process_with_the_same_node_id_gets_409():
     async with running_harness() as tracker:
-        assert (await tracker.put(a_status("a", "1"))).status_code == 200
-        assert_error(await tracker.put(a_status("a", "2")), 409, "node_in_use")
+        assert (await tracker.put(make_node_status("a", "1"))).status_code == 200
+        assert_error(await tracker.put(make_node_status("a", "2")), 409, "node_in_use")
         assert_error(await tracker.http.delete("/nodes/a", params={"instance": "2"}), 409, "node_in_use")
         assert (await tracker.http.delete("/nodes/a", params={"instance": "1"})).status_code == 204
-        assert (await tracker.put(a_status("a", "2"))).status_code == 200
+        assert (await tracker.put(make_node_status("a", "2"))).status_code == 200
         assert_error(
             await tracker.http.delete("/nodes/a"), 400, "bad_request"
         )  # Only the node itself knows its instance.
         for _ in range(2):
             assert (await tracker.http.delete("/nodes/a", params={"instance": "2"})).status_code == 204
-        assert tracker.tracking.state()["nodes"] == 0
+        assert tracker.tracking.collect_metrics()["nodes"] == 0
 
 
 async def test_instruction_stream_needs_a_registered_instance():
     async with running_harness() as tracker:
         assert_error(await tracker.get("/nodes/a/instructions?instance=1"), 404, "not_found")
-        await tracker.put(a_status("a", "1"))
+        await tracker.put(make_node_status("a", "1"))
         assert_error(await tracker.get("/nodes/a/instructions?instance=2"), 409, "node_in_use")
         assert_error(await tracker.get("/nodes/a/instructions"), 400, "bad_request")
         tracker.tracker.close()
@@ -303,10 +303,12 @@ async def test_instruction_stream_needs_a_registered_instance():
 
 async def test_origin_route_returns_the_publishing_node_with_a_ticket():
     async with running_harness() as tracker:
-        await tracker.put(a_status("p", streams=publishes("p", "S")))
-        await tracker.put(a_status("q"))
+        await tracker.put(make_node_status("p", streams=publisher_statuses("p", "S")))
+        await tracker.put(make_node_status("q"))
         found = (
-            await tracker.get(f"/nodes/q/origin?stream=S&chain={chain_name('S', 'p', decoded(KEY)).hex()}")
+            await tracker.get(
+                f"/nodes/q/origin?stream=S&chain={derive_chain_id('S', 'p', decode_base64url(KEY)).hex()}"
+            )
         ).json()
         assert (found["node"], found["links_at"]) == ("p", "ws://p.example:8002/links")
         assert found["ticket"].count(".") == 2
@@ -318,8 +320,8 @@ async def test_origin_route_returns_the_publishing_node_with_a_ticket():
 async def test_consumer_is_redirected_with_its_query_parameters():
     async with running_harness() as tracker:
         assert_retry_later(await tracker.get("/consume/S/stream"))
-        await tracker.put(a_status("a", region="eu"))
-        await tracker.put(a_status("b", region="us"))
+        await tracker.put(make_node_status("a", region="eu"))
+        await tracker.put(make_node_status("b", region="us"))
         for way in ("stream", "compressed", "priority", "long-polling"):
             answer = await tracker.get(f"/consume/S/{way}?region=us&last-seen=x%26y&last-seen=z")
             assert answer.status_code == 307
@@ -329,7 +331,7 @@ async def test_consumer_is_redirected_with_its_query_parameters():
         answer = await tracker.http.head("/consume/S/stream?avoid=b&avoid=c&region=us")
         assert (answer.status_code, answer.headers["location"]) == (307, "http://a.example:8001/S/stream")
         assert_retry_later(await tracker.get("/consume/S/stream?avoid=a&avoid=b"))
-        assert tracker.tracker.state()["refused"] == {"no_node": 2}
+        assert tracker.tracker.collect_metrics()["refused"] == {"no_node": 2}
         assert_error(await tracker.get("/consume/S/publish"), 404, "not_found")
         assert_error(await tracker.get("/consume/a b/stream"), 400, "bad_request")
         many = "&".join(f"avoid=n{number}" for number in range(40))
@@ -342,15 +344,15 @@ async def test_one_client_cannot_make_nodes_look_full_by_requesting_redirects():
         nodes = [tracker.tracking.nodes.get(f"n{number}") for number in range(4)]
         for _ in range(50):
             await attacker.head("/consume/S/stream?avoid=n0")
-        assert not any(node.sent for node in nodes)
+        assert not any(node.redirects_since_status for node in nodes)
         for _ in range(10):
             for _ in range(50):
                 answer = await attacker.get("/consume/S/stream?avoid=n0")
                 assert answer.status_code == 307
             tracker.clock.now += 1
-        assert 100 <= sum(node.sent for node in nodes) <= 100 + 10 * 5
+        assert 100 <= sum(node.redirects_since_status for node in nodes) <= 100 + 10 * 5
         await tracker.get("/consume/S/stream?avoid=n1&avoid=n2&avoid=n3")
-        assert nodes[0].sent == 1
+        assert nodes[0].redirects_since_status == 1
 
 
 def assert_retry_later(response):
@@ -361,17 +363,17 @@ def assert_retry_later(response):
 async def test_rate_limited_consumer_gets_503_instead_of_429():
     limits = replace(Config().limits, address_requests_s=1.0, address_burst=2)
     async with running_harness(limits=limits) as tracker:
-        await tracker.put(a_status("a"))
+        await tracker.put(make_node_status("a"))
         assert (await tracker.get("/consume/S/stream")).status_code == 307
         assert_retry_later(await tracker.get("/consume/S/stream"))
         assert_retry_later(await tracker.http.head("/consume/S/stream"))
         assert_error(await tracker.get("/streams"), 429, "too_many_requests")
-        assert tracker.tracker.state()["refused"] == {"too_many_requests": 3}
+        assert tracker.tracker.collect_metrics()["refused"] == {"too_many_requests": 3}
 
 
 async def test_internal_error_for_a_consumer_has_no_body(monkeypatch):
     async with running_harness() as tracker:
-        monkeypatch.setattr(tracker.tracking.redirects, "best", lambda *_, **__: 1 / 0)
+        monkeypatch.setattr(tracker.tracking.redirector, "choose_node", lambda *_, **__: 1 / 0)
         answer = await tracker.get("/consume/S/stream")
         assert (answer.status_code, answer.content) == (500, b"")
 
@@ -380,7 +382,9 @@ async def test_topology_and_stream_routes_describe_the_overlays():
     async with running_harness() as tracker:
         assert (await tracker.get("/streams")).json() == {"streams": []}
         await tracker.crowd(3)
-        await tracker.put(a_status("n0", streams={"S": StreamStatus(consumers=7), "T": StreamStatus()}))
+        await tracker.put(
+            make_node_status("n0", streams={"S": StreamStatus(consumers=7), "T": StreamStatus()})
+        )
         one = (await tracker.get("/topology/S")).json()
         assert {name: set(node["neighbours"]) for name, node in one["nodes"].items()} == {
             "n0": {"n1", "n2"},
@@ -408,7 +412,7 @@ async def test_topology_and_latency_report_the_grace_period():
         figures = (await tracker.get("/latency?stream=S")).json()
         assert (figures["collecting"], figures["pairs"]) == (True, 0)
         tracker.clock.now += 5
-        tracker.tracking.pass_time(tracker.clock.now)
+        tracker.tracking.tick(tracker.clock.now)
         assert (await tracker.get("/topology/S")).json()["collecting"] is False
         figures = (await tracker.get("/latency?stream=S")).json()
         assert (figures["collecting"], figures["pairs"]) == (False, 6)
@@ -422,10 +426,12 @@ async def test_stream_that_ends_during_authentication_is_left_out():
             ("/streams", lambda body: [one["stream"] for one in body["streams"]]),
             ("/topology", lambda body: list(body["streams"])),
         ):
-            await tracker.put(a_status("a", streams={"S": StreamStatus(), "T": StreamStatus()}), "ann")
+            await tracker.put(
+                make_node_status("a", streams={"S": StreamStatus(), "T": StreamStatus()}), "ann"
+            )
 
             async def ends(token):
-                await tracker.put(a_status("a", streams={"T": StreamStatus()}), "ann")
+                await tracker.put(make_node_status("a", streams={"T": StreamStatus()}), "ann")
                 return await access(token)
 
             tokens.access = lambda token: ends(token) if token == "root" else access(token)
@@ -455,7 +461,7 @@ async def test_latency_route_gives_statistics_delays_and_paths():
         found = (await tracker.get("/latency?stream=S&from=n0&to=n7")).json()
         assert (found["path"][0], found["path"][-1]) == ("n0", "n7")
         assert found["delay_ms"] == one["delay_ms"]["n7"]
-        assert (await tracker.put(a_status("n0"))).json()["streams"]["S"]["p99_ms"] == round(
+        assert (await tracker.put(make_node_status("n0"))).json()["streams"]["S"]["p99_ms"] == round(
             figures["p99_ms"], 3
         )
         assert_error(await tracker.get("/latency"), 400, "bad_request")
@@ -501,7 +507,7 @@ async def test_unknown_path_or_method_gives_an_error_in_sepa_format(method, path
 
 async def test_internal_error_is_logged_but_not_revealed(caplog):
     async with running_harness() as tracker:
-        tracker.tracking.overlays.names = lambda: 1 / 0
+        tracker.tracking.overlays.list_streams = lambda: 1 / 0
         assert assert_error(await tracker.get("/streams"), 500, "internal_error") == "internal error"
     assert "ZeroDivisionError" in caplog.text
 
@@ -537,7 +543,7 @@ async def test_only_keys_and_basic_health_are_served_without_a_token():
             answer = await tracker.get(path)
             assert_error(answer, 401, "invalid_grant")
             assert answer.headers["www-authenticate"].startswith("Bearer")
-        assert_error(await tracker.put(a_status("a")), 401, "invalid_grant")
+        assert_error(await tracker.put(make_node_status("a")), 401, "invalid_grant")
         assert_error(await tracker.http.delete("/nodes/a"), 401, "invalid_grant")
         assert_error(await tracker.get("/nodes/a/instructions?instance=i"), 401, "invalid_grant")
         assert_error(await tracker.get("/health", "nobody"), 401, "invalid_grant")
@@ -549,18 +555,18 @@ async def test_only_keys_and_basic_health_are_served_without_a_token():
 
 async def test_another_client_cannot_act_for_a_live_node():
     async with running_harness(NameAuthority()) as tracker:
-        assert (await tracker.put(a_status("a"), "ann")).status_code == 200
-        assert_error(await tracker.put(a_status("a"), "bob"), 403, "forbidden")
+        assert (await tracker.put(make_node_status("a"), "ann")).status_code == 200
+        assert_error(await tracker.put(make_node_status("a"), "bob"), 403, "forbidden")
         assert_error(await tracker.get("/nodes/a/instructions?instance=i", "bob"), 403, "forbidden")
         headers = {"Authorization": "Bearer bob"}
         assert_error(await tracker.http.delete("/nodes/a", headers=headers), 403, "forbidden")
-        assert tracker.tracking.nodes.get("a").who.client == "ann"
+        assert tracker.tracking.nodes.get("a").access.client == "ann"
 
 
 async def test_clients_see_only_the_streams_that_they_may_consume():
     both = {"S": StreamStatus(), "T": StreamStatus()}
     async with running_harness(NameAuthority()) as tracker:
-        await tracker.put(a_status("a", streams=both), "ann")
+        await tracker.put(make_node_status("a", streams=both), "ann")
         for token, visible in (("bob", {"S"}), ("ann", {"S", "T"}), ("root", {"S", "T"})):
             listed = (await tracker.get("/streams", token)).json()["streams"]
             assert {stream["stream"] for stream in listed} == visible
@@ -573,26 +579,28 @@ async def test_clients_see_only_the_streams_that_they_may_consume():
 
 async def test_client_without_publish_rights_gets_no_certificate():
     async with running_harness(NameAuthority()) as tracker:
-        said = (await tracker.put(a_status("a", streams=publishes("a", "S", "T")), "bob")).json()["streams"]
+        said = (
+            await tracker.put(make_node_status("a", streams=publisher_statuses("a", "S", "T")), "bob")
+        ).json()["streams"]
         assert said["S"]["certificate"] == ""
         assert "may not follow" in said["T"]["refused"]
-        said = (await tracker.put(a_status("b", streams=publishes("b", "S")), "ann")).json()
+        said = (await tracker.put(make_node_status("b", streams=publisher_statuses("b", "S")), "ann")).json()
         assert said["streams"]["S"]["certificate"]
 
 
 async def test_revoked_right_removes_the_node_from_the_overlay_at_once():
     tokens = NameAuthority()
     async with running_harness(tokens) as tracker, tracker.tracker.running():
-        await tracker.put(a_status("a"), "ann")
-        await tracker.put(a_status("b"), "bob")
-        assert set(tracker.tracking.topology("S")["nodes"]) == {"a", "b"}
+        await tracker.put(make_node_status("a"), "ann")
+        await tracker.put(make_node_status("b"), "bob")
+        assert set(tracker.tracking.describe_topology("S")["nodes"]) == {"a", "b"}
         tokens.accesses["bob"] = replace(tokens.accesses["bob"], rights=Rights(follow=frozenset()))
-        for changed in tokens.changed:
+        for changed in tokens.notify_changed:
             changed()
-        assert set(tracker.tracking.topology("S")["nodes"]) == {"a"}
+        assert set(tracker.tracking.describe_topology("S")["nodes"]) == {"a"}
         with pytest.raises(Forbidden):
-            TrackerAccess.read("S", tokens.accesses["bob"])
-    assert tokens.changed == []
+            TrackerAccess.check_can_read("S", tokens.accesses["bob"])
+    assert tokens.notify_changed == []
 
 
 async def test_slow_status_upload_cannot_take_over_another_clients_node():
@@ -602,25 +610,27 @@ async def test_slow_status_upload_cannot_take_over_another_clients_node():
         async def body():
             begun.set()
             await go_on.wait()
-            yield a_status("a", "bobs").encode()
+            yield make_node_status("a", "bobs").encode()
 
         headers = {"Authorization": "Bearer bob"}
         late = asyncio.create_task(tracker.http.put("/nodes/a", content=body(), headers=headers))
         await begun.wait()
-        assert (await tracker.put(a_status("a", "anns"), "ann")).status_code == 200
-        tracker.tracking.nodes.unlisten(tracker.tracking.nodes.listen("a", "anns"), tracker.clock.now)
+        assert (await tracker.put(make_node_status("a", "anns"), "ann")).status_code == 200
+        tracker.tracking.nodes.close_instruction_stream(
+            tracker.tracking.nodes.open_instruction_stream("a", "anns"), tracker.clock.now
+        )
         go_on.set()
         assert_error(await late, 403, "forbidden")
-        assert tracker.tracking.nodes.get("a").who.client == "ann"
+        assert tracker.tracking.nodes.get("a").access.client == "ann"
 
 
 async def test_origin_requests_do_not_use_up_the_status_rate_limit():
     async with running_harness(statuses_per_s=2.0) as tracker:
-        assert (await tracker.put(a_status("a"))).status_code == 200
+        assert (await tracker.put(make_node_status("a"))).status_code == 200
         for _ in range(10):
             answer = await tracker.get("/nodes/a/origin?stream=S&chain=00")
         assert_error(answer, 429, "too_many_requests")
-        assert (await tracker.put(a_status("a"))).status_code == 200
+        assert (await tracker.put(make_node_status("a"))).status_code == 200
 
 
 async def test_status_body_counts_against_the_memory_and_client_quotas():
@@ -632,8 +642,8 @@ async def test_status_body_counts_against_the_memory_and_client_quotas():
             scope["extensions"] = {"triplewire.hold": held.append}
             await app(scope, receive, send)
 
-        tracker.quotas.received = lambda *what: received.append(what)
-        status = a_status("a").encode()
+        tracker.quotas.count_bytes = lambda *what: received.append(what)
+        status = make_node_status("a").encode()
         async with httpx.AsyncClient(transport=httpx.ASGITransport(holding), base_url="http://t") as http:
             assert (await http.put("/nodes/a", content=status)).status_code == 200
         assert sum(held) == len(status)
@@ -652,8 +662,10 @@ async def test_stream_route_validates_the_name_and_is_rate_limited():
 async def test_topology_lists_a_thousand_streams_also_after_the_cache_expires():
     async with running_harness(streams=2000) as tracker:
         for number in range(1000):
-            tracker.tracking.status(
-                a_status(f"n{number}", streams={f"S{number}": StreamStatus()}), OPEN, tracker.clock.now
+            tracker.tracking.handle_status(
+                make_node_status(f"n{number}", streams={f"S{number}": StreamStatus()}),
+                OPEN_ACCESS,
+                tracker.clock.now,
             )
         assert len((await tracker.get("/topology")).json()["streams"]) == 1000
         tracker.clock.now += 1

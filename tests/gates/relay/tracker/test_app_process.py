@@ -14,9 +14,9 @@ import pytest
 from support import preloaded
 from support.certificates import LocalAuthority
 from support.running_tracker import RunningTracker
-from support.simulated_nodes import a_status
+from support.simulated_nodes import make_node_status
 
-from triplewire.gates.relay.protocol.statuses import Instructions, StatusLimits
+from triplewire.gates.relay.protocol.statuses import StatusLimits, TrackerInstructions
 
 pytestmark = pytest.mark.slow
 
@@ -52,7 +52,7 @@ async def client(at):
 async def put(http, status):
     answer = await http.put(f"/nodes/{status.node}", content=status.encode())
     assert answer.status_code == 200, answer.text
-    return Instructions.read(answer.content, StatusLimits())
+    return TrackerInstructions.parse(answer.content, StatusLimits())
 
 
 async def put_when_id_is_free(http, status):
@@ -73,31 +73,31 @@ async def instruction_events(http, node, instance="i"):
         async def events():
             async for line in response.aiter_lines():
                 if line.startswith("data: "):
-                    yield Instructions.read(line.removeprefix("data: "), StatusLimits())
+                    yield TrackerInstructions.parse(line.removeprefix("data: "), StatusLimits())
 
         yield events()
 
 
 async def test_neighbor_changes_are_pushed_over_the_instruction_stream(tracker):
     async with client(tracker.http) as http:
-        await put(http, a_status("a"))
+        await put(http, make_node_status("a"))
         async with instruction_events(http, "a") as events:
             async with asyncio.timeout(30):
                 assert (await anext(events)).streams["S"].neighbours == ()
-                await put(http, a_status("b"))
+                await put(http, make_node_status("b"))
                 (neighbour,) = (await anext(events)).streams["S"].neighbours
             assert (neighbour.node, neighbour.links_at) == ("b", "ws://b.example:8002/links")
 
 
 async def test_node_whose_instruction_stream_closes_is_removed_soon(tracker):
     async with client(tracker.http) as http:
-        await put(http, a_status("a"))
-        await put(http, a_status("b"))
+        await put(http, make_node_status("a"))
+        await put(http, make_node_status("b"))
         async with client(tracker.http) as other, instruction_events(other, "b") as events:
             await anext(events)
-            answer = await http.put("/nodes/b", content=a_status("b", "another").encode())
+            answer = await http.put("/nodes/b", content=make_node_status("b", "another").encode())
             assert answer.json()["error"] == "node_in_use"
-        told = await put_when_id_is_free(http, a_status("b", "another"))
+        told = await put_when_id_is_free(http, make_node_status("b", "another"))
         assert [neighbour.node for neighbour in told.streams["S"].neighbours] == ["a"]
         async with client(tracker.http) as other, instruction_events(other, "b", "another") as events:
             await anext(events)
@@ -127,7 +127,7 @@ async def test_malformed_and_oversized_requests_do_not_stop_the_tracker(tracker)
 async def test_shutdown_ends_instruction_streams_cleanly():
     running = RunningTracker.start(*NO_GRACE_PERIOD)
     async with client(running.http) as http:
-        await put(http, a_status("a"))
+        await put(http, make_node_status("a"))
         async with instruction_events(http, "a") as events:
             await anext(events)
             stopping = asyncio.create_task(asyncio.to_thread(running.stop))

@@ -15,8 +15,8 @@ from triplewire.broker.config import PathsConfig
 from triplewire.broker.config.overlay import TrackerConfig
 from triplewire.broker.errors import ConfigError
 from triplewire.gates.relay.tracker import registry as registry_module
-from triplewire.gates.relay.tracker.registered import Registered
-from triplewire.gates.relay.tracker.registry import NAME, Registry
+from triplewire.gates.relay.tracker.registry import REGISTRY_FILE_NAME, StreamRegistry
+from triplewire.gates.relay.tracker.registry_entries import RegisteredStream
 
 EXAMPLE = Path(__file__).parents[4] / "conf" / "relays" / "registry.ttl"
 GRAPH = "urn:triplewire:registry"
@@ -44,11 +44,11 @@ scopes = ["subscribe"]
 @pytest.fixture(autouse=True)
 def _wait_for_first_reading(monkeypatch):
     """Let the registry wait for its first results even on a busy machine."""
-    monkeypatch.setattr(registry_module, "_FIRST_S", 30.0)
+    monkeypatch.setattr(registry_module, "_FIRST_READ_TIMEOUT_S", 30.0)
 
 
 def make_registry(url, **settings):
-    return Registry(TrackerConfig(registry=url, **settings), PathsConfig())
+    return StreamRegistry(TrackerConfig(registry=url, **settings), PathsConfig())
 
 
 async def run_update(broker, text):
@@ -64,13 +64,13 @@ def stream(name, *publishers):
 
 
 async def test_without_a_registry_everything_is_allowed():
-    registry = Registry(TrackerConfig(), PathsConfig())
-    async with registry.followed():
-        assert registry.known
-        assert registry.of("s") is None
-        assert registry.takes("s")
+    registry = StreamRegistry(TrackerConfig(), PathsConfig())
+    async with registry.subscribed():
+        assert registry.is_loaded
+        assert registry.get_entry("s") is None
+        assert registry.allows_stream("s")
         assert registry.may_publish("s", "anybody")
-        assert (registry.trackers("s"), registry.degree("s")) == ((), 0)
+        assert (registry.get_trackers("s"), registry.get_degree("s")) == ((), 0)
 
 
 @pytest.mark.parametrize("url", ["broker.example", "ftp://broker.example", "http://"])
@@ -91,12 +91,14 @@ async def test_example_registry_parses_without_problems(fresh_broker):
         answer = await http.post(url, content=EXAMPLE.read_bytes(), headers=headers)
         assert answer.status_code == 201, answer.text
     registry = make_registry(fresh_broker.http + "/")
-    async with registry.followed():
+    async with registry.subscribed():
         bridges = frozenset({"bridge-north", "bridge-south"})
         at = ("http://tracker-1.example.org:8003", "http://tracker-2.example.org:8003")
-        assert registry.of("traffic") == Registered("traffic", "Traffic over the bridges", bridges, at, 4)
-        assert registry.of("news") == Registered("news", "News", None)
-        assert (registry.trackers("traffic"), registry.degree("traffic")) == (at, 4)
+        assert registry.get_entry("traffic") == RegisteredStream(
+            "traffic", "Traffic over the bridges", bridges, at, 4
+        )
+        assert registry.get_entry("news") == RegisteredStream("news", "News", None)
+        assert (registry.get_trackers("traffic"), registry.get_degree("traffic")) == (at, 4)
         assert registry.problems == []
         assert registry.health()["streams"] == 2
 
@@ -104,13 +106,13 @@ async def test_example_registry_parses_without_problems(fresh_broker):
 async def test_registry_changes_apply_at_once_and_notify_listeners(fresh_broker):
     registry = make_registry(fresh_broker.http, unregistered="refuse")
     told = []
-    async with registry.followed():
-        assert registry.known
+    async with registry.subscribed():
+        assert registry.is_loaded
         end = registry.listen(lambda: told.append(registry.may_publish("s", "a")))
-        assert not registry.takes("s")
+        assert not registry.allows_stream("s")
         assert not registry.may_publish("s", "a")
         await run_update(fresh_broker, f"INSERT DATA {{ GRAPH <{GRAPH}> {{ {stream('s', 'a', 'b')} }} }}")
-        await until(lambda: registry.takes("s"))
+        await until(lambda: registry.allows_stream("s"))
         assert registry.may_publish("s", "a")
         assert not registry.may_publish("s", "c")
         await run_update(fresh_broker, f"DELETE DATA {{ GRAPH <{GRAPH}> {{ <urn:s:s> tw:mayPublish 'a' }} }}")
@@ -119,15 +121,15 @@ async def test_registry_changes_apply_at_once_and_notify_listeners(fresh_broker)
         assert told == [True, False]
         end()
         await run_update(fresh_broker, f"DROP GRAPH <{GRAPH}>")
-        await until(lambda: not registry.takes("s"))
+        await until(lambda: not registry.allows_stream("s"))
         assert told == [True, False]
 
 
 async def test_tracker_list_is_replaced_atomically(fresh_broker):
     registry = make_registry(fresh_broker.http)
     seen = []
-    async with registry.followed():
-        registry.listen(lambda: seen.append(registry.trackers("s")))
+    async with registry.subscribed():
+        registry.listen(lambda: seen.append(registry.get_trackers("s")))
         given = f"{stream('s', '*')} <urn:s:s> tw:tracker (<http://a> <http://b>)"
         await run_update(fresh_broker, f"INSERT DATA {{ GRAPH <{GRAPH}> {{ {given} }} }}")
         await until(lambda: seen)
@@ -151,35 +153,35 @@ async def test_last_version_stays_in_force_while_the_broker_is_down(tmp_path):
     broker = RunningBroker.start(*arguments, memory=False)
     registry = make_registry(f"http://127.0.0.1:{port}", unregistered="refuse")
     await run_update(broker, f"INSERT DATA {{ GRAPH <{GRAPH}> {{ {stream('s', 'a')} }} }}")
-    async with registry.followed():
+    async with registry.subscribed():
         assert registry.may_publish("s", "a")
         await asyncio.to_thread(broker.stop)
-        await until(lambda: registry.trouble)
+        await until(lambda: registry.last_error)
         assert registry.may_publish("s", "a")
-        assert registry.known
+        assert registry.is_loaded
         broker = await asyncio.to_thread(lambda: RunningBroker.start(*arguments, memory=False))
         try:
             await run_update(broker, f"DELETE WHERE {{ GRAPH <{GRAPH}> {{ ?s tw:mayPublish ?o }} }}")
             await until(lambda: not registry.may_publish("s", "a"))
-            assert registry.takes("s")
-            assert registry.trouble == ""
+            assert registry.allows_stream("s")
+            assert registry.last_error == ""
         finally:
             await asyncio.to_thread(broker.stop)
 
 
 @pytest.mark.slow
 async def test_no_client_may_publish_before_the_registry_is_read(monkeypatch):
-    monkeypatch.setattr("triplewire.gates.relay.tracker.registry._FIRST_S", 0.05)
+    monkeypatch.setattr("triplewire.gates.relay.tracker.registry._FIRST_READ_TIMEOUT_S", 0.05)
     port = free_port()
     registry = make_registry(f"http://127.0.0.1:{port}")
-    async with registry.followed():
-        assert not registry.known
-        assert registry.takes("s")
+    async with registry.subscribed():
+        assert not registry.is_loaded
+        assert registry.allows_stream("s")
         assert not registry.may_publish("s", "a")
         await until(lambda: registry.health()["trouble"])
         broker = await asyncio.to_thread(lambda: RunningBroker.start("--http-port", str(port)))
         try:
-            await until(lambda: registry.known)
+            await until(lambda: registry.is_loaded)
             assert registry.may_publish("s", "a")
         finally:
             await asyncio.to_thread(broker.stop)
@@ -193,19 +195,19 @@ async def test_stored_registry_is_used_after_a_restart_without_the_broker(tmp_pa
     try:
         await run_update(broker, f"INSERT DATA {{ GRAPH <{GRAPH}> {{ {stream('s', 'a')} }} }}")
         first = make_registry(f"http://127.0.0.1:{port}", **settings)
-        async with first.followed():
-            assert first.readings == 1
+        async with first.subscribed():
+            assert first.read_count == 1
             await run_update(broker, f"INSERT DATA {{ GRAPH <{GRAPH}> {{ <urn:s:s> tw:mayPublish 'b' }} }}")
-            await until(lambda: '"b"' in (tmp_path / "tracker" / NAME).read_text())
+            await until(lambda: '"b"' in (tmp_path / "tracker" / REGISTRY_FILE_NAME).read_text())
     finally:
         await asyncio.to_thread(broker.stop)
-    monkeypatch.setattr("triplewire.gates.relay.tracker.registry._FIRST_S", 0.05)
+    monkeypatch.setattr("triplewire.gates.relay.tracker.registry._FIRST_READ_TIMEOUT_S", 0.05)
     again = make_registry(f"http://127.0.0.1:{port}", **settings)
-    async with again.followed():
-        assert (again.known, again.readings) == (True, 0)
+    async with again.subscribed():
+        assert (again.is_loaded, again.read_count) == (True, 0)
         assert again.may_publish("s", "b")
         assert not again.may_publish("s", "c")
-        assert not again.takes("other")
+        assert not again.allows_stream("other")
 
 
 @pytest.mark.slow
@@ -220,7 +222,7 @@ async def test_only_clients_with_write_access_can_change_the_registry(tmp_path):
             ca=str(broker.authority.ca),
             unregistered="refuse",
         )
-        async with registry.followed():
+        async with registry.subscribed():
             assert registry.may_publish("s", "sensor")
             assert not registry.may_publish("s", "writer")
             attack = insert.replace("sensor", "writer")
@@ -231,8 +233,8 @@ async def test_only_clients_with_write_access_can_change_the_registry(tmp_path):
             assert answer.status_code == 403
             remove = insert.replace("INSERT", "DELETE")
             assert broker.update(remove, broker.headers("keeper")).status_code == 200
-            await until(lambda: not registry.may_publish("s", "sensor") and registry.of("s") is None)
-            readings = registry.readings
+            await until(lambda: not registry.may_publish("s", "sensor") and registry.get_entry("s") is None)
+            readings = registry.read_count
         assert readings == 2
 
 
@@ -243,25 +245,25 @@ async def test_registry_that_the_tracker_may_not_read_looks_empty(tmp_path):
         assert broker.update(insert, broker.headers("keeper")).status_code == 200
         settings = {"credentials": str(tmp_path / "credentials.json"), "ca": str(broker.authority.ca)}
         registry = make_registry(broker.running.https, identity="stranger", unregistered="refuse", **settings)
-        async with registry.followed():
-            assert registry.of("s") is None
-            assert not registry.takes("s")
+        async with registry.subscribed():
+            assert registry.get_entry("s") is None
+            assert not registry.allows_stream("s")
 
 
 async def test_unexpected_error_is_logged_and_the_subscription_restarts(fresh_broker, monkeypatch, caplog):
     registry = make_registry(fresh_broker.http)
-    monkeypatch.setattr("triplewire.gates.relay.tracker.registry._AGAIN_FIRST_S", 0.05)
-    true, fails = registry_module.read, []
+    monkeypatch.setattr("triplewire.gates.relay.tracker.registry._FIRST_RETRY_DELAY_S", 0.05)
+    true, fails = registry_module.parse_registry, []
 
     def read(triples):
         if len(fails) < 2:
-            fails.append(registry.trouble)
+            fails.append(registry.last_error)
             raise ZeroDivisionError
         return true(triples)
 
-    monkeypatch.setattr(registry_module, "read", read)
+    monkeypatch.setattr(registry_module, "parse_registry", read)
     await run_update(fresh_broker, f"INSERT DATA {{ GRAPH <{GRAPH}> {{ {stream('s', 'a')} }} }}")
-    async with registry.followed():
+    async with registry.subscribed():
         await until(lambda: registry.may_publish("s", "a"))
     assert len(fails) == 2
     assert "ZeroDivisionError" in fails[1]

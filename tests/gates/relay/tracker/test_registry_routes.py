@@ -12,9 +12,9 @@ from triplewire.broker.security.authority import OpenAuthority
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.relay.protocol.tickets import TrackerKey
 from triplewire.gates.relay.tracker.access import TrackerAccess
-from triplewire.gates.relay.tracker.app import Tracker
-from triplewire.gates.relay.tracker.registered import Registered
-from triplewire.gates.relay.tracker.tracking import Tracking
+from triplewire.gates.relay.tracker.app import TrackerApp
+from triplewire.gates.relay.tracker.registry_entries import RegisteredStream
+from triplewire.gates.relay.tracker.state import TrackerState
 
 TRACKER_URLS = ("http://one.example", "http://two.example")
 
@@ -22,22 +22,22 @@ TRACKER_URLS = ("http://one.example", "http://two.example")
 class FakeRegistry:
     """A registry with the single stream `traffic`."""
 
-    known = True
+    is_loaded = True
 
-    def of(self, stream):
-        return Registered("traffic", "Traffic", None, TRACKER_URLS, 6) if stream == "traffic" else None
+    def get_entry(self, stream):
+        return RegisteredStream("traffic", "Traffic", None, TRACKER_URLS, 6) if stream == "traffic" else None
 
-    def trackers(self, stream):
+    def get_trackers(self, stream):
         return TRACKER_URLS if stream == "traffic" else ()
 
-    def degree(self, stream):
+    def get_degree(self, stream):
         return 6 if stream == "traffic" else 0
 
 
 class SingleTokenAuthority:
     """An authority that accepts only the token `follower`."""
 
-    def known(self, _):
+    def cached_access(self, _):
         return None
 
     async def access(self, token):
@@ -51,10 +51,14 @@ def client():
     """Provide a factory for HTTP clients of a tracker with the given authority."""
 
     def make_client(authority):
-        config, key, access = Config(), TrackerKey.open(None), TrackerAccess(authority, FakeRegistry())
-        tracker = Tracker(
+        config, key, access = (
+            Config(),
+            TrackerKey.load_or_create(None),
+            TrackerAccess(authority, FakeRegistry()),
+        )
+        tracker = TrackerApp(
             config,
-            Tracking(config.tracker, key, now=0.0, judge=access),
+            TrackerState(config.tracker, key, now=0.0, policy=access),
             key=key,
             access=access,
             registry=FakeRegistry(),
@@ -81,7 +85,7 @@ async def test_stream_route_returns_the_registry_entry(client):
 
 
 async def test_stream_route_gives_503_until_the_registry_is_read(client, monkeypatch):
-    monkeypatch.setattr(FakeRegistry, "known", False)
+    monkeypatch.setattr(FakeRegistry, "is_loaded", False)
     async with client(OpenAuthority()) as http:
         answer = await http.get("/streams/traffic")
         assert (answer.status_code, answer.json()["error"]) == (503, "overloaded")

@@ -6,7 +6,7 @@ import random
 import socket
 import sys
 
-from triplewire.gates.stream.fanout.consumers import Audience, Consumer
+from triplewire.gates.stream.fanout.consumers import Audience, HttpConsumer
 
 
 class FakeTransport:
@@ -34,7 +34,7 @@ class FakeTransport:
 
 
 def consumer(audience, room=10**9):
-    created = Consumer(FakeTransport(room), None, 0)
+    created = HttpConsumer(FakeTransport(room), None, 0)
     created.transport.protocol = created
     audience.add(created)
     return created
@@ -62,13 +62,13 @@ def test_direct_writes_bypass_transport_and_handle_full_or_broken_sockets():
     consumers = []
     for here, _ in pairs:
         here.setblocking(False)
-        consumers.append(Consumer(SocketTransport(here), None, 0))
+        consumers.append(HttpConsumer(SocketTransport(here), None, 0))
         consumers[-1].transport.protocol = consumers[-1]
         audience.add(consumers[-1])
     fine, narrow, broken = consumers
     pairs[2][1].close()
     data = random.Random(1).randbytes(1000)
-    while narrow not in audience.slow:
+    while narrow not in audience.slow_consumers:
         assert audience.write(data, 10_000) == []
         assert pairs[0][1].recv(2000) == data
     (rest,) = narrow.transport.written
@@ -78,7 +78,7 @@ def test_direct_writes_bypass_transport_and_handle_full_or_broken_sockets():
     assert broken.transport.aborted
     narrow.transport.waiting = 0
     narrow.resume_writing()
-    assert list(audience.direct.values()) == [fine, broken, narrow]
+    assert list(audience.direct_by_descriptor.values()) == [fine, broken, narrow]
     for pair in pairs:
         for opened in pair:
             opened.close()
@@ -97,7 +97,7 @@ def test_consumer_that_becomes_slow_gets_each_batch_once():
     slow, other = consumer(audience, room=150), consumer(audience)
     for _ in range(3):
         assert audience.write(bytes(100), 120) == []
-    assert list(audience.slow) == [slow]
+    assert list(audience.slow_consumers) == [slow]
     assert len(slow.transport.written) == 3
     assert audience.write(bytes(100), 120) == [slow]
     assert len(slow.transport.written) == 3
@@ -110,22 +110,22 @@ def test_slow_consumer_becomes_fast_when_buffer_drains():
     audience.write(bytes(100), 120)
     slow.transport.waiting = 0
     slow.resume_writing()
-    assert (list(audience.ready), list(audience.slow)) == ([slow], [])
+    assert (list(audience.tls_consumers), list(audience.slow_consumers)) == ([slow], [])
 
 
 def test_merged_audience_keeps_fast_and_slow_consumers():
     audience, others = Audience(), Audience()
     slow, ready = consumer(others, room=50), consumer(others)
     others.write(bytes(100), 120)
-    audience.take(others)
+    audience.absorb(others)
     assert (len(audience), len(others)) == (2, 0)
-    assert (slow in audience.slow, ready in audience.ready) == (True, True)
+    assert (slow in audience.slow_consumers, ready in audience.tls_consumers) == (True, True)
     for each in (slow, ready):
         each.audience.remove(each)
     assert len(audience) == 0
 
 
 def test_consumer_object_is_smaller_than_120_bytes():
-    created = Consumer(FakeTransport(), None, 0)
+    created = HttpConsumer(FakeTransport(), None, 0)
     assert not hasattr(created, "__dict__")
     assert sys.getsizeof(created) < 120

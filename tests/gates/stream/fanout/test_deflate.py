@@ -9,7 +9,13 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.examples import examples
 
-from triplewire.gates.stream.fanout.deflate import HEADER, MOST_GROUPS, WINDOW_BYTES, Groups, alone
+from triplewire.gates.stream.fanout.deflate import (
+    MAX_GROUPS,
+    WINDOW_BYTES,
+    ZLIB_HEADER,
+    CompressionGroups,
+    compress_standalone,
+)
 
 
 class DecompressingConsumer:
@@ -20,7 +26,7 @@ class DecompressingConsumer:
         self.text = b""
         self.blocks = []
         self._zlib = zlib.decompressobj()
-        self.read(HEADER)
+        self.read(ZLIB_HEADER)
 
     def read(self, data):
         self.blocks.append(data)
@@ -30,7 +36,7 @@ class DecompressingConsumer:
 class ConsumerSet(set):
     """The members of a compression group."""
 
-    def take(self, others):
+    def absorb(self, others):
         self |= others
         others.clear()
 
@@ -39,25 +45,25 @@ class CompressedStream:
     """A compressed stream and its consumers."""
 
     def __init__(self, level=6):
-        self.groups = Groups(level, ConsumerSet)
+        self.groups = CompressionGroups(level, ConsumerSet)
         self.followers = []
 
     def join(self, history=b""):
         consumer = DecompressingConsumer()
         if history:
-            consumer.read(alone(history, 6))
+            consumer.read(compress_standalone(history, 6))
             consumer.expected += history
-        self.groups.newcomers().add(consumer)
+        self.groups.members_for_new_consumer().add(consumer)
         self.followers.append(consumer)
         return consumer
 
     def leave(self, index):
         consumer = self.followers.pop(index % len(self.followers))
-        for members in self.groups.members():
+        for members in self.groups.member_sets():
             members.discard(consumer)
 
     def send(self, plain):
-        for members, block in self.groups.blocks(plain):
+        for members, block in self.groups.compress(plain):
             for consumer in members:
                 consumer.read(block)
         for consumer in self.followers:
@@ -100,8 +106,8 @@ def test_each_consumer_decodes_everything_sent_since_it_joined(walk, level, star
             place = (place + number) % 100_000
     for consumer in world.followers:
         assert consumer.text == consumer.expected
-    assert len(world.groups) <= MOST_GROUPS
-    assert sum(map(len, world.groups.members())) == len(world.followers)
+    assert len(world.groups) <= MAX_GROUPS
+    assert sum(map(len, world.groups.member_sets())) == len(world.followers)
 
 
 def test_group_merges_into_main_group_after_one_window():
@@ -115,7 +121,7 @@ def test_group_merges_into_main_group_after_one_window():
         world.send(CORPUS[index * 2000 : index * 2000 + 2000])
         assert first.blocks[-1] is not second.blocks[-1]
     world.send(CORPUS[100_000:102_000])
-    assert len(world.groups) == world.groups.merged == 1
+    assert len(world.groups) == world.groups.merge_count == 1
     assert first.blocks[-1] is second.blocks[-1]
     assert first.text == first.expected
     assert second.text == second.expected
@@ -136,9 +142,9 @@ def test_number_of_compressors_is_bounded():
     for index in range(200):
         world.join()
         world.send(CORPUS[index * 700 : index * 700 + 700])
-        assert len(world.groups) <= MOST_GROUPS
-    assert world.groups.restarted > 0
-    assert world.groups.merged > 0
+        assert len(world.groups) <= MAX_GROUPS
+    assert world.groups.restart_count > 0
+    assert world.groups.merge_count > 0
     assert all(consumer.text == consumer.expected for consumer in world.followers)
 
 
@@ -167,4 +173,4 @@ def test_shared_window_halves_size_of_small_batches():
     batches = [item % tuple(range(n * 10, n * 10 + 10)) for n in range(100)]
     for batch in batches:
         world.send(batch)
-    assert sum(map(len, consumer.blocks)) * 2 < sum(len(alone(batch, 6)) for batch in batches)
+    assert sum(map(len, consumer.blocks)) * 2 < sum(len(compress_standalone(batch, 6)) for batch in batches)

@@ -10,15 +10,15 @@ from support.examples import examples
 from support.stepped import SteppedLoop, stream_of
 
 from triplewire.broker.config import StreamConfig, StreamGateConfig
-from triplewire.broker.wire.item_reader import ItemReader
+from triplewire.broker.wire.event_reader import EventReader
 from triplewire.gates.stream.fanout.fanout import Fanout, OutputKey
-from triplewire.gates.stream.fanout.forms import ZTREAMY
-from triplewire.gates.stream.port.requests import Past
+from triplewire.gates.stream.fanout.formats import NATIVE_FORMAT
+from triplewire.gates.stream.port.requests import ReplayParameters
 from triplewire.gates.stream.stream import open_stream
 
 from ..serving import item
 
-BARE = OutputKey(ZTREAMY, deflate=False, framed=False)
+BARE = OutputKey(NATIVE_FORMAT, deflate=False, is_chunked=False)
 
 
 class RecordingTransport(asyncio.Transport):
@@ -54,7 +54,7 @@ class RecordingTransport(asyncio.Transport):
 
     def ids(self):
         items = self.data.partition(b"\r\n\r\n")[2]
-        return [each.event_id for each in ItemReader().feed(items)] if items else []
+        return [each.event_id for each in EventReader().feed(items)] if items else []
 
 
 steps = st.lists(
@@ -79,7 +79,7 @@ def test_each_consumer_gets_each_event_once_and_in_order(walk, window_s, now):  
         stream = open_stream("events", StreamConfig(window_s=window_s, window_most_s=window_s), loop)
         gate = StreamGateConfig(unread_bytes=400)
         left = []
-        fanout = Fanout(stream, gate, lambda _, consumer: left.append(consumer), now=now)
+        fanout = Fanout(stream, gate, lambda _, consumer: left.append(consumer), unbatched=now)
         readers, gone, number = [], 0, 0
         for what, value in walk:
             if what == "publish":
@@ -93,16 +93,18 @@ def test_each_consumer_gets_each_event_once_and_in_order(walk, window_s, now):  
                 transport = RecordingTransport(narrow=what == "narrow")
                 if seen is None:
                     await asyncio.sleep(0)
-                since = fanout.told if seen is None else seen + 1
-                fanout.follow(transport, BARE, Past(None if seen is None else str(seen), None))
+                since = fanout.last_sent_number if seen is None else seen + 1
+                fanout.add_consumer(
+                    transport, BARE, ReplayParameters(None if seen is None else str(seen), None)
+                )
                 readers.append((transport, since))
             elif what == "read" and readers:
                 readers[value % len(readers)][0].read()
             elif what == "leave" and readers:
                 readers.pop(value % len(readers))[0].protocol.connection_lost(None)
                 gone += 1
-        stream._send_now()
-        stream._send()
+        stream._send_unbatched()
+        stream._send_batch()
         for transport, since in readers:
             for _ in range(number + 1):
                 transport.read()
@@ -122,7 +124,7 @@ async def test_closed_stream_ends_consumers_and_stopped_fanout_unregisters():
     transport = RecordingTransport()
     closed = []
     transport.close = lambda: closed.append(True)
-    fanout.follow(transport, BARE, Past(None, None))
+    fanout.add_consumer(transport, BARE, ReplayParameters(None, None))
     stream.close()
     assert closed == [True]
     fanout.stop()
@@ -137,15 +139,15 @@ def test_slow_consumer_is_closed_when_missed_events_expire():
     closed = []
     slow.close = lambda: closed.append(True)
     for transport in (slow, fast):
-        fanout.follow(transport, BARE, Past(None, None))
+        fanout.add_consumer(transport, BARE, ReplayParameters(None, None))
     slow.read()
     for number in range(3):
-        stream.take([item(number)], "us")
+        stream.accept([item(number)], "us")
         loop.settle()
     assert (slow.ids(), fast.ids()) == (["0"], ["0", "1", "2"])
     loop.advance(20)
     slow.read()
     assert (slow.ids(), closed) == (["0"], [True])
-    stream.take([item(3)], "us")
+    stream.accept([item(3)], "us")
     loop.settle()
     assert (slow.ids(), fast.ids()) == (["0"], ["0", "1", "2", "3"])

@@ -21,13 +21,13 @@ from websockets.exceptions import ConnectionClosed, InvalidStatus
 from websockets.frames import Frame, Opcode
 
 from triplewire.broker.rights import Access
-from triplewire.broker.wire.item_reader import ItemReader
-from triplewire.broker.wire.items import encode_item
+from triplewire.broker.wire.event_reader import EventReader
+from triplewire.broker.wire.items import encode_event
 from triplewire.gates.stream.fanout import consumers
-from triplewire.gates.stream.port.connections import listening
+from triplewire.gates.stream.port.connections import bind_sockets
 
 from ..serving import Client, item, on_uvloop, serving
-from .test_token_expiry import Judge
+from .test_token_expiry import FakeAuthority
 
 NATIVE_SUBPROTOCOL = "ztreamy-stream"
 
@@ -46,7 +46,7 @@ def connect_websocket(port, path="/events/stream", scheme="ws", number=None, **m
 
 async def receive_events(consumer, count):
     """Receive exactly `count` events from binary messages."""
-    reader, results = ItemReader(), []
+    reader, results = EventReader(), []
     while len(results) < count:
         results += reader.feed(await asyncio.wait_for(consumer.recv(), 30))
     assert len(results) == count
@@ -90,7 +90,7 @@ async def test_websocket_delivers_json_text_or_native_binary_messages():
             lines = (await pages.recv()).splitlines()
             assert [json.loads(line)["Event-Id"] for line in lines] == ["1", "2"]
             assert [each.event_id for each in await receive_events(reads, 2)] == ["1", "2"]
-        await until(lambda: not port.server.consumers)
+        await until(lambda: not port.server.consumer_count)
 
 
 async def test_priority_websocket_has_no_batching_delay():
@@ -106,7 +106,7 @@ async def test_priority_websocket_has_no_batching_delay():
         await port.publish("a")
         results = await receive_events(now, 2)
         assert [each.event_id for each in results] == ["first", "a"]
-        assert port.stream.sent == 1, "the second event is still in the window"
+        assert port.stream.last_sent_number == 1, "the second event is still in the window"
 
 
 bodies = st.lists(st.binary(max_size=3000), min_size=1, max_size=6)
@@ -164,7 +164,7 @@ async def test_data_frame_from_consumer_closes_connection(said, code):
     async with serving() as port, connect_websocket(port) as consumer:
         await consumer.send(said)
         assert (await wait_for_close(consumer))[0] == code
-        await until(lambda: not port.server.consumers)
+        await until(lambda: not port.server.consumer_count)
 
 
 async def test_ping_gets_pong_and_close_is_echoed():
@@ -183,9 +183,9 @@ async def test_ping_gets_pong_and_close_is_echoed():
         assert await asyncio.wait_for(client.reader.readexactly(6), 30) == Frame(
             Opcode.PONG, b"slow"
         ).serialize(mask=False)
-        await until(lambda: port.server.consumers == 1)
+        await until(lambda: port.server.consumer_count == 1)
         await client.close()
-        await until(lambda: not port.server.consumers)
+        await until(lambda: not port.server.consumer_count)
 
 
 @pytest.mark.parametrize(
@@ -199,7 +199,7 @@ async def test_invalid_frame_closes_with_1002(data):
         assert frame[0] == 0x88
         assert int.from_bytes(frame[2:4]) == 1002
         await client.close()
-        await until(lambda: not port.server.consumers)
+        await until(lambda: not port.server.consumer_count)
 
 
 @on_uvloop
@@ -213,7 +213,7 @@ async def test_ping_flood_closes_with_1008():
         await client.writer.drain()
         await port.publish(1)
         await run_ready_tasks()
-        assert port.server.consumers == 1
+        assert port.server.consumer_count == 1
         for _ in range(100):
             client.writer.write(ping)
         client.writer.transport.resume_reading()
@@ -223,12 +223,12 @@ async def test_ping_flood_closes_with_1008():
 
 
 async def test_no_data_follows_close_frame():
-    judge = Judge(good=Access("client"))
+    judge = FakeAuthority(good=Access("client"))
     async with serving(authority=judge) as port:
         client = await raw_websocket(port, "/events/stream?access_token=good")
-        await until(lambda: port.server.consumers == 1)
+        await until(lambda: port.server.consumer_count == 1)
         del judge.good["good"]
-        judge.changed()
+        judge.notify_changed()
         frame = await asyncio.wait_for(client.reader.readexactly(2), 30)
         assert frame[0] == 0x88
         await asyncio.wait_for(client.reader.readexactly(frame[1]), 30)
@@ -253,14 +253,14 @@ async def test_stream_end_and_shutdown_close_with_1001(monkeypatch):
     async with serving() as port, connect_websocket(port) as one:
         ends = asyncio.create_task(wait_for_close(one))
         # The grace period is not waited out once the client has answered.
-        monkeypatch.setattr("triplewire.gates.stream.port.server._GRACE_S", 3600)
+        monkeypatch.setattr("triplewire.gates.stream.port.server._SHUTDOWN_GRACE_S", 3600)
         await asyncio.wait_for(port.server.close(), 30)
         assert (await ends)[0] == 1001
 
 
 async def test_expired_or_revoked_token_closes_with_1008():
-    soon = Access("client", expires=time.time() + 0.2)
-    judge = Judge(good=Access("client"), soon=soon)
+    soon = Access("client", expires_at=time.time() + 0.2)
+    judge = FakeAuthority(good=Access("client"), soon=soon)
     async with (
         serving(authority=judge) as port,
         connect_websocket(port, "/events/stream?access_token=good") as one,
@@ -270,7 +270,7 @@ async def test_expired_or_revoked_token_closes_with_1008():
         assert await one.recv()
         assert (await wait_for_close(other))[0] == 1008
         del judge.good["good"]
-        judge.changed()
+        judge.notify_changed()
         assert (await wait_for_close(one))[0] == 1008
 
 
@@ -287,7 +287,7 @@ async def test_expired_or_revoked_token_closes_with_1008():
     ],
 )
 async def test_refused_handshake_gets_http_error_and_closes(path, headers, status):
-    async with serving(authority=Judge(good=Access("client"))) as port:
+    async with serving(authority=FakeAuthority(good=Access("client"))) as port:
         with pytest.raises(InvalidStatus) as refused:
             async with connect_websocket(port, path, additional_headers=headers):
                 pass
@@ -296,7 +296,7 @@ async def test_refused_handshake_gets_http_error_and_closes(path, headers, statu
 
 
 async def test_url_token_works_only_for_websocket_and_is_not_logged(caplog):
-    async with serving(authority=Judge(good=Access("client"))) as port:
+    async with serving(authority=FakeAuthority(good=Access("client"))) as port:
         assert (await port.request("GET", "/events/stream?access_token=good")).status == 401
         with caplog.at_level("DEBUG"):
             async with connect_websocket(port, "/events/stream?access_token=good"):
@@ -320,11 +320,11 @@ async def test_handshake_over_consumer_limit_gets_503():
 @on_uvloop
 @pytest.mark.parametrize("reads_again", [True, False])
 async def test_slow_consumer_is_closed_with_1013_if_unread_is_close(monkeypatch, reads_again):
-    monkeypatch.setattr(consumers, "_CLOSE_S", 3600 if reads_again else 0.05)
+    monkeypatch.setattr(consumers, "_CLOSE_TIMEOUT_S", 3600 if reads_again else 0.05)
     async with serving(gate={"unread": "close", "unread_bytes": 1000}) as port:
         client = await raw_websocket(port)
         client.writer.transport.pause_reading()
-        await until(lambda: port.server.consumers == 1)
+        await until(lambda: port.server.consumer_count == 1)
         for number in range(120):
             await port.publish(number, body=b"x" * 100_000)
             await asyncio.sleep(0)
@@ -338,7 +338,7 @@ async def test_slow_consumer_is_closed_with_1013_if_unread_is_close(monkeypatch,
             close = received.rindex(b"\x88")
             assert int.from_bytes(received[close + 2 : close + 4]) == 1013
             await client.close()
-        await until(lambda: not port.server.consumers)
+        await until(lambda: not port.server.consumer_count)
 
 
 @on_uvloop
@@ -347,7 +347,7 @@ async def test_slow_websocket_consumer_catches_up_from_history():
         async with connect_websocket(
             port, "/events/stream", subprotocols=[NATIVE_SUBPROTOCOL], max_queue=1
         ) as slow:
-            await until(lambda: port.server.consumers == 1)
+            await until(lambda: port.server.consumer_count == 1)
             slow.transport.pause_reading()
             for number in range(150):
                 await port.publish(number, body=b"x" * 100_000)
@@ -360,12 +360,12 @@ async def test_slow_websocket_consumer_catches_up_from_history():
 async def test_heartbeat_is_an_unsolicited_pong():
     async with serving() as port:
         client = await raw_websocket(port)
-        await until(lambda: port.server.consumers == 1)
-        port.stream._send_sign_of_life()
+        await until(lambda: port.server.consumer_count == 1)
+        port.stream._send_heartbeat()
         assert await asyncio.wait_for(client.reader.readexactly(2), 30) == b"\x8a\x00"
         await port.publish(1)
         assert (await asyncio.wait_for(client.reader.readexactly(1), 30)) == b"\x81"
-        assert port.server.consumers == 1
+        assert port.server.consumer_count == 1
 
 
 async def test_websocket_works_over_tls(tmp_path):
@@ -373,7 +373,7 @@ async def test_websocket_works_over_tls(tmp_path):
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(authority.certificate, authority.key)
     async with serving() as port:
-        (number,) = await port.server.start(sockets=listening("127.0.0.1", 0), tls=context)
+        (number,) = await port.server.start(sockets=bind_sockets("127.0.0.1", 0), tls=context)
         async with connect_websocket(port, scheme="wss", number=number, ssl=authority.context()) as consumer:
             await port.publish(1)
             assert json.loads(await consumer.recv())["Event-Id"] == "1"
@@ -398,7 +398,7 @@ async def test_frames_before_handshake_response_get_400():
 async def test_handshake_may_follow_pipelined_post():
     async with serving() as port:
         client = await port.connect()
-        body = encode_item(item(1))
+        body = encode_event(item(1))
         await client.ask("POST", "/events/publish", "Content-Type: application/ztreamy-event", body=body)
         upgrade = ("Connection: Upgrade", "Upgrade: websocket", "Sec-WebSocket-Version: 13")
         await client.ask(
@@ -417,7 +417,7 @@ async def test_websocket_consumer_uses_at_most_4_kb():
     count = 300
     async with serving() as port:
         warm = [await raw_websocket(port) for _ in range(20)]
-        await until(lambda: port.server.consumers == len(warm))
+        await until(lambda: port.server.consumer_count == len(warm))
         sockets = [Client(*await asyncio.open_connection("127.0.0.1", port.number)) for _ in range(count)]
         port.clients += sockets
         tracemalloc.start()
@@ -432,7 +432,7 @@ async def test_websocket_consumer_uses_at_most_4_kb():
                     "Sec-WebSocket-Version: 13",
                     "Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==",
                 )
-            await until(lambda: port.server.consumers == count + len(warm))
+            await until(lambda: port.server.consumer_count == count + len(warm))
             for client in sockets:
                 client.writer.write(Frame(Opcode.PONG, b"").serialize(mask=True))
             await run_ready_tasks()

@@ -8,21 +8,21 @@ import time
 from support.streams import until
 
 from triplewire.broker.errors import Overloaded, Unauthorized
-from triplewire.broker.rights import OPEN, Access, Rights, Scope
-from triplewire.gates.stream.port.readers import TokenExpiry
+from triplewire.broker.rights import OPEN_ACCESS, Access, Rights, Scope
+from triplewire.gates.stream.port.consumer_registry import TokenExpiry
 
 from ..serving import serving
 
 
-class Judge:
+class FakeAuthority:
     """An authority that maps each token to an `Access`, or to an error to raise."""
 
     def __init__(self, **good):
         self.good = good
         self.asked = 0
-        self.changed = None
+        self.notify_changed = None
 
-    def known(self, token):  # noqa: ARG002 - signature of `Authority`
+    def cached_access(self, token):  # noqa: ARG002 - signature of `Authority`
         return None
 
     async def access(self, token):
@@ -33,7 +33,7 @@ class Judge:
         return results
 
     def listen(self, changed):
-        self.changed = changed
+        self.notify_changed = changed
         return lambda: None
 
 
@@ -42,27 +42,27 @@ class FakeConsumer:
 
     ended = 0
 
-    def end(self):
+    def end_unauthorized(self):
         self.ended += 1
 
 
 async def test_consumer_is_ended_when_its_token_expires():
     now = 100.0
-    expiry = TokenExpiry(Judge(), lambda: now)
+    expiry = TokenExpiry(FakeAuthority(), lambda: now)
     soon, later, free = FakeConsumer(), FakeConsumer(), FakeConsumer()
-    expiry.hold(soon, "a", Access("ann", expires=110), "e")
-    expiry.hold(later, "b", Access("bob", expires=120), "e")
-    expiry.hold(free, None, OPEN, "e")
-    expiry.expire()
+    expiry.track(soon, "a", Access("ann", expires_at=110), "e")
+    expiry.track(later, "b", Access("bob", expires_at=120), "e")
+    expiry.track(free, None, OPEN_ACCESS, "e")
+    expiry.end_expired()
     now = 110.0
-    expiry.expire()
+    expiry.end_expired()
     assert [each.ended for each in (soon, later, free)] == [1, 0, 0]
-    expiry.drop(later)
+    expiry.untrack(later)
     assert not len(expiry)
 
 
 async def test_revalidation_checks_each_token_once_and_ends_invalid_consumers():
-    judge = Judge(
+    judge = FakeAuthority(
         good=Access("ann"),
         scope=Access("bob", scopes=frozenset({Scope.QUERY})),
         right=Access("cyd", rights=Rights(follow=frozenset({"other"}))),
@@ -72,30 +72,30 @@ async def test_revalidation_checks_each_token_once_and_ends_invalid_consumers():
     tokens = ["good", "good", "scope", "right", "away", "revoked"]
     followers = [FakeConsumer() for _ in tokens]
     for consumer, token in zip(followers, tokens, strict=True):
-        expiry.hold(consumer, token, Access("x"), "e")
-    await expiry.judge_again()
+        expiry.track(consumer, token, Access("x"), "e")
+    await expiry.revalidate()
     assert [each.ended for each in followers] == [0, 0, 1, 1, 0, 1]
     assert judge.asked == 5
 
 
 async def test_consumer_that_leaves_during_revalidation_is_not_ended():
-    expiry, judge = TokenExpiry(Judge()), Judge()
+    expiry, judge = TokenExpiry(FakeAuthority()), FakeAuthority()
     gone, there = FakeConsumer(), FakeConsumer()
 
-    class Leaving(Judge):
+    class Leaving(FakeAuthority):
         async def access(self, token):
-            expiry.drop(gone)
+            expiry.untrack(gone)
             return await judge.access(token)
 
     expiry = TokenExpiry(Leaving())
     for consumer in (gone, there):
-        expiry.hold(consumer, "revoked", Access("x"), "e")
-    await expiry.judge_again()
+        expiry.track(consumer, "revoked", Access("x"), "e")
+    await expiry.revalidate()
     assert [each.ended for each in (gone, there)] == [0, 1]
 
 
 async def test_response_ends_cleanly_on_expiry_and_revocation():
-    judge = Judge(short=Access("ann", expires=time.time() + 0.5), long=Access("bob"))
+    judge = FakeAuthority(short=Access("ann", expires_at=time.time() + 0.5), long=Access("bob"))
     async with serving(authority=judge) as port:
         short = await port.follow("/events/stream", "Authorization: Bearer short")
         long = await port.follow("/events/stream", "Authorization: Bearer long")
@@ -103,7 +103,7 @@ async def test_response_ends_cleanly_on_expiry_and_revocation():
         await port.publish(1)
         assert await long.ids(1) == ["1"]
         judge.good.clear()
-        judge.changed()
+        judge.notify_changed()
         assert await long.chunk() == b""
-        await until(lambda: not port.server.consumers)
+        await until(lambda: not port.server.consumer_count)
         await asyncio.sleep(0)

@@ -9,8 +9,8 @@ from support.stepped import item
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import RequestError
-from triplewire.gates.stream.filters.ask_filter import MOST_STEPS, ask_of
-from triplewire.gates.stream.filters.parsed_event import ParsedItem
+from triplewire.gates.stream.filters.ask_filter import MAX_EVALUATION_STEPS, parse_ask_filter
+from triplewire.gates.stream.filters.parsed_event import ParsedEvent
 
 LIMITS = LimitsConfig()
 READING = b"""
@@ -40,11 +40,11 @@ READING = b"""
     ],
 )
 def test_ask_filter_evaluates_against_event_graph(text, passes):
-    assert ask_of(text, LIMITS).passes(ParsedItem(item("e", READING))) is passes
+    assert parse_ask_filter(text, LIMITS).passes(ParsedEvent(item("e", READING))) is passes
 
 
 def test_event_without_rdf_fails_ask_filter():
-    assert not ask_of("ASK { }", LIMITS).passes(ParsedItem(item("e", b"", syntax="text/plain")))
+    assert not parse_ask_filter("ASK { }", LIMITS).passes(ParsedEvent(item("e", b"", syntax="text/plain")))
 
 
 @pytest.mark.parametrize(
@@ -74,7 +74,7 @@ def test_event_without_rdf_fails_ask_filter():
 )
 def test_invalid_or_unbounded_query_is_rejected(text):
     with pytest.raises(RequestError):
-        ask_of(text, LIMITS)
+        parse_ask_filter(text, LIMITS)
 
 
 @pytest.mark.parametrize(
@@ -99,7 +99,7 @@ def test_invalid_or_unbounded_query_is_rejected(text):
     ],
 )
 def test_pattern_count_is_a_close_upper_bound(text, least):
-    counted = ask_of(text, LIMITS).patterns
+    counted = parse_ask_filter(text, LIMITS).pattern_count
     assert least <= counted <= least + 1
 
 
@@ -108,16 +108,18 @@ def test_event_too_large_for_query_does_not_pass():
         "ASK { " + " . ".join(f"?a{n} ?b{n} ?c{n}" for n in range(6)) + " FILTER(?c0 = ?c5 && ?c1 = 7) }"
     )
     body = b"".join(b"<urn:s%d> <urn:p> %d .\n" % (n, n) for n in range(100))
-    ask_filter = ask_of(product, LIMITS)
-    assert not ask_filter.passes(ParsedItem(item("e", body)))
-    assert 100**ask_filter.patterns > MOST_STEPS
+    ask_filter = parse_ask_filter(product, LIMITS)
+    assert not ask_filter.passes(ParsedEvent(item("e", body)))
+    assert 100**ask_filter.pattern_count > MAX_EVALUATION_STEPS
     # A query with one pattern is still evaluated for the same event.
-    assert ask_of("ASK { ?s ?p 7 }", LIMITS).passes(ParsedItem(item("e", body)))
+    assert parse_ask_filter("ASK { ?s ?p 7 }", LIMITS).passes(ParsedEvent(item("e", body)))
 
 
 def test_oversized_regular_expression_does_not_pass():
-    ask_filter = ask_of("ASK { ?s ?p ?o FILTER(REGEX(STR(?o), '(((a{100}){100}){100}){100}')) }", LIMITS)
-    assert not ask_filter.passes(ParsedItem(item("e", READING)))
+    ask_filter = parse_ask_filter(
+        "ASK { ?s ?p ?o FILTER(REGEX(STR(?o), '(((a{100}){100}){100}){100}')) }", LIMITS
+    )
+    assert not ask_filter.passes(ParsedEvent(item("e", READING)))
 
 
 TERMS = st.sampled_from(["?x", "<urn:a>", "ex:b", '"text"', "7", "true", "[ ex:p ?z ]"])
@@ -162,13 +164,13 @@ def groups(draw, depth=2):
 @given(groups())
 def test_pattern_count_never_underestimates(group):
     text, count = group
-    assert ask_of(f"PREFIX ex: <urn:> ASK {text}", LIMITS).patterns >= max(count, 1)
+    assert parse_ask_filter(f"PREFIX ex: <urn:> ASK {text}", LIMITS).pattern_count >= max(count, 1)
 
 
 @given(st.text(max_size=80) | st.text("ASK{}()[]<>?spo.;,*+/|^'\"\\#@:_ 1", max_size=60).map("ASK {".__add__))
 def test_arbitrary_text_gives_filter_or_request_error(text):
     try:
-        ask_filter = ask_of(text, LIMITS)
+        ask_filter = parse_ask_filter(text, LIMITS)
     except RequestError:
         return
-    assert ask_filter.passes(ParsedItem(item("e", READING))) in {True, False}
+    assert ask_filter.passes(ParsedEvent(item("e", READING))) in {True, False}

@@ -7,21 +7,21 @@ from support.stepped import item
 
 from triplewire.broker.config import LimitsConfig, StreamConfig
 from triplewire.broker.errors import ConfigError
-from triplewire.gates.stream.filters.configured import passing_of
+from triplewire.gates.stream.filters.configured import build_configured_filter
 
 LIMITS = LimitsConfig()
 
 
 def configured_filter(**settings):
-    return passing_of("f", StreamConfig(kind="filter", of=("events",), **settings), LIMITS)
+    return build_configured_filter("f", StreamConfig(kind="filter", of=("events",), **settings), LIMITS)
 
 
 def test_plugin_exception_rejects_event_and_is_counted():
     chosen = configured_filter(only=("source=src-1",))
-    chosen._own = lambda _: 1 / 0
+    chosen._plugin = lambda _: 1 / 0
     assert chosen.passes(item("e1")) is False
     assert chosen.passes(item("e1", source_id="other")) is False
-    assert chosen.failures == 1
+    assert chosen.plugin_failures == 1
 
 
 @pytest.mark.parametrize(

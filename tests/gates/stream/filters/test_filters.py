@@ -9,8 +9,8 @@ from support.stepped import item
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import RequestError
-from triplewire.gates.stream.filters.filters import NAMES, filter_of
-from triplewire.gates.stream.filters.parsed_event import ParsedItem
+from triplewire.gates.stream.filters.filters import FILTER_NAMES, parse_filter
+from triplewire.gates.stream.filters.parsed_event import ParsedEvent
 
 LIMITS = LimitsConfig()
 BODY = b"<urn:a> <http://www.w3.org/ns/sosa/hasSimpleResult> 21 ."
@@ -18,7 +18,7 @@ ITEM = item("e", BODY, source_id="s1", application_id="app", event_type="alarm")
 
 
 def passes(*pairs, of=ITEM):
-    return filter_of(pairs, LIMITS).passes(ParsedItem(of))
+    return parse_filter(pairs, LIMITS).passes(ParsedEvent(of))
 
 
 @pytest.mark.parametrize(
@@ -56,7 +56,7 @@ def test_event_without_the_filtered_header_does_not_pass():
 
 
 def test_empty_filter_passes_every_event():
-    assert not filter_of([("past-events-limit", "5")], LIMITS)
+    assert not parse_filter([("past-events-limit", "5")], LIMITS)
     assert passes()
 
 
@@ -69,12 +69,12 @@ def test_empty_filter_passes_every_event():
 def test_filter_key_ignores_order_and_repetition(pairs, random):
     other = [*pairs, *pairs]
     random.shuffle(other)
-    assert filter_of(pairs, LIMITS).key == filter_of(other, LIMITS).key
+    assert parse_filter(pairs, LIMITS).key == parse_filter(other, LIMITS).key
 
 
 def test_different_filters_have_different_keys():
     keys = {
-        filter_of(pairs, LIMITS).key
+        parse_filter(pairs, LIMITS).key
         for pairs in (
             [("source", "a&event-type=b")],
             [("source", "a"), ("event-type", "b")],
@@ -96,10 +96,10 @@ def test_different_filters_have_different_keys():
 )
 def test_invalid_or_oversized_filter_is_rejected(pairs):
     with pytest.raises(RequestError):
-        filter_of(pairs, LIMITS)
+        parse_filter(pairs, LIMITS)
 
 
 def test_module_docstring_lists_every_filter():
     from triplewire.gates.stream.filters import filters
 
-    assert all(f"{name}=" in filters.__doc__ for name in NAMES)
+    assert all(f"{name}=" in filters.__doc__ for name in FILTER_NAMES)

@@ -7,7 +7,7 @@ from pyoxigraph import NamedNode
 from support.stepped import item
 
 from triplewire.gates.stream.filters import parsed_event
-from triplewire.gates.stream.filters.parsed_event import MOST_BYTES, ParsedItem, rdf_format
+from triplewire.gates.stream.filters.parsed_event import MAX_PARSED_BODY_BYTES, ParsedEvent, rdf_format
 
 
 @pytest.mark.parametrize(
@@ -29,14 +29,14 @@ from triplewire.gates.stream.filters.parsed_event import MOST_BYTES, ParsedItem,
     ],
 )
 def test_every_rdf_syntax_gives_same_quads_iris_and_store(syntax, body):
-    event = ParsedItem(item("e", body, syntax=syntax))
+    event = ParsedEvent(item("e", body, syntax=syntax))
     assert [quad.predicate for quad in event.quads] == [NamedNode("urn:b")]
     assert event.iris == {"urn:a", "urn:b", "urn:c"}
     assert bool(event.store.query("ASK { <urn:a> <urn:b> <urn:c> }"))
 
 
 def test_iris_include_datatypes():
-    assert "urn:celsius" in ParsedItem(item("e", b'<urn:a> <urn:b> "21"^^<urn:celsius> .')).iris
+    assert "urn:celsius" in ParsedEvent(item("e", b'<urn:a> <urn:b> "21"^^<urn:celsius> .')).iris
 
 
 @pytest.mark.parametrize(
@@ -49,18 +49,18 @@ def test_iris_include_datatypes():
         ("text/turtle", b"\xff\xfe"),
         ("application/ld+json", b"[" * 5000),
         ("application/rdf+xml", b"<a>" * 500),
-        ("text/turtle", b"# " + b"x" * MOST_BYTES + b"\n<urn:a> <urn:b> <urn:c> ."),
+        ("text/turtle", b"# " + b"x" * MAX_PARSED_BODY_BYTES + b"\n<urn:a> <urn:b> <urn:c> ."),
     ],
 )
 def test_non_rdf_malformed_or_oversized_body_has_no_quads(syntax, body):
-    event = ParsedItem(item("e", body, syntax=syntax))
+    event = ParsedEvent(item("e", body, syntax=syntax))
     assert (event.quads, event.iris) == ((), frozenset())
 
 
 def test_body_is_parsed_lazily_and_once(monkeypatch):
     parsed = []
-    monkeypatch.setattr(parsed_event, "_parsed", lambda each: parsed.append(each) or [])
-    event = ParsedItem(item("e"))
+    monkeypatch.setattr(parsed_event, "_parse_body", lambda each: parsed.append(each) or [])
+    event = ParsedEvent(item("e"))
     assert parsed == []
     assert (event.quads, event.iris, len(event.store)) == ((), frozenset(), 0)
     assert len(parsed) == 1

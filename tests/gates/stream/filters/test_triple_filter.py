@@ -8,8 +8,8 @@ from hypothesis import strategies as st
 from support.stepped import item
 
 from triplewire.broker.errors import MalformedRequest
-from triplewire.gates.stream.filters.filters import triple_of
-from triplewire.gates.stream.filters.parsed_event import ParsedItem
+from triplewire.gates.stream.filters.filters import parse_triple_filter
+from triplewire.gates.stream.filters.parsed_event import ParsedEvent
 
 BODY = b"""
 <urn:a> <urn:p> <urn:b> . <urn:b> <urn:same> <urn:b> . <urn:a> a <urn:T> .
@@ -40,11 +40,11 @@ _:x <urn:p> <urn:c> .
     ],
 )
 def test_event_passes_if_any_triple_matches_pattern(pattern, passes):
-    assert triple_of(pattern).passes(ParsedItem(item("e", BODY))) is passes
+    assert parse_triple_filter(pattern).passes(ParsedEvent(item("e", BODY))) is passes
 
 
 def test_event_without_rdf_fails_triple_filter():
-    assert not triple_of("* * *").passes(ParsedItem(item("e", b"x", syntax="text/plain")))
+    assert not parse_triple_filter("* * *").passes(ParsedEvent(item("e", b"x", syntax="text/plain")))
 
 
 @pytest.mark.parametrize(
@@ -66,13 +66,13 @@ def test_event_without_rdf_fails_triple_filter():
 )
 def test_malformed_triple_pattern_is_rejected(pattern):
     with pytest.raises(MalformedRequest, match="triple"):
-        triple_of(pattern)
+        parse_triple_filter(pattern)
 
 
 @given(st.text(max_size=60) | st.text('<>urn:a*? "\\@^t1_', max_size=40))
 def test_arbitrary_text_gives_pattern_or_malformed_request(text):
     try:
-        pattern = triple_of(text)
+        pattern = parse_triple_filter(text)
     except MalformedRequest:
         return
-    assert pattern.passes(ParsedItem(item("e", BODY))) in {True, False}
+    assert pattern.passes(ParsedEvent(item("e", BODY))) in {True, False}

@@ -13,13 +13,13 @@ from support.examples import examples
 from support.stepped import ids, item
 
 from triplewire.broker.errors import StoreError
-from triplewire.gates.stream.entry import Entry
+from triplewire.gates.stream.entry import StreamEntry
 from triplewire.gates.stream.history import file as history_file
-from triplewire.gates.stream.history.file import HEADER_BYTES, HistoryFile, Kept
+from triplewire.gates.stream.history.file import HEADER_BYTES, HistoryContents, HistoryFile
 
 
 def entry(number, body=b"body"):
-    return Entry(number, item(f"e{number}", body, headers=(("X-Foo", "bär"),)), 1000.25 + number)
+    return StreamEntry(number, item(f"e{number}", body, headers=(("X-Foo", "bär"),)), 1000.25 + number)
 
 
 def write_entries(path, *numbers):
@@ -40,14 +40,14 @@ def read(path):
 def test_entries_and_source_id_round_trip(tmp_path):
     path = tmp_path / "streams" / "events.items"
     write_entries(path, 1, 2, 7)
-    assert read(path) == Kept("source-1", [entry(1), entry(2), entry(7)], 7)
+    assert read(path) == HistoryContents("source-1", [entry(1), entry(2), entry(7)], 7)
 
 
 def test_new_file_persists_its_source_id(tmp_path):
     path = tmp_path / "events.items"
     file, contents = HistoryFile.open(path, "source-1")
     file.close()
-    assert contents == Kept("source-1", [], 0)
+    assert contents == HistoryContents("source-1", [], 0)
     assert read(path) == contents
 
 
@@ -90,7 +90,7 @@ def test_corrupt_file_is_backed_up_and_logged(tmp_path, caplog):
 def test_foreign_file_is_backed_up_and_replaced(tmp_path):
     path = tmp_path / "events.items"
     path.write_bytes(b"something else that stands here " * 10)
-    assert read(path) == Kept("other", [], 0)
+    assert read(path) == HistoryContents("other", [], 0)
     assert (tmp_path / "events.items.damaged").read_bytes().startswith(b"something else")
 
 
@@ -155,30 +155,30 @@ def test_rewrite_keeps_retained_and_newly_appended_entries(tmp_path):
         file.append([entry(number)])
     offset, large = file.size, path.stat().st_size
     file.append([entry(101)])
-    file.rewrite(Kept("source-1", [entry(99), entry(100)], 100), offset)
+    file.rewrite(HistoryContents("source-1", [entry(99), entry(100)], 100), offset)
     file.append([entry(102)])
     assert file.size == path.stat().st_size < large / 10
     file.sync()
     file.close()
-    assert read(path) == Kept("source-1", [entry(99), entry(100), entry(101), entry(102)], 102)
+    assert read(path) == HistoryContents("source-1", [entry(99), entry(100), entry(101), entry(102)], 102)
 
 
 def test_last_number_survives_rewrite_to_empty_file(tmp_path):
     path = tmp_path / "events.items"
     file, _ = HistoryFile.open(path, "source-1")
     file.append([entry(1000)])
-    file.rewrite(Kept("source-1", [], 1000), file.size)
+    file.rewrite(HistoryContents("source-1", [], 1000), file.size)
     file.close()
-    assert read(path) == Kept("source-1", [], 1000)
+    assert read(path) == HistoryContents("source-1", [], 1000)
 
 
 def test_last_number_includes_unwritten_heartbeats(tmp_path):
     path = tmp_path / "events.items"
     file, _ = HistoryFile.open(path, "source-1")
     file.append([entry(4)])
-    file.rewrite(Kept("source-1", [entry(4)], 6), file.size)
+    file.rewrite(HistoryContents("source-1", [entry(4)], 6), file.size)
     file.close()
-    assert read(path).last == 6
+    assert read(path).last_number == 6
 
 
 def test_append_is_a_single_write_call(tmp_path, monkeypatch):
@@ -206,7 +206,7 @@ def test_failed_rewrite_leaves_file_unchanged_and_no_draft(tmp_path, monkeypatch
     with monkeypatch.context() as patched:
         patched.setattr(history_file.os, "fsync", full)
         with pytest.raises(StoreError):
-            file.rewrite(Kept("source-1", [entry(2)], 2), file.size)
+            file.rewrite(HistoryContents("source-1", [entry(2)], 2), file.size)
         with pytest.raises(StoreError):
             file.sync()
     file.append([entry(3)])

@@ -6,8 +6,8 @@ import asyncio
 
 import pytest
 
-from triplewire.gates.http.request import ClientGone
-from triplewire.gates.stream.port.requests import AHEAD_BYTES, Body
+from triplewire.gates.http.request import ClientDisconnected
+from triplewire.gates.stream.port.requests import MAX_BUFFERED_BODY_BYTES, StreamingBody
 
 
 class Transport:
@@ -23,41 +23,41 @@ class Transport:
 
 
 async def collected(body):
-    return [piece async for piece in body.pieces()]
+    return [piece async for piece in body.iter_chunks()]
 
 
 async def test_body_chunks_are_yielded_as_they_arrive():
-    body = Body(Transport())
-    body.came(b"a")
+    body = StreamingBody(Transport())
+    body.add_chunk(b"a")
     task = asyncio.create_task(collected(body))
     await asyncio.sleep(0)
-    body.came(b"b")
-    body.came(b"c")
+    body.add_chunk(b"b")
+    body.add_chunk(b"c")
     body.end()
     assert await task == [b"a", b"b", b"c"]
 
 
 async def test_reading_pauses_while_buffer_is_full():
     transport = Transport()
-    body = Body(transport)
-    body.came(bytes(AHEAD_BYTES))
+    body = StreamingBody(transport)
+    body.add_chunk(bytes(MAX_BUFFERED_BODY_BYTES))
     assert transport.reading
-    body.came(b"1")
+    body.add_chunk(b"1")
     assert not transport.reading
     body.end()
-    assert sum(map(len, await collected(body))) == AHEAD_BYTES + 1
+    assert sum(map(len, await collected(body))) == MAX_BUFFERED_BODY_BYTES + 1
     assert transport.reading
 
 
 async def test_disconnect_before_end_raises_client_gone_after_buffered_chunks():
-    body = Body(Transport())
-    body.came(b"a")
-    body.end(gone=True)
-    pieces = body.pieces()
+    body = StreamingBody(Transport())
+    body.add_chunk(b"a")
+    body.end(disconnected=True)
+    pieces = body.iter_chunks()
     assert await anext(pieces) == b"a"
-    with pytest.raises(ClientGone):
+    with pytest.raises(ClientDisconnected):
         await anext(pieces)
-    whole = Body(Transport())
+    whole = StreamingBody(Transport())
     whole.end()
-    whole.end(gone=True)
+    whole.end(disconnected=True)
     assert await collected(whole) == []

@@ -8,7 +8,7 @@ import pytest
 
 from triplewire.broker.errors import TooManyRequests
 from triplewire.gates.stream.port import publishing as module
-from triplewire.gates.stream.port.publishing import ByteAccount
+from triplewire.gates.stream.port.publishing import RequestByteMeter
 
 
 class FakeAccounts:
@@ -18,13 +18,13 @@ class FakeAccounts:
         self.bytes = 0
         self.refusals = refusals
 
-    def counts(self, client, address):
+    def has_limits_for(self, client, address):
         return bool(client or address)
 
-    def received(self, _client, _address, size):
+    def charge_bytes(self, _client, _address, size):
         self.bytes += size
 
-    def request(self, _client, _address):
+    def charge_request(self, _client, _address):
         if self.refusals:
             self.refusals -= 1
             raise TooManyRequests("slowly")
@@ -33,7 +33,7 @@ class FakeAccounts:
 class FakeConnection:
     """A connection with an optional client address."""
 
-    lost = False
+    is_disconnected = False
 
     def __init__(self, address="127.0.0.1"):
         self.address = address
@@ -42,16 +42,16 @@ class FakeConnection:
 class FakeBody:
     """A request body that only has a size."""
 
-    size = 0
+    received_bytes = 0
 
 
 async def test_each_byte_is_charged_once():
     accounts, body = FakeAccounts(), FakeBody()
-    meter = ByteAccount(accounts, "c", FakeConnection(), body)
-    body.size = 100
-    await meter.came(100)
-    body.size = 130
-    meter.settle()
+    meter = RequestByteMeter(accounts, "c", FakeConnection(), body)
+    body.received_bytes = 100
+    await meter.charge_and_throttle(100)
+    body.received_bytes = 130
+    meter.charge_remainder()
     assert accounts.bytes == 130
 
 
@@ -63,21 +63,21 @@ async def test_publisher_over_quota_waits_unless_disconnected(monkeypatch):
 
     monkeypatch.setattr(module.asyncio, "sleep", sleep)
     accounts, connection = FakeAccounts(refusals=2), FakeConnection()
-    await ByteAccount(accounts, "c", connection, FakeBody()).came(10)
+    await RequestByteMeter(accounts, "c", connection, FakeBody()).charge_and_throttle(10)
     assert slept == [1, 1]
     accounts.refusals = 1000
-    connection.lost = True
-    await ByteAccount(accounts, "c", connection, FakeBody()).came(10)
+    connection.is_disconnected = True
+    await RequestByteMeter(accounts, "c", connection, FakeBody()).charge_and_throttle(10)
     assert slept == [1, 1]
 
 
 async def test_client_without_limits_is_not_charged():
     accounts = FakeAccounts(refusals=1000)
     async with asyncio.timeout(30):
-        await ByteAccount(accounts, "", FakeConnection(None), FakeBody()).came(10)
+        await RequestByteMeter(accounts, "", FakeConnection(None), FakeBody()).charge_and_throttle(10)
     assert accounts.bytes == 0
 
 
 def test_fake_accounts_raise_too_many_requests():
     with pytest.raises(TooManyRequests):
-        FakeAccounts(refusals=1).request("c", None)
+        FakeAccounts(refusals=1).charge_request("c", None)

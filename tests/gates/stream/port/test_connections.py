@@ -10,8 +10,8 @@ import pytest
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import Overloaded
 from triplewire.gates.quotas import Quotas
-from triplewire.gates.stream.accounts import OwnAccounts
-from triplewire.gates.stream.port.connections import Connections
+from triplewire.gates.stream.accounts import LocalQuotaAccounts
+from triplewire.gates.stream.port.connections import ConnectionRegistry
 
 
 class Transport:
@@ -27,7 +27,7 @@ class Transport:
 class FakeConnection:
     """A connection that records whether it was aborted."""
 
-    place = None
+    quota_slot = None
     address = None
     deadline = math.inf
     was_cut = False
@@ -35,13 +35,13 @@ class FakeConnection:
     def __init__(self, opened=None, peer=("127.0.0.1", 1)):
         self.transport = Transport(opened, peer)
 
-    def cut(self):
+    def abort(self):
         self.was_cut = True
 
 
 def connections_of(**limits):
     config = LimitsConfig(**limits)
-    return Connections(config, OwnAccounts(Quotas(config), config))
+    return ConnectionRegistry(config, LocalQuotaAccounts(Quotas(config), config))
 
 
 def test_connection_beyond_total_limit_is_rejected():
@@ -51,7 +51,7 @@ def test_connection_beyond_total_limit_is_rejected():
     registry.add(second)
     with pytest.raises(Overloaded):
         registry.add(third)
-    assert (len(registry), registry.shed) == (3, 1)
+    assert (len(registry), registry.rejected_count) == (3, 1)
     registry.remove(third)
     registry.remove(first)
     registry.remove(first)
@@ -78,11 +78,11 @@ def test_only_connections_past_their_deadline_are_aborted():
     late.deadline = 10.0
     registry.add(late)
     registry.add(early)
-    registry.expire(10.0)
+    registry.abort_expired(10.0)
     assert not late.was_cut
-    registry.expire(10.1)
+    registry.abort_expired(10.1)
     assert (late.was_cut, early.was_cut) == (True, False)
-    registry.cut()
+    registry.abort_all()
     assert early.was_cut
 
 

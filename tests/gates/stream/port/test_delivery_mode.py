@@ -8,8 +8,13 @@ import pytest
 
 from triplewire.broker.errors import MalformedRequest
 from triplewire.gates.stream.fanout.fanout import OutputKey
-from triplewire.gates.stream.fanout.forms import EVENTS, LDJSON, TEXT, ZTREAMY
-from triplewire.gates.stream.port.delivery_mode import way_of
+from triplewire.gates.stream.fanout.formats import (
+    LDJSON_FORMAT,
+    NATIVE_FORMAT,
+    SSE_FORMAT,
+    WEBSOCKET_TEXT_FORMAT,
+)
+from triplewire.gates.stream.port.delivery_mode import choose_delivery_mode
 from triplewire.gates.stream.port.requests import StreamRequest
 
 from .test_handshake import request
@@ -23,37 +28,40 @@ def http_request(access, version="1.1", **headers):
 @pytest.mark.parametrize(
     ("make", "key"),
     [
-        (partial(http_request, "stream"), OutputKey(ZTREAMY, deflate=False, framed=True)),
+        (partial(http_request, "stream"), OutputKey(NATIVE_FORMAT, deflate=False, is_chunked=True)),
         (
             partial(http_request, "stream", accept_encoding="deflate"),
-            OutputKey(ZTREAMY, deflate=True, framed=True),
+            OutputKey(NATIVE_FORMAT, deflate=True, is_chunked=True),
         ),
-        (partial(http_request, "compressed"), OutputKey(ZTREAMY, deflate=True, framed=True)),
+        (partial(http_request, "compressed"), OutputKey(NATIVE_FORMAT, deflate=True, is_chunked=True)),
         (
             partial(http_request, "priority", accept_encoding="deflate"),
-            OutputKey(ZTREAMY, deflate=False, framed=True),
+            OutputKey(NATIVE_FORMAT, deflate=False, is_chunked=True),
         ),
-        (partial(http_request, "stream", "1.0"), OutputKey(ZTREAMY, deflate=False, framed=False)),
+        (partial(http_request, "stream", "1.0"), OutputKey(NATIVE_FORMAT, deflate=False, is_chunked=False)),
         (
             partial(http_request, "stream", accept="application/x-ldjson"),
-            OutputKey(LDJSON, deflate=False, framed=True),
+            OutputKey(LDJSON_FORMAT, deflate=False, is_chunked=True),
         ),
         (
             partial(http_request, "stream", accept="text/event-stream", accept_encoding="deflate"),
-            OutputKey(EVENTS, deflate=False, framed=True),
+            OutputKey(SSE_FORMAT, deflate=False, is_chunked=True),
         ),
         (
             partial(http_request, "compressed", accept="text/event-stream"),
-            OutputKey(EVENTS, deflate=True, framed=True),
+            OutputKey(SSE_FORMAT, deflate=True, is_chunked=True),
         ),
-        (partial(request, accept_encoding="deflate"), OutputKey(TEXT, deflate=False, framed=False)),
+        (
+            partial(request, accept_encoding="deflate"),
+            OutputKey(WEBSOCKET_TEXT_FORMAT, deflate=False, is_chunked=False),
+        ),
     ],
 )
 def test_request_selects_expected_output_and_matching_head(make, key):
-    mode = way_of(make())
+    mode = choose_delivery_mode(make())
     assert mode.key == key
     assert (b"Content-Encoding: deflate" in mode.head) is key.deflate
-    assert (b"Transfer-Encoding: chunked" in mode.head) is key.framed
+    assert (b"Transfer-Encoding: chunked" in mode.head) is key.is_chunked
     assert mode.head.endswith(b"\r\n\r\n")
 
 
@@ -61,8 +69,8 @@ def test_request_selects_expected_output_and_matching_head(make, key):
 def test_websocket_is_rejected_on_compressed_and_long_polling(access):
     there = request()
     with pytest.raises(MalformedRequest, match="/events/stream and /priority"):
-        way_of(
+        choose_delivery_mode(
             StreamRequest(
-                "GET", f"/events/{access}", "", there.headers, "1.1", keep_alive=False, websocket=True
+                "GET", f"/events/{access}", "", there.headers, "1.1", keep_alive=False, is_websocket=True
             )
         )

@@ -8,8 +8,8 @@ from websockets.protocol import State
 from websockets.uri import parse_uri
 
 from triplewire.broker.errors import MalformedRequest
-from triplewire.gates.stream.fanout.forms import BINARY, TEXT
-from triplewire.gates.stream.port.delivery_mode import shake_hands
+from triplewire.gates.stream.fanout.formats import WEBSOCKET_BINARY_FORMAT, WEBSOCKET_TEXT_FORMAT
+from triplewire.gates.stream.port.delivery_mode import accept_websocket
 from triplewire.gates.stream.port.requests import StreamRequest
 
 # The example handshake of RFC 6455, 1.3, and the server's expected response.
@@ -25,23 +25,35 @@ ACCEPTED = b"Sec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo="
 def request(version="1.1", **headers):
     named = {name.replace("_", "-"): value for name, value in headers.items()}
     results = {name: value for name, value in (HEADERS | named).items() if value is not None}
-    return StreamRequest("GET", "/events/stream", "", results, version, keep_alive=False, websocket=True)
+    return StreamRequest("GET", "/events/stream", "", results, version, keep_alive=False, is_websocket=True)
 
 
 @pytest.mark.parametrize(
     ("headers", "form", "told"),
     [
-        ({}, TEXT, None),
-        ({"accept": "*/*"}, TEXT, None),
-        ({"accept": "application/ztreamy-stream"}, BINARY, None),
-        ({"sec_websocket_protocol": "ldjson"}, TEXT, b"ldjson"),
-        ({"sec_websocket_protocol": "other, ztreamy-stream, ldjson"}, BINARY, b"ztreamy-stream"),
-        ({"sec_websocket_protocol": "ldjson", "accept": "application/ztreamy-stream"}, TEXT, b"ldjson"),
-        ({"sec_websocket_extensions": "permessage-deflate; client_max_window_bits"}, TEXT, None),
+        ({}, WEBSOCKET_TEXT_FORMAT, None),
+        ({"accept": "*/*"}, WEBSOCKET_TEXT_FORMAT, None),
+        ({"accept": "application/ztreamy-stream"}, WEBSOCKET_BINARY_FORMAT, None),
+        ({"sec_websocket_protocol": "ldjson"}, WEBSOCKET_TEXT_FORMAT, b"ldjson"),
+        (
+            {"sec_websocket_protocol": "other, ztreamy-stream, ldjson"},
+            WEBSOCKET_BINARY_FORMAT,
+            b"ztreamy-stream",
+        ),
+        (
+            {"sec_websocket_protocol": "ldjson", "accept": "application/ztreamy-stream"},
+            WEBSOCKET_TEXT_FORMAT,
+            b"ldjson",
+        ),
+        (
+            {"sec_websocket_extensions": "permessage-deflate; client_max_window_bits"},
+            WEBSOCKET_TEXT_FORMAT,
+            None,
+        ),
     ],
 )
 def test_format_is_chosen_by_subprotocol_then_by_accept(headers, form, told):
-    head, results = shake_hands(request(**headers))
+    head, results = accept_websocket(request(**headers))
     assert results is form
     assert head.startswith(b"HTTP/1.1 101 ")
     assert ACCEPTED in head.split(b"\r\n")
@@ -63,14 +75,14 @@ def test_format_is_chosen_by_subprotocol_then_by_accept(headers, form, told):
 )
 def test_invalid_handshake_is_rejected_with_its_cause(headers, said):
     with pytest.raises(MalformedRequest, match=said):
-        shake_hands(request(**headers))
+        accept_websocket(request(**headers))
 
 
 def test_websockets_client_accepts_handshake_response():
     client = ClientProtocol(parse_uri("ws://localhost/events/stream"), subprotocols=["ztreamy-stream"])
     asked = client.connect()
     headers = {name.lower(): value for name, value in asked.headers.raw_items()}
-    head, _ = shake_hands(StreamRequest("GET", asked.path, "", headers, "1.1", False, websocket=True))
+    head, _ = accept_websocket(StreamRequest("GET", asked.path, "", headers, "1.1", False, is_websocket=True))
     client.send_request(asked)
     client.receive_data(head)
     assert client.state is State.OPEN

@@ -7,9 +7,9 @@ import gzip
 import json
 
 from triplewire.broker.config import StreamConfig
-from triplewire.gates.stream.entry import Batch, Entry
+from triplewire.gates.stream.entry import EntryBatch, StreamEntry
 from triplewire.gates.stream.port import polls
-from triplewire.gates.stream.port.polls import Poll, Polls, polled
+from triplewire.gates.stream.port.polls import LongPoll, LongPollGroup, build_poll_response
 from triplewire.gates.stream.stream import open_stream
 
 from ..serving import item
@@ -18,27 +18,27 @@ from ..serving import item
 class FakeConnection:
     """A connection that records its responses."""
 
-    may_stay = True
-    waiting = None
+    can_keep_alive = True
+    pending_response = None
 
     def __init__(self):
         self.answers = []
 
-    def answer(self, data):
+    def send_response(self, data):
         self.answers.append(data)
 
 
 def stream_with_polls():
     stream = open_stream("events", StreamConfig(), asyncio.get_running_loop())
     left = []
-    return stream, Polls(stream, left.append), left
+    return stream, LongPollGroup(stream, left.append), left
 
 
 async def test_waiting_polls_of_same_format_share_response_bytes():
     stream, polls, left = stream_with_polls()
     waiting = [FakeConnection() for _ in range(4)]
     for number, connection in enumerate(waiting):
-        polls.wait(Poll(polls, connection, number > 1, number == 3, 0.0))
+        polls.wait(LongPoll(polls, connection, number > 1, number == 3, 0.0))
     await stream.publish([item(1)], "")
     await asyncio.sleep(0)
     assert waiting[0].answers[0] is waiting[1].answers[0]
@@ -52,13 +52,13 @@ async def test_waiting_polls_of_same_format_share_response_bytes():
 async def test_heartbeat_does_not_complete_a_long_poll():
     stream, polls, _ = stream_with_polls()
     connection = FakeConnection()
-    polls.wait(Poll(polls, connection, False, False, 0.0))
-    stream._send_sign_of_life()
-    stream._send()
+    polls.wait(LongPoll(polls, connection, False, False, 0.0))
+    stream._send_heartbeat()
+    stream._send_batch()
     assert not connection.answers
     await stream.publish([item(1)], "")
-    stream._send_sign_of_life()
-    stream._send()
+    stream._send_heartbeat()
+    stream._send_batch()
     assert b"Test-Connection" not in connection.answers[0]
     stream.close()
 
@@ -67,8 +67,8 @@ async def test_disconnected_poll_is_removed_and_expired_poll_gets_empty_response
     stream, polls, left = stream_with_polls()
     connections = [FakeConnection() for _ in range(3)]
     for since, connection in enumerate(connections):
-        polls.wait(Poll(polls, connection, False, False, float(since)))
-    connections[0].waiting.gone()
+        polls.wait(LongPoll(polls, connection, False, False, float(since)))
+    connections[0].pending_response.on_disconnect()
     polls.expire(1.0)
     assert [len(connection.answers) for connection in connections] == [0, 1, 0]
     stream.close()
@@ -79,17 +79,17 @@ async def test_disconnected_poll_is_removed_and_expired_poll_gets_empty_response
 
 
 def test_empty_json_poll_returns_array_and_head_omits_body():
-    assert polled(Batch("e", ()), json=True, gzip=False).endswith(b"\r\n\r\n[]")
-    batch = Batch("e", (Entry(1, item(1), 0.0),))
-    assert polled(batch, json=False, gzip=False, head_only=True).endswith(b"\r\n\r\n")
+    assert build_poll_response(EntryBatch("e", ()), json=True, gzip=False).endswith(b"\r\n\r\n[]")
+    batch = EntryBatch("e", (StreamEntry(1, item(1), 0.0),))
+    assert build_poll_response(batch, json=False, gzip=False, head_only=True).endswith(b"\r\n\r\n")
 
 
 def test_poll_body_is_encoded_once_per_format(monkeypatch):
     created = []
     monkeypatch.setattr(polls, "encode_array", lambda items: created.append(len(list(items))) or b"[]")
-    monkeypatch.setattr(polls, "gzipped", lambda body: created.append("gzip") or body)
-    batch = Batch("e", (Entry(1, item(1), 0.0),))
+    monkeypatch.setattr(polls, "gzip_body", lambda body: created.append("gzip") or body)
+    batch = EntryBatch("e", (StreamEntry(1, item(1), 0.0),))
     for keep_alive in (True, False, True):
-        polled(batch, json=True, gzip=False, keep_alive=keep_alive)
-        polled(batch, json=True, gzip=True, keep_alive=keep_alive)
+        build_poll_response(batch, json=True, gzip=False, keep_alive=keep_alive)
+        build_poll_response(batch, json=True, gzip=True, keep_alive=keep_alive)
     assert created == [1, 1, "gzip"]

@@ -11,7 +11,7 @@ from support.examples import examples
 from support.loop_control import run_ready_tasks
 from support.streams import until
 
-from triplewire.broker.wire.items import encode_item
+from triplewire.broker.wire.items import encode_event
 
 from ..serving import item, serving
 
@@ -19,7 +19,7 @@ POST = b"POST /events/publish HTTP/1.1\r\nHost: x\r\nContent-Type: application/z
 
 
 def post(event_id):
-    body = encode_item(item(event_id))
+    body = encode_event(item(event_id))
     return POST % (len(body), body)
 
 
@@ -41,7 +41,7 @@ async def test_requests_beyond_pipeline_limit_are_all_served():
         client = await port.connect()
         client.writer.write(b"".join(post(number) for number in range(300)))
         assert [await client.head() for _ in range(300)] == [200] * 300
-        assert [entry.item.event_id for entry in port.stream.history] == [str(n) for n in range(300)]
+        assert [entry.event.event_id for entry in port.stream.history] == [str(n) for n in range(300)]
 
 
 @pytest.mark.parametrize(
@@ -71,7 +71,7 @@ async def test_h2c_upgrade_is_ignored():
     async with serving() as port:
         h2c = ("Connection: Upgrade, HTTP2-Settings", "Upgrade: h2c", "HTTP2-Settings: AAMAAABkAAQAAP__")
         consumer = await port.follow("/events/stream", *h2c)
-        body = encode_item(item(1))
+        body = encode_event(item(1))
         client = await port.request(
             "POST", "/events/publish", "Content-Type: application/ztreamy-event", *h2c, body=body
         )
@@ -105,7 +105,7 @@ async def test_aborted_connections_are_unregistered():
             await client.writer.drain()
             await run_ready_tasks()
             client.writer.transport.abort()
-        await until(lambda: not port.server._connections and not port.server.consumers)
+        await until(lambda: not port.server._connections and not port.server.consumer_count)
 
 
 @settings(deadline=None, max_examples=examples(60))

@@ -12,7 +12,7 @@ from support.loop_control import run_ready_tasks
 from support.streams import until
 
 from triplewire.broker.errors import Overloaded
-from triplewire.broker.wire.items import encode_item
+from triplewire.broker.wire.items import encode_event
 from triplewire.gates.stream.port.publishing import BodyBudget
 
 from ..serving import item, serving
@@ -25,9 +25,9 @@ JSON_EVENT = {"Event-Id": "j1", "Source-Id": "s", "Syntax": "text/plain", "Body"
 @pytest.mark.parametrize(
     ("body", "media_type", "ids"),
     [
-        (encode_item(item(1)), NATIVE, ["1"]),
-        (encode_item(item(1)) + encode_item(item(2)), f"{NATIVE}; charset=utf-8", ["1", "2"]),
-        (encode_item(item(1)), "application/x-ztreamy-event", ["1"]),
+        (encode_event(item(1)), NATIVE, ["1"]),
+        (encode_event(item(1)) + encode_event(item(2)), f"{NATIVE}; charset=utf-8", ["1", "2"]),
+        (encode_event(item(1)), "application/x-ztreamy-event", ["1"]),
         (json.dumps(JSON_EVENT).encode(), JSON, ["j1"]),
         (json.dumps([JSON_EVENT, JSON_EVENT | {"Event-Id": "j2"}]).encode(), JSON, ["j1", "j2"]),
         (json.dumps(JSON_EVENT).encode() + b"\r\n", "application/x-ldjson", ["j1"]),
@@ -39,20 +39,20 @@ async def test_events_are_accepted_in_every_supported_format(body, media_type, i
     async with serving() as port:
         client = await port.request("POST", "/events/publish", f"Content-Type: {media_type}", body=body)
         assert (client.status, client.headers["content-length"]) == (200, "0")
-        assert [entry.item.event_id for entry in port.stream.history] == ids
+        assert [entry.event.event_id for entry in port.stream.history] == ids
 
 
 @pytest.mark.parametrize(
     ("body", "media_type", "status"),
     [
-        (encode_item(item(1)) + b"\r\n", NATIVE, 400),
-        (encode_item(item(1)) + b"Event-Id: 2\r\nSource-Id: s\r\n\r\n", NATIVE, 400),
-        (encode_item(item(1))[:-1], NATIVE, 400),
-        (encode_item(item(1)), "text/plain", 400),
+        (encode_event(item(1)) + b"\r\n", NATIVE, 400),
+        (encode_event(item(1)) + b"Event-Id: 2\r\nSource-Id: s\r\n\r\n", NATIVE, 400),
+        (encode_event(item(1))[:-1], NATIVE, 400),
+        (encode_event(item(1)), "text/plain", 400),
         (json.dumps([JSON_EVENT, JSON_EVENT | {"Syntax": "none"}]).encode(), JSON, 400),
         (json.dumps(JSON_EVENT | {"X-A": "b\r\nX-C: d"}).encode(), JSON, 400),
         (b"{", JSON, 400),
-        (encode_item(item(1, b"x" * 5000)), NATIVE, 400),
+        (encode_event(item(1, b"x" * 5000)), NATIVE, 400),
     ],
 )
 async def test_one_invalid_event_rejects_whole_request(body, media_type, status):
@@ -66,14 +66,14 @@ async def test_one_invalid_event_rejects_whole_request(body, media_type, status)
 @pytest.mark.parametrize(("coding", "pack"), [("gzip", gzip.compress), ("deflate", zlib.compress)])
 async def test_compressed_body_is_accepted_up_to_inflated_size_limit(coding, pack):
     async with serving(gate={"body_bytes": 100_000}) as port:
-        fine = pack(encode_item(item(1)) * 1)
+        fine = pack(encode_event(item(1)) * 1)
         assert await port.post(fine, "/events/publish", NATIVE, f"Content-Encoding: {coding}") == 200
-        bomb = pack(encode_item(item(2)) + encode_item(item(3, b"0" * 200_000)))
+        bomb = pack(encode_event(item(2)) + encode_event(item(3, b"0" * 200_000)))
         assert len(bomb) < 2000
         assert await port.post(bomb, "/events/publish", NATIVE, f"Content-Encoding: {coding}") == 413
         assert await port.post(b"no", "/events/publish", NATIVE, f"Content-Encoding: {coding}") == 400
         assert await port.post(b"no", "/events/publish", NATIVE, "Content-Encoding: br") == 415
-        assert [entry.item.event_id for entry in port.stream.history] == ["1"]
+        assert [entry.event.event_id for entry in port.stream.history] == ["1"]
 
 
 async def test_oversized_body_gets_413_before_it_is_complete():
@@ -83,14 +83,14 @@ async def test_oversized_body_gets_413_before_it_is_complete():
         assert await client.head() == 413
         client = await port.connect()
         await client.ask("POST", "/events/publish", f"Content-Type: {NATIVE}", "Transfer-Encoding: chunked")
-        client.writer.write(b"7d0\r\n" + encode_item(item(1, b"x" * 5000))[:2000] + b"\r\n")
+        client.writer.write(b"7d0\r\n" + encode_event(item(1, b"x" * 5000))[:2000] + b"\r\n")
         assert await client.head() == 413
 
 
 async def test_expect_100_continue_is_honored():
     async with serving() as port:
         client = await port.connect()
-        body = encode_item(item(1))
+        body = encode_event(item(1))
         length = f"Content-Length: {len(body)}"
         await client.ask("POST", "/events/publish", f"Content-Type: {NATIVE}", length, "Expect: 100-continue")
         assert await client.head() == 100
@@ -102,7 +102,7 @@ async def test_body_timeout_aborts_request_without_publishing():
     async with serving(gate={"body_timeout_s": 0.05}) as port:
         client = await port.connect()
         await client.ask("POST", "/events/publish", f"Content-Type: {NATIVE}", "Content-Length: 1000")
-        client.writer.write(encode_item(item(1)))
+        client.writer.write(encode_event(item(1)))
         with pytest.raises((asyncio.IncompleteReadError, ConnectionError)):
             await client.head()
         assert not len(port.stream.history)
@@ -111,7 +111,7 @@ async def test_body_timeout_aborts_request_without_publishing():
 @pytest.mark.parametrize(
     ("media_type", "wire"),
     [
-        ("application/ztreamy-stream", [encode_item(item(n)) for n in range(3)]),
+        ("application/ztreamy-stream", [encode_event(item(n)) for n in range(3)]),
         (
             "application/x-ldjson",
             [json.dumps(JSON_EVENT | {"Event-Id": str(n)}).encode() + b"\r\n" for n in range(3)],
@@ -127,10 +127,10 @@ async def test_continuous_publish_accepts_events_as_they_arrive(media_type, wire
             for part in (data[:9], data[9:]):
                 client.writer.write(b"%x\r\n%b\r\n" % (len(part), part))
                 await run_ready_tasks()
-            await until(lambda number=number: port.stream.history.last == number + 1)
+            await until(lambda number=number: port.stream.history.last_number == number + 1)
         client.writer.write(b"0\r\n\r\n")
         assert await client.head() == 200
-        assert [entry.item.event_id for entry in port.stream.history] == ["0", "1", "2"]
+        assert [entry.event.event_id for entry in port.stream.history] == ["0", "1", "2"]
 
 
 async def test_invalid_event_ends_continuous_publish_after_earlier_events():
@@ -138,12 +138,12 @@ async def test_invalid_event_ends_continuous_publish_after_earlier_events():
         client = await port.connect()
         headers = ("Content-Type: application/ztreamy-stream", "Transfer-Encoding: chunked")
         await client.ask("POST", "/events/publish-cont", *headers)
-        part = encode_item(item(1)) + b"\r\n" + encode_item(item(2))
+        part = encode_event(item(1)) + b"\r\n" + encode_event(item(2))
         client.writer.write(b"%x\r\n%b\r\n" % (len(part), part))
         assert await client.head() == 400
         await client.body()
         assert await client.reader.read() == b""
-        assert [entry.item.event_id for entry in port.stream.history] == ["1"]
+        assert [entry.event.event_id for entry in port.stream.history] == ["1"]
 
 
 async def test_disconnect_during_event_keeps_only_complete_events():
@@ -152,9 +152,9 @@ async def test_disconnect_during_event_keeps_only_complete_events():
         client = await port.connect()
         headers = ("Content-Type: application/ztreamy-stream", "Transfer-Encoding: chunked")
         await client.ask("POST", "/events/publish-cont", *headers)
-        part = encode_item(item(1)) + encode_item(item(2))[:-4]
+        part = encode_event(item(1)) + encode_event(item(2))[:-4]
         client.writer.write(b"%x\r\n%b\r\n" % (len(part), part))
-        await until(lambda: port.stream.history.last == 1)
+        await until(lambda: port.stream.history.last_number == 1)
         client.writer.transport.abort()
         assert await consumer.ids(1) == ["1"]
         assert await port.post([item(3)]) == 200
@@ -169,13 +169,13 @@ async def test_publishing_to_closed_stream_gets_404():
 
 def test_body_budget_admits_one_oversized_body_and_rejects_more():
     budget = BodyBudget(100)
-    budget.hold(150)
+    budget.reserve(150)
     with pytest.raises(Overloaded):
-        budget.hold(1)
-    budget.size -= 150
-    budget.hold(60)
-    budget.hold(40)
-    assert budget.size == 100
+        budget.reserve(1)
+    budget.reserved_bytes -= 150
+    budget.reserve(60)
+    budget.reserve(40)
+    assert budget.reserved_bytes == 100
 
 
 async def test_refused_request_does_not_release_the_budget_of_others():
@@ -183,7 +183,7 @@ async def test_refused_request_does_not_release_the_budget_of_others():
         pending = await port.connect()
         await pending.ask("POST", "/events/publish", f"Content-Type: {JSON}", "Content-Length: 2000")
         pending.writer.write(b" " * 900)
-        await until(lambda: port.server._publish_handler._held.size == 900)
+        await until(lambda: port.server._publish_handler._body_budget.reserved_bytes == 900)
 
         event = item(1, b"x" * 500)
         assert [await port.post([event]) for _ in range(3)] == [503, 503, 503]

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from triplewire.broker.errors import MalformedRequest, NotFound, Unauthorized
-from triplewire.gates.stream.fanout.forms import EVENTS, LDJSON, ZTREAMY
-from triplewire.gates.stream.port.requests import StreamRequest, qualities
+from triplewire.gates.stream.fanout.formats import LDJSON_FORMAT, NATIVE_FORMAT, SSE_FORMAT
+from triplewire.gates.stream.port.requests import StreamRequest, parse_accept_encoding
 
 
 def request(path="/events/stream", query="", version="1.1", **headers):
@@ -44,7 +44,7 @@ def test_path_without_valid_endpoint_raises_not_found(path):
     ],
 )
 def test_last_seen_and_limit_are_parsed_and_empty_means_absent(query, last_seen, limit):
-    assert request(query=query).past() == (last_seen, limit, None, None)
+    assert request(query=query).replay_parameters() == (last_seen, limit, None, None)
 
 
 @pytest.mark.parametrize(
@@ -52,14 +52,14 @@ def test_last_seen_and_limit_are_parsed_and_empty_means_absent(query, last_seen,
     [("", None), ("0", 0.0), ("10", 10.0), ("2.5", 2.5), ("61", 60.0), ("9" * 9, 60.0)],
 )
 def test_overlap_is_parsed_and_capped_at_60_seconds(overlap, seconds):
-    assert request(query=f"last-seen=x&overlap={overlap}").past() == ("x", None, seconds, None)
+    assert request(query=f"last-seen=x&overlap={overlap}").replay_parameters() == ("x", None, seconds, None)
 
 
 @pytest.mark.parametrize(
     ("away", "seconds"), [("", None), ("0", 0.0), ("2.5", 2.5), ("86400", 86400.0), ("9" * 9, 999_999_999.0)]
 )
 def test_away_is_parsed_as_seconds(away, seconds):
-    assert request(query=f"last-seen=x&away={away}").past() == ("x", None, None, seconds)
+    assert request(query=f"last-seen=x&away={away}").replay_parameters() == ("x", None, None, seconds)
 
 
 @pytest.mark.parametrize("name", ["overlap", "away"])
@@ -67,50 +67,50 @@ def test_away_is_parsed_as_seconds(away, seconds):
 def test_invalid_number_of_seconds_is_rejected(name, seconds):
     """Ignoring it could lose events."""
     with pytest.raises(MalformedRequest, match=f"{name} must be a number of seconds"):
-        request(query=f"{name}={seconds}").past()
+        request(query=f"{name}={seconds}").replay_parameters()
 
 
 def test_last_event_id_header_overrides_last_seen():
     """An EventSource reconnects to its original URL."""
-    assert request(query="last-seen=1", last_event_id="2").past().last_seen == "2"
+    assert request(query="last-seen=1", last_event_id="2").replay_parameters().last_seen == "2"
 
 
 @pytest.mark.parametrize("limit", ["-1", "x", "1.5", "٣", "9" * 20])
 def test_non_numeric_limit_raises_not_found(limit):
     """Ztreamy responds with 404."""
     with pytest.raises(NotFound):
-        request(query=f"past-events-limit={limit}").past()
+        request(query=f"past-events-limit={limit}").replay_parameters()
 
 
 def test_filter_parameters_exclude_protocol_parameters():
     asked = request(query="source=a&last-seen=1&overlap=5&away=9&source=b&non-blocking=1&event-type=T")
-    assert asked.conditions() == (("source", "a"), ("source", "b"), ("event-type", "T"))
-    assert asked.non_blocking
-    assert not request(query="non-blocking=0").non_blocking
+    assert asked.filter_parameters() == (("source", "a"), ("source", "b"), ("event-type", "T"))
+    assert asked.is_non_blocking
+    assert not request(query="non-blocking=0").is_non_blocking
     with pytest.raises(MalformedRequest):
-        request(query="&".join(["a=b"] * 101)).conditions()
+        request(query="&".join(["a=b"] * 101)).filter_parameters()
 
 
 @pytest.mark.parametrize(
     ("accept", "form"),
     [
-        ("", ZTREAMY),
-        ("*/*", ZTREAMY),
-        ("application/x-ldjson", LDJSON),
-        ("text/html, application/x-ldjson;q=0.5", LDJSON),
-        ("text/event-stream", EVENTS),
+        ("", NATIVE_FORMAT),
+        ("*/*", NATIVE_FORMAT),
+        ("application/x-ldjson", LDJSON_FORMAT),
+        ("text/html, application/x-ldjson;q=0.5", LDJSON_FORMAT),
+        ("text/event-stream", SSE_FORMAT),
     ],
 )
 def test_accept_header_selects_wire_format(accept, form):
-    assert request(accept=accept).form() is form
+    assert request(accept=accept).wire_format() is form
 
 
 def test_long_poll_negotiates_json_and_gzip():
-    assert request(accept="application/json, text/javascript, */*; q=0.01").takes_json
-    assert not request(accept="*/*").takes_json
-    assert request(accept_encoding="gzip").takes_gzip
-    assert not request(accept_encoding="identity").takes_gzip
-    assert not request(accept_encoding="gzip;q=0, *").takes_gzip
+    assert request(accept="application/json, text/javascript, */*; q=0.01").accepts_json
+    assert not request(accept="*/*").accepts_json
+    assert request(accept_encoding="gzip").accepts_gzip
+    assert not request(accept_encoding="identity").accepts_gzip
+    assert not request(accept_encoding="gzip;q=0, *").accepts_gzip
 
 
 @pytest.mark.parametrize(
@@ -123,7 +123,7 @@ def test_long_poll_negotiates_json_and_gzip():
     ],
 )
 def test_accept_encoding_weights_are_parsed_and_invalid_ones_ignored(header, found):
-    assert qualities(header) == found
+    assert parse_accept_encoding(header) == found
 
 
 def test_only_bearer_authorization_yields_a_token():
@@ -136,7 +136,7 @@ def test_only_bearer_authorization_yields_a_token():
 
 def socket(query="", **headers):
     named = {name.replace("_", "-"): value for name, value in headers.items()}
-    return StreamRequest("GET", "/events/stream", query, named, "1.1", keep_alive=False, websocket=True)
+    return StreamRequest("GET", "/events/stream", query, named, "1.1", keep_alive=False, is_websocket=True)
 
 
 def test_only_websocket_may_pass_token_in_url():
@@ -144,7 +144,7 @@ def test_only_websocket_may_pass_token_in_url():
     assert (
         socket(
             "last-seen=1&access_token=abc",
-        ).conditions()
+        ).filter_parameters()
         == ()
     )
     assert socket(authorization="Bearer abc").token() == "abc"

@@ -14,10 +14,10 @@ from support.streams import until
 
 from triplewire.broker.errors import Unauthorized
 from triplewire.broker.rights import Access, Rights, Scope
-from triplewire.broker.wire.item_reader import ItemReader
-from triplewire.broker.wire.items import encode_item
+from triplewire.broker.wire.event_reader import EventReader
+from triplewire.broker.wire.items import encode_event
 from triplewire.gates.stream.port import server
-from triplewire.gates.stream.port.connections import listening
+from triplewire.gates.stream.port.connections import bind_sockets
 
 from ..serving import Client, item, on_uvloop, serving
 
@@ -36,10 +36,10 @@ async def test_consumer_receives_published_batch_as_one_chunk():
         assert "content-encoding" not in consumer.headers
         assert await port.post([item(1), item(2)]) == 200
         text = await consumer.chunk()
-        first, second = ItemReader().feed(text)
+        first, second = EventReader().feed(text)
         assert (first.event_id, second.event_id) == ("1", "2")
         assert first.aggregator_ids == (port.stream.source_id,)
-        assert text == encode_item(first) + encode_item(second)
+        assert text == encode_event(first) + encode_event(second)
 
 
 @pytest.mark.parametrize(
@@ -77,7 +77,7 @@ async def test_compressed_consumers_joining_at_any_time_decode_all_events():
                 consumers.append(await port.follow(f"/events/compressed{seen}"))
                 expected.append([str(n) for n in range(number - 1 if seen else number, 60)])
             await port.publish(number, body=b"%d " % number * 400)
-            await until(lambda: port.stream.sent == port.stream.history.last)
+            await until(lambda: port.stream.last_sent_number == port.stream.history.last_number)
         for consumer, ids in zip(consumers, expected, strict=True):
             assert await consumer.ids(len(ids)) == ids
             assert consumer.nothing_more()
@@ -87,7 +87,7 @@ async def test_compressed_consumers_joining_at_any_time_decode_all_events():
 async def test_reconnecting_consumer_gets_missed_events_then_live_events(access):
     async with serving({"window_s": 60, "window_most_s": 60}) as port:
         await port.publish(1, 2, 3)
-        await until(lambda: port.stream.sent)
+        await until(lambda: port.stream.last_sent_number)
         await port.publish(4)  # waits in the window
         back = await port.follow(f"/events/{access}?last-seen=2")
         lost = await port.follow(f"/events/{access}?last-seen=never-heard-of")
@@ -108,7 +108,7 @@ async def test_reconnecting_consumer_gets_missed_events_then_live_events(access)
 async def test_pending_event_seen_on_priority_is_not_sent_again():
     async with serving({"window_s": 60, "window_most_s": 60}) as port:
         await port.publish(1)
-        await until(lambda: port.stream.sent)
+        await until(lambda: port.stream.last_sent_number)
         await port.publish(2, 3)
         consumer = await port.follow("/events/stream?last-seen=2")
         compressed = await port.follow("/events/compressed?last-seen=2")
@@ -123,11 +123,11 @@ async def test_pending_event_seen_on_priority_is_not_sent_again():
 async def test_priority_endpoint_has_no_batching_delay():
     async with serving({"window_s": 600, "window_most_s": 600}) as port:
         await port.publish(1)
-        await until(lambda: port.stream.sent)
+        await until(lambda: port.stream.last_sent_number)
         relay = await port.follow("/events/priority")
         await port.publish(2)
         assert await relay.ids(1) == ["2"]
-        assert port.stream.sent == 1
+        assert port.stream.last_sent_number == 1
 
 
 async def test_ldjson_is_served_plain_and_compressed():
@@ -163,7 +163,7 @@ async def test_http_1_0_response_is_not_chunked():
         assert "transfer-encoding" not in plain.headers
         assert plain.headers["connection"] == "close"
         await port.publish(1)
-        wire = encode_item(port.stream.history.since(0).entries[0].item)
+        wire = encode_event(port.stream.history.entries_after(0).entries[0].event)
         assert await plain.reader.readexactly(len(wire)) == wire
         assert await compressed.reader.readexactly(2) == b"\x78\x9c"
 
@@ -172,33 +172,33 @@ async def test_long_poll_returns_available_events_or_waits_for_next_batch():
     async with serving() as port:
         client = await port.connect()
         await client.ask("GET", "/events/long-polling")
-        await until(lambda: port.server._readers)
+        await until(lambda: port.server._consumers)
         await port.publish(1, 2)
         assert await client.head() == 200
-        assert [each.event_id for each in ItemReader().feed(await client.body())] == ["1", "2"]
+        assert [each.event_id for each in EventReader().feed(await client.body())] == ["1", "2"]
         await client.ask("GET", "/events/long-polling?last-seen=1", "Accept: application/json, */*")
         assert await client.head() == 200
         assert [each["Event-Id"] for each in json.loads(await client.body())] == ["2"]
         await client.ask("GET", "/events/long-polling?last-seen=1", "Accept-Encoding: gzip")
         await client.head()
         assert b"Event-Id: 2" in gzip.decompress(await client.body())
-        await until(lambda: not port.server._readers)
+        await until(lambda: not port.server._consumers)
 
 
 async def test_long_poll_pages_through_large_history(monkeypatch):
-    monkeypatch.setattr(server, "_POLLED", 2)
+    monkeypatch.setattr(server, "_MAX_EVENTS_PER_POLL", 2)
     async with serving() as port:
         await port.publish(1, 2, 3, 4, 5)
         client, last, received = await port.connect(), "unknown", []
         for _ in range(3):
             await client.ask("GET", f"/events/long-polling?last-seen={last}")
             assert await client.head() == 200
-            received.append([each.event_id for each in ItemReader().feed(await client.body())])
+            received.append([each.event_id for each in EventReader().feed(await client.body())])
             last = received[-1][-1]
         assert received == [["1", "2"], ["3", "4"], ["5"]]
         await client.ask("GET", "/events/long-polling?past-events-limit=3")
         await client.head()
-        assert [each.event_id for each in ItemReader().feed(await client.body())] == ["3", "4", "5"]
+        assert [each.event_id for each in EventReader().feed(await client.body())] == ["3", "4", "5"]
 
 
 async def test_filter_is_prepared_before_feed_is_selected():
@@ -249,10 +249,10 @@ async def test_disconnected_clients_are_removed_while_stream_is_idle():
             await port.follow(f"/events/{path}")
         poll = await port.connect()
         await poll.ask("GET", "/events/long-polling")
-        await until(lambda: len(port.server._readers) == 3)
+        await until(lambda: len(port.server._consumers) == 3)
         for client in port.clients:
             await client.close()
-        await until(lambda: not port.server._readers and not port.server.consumers)
+        await until(lambda: not port.server._consumers and not port.server.consumer_count)
         assert not port.server._connections
 
 
@@ -306,7 +306,7 @@ async def test_consumer_over_limit_gets_503_with_retry_after():
         assert client.status == 503
         assert client.headers["retry-after"] == "1"
         await port.clients[0].close()
-        await until(lambda: not port.server.consumers)
+        await until(lambda: not port.server.consumer_count)
         await port.follow()
 
 
@@ -337,13 +337,13 @@ async def test_server_shutdown_ends_responses_cleanly():
         plain, compressed = await port.follow(), await port.follow("/events/compressed")
         poll = await port.connect()
         await poll.ask("GET", "/events/long-polling")
-        await until(lambda: len(port.server._readers) == 2)
+        await until(lambda: len(port.server._consumers) == 2)
         await port.server.close()
         for consumer in (plain, compressed):
             assert await consumer.chunk() == b""
             assert await consumer.reader.read() == b""
         assert await poll.head() == 200
-        assert port.server.consumers == 0
+        assert port.server.consumer_count == 0
 
 
 async def test_closing_stream_ends_its_consumers():
@@ -366,7 +366,7 @@ ACCESS_BY_TOKEN = {
 class FixedTokenAuthority:
     """An authority that knows three tokens."""
 
-    def known(self, token):  # noqa: ARG002 - signature of `Authority`
+    def cached_access(self, token):  # noqa: ARG002 - signature of `Authority`
         return None
 
     async def access(self, token):
@@ -398,7 +398,7 @@ async def test_fast_and_slow_tls_consumers_receive_all_events(tmp_path):
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(authority.certificate, authority.key)
     async with serving({"history_bytes": 1 << 30}, gate={"unread_bytes": 100_000}) as port:
-        numbers = await port.server.start(sockets=listening("127.0.0.1", 0), tls=context)
+        numbers = await port.server.start(sockets=bind_sockets("127.0.0.1", 0), tls=context)
 
         async def connect():
             client = Client(
@@ -423,7 +423,7 @@ async def test_fast_and_slow_tls_consumers_receive_all_events(tmp_path):
         reading = [asyncio.create_task(consumer.ids(150)) for consumer in (*consumers, plain)]
         for event_id in ids:
             await port.publish(event_id, body=bytes(100_000))
-            await until(lambda: port.stream.sent == port.stream.history.last)
+            await until(lambda: port.stream.last_sent_number == port.stream.history.last_number)
         assert await asyncio.gather(*reading) == [ids, ids, ids]
         slow.writer.transport.resume_reading()
         assert await slow.ids(150) == ids

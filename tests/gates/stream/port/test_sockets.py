@@ -6,7 +6,7 @@ import socket
 
 import pytest
 
-from triplewire.gates.stream.port.connections import bound, listening
+from triplewire.gates.stream.port.connections import bind_socket, bind_sockets
 
 
 def close_all(sockets):
@@ -15,19 +15,19 @@ def close_all(sockets):
 
 
 def test_all_addresses_of_a_host_get_the_same_port():
-    sockets = listening("localhost", 0)
+    sockets = bind_sockets("localhost", 0)
     assert len({opened.getsockname()[1] for opened in sockets}) == 1
     close_all(sockets)
 
 
 def test_shared_port_can_be_bound_only_with_shared_flag():
-    (held,) = listening("127.0.0.1", 0, shared=True)
-    worker = bound(held.family, held.getsockname(), shared=True)
+    (held,) = bind_sockets("127.0.0.1", 0, shared=True)
+    worker = bind_socket(held.family, held.getsockname(), shared=True)
     worker.listen()
     with socket.create_connection(held.getsockname(), 2) as client:
         accepted, address = worker.accept()
         assert address == client.getsockname()
         accepted.close()
     with pytest.raises(OSError, match="in use"):
-        bound(held.family, held.getsockname())
+        bind_socket(held.family, held.getsockname())
     close_all([held, worker])

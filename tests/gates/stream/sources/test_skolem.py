@@ -9,15 +9,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pyoxigraph import RdfFormat
 
-from triplewire.broker.wire.documents import Document, to_ntriples
-from triplewire.gates.stream.sources.store_sink import skolemized
+from triplewire.broker.wire.documents import RdfDocument, to_ntriples
+from triplewire.gates.stream.sources.store_sink import skolemize
 
 BODY = b'<urn:a> <urn:p> [ <urn:q> _:x ] . _:x <urn:q> "_:x" . [] <urn:p> (1 2) .'
 
 
 def read(body=BODY, format_=RdfFormat.TURTLE):
     """Convert a body to N-Triples as the store sink does, with new blank node labels each time."""
-    return to_ntriples([Document(body, format_)], "urn:g", 100)
+    return to_ntriples([RdfDocument(body, format_)], "urn:g", 100)
 
 
 def triples(text):
@@ -26,15 +26,15 @@ def triples(text):
 
 def test_same_event_gets_same_iris_and_other_event_different_ones():
     assert read() != read()
-    named = skolemized(read(), "1 e1")
-    assert named == skolemized(read(), "1 e1")
+    named = skolemize(read(), "1 e1")
+    assert named == skolemize(read(), "1 e1")
     assert not set(re.findall("urn:uuid:[^>]*", named)) & set(
-        re.findall("urn:uuid:.*", skolemized(read(), "2 e1"))
+        re.findall("urn:uuid:.*", skolemize(read(), "2 e1"))
     )
 
 
 def test_skolemized_graph_is_isomorphic_to_original():
-    named = skolemized(read(), "1")
+    named = skolemize(read(), "1")
     assert "_:" not in named.replace('"_:x"', "")
     assert '"_:x"' in named
     back = triples(re.sub("<urn:uuid:([-0-9a-f]+)>", lambda found: f"_:b{found[1].replace('-', '')}", named))
@@ -47,13 +47,13 @@ def test_skolemized_graph_is_isomorphic_to_original():
 
 def test_blank_nodes_in_triple_terms_are_skolemized():
     body = b"_:a <urn:r> <<( _:b <urn:p> <<( _:a <urn:p> 1 )>> )>> ."
-    named = skolemized(read(body), "1")
+    named = skolemize(read(body), "1")
     assert "_:" not in named
     assert len(set(re.findall("urn:uuid:[^>]*", named))) == 2
 
 
 def test_text_without_blank_nodes_is_returned_unparsed():
-    assert skolemized("<a> <b> nonsense", "1") == "<a> <b> nonsense"
+    assert skolemize("<a> <b> nonsense", "1") == "<a> <b> nonsense"
 
 
 def test_skolemization_is_deterministic_for_json_ld_and_rdf_xml():
@@ -64,16 +64,14 @@ def test_skolemization_is_deterministic_for_json_ld_and_rdf_xml():
     }
     for format_, body in documents.items():
         assert (
-            skolemized(read(body, format_), "1")
-            == skolemized(read(body, format_), "1")
-            != read(body, format_)
+            skolemize(read(body, format_), "1") == skolemize(read(body, format_), "1") != read(body, format_)
         )
 
 
 @given(st.lists(st.tuples(st.integers(0, 5), st.integers(0, 5)), min_size=1))
 def test_distinct_blank_nodes_get_distinct_iris(edges):
     body = "".join(f"_:n{one} <urn:p> _:n{other} .\n" for one, other in edges)
-    named = skolemized(read(body.encode()), "1")
+    named = skolemize(read(body.encode()), "1")
     nodes = {each for edge in edges for each in edge}
     assert len(set(re.findall("urn:uuid:[^>]*", named))) == len(nodes)
     assert len(triples(named)) == len(set(edges))

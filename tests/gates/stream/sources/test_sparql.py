@@ -6,15 +6,15 @@ import json
 
 import pytest
 from pyoxigraph import RdfFormat, parse
-from support.scheduling import Running
-from support.streams import kept, opened, running, until
+from support.scheduling import SchedulerHarness
+from support.streams import history_ids, open_memory_stream, run_background_task, until
 
 from triplewire.broker.config import LimitsConfig, StreamConfig
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.model import Failure, Notification, Query, Update
-from triplewire.broker.wire.subscribe import decode_broker
+from triplewire.broker.wire.subscribe import decode_broker_message
 from triplewire.gates.stream.sources.sparql import SparqlSource
-from triplewire.gates.subscribers.held_query import query_of
+from triplewire.gates.subscribers.internal_subscription import load_configured_query
 
 VALUES = "SELECT ?v { ?s <urn:v> ?v }"
 GRAPH = "CONSTRUCT { ?s <urn:is> ?v } WHERE { ?s <urn:v> ?v }"
@@ -30,20 +30,20 @@ def put(*values):
 
 @pytest.fixture
 async def broker():
-    created = Running()
+    created = SchedulerHarness()
     yield created
     await created.scheduler.close()
 
 
 def items(stream):
-    return [entry.item for entry in stream.history]
+    return [entry.event for entry in stream.history]
 
 
 async def test_each_notification_becomes_one_event(broker):
-    stream = opened("answers")
+    stream = open_memory_stream("answers")
     source = SparqlSource(stream, Query(VALUES), broker.scheduler, LimitsConfig())
     await broker.scheduler.submit(put(1))
-    async with running(source.run()):
+    async with run_background_task(source.run()):
         await until(lambda: len(stream.history) == 1)
         for change in (put(1, 2), put(2), put(3)):
             count = len(stream.history)
@@ -52,7 +52,7 @@ async def test_each_notification_becomes_one_event(broker):
     results = items(stream)
     assert [each.event_type for each in results] == ["first", "added", "removed", "changed"]
     assert {each.syntax for each in results} == {"application/sparql-results+json"}
-    notifications = [decode_broker(each.body) for each in results]
+    notifications = [decode_broker_message(each.body) for each in results]
     assert all(isinstance(each, Notification) for each in notifications)
     assert [each.event_id for each in results] == [f"{each.spuid}#{each.sequence}" for each in notifications]
     assert [each.sequence for each in notifications] == [0, 1, 2, 3]
@@ -63,9 +63,9 @@ async def test_each_notification_becomes_one_event(broker):
 
 
 async def test_construct_changes_become_removed_and_added_turtle_events(broker):
-    stream = opened("graph")
+    stream = open_memory_stream("graph")
     source = SparqlSource(stream, Query(GRAPH), broker.scheduler, LimitsConfig())
-    async with running(source.run()):
+    async with run_background_task(source.run()):
         await until(lambda: len(stream.history) == 1)
         await broker.scheduler.submit(put(1))
         await until(lambda: len(stream.history) == 2)
@@ -78,50 +78,52 @@ async def test_construct_changes_become_removed_and_added_turtle_events(broker):
     assert {each.syntax for each in results} == {"text/turtle"}
     values = [[quad.subject.value for quad in parse(each.body, format=RdfFormat.TURTLE)] for each in results]
     assert values == [[], ["urn:s1"], ["urn:s1"], ["urn:s2"], ["urn:s2"]]
-    assert len(set(kept(stream))) == 5
+    assert len(set(history_ids(stream))) == 5
 
 
 async def test_select_with_triple_variable_names_is_not_treated_as_graph(broker):
-    stream = opened("rows")
+    stream = open_memory_stream("rows")
     query = Query("SELECT ?subject ?predicate ?object { ?subject ?predicate ?object }")
-    async with running(SparqlSource(stream, query, broker.scheduler, LimitsConfig()).run()):
+    async with run_background_task(SparqlSource(stream, query, broker.scheduler, LimitsConfig()).run()):
         await until(lambda: len(stream.history) == 1)
     assert items(stream)[0].syntax == "application/sparql-results+json"
 
 
 async def test_failing_subscription_is_retried_and_reported(broker):
-    stream = opened("wrong")
+    stream = open_memory_stream("wrong")
     source = SparqlSource(
         stream,
         Query("SELECT * { SERVICE <http://localhost/> { ?s ?p ?o } }"),
         broker.scheduler,
         LimitsConfig(),
     )
-    async with running(source.run()) as task:
-        await until(lambda: source.trouble)
+    async with run_background_task(source.run()) as task:
+        await until(lambda: source.last_error)
         assert not task.done()
-    assert source.subscriptions == 0
+    assert source.subscribe_count == 0
 
 
 async def test_ended_subscription_is_recreated_with_initial_results(broker):
-    stream = opened("answers")
+    stream = open_memory_stream("answers")
     source = SparqlSource(stream, Query(VALUES), broker.scheduler, LimitsConfig())
-    async with running(source.run()):
+    async with run_background_task(source.run()):
         await until(lambda: len(stream.history) == 1)
-        (inbox,) = broker.scheduler._inboxes._open.values()
-        spuid = kept(stream)[0].partition("#")[0]
+        (inbox,) = broker.scheduler._send_queues._open_queues.values()
+        spuid = history_ids(stream)[0].partition("#")[0]
         inbox.put(Failure("subscription_failed", 500, "it failed", spuid=spuid))
         await until(lambda: len(stream.history) == 2)
-    assert source.subscriptions == 2
+    assert source.subscribe_count == 2
     assert [each.event_type for each in items(stream)] == ["first", "first"]
 
 
 async def test_canceling_source_unsubscribes(broker):
-    stream = opened("answers")
-    async with running(SparqlSource(stream, Query(VALUES), broker.scheduler, LimitsConfig()).run()):
+    stream = open_memory_stream("answers")
+    async with run_background_task(
+        SparqlSource(stream, Query(VALUES), broker.scheduler, LimitsConfig()).run()
+    ):
         await until(lambda: len(stream.history) == 1)
-        assert broker.scheduler.subscribers == 1
-    assert broker.scheduler.subscribers == 0
+        assert broker.scheduler.subscriber_count == 1
+    assert broker.scheduler.subscriber_count == 0
 
 
 def test_query_is_loaded_from_jsap_with_setting_overrides(tmp_path):
@@ -142,17 +144,17 @@ def test_query_is_loaded_from_jsap_with_setting_overrides(tmp_path):
         )
     )
     settings = {"kind": "subscription", "jsap": str(profile), "id": "V"}
-    results = query_of("streams.s", StreamConfig(**settings, bindings={"s": "urn:s9"}))
+    results = load_configured_query("streams.s", StreamConfig(**settings, bindings={"s": "urn:s9"}))
     assert "<urn:s9>" in results.sparql
     assert results.default_graphs == ("urn:g",)
-    assert query_of("streams.s", StreamConfig(**settings, default_graphs=("urn:h",))).default_graphs == (
-        "urn:h",
-    )
+    assert load_configured_query(
+        "streams.s", StreamConfig(**settings, default_graphs=("urn:h",))
+    ).default_graphs == ("urn:h",)
     for wrong in ({"id": "W"}, {"bindings": {"x": "y"}}, {"jsap": str(tmp_path / "none.jsap")}):
         with pytest.raises(ConfigError, match=r"streams\.s\.jsap"):
-            query_of("streams.s", StreamConfig(**settings | wrong))
+            load_configured_query("streams.s", StreamConfig(**settings | wrong))
 
 
 def test_inline_query_keeps_its_configured_graphs():
     settings = StreamConfig(kind="subscription", query=VALUES, named_graphs=("urn:g",))
-    assert query_of("streams.s", settings) == Query(VALUES, (), ("urn:g",))
+    assert load_configured_query("streams.s", settings) == Query(VALUES, (), ("urn:g",))

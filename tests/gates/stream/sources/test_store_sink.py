@@ -12,18 +12,18 @@ import pytest
 from support.faults import until as wait_until
 from support.loop_control import run_ready_tasks
 from support.running import RunningBroker
-from support.scheduling import Running
+from support.scheduling import SchedulerHarness
 from support.stepped import item
-from support.streams import kept, opened, running, until
+from support.streams import history_ids, open_memory_stream, run_background_task, until
 
 from triplewire.broker.config import StreamConfig
 from triplewire.broker.errors import EngineError, Overloaded
-from triplewire.broker.model import Updated
-from triplewire.broker.wire.item_reader import ItemReader
-from triplewire.broker.wire.items import encode_item
+from triplewire.broker.model import UpdateResult
+from triplewire.broker.wire.event_reader import EventReader
+from triplewire.broker.wire.items import encode_event
 from triplewire.gates.stream.sources.store_sink import (
-    MOST_BEHIND,
-    StoredMark,
+    MAX_BACKLOG_EVENTS,
+    StoreCheckpoint,
     StoreSink,
 )
 from triplewire.gates.stream.stream import open_stream
@@ -45,18 +45,18 @@ class FakeWriter:
         if self.failures:
             raise self.failures.pop(0)
         self.texts.append(request)
-        return Updated()
+        return UpdateResult()
 
 
 def store_sink(writes, **settings):
-    return StoreSink(opened(**settings), GRAPH, writes, 100)
+    return StoreSink(open_memory_stream(**settings), GRAPH, writes, 100)
 
 
 async def test_rdf_events_are_stored_in_graph_and_others_are_skipped():
-    broker = Running()
+    broker = SchedulerHarness()
     feed = store_sink(broker.scheduler)
     try:
-        async with running(feed.run()):
+        async with run_background_task(feed.run()):
             await feed.publish(
                 [
                     item("e1", b"<urn:a> <urn:p> 1 . _:x <urn:p> 2 ."),
@@ -67,11 +67,11 @@ async def test_rdf_events_are_stored_in_graph_and_others_are_skipped():
                 ],
                 "us",
             )
-            await until(lambda: feed.stored == 3 and not feed.behind)
+            await until(lambda: feed.stored_count == 3 and not feed.backlog)
         rows = await broker.whole(f"SELECT ?s ?o {{ GRAPH <{GRAPH}> {{ ?s <urn:p> ?o }} }}")
         assert len(rows) == 4
         assert len({row[0] for row in rows}) == 4
-        assert (feed.failed, len(feed.history)) == (1, 5)
+        assert (feed.failed_count, len(feed.history)) == (1, 5)
     finally:
         await broker.scheduler.close()
 
@@ -80,9 +80,9 @@ async def test_events_are_stored_in_batched_updates():
     writes = FakeWriter()
     feed = store_sink(writes)
     await feed.publish([item(f"e{n}", b"<urn:a> <urn:p> %d ." % n) for n in range(150)], "us")
-    async with running(feed.run()):
-        await until(lambda: not feed.behind)
-    assert (len(writes.texts), feed.stored) == (2, 150)
+    async with run_background_task(feed.run()):
+        await until(lambda: not feed.backlog)
+    assert (len(writes.texts), feed.stored_count) == (2, 150)
     assert [line.split()[2][:3] for line in writes.texts[1].triples.splitlines()][:2] == ['"10', '"10']
     assert {(write.graph, write.edit.name) for write in writes.texts} == {(GRAPH, "MERGE")}
 
@@ -91,23 +91,23 @@ async def test_publisher_gets_503_while_backlog_is_full():
     writes = FakeWriter()
     writes.gate.clear()
     feed = store_sink(writes, history_items=3000)
-    async with running(feed.run()):
-        await feed.publish([item(f"e{n}") for n in range(MOST_BEHIND)], "us")
+    async with run_background_task(feed.run()):
+        await feed.publish([item(f"e{n}") for n in range(MAX_BACKLOG_EVENTS)], "us")
         with pytest.raises(Overloaded, match="wait to be stored") as refused:
             await feed.publish([item("late")], "us")
         assert refused.value.status == 503
-        assert feed.history.entry("late") is None
+        assert feed.history.find_entry("late") is None
         writes.gate.set()
-        await until(lambda: not feed.behind)
+        await until(lambda: not feed.backlog)
         await feed.publish([item("late")], "us")
-        await until(lambda: feed.stored == MOST_BEHIND + 1)
+        await until(lambda: feed.stored_count == MAX_BACKLOG_EVENTS + 1)
 
 
 async def test_backlog_limit_is_half_of_small_history():
     writes = FakeWriter()
     writes.gate.clear()
     feed = store_sink(writes, history_items=10)
-    async with running(feed.run()):
+    async with run_background_task(feed.run()):
         for number in range(5):
             await feed.publish([item(f"e{number}")], "us")
         with pytest.raises(Overloaded):
@@ -122,17 +122,17 @@ async def test_unstored_events_are_not_evicted(bounds):
     writes = FakeWriter()
     writes.gate.clear()
     feed = store_sink(writes, **bounds)
-    async with running(feed.run()):
+    async with run_background_task(feed.run()):
         await feed.publish([item(f"e{n}", b"<urn:a> <urn:p> %d ." % n) for n in range(500)], "us")
         await run_ready_tasks()
         assert len(feed.history) == 500
         writes.gate.set()
-        await until(lambda: not feed.behind)
+        await until(lambda: not feed.backlog)
     reported = [int(line.split('"')[1]) for write in writes.texts for line in write.triples.splitlines()]
     assert reported == list(range(500))
-    assert (feed.stored, feed.missed) == (500, 0)
+    assert (feed.stored_count, feed.missed_count) == (500, 0)
     assert len(feed.history) <= 50
-    assert not feed.history.is_over
+    assert not feed.history.exceeds_limits
 
 
 async def test_publisher_is_refused_while_history_exceeds_byte_limit():
@@ -140,25 +140,25 @@ async def test_publisher_is_refused_while_history_exceeds_byte_limit():
     writes.gate.clear()
     feed = store_sink(writes, history_bytes=10_000)
     large = b"<urn:a> <urn:p> <urn:%s> ." % (b"x" * 6_000)
-    async with running(feed.run()):
+    async with run_background_task(feed.run()):
         for number in range(2):
             await feed.publish([item(f"e{number}", large)], "us")
         with pytest.raises(Overloaded, match=r"2 events .* wait to be stored"):
             await feed.publish([item("e2", large)], "us")
         writes.gate.set()
-        await until(lambda: not feed.behind)
+        await until(lambda: not feed.backlog)
         await feed.publish([item("e2", large)], "us")
-        await until(lambda: feed.stored == 3)
+        await until(lambda: feed.stored_count == 3)
 
 
 async def test_events_evicted_before_storing_are_counted_as_missed():
     writes = FakeWriter()
     feed = store_sink(writes, history_items=2)
-    feed.history.free_upto = lambda: math.inf
+    feed.history.max_evictable_number = lambda: math.inf
     await feed.publish([item(f"e{n}", b"<urn:a> <urn:p> %d ." % n) for n in range(5)], "us")
-    async with running(feed.run()):
-        await until(lambda: not feed.behind)
-    assert (feed.missed, feed.stored) == (3, 2)
+    async with run_background_task(feed.run()):
+        await until(lambda: not feed.backlog)
+    assert (feed.missed_count, feed.stored_count) == (3, 2)
 
 
 async def test_overloaded_store_is_retried_and_rejected_event_is_skipped():
@@ -166,10 +166,10 @@ async def test_overloaded_store_is_retried_and_rejected_event_is_skipped():
     feed = store_sink(writes)
     writes.failures = [Overloaded("later"), EngineError("no"), EngineError("not the first")]
     await feed.publish([item("e1", b"<urn:a> <urn:p> 1 ."), item("e2", b"<urn:a> <urn:p> 2 .")], "us")
-    async with running(feed.run()):
-        await until(lambda: not feed.behind)
-    assert (feed.stored, feed.failed, len(writes.texts)) == (1, 1, 1)
-    assert kept(feed) == ["e1", "e2"]
+    async with run_background_task(feed.run()):
+        await until(lambda: not feed.backlog)
+    assert (feed.stored_count, feed.failed_count, len(writes.texts)) == (1, 1, 1)
+    assert history_ids(feed) == ["e1", "e2"]
 
 
 async def test_large_event_is_stored_completely():
@@ -177,8 +177,8 @@ async def test_large_event_is_stored_completely():
     feed = store_sink(writes)
     body = b"".join(b"<urn:a> <urn:p> %d .\n" % number for number in range(2000))
     await feed.publish([item("e1", body)], "us")
-    async with running(feed.run()):
-        await until(lambda: feed.stored == 1)
+    async with run_background_task(feed.run()):
+        await until(lambda: feed.stored_count == 1)
     assert writes.texts[0].triples.count("\n") == 2000
 
 
@@ -189,7 +189,7 @@ async def test_sink_ends_after_storing_last_event():
     await feed.publish([item("e1")], "us")
     feed._feed.close()
     await asyncio.wait_for(task, 30)
-    assert feed.stored == 1
+    assert feed.stored_count == 1
 
 
 class PersistentSink:
@@ -197,15 +197,17 @@ class PersistentSink:
 
     def __init__(self, folder, writes, **settings):
         config = StreamConfig(keep=True, **settings)
-        self.stream = open_stream("events", config, asyncio.get_running_loop(), folder=folder, silence_s=0)
-        last = self.stream.history.last
-        self.mark = StoredMark(folder / "events.stored", f"{self.stream.source_id} {GRAPH}", last)
+        self.stream = open_stream(
+            "events", config, asyncio.get_running_loop(), folder=folder, heartbeat_after_s=0
+        )
+        last = self.stream.history.last_number
+        self.mark = StoreCheckpoint(folder / "events.stored", f"{self.stream.source_id} {GRAPH}", last)
         self.feed = StoreSink(self.stream, GRAPH, writes, 100, self.mark)
 
     async def stores(self, count):
         """Run the sink until it has stored `count` events and has no backlog."""
-        async with running(self.feed.run()):
-            await until(lambda: self.feed.stored == count and not self.feed.behind)
+        async with run_background_task(self.feed.run()):
+            await until(lambda: self.feed.stored_count == count and not self.feed.backlog)
 
     def die(self):
         """Simulate a crash by closing the files without storing anything more."""
@@ -223,7 +225,7 @@ async def test_backlog_is_stored_once_after_restart(tmp_path):
     before = PersistentSink(tmp_path, writes)
     await before.feed.publish([item("e1", body(1))], "us")
     await before.stores(1)
-    async with running(before.feed.run()):
+    async with run_background_task(before.feed.run()):
         writes.gate.clear()
         await before.feed.publish([item(f"e{n}", body(n)) for n in (2, 3)], "us")
         await run_ready_tasks()
@@ -231,7 +233,7 @@ async def test_backlog_is_stored_once_after_restart(tmp_path):
     for stored_then in (2, 0):
         after = PersistentSink(tmp_path, writes)
         writes.gate.set()
-        assert after.feed.behind == stored_then
+        assert after.feed.backlog == stored_then
         await after.stores(stored_then)
         after.die()
     assert [write.triples.count("<urn:p>") for write in writes.texts] == [1, 2]
@@ -245,18 +247,18 @@ async def test_backlog_beyond_history_limit_is_stored_after_restart(tmp_path):
     await before.feed.publish([item(f"e{n}", body(n)) for n in range(1, 100)], "us")
     before.die()
     after = PersistentSink(tmp_path, writes, history_items=10)
-    assert after.feed.behind == 99
+    assert after.feed.backlog == 99
     await after.stores(99)
-    assert (after.feed.missed, len(after.stream.history)) == (0, 10)
+    assert (after.feed.missed_count, len(after.stream.history)) == (0, 10)
     after.die()
 
 
 async def test_storing_events_again_does_not_duplicate_blank_nodes(tmp_path):
-    broker = Running()
+    broker = SchedulerHarness()
     try:
         for _ in range(3):
             kept_one = PersistentSink(tmp_path, broker.scheduler)
-            if not kept_one.stream.history.last:
+            if not kept_one.stream.history.last_number:
                 await kept_one.feed.publish([item(f"e{n}", body(n)) for n in range(5)], "us")
             await kept_one.stores(5)
             kept_one.die()
@@ -276,7 +278,7 @@ async def test_checkpoint_does_not_advance_if_store_is_overloaded_at_shutdown(tm
     await run_ready_tasks()
     before.stream.close()
     await asyncio.wait_for(task, 30)
-    assert (before.feed.stored, before.feed.behind) == (0, 1)
+    assert (before.feed.stored_count, before.feed.backlog) == (0, 1)
     writes.failures = []
     after = PersistentSink(tmp_path, writes)
     await after.stores(1)
@@ -290,7 +292,7 @@ def publish_until_killed(broker, first):
     with httpx.Client(trust_env=False, timeout=30) as client:
         try:
             while True:
-                items = b"".join(encode_item(item(str(n), body(n))) for n in range(number, number + 5))
+                items = b"".join(encode_event(item(str(n), body(n))) for n in range(number, number + 5))
                 headers = {"Content-Type": "application/ztreamy-event"}
                 answer = client.post(f"{broker.streams}/events/publish", content=items, headers=headers)
                 if answer.status_code == 503:  # The store's backlog is full.
@@ -331,7 +333,7 @@ def test_sigkill_neither_loses_nor_duplicates_stored_events(tmp_path):
             results = client.get("/query", params={"query": query}).json()["results"]["bindings"]
             limits = {"past-events-limit": 100000, "non-blocking": 1}
             kept_items = client.get(f"{broker.streams}/events/long-polling", params=limits).content
-        ids = sorted(int(each.event_id) for each in ItemReader().feed(kept_items))
+        ids = sorted(int(each.event_id) for each in EventReader().feed(kept_items))
         assert sorted(int(row["v"]["value"]) for row in results) == ids
         assert len(ids) == len(set(ids)) == health["kept"] > 20
     finally:

@@ -6,9 +6,9 @@ import asyncio
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.gates.quotas import Quotas
-from triplewire.gates.stream.accounts import Ledger
-from triplewire.gates.stream.channel import Ready, Stats, Took
-from triplewire.gates.stream.workers.process import SILENT_S, WorkerProcess
+from triplewire.gates.stream.accounts import WorkerQuotaLedger
+from triplewire.gates.stream.channel import SendTimeReport, WorkerReady, WorkerStats
+from triplewire.gates.stream.workers.process import UNRESPONSIVE_TIMEOUT_S, WorkerProcess
 
 
 class FakeSupervisor:
@@ -17,51 +17,51 @@ class FakeSupervisor:
     def __init__(self):
         self.told = []
 
-    def took(self, took):
+    def on_send_time(self, took):
         self.told.append(took)
 
-    def lost(self, worker):
+    def on_worker_lost(self, worker):
         self.told.append(worker)
 
 
 class FakeChannel:
     """A channel with only the state of its write buffer."""
 
-    unread_since = None
+    write_paused_at = None
     unread_bytes = 0
 
 
 async def test_worker_is_healthy_during_startup_and_while_it_reports():
-    worker = WorkerProcess(FakeSupervisor(), 0, Ledger(Quotas(LimitsConfig())))
-    now = worker.began
-    assert worker.trouble(now + SILENT_S + 1) is None
-    assert worker.trouble(now + 60) is not None
-    worker._on_message(Ready())
-    worker._on_message(Stats(1, 2, 3))
+    worker = WorkerProcess(FakeSupervisor(), 0, WorkerQuotaLedger(Quotas(LimitsConfig())))
+    now = worker.started_at
+    assert worker.check_health(now + UNRESPONSIVE_TIMEOUT_S + 1) is None
+    assert worker.check_health(now + 60) is not None
+    worker._on_message(WorkerReady())
+    worker._on_message(WorkerStats(1, 2, 3))
     assert worker.ready.done()
-    assert worker.stats == Stats(1, 2, 3)
-    assert worker.trouble(now + 1) is None
+    assert worker.stats == WorkerStats(1, 2, 3)
+    assert worker.check_health(now + 1) is None
 
 
 async def test_silent_stalled_or_backlogged_worker_is_unhealthy():
-    worker = WorkerProcess(FakeSupervisor(), 0, Ledger(Quotas(LimitsConfig())))
-    worker._on_message(Ready())
+    worker = WorkerProcess(FakeSupervisor(), 0, WorkerQuotaLedger(Quotas(LimitsConfig())))
+    worker._on_message(WorkerReady())
     now = asyncio.get_running_loop().time()
     worker.channel = FakeChannel()
-    assert worker.trouble(now + SILENT_S + 1).startswith("sent nothing")
-    worker.heard = now + SILENT_S
-    worker.channel.unread_since = now - 1
-    assert worker.trouble(now + SILENT_S).startswith("read nothing")
-    worker.channel.unread_since = now + SILENT_S - 1
-    assert worker.trouble(now + SILENT_S) is None
+    assert worker.check_health(now + UNRESPONSIVE_TIMEOUT_S + 1).startswith("sent nothing")
+    worker.last_message_at = now + UNRESPONSIVE_TIMEOUT_S
+    worker.channel.write_paused_at = now - 1
+    assert worker.check_health(now + UNRESPONSIVE_TIMEOUT_S).startswith("read nothing")
+    worker.channel.write_paused_at = now + UNRESPONSIVE_TIMEOUT_S - 1
+    assert worker.check_health(now + UNRESPONSIVE_TIMEOUT_S) is None
     worker.channel.unread_bytes = 1 << 30
-    assert worker.trouble(now + SILENT_S) is not None
+    assert worker.check_health(now + UNRESPONSIVE_TIMEOUT_S) is not None
 
 
 async def test_send_time_and_channel_loss_reach_supervisor():
     owner = FakeSupervisor()
-    worker = WorkerProcess(owner, 0, Ledger(Quotas(LimitsConfig())))
-    worker._on_message(Took("e", 0.1))
+    worker = WorkerProcess(owner, 0, WorkerQuotaLedger(Quotas(LimitsConfig())))
+    worker._on_message(SendTimeReport("e", 0.1))
     worker._on_lost()
-    assert owner.told == [Took("e", 0.1), worker]
+    assert owner.told == [SendTimeReport("e", 0.1), worker]
     assert worker.ready.exception() is not None

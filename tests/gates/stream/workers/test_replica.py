@@ -9,11 +9,11 @@ from hypothesis import strategies as st
 from support.examples import examples
 
 from triplewire.broker.config import StreamConfig
-from triplewire.gates.stream.channel import Publish, Took
-from triplewire.gates.stream.feed import Receipt
+from triplewire.gates.stream.channel import PublishCall, SendTimeReport
+from triplewire.gates.stream.feed import PublishReceipt
 from triplewire.gates.stream.stream import open_stream
-from triplewire.gates.stream.workers.worker import Replica
-from triplewire.gates.stream.workers.workers import opened
+from triplewire.gates.stream.workers.worker import WorkerFeed
+from triplewire.gates.stream.workers.workers import build_stream_opened
 
 from ..serving import item
 
@@ -27,13 +27,13 @@ class FakeMainProcess:
     def send(self, message):
         self.sent.append(message)
 
-    async def ask(self, what):
+    async def call(self, what):
         self.sent.append(what)
-        return Receipt(1, 0, 0, 1)
+        return PublishReceipt(1, 0, 0, 1)
 
 
 def ids(batches):
-    return [[entry.item.event_id for entry in batch.entries] for batch in batches]
+    return [[entry.event.event_id for entry in batch.entries] for batch in batches]
 
 
 @settings(deadline=None, max_examples=examples(100))
@@ -53,34 +53,34 @@ def test_copy_created_at_any_time_delivers_same_events_as_stream(walk, kept):  #
         def came(batch):
             reported["now"].append(batch)
             for copy in copies:
-                copy.came(batch.entries)
+                copy.add_entries(batch.entries)
 
         def left(batch):
             reported["batches"].append(batch)
             for copy in copies:
-                copy.left(batch.last)
+                copy.send_batch(batch.last_number)
 
-        stream.listen_now(came)
-        stream.listen(left)
+        stream.add_event_listener(came)
+        stream.add_batch_listener(left)
         number = 0
         for what in walk:
             if what == "publish":
                 await stream.publish([item(number), item(number + 1)], "")
                 number += 2
             elif what == "now":
-                stream._send_now()
+                stream._send_unbatched()
             elif what == "leave":
-                stream._send_now()
-                stream._send()
+                stream._send_unbatched()
+                stream._send_batch()
             else:
-                copy = Replica(opened("events", stream), FakeMainProcess(), FakeMainProcess())
+                copy = WorkerFeed(build_stream_opened("events", stream), FakeMainProcess(), FakeMainProcess())
                 received = {"batches": [], "now": []}
-                copy.listen(received["batches"].append)
-                copy.listen_now(received["now"].append)
-                pairs.append((copy, received, stream.sent, stream.history.last))
+                copy.add_batch_listener(received["batches"].append)
+                copy.add_event_listener(received["now"].append)
+                pairs.append((copy, received, stream.last_sent_number, stream.history.last_number))
                 copies.append(copy)
-        stream._send_now()
-        stream._send()
+        stream._send_unbatched()
+        stream._send_batch()
         for copy, received, sent, last in pairs:
             # Events that were evicted before the copy was made cannot be in it.
             flat = [int(each) for batch in ids(received["batches"]) for each in batch]
@@ -88,9 +88,9 @@ def test_copy_created_at_any_time_delivers_same_events_as_stream(walk, kept):  #
             assert flat[0:1] <= [max(sent, 0) + max(0, last - sent - kept - 3)]
             at_once = [int(each) for batch in ids(received["now"]) for each in batch]
             assert at_once == list(range(last, number))
-            assert copy.sent == stream.sent
+            assert copy.last_sent_number == stream.last_sent_number
             assert list(copy.history) == list(stream.history)[-len(copy.history) or number :]
-            assert copy.history.last == stream.history.last
+            assert copy.history.last_number == stream.history.last_number
         stream.close()
 
     asyncio.run(run())
@@ -99,12 +99,12 @@ def test_copy_created_at_any_time_delivers_same_events_as_stream(walk, kept):  #
 async def test_copy_forwards_publish_and_send_time_to_main_process():
     stream = open_stream("events", StreamConfig(), asyncio.get_running_loop())
     main = FakeMainProcess()
-    copy = Replica(opened("events", stream), main, main)
-    assert (await copy.publish([item(1)], "ann")).taken == 1
-    copy.took(0.5)
-    assert main.sent == [Publish("events", (item(1),), "ann"), Took("events", 0.5)]
+    copy = WorkerFeed(build_stream_opened("events", stream), main, main)
+    assert (await copy.publish([item(1)], "ann")).accepted_count == 1
+    copy.record_send_time(0.5)
+    assert main.sent == [PublishCall("events", (item(1),), "ann"), SendTimeReport("events", 0.5)]
     closed = []
-    copy.when_closed(lambda: closed.append(True))
+    copy.add_close_listener(lambda: closed.append(True))
     copy.close()
     copy.close()
     assert (copy.closed, closed) == (True, [True])

@@ -18,7 +18,7 @@ from triplewire.broker.errors import Unauthorized
 from triplewire.broker.rights import Access
 from triplewire.broker.security.authority import OpenAuthority
 from triplewire.gates.stream.stream import open_stream
-from triplewire.gates.stream.workers.workers import Workers
+from triplewire.gates.stream.workers.workers import StreamWorkerPool
 
 from ..serving import Port, item
 
@@ -32,7 +32,7 @@ async def working(count=2, *, stream=None, authority=None, gate=None, limits=Non
     events = open_stream("events", StreamConfig(**(stream or {})), loop)
     feeds = {"events": events}
     config = StreamGateConfig(**({"port": 0, "workers": count} | (gate or {})))
-    workers = Workers(
+    workers = StreamWorkerPool(
         feeds, authority or OpenAuthority(), LimitsConfig(**(limits or {})), config, "WARNING", **more
     )
     port = Port(workers, events, (await workers.start())[0])
@@ -51,8 +51,8 @@ async def test_all_workers_deliver_all_events():
         await port.publish("before")
         paths = ["stream", "compressed", "priority", "stream?last-seen=x"]
         consumers = [(path, await port.follow(f"/events/{path}")) for path in paths * 10]
-        await until(lambda: port.server.consumers == 40)
-        assert all(worker.stats.consumers for worker in port.server._workers.values())
+        await until(lambda: port.server.consumer_count == 40)
+        assert all(worker.stats.consumer_count for worker in port.server._workers.values())
         for number in range(20):
             assert await port.post([item(number)]) == 200
         for path, consumer in consumers:
@@ -74,7 +74,7 @@ async def test_worker_directory_links_to_trackers():
 async def test_feed_counts_consumers_of_all_workers():
     async with working() as port:
         changes = [1]  # the workers' copies
-        port.stream.followed = changes.append
+        port.stream.adjust_consumer_count = changes.append
         clients = [await port.follow("/events/stream") for _ in range(6)]
         await until(lambda: sum(changes) == 7)
         for client in clients[:4]:
@@ -106,7 +106,7 @@ async def test_killed_worker_is_replaced_without_losing_events():
         await until(lambda: len(port.server._workers) == 2)
         await asyncio.gather(*(worker.ready for worker in port.server._workers.values()))
         assert victim not in port.server.pids
-        assert port.server.replaced == 1
+        assert port.server.replaced_count == 1
 
 
 class ReconnectingConsumer:
@@ -159,7 +159,7 @@ async def _reconnect(port, last_seen):
 
 
 async def test_unresponsive_worker_is_replaced(monkeypatch):
-    monkeypatch.setattr("triplewire.gates.stream.workers.process.SILENT_S", 1.5)
+    monkeypatch.setattr("triplewire.gates.stream.workers.process.UNRESPONSIVE_TIMEOUT_S", 1.5)
     async with working(1) as port:
         (victim,) = port.server.pids
         os.kill(victim, signal.SIGSTOP)
@@ -189,7 +189,7 @@ async def test_workers_serve_added_streams_and_end_closed_ones():
     async with working(1) as port:
         other = open_stream("other", StreamConfig(), asyncio.get_running_loop())
         port.feeds["other"] = other
-        port.server.refresh()
+        port.server.sync_streams()
         consumer = await port.follow("/other/stream")
         assert await port.post([item(1)], "/other/publish") == 200
         assert await consumer.ids(1) == ["1"]
@@ -204,9 +204,9 @@ class RevocableAuthority:
     def __init__(self):
         self.good = {"t1", "t2"}
         self.asked = 0
-        self.changed = []
+        self.notify_changed = []
 
-    def known(self, token):  # noqa: ARG002 - signature of `Authority`
+    def cached_access(self, token):  # noqa: ARG002 - signature of `Authority`
         return None
 
     async def access(self, token):
@@ -215,12 +215,12 @@ class RevocableAuthority:
             raise Unauthorized("the token was revoked", code="invalid_token")
         return Access(token)
 
-    def still(self, access):
+    def revalidate(self, access):
         return access
 
     def listen(self, changed):
-        self.changed.append(changed)
-        return lambda: self.changed.remove(changed)
+        self.notify_changed.append(changed)
+        return lambda: self.notify_changed.remove(changed)
 
 
 async def test_workers_validate_tokens_once_and_again_after_revocation():
@@ -234,7 +234,7 @@ async def test_workers_validate_tokens_once_and_again_after_revocation():
         assert refused.status == 401
         assert "www-authenticate" in refused.headers
         office.good.discard("t1")
-        for changed in office.changed:
+        for changed in office.notify_changed:
             changed()
         assert await first.chunk() == b""
         await port.publish(1)
@@ -247,17 +247,17 @@ async def test_worker_enforces_its_share_of_consumer_limit():
         for _ in range(2):
             await port.follow()
         assert (await port.request("GET", "/events/stream")).status == 503
-        assert port.server._each.consumers == 2
+        assert port.server._worker_config.consumers == 2
 
 
 MAIN = """
 import asyncio, sys
 from triplewire.broker.config import LimitsConfig, StreamGateConfig
 from triplewire.broker.security.authority import OpenAuthority
-from triplewire.gates.stream.workers.workers import Workers
+from triplewire.gates.stream.workers.workers import StreamWorkerPool
 
 async def main():
-    workers = Workers({}, OpenAuthority(), LimitsConfig(), StreamGateConfig(port=0, workers=2), "WARNING")
+    workers = StreamWorkerPool({}, OpenAuthority(), LimitsConfig(), StreamGateConfig(port=0, workers=2), "WARNING")
     await workers.start()
     print(*workers.pids, flush=True)
     await asyncio.sleep(600)

@@ -1,0 +1,48 @@
+"""Coalesce consecutive deltas of one query's results into a single delta."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from .model import BindingsDelta, Row
+
+
+class CoalescedDelta:
+    """The net effect of consecutive deltas: a row that is added and removed again cancels out.
+
+    The object is true if the net effect is not empty. Its size is bounded by the size of the results before
+    and after,
+    however many deltas are added.
+    """
+
+    __slots__ = ("_net_counts", "vars")
+
+    def __init__(self, vars: tuple[str, ...]) -> None:  # noqa: A002 - head.vars is the format's own name
+        self.vars = vars
+        self._net_counts: dict[Row, int] = {}  # Positive for added rows, negative for removed rows; never 0.
+
+    def __len__(self) -> int:
+        """Return the number of distinct rows that were added or removed."""
+        return len(self._net_counts)
+
+    def add(self, delta: BindingsDelta) -> None:
+        """Append the next delta, in time proportional to the size of that delta."""
+        net_counts = self._net_counts
+        for sign, bag in ((1, delta.added), (-1, delta.removed)):
+            for row, count in bag.items():
+                net_count = net_counts.get(row, 0) + sign * count
+                if net_count:
+                    net_counts[row] = net_count
+                else:
+                    net_counts.pop(row, None)
+
+    def delta(self) -> BindingsDelta:
+        """Return the net delta so far."""
+        added: Counter[Row] = Counter()
+        removed: Counter[Row] = Counter()
+        for row, count in self._net_counts.items():
+            if count > 0:
+                added[row] = count
+            else:
+                removed[row] = -count
+        return BindingsDelta(self.vars, added, removed)

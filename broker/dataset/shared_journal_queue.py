@@ -1,0 +1,140 @@
+"""The queue of this broker's writes on their way into a journal that several brokers share.
+
+The shared journal decides which broker is the writer, and may revoke that role at any time. The former writer
+must then undo the writes that the journal did not commit::
+
+    CLOSED --start_writing--> OPEN --lose_writer_role--> LOST --finish_rollback--> CLOSED
+
+Updates are applied only in the state OPEN. Their responses wait for `sync`, which returns once the journal
+has committed them. In the state LOST, `sync` raises, so no client is told of a success whose delta is then
+undone.
+"""
+
+from __future__ import annotations
+
+import time
+from collections import deque
+from collections.abc import Callable
+from enum import Enum
+from typing import NamedTuple
+
+from triplewire.broker.errors import NotTheWriter, OutcomeUnknown, RequestTooLarge
+from triplewire.broker.journal.record import JournalRecord, encode_record
+from triplewire.broker.model import QuadDelta
+
+MAX_RECORD_BYTES = 64 * 1024 * 1024
+
+
+class UncommittedWrite(NamedTuple):
+    """A delta that this broker has applied, and that the shared journal may not have committed yet."""
+
+    sequence: int
+    delta: QuadDelta
+    client: str
+    encoded_record: bytes
+
+
+class _WriterState(Enum):
+    CLOSED = 0
+    OPEN = 1
+    LOST = 2
+
+
+class SharedJournalQueue:
+    """A queue of uncommitted writes. The core thread adds to it, and the event loop sends its content to the journal.
+
+    The replication code sets `wait_for_commit` to a function that blocks until the journal has every queued write.
+    """
+
+    def __init__(self) -> None:
+        self.wait_for_commit: Callable[[], None] = lambda: None
+        self._state = _WriterState.CLOSED
+        self._queued_writes: deque[UncommittedWrite] = deque()
+        self._writes_in_flight: list[UncommittedWrite] = []
+        self._last_record_time_ms = 0
+
+    @property
+    def is_writer(self) -> bool:
+        """Whether this broker is the writer, and so applies updates."""
+        return self._state is _WriterState.OPEN
+
+    @property
+    def needs_rollback(self) -> bool:
+        """Whether this broker has lost the writer role, and may have writes to undo."""
+        return self._state is _WriterState.LOST
+
+    def check_is_writer(self) -> None:
+        """Raise `NotTheWriter` unless this broker is the writer."""
+        if self._state is not _WriterState.OPEN:
+            raise NotTheWriter("this broker is not the writer at the moment; nothing has changed")
+
+    def prepare_write(self, delta: QuadDelta, sequence: int, client: str) -> UncommittedWrite:
+        """Encode the journal record of a delta that is about to be applied.
+
+        Raises:
+            NotTheWriter: This broker is not the writer.
+            MalformedRequest: A term can't be written as N-Quads.
+            RequestTooLarge: The record is too large for the shared journal.
+        """
+        self.check_is_writer()
+        time_ms = max(int(time.time() * 1000), self._last_record_time_ms)
+        data = encode_record(JournalRecord.from_delta(delta, sequence, time_ms, client))
+        if len(data) > MAX_RECORD_BYTES:
+            raise RequestTooLarge(
+                f"the change has {len(data)} bytes, but the shared journal's limit is {MAX_RECORD_BYTES}: send it in parts"
+            )
+        self._last_record_time_ms = time_ms
+        return UncommittedWrite(sequence, delta, client, data)
+
+    def add(self, write: UncommittedWrite) -> None:
+        """Queue a write that has been applied to the local store."""
+        self._queued_writes.append(write)
+
+    def sync(self) -> None:
+        """Wait until the shared journal has committed all queued writes.
+
+        Raises:
+            OutcomeUnknown: This broker lost the writer role, so the writes may never be committed.
+        """
+        if self._state is _WriterState.OPEN and (self._queued_writes or self._writes_in_flight):
+            self.wait_for_commit()
+        if self._state is _WriterState.LOST:
+            raise OutcomeUnknown(
+                "the writer changed before the commit; this update may or may not have been applied"
+            )
+
+    def start_writing(self, last_record_time_ms: int) -> None:
+        """Accept updates from now on. New records get a timestamp no earlier than that of the journal's last record."""
+        assert self._state is _WriterState.CLOSED
+        assert not self._queued_writes
+        self._last_record_time_ms = last_record_time_ms
+        self._state = _WriterState.OPEN
+
+    def take_uncommitted(self) -> list[UncommittedWrite]:
+        """Mark the queued writes as in flight, and return all uncommitted writes, oldest first."""
+        while self._queued_writes:
+            self._writes_in_flight.append(
+                self._queued_writes[0]
+            )  # append first, so that `sync` always finds the write in one of the two
+            self._queued_writes.popleft()
+        return self._writes_in_flight
+
+    def confirm_commit(self) -> None:
+        """Forget the writes in flight, because the journal has committed them."""
+        self._writes_in_flight = []
+
+    def lose_writer_role(self) -> None:
+        """Stop accepting updates, because another broker may be the writer now."""
+        if self._state is _WriterState.OPEN:
+            self._state = _WriterState.LOST
+
+    def pop_undone_write(self) -> None:
+        """Forget the newest write in flight, because it has been undone in the store."""
+        self._writes_in_flight.pop()
+
+    def finish_rollback(self) -> None:
+        """Return to the closed state, after all writes were undone and all waiting clients got their error."""
+        assert self._state is _WriterState.LOST
+        assert not self._queued_writes
+        assert not self._writes_in_flight
+        self._state = _WriterState.CLOSED

@@ -1,0 +1,119 @@
+"""The files of an on-disk store, and the position file `store.json`, which says which records they certainly have.
+
+The store's files lag behind the journal by the deltas that were not flushed, but never hold a part of a
+delta. Records list exactly the quads that were added and removed, so replaying a record twice does no harm.
+
+After a power loss, however, the store may have deltas that the journal has lost. To detect that, the position
+file also records the machine's boot ID and whether the broker shut down cleanly.
+"""
+
+from __future__ import annotations
+
+import json
+import shutil
+from collections.abc import Iterable
+from dataclasses import asdict, dataclass
+from pathlib import Path
+
+import pyoxigraph
+
+from triplewire.broker.errors import StoreError
+from triplewire.broker.journal.record import JournalRecord
+from triplewire.broker.runtime.files import write_atomically
+
+from .delta_writer import write_delta
+
+_POSITION_FILE = "store.json"
+_BOOT_ID_PATH = Path("/proc/sys/kernel/random/boot_id")
+
+
+def open_store(path: Path) -> pyoxigraph.Store:
+    """Open the on-disk store at `path`, and create it if it does not exist.
+
+    Raises:
+        StoreError: The store can't be opened.
+    """
+    try:
+        path.mkdir(parents=True, exist_ok=True)
+        return pyoxigraph.Store(str(path))
+    except OSError as error:
+        raise make_store_error(f"the store in {path} can't be opened", error) from error
+
+
+def check_free_space(path: Path) -> None:
+    """Check that the disk has space to open the store, because RocksDB rewrites its logs on opening.
+
+    Raises:
+        StoreError: The disk is too full.
+    """
+    needed_bytes = sum(log.stat().st_size for log in path.glob("*.log"))
+    if shutil.disk_usage(path).free < needed_bytes:
+        raise StoreError(f"No space left on device: opening the store in {path} takes {needed_bytes} bytes")
+
+
+def open_read_only(path: Path) -> pyoxigraph.Store | None:
+    """Open the store read-only, which needs no disk space. Return None if it can't be read."""
+    try:
+        return pyoxigraph.Store.read_only(str(path))
+    except OSError:
+        return None
+
+
+def replay_records(store: pyoxigraph.Store, records: Iterable[JournalRecord]) -> None:
+    """Apply journal records, some of which the store may already have. Midway, the store may show an outdated state.
+
+    Raises:
+        StoreError: The store can't be written.
+    """
+    for record in records:
+        write_delta(store, record.delta())
+
+
+def make_store_error(summary: str, error: OSError) -> StoreError:
+    """Build a `StoreError` from a summary and RocksDB's message, shortened to one line."""
+    return StoreError(f"{summary}: {' '.join(str(error).split())[:300]}")
+
+
+@dataclass(frozen=True, slots=True)
+class StorePosition:
+    """The content of `store.json`: the store has every record up to `sequence`. The field names are the file's keys."""
+
+    sequence: int
+    boot: str
+    ended_well: bool
+
+    @property
+    def is_trusted(self) -> bool:
+        """Whether the store certainly has no delta that the journal has lost."""
+        return self.ended_well or (self.boot != "" and self.boot == read_boot_id())
+
+
+def read_boot_id() -> str:
+    """Return the ID of the machine's current boot, or an empty string if the system has none."""
+    try:
+        return _BOOT_ID_PATH.read_text(encoding="ascii").strip()
+    except OSError:
+        return ""
+
+
+def read_position(directory: Path) -> StorePosition | None:
+    """Read the position file. Return None if it is missing or unreadable."""
+    try:
+        return StorePosition(**json.loads((directory / _POSITION_FILE).read_bytes()))
+    except (OSError, ValueError, TypeError):
+        return None
+
+
+def write_position(directory: Path, sequence: int, *, is_clean_shutdown: bool = False) -> None:
+    """Write the position file atomically and durably.
+
+    Raises:
+        OSError: The file can't be written.
+    """
+    position = StorePosition(sequence, read_boot_id(), is_clean_shutdown)
+    write_atomically(directory / _POSITION_FILE, json.dumps(asdict(position)).encode())
+
+
+def remove_position(directory: Path) -> None:
+    """Delete the position file, so that the next start does not trust the store's files."""
+    (directory / _POSITION_FILE).unlink(missing_ok=True)

@@ -1,0 +1,78 @@
+"""The timer that sends the core a `ClockTick` when time alone may have changed the results of a query."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable
+
+from triplewire.broker.model import ClockTick, UpdateResult
+
+# The system clock can be set and the machine can sleep, so the timer checks the clock at least this often.
+_MAX_SLEEP_S = 1.0
+_MIN_CLOCK_SETBACK_NS = (
+    5 * 10**9
+)  # a smaller step back is an adjustment; deadlines wait until the clock catches up
+
+
+class TickTimer:
+    """Timer on the event loop that queues a `ClockTick` at the core's next deadline, or if the clock is set back."""
+
+    def __init__(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        next_tick: Callable[[], int | None],
+        enqueue: Callable[[ClockTick], asyncio.Future[UpdateResult | None]],
+        clock: Callable[[], int] = time.time_ns,
+    ) -> None:
+        """Create the timer. `next_tick` returns the core's next deadline in nanoseconds since 1970, or None."""
+        self._loop = loop
+        self._next_tick = next_tick
+        self._enqueue = enqueue
+        self._clock = clock
+        self._scheduled_for_ns: int | None = None
+        self._timer: asyncio.TimerHandle | None = None
+        self._is_paused = self._is_stopped = False
+        self._latest_clock_ns = 0  # the highest time that the clock has returned
+
+    def reschedule(self) -> None:
+        """Reschedule the timer if the core's next deadline has changed."""
+        if not self._is_paused and self._next_tick() != self._scheduled_for_ns:
+            self._check_deadline()
+
+    def stop(self) -> None:
+        """Stop the timer permanently."""
+        self._is_paused = self._is_stopped = True
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def _check_deadline(self) -> None:
+        """Queue a tick if one is due. Otherwise sleep until the deadline."""
+        if self._timer is not None:
+            self._timer.cancel()
+        deadline_ns = self._scheduled_for_ns = self._next_tick()
+        now_ns = self._clock()
+        was_set_back = now_ns < self._latest_clock_ns - _MIN_CLOCK_SETBACK_NS
+        self._latest_clock_ns = now_ns if was_set_back else max(now_ns, self._latest_clock_ns)
+        if was_set_back or (deadline_ns is not None and deadline_ns <= now_ns):
+            self._queue_tick(ClockTick(was_set_back))
+            return
+        # Poll even without a deadline: if the clock is set back, past deadlines become future ones again.
+        wait_s = _MAX_SLEEP_S if deadline_ns is None else min((deadline_ns - now_ns) / 1e9, _MAX_SLEEP_S)
+        self._timer = self._loop.call_later(wait_s, self._check_deadline)
+
+    def _queue_tick(self, tick: ClockTick) -> None:
+        self._is_paused = True
+        started_at = self._loop.time()
+        self._enqueue(tick).add_done_callback(
+            lambda _: self._pause_after_tick(self._loop.time() - started_at)
+        )
+
+    def _pause_after_tick(self, tick_duration_s: float) -> None:
+        """Wait as long as the last tick took, so that at least half of the core's time is left for requests."""
+        if not self._is_stopped:
+            self._timer = self._loop.call_later(min(tick_duration_s, _MAX_SLEEP_S), self._resume)
+
+    def _resume(self) -> None:
+        self._is_paused = False
+        self._check_deadline()

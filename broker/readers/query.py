@@ -1,0 +1,105 @@
+"""A query as it is sent to a reader process, and the sinks that receive its results."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field, replace
+from typing import Any, Protocol, TypeAlias
+
+from pyoxigraph import DefaultGraph, NamedNode
+
+from triplewire.broker.model import QueryForm, VariableValues
+from triplewire.broker.sparql.texts import query_form
+from triplewire.broker.sparql.translation import TranslatedQuery
+from triplewire.broker.wire.media import CSV, ResponseFormat
+
+FormatChooser: TypeAlias = Callable[[QueryForm], ResponseFormat]
+# Raises an exception if the query was canceled, or has passed its deadline.
+CancelCheck: TypeAlias = Callable[[], None]
+
+
+class SerializedResultSink(Protocol):
+    """A destination for serialized query results. It may block if the client is slow, and raise if the client is gone."""
+
+    def start(self, form: QueryForm, format_: ResponseFormat) -> None:
+        """Receive the query's form and the chosen format, before the first bytes."""
+
+    def write(self, data: bytes) -> int:
+        """Receive a chunk of the serialized results, and return its length."""
+
+
+@dataclass(frozen=True, slots=True)
+class ValidatedQuery:
+    """A query that has passed the guard and has been translated for Oxigraph, with its evaluation options.
+
+    `default_graphs` and `named_graphs` are None if the query sees the store's own dataset.
+    """
+
+    text: str
+    base_iri: str | None = None
+    prefixes: dict[str, str] = field(default_factory=dict)
+    default_graphs: tuple[NamedNode | DefaultGraph, ...] | None = None
+    named_graphs: tuple[NamedNode, ...] | None = None
+    union_default_graph: bool = False
+    shape_key: str = ""  # equal for queries that differ only in their constants
+    max_cpu_s: float = 0.0  # 0 means no limit
+    substitutions: VariableValues | None = None  # terms that replace variables
+    dataset_options: Mapping[str, Any] | None = None  # arguments for Oxigraph that override the graphs above
+    is_dry_run: bool = False  # whether `text` is an update for `execute_dry_run`
+    translated: TranslatedQuery | None = None  # what `text` was built from
+    client_text: str = ""  # the original text, in which errors are located
+    now_ns: int = 0  # the value of NOW(), in nanoseconds since 1970; 0 means the system clock
+
+    def with_substitutions(self, given: VariableValues) -> ValidatedQuery:
+        """Return a copy of the query in which the given terms replace their variables."""
+        return replace(self, substitutions=given)
+
+    def with_time_and_values(self, values_clause: str = "") -> ValidatedQuery:
+        """Return the query with `now_ns` in place of NOW(), and with a VALUES block at the start of its WHERE clause."""
+        if self.translated is None or not (self.now_ns or values_clause):
+            return self
+        return self.with_text(self.translated.text(self.now_ns, values_clause))
+
+    def with_text(self, text: str) -> ValidatedQuery:
+        """Return a copy of the query with another text."""
+        return replace(self, text=text)
+
+    def build_oxigraph_options(self) -> dict[str, Any]:
+        """Return the keyword arguments for Oxigraph's `Store.query`."""
+        options: dict[str, Any] = {"base_iri": self.base_iri, "prefixes": self.prefixes}
+        if self.default_graphs is not None or self.named_graphs is not None:
+            options["default_graph"] = list(self.default_graphs or ())
+            options["named_graphs"] = list(self.named_graphs or ())
+        elif self.union_default_graph:
+            options["use_default_graph_as_union"] = True
+        if self.dataset_options is not None:
+            options.update(self.dataset_options)
+        if self.substitutions is not None:
+            options["substitutions"] = dict(self.substitutions)
+        return options
+
+    def guess_form(self) -> QueryForm:
+        """Return the form of the query by its first keyword, or SELECT if it has none."""
+        form = query_form(self.text) or QueryForm.SELECT
+        return QueryForm.CONSTRUCT if form.is_graph else form
+
+
+class AskResultSink:
+    """A sink that collects the result of an ASK query as CSV."""
+
+    def __init__(self) -> None:
+        self.csv_bytes = b""
+
+    def choose_format(self, form: QueryForm) -> ResponseFormat:
+        """Return the CSV format. Raise `ValueError` if the query is not an ASK."""
+        if form is not QueryForm.ASK:
+            raise ValueError(f"the query is not an ASK but a {form.value}")
+        return CSV
+
+    def start(self, form: QueryForm, format_: ResponseFormat) -> None:
+        """Do nothing, because the format is always CSV."""
+
+    def write(self, data: bytes) -> int:
+        """Append a chunk of the result."""
+        self.csv_bytes += data
+        return len(data)

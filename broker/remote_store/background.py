@@ -1,0 +1,163 @@
+"""Background queries and writes, so that subscriptions and updates survive a slow or unavailable endpoint.
+
+The core thread waits only briefly for the endpoint, so that other clients are not held up. A slow write
+continues on a worker thread. A query that is slow, or fails temporarily, moves to background evaluation
+(`broker/engine/background.py`) and is retried there.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Sequence
+from concurrent.futures import Future
+from functools import partial
+
+from triplewire.broker.errors import DeadlineExceeded, EndpointUnavailable, OverBudget, WritePending
+from triplewire.broker.model import (
+    Bindings,
+    BindingsDelta,
+    DatasetView,
+    PossibleChanges,
+    QuadDelta,
+    QuadMatcher,
+    Query,
+    VariableValues,
+)
+from triplewire.broker.runtime.backoff import Backoff
+from triplewire.broker.runtime.threads import WorkerThreads
+from triplewire.broker.store.protocol import BeforeWrite
+from triplewire.spu.units.naive import NaiveSpu
+
+_FIRST_RETRY_DELAY_S, _MAX_RETRY_DELAY_S = 0.25, 30.0
+_MAX_ERROR_RESPONSES = 8  # an endpoint that keeps responding with errors may be failing on this very query
+_CANCEL_CHECK_INTERVAL_S = 0.1
+
+
+class EndpointSpu(NaiveSpu):
+    """An SPU that moves to background evaluation if the endpoint is unavailable, so that subscribers are notified later."""
+
+    def reevaluate(self, delta: QuadDelta | None, dataset: DatasetView) -> BindingsDelta:
+        """Evaluate the query after an update and return its delta. Raise `OverBudget` if the endpoint is unavailable."""
+        try:
+            return super().reevaluate(delta, dataset)
+        except EndpointUnavailable as error:
+            raise OverBudget(error.description) from error
+
+
+class RetryingDataset:
+    """A view of the endpoint for background evaluation, which retries queries until the endpoint is available.
+
+    `check_canceled` is called between attempts, and raises if the query was canceled or has passed its deadline.
+    """
+
+    def __init__(self, run_query: Callable[[Query], Bindings], check_canceled: Callable[[], None]) -> None:
+        self._run_query = run_query
+        self._check_canceled = check_canceled
+        self.now_ns = 0  # the endpoint uses its own clock
+
+    @property
+    def match(self) -> QuadMatcher:
+        """Unsupported attribute: an endpoint evaluates only queries, not quad patterns."""
+        raise AssertionError("an endpoint evaluates only queries")
+
+    def evaluate(
+        self,
+        query: Query,
+        given: Sequence[VariableValues] | None = None,
+        as_values: bool = False,  # noqa: ARG002 - required by the interface
+    ) -> Bindings:
+        """Evaluate a query, retrying with exponential back-off, and return its rows.
+
+        Raises:
+            RequestError, EndpointError: The query failed for good.
+        """
+        assert given is None, "an endpoint does not support substitutions"
+        backoff, error_responses = Backoff(_FIRST_RETRY_DELAY_S, _MAX_RETRY_DELAY_S, jitter=False), 0
+        while True:
+            try:
+                return self._run_query(query)
+            except EndpointUnavailable as error:
+                error_responses += error.is_reachable
+                if error_responses == _MAX_ERROR_RESPONSES:
+                    raise
+                try:
+                    self._sleep_cancelably(max(backoff.next_s(), error.retry_after_s or 0.0))
+                except DeadlineExceeded:
+                    raise error from None  # the endpoint's error explains the delay
+
+    def close(self) -> None:
+        """Do nothing, because the view holds no resources."""
+
+    def _sleep_cancelably(self, seconds: float) -> None:
+        deadline = time.monotonic() + seconds
+        while (remaining_s := deadline - time.monotonic()) > 0:
+            self._check_canceled()
+            time.sleep(min(remaining_s, _CANCEL_CHECK_INTERVAL_S))
+        self._check_canceled()
+
+
+class EndpointWriter:
+    """A runner of writes on worker threads, so that a slow endpoint does not block the core. Only the core thread uses it.
+
+    Args:
+        max_concurrent: The number of worker threads.
+        wait_s: How long the core waits for a write. With None, writes run on the core thread until they end.
+        on_failure: Called with the possible changes of a failed write, which may have been applied all the same.
+    """
+
+    def __init__(
+        self, max_concurrent: int, wait_s: float | None, on_failure: Callable[[PossibleChanges | None], None]
+    ) -> None:
+        self._wait_s = wait_s
+        self._workers = None if wait_s is None else WorkerThreads(max_concurrent, "endpoint")
+        self._on_failure = on_failure
+        self._pending_count = 0  # writes that the core no longer waits for
+
+    def run_write(self, write: Callable[[], bool], possible_changes: PossibleChanges | None) -> bool:
+        """Run `write`, which changes at most `possible_changes`, and return its result.
+
+        Raises:
+            BrokerError: The write failed.
+            WritePending: The write is slow, and continues in the background.
+        """
+        future: Future[bool] = Future()
+        if self._workers is None or self._wait_s is None:
+            _run_into_future(write, future)
+            return self._collect_result(future, possible_changes)
+        self._workers.submit(partial(_run_into_future, write, future))
+        try:
+            # Halve the wait for each pending write. An endpoint that is slow for all writes, for example because it
+            # serializes them, then blocks the core for at most twice `wait_s` in total.
+            future.exception(self._wait_s / 2**self._pending_count)
+        except TimeoutError:
+            self._pending_count += 1
+            raise WritePending(
+                future, partial(self._finish_pending_write, future, possible_changes)
+            ) from None
+        return self._collect_result(future, possible_changes)
+
+    def close(self) -> None:
+        """Stop the worker threads from starting further writes."""
+        if self._workers is not None:
+            self._workers.stop()
+
+    def _finish_pending_write(
+        self, future: Future[bool], possible_changes: PossibleChanges | None, before_write: BeforeWrite
+    ) -> bool:
+        """Finish a slow write on the core thread. `before_write` may come late, because an endpoint's SPUs keep their results."""
+        self._pending_count -= 1
+        result = self._collect_result(future, possible_changes)
+        before_write(possible_changes)
+        return result
+
+    def _collect_result(self, future: Future[bool], possible_changes: PossibleChanges | None) -> bool:
+        if future.exception() is not None:
+            self._on_failure(possible_changes)
+        return future.result()
+
+
+def _run_into_future(write: Callable[[], bool], future: Future[bool]) -> None:
+    try:
+        future.set_result(write())
+    except BaseException as error:  # noqa: BLE001 - the core thread raises it again
+        future.set_exception(error)

@@ -1,0 +1,210 @@
+"""Parsing and forwarding an endpoint's query responses, by their content type. Truncated responses are errors."""
+
+from __future__ import annotations
+
+import time
+from typing import Any
+
+import httpx
+import pyoxigraph
+from pyoxigraph import Literal, QueryBoolean, QueryResultsFormat, RdfFormat
+
+from triplewire.broker.config import LimitsConfig
+from triplewire.broker.errors import (
+    BrokerError,
+    EndpointError,
+    EndpointUnavailable,
+    ProtocolError,
+    RequestTooLarge,
+)
+from triplewire.broker.model import Bindings, QueryForm
+from triplewire.broker.store.protocol import CancelableSink
+from triplewire.broker.store.rows import collect_bindings
+from triplewire.broker.wire.media import (
+    JSON,
+    N_TRIPLES,
+    RESULTS_FORMATS,
+    XML,
+    ResponseFormat,
+    bare_media_type,
+    rdf_format,
+)
+from triplewire.broker.wire.results import parse_results
+
+_CHUNK_BYTES = 64 * 1024
+_EMPTY_STORE = pyoxigraph.Store()
+_TRUE = Literal(True)
+# Virtuoso answers an ASK like a SELECT with this column, and with one row or none.
+_VIRTUOSO_ASK_COLUMN = "__ASK_RETVAL"
+_TAIL_BYTES = 200
+_LAST_BYTE_BY_FORMAT = {JSON: b"}", XML: b">"}
+_FUSEKI_TRUNCATION_MARKER = b"Incomplete results"
+
+
+def build_accept_header(form: QueryForm, format_: ResponseFormat | None = None) -> str:
+    """Build an Accept header that prefers the client's format, and falls back to a lossless one."""
+    lossless = N_TRIPLES if form.is_graph else JSON
+    if format_ is None or form is QueryForm.ASK:
+        return lossless.media_type
+    return f"{format_.media_type}, {lossless.media_type};q=0.5"
+
+
+def read_bindings(
+    response: httpx.Response, form: QueryForm, limits: LimitsConfig, timeout_s: float | None = None
+) -> Bindings:
+    """Parse a response into rows, and close the response.
+
+    Raises:
+        EndpointUnavailable: The response times out or breaks off.
+        EndpointError: The response can't be parsed.
+        RequestTooLarge: The response exceeds `limits.subscription_bytes` or `limits.answer_rows`.
+    """
+    content = _read_body(response, limits.subscription_bytes, timeout_s)
+    content_type = response.headers.get("content-type")
+    try:
+        if form.is_graph:
+            triples = pyoxigraph.parse(content, format=_detect_graph_format(content_type))
+            rows = dict.fromkeys((triple.subject, triple.predicate, triple.object) for triple in triples)
+            return Bindings(("subject", "predicate", "object"), tuple(rows))
+        if _is_media_type(content_type, XML):
+            result = pyoxigraph.parse_query_results(content, format=QueryResultsFormat.XML)
+            results = collect_bindings(result, limits.answer_rows)
+        else:
+            results = parse_results(content)
+    except (SyntaxError, ProtocolError) as error:
+        raise _make_parse_error(error) from error
+    return _normalize_ask_result(results) if form is QueryForm.ASK else results
+
+
+def _read_body(response: httpx.Response, max_bytes: int, timeout_s: float | None) -> bytes:
+    deadline = None if timeout_s is None else time.monotonic() + timeout_s
+    content = bytearray()
+    try:
+        for chunk in response.iter_bytes(_CHUNK_BYTES):
+            content += chunk
+            if len(content) > max_bytes:
+                raise RequestTooLarge(
+                    f"the answer has more than {max_bytes} bytes (limits.subscription_bytes)"
+                )
+            if deadline is not None and time.monotonic() > deadline:
+                raise EndpointUnavailable("the SPARQL endpoint's response takes too long")
+    except httpx.HTTPError as error:
+        raise EndpointUnavailable(f"the SPARQL endpoint's answer broke off: {error!r}") from error
+    finally:
+        response.close()
+    return bytes(content)
+
+
+def _normalize_ask_result(results: Bindings) -> Bindings:
+    if results.vars == (_VIRTUOSO_ASK_COLUMN,):
+        return Bindings(("boolean",), ((Literal(any(row[0] != Literal(0) for row in results.rows)),),))
+    return results
+
+
+def is_ask_true(results: Bindings) -> bool:
+    """Return whether the result of an ASK query is true."""
+    return results.rows == ((_TRUE,),)
+
+
+def forward_results(
+    response: httpx.Response, form: QueryForm, format_: ResponseFormat, sink: CancelableSink
+) -> None:
+    """Stream a response into a started sink, and convert it if it is not in the requested format.
+
+    Raises:
+        EndpointError: The response breaks off, or can't be parsed.
+        BrokerError: The sink raised the exception.
+    """
+    content_type = response.headers.get("content-type")
+    body = _ResponseStream(response)
+    try:
+        if _is_media_type(content_type, format_):
+            while data := body.read(_CHUNK_BYTES):
+                sink.write(data)
+        else:
+            _convert_format(body, content_type, form, format_, sink)
+    except (httpx.HTTPError, SyntaxError, OSError, ValueError) as error:
+        if body.transport_error is not None:
+            transport_error = body.transport_error
+            raise EndpointError(f"the endpoint's answer broke off: {transport_error!r}") from transport_error
+        raise _make_parse_error(error) from error
+    if not body.is_complete(format_ if _is_media_type(content_type, format_) else None):
+        raise EndpointError("the endpoint's answer broke off: it ends in the middle")
+
+
+def write_ask_result(results: Bindings, format_: ResponseFormat, sink: CancelableSink) -> None:
+    """Serialize the result of an ASK query into `sink`."""
+    text = "ASK {}" if is_ask_true(results) else "ASK { FILTER(false) }"
+    boolean = _EMPTY_STORE.query(text)
+    assert isinstance(boolean, QueryBoolean)
+    boolean.serialize(sink, format_.writer)  # type: ignore[arg-type]  # the serializer matches the query form
+
+
+class _ResponseStream:
+    """A readable file over a response's body, so that the body is never in memory as a whole."""
+
+    def __init__(self, response: httpx.Response) -> None:
+        self._chunks = response.iter_bytes(_CHUNK_BYTES)
+        self._unread = b""
+        self._tail = b""
+        self.transport_error: httpx.HTTPError | None = None
+
+    def read(self, size: int = -1) -> bytes:
+        """Return up to `size` bytes, or no bytes at the end of the body."""
+        try:
+            while not self._unread or size < 0:
+                self._unread += next(self._chunks)
+        except StopIteration:
+            pass
+        except httpx.HTTPError as error:
+            self.transport_error = error
+            raise
+        size = len(self._unread) if size < 0 else size
+        data, self._unread = self._unread[:size], self._unread[size:]
+        self._tail = (self._tail + data[-_TAIL_BYTES:])[-_TAIL_BYTES:]
+        return data
+
+    def is_complete(self, format_: ResponseFormat | None) -> bool:
+        """Return whether the body has a proper ending. Fuseki sends status 200 even if it aborts the query midway."""
+        tail = self._tail.rstrip()
+        if tail.endswith(b"##") and _FUSEKI_TRUNCATION_MARKER in tail:
+            return False
+        return format_ not in _LAST_BYTE_BY_FORMAT or tail.endswith(_LAST_BYTE_BY_FORMAT[format_])
+
+
+def _convert_format(
+    body: _ResponseStream,
+    content_type: str | None,
+    form: QueryForm,
+    format_: ResponseFormat,
+    sink: CancelableSink,
+) -> None:
+    file: Any = body
+    if form.is_graph:
+        triples = pyoxigraph.parse(file, format=_detect_graph_format(content_type))
+        pyoxigraph.serialize(triples, sink, format=format_.writer)  # type: ignore[arg-type]  # the serializer matches the query form
+        return
+    received_format = next(
+        (candidate for candidate in RESULTS_FORMATS if _is_media_type(content_type, candidate)), JSON
+    )
+    assert isinstance(received_format.writer, QueryResultsFormat)
+    results = pyoxigraph.parse_query_results(file, format=received_format.writer)
+    results.serialize(sink, format_.writer)  # type: ignore[arg-type]  # the serializer matches the query form
+
+
+def _is_media_type(content_type: str | None, format_: ResponseFormat) -> bool:
+    return bare_media_type(content_type) in {format_.media_type, *format_.aliases}
+
+
+def _detect_graph_format(content_type: str | None) -> RdfFormat:
+    """Return the RDF format of a content type. This also accepts the old media type of N-Triples, which was requested."""
+    if _is_media_type(content_type, N_TRIPLES):
+        return RdfFormat.N_TRIPLES
+    try:
+        return rdf_format(content_type)
+    except BrokerError as error:
+        raise _make_parse_error(error) from error
+
+
+def _make_parse_error(error: Exception) -> EndpointError:
+    return EndpointError(f"the SPARQL endpoint's answer can't be read: {error}")

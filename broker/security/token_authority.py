@@ -1,0 +1,178 @@
+"""Authentication of bearer tokens from this broker or an identity provider, with a cache.
+
+A token is verified once, and its claims are cached. Its access is computed from the claims, the permissions and the
+revocations. A generation counter increases when permissions or revocations change, which makes the access be
+recomputed. So `cached_access`, which runs for every request, costs one hash, one lookup and two comparisons.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import time
+from collections import OrderedDict
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from triplewire.broker.errors import ConfigError, Unauthorized
+from triplewire.broker.rights import Access
+
+from .authority import RevocationList
+from .change_notifier import ChangeNotifier
+from .claims import TokenClaims
+from .jws import MAX_TOKEN_CHARS, Jws, invalid_token_error
+from .permissions import Permissions
+from .tokens import TokenIssuer
+
+if TYPE_CHECKING:
+    from .provider import IdentityProvider
+
+_BEARER_CHALLENGE = 'Bearer realm="triplewire"'
+
+
+@dataclass(frozen=True, slots=True)
+class TokenAccess(Access):
+    """An `Access` that carries its token's claims, so that it can be recomputed. Created only by this module."""
+
+    claims: TokenClaims | None = None
+
+
+@dataclass(slots=True)
+class _CachedToken:
+    access: Access
+    claims: TokenClaims
+    valid_until: float  # when the token must be verified again, in seconds since the epoch
+    generation: int
+
+
+class TokenAuthority:
+    """`Authority` that verifies bearer tokens, and caches up to `max_cached_tokens` of them.
+
+    A provider's tokens are cached for as long as its keys. If `tokens` is None, only the provider's tokens are valid.
+    """
+
+    def __init__(  # noqa: PLR0913 - one argument for each collaborator
+        self,
+        tokens: TokenIssuer | None,
+        permissions: Permissions,
+        revocations: RevocationList,
+        provider: IdentityProvider | None = None,
+        *,
+        max_cached_tokens: int = 10_000,
+        now: Callable[[], float] = time.time,
+    ) -> None:
+        """Create the authority.
+
+        Raises:
+            ConfigError: There is no token issuer at all, or the provider has the same issuer name as this broker.
+        """
+        if provider is None and tokens is None:
+            raise ConfigError("security.provider: required, because this broker issues no tokens")
+        if provider is not None and tokens is not None and provider.issuer == tokens.issuer:
+            raise ConfigError("security.issuer and security.provider must differ")
+        self._tokens = tokens
+        self._permissions = permissions
+        self._revocations = revocations
+        self._provider = provider
+        self._max_cached_tokens = max_cached_tokens
+        self._now = now
+        self._generation = 0
+        self._token_cache: OrderedDict[bytes, _CachedToken] = OrderedDict()
+        self._notifier = ChangeNotifier("permissions and revocations")
+
+    def cached_access(self, token: str) -> Access | None:
+        """Return the access of a cached token that is still valid, or None."""
+        if len(token) > MAX_TOKEN_CHARS:
+            return None
+        key = _cache_key(token)
+        entry = self._token_cache.get(key)
+        if entry is None:
+            return None
+        if entry.valid_until <= self._now():
+            del self._token_cache[key]
+            return None
+        if entry.generation != self._generation and not self._refresh_entry(key, entry):
+            return None
+        self._token_cache.move_to_end(key)
+        return entry.access
+
+    async def access(self, token: str | None) -> Access:
+        """Verify a token, cache it, and return its access.
+
+        Raises:
+            Unauthorized: The token is missing, invalid, expired or revoked.
+            Overloaded: The provider's keys are not cached, and the provider is unreachable.
+        """
+        if not token:
+            description = "no token: send Authorization: Bearer"
+            raise Unauthorized(description, code="invalid_request", challenge=_BEARER_CHALLENGE)
+        if (cached := self.cached_access(token)) is not None:
+            return cached
+        jws = Jws.parse(token)
+        # The unverified claim only selects the verifier, and each verifier checks the issuer itself.
+        if self._provider is not None and jws.claims.get("iss") == self._provider.issuer:
+            claims = await self._provider.verify_jws(jws)
+            valid_until = min(claims.expires, self._now() + self._provider.cache_s)
+        elif self._tokens is not None:
+            claims = self._tokens.verify_jws(jws)
+            valid_until = claims.expires
+        else:
+            raise invalid_token_error("the token is another issuer's")
+        return self._cache_token(token, claims, valid_until)
+
+    def revalidate(self, access: Access) -> Access | None:
+        """Recompute `access`, or return None if its token expired, was revoked, or was not verified by this class."""
+        if not isinstance(access, TokenAccess) or access.claims is None:
+            return None
+        if access.expires_at <= self._now() or self._is_revoked(access.claims):
+            return None
+        return self._compute_access(access.claims)
+
+    def listen(self, changed: Callable[[], None]) -> Callable[[], None]:
+        """Register a callback for revocations and permission changes, and return a function that unregisters it."""
+        return self._notifier.listen(changed)
+
+    def notify_changed(self) -> None:
+        """Invalidate all cached access and notify the listeners, after a revocation or a change of permissions."""
+        self._generation += 1
+        self._notifier.notify()
+
+    def reload_permissions(self) -> bool:
+        """Reload the permissions file, and return whether that succeeded."""
+        if not self._permissions.reload():
+            return False
+        self.notify_changed()
+        return True
+
+    def _refresh_entry(self, key: bytes, entry: _CachedToken) -> bool:
+        if self._is_revoked(entry.claims):
+            del self._token_cache[key]
+            return False
+        entry.access, entry.generation = self._compute_access(entry.claims), self._generation
+        return True
+
+    def _cache_token(self, token: str, claims: TokenClaims, valid_until: float) -> Access:
+        if self._is_revoked(claims):
+            raise invalid_token_error("the token was revoked")
+        access = self._compute_access(claims)
+        if self._max_cached_tokens:
+            self._token_cache[_cache_key(token)] = _CachedToken(access, claims, valid_until, self._generation)
+            if len(self._token_cache) > self._max_cached_tokens:
+                self._token_cache.popitem(last=False)
+        return access
+
+    def _is_revoked(self, claims: TokenClaims) -> bool:
+        return self._revocations.is_revoked(claims.client, claims.jti, claims.issued_at)
+
+    def _compute_access(self, claims: TokenClaims) -> TokenAccess:
+        is_from_provider = self._tokens is None or claims.issuer != self._tokens.issuer
+        allowed_scopes, rights = self._permissions.for_client(
+            claims.client, claims.groups, provider=is_from_provider
+        )
+        scopes = allowed_scopes if claims.scopes is None else allowed_scopes & claims.scopes
+        return TokenAccess(claims.client, scopes, rights, claims.expires, claims.issuer, claims.jti, claims)
+
+
+def _cache_key(token: str) -> bytes:
+    # JSON allows lone surrogates. Such a token is invalid, but must not raise an encoding error.
+    return hashlib.sha256(token.encode("utf-8", "surrogatepass")).digest()

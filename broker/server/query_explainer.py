@@ -1,0 +1,81 @@
+"""The content of /explain: how a subscription would be evaluated, and when time alone may next change its results."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable
+from dataclasses import asdict, replace
+from typing import Any
+
+from pyoxigraph import QueryResultsFormat, QuerySolutions, parse_query_results
+
+from triplewire.broker.config import Config
+from triplewire.broker.engine.scheduler import Scheduler
+from triplewire.broker.errors import BrokerError
+from triplewire.broker.model import Query, Term
+from triplewire.broker.sparql.guard import check_query
+from triplewire.broker.sparql.now import format_now_literal
+from triplewire.broker.wire.media import JSON
+from triplewire.spu.analysis.analysis import QueryAnalysis
+from triplewire.spu.deadlines import comparison_deadlines
+from triplewire.spu.explanation import explain_query
+from triplewire.spu.query_clock import QueryClock, next_timestamp_queries
+
+
+class QueryExplainer:
+    """The source of the explanations for /explain. Use it only on the event loop."""
+
+    def __init__(
+        self, config: Config, scheduler: Scheduler, analyze: Callable[[Query], QueryAnalysis] | None
+    ) -> None:
+        """Use `analyze` to analyze queries. If it is None, every query is explained as fully evaluated after each update."""
+        self._config = config
+        self._scheduler = scheduler
+        self._analyze = analyze
+
+    async def explain(self, query: Query) -> dict[str, Any]:
+        """Return a description of the evaluation, the query's patterns, and `next`, when time alone may change its results.
+
+        Raises:
+            BrokerError: The query is too long or too complex.
+        """
+        check_query(query.sparql, self._config.limits)
+        revisit_s = self._config.scheduler.revisit_s
+        description = asdict(await asyncio.to_thread(explain_query, query, self._analyze, revisit_s))
+        next_change = None if self._analyze is None else await self._find_next_change(query, self._analyze)
+        return (
+            description
+            if next_change is None
+            else {**description, "next": f"{format_now_literal(next_change)[1:20]}Z"}
+        )
+
+    async def _find_next_change(self, query: Query, analyze: Callable[[Query], QueryAnalysis]) -> int | None:
+        """Return the next time, in nanoseconds, at which the results may change without an update, or None if unknown."""
+        timing = analyze(query).time_dependence
+        if timing is None:
+            return None
+        now = time.time_ns()
+        clock_dependence = QueryClock(timing, analyze, self._config.scheduler.revisit_s, lambda _: None)
+        clock_dependence.set_time(now)
+        candidates = [] if clock_dependence.next_deadline_ns is None else [clock_dependence.next_deadline_ns]
+        for offset, sparql in next_timestamp_queries(timing, now):
+            try:
+                earliest = await self._select_first_value(replace(query, sparql=sparql))
+            except BrokerError:  # too expensive; the explanation is useful without `next`
+                return None
+            if earliest is not None:
+                candidates += [
+                    timestamp for timestamp in comparison_deadlines(earliest, [offset]) if timestamp > now
+                ]
+        return min(candidates, default=None)
+
+    async def _select_first_value(self, query: Query) -> Term | None:
+        results = await self._scheduler.query(query, lambda _: JSON)
+        try:
+            data = b"".join([chunk async for chunk in results.chunks()])
+        finally:
+            results.close()
+        rows = parse_query_results(data, format=QueryResultsFormat.JSON)
+        assert isinstance(rows, QuerySolutions), "it is a SELECT"
+        return next((row[0] for row in rows), None)

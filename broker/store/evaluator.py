@@ -1,0 +1,224 @@
+"""Evaluation of subscription queries and of the WHERE clauses of updates, within the core thread's time budget.
+
+A query that is known to be short runs on the core thread. Any other query runs in a reader process, which can
+be killed, while the core waits with the store lock released.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import sys
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+from triplewire.broker.config import LimitsConfig
+from triplewire.broker.dataset.dataset import Dataset
+from triplewire.broker.errors import CannotRunInline, DeadlineExceeded, OverBudget, RequestTooLarge
+from triplewire.broker.model import Bindings, QuadMatcher, Query, Term, VariableValues
+from triplewire.broker.readers.dry_run import execute_dry_run
+from triplewire.broker.readers.engine_errors import translate_query_errors
+from triplewire.broker.readers.pool import ReaderPool
+from triplewire.broker.readers.process import FrozenReader
+from triplewire.broker.readers.query import CancelCheck, ValidatedQuery
+from triplewire.broker.sparql.budget import EvaluationBudget, query_fingerprint
+from triplewire.broker.update.plan import select_solutions
+
+from .rows import RowCollector, collect_bindings, evaluate_with_values, limit_cpu_time
+
+_MAX_CORE_RESULT_BYTES = 1024 * 1024
+# On a busy machine a process waits for a processor, so its wall time may be this multiple of its processor time.
+_WALL_TIME_FACTOR = 5
+
+
+class BudgetedEvaluator:
+    """Evaluator that keeps slow queries off the core thread. Only the core thread uses it, with the store lock held.
+
+    Args:
+        dataset: The dataset to query.
+        pool: The reader processes for queries that may be slow.
+        limits: The limits on results and on the duration of updates.
+        budget_s: The time that one evaluation may take on the core thread.
+    """
+
+    def __init__(self, dataset: Dataset, pool: ReaderPool, limits: LimitsConfig, budget_s: float) -> None:
+        self.pool = pool
+        self._dataset = dataset
+        self._limits = limits
+        self._budget = EvaluationBudget(budget_s)
+        # Whether the changed quads that the next evaluations concern are in the store. If not, the results are
+        # small, and their duration says nothing about other evaluations.
+        self.changed_quads_exist = True
+        # Set while an update runs on the event loop. Only work that is known to be short may start then.
+        self.is_inline = False
+        dataset.add_listener(lambda delta: self._budget.record_write(len(delta.inserted)))
+
+    def evaluate(
+        self, query: ValidatedQuery, given: Sequence[VariableValues] | None, as_values: bool
+    ) -> Bindings:
+        """Evaluate a subscription's query, and return its rows.
+
+        Raises:
+            RequestError: The query can't be evaluated.
+            StoreError: Oxigraph failed.
+            OverBudget: The query takes longer than the core's budget.
+        """
+        budget, live_quads = self._budget, self._dataset.churn.live_quads
+        value_count = None if given is None else len(given)
+        cost_key = query.shape_key if given is None else (query.shape_key, self.changed_quads_exist)
+        is_short = budget.allows(cost_key, query.text, value_count, live_quads)
+        if self.is_inline and not is_short:
+            raise CannotRunInline
+        clock = budget.choose_clock(cost_key) if is_short else time.perf_counter
+        started_at = clock()
+        try:
+            if is_short:
+                return evaluate_with_values(query, given, as_values, self._evaluate_on_core_thread)
+            limited_query = replace(query, max_cpu_s=budget.seconds)
+            deadline = started_at + _WALL_TIME_FACTOR * budget.seconds
+            return evaluate_with_values(
+                limited_query, given, as_values, lambda variant: self._evaluate_in_reader(variant, deadline)
+            )
+        finally:
+            is_exact = clock is time.thread_time or not is_short
+            budget.record_duration(cost_key, value_count, live_quads, clock() - started_at, certain=is_exact)
+
+    @contextlib.contextmanager
+    def release_store_lock(self) -> Iterator[None]:
+        """Release the store lock for a slow block that does not use the store, so that other threads can fork."""
+        self._dataset.store_lock.release()
+        try:
+            yield
+        finally:
+            self._dataset.store_lock.acquire()
+
+    def pause(self) -> None:
+        """Release the store lock briefly, so that a waiting thread can fork a reader process."""
+        with self.release_store_lock():
+            pass
+
+    def make_solver(self, update: str) -> Callable[..., Iterable[Iterable[Term | None]]]:
+        """Return a function that evaluates the WHERE clauses of one update, all within `limits.update_s` from now."""
+        return partial(self._solve_where, update, time.perf_counter() + self._limits.update_s)
+
+    def _solve_where(
+        self,
+        update: str,
+        deadline: float,
+        sparql: str,
+        options: Mapping[str, Any],
+        *,
+        is_dry_run: bool = False,
+    ) -> Iterable[Iterable[Term | None]]:
+        """Return the solutions of one WHERE clause or of a dry run. Queries continue meanwhile; other updates wait.
+
+        Raises:
+            SyntaxError, ValueError, RuntimeError, OSError: Oxigraph raised the exception.
+            DeadlineExceeded: The update takes longer than `limits.update_s`.
+            RequestTooLarge: The solutions exceed `limits.answer_bytes`.
+        """
+        if self.is_inline:
+            raise CannotRunInline
+        budget, live_quads, cost_key = (
+            self._budget,
+            self._dataset.churn.live_quads,
+            (query_fingerprint(update), is_dry_run),
+        )
+        started_at = time.perf_counter()
+        try:
+            # A dry run also scans the quads that it has written itself. Each of those takes at least two
+            # characters.
+            if budget.allows(
+                cost_key, sparql, None, live_quads + len(update) // 2 if is_dry_run else live_quads
+            ):
+                if is_dry_run:
+                    return execute_dry_run(self._dataset.store, sparql, options)
+                return list(
+                    limit_cpu_time(
+                        select_solutions(self._dataset.store, sparql, options), deadline - started_at
+                    )
+                )
+            collector = RowCollector(self._limits.answer_bytes, "limits.answer_bytes")
+            self._run_in_reader(
+                ValidatedQuery(sparql, dataset_options=options, is_dry_run=is_dry_run), collector, deadline
+            )
+            return (
+                collector.parse_dry_run_rows() if is_dry_run else collector.parse_bindings(sys.maxsize).rows
+            )
+        except OverBudget as error:
+            raise DeadlineExceeded(
+                f"the update's WHERE took longer than {self._limits.update_s:g} s (limits.update_s): nothing has changed"
+            ) from error
+        finally:
+            budget.record_duration(cost_key, None, live_quads, time.perf_counter() - started_at)
+
+    def _evaluate_on_core_thread(self, query: ValidatedQuery) -> Bindings:
+        with translate_query_errors(query):
+            result = self._dataset.store.query(query.text, **query.build_oxigraph_options())
+            return collect_bindings(result, self._limits.answer_rows, self._budget.seconds)
+
+    def _evaluate_in_reader(self, query: ValidatedQuery, deadline: float) -> Bindings:
+        collector = RowCollector(_MAX_CORE_RESULT_BYTES)
+        try:
+            with translate_query_errors(query):
+                self._run_in_reader(query, collector, deadline)
+        except RequestTooLarge as error:
+            raise OverBudget("the results are too large for the core thread") from error
+        return collector.parse_bindings(self._limits.answer_rows)
+
+    def _run_in_reader(self, query: ValidatedQuery, collector: RowCollector, deadline: float) -> None:
+        """Run a query in a reader process, and wait for it with the store lock released."""
+
+        def check_deadline() -> None:
+            if time.perf_counter() > deadline:
+                raise OverBudget("the query takes too long")
+
+        with self.release_store_lock():
+            self.pool.run_query(query, collector.choose_format, collector, check_deadline)
+
+
+class FrozenDataset:
+    """The dataset at one point in time, held by a reader process for background evaluation.
+
+    `check_canceled` is called while a query waits for its results, and raises to cancel the query.
+    """
+
+    def __init__(
+        self,
+        prepare_query: Callable[[Query], ValidatedQuery],
+        reader: FrozenReader,
+        limits: LimitsConfig,
+        check_canceled: CancelCheck,
+        now: int,
+    ) -> None:
+        self._prepare_query = prepare_query
+        self._reader = reader
+        self._limits = limits
+        self._check_canceled = check_canceled
+        self.now_ns = now
+        self.close = reader.close
+
+    @property
+    def match(self) -> QuadMatcher:
+        """Unsupported attribute: a frozen dataset evaluates only queries, not quad patterns."""
+        raise AssertionError("a frozen dataset evaluates only queries")
+
+    def evaluate(
+        self, query: Query, given: Sequence[VariableValues] | None = None, as_values: bool = False
+    ) -> Bindings:
+        """Evaluate a query in the reader process, and return its rows.
+
+        Raises:
+            RequestError: The query can't be evaluated.
+            StoreError: Oxigraph failed.
+        """
+        validated = self._prepare_query(query)
+        return evaluate_with_values(validated, given, as_values, self._run_in_reader)
+
+    def _run_in_reader(self, validated: ValidatedQuery) -> Bindings:
+        collector = RowCollector(self._limits.subscription_bytes)
+        with translate_query_errors(validated):
+            self._reader.run_query(validated, collector.choose_format, collector, self._check_canceled)
+        return collector.parse_bindings(self._limits.answer_rows)

@@ -1,0 +1,157 @@
+"""Conversion of query results into rows, from Oxigraph's iterators or from the output of a reader process."""
+
+from __future__ import annotations
+
+import pickle
+import time
+from collections.abc import Callable, Iterable, Sequence
+from itertools import chain
+from typing import TypeAlias, TypeVar
+
+import pyoxigraph
+from pyoxigraph import (
+    Literal,
+    NamedNode,
+    Quad,
+    QueryBoolean,
+    QueryResultsFormat,
+    QuerySolutions,
+    QueryTriples,
+    RdfFormat,
+    Triple,
+)
+
+from triplewire.broker.errors import OverBudget, RequestTooLarge
+from triplewire.broker.model import Bindings, QueryForm, Row, VariableValues
+from triplewire.broker.readers.query import ValidatedQuery
+from triplewire.broker.wire.media import JSON, N_TRIPLES, ResponseFormat
+
+QueryRunner: TypeAlias = Callable[[ValidatedQuery], Bindings]
+
+_T = TypeVar("_T")
+_MAX_VALUES_ROWS = 1000
+_ROWS_PER_CLOCK_CHECK = 64
+
+
+def evaluate_with_values(
+    query: ValidatedQuery, given: Sequence[VariableValues] | None, as_values: bool, run_query: QueryRunner
+) -> Bindings:
+    """Evaluate a query once for each set of variable values in `given`, and concatenate the rows.
+
+    If `given` is None, the query is evaluated once, unrestricted. `run_query` evaluates one variant of the query.
+    """
+    if given is None:
+        return run_query(query.with_time_and_values())
+    results = [run_query(variant) for variant in _build_query_variants(query, given, as_values)]
+    if len(results) == 1:
+        return results[0]
+    if not results:
+        return Bindings((), ())
+    return Bindings(results[0].vars, tuple(chain.from_iterable(result.rows for result in results)))
+
+
+def _build_query_variants(
+    query: ValidatedQuery, given: Sequence[VariableValues], as_values: bool
+) -> Iterable[ValidatedQuery]:
+    """Yield queries that together cover all sets of variable values.
+
+    With `as_values`, the values go into VALUES blocks. Blank nodes are always substituted instead, because a
+    blank node in a query's text acts as a variable.
+    """
+    inlined: list[VariableValues] = []
+    for assignment in given:
+        if as_values and all(isinstance(term, NamedNode | Literal) for term in assignment.values()):
+            inlined.append(assignment)
+        else:
+            yield query.with_substitutions(assignment).with_time_and_values()
+    for start in range(0, len(inlined), _MAX_VALUES_ROWS):
+        batch = inlined[start : start + _MAX_VALUES_ROWS]
+        rows = " ".join([f"({' '.join(map(str, assignment.values()))})" for assignment in batch])
+        values_clause = f" VALUES ({' '.join(map(str, batch[0]))}) {{ {rows} }} "
+        yield query.with_time_and_values(values_clause)
+
+
+def collect_bindings(
+    result: QuerySolutions | QueryBoolean | QueryTriples, max_rows: int, max_cpu_s: float | None = None
+) -> Bindings:
+    """Read Oxigraph's results into `Bindings`.
+
+    Raises:
+        RequestTooLarge: There are more than `max_rows` rows.
+        OverBudget: Reading takes this thread more than `max_cpu_s` seconds of processor time.
+    """
+    if isinstance(result, QueryBoolean):
+        return Bindings(("boolean",), ((Literal(bool(result)),),))
+    if isinstance(result, QuerySolutions):
+        variables = tuple(variable.value for variable in result.variables)
+        return Bindings(variables, tuple(_enforce_limits(map(tuple, result), max_rows, max_cpu_s)))
+    return _collect_triples(result, max_rows, max_cpu_s)
+
+
+def _collect_triples(
+    triples: Iterable[Triple | Quad], max_rows: int, max_cpu_s: float | None = None
+) -> Bindings:
+    rows = _enforce_limits(
+        ((triple.subject, triple.predicate, triple.object) for triple in triples), max_rows, max_cpu_s
+    )
+    return Bindings(("subject", "predicate", "object"), tuple(dict.fromkeys(rows)))
+
+
+def _enforce_limits(rows: Iterable[Row], max_rows: int, max_cpu_s: float | None) -> Iterable[Row]:
+    for count, row in enumerate(rows if max_cpu_s is None else limit_cpu_time(rows, max_cpu_s), 1):
+        if count > max_rows:
+            raise RequestTooLarge(f"the answer has more than {max_rows} rows (limits.answer_rows)")
+        yield row
+
+
+def limit_cpu_time(rows: Iterable[_T], max_cpu_s: float) -> Iterable[_T]:
+    """Yield the rows, and raise `OverBudget` once this thread has spent `max_cpu_s` seconds on them."""
+    deadline = 0.0
+    for count, row in enumerate(rows, 1):
+        yield row
+        if not count % _ROWS_PER_CLOCK_CHECK:
+            now = time.thread_time()  # not read earlier, because that costs more than the first rows
+            deadline = deadline or now + max_cpu_s
+            if now > deadline:
+                raise OverBudget("the query takes too long for the core thread")
+
+
+class RowCollector:
+    """A sink that buffers the output of a reader process and parses it into rows."""
+
+    def __init__(self, max_bytes: int, setting: str = "limits.subscription_bytes") -> None:
+        self._max_bytes = max_bytes
+        self._limit_setting = setting
+        self._chunks: list[bytes] = []
+        self._received_bytes = 0
+        self._is_graph = False
+
+    def choose_format(self, form: QueryForm) -> ResponseFormat:
+        """Return a format that preserves every term, including the labels of blank nodes."""
+        return N_TRIPLES if form.is_graph else JSON
+
+    def start(self, form: QueryForm, format_: ResponseFormat) -> None:  # noqa: ARG002 - the format is the one from `choose_format`
+        """Record whether the results are triples or rows."""
+        self._is_graph = form.is_graph
+
+    def write(self, data: bytes) -> int:
+        """Buffer a chunk of output. Raise `RequestTooLarge` if the total exceeds the byte limit."""
+        self._chunks.append(data)
+        self._received_bytes += len(data)
+        if self._received_bytes > self._max_bytes:
+            raise RequestTooLarge(f"the answer has more than {self._max_bytes} bytes ({self._limit_setting})")
+        return len(data)
+
+    def parse_dry_run_rows(self) -> list[Row]:
+        """Return the solutions that the reader process recorded during a dry run."""
+        return list(pickle.loads(b"".join(self._chunks)))  # noqa: S301 - from our own reader process
+
+    def parse_bindings(self, max_rows: int) -> Bindings:
+        """Parse the buffered output into `Bindings`. Raise `RequestTooLarge` if it has more than `max_rows` rows."""
+        data = b"".join(self._chunks)
+        self._chunks = []
+        if self._is_graph:
+            return _collect_triples(pyoxigraph.parse(data, format=RdfFormat.N_TRIPLES), max_rows)
+        return collect_bindings(
+            pyoxigraph.parse_query_results(data, format=QueryResultsFormat.JSON), max_rows
+        )

@@ -1,0 +1,127 @@
+"""The general planner, which computes the delta of any update without changing the store.
+
+It parses the text into operations (operations.py), applies the client's rights to them (authorization.py), fetches the
+documents that LOAD names, and stages the operations one by one (plan.py).
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
+from functools import partial
+from typing import Protocol
+
+import pyoxigraph
+from pyoxigraph import NamedNode, Quad
+
+from triplewire.broker.errors import CannotRunInline, MalformedRequest, RequestError
+from triplewire.broker.model import QuadDelta, Term, Update
+from triplewire.broker.sparql.long_values import LongValues
+from triplewire.broker.sparql.prologue import end_of_declarations, format_prefix_declarations
+
+from .authorization import apply_rights
+from .operations import DataOperation, LoadOperation, ModifyOperation, Operation, OperationParser
+from .plan import UpdatePlan, WhereSolvers
+from .templates import QuadTemplate
+
+
+class WhereEvaluator(Protocol):
+    """Evaluator of the WHERE clauses of updates within the broker's time limits."""
+
+    is_inline: bool  # whether the update runs on the event loop, and so must not start anything slow
+
+    def make_solver(self, update: str) -> Callable[..., Iterable[Iterable[Term | None]]]:
+        """Return a function that evaluates the WHERE clauses of one update under a common deadline."""
+
+    def release_store_lock(self) -> contextlib.AbstractContextManager[None]:
+        """Release the store lock for a slow block that does not use the store."""
+
+    def pause(self) -> None:
+        """Release the store lock briefly, so that a waiting thread can fork a reader process."""
+
+
+class GeneralPlanner:
+    """The general planner, which handles every kind of update.
+
+    Args:
+        base_iri: The default base IRI.
+        prefixes: The default prefixes.
+        load_document: Fetches the quads of a URL for LOAD.
+        evaluator: Evaluates WHERE clauses. Without it they are evaluated on the calling thread, without a time limit.
+    """
+
+    def __init__(
+        self,
+        base_iri: str,
+        prefixes: Mapping[str, str],
+        load_document: Callable[[str], list[Quad]],
+        evaluator: WhereEvaluator | None = None,
+    ) -> None:
+        self._load_document = load_document
+        self._evaluator = evaluator
+        self._base_iri = base_iri
+        self._default_declarations = format_prefix_declarations(prefixes)
+        self.parser = OperationParser(prefixes, base_iri)
+
+    def compute_delta(
+        self, store: pyoxigraph.Store, update: Update, long_values: LongValues | None = None
+    ) -> QuadDelta:
+        """Return the delta of an update that has passed the guard.
+
+        `long_values` holds the rows of a huge VALUES block, if they were cut out of the text.
+
+        Raises:
+            RequestError: The text is not an update, or one of its operations fails.
+            SyntaxError: Oxigraph rejects a term or a pattern.
+        """
+        operations, evaluator = self.parser.parse(update.sparql), self._evaluator
+        is_inline = evaluator is not None and evaluator.is_inline
+        if is_inline and not all(
+            isinstance(operation, DataOperation | ModifyOperation) for operation in operations
+        ):
+            raise CannotRunInline  # the other operations may scan or load a whole graph
+        authorized = [
+            apply_rights(_apply_protocol_dataset(operation, update), update.rights)
+            for operation in operations
+        ]
+        resolved = [self._resolve_load(operation) for operation in authorized]
+        solvers = None
+        if evaluator is not None:
+            solve = evaluator.make_solver(update.sparql)
+            solvers = WhereSolvers(solve, partial(solve, is_dry_run=True), evaluator.pause, long_values)
+        prologue = ""
+        if long_values is not None:  # the rows were not parsed, so their prefixed names need the declarations
+            prologue = f"{self._default_declarations} {update.sparql[: end_of_declarations(update.sparql)]}"
+        return UpdatePlan(store, prologue, resolved, self._base_iri, update.rights, solvers).compute_delta()
+
+    def _resolve_load(self, operation: Operation) -> Operation:
+        """Replace a LOAD with an INSERT DATA of its document. Return other operations unchanged."""
+        if not isinstance(operation, LoadOperation):
+            return operation
+        try:
+            with (
+                contextlib.nullcontext() if self._evaluator is None else self._evaluator.release_store_lock()
+            ):
+                quads = self._load_document(operation.source.value)
+        except RequestError:
+            if not operation.silent:
+                raise
+            quads = []
+        return DataOperation(is_insert=True, template=QuadTemplate.from_triples(quads, operation.target))
+
+
+def _apply_protocol_dataset(operation: Operation, update: Update) -> Operation:
+    """Turn the request's `using-graph-uri` and `using-named-graph-uri` into the operation's USING clauses."""
+    if not isinstance(operation, ModifyOperation) or not (update.using_graphs or update.using_named_graphs):
+        return operation
+    if operation.has_dataset_clause:
+        raise MalformedRequest(
+            "the update has USING or WITH and the request has using-graph-uri: "
+            "the dataset must be given in one place (SPARQL 1.1 Protocol 2.2.3)"
+        )
+    return replace(
+        operation,
+        using=tuple(NamedNode(graph) for graph in update.using_graphs),
+        using_named=tuple(NamedNode(graph) for graph in update.using_named_graphs),
+    )

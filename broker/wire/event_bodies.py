@@ -1,0 +1,102 @@
+"""Validation of event bodies, and extraction of their quads for filters.
+
+Ztreamy's Python client silently stops receiving when it cannot parse a body of type `text/n3`, `application/json` or
+`application/ld+json`. The stream gate therefore validates these three types, and no others. It never modifies a body.
+N3 is parsed as RDF, so variables are rejected. If Oxigraph and rdflib disagree, a body can pass here and
+still break a
+client.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from typing import Any, Final
+
+import pyoxigraph
+from pyoxigraph import BlankNode, Literal, NamedNode, Quad, RdfFormat, Triple
+
+from triplewire.broker.errors import BrokerError, QueryTooComplex
+
+from .depth import check_depth, parse_untrusted_json
+from .items import Item, ItemError
+from .media import bare_media_type
+
+JSON_MEDIA_TYPE: Final = "application/json"
+_JSON_LD_MEDIA_TYPE: Final = "application/ld+json"
+_N3_MEDIA_TYPE: Final = "text/n3"
+_BASE_IRI: Final = "http://localhost/"  # Relative IRIs are valid: each client has its own base.
+_MAX_BODY_DEPTH = 100
+
+
+def check_body(event: Item) -> None:
+    """Reject an event whose body would break a Ztreamy client. Takes about 15 us per kB of N3, holding the GIL.
+
+    Raises:
+        ItemError: The body does not match its Syntax header, is nested too deeply, or has too many tokens.
+    """
+    media_type = bare_media_type(event.syntax)
+    if media_type in {JSON_MEDIA_TYPE, _JSON_LD_MEDIA_TYPE}:
+        parse_json_body(event.body)
+    elif media_type == _N3_MEDIA_TYPE:
+        _check_n3(event.body)
+
+
+def parse_json_body(body: bytes) -> Any:
+    """Parse an event body as strict JSON, rejecting the NaN and Infinity that Python would accept.
+
+    Raises:
+        ItemError: The body is not JSON, is nested too deeply, or has too many tokens.
+    """
+    value = parse_event_json(body, "body")
+    try:
+        json.dumps(value, allow_nan=False)
+    except ValueError as error:
+        raise ItemError(f"is not JSON: {error}", "body") from error
+    return value
+
+
+def parse_event_json(data: bytes, location: str) -> Any:
+    """Parse untrusted JSON bytes, and report any failure as an `ItemError` at `location`."""
+    try:
+        return parse_untrusted_json(data.decode())
+    except QueryTooComplex as error:
+        raise ItemError(error.description, location) from error
+    except UnicodeDecodeError as error:
+        raise ItemError(f"byte {error.start} is not UTF-8", location) from error
+    except ValueError as error:
+        raise ItemError(f"is not JSON: {error}", location) from error
+
+
+def _check_n3(body: bytes) -> None:
+    try:
+        for _ in pyoxigraph.parse(body, format=RdfFormat.N3, base_iri=_BASE_IRI):
+            pass
+    except (SyntaxError, ValueError) as error:
+        raise ItemError(f"is not N3 of RDF: {ascii(str(error))[1:-1]:.300}", "body") from error
+
+
+def parse_body_quads(body: bytes, format_: RdfFormat) -> tuple[Quad, ...]:
+    """Return the quads in an event body, or an empty tuple if the body is malformed or nested too deeply."""
+    try:
+        check_depth(body, format_, _MAX_BODY_DEPTH)
+        return tuple(pyoxigraph.parse(body, format=format_, base_iri=_BASE_IRI))
+    except (BrokerError, ValueError, SyntaxError):  # Oxigraph raises SyntaxError.
+        return ()
+
+
+def iter_iris(quad: Quad) -> Iterator[str]:
+    """Yield the IRIs in a quad's triple, including datatype IRIs and IRIs inside triple terms."""
+    pending_terms: list[NamedNode | BlankNode | Literal | Triple] = [
+        quad.subject,
+        quad.predicate,
+        quad.object,
+    ]
+    while pending_terms:
+        term = pending_terms.pop()
+        if isinstance(term, NamedNode):
+            yield term.value
+        elif isinstance(term, Literal):
+            yield term.datatype.value
+        elif isinstance(term, Triple):
+            pending_terms += [term.subject, term.predicate, term.object]

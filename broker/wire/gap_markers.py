@@ -1,0 +1,75 @@
+"""Gap markers: events that take the place of events that a relay could not fetch.
+
+::
+
+    Event-Id: gap-<chain>-<first>-<last>          identical on every relay
+    Source-Id: <the stream's own ID>
+    Syntax: application/json
+    Event-Type: Triplewire-Gap
+
+    {"gap": {"chain": "0011223344556677", "publisher": "client-1", "first": 7, "last": 9}}
+
+A client that does not know about gap markers sees an ordinary event.
+
+If the chain is "*", `first` and `last` are Unix times, and any event published between them may be missing.
+"""
+
+from __future__ import annotations
+
+import json
+from typing import Final, NamedTuple
+
+from .items import Item
+
+GAP_EVENT_TYPE: Final = "Triplewire-Gap"
+ANY_CHAIN: Final = "*"
+_JSON_MEDIA_TYPE: Final = "application/json"
+# A longer body cannot be a gap marker, and is not parsed.
+_MAX_MARKER_BYTES: Final = 4096
+
+
+class MissingEvents(NamedTuple):
+    """Range of missing events, `first` to `last`, in one publishing relay's chain of numbered events.
+
+    `publisher` is the client that the chain is certified for, or "" if there is none.
+    """
+
+    chain: str
+    publisher: str
+    first: int
+    last: int
+
+
+def create_gap_marker(missing: MissingEvents, source_id: str) -> Item:
+    """Create the marker event for a range of missing events in the stream whose Source-Id is `source_id`.
+
+    Raises:
+        ItemError: The values are not allowed in an event.
+    """
+    body = json.dumps({"gap": missing._asdict()}, separators=(",", ":")).encode()
+    event_id = f"gap-{missing.chain}-{missing.first}-{missing.last}"
+    return Item(event_id, source_id, _JSON_MEDIA_TYPE, body, event_type=GAP_EVENT_TYPE)
+
+
+def parse_gap_marker(event: Item) -> MissingEvents | None:
+    """Return the range that a gap marker describes, or None if the event is not a valid gap marker."""
+    if (
+        event.event_type != GAP_EVENT_TYPE
+        or event.syntax != _JSON_MEDIA_TYPE
+        or len(event.body) > _MAX_MARKER_BYTES
+    ):
+        return None
+    try:
+        document = json.loads(event.body)
+    except (ValueError, RecursionError):
+        return None
+    gap = document.get("gap") if isinstance(document, dict) else None
+    if not isinstance(gap, dict):
+        return None
+    chain, publisher, first, last = (gap.get(name) for name in MissingEvents._fields)
+    if not isinstance(chain, str) or not isinstance(publisher, str) or not chain:
+        return None
+    # isinstance() would accept JSON's true, because bool is a subclass of int.
+    if type(first) is not int or type(last) is not int or not 0 < first <= last:
+        return None
+    return MissingEvents(chain, publisher, first, last)

@@ -1,0 +1,145 @@
+"""Read a broker's /metrics, and compute rates and quantiles between two readings."""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import TypeAlias
+
+from prometheus_client.parser import text_string_to_metric_families
+
+from triplewire.broker.errors import BrokerMisbehaved
+from triplewire.clients.protocol.addresses import EndpointUrls
+from triplewire.clients.protocol.authorization import Authorization
+from triplewire.clients.protocol.flows import HttpCall, HttpFlows
+from triplewire.clients.protocol.http_drivers import HttpDriver
+from triplewire.clients.settings import ClientSettings
+
+Labels: TypeAlias = "frozenset[tuple[str, str]]"
+
+
+@dataclass(frozen=True, slots=True)
+class MetricsSnapshot:
+    """All samples of one reading of /metrics, by name and labels. `taken_at` is a monotonic time in seconds."""
+
+    samples: Mapping[str, Mapping[Labels, float]]
+    taken_at: float
+
+    @classmethod
+    def parse(cls, text: str, at: float) -> MetricsSnapshot:
+        """Parse a page in Prometheus's text format.
+
+        Raises:
+            BrokerMisbehaved: The text is malformed, or is not from a Triplewire broker.
+        """
+        samples: dict[str, dict[Labels, float]] = {}
+        try:
+            for family in text_string_to_metric_families(text):
+                for sample in family.samples:
+                    samples.setdefault(sample.name, {})[frozenset(sample.labels.items())] = sample.value
+        except (ValueError, KeyError, IndexError) as error:
+            raise BrokerMisbehaved(f"the response is not a page of metrics: {error!s:.200}") from error
+        if "triplewire_healthy" not in samples:
+            raise BrokerMisbehaved("the metrics there are not those of a Triplewire broker")
+        return cls(samples, at)
+
+    def value(self, name: str, **labels: str) -> float | None:
+        """Return the sum of the samples of metric `name` that have `labels`, or None if there are none."""
+        required_labels = labels.items()
+        values = [
+            value
+            for sample_labels, value in self.samples.get(name, {}).items()
+            if required_labels <= sample_labels
+        ]
+        return sum(values) if values else None
+
+    def sum_by(self, name: str, *labels: str) -> dict[tuple[str, ...], float]:
+        """Return the sums of the samples of metric `name`, grouped by the values of `labels`."""
+        totals: dict[tuple[str, ...], float] = {}
+        for sample_labels, value in self.samples.get(name, {}).items():
+            label_values = dict(sample_labels)
+            key = tuple(label_values.get(label, "") for label in labels)
+            totals[key] = totals.get(key, 0.0) + value
+        return totals
+
+
+@dataclass(frozen=True, slots=True)
+class MetricsInterval:
+    """The interval between two readings of a broker's metrics."""
+
+    earlier: MetricsSnapshot
+    latest: MetricsSnapshot
+
+    @property
+    def seconds(self) -> float:
+        """The length of the interval."""
+        return self.latest.taken_at - self.earlier.taken_at
+
+    def rate(self, name: str, **labels: str) -> float | None:
+        """Return a counter's increase per second, or None if the counter is missing or the broker has restarted."""
+        before, now = self.earlier.value(name, **labels), self.latest.value(name, **labels)
+        if before is None or now is None or now < before or self.seconds <= 0:
+            return None
+        return (now - before) / self.seconds
+
+    def rates(self, name: str, label: str) -> dict[str, float]:
+        """Return a counter's increase per second for each value of `label`, omitting those that did not increase."""
+        before = self.earlier.sum_by(name, label)
+        increases = {
+            key: value - before.get(key, 0.0) for key, value in self.latest.sum_by(name, label).items()
+        }
+        return {key[0]: increase / self.seconds for key, increase in increases.items() if increase > 0}
+
+    def quantile(self, part: float, name: str) -> float | None:
+        """Estimate a quantile of the observations that a histogram got in this interval, or return None if it got none.
+
+        As in Prometheus, values are assumed to be spread evenly within a bucket, and to end at the highest
+        finite bound.
+        """
+        before, now = self.earlier.sum_by(f"{name}_bucket", "le"), self.latest.sum_by(f"{name}_bucket", "le")
+        counts = sorted((float(key[0]), value - before.get(key, 0.0)) for key, value in now.items())
+        if not counts or counts[-1][1] <= 0 or any(count < 0 for _, count in counts):
+            return None
+        rank = part * counts[-1][1]
+        low, below = 0.0, 0.0
+        for high, count in counts:
+            if count >= rank:
+                if math.isinf(high):
+                    return low
+                return high if count == below else low + (high - low) * (rank - below) / (count - below)
+            low, below = high, count
+        raise AssertionError("the last bucket holds all")
+
+
+class MetricsClient:
+    """A client that reads the /metrics page of one broker."""
+
+    def __init__(
+        self,
+        url: str,
+        *,
+        settings: ClientSettings | None = None,
+        authorization: Authorization | None = None,
+    ) -> None:
+        settings = settings or ClientSettings()
+        self._flows = HttpFlows(settings, authorization)
+        self._url = f"{EndpointUrls.from_url(url).graph_store.removesuffix('/rdf-graph-store')}/metrics"
+        self._driver = HttpDriver(settings)
+
+    def read(self) -> MetricsSnapshot:
+        """Fetch the current metrics.
+
+        Raises:
+            ConnectionLost: The broker is unreachable.
+            BrokerRefused: The client lacks the scope admin, or the server has no metrics.
+            BrokerMisbehaved: The response is not a broker's metrics.
+        """
+        call = HttpCall("GET", self._url, is_repeatable=True)
+        reply = self._driver.run(self._flows.request_or_raise(call, "text/plain; version=0.0.4"))
+        return MetricsSnapshot.parse(reply.body.decode("utf-8", "replace"), time.monotonic())
+
+    def close(self) -> None:
+        """Close the connection."""
+        self._driver.close()

@@ -1,0 +1,189 @@
+"""Spark SQL expressions that parse numbers and write the canonical forms of their datatypes (XSD 1.1 part 2, E.1).
+
+The expressions work on digit strings and not on binary numbers, so a number may have any length.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from decimal import Decimal
+from typing import Final
+
+from pyspark.sql import Column
+from pyspark.sql import functions as F  # noqa: N812
+
+from triplewire.clients.historic.lexical import XSD
+from triplewire.clients.historic.plan import NumberFormat
+
+FLOAT_DATATYPES: Final = frozenset((f"{XSD}double", f"{XSD}float"))
+XSD_DECIMAL: Final = f"{XSD}decimal"
+_INTEGER_PATTERN: Final = r"^[+-]?[0-9]+(?:\.0*)?\z"
+_DECIMAL_PATTERN: Final = r"^[+-]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)\z"
+_DOUBLE_PATTERN: Final = r"^[+-]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][+-]?[0-9]+)?\z"
+XML_WHITESPACE: Final = " \t\r\n"
+_MAX_DOUBLE: Final = 1.7976931348623157e308
+_MIN_NORMAL_DOUBLE: Final = 2.2250738585072014e-308  # Smaller doubles have fewer significant digits.
+_EXACT_DOUBLE_DIGITS: Final = 15  # This many digits survive a conversion to a double and back.
+_SHORT_DECIMAL_PATTERN: Final = r"^-?[0-9]{1,15}(?:\.[0-9]*)?\z"
+
+
+def normalize_number_text(text: Column, number_format: NumberFormat) -> Column:
+    """Trim a number, remove its grouping separators, and use a decimal point. Misplaced separators give null."""
+    text = F.btrim(text, F.lit(XML_WHITESPACE))
+    is_invalid: Column | None = None
+    if number_format.grouping:
+        group, point = re.escape(number_format.grouping), re.escape(number_format.decimal)
+        grouped_pattern = rf"^[+-]?[0-9]{{1,3}}(?:{group}[0-9]{{3}})+(?:{point}[0-9]*)?(?:[eE][+-]?[0-9]+)?\z"
+        is_invalid = text.contains(number_format.grouping) & ~text.rlike(grouped_pattern)
+    if number_format.decimal != ".":
+        has_stray_point = text.contains(".") if number_format.grouping != "." else F.lit(False)
+        is_invalid = has_stray_point if is_invalid is None else is_invalid | has_stray_point
+    normalized = F.replace(text, F.lit(number_format.grouping), F.lit("")) if number_format.grouping else text
+    if number_format.decimal != ".":
+        normalized = F.replace(normalized, F.lit(number_format.decimal), F.lit("."))
+    return normalized if is_invalid is None else F.when(~is_invalid, normalized)
+
+
+def multiply_exactly(text: Column, factor: str) -> Column:
+    """Multiply a normalized number by `factor`, with at most nine fractional digits. Other texts stay unchanged."""
+    product = text.try_cast("decimal(26,9)") * F.lit(Decimal(factor))
+    digits = F.regexp_replace(product.cast("string"), r"\.?0+\z", "")
+    product_text = F.when(product.cast("string").contains("."), digits).otherwise(product.cast("string"))
+    return F.coalesce(product_text, text)
+
+
+def infer_number_datatype(text: Column, as_double: Column) -> Column:
+    """Return the IRI of the first of xsd:integer, xsd:decimal and xsd:double that fits a normalized number, or null."""
+    return (
+        F.when(text.rlike(r"^[+-]?[0-9]+\z"), F.lit(f"{XSD}integer"))
+        .when(text.rlike(_DECIMAL_PATTERN), F.lit(XSD_DECIMAL))
+        .when(as_double.isNotNull(), F.lit(f"{XSD}double"))
+    )
+
+
+def canonical_integer(text: Column) -> Column:
+    """Return the canonical xsd:integer form of a text, such as `-7` for `-007.0`, or null."""
+    integer_part = F.substring_index(text, ".", 1)
+    return F.when(text.rlike(r"^-?[1-9][0-9]*\z"), text).when(
+        text.rlike(_INTEGER_PATTERN),
+        _restore_sign(integer_part, _strip_leading_zeros(_strip_sign(integer_part))),
+    )
+
+
+def canonical_decimal(text: Column) -> Column:
+    """Return the canonical xsd:decimal form of a text, such as `20.5` for `020.50` and `20` for `20.0`, or null."""
+    digits = _strip_sign(text)
+    fraction = F.rtrim(
+        F.when(digits.contains("."), F.substring_index(digits, ".", -1)).otherwise(""), F.lit("0")
+    )
+    integer_part = _strip_leading_zeros(F.substring_index(digits, ".", 1))
+    unsigned_form = F.concat(
+        integer_part, F.when(fraction == "", "").otherwise(F.concat(F.lit("."), fraction))
+    )
+    return F.when(text.rlike(r"^-?[1-9][0-9]*(?:\.[0-9]*[1-9])?\z"), text).when(
+        text.rlike(_DECIMAL_PATTERN), _restore_sign(text, unsigned_form)
+    )
+
+
+def canonical_double(text: Column, store_column: Callable[[Column], Column]) -> Column:
+    """Return the canonical xsd:double form of a text, such as `2.05E1` for `20.50`. INF and NaN stay; an overflow gives null.
+
+    A text with few digits keeps its digits. Otherwise the result has the fewest digits that identify the
+    double, which Java before version 19 does not always print (JDK-4511638). Nearly all measurements are
+    short and have no exponent, and take a fast path with few operations. `store_column` stores a reused
+    expression as a column.
+    """
+    is_short_decimal = (F.length(text) <= _EXACT_DOUBLE_DIGITS + 1) & text.rlike(_SHORT_DECIMAL_PATTERN)
+    digits = store_column(F.when(~is_short_decimal, _shortest_digits(text)))
+    sign = F.when(text.startswith("-"), "-").otherwise("")
+    special = F.when(text.isin("INF", "-INF", "NaN"), text).when(text == "+INF", "INF")
+    general_form = F.when(digits.isNotNull(), F.concat(sign, _to_scientific_notation(digits))).otherwise(
+        special
+    )
+    return F.when(
+        is_short_decimal, F.concat(sign, _format_scientific(_strip_sign(text), F.lit(0)))
+    ).otherwise(general_form)
+
+
+def _shortest_digits(text: Column) -> Column:
+    """Return the shortest unsigned text for a double, or null if the text is not a number or overflows."""
+    value = F.abs(F.when(text.rlike(_DOUBLE_PATTERN), text).try_cast("canonical_double"))
+    digit_count = F.length(_significant_digits(_extract_mantissa(_strip_sign(text))))
+    shortest = F.when((digit_count <= _EXACT_DOUBLE_DIGITS) & (value > _MIN_NORMAL_DOUBLE), _strip_sign(text))
+    for count in (1, _EXACT_DOUBLE_DIGITS, _EXACT_DOUBLE_DIGITS + 1):
+        candidate = F.printf(F.lit(f"%.{count - 1}e"), value)
+        shortest = shortest.when(candidate.try_cast("canonical_double") == value, candidate)
+    return F.when(value <= _MAX_DOUBLE, shortest.otherwise(value.cast("string")))
+
+
+def canonical_double_in_lambda(text: Column) -> Column:
+    """Return `canonical_double` for use inside a Spark lambda, where no columns can be stored.
+
+    The text is bound by another lambda. Otherwise Spark would copy its expression at each use, and the plan
+    would explode.
+    """
+    return F.get(
+        F.transform(F.array(text), lambda bound: canonical_double(bound, lambda column: column)), F.lit(0)
+    )
+
+
+def _to_scientific_notation(text: Column) -> Column:
+    """Convert an unsigned number, with or without an exponent, to scientific notation."""
+    exponent = F.when(
+        _uppercase_exponent_mark(text).contains("E"),
+        F.substring_index(_uppercase_exponent_mark(text), "E", -1),
+    ).otherwise("0")
+    return _format_scientific(_extract_mantissa(text), exponent.try_cast("int"))
+
+
+def _format_scientific(mantissa: Column, power: Column) -> Column:
+    """Format `mantissa` times ten to the `power` in scientific notation, such as `2.5E2` for `0250.0`."""
+    digits = F.replace(mantissa, F.lit("."), F.lit(""))
+    without_leading_zeros = F.ltrim(digits, F.lit("0"))
+    significant = F.rtrim(without_leading_zeros, F.lit("0"))
+    fraction = F.substring(significant, 2, 800)
+    exponent = (
+        F.length(F.substring_index(mantissa, ".", 1))
+        - 1
+        - F.length(digits)
+        + F.length(without_leading_zeros)
+        + power
+    )
+    scientific = F.concat(
+        F.substring(significant, 1, 1),
+        F.lit("."),
+        F.when(fraction == "", "0").otherwise(fraction),
+        F.lit("E"),
+        exponent.cast("string"),
+    )
+    return F.when(significant == "", "0.0E0").otherwise(scientific)
+
+
+def _extract_mantissa(text: Column) -> Column:
+    return F.substring_index(_uppercase_exponent_mark(text), "E", 1)
+
+
+def _uppercase_exponent_mark(text: Column) -> Column:
+    """Replace `e` by `E`. Spark's `upper` is avoided because it takes seconds to load its Unicode tables."""
+    return F.replace(text, F.lit("e"), F.lit("E"))
+
+
+def _significant_digits(mantissa: Column) -> Column:
+    return F.btrim(F.replace(mantissa, F.lit("."), F.lit("")), F.lit("0"))
+
+
+def _strip_sign(text: Column) -> Column:
+    return F.ltrim(text, F.lit("+-"))
+
+
+def _strip_leading_zeros(digits: Column) -> Column:
+    """Remove leading zeros, but keep one zero if no other digit remains."""
+    stripped = F.ltrim(digits, F.lit("0"))
+    return F.when(stripped == "", "0").otherwise(stripped)
+
+
+def _restore_sign(text: Column, unsigned_form: Column) -> Column:
+    return F.when(
+        text.startswith("-") & (unsigned_form != "0"), F.concat(F.lit("-"), unsigned_form)
+    ).otherwise(unsigned_form)

@@ -1,0 +1,302 @@
+"""A subscription as an MCP resource: its current results, and the changes since it was last read."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Any
+
+from pyoxigraph import Literal
+
+from triplewire.broker.errors import ConnectionLost
+from triplewire.broker.model import Notification, Row, Term
+from triplewire.clients.callbacks import Callbacks
+from triplewire.clients.live_query import LiveQuery
+
+from .errors import ToolRefused, describe_error
+from .limits import McpLimits
+from .truncation import json_size, take_within_limits
+
+_XSD = "http://www.w3.org/2001/XMLSchema#"
+# Literals that need no quotes (SPARQL 1.1 Query, 19.8: signed INTEGER, DECIMAL and DOUBLE, and BooleanLiteral).
+_UNQUOTED_LITERAL_PATTERNS = {
+    f"{_XSD}integer": re.compile(r"[+-]?[0-9]+"),
+    f"{_XSD}decimal": re.compile(r"[+-]?[0-9]*\.[0-9]+"),
+    f"{_XSD}double": re.compile(r"[+-]?(?:[0-9]+\.[0-9]*|\.[0-9]+|[0-9]+)[eE][+-]?[0-9]+"),
+    f"{_XSD}boolean": re.compile(r"true|false"),
+}
+RESOURCE_URI_PREFIX = "triplewire://subscriptions/"
+
+
+@dataclass(frozen=True, slots=True)
+class FormattedChange:
+    """The rows that one notification added and removed, formatted for display."""
+
+    number: int
+    timestamp: str
+    added: list[list[str | None]]
+    removed: list[list[str | None]]
+    follows_reconnect: bool = False  # combines all changes made while the connection was lost
+
+    @property
+    def row_count(self) -> int:
+        """The number of added and removed rows."""
+        return len(self.added) + len(self.removed)
+
+
+class ChangeHistory:
+    """The recent changes of a subscription, limited to `max_changes` changes and `max_rows` rows in total.
+
+    Changes are numbered from 1, and 0 stands for the initial results. A reader asks for the changes after a
+    number. If some of them were dropped, or the connection was lost meanwhile, the response says so. The
+    current results are correct either way.
+    """
+
+    def __init__(self, max_changes: int, max_rows: int) -> None:
+        self._max_changes = max_changes
+        self._max_rows = max_rows
+        self._changes: deque[FormattedChange] = deque()
+        self._row_count = 0
+        self.last_number = 0
+
+    def add(self, change: FormattedChange) -> None:
+        """Append the change with the next number, and drop the oldest changes beyond the limits."""
+        assert change.number == self.last_number + 1
+        self.last_number = change.number
+        self._changes.append(change)
+        self._row_count += change.row_count
+        while self._changes and (len(self._changes) > self._max_changes or self._row_count > self._max_rows):
+            self._row_count -= self._changes.popleft().row_count
+
+    def skip_change(self) -> None:
+        """Count a change that is too large to store, and drop all earlier ones. Readers see a gap."""
+        self._changes.clear()
+        self._row_count = 0
+        self.last_number += 1
+
+    def changes_after(self, number: int) -> Iterator[FormattedChange]:
+        """Return the stored changes after a number, in order."""
+        return (change for change in self._changes if change.number > number)
+
+    def describe_gap(self, number: int) -> dict[str, Any] | None:
+        """Return the range of changes after a number that are no longer stored, or None if all are stored."""
+        first_stored = next((change.number for change in self.changes_after(number)), self.last_number + 1)
+        if first_stored <= number + 1:
+            return None
+        return {
+            "from": number + 1,
+            "to": first_stored - 1,
+            "note": "These changes are no longer kept. The current results include their effect.",
+        }
+
+
+def format_term(term: Term) -> str:
+    """Format a term in SPARQL syntax, without quotes if the syntax allows that."""
+    if isinstance(term, Literal):
+        pattern = _UNQUOTED_LITERAL_PATTERNS.get(term.datatype.value)
+        if pattern is not None and pattern.fullmatch(term.value):
+            return term.value
+    return str(term)
+
+
+def format_row(row: Iterable[Term | None] | Row) -> list[str | None]:
+    """Format the terms of a row. An unbound variable stays None."""
+    return [None if term is None else format_term(term) for term in row]
+
+
+class McpSubscription(Callbacks):
+    """The state of one subscription of an MCP caller. `on_change` is called when there is something new to read."""
+
+    def __init__(
+        self, subscription_id: str, sparql: str, url: str, limits: McpLimits, on_change: Callable[[], None]
+    ) -> None:
+        super().__init__()
+        self.id = subscription_id
+        self.sparql = sparql
+        self.url = url
+        self.live: LiveQuery | None = None
+        self.end_reason: str | None = None
+        self._limits = limits
+        self._on_change = on_change
+        self._history = ChangeHistory(limits.history_changes, limits.history_rows)
+        self._last_read_number = 0
+        self._disconnected_at: str | None = None
+        self._has_reconnected = False
+        self._wakeup = asyncio.Event()
+
+    @property
+    def uri(self) -> str:
+        """The URI of the subscription's resource."""
+        return f"{RESOURCE_URI_PREFIX}{self.id}"
+
+    @property
+    def exceeds_row_limit(self) -> bool:
+        """Whether the results have more rows than a subscription may have."""
+        return self._count_rows() > self._limits.subscription_rows
+
+    def on_notification(self, notification: Notification) -> None:
+        """Add a notification to the history, and wake the readers."""
+        delta = notification.delta
+        number = self._history.last_number + 1
+        if delta.added.total() + delta.removed.total() > self._limits.history_rows:
+            self._history.skip_change()
+        else:
+            added, removed = _format_rows(delta.added.elements()), _format_rows(delta.removed.elements())
+            self._history.add(
+                FormattedChange(
+                    number, _current_timestamp(), added, removed, follows_reconnect=self._has_reconnected
+                )
+            )
+        self._has_reconnected = False
+        self._notify_readers()
+
+    def on_error(self, error: Exception) -> None:
+        """End the subscription, with the error as the reason."""
+        self.end(describe_error(error) or "the subscription has failed")
+
+    def on_disconnect(self, _: ConnectionLost) -> None:
+        """Record that the connection is lost. After reconnecting, the missed changes arrive as one."""
+        if self.end_reason is None:
+            self._disconnected_at = _current_timestamp()
+            self._notify_readers()
+
+    def on_reconnect(self, _: None) -> None:
+        """Record that the connection is restored."""
+        if self._disconnected_at is not None:
+            self._disconnected_at, self._has_reconnected = None, True
+            self._notify_readers()
+
+    def end(self, reason: str) -> None:
+        """Mark the subscription as ended, and wake the readers."""
+        if self.end_reason is None:
+            self.end_reason = reason
+            self._notify_readers()
+
+    async def wait_for_change(self, since: int | None, timeout_s: float) -> None:
+        """Wait until there is a change after `since`, the subscription has ended, or the timeout has passed."""
+        start_after = self._last_read_number if since is None else since
+        try:
+            async with asyncio.timeout(timeout_s):
+                while self._history.last_number <= start_after and self.end_reason is None:
+                    self._wakeup.clear()
+                    await self._wakeup.wait()
+        except TimeoutError:
+            return
+
+    def read_initial_results(self, max_rows: int) -> dict[str, Any]:
+        """Return the response of the `subscribe` tool, and mark all changes so far as read."""
+        self._last_read_number = self._history.last_number
+        return {
+            "subscription": self.id,
+            "resource": self.uri,
+            "vars": list(self._variables()),
+            "number": self._history.last_number,
+            **self._build_results(max_rows, self._limits.answer_bytes),
+        }
+
+    def read(self, since: int | None, max_rows: int) -> dict[str, Any]:
+        """Return the current results and the changes after `since`, or after the last read if `since` is None.
+
+        Raises:
+            ToolRefused: There is no change with that number yet.
+        """
+        start_after = self._last_read_number if since is None else since
+        if not 0 <= start_after <= self._history.last_number:
+            raise ToolRefused(
+                f"since: expected a number from 0 to {self._history.last_number}, not {start_after}"
+            )
+        changes, gap = self._build_changes(start_after, max_rows)
+        last_included = changes[-1]["number"] if changes else self._history.last_number
+        if since is None:
+            self._last_read_number = last_included
+        document: dict[str, Any] = {
+            "subscription": self.id,
+            "state": self._describe_state(),
+            "since": start_after,
+            "number": last_included,
+            "vars": list(self._variables()),
+            "changes": changes,
+        }
+        if gap is not None:
+            document["gap"] = gap
+        if last_included < self._history.last_number:
+            document["more"] = f"Changes up to {self._history.last_number} are waiting: read again."
+        if self.end_reason is not None:
+            document["ended"] = self.end_reason
+        return {**document, "answer": self._build_results(max_rows, self._limits.answer_bytes // 2)}
+
+    def _build_changes(
+        self, start_after: int, max_rows: int
+    ) -> tuple[list[dict[str, Any]], dict[str, Any] | None]:
+        gap = self._history.describe_gap(start_after)
+        remaining_bytes, remaining_rows = self._limits.answer_bytes // 2, min(max_rows, self._limits.rows)
+        documents: list[dict[str, Any]] = []
+        for change in self._history.changes_after(start_after):
+            document, used_bytes = _build_change_document(change, remaining_rows, remaining_bytes)
+            is_complete = len(document["added"]) + len(document["removed"]) == change.row_count
+            if documents and not is_complete:
+                break  # the next read starts with this change
+            documents.append(document)
+            remaining_bytes -= used_bytes
+            remaining_rows -= change.row_count
+        return documents, gap
+
+    def _build_results(self, max_rows: int, max_bytes: int) -> dict[str, Any]:
+        count = self._count_rows()
+        row_limit = min(max_rows, self._limits.rows)
+        all_rows = () if self.live is None else self.live.results.rows.elements()
+        included_rows, _ = take_within_limits(map(format_row, all_rows), row_limit, max_bytes)
+        document: dict[str, Any] = {"rows": included_rows, "count": count}
+        if len(included_rows) < count:
+            document["note"] = (
+                f"Cut: {len(included_rows)} of the {count} rows of the current results are given."
+            )
+        return document
+
+    def _describe_state(self) -> str:
+        if self.end_reason is not None:
+            return "ended"
+        return (
+            "live"
+            if self._disconnected_at is None
+            else f"connection lost at {self._disconnected_at}, reconnecting"
+        )
+
+    def _variables(self) -> tuple[str, ...]:
+        return () if self.live is None else self.live.results.vars
+
+    def _count_rows(self) -> int:
+        return 0 if self.live is None else self.live.results.rows.total()
+
+    def _notify_readers(self) -> None:
+        self._wakeup.set()
+        self._on_change()
+
+
+def _format_rows(rows: Iterable[Row]) -> list[list[str | None]]:
+    return [format_row(row) for row in rows]
+
+
+def _build_change_document(
+    change: FormattedChange, max_rows: int, max_bytes: int
+) -> tuple[dict[str, Any], int]:
+    """Return the JSON object for a change, with its rows truncated to the limits, and the object's size in bytes."""
+    document: dict[str, Any] = {"number": change.number, "at": change.timestamp, "added": [], "removed": []}
+    if change.follows_reconnect:
+        document["after_loss"] = "All that changed while the connection was lost, as one change."
+    max_bytes -= json_size(document)
+    document["added"], used_bytes = take_within_limits(change.added, max_rows, max_bytes)
+    document["removed"], _ = take_within_limits(
+        change.removed, max_rows - len(document["added"]), max_bytes - used_bytes
+    )
+    if len(document["added"]) + len(document["removed"]) < change.row_count:
+        document["note"] = f"Cut: {len(change.added)} rows were added and {len(change.removed)} removed."
+    return document, json_size(document) + 1
+
+
+def _current_timestamp() -> str:
+    return datetime.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")

@@ -1,0 +1,261 @@
+"""Runs a subscriber's session over one WebSocket after another.
+
+`SubscriberSession` decides what to send and what a message means, but does no I/O and has no clock. `SessionRunner` supplies
+both. Its `run` method is the only reader of the WebSocket, and repeats these steps:
+
+1. Fetch a token if the session needs one, and send the session's outgoing messages.
+2. Wait for the next message or for the earliest timer, whichever comes first.
+3. Pass the message to the session, and await the callbacks of the resulting events, one at a time.
+
+Nothing is read while a callback runs, so a slow callback makes the broker coalesce notifications, and no backlog grows
+in this process. If the connection is lost, the runner reconnects with back-off, and the session resubscribes.
+
+The socket, the clock and the way to call a callback are passed in, so that tests need no event loop.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+import re
+import time
+from collections.abc import Awaitable, Callable, Iterable
+from enum import Enum, auto
+from typing import Any, TypeAlias
+
+from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost
+from triplewire.broker.runtime.backoff import Backoff
+from triplewire.clients.callbacks import Callbacks, SubscriptionEvent, SubscriptionFailed
+
+from .session import SubscriberSession
+from .websocket import ClientWebSocket
+
+logger = logging.getLogger("triplewire.clients")
+
+Callback: TypeAlias = Callable[[Any], object]
+
+# A broker that supports token renewal responds immediately.
+_RENEWAL_TIMEOUT_S = 10.0
+_TOKEN_PATTERN = re.compile(r'("authorization"\s*:\s*")[^"]*')
+# These do nothing, so they are skipped: for a blocking subscriber each call costs two thread switches.
+_DEFAULT_CALLBACKS = {method for name, method in vars(Callbacks).items() if name.startswith("on_")}
+
+
+class _Timer(Enum):
+    """An action that the runner schedules while a connection is open."""
+
+    RETRY_SUBSCRIBES = auto()  # those that the broker was too busy for
+    RETRY_TOKEN_FETCH = auto()
+    RENEW_TOKEN = auto()
+    RENEWAL_TIMEOUT = auto()
+
+
+class SessionRunner:
+    """The I/O of a subscriber's session: it connects, sends, receives, calls the callbacks, and reconnects.
+
+    Args:
+        session: The protocol state.
+        backoff: The delays between attempts to connect, to fetch a token, and to subscribe at a busy broker.
+        open_socket: Opens a WebSocket, or raises `ConnectionLost`.
+        call: Calls a user's callback with its argument.
+        on_disconnect: Called with the error when a connection is lost.
+        on_reconnect: Called with `None` when the connection is restored.
+        sleep: Waits for a number of seconds.
+        now: Returns the monotonic time in seconds.
+    """
+
+    def __init__(  # noqa: PLR0913 - most are keyword-only
+        self,
+        session: SubscriberSession,
+        backoff: Backoff,
+        *,
+        open_socket: Callable[[], Awaitable[ClientWebSocket]],
+        call: Callable[[Callback, Any], Awaitable[None]],
+        on_disconnect: Callable[[ConnectionLost], object],
+        on_reconnect: Callable[[None], object],
+        sleep: Callable[[float], Awaitable[object]] = asyncio.sleep,
+        now: Callable[[], float] = time.monotonic,
+    ) -> None:
+        self.socket: ClientWebSocket | None = None
+        self.is_closed = False  # once this is set, no callback starts, and `run` returns as soon as it can
+        self._session = session
+        self._backoff = backoff
+        self._open_socket = open_socket
+        self._call = call
+        self._on_disconnect = on_disconnect
+        self._on_reconnect = on_reconnect
+        self._sleep = sleep
+        self._now = now
+        self._deadlines: dict[_Timer, float] = {}
+
+    async def connect(self) -> None:
+        """Open a WebSocket, or raise `ConnectionLost`."""
+        self.socket = await self._open_socket()
+
+    async def run(self) -> None:
+        """Serve the session until the runner is closed, or a connection is lost and reconnecting is disabled.
+
+        If `connect` was not called before, wait for the broker as long as it takes.
+        """
+        if self.socket is None:
+            await self._connect_patiently()
+        while self.socket is not None:
+            started_at = self._now()
+            error = await self._serve_connection(self.socket)
+            if self.is_closed:
+                return
+            logger.warning("connection lost: %s", error)
+            events = self._session.handle_disconnected(error)
+            await self.close_socket()
+            await self._invoke(self._on_disconnect, error)
+            for subscription in self._session.subscriptions:
+                await self._invoke(
+                    subscription.callbacks.on_disconnect, error, subscription.callbacks.on_error
+                )
+            await self.deliver(events)
+            if self.is_closed or not self._session.reconnect:
+                return
+            # Only a lasting connection resets the delay, because a broker may accept connections just to drop them.
+            if self._now() - started_at >= self._backoff.max_s:
+                self._backoff.reset()
+            await self._reconnect()
+            logger.info("connected again")
+            await self._invoke(self._on_reconnect, None)
+            for subscription in self._session.subscriptions:
+                await self._invoke(subscription.callbacks.on_reconnect, None, subscription.callbacks.on_error)
+
+    async def close_socket(self) -> None:
+        """Close the current WebSocket, if there is one."""
+        if self.socket is not None:
+            socket, self.socket = self.socket, None
+            await socket.close()
+
+    async def flush(self) -> None:
+        """Send the session's outgoing messages, or raise `ConnectionLost`."""
+        # The messages belong to this connection, even if another one replaces it during an `await`.
+        socket = self.socket
+        for text in self._session.pop_outgoing():
+            if socket is None:
+                raise ConnectionLost("the connection is closed")
+            logger.debug("> %.75s", _TOKEN_PATTERN.sub(r"\1..", text))
+            await socket.send(text)
+
+    async def deliver(self, events: Iterable[SubscriptionEvent]) -> None:
+        """Call the callbacks of each event in order, then wake the caller that waits for its subscription."""
+        for event in events:
+            subscription = event.live
+            if self.is_closed:
+                subscription.settle(ConnectionLost("the subscriber was closed"))
+                continue
+            if isinstance(event, SubscriptionFailed) and subscription.settle(event.error):
+                continue  # the waiting caller raises the error, so `on_error` is not called
+            # An exception in `on_error` is not passed to `on_error` again.
+            on_error = None if isinstance(event, SubscriptionFailed) else subscription.callbacks.on_error
+            for callback, argument in subscription.callbacks.told(event):
+                await self._invoke(callback, argument, on_error)
+            subscription.settle()
+
+    async def _invoke(self, callback: Callback, argument: Any, on_error: Callback | None = None) -> None:
+        """Call a callback. If it raises an exception, log the exception and pass it to `on_error`."""
+        if self.is_closed or getattr(callback, "__func__", None) in _DEFAULT_CALLBACKS:
+            return
+        try:
+            await self._call(callback, argument)
+        except Exception as error:
+            logger.exception("a callback raised an exception")
+            if on_error is not None:
+                await self._invoke(on_error, error)
+
+    async def _connect_patiently(self) -> None:
+        try:
+            await self.connect()
+        except ConnectionLost as error:
+            logger.warning("%s; trying again until the broker is available", error)
+            await self._reconnect()
+            logger.info("connected")
+
+    async def _reconnect(self) -> None:
+        while True:
+            await self._sleep(self._backoff.next_s())
+            try:
+                return await self.connect()
+            except ConnectionLost as error:
+                logger.info("still not connected: %s", error)
+
+    async def _serve_connection(self, socket: ClientWebSocket) -> ConnectionLost:
+        """Exchange messages until the connection ends, and return the reason."""
+        self._deadlines.clear()
+        try:
+            self._session.handle_connected()
+            while not self.is_closed:
+                if self._session.needs_token and _Timer.RETRY_TOKEN_FETCH not in self._deadlines:
+                    await self._fetch_token()
+                await self.flush()
+                await self._receive(socket)
+        except ConnectionLost as error:
+            return error
+        except ClientError as error:
+            # The broker sent an invalid message, or the user's token function raised. Start a new connection.
+            lost = ConnectionLost(f"the client dropped the connection: {error}")
+            lost.__cause__ = error
+            return lost
+        return ConnectionLost("the subscriber was closed")
+
+    async def _receive(self, socket: ClientWebSocket) -> None:
+        """Handle the next message or the next timer."""
+        self._update_timers()
+        timer = min(self._deadlines, key=self._deadlines.__getitem__)
+        deadline = self._deadlines[timer]
+        text = await socket.receive(None if deadline == math.inf else max(0.0, deadline - self._now()))
+        if text is None:
+            self._fire(timer)
+            return
+        logger.debug("< %.75s", text)
+        await self.deliver(self._session.handle_message(text))
+        # A broker that sends without a pause must not starve the timers.
+        for timer, deadline in list(self._deadlines.items()):
+            if deadline <= self._now():
+                self._fire(timer)
+
+    async def _fetch_token(self) -> None:
+        """Pass a token to the session. If the token endpoint is unavailable, schedule a retry."""
+        source, refused = self._session.token_source, self._session.refused_token
+        try:
+            token = source.known(refused) or await source.token_async(refused)
+        except ClientError as error:
+            is_temporary = isinstance(error, ConnectionLost) or (
+                isinstance(error, BrokerRefused) and (error.status == 429 or error.status >= 500)
+            )
+            if is_temporary:
+                logger.info("cannot get a token yet: %s", error)
+                self._deadlines[_Timer.RETRY_TOKEN_FETCH] = self._now() + self._backoff.next_s()
+            else:
+                logger.warning("cannot get a token: %s", error)
+                await self.deliver(self._session.handle_token_denied(error))
+        else:
+            await self.deliver(self._session.handle_token(token))
+
+    def _update_timers(self) -> None:
+        session, deadlines = self._session, self._deadlines
+        if not session.needs_token:
+            deadlines.pop(_Timer.RETRY_TOKEN_FETCH, None)
+        if session.has_postponed_subscribes and _Timer.RETRY_SUBSCRIBES not in deadlines:
+            deadlines[_Timer.RETRY_SUBSCRIBES] = self._now() + self._backoff.next_s()
+        deadlines[_Timer.RENEW_TOKEN] = math.inf if session.renew_at is None else session.renew_at
+        if session.is_renewing:
+            deadlines.setdefault(_Timer.RENEWAL_TIMEOUT, self._now() + _RENEWAL_TIMEOUT_S)
+        else:
+            deadlines.pop(_Timer.RENEWAL_TIMEOUT, None)
+
+    def _fire(self, timer: _Timer) -> None:
+        del self._deadlines[timer]
+        match timer:
+            case _Timer.RETRY_SUBSCRIBES:
+                self._session.retry_postponed()
+            case _Timer.RENEW_TOKEN:
+                self._session.request_new_token()
+            case _Timer.RENEWAL_TIMEOUT:
+                self._session.handle_unsupported_renewal()
+            case _Timer.RETRY_TOKEN_FETCH:
+                pass  # the next iteration fetches a token if one is still needed

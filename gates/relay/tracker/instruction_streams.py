@@ -1,0 +1,164 @@
+"""The server-sent event streams that push instructions to nodes, one for each node.
+
+Only the newest instructions matter. So nothing is queued for a slow reader but a flag, and the instructions
+are built when they can be sent.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Iterable
+from typing import Final
+
+from starlette.responses import Response
+from starlette.types import Receive, Scope, Send
+
+from triplewire.broker.errors import ShuttingDown
+
+from .nodes import NodeRecord
+from .state import TrackerState
+
+log = logging.getLogger("triplewire.gates.relay")
+
+EVENT_STREAM_TYPE: Final = "text/event-stream"
+_KEEP_ALIVE_COMMENT: Final = b": still here\n\n"
+_RESPONSE_HEADERS: Final = (
+    (b"content-type", f"{EVENT_STREAM_TYPE}; charset=utf-8".encode()),
+    (b"cache-control", b"no-store"),
+    (b"x-accel-buffering", b"no"),  # Otherwise nginx buffers the events.
+)
+
+
+class InstructionStreams:
+    """The open instruction streams of all nodes.
+
+    A stream sends a comment after `keep_alive_s` idle seconds, and is aborted if a write takes longer than
+    `send_timeout_s`.
+    """
+
+    def __init__(
+        self,
+        tracker_state: TrackerState,
+        clock: Callable[[], float],
+        *,
+        keep_alive_s: float,
+        send_timeout_s: float,
+    ) -> None:
+        self.keep_alive_s = keep_alive_s
+        self.send_timeout_s = send_timeout_s
+        self._tracker_state = tracker_state
+        self._clock = clock
+        self._streams: dict[str, InstructionStream] = {}
+        self._is_closed = False
+
+    def __len__(self) -> int:
+        return len(self._streams)
+
+    def open(self, node: str, instance: str) -> InstructionStream:
+        """Open a node's instruction stream, replacing its previous one. Raise NotFound, Conflict or ShuttingDown."""
+        if self._is_closed:
+            raise ShuttingDown("the tracker is shutting down")
+        record = self._tracker_state.nodes.open_instruction_stream(node, instance)
+        previous_stream = self._streams.get(node)
+        if previous_stream is not None:
+            previous_stream.end()
+        stream = self._streams[node] = InstructionStream(self, node, record)
+        return stream
+
+    def wake(self, nodes: Iterable[str]) -> None:
+        """Wake the streams of nodes that have new instructions or have been removed."""
+        for node in nodes:
+            if (stream := self._streams.get(node)) is not None:
+                stream.wake()
+
+    def close(self) -> None:
+        """End all instruction streams, and refuse new ones."""
+        self._is_closed = True
+        for stream in self._streams.values():
+            stream.end()
+
+    def build_event(self, stream: InstructionStream) -> bytes | None:
+        """Encode a node's current instructions as an event, or return None if the node was removed since the stream opened."""
+        if self._tracker_state.nodes.get(stream.node) is not stream.record:
+            return None
+        instructions = self._tracker_state.get_instructions(stream.node)
+        return b"data: %b\n\n" % instructions.encode() if instructions is not None else None
+
+    def remove(self, stream: InstructionStream) -> None:
+        """Unregister an instruction stream that has ended for any reason."""
+        if self._streams.get(stream.node) is stream:
+            del self._streams[stream.node]
+        self._tracker_state.nodes.close_instruction_stream(stream.record, self._clock())
+
+
+class InstructionStream(Response):
+    """The streaming response that sends one node its current instructions, and then each change."""
+
+    def __init__(self, streams: InstructionStreams, node: str, record: NodeRecord) -> None:
+        super().__init__()
+        self.node = node
+        self.record = record
+        self._streams = streams
+        self._wakeup = asyncio.Event()
+        self._wakeup.set()
+        self._is_ending = False
+
+    def wake(self) -> None:
+        """Make the stream send the node's current instructions."""
+        self._wakeup.set()
+
+    def end(self) -> None:
+        """Make the stream finish its response."""
+        self._is_ending = True
+        self._wakeup.set()
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Send events until the node disconnects or is removed, or the stream is ended."""
+        disconnected = asyncio.create_task(_wait_for_disconnect(receive))
+        try:
+            async with asyncio.timeout(None) as send_timeout:
+                await self._send_events(send, send_timeout, disconnected)
+        except TimeoutError:
+            log.warning("node %s is not reading its instructions; aborting its connection", self.node)
+            abort = scope.get("extensions", {}).get("triplewire.abort")
+            if abort is not None:
+                abort()
+        finally:
+            disconnected.cancel()
+            self._streams.remove(self)
+
+    async def _send_events(
+        self, send: Send, send_timeout: asyncio.Timeout, disconnected: asyncio.Task[None]
+    ) -> None:
+        await send({"type": "http.response.start", "status": 200, "headers": _RESPONSE_HEADERS})
+        while not disconnected.done():
+            data = _KEEP_ALIVE_COMMENT
+            if self._wakeup.is_set():
+                self._wakeup.clear()
+                event = None if self._is_ending else self._streams.build_event(self)
+                if event is None:
+                    break
+                data = event
+            send_timeout.reschedule(asyncio.get_running_loop().time() + self._streams.send_timeout_s)
+            await send({"type": "http.response.body", "body": data, "more_body": True})
+            send_timeout.reschedule(None)
+            await self._wait_for_wakeup(disconnected)
+        await send({"type": "http.response.body", "body": b"", "more_body": False})
+
+    async def _wait_for_wakeup(self, disconnected: asyncio.Task[None]) -> None:
+        """Wait for new instructions, a disconnect, or the time for the next keep-alive comment."""
+        woken = asyncio.create_task(self._wakeup.wait())
+        try:
+            await asyncio.wait(
+                {woken, disconnected},
+                timeout=self._streams.keep_alive_s,
+                return_when=asyncio.FIRST_COMPLETED,
+            )
+        finally:
+            woken.cancel()
+
+
+async def _wait_for_disconnect(receive: Receive) -> None:
+    while (await receive())["type"] != "http.disconnect":
+        pass

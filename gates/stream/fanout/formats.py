@@ -1,0 +1,120 @@
+"""Wire formats of a stream: Ztreamy's native format, line-delimited JSON, server-sent events, and WebSocket frames.
+
+A batch is framed for WebSocket (RFC 6455) once for all consumers. Server frames are not masked and contain
+nothing specific
+to a connection. For the same reason permessage-deflate is not offered: it needs a compressor per connection, and each
+would cost as much as `/compressed` costs for all consumers together.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from typing import Final
+
+from websockets.frames import Frame, Opcode
+
+from triplewire.broker.wire.event_json import encode_lines, encode_object
+from triplewire.broker.wire.items import TEST_CONNECTION, Item, encode_event
+from triplewire.gates.stream.entry import EntryBatch, StreamEntry
+
+# Client libraries reject messages over 1 MiB by default. A single larger event is still sent as one message.
+MAX_MESSAGE_BYTES = 256 * 1024
+
+
+@dataclass(frozen=True, slots=True)
+class StreamFormat:
+    """A media type and the function that encodes a batch in it.
+
+    Attributes:
+        ignores_accept_encoding: Whether the format is compressed only at the `/compressed` endpoint.
+        is_websocket: Whether `encode` returns WebSocket frames.
+    """
+
+    media_type: str
+    encode: Callable[[EntryBatch], bytes]
+    ignores_accept_encoding: bool = False
+    is_websocket: bool = False
+
+
+def _encode_sse_batch(batch: EntryBatch) -> bytes:
+    return b"".join([_encode_sse_event(entry.event) for entry in batch.entries])
+
+
+def _encode_sse_event(event: Item) -> bytes:
+    """Encode a server-sent event whose `id` a browser returns as Last-Event-ID. A heartbeat becomes a comment."""
+    if event.command == TEST_CONNECTION:
+        return b":\n\n"
+    return b"id: %b\ndata: %b\n\n" % (event.event_id.encode(), encode_object(event))
+
+
+NATIVE_FORMAT: Final = StreamFormat("application/ztreamy-stream", lambda batch: batch.native_bytes)
+LDJSON_FORMAT: Final = StreamFormat("application/x-ldjson", lambda batch: batch.ldjson_bytes)
+SSE_FORMAT: Final = StreamFormat(
+    "text/event-stream", _encode_sse_batch, ignores_accept_encoding=True
+)  # Browsers always accept deflate.
+
+
+def encode_frame(opcode: Opcode, data: bytes = b"") -> bytes:
+    """Encode an unfragmented WebSocket message or a control frame."""
+    return Frame(opcode, data).serialize(mask=False)
+
+
+# An unsolicited pong is a heartbeat that needs no response (RFC 6455, 5.5.3). A ping would make tens of thousands
+# of clients respond at once. The kernel detects dead peers by their missing acknowledgments.
+_HEARTBEAT_FRAME: Final = encode_frame(Opcode.PONG)
+
+
+def _encode_text_messages(batch: EntryBatch) -> bytes:
+    return _encode_messages(
+        batch,
+        Opcode.TEXT,
+        lambda data_batch: data_batch.ldjson_bytes,
+        lambda entry: encode_lines([entry.event]),
+    )
+
+
+def _encode_binary_messages(batch: EntryBatch) -> bytes:
+    return _encode_messages(
+        batch,
+        Opcode.BINARY,
+        lambda data_batch: data_batch.native_bytes,
+        lambda entry: encode_event(entry.event),
+    )
+
+
+def _encode_messages(
+    batch: EntryBatch,
+    opcode: Opcode,
+    encode_batch: Callable[[EntryBatch], bytes],
+    encode_entry: Callable[[StreamEntry], bytes],
+) -> bytes:
+    """Encode a batch as few WebSocket messages. A heartbeat becomes a control frame, which web pages do not see."""
+    entries = tuple(entry for entry in batch.entries if entry.event.command != TEST_CONNECTION)
+    heartbeat_frame = _HEARTBEAT_FRAME if len(entries) < len(batch) else b""
+    if not entries:
+        return heartbeat_frame
+    data = encode_batch(batch if not heartbeat_frame else EntryBatch(batch.stream, entries))
+    messages = [data] if len(data) <= MAX_MESSAGE_BYTES else _pack_messages(map(encode_entry, entries))
+    return b"".join([*(encode_frame(opcode, message) for message in messages), heartbeat_frame])
+
+
+def _pack_messages(encoded_events: Iterator[bytes]) -> Iterator[bytes]:
+    """Concatenate encoded events into messages of at most `MAX_MESSAGE_BYTES`."""
+    message: list[bytes] = []
+    size = 0
+    for encoded_event in encoded_events:
+        if message and size + len(encoded_event) > MAX_MESSAGE_BYTES:
+            yield b"".join(message)
+            message, size = [], 0
+        message.append(encoded_event)
+        size += len(encoded_event)
+    yield b"".join(message)
+
+
+WEBSOCKET_TEXT_FORMAT: Final = StreamFormat(
+    LDJSON_FORMAT.media_type, _encode_text_messages, ignores_accept_encoding=True, is_websocket=True
+)
+WEBSOCKET_BINARY_FORMAT: Final = StreamFormat(
+    NATIVE_FORMAT.media_type, _encode_binary_messages, ignores_accept_encoding=True, is_websocket=True
+)

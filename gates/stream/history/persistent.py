@@ -1,0 +1,153 @@
+"""A stream history that survives restarts: each event is written to a file before it is accepted.
+
+The event loop only appends, which takes microseconds. A background thread syncs the file about once a second
+while events
+arrive, and rewrites it when it is twice as large as the retained events.
+
+If writing fails, events are rejected. A failed append can simply be retried. After a failed sync the state of
+the file is
+unknown, so all retained events are written to a new file before more are accepted.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+import time
+from collections.abc import Callable, Iterable
+from pathlib import Path
+from uuid import uuid4
+
+from triplewire.broker.config import StreamConfig
+from triplewire.broker.errors import StoreError
+from triplewire.broker.wire.items import TEST_CONNECTION
+from triplewire.gates.stream.entry import StreamEntry
+
+from .file import HEADER_BYTES, HistoryContents, HistoryFile
+from .history import StreamHistory
+
+_log = logging.getLogger("triplewire.gates.stream")
+
+_SYNC_INTERVAL_S = 1.0
+# A rewrite that saves less is not worth its cost.
+MIN_REWRITE_SAVINGS_BYTES = 64 * 1024
+
+
+class PersistentHistory(StreamHistory):
+    """A history that is stored in the file at `path`, which is created if necessary.
+
+    Raises:
+        StoreError: The file cannot be read or written.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        config: StreamConfig,
+        path: Path,
+        clock: Callable[[], float] = time.time,
+        *,
+        sync_interval_s: float = _SYNC_INTERVAL_S,
+    ) -> None:
+        super().__init__(name, config, clock)
+        self._file, contents = HistoryFile.open(path, config.source_id or str(uuid4()))
+        self.source_id = config.source_id or contents.source_id
+        self.restore(contents.entries, contents.last_number)
+        self._sync_interval_s = sync_interval_s
+        self._pending_rewrite: tuple[HistoryContents, int] | None = None
+        self._sync_error: StoreError | None = None
+        self._append_error = ""
+        self._file_changed = threading.Event()
+        self._closing = threading.Event()
+        self._thread = threading.Thread(target=self._run_maintenance, name=f"history of {name}", daemon=True)
+        self._thread.start()
+
+    def add(self, entries: Iterable[StreamEntry]) -> None:
+        """Write entries to the file, and then add them to the history.
+
+        Raises:
+            StoreError: The write or an earlier sync failed. None of the entries were added.
+        """
+        entries = [*entries]
+        persistent_entries = [entry for entry in entries if entry.event.command != TEST_CONNECTION]
+        if persistent_entries:
+            if (sync_error := self._sync_error) is not None:
+                self._pending_rewrite = self._pending_rewrite or self._snapshot_for_rewrite()
+                self._file_changed.set()
+                raise StoreError(sync_error.description)
+            self._append_to_file(persistent_entries)
+        super().add(entries)
+        if persistent_entries:
+            self._request_rewrite_if_needed()
+            self._file_changed.set()
+
+    @property
+    def last_error(self) -> str:
+        """The error of the most recent attempt to persist events, or "" if it succeeded."""
+        sync_error = self._sync_error
+        return sync_error.description if sync_error is not None else self._append_error
+
+    def close(self) -> None:
+        """Sync and close the file. This method is idempotent."""
+        if not self._closing.is_set():
+            self._closing.set()
+            self._file_changed.set()
+            self._thread.join()
+            self._file.close()
+
+    def _append_to_file(self, entries: list[StreamEntry]) -> None:
+        try:
+            self._file.append(entries)
+        except StoreError as error:
+            self._append_error = error.description
+            raise
+        self._append_error = ""
+
+    def _request_rewrite_if_needed(self) -> None:
+        retained_bytes = self.size_bytes + HEADER_BYTES * len(self)
+        if self._pending_rewrite is None and self._file.size > 2 * retained_bytes + MIN_REWRITE_SAVINGS_BYTES:
+            self._pending_rewrite = self._snapshot_for_rewrite()
+
+    def _snapshot_for_rewrite(self) -> tuple[HistoryContents, int]:
+        """Return the retained entries together with the current file size that they correspond to."""
+        return HistoryContents(self.source_id, list(self), self.last_number), self._file.size
+
+    def _run_maintenance(self) -> None:
+        while not self._closing.is_set():
+            self._file_changed.wait()
+            self._closing.wait(self._sync_interval_s)
+            self._file_changed.clear()
+            try:
+                self._rewrite_if_requested()
+                self._sync()
+            except Exception as error:  # noqa: BLE001 - the file's state is unknown, as after a failed sync
+                _log.exception("failed to maintain the history of stream %s", self.name)
+                self._sync_error, self._pending_rewrite = (
+                    StoreError(f"cannot persist the history: {error!r:.200}"),
+                    None,
+                )
+
+    def _rewrite_if_requested(self) -> None:
+        if self._pending_rewrite is not None:
+            try:
+                self._file.rewrite(*self._pending_rewrite)
+            except StoreError as error:
+                # The old file remains valid, and the next event requests another rewrite.
+                if self._sync_error is None:
+                    _log.warning("%s", error)
+            else:
+                if self._sync_error is not None:
+                    _log.info("the history of stream %s is being persisted again", self.name)
+                self._sync_error = None
+            self._pending_rewrite = None
+
+    def _sync(self) -> None:
+        try:
+            self._file.sync()
+        except StoreError as error:
+            if self._sync_error is None:
+                _log.exception("cannot persist the history of stream %s", self.name)
+            self._sync_error = error
+            self._pending_rewrite = (
+                None  # A rewrite that was requested earlier would lose the events added since.
+            )

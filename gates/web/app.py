@@ -1,0 +1,195 @@
+"""The FastAPI application of the HTTP port: the web interface, health, metrics, operations and the OpenAPI description.
+
+The web interface consists of index.html and the JavaScript modules in page/, which are served without a build step.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable
+from html import escape
+from importlib.metadata import version
+from importlib.resources import files
+from typing import Any
+
+from fastapi import APIRouter, FastAPI, Request
+from fastapi.responses import JSONResponse, Response
+from starlette.exceptions import HTTPException
+
+from triplewire.broker.config import PathsConfig
+from triplewire.broker.model import SubscriberId
+from triplewire.broker.rights import Access, Scope
+from triplewire.gates.http.router import ACCESS_KEY
+
+from .assets import CLIENT_PATH, load_client_asset, load_page_assets
+from .metrics import BrokerMetrics
+from .monitor import OperationsMonitor
+from .openapi import install_openapi
+from .static_routes import build_security_policy, serve_file, serve_page
+
+# Origins that may appear in the Content-Security-Policy. The host can come from a Host header, so it must be
+# validated. A policy cannot contain IPv6 addresses (CSP Level 3, 2.3.1).
+_SAFE_ORIGIN = re.compile(
+    r"(https?://[A-Za-z0-9](?:[A-Za-z0-9.-]{0,251}[A-Za-z0-9])?(?::[0-9]{1,5})?)(?:/.*)?"
+)
+_LAZY_MODULE = "/vendor/land.js"  # not preloaded, but fetched with the first map
+_ERROR_CODES = {404: "not_found", 405: "method_not_allowed"}
+_MAX_LISTED_CONNECTIONS = 500
+
+
+def create_application(  # noqa: PLR0913 - one argument for each source of data
+    paths: PathsConfig,
+    health: Callable[[], dict[str, Any]],
+    metrics: BrokerMetrics,
+    *,
+    units: Callable[[], list[dict[str, Any]]],
+    streams: Callable[[str | None, str], str],
+    routers: Iterable[APIRouter] = (),
+) -> FastAPI:
+    """Create the FastAPI application for the HTTP port.
+
+    The routes do not check tokens. The HTTP router has already required the scope admin for all paths except
+    the public
+    ones and the OAuth endpoints.
+
+    Args:
+        paths: The configured paths of the SPARQL endpoints.
+        health: Returns the broker's state, whose `status` is `ok`, `degraded` or `stuck`.
+        metrics: The source of /metrics.
+        units: Returns the subscribed queries with their evaluation strategies.
+        streams: Returns the stream port's URL for the host name and scheme of a request.
+        routers: Additional routes.
+    """
+    # FastAPI's interactive documentation loads from a CDN, which a broker without internet access cannot use.
+    app = FastAPI(title="Triplewire", version=version("triplewire"), docs_url=None, redoc_url=None)
+    _add_page_routes(app, paths, streams)
+
+    @app.api_route("/health", methods=["GET", "HEAD"])
+    async def get_health(request: Request) -> JSONResponse:
+        """Return the broker's status, with 503 if it is stuck. Administrators also get its counters."""
+        state = health()
+        access: Access | None = request.scope.get(ACCESS_KEY)
+        body = state if access is not None and Scope.ADMIN in access.scopes else {"status": state["status"]}
+        return JSONResponse(body, 503 if state["status"] == "stuck" else 200)
+
+    @app.api_route("/subscriptions", methods=["GET", "HEAD"])
+    async def list_subscriptions() -> JSONResponse:
+        """List the queries of the active subscriptions, and how the results of each are kept up to date."""
+        subscriptions = [
+            {"query": unit["query"], "evaluation": unit["followed"], "queries": unit["cases"]}
+            for unit in units()
+        ]
+        return JSONResponse({"subscriptions": subscriptions})
+
+    @app.api_route("/units", methods=["GET", "HEAD"])
+    async def list_units() -> JSONResponse:
+        """List the active subscriptions with the older field names."""
+        return JSONResponse({"units": units()})
+
+    @app.api_route("/metrics", methods=["GET", "HEAD"])
+    async def get_metrics(request: Request) -> Response:
+        """Return the broker's Prometheus metrics."""
+        body, content_type = metrics.render(request.headers.get("accept", ""))
+        return Response(body, headers={"Content-Type": content_type})
+
+    for router in routers:
+        app.include_router(router)
+
+    install_openapi(app, paths)
+
+    @app.exception_handler(HTTPException)
+    async def handle_http_error(request: Request, error: HTTPException) -> JSONResponse:
+        """Convert a FastAPI error to SEPA's error object, which all other endpoints use too."""
+        description = f"{request.method} {request.url.path}: {error.detail}"
+        if error.status_code == 404:
+            description += f"; the available paths are {paths.query}, {paths.update}, {paths.sparql}, {paths.graph_store}"
+            description += f", {paths.subscribe}, /explain, /health, /subscriptions, /metrics and /"
+        body = {
+            "error": _ERROR_CODES.get(error.status_code, "bad_request"),
+            "status_code": error.status_code,
+            "error_description": description,
+        }
+        return JSONResponse(body, error.status_code, headers=error.headers)
+
+    return app
+
+
+def operation_routes(
+    monitor: OperationsMonitor, count_subscriptions: Callable[[SubscriberId], int]
+) -> APIRouter:
+    """Create the routes /alerts, /errors and /connections, which require the scope admin."""
+    router = APIRouter()
+
+    @router.get("/alerts")
+    async def list_alerts() -> JSONResponse:
+        """List the alerts that are firing or pending."""
+        return JSONResponse({"alerts": monitor.list_alerts()})
+
+    @router.get("/errors")
+    async def list_errors() -> JSONResponse:
+        """List the recent errors and rejected requests, newest first."""
+        return JSONResponse({"errors": monitor.errors.list_entries()})
+
+    @router.get("/connections")
+    async def list_connections() -> JSONResponse:
+        """List the connections that can hold subscriptions, those with the most unread messages first."""
+        return JSONResponse(
+            {
+                "connections": monitor.connections.describe_slowest(
+                    _MAX_LISTED_CONNECTIONS, count_subscriptions
+                )
+            }
+        )
+
+    @router.delete("/connections/{number}", status_code=204)
+    async def close_connection(number: int) -> Response:
+        """Close a connection. Its client may reconnect."""
+        if not monitor.connections.disconnect(number):
+            raise HTTPException(404, "no such connection")
+        return Response(status_code=204)
+
+    return router
+
+
+def _add_page_routes(
+    app: FastAPI, paths: PathsConfig, get_stream_url: Callable[[str | None, str], str]
+) -> None:
+    def policy(request: Request) -> str:
+        return _build_page_policy(get_stream_url(request.url.hostname, request.url.scheme))
+
+    serve_page(app.router, _render_index(paths), load_page_assets(), policy)
+    serve_file(app.router, CLIENT_PATH, load_client_asset())
+
+
+def _render_index(paths: PathsConfig) -> str:
+    """Fill in the endpoint paths and the module preload links in index.html."""
+    page = files(__package__).joinpath("index.html").read_text(encoding="utf-8")
+    placeholders = {
+        "QUERY": paths.query,
+        "UPDATE": paths.update,
+        "SUBSCRIBE": paths.subscribe,
+        "TOKEN": paths.token,
+        "GRAPHS": paths.graph_store,
+        "PAGE": _make_relative(load_page_assets().base),
+    }
+    for name, path in placeholders.items():
+        page = page.replace(f"__{name}__", escape(path))
+    # Without preloading, a browser discovers each module only from its importer, one round trip after another.
+    modules = [
+        path
+        for path in load_page_assets().by_path
+        if path.endswith(".js") and not path.endswith(_LAZY_MODULE)
+    ]
+    links = (f'<link rel="modulepreload" href="{escape(_make_relative(path))}">\n' for path in modules)
+    return page.replace("<!-- modules -->\n", "".join(links))
+
+
+def _build_page_policy(stream_url: str) -> str:
+    """Return the page's Content-Security-Policy, which also allows requests to the stream port."""
+    origin = _SAFE_ORIGIN.fullmatch(stream_url)
+    return build_security_policy("" if origin is None else origin[1])
+
+
+def _make_relative(path: str) -> str:
+    """Strip the leading slash, so that a link also works behind a reverse proxy with a path prefix."""
+    return path.removeprefix("/")

@@ -1,0 +1,110 @@
+"""The state behind the Operations tab: alerts, recent errors and connections.
+
+This module is imported at startup, so it defers loading the alert rules and their dependencies.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import time
+from collections import deque
+from collections.abc import AsyncIterator, Callable
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any
+
+from triplewire.gates.subscribers.connections import SubscriberConnections
+
+if TYPE_CHECKING:
+    from .alerts import AlertEvaluator
+    from .metrics import BrokerMetrics
+
+log = logging.getLogger("triplewire.gates.web")
+
+_EVALUATION_INTERVAL_S = 15.0
+_ALERT_CACHE_S = 5.0  # requests within this period get the same evaluation
+_ROOT_LOGGER_NAME = "triplewire"
+_MAX_RECENT_ERRORS = 100
+_MAX_MESSAGE_CHARS = 500
+
+
+class RecentErrors(logging.Handler):
+    """Logging handler that retains the latest errors and rejected requests, and counts consecutive repeats."""
+
+    def __init__(self) -> None:
+        super().__init__(logging.INFO)
+        self._entries: deque[dict[str, Any]] = deque(maxlen=_MAX_RECENT_ERRORS)
+
+    def emit(self, record: logging.LogRecord) -> None:
+        """Retain a log record if it is at least a warning, or was logged with `extra=FAILURE`."""
+        is_failure = getattr(record, "is_failure", False)
+        if record.levelno < logging.WARNING and not is_failure:
+            return
+        text = record.getMessage().strip()[:_MAX_MESSAGE_CHARS]
+        timestamp = datetime.fromtimestamp(record.created, UTC).isoformat(timespec="seconds")
+        last = self._entries[-1] if self._entries else None
+        if last is not None and last["message"] == text:
+            last |= {"time": timestamp, "count": last["count"] + 1}
+        else:
+            level, source = record.levelname.lower(), record.name.removeprefix("triplewire.")
+            self._entries.append(
+                {"time": timestamp, "level": level, "source": source, "message": text, "count": 1}
+            )
+
+    def list_entries(self) -> list[dict[str, Any]]:
+        """Return the retained errors as JSON objects, newest first."""
+        return list(reversed(self._entries))
+
+
+class OperationsMonitor:
+    """Collector of the alerts, recent errors and connections that operators see."""
+
+    def __init__(self, metrics: Callable[[], BrokerMetrics]) -> None:
+        self._get_metrics = metrics
+        self._evaluator: AlertEvaluator | None = None
+        self._evaluated_at = 0.0
+        self.connections = SubscriberConnections()
+        self.errors = RecentErrors()
+
+    @contextlib.asynccontextmanager
+    async def running(self) -> AsyncIterator[None]:
+        """Collect errors from the log and evaluate the alert rules periodically while the context is open."""
+        logger = logging.getLogger(_ROOT_LOGGER_NAME)
+        logger.addHandler(self.errors)
+        task = asyncio.create_task(self._evaluate_periodically())
+        try:
+            yield
+        finally:
+            task.cancel()
+            logger.removeHandler(self.errors)
+
+    def list_alerts(self) -> list[dict[str, Any]]:
+        """Return the pending and firing alerts, evaluating the rules first unless that was done recently."""
+        if self._evaluator is None:
+            self._evaluator = self._create_evaluator()
+        if time.monotonic() - self._evaluated_at >= _ALERT_CACHE_S:
+            self._evaluate(self._evaluator)
+        return self._evaluator.list_alerts()
+
+    def _evaluate(self, evaluator: AlertEvaluator) -> None:
+        self._evaluated_at = time.monotonic()
+        evaluator.sample_and_evaluate()
+
+    def _create_evaluator(self) -> AlertEvaluator:
+        from .alerts import AlertEvaluator  # noqa: PLC0415 - YAML and the Prometheus client are slow to import
+
+        return AlertEvaluator(self._get_metrics().collect_all)
+
+    async def _evaluate_periodically(self) -> None:
+        while True:
+            await asyncio.sleep(_EVALUATION_INTERVAL_S)
+            try:
+                if self._evaluator is None:
+                    evaluator = await asyncio.to_thread(self._create_evaluator)
+                    self._evaluator = self._evaluator or evaluator
+                self._evaluate(self._evaluator)
+            except OSError as error:  # usually temporary, such as running out of file descriptors
+                log.warning("cannot evaluate the alert rules: %s", error)
+            except Exception:
+                log.exception("failed to evaluate the alert rules")

@@ -1,0 +1,95 @@
+"""Routes for a web page: its HTML, which browsers revalidate on each visit, and its static files, which they cache forever."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from functools import lru_cache
+
+from fastapi import APIRouter, Request, Response
+from fastapi.responses import HTMLResponse
+
+from .assets import Asset, AssetBundle, compute_etag, etag_matches
+
+_CACHE_FOREVER = "public, max-age=31536000, immutable"
+
+
+def serve_page(router: APIRouter, html: str, files: AssetBundle, policy: Callable[[Request], str]) -> None:
+    """Add routes for `html` at / and for its static files. `policy` returns the Content-Security-Policy for a request.
+
+    If a reverse proxy announces a path prefix, the page's links include it, so they work without a trailing
+    slash too.
+    """
+
+    @lru_cache(maxsize=16)
+    def render_page(root_path: str) -> tuple[bytes, str]:
+        text = html.replace('="page/', f'="{root_path}/page/').replace(
+            'data-below=""', f'data-below="{root_path}"'
+        )
+        page = (text if root_path else html).encode()
+        return page, compute_etag(page)
+
+    @router.api_route("/", methods=["GET", "HEAD"], response_class=HTMLResponse)
+    async def index(request: Request) -> Response:
+        """Serve the page's HTML."""
+        page, tag = render_page(request.scope.get("root_path", ""))
+        headers = {
+            "Content-Security-Policy": policy(request),
+            "X-Frame-Options": "DENY",
+            "Referrer-Policy": "no-referrer",
+            "Cache-Control": "no-cache",
+            "ETag": tag,
+        }
+        if etag_matches(tag, request.headers.get("if-none-match", "")):
+            return Response(status_code=304, headers=headers)
+        return HTMLResponse(page, headers=headers)
+
+    for path, asset in files.by_path.items():
+        serve_file(router, path, asset, _CACHE_FOREVER)
+
+
+def serve_file(router: APIRouter, path: str, asset: Asset, cache_control: str = "no-cache") -> None:
+    """Add a route for one static file. By default, browsers revalidate the file on each use."""
+    router.add_api_route(
+        path, _make_file_handler(asset, cache_control), methods=["GET", "HEAD"], include_in_schema=False
+    )
+
+
+def build_security_policy(extra_origin: str = "") -> str:
+    """Return a Content-Security-Policy that allows only the page's own files, and requests to its origin and `extra_origin`.
+
+    Inline scripts and styles are forbidden, and so is parsing strings as markup. 'self' includes WebSockets
+    on the same
+    port (CSP Level 3, "Does url match expression in origin").
+    """
+    return "; ".join(
+        [
+            "default-src 'none'",
+            "script-src 'self'",
+            "style-src 'self'",
+            "img-src 'self'",
+            f"connect-src 'self'{extra_origin and f' {extra_origin}'}",
+            "base-uri 'none'",
+            "form-action 'none'",
+            "frame-ancestors 'none'",
+            "require-trusted-types-for 'script'",
+            "trusted-types 'none'",
+        ]
+    )
+
+
+def _make_file_handler(asset: Asset, cache_control: str) -> Callable[[Request], Awaitable[Response]]:
+    # Each representation has its own entity tag (RFC 9110, 8.8.3.3).
+    representations = {
+        "gzip": (asset.compress(), f'{asset.etag[:-1]}-gzip"', {"Content-Encoding": "gzip"}),
+        "identity": (asset.content, asset.etag, {}),
+    }
+
+    async def serve(request: Request) -> Response:
+        accepts_gzip = "gzip" in request.headers.get("accept-encoding", "")
+        content, tag, encoding_headers = representations["gzip" if accepts_gzip else "identity"]
+        headers = {"Cache-Control": cache_control, "ETag": tag, "Vary": "Accept-Encoding"} | encoding_headers
+        if etag_matches(tag, request.headers.get("if-none-match", "")):
+            return Response(status_code=304, headers=headers)
+        return Response(content, media_type=asset.media_type, headers=headers)
+
+    return serve

@@ -1,0 +1,55 @@
+"""Concatenation of several updates into one atomic request.
+
+Each update has its own prefixes and blank node labels. To avoid collisions, prefixed names are expanded to
+full IRIs, and
+each label is prefixed with the number of its update.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from itertools import count
+
+from triplewire.broker.errors import ProfileError
+from triplewire.broker.sparql.lexer import splice, tokens
+from triplewire.broker.sparql.prologue import read_declarations
+
+from .terms import expand_iri
+
+
+def join_update_texts(texts: Iterable[str]) -> str:
+    """Concatenate updates into one request that applies them in order.
+
+    Raises:
+        ProfileError: An update declares a BASE, which would also affect the following updates.
+    """
+    return " ;\n".join(text for text in map(_make_self_contained, texts, count(1)) if text)
+
+
+def _make_self_contained(text: str, number: int) -> str:
+    """Rewrite an update without declarations and trailing semicolon, with full IRIs and numbered blank node labels."""
+    prefixes: dict[str, str] = {}
+    edits: list[tuple[int, int, str]] = []
+    declaration_end = end = 0
+    for token in tokens(text):
+        if token.start < declaration_end:
+            continue
+        if token.is_word("BASE", "PREFIX", "VERSION") and (
+            declaration := next(read_declarations(text, token.start), None)
+        ):
+            if token.is_word("BASE"):
+                raise ProfileError(
+                    "", "an update with a BASE can't be combined with others: write its IRIs in full"
+                )
+            if declaration.prefix is not None and declaration.iri is not None:
+                prefixes[declaration.prefix] = declaration.iri[1:-1]
+            declaration_end = end = declaration.end
+            edits.append((token.start, end, ""))
+            continue
+        if token.kind == "pname" and token.text.partition(":")[0] in prefixes:
+            edits.append((token.start, token.end, f"<{expand_iri(token.text, prefixes)}>"))
+        elif token.kind == "bnode":
+            edits.append((token.start, token.end, f"_:u{number}_{token.text[2:]}"))
+        end = token.end
+    # A comment at the end would swallow what follows.
+    return splice(text[:end], edits).strip().removesuffix(";").rstrip()

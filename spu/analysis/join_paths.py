@@ -1,0 +1,155 @@
+"""Join paths, which lead from a changed quad outward to the keys of the rows that it can change.
+
+The key of `{ ?d a :Device OPTIONAL { ?d :state ?s . ?s :value ?v } }` is ?d. A quad that matches `?s :value
+?v` does not
+contain ?d, but following `?d :state ?s` backward from ?s finds it.
+
+A join path is a chain of edges. Each edge is a triple pattern or property path between two variables, in the
+quad's own
+group or in an enclosing one. The chain can pass from a group to the enclosing group only through a variable
+on which the
+inner solution agrees with the row.
+
+This finds every row that changes. Take such a row in the state, old or new, in which it occurs more often,
+and the triples
+of the outermost group that produce it. If one of those triples was added or removed, that quad finds the row,
+and all the
+other triples existed together with it. If not, they exist in both states, and a solution of a nested part
+(OPTIONAL, MINUS,
+EXISTS, UNION or sub-SELECT) has changed. That solution agrees with the row on the exported variables, and the
+same argument
+applies to it. So all triples of the path existed together, before or after the update. Searching both states,
+and ignoring
+some triples, can find too many keys but never too few.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from heapq import heappop, heappush
+from itertools import count
+from typing import NamedTuple
+
+from triplewire.broker.sparql.tree import Alternative, Closure, Constant, Inverse, Link, Negated, Path
+
+# Pairs of a predicate (None for any) and whether it is followed from object to subject.
+DirectedPredicates = tuple[tuple[Constant | None, bool], ...]
+
+# A subject usually has one object for a predicate, but an object often has many subjects.
+_FORWARD_COST, _BACKWARD_COST, _REPETITION_COST = 1, 3, 3
+
+
+@dataclass(frozen=True, slots=True)
+class GraphContext:
+    """The active graph of a pattern: the default graph, one named graph, or each named graph.
+
+    `variable` is the variable of `GRAPH ?g`, if it is the same variable outside the clause.
+    """
+
+    kind: str = "default"  # default | one | each
+    name: Constant | None = None
+    variable: str | None = None
+
+
+class JoinEdge(NamedTuple):
+    """A pattern or path that connects two variables. A repeated edge can be followed any number of times."""
+
+    source: str
+    target: str
+    predicates: DirectedPredicates
+    is_repeated: bool
+    context: GraphContext
+
+    def reverse(self) -> JoinEdge:
+        """Return the same edge in the opposite direction."""
+        predicates = tuple((predicate, not backwards) for predicate, backwards in self.predicates)
+        return self._replace(source=self.target, target=self.source, predicates=predicates)
+
+    @property
+    def cost(self) -> int:
+        """An estimate of how many terms following the edge yields."""
+        step_cost = max(_BACKWARD_COST if backwards else _FORWARD_COST for _, backwards in self.predicates)
+        return step_cost + _REPETITION_COST if self.is_repeated else step_cost
+
+
+class JoinScope(NamedTuple):
+    """A group around a pattern: the variables that reach it from inside (None for all), and its join edges."""
+
+    exported_variables: Collection[str] | None
+    edges: Sequence[JoinEdge]
+
+
+class JoinPath(NamedTuple):
+    """A chain of join edges from a variable of a triple pattern to a key."""
+
+    start: str
+    edges: tuple[JoinEdge, ...]
+    key: str
+
+
+def path_to_edges(source: object, path: Path, target: object, context: GraphContext) -> list[JoinEdge]:
+    """Return the join edge for a property path, or no edge if an end is not a variable or the path is too complex."""
+    steps = _path_predicates(path)
+    if not isinstance(source, str) or not isinstance(target, str) or steps is None:
+        return []
+    return [JoinEdge(source, target, *steps, context)]
+
+
+def _path_predicates(path: Path) -> tuple[DirectedPredicates, bool] | None:
+    """Return the predicates that a path follows and whether it repeats, or None if one edge cannot express it."""
+    match path:
+        case Link(predicate):
+            return ((None if isinstance(predicate, str) else predicate, False),), False
+        case Negated(forward, backward):
+            return ((None, False),) * forward + ((None, True),) * backward, False
+        case Inverse(inner):
+            steps = _path_predicates(inner)
+            return steps and (tuple((item, not backwards) for item, backwards in steps[0]), steps[1])
+        case Closure(inner):
+            steps = _path_predicates(inner)
+            return steps and (steps[0], True)
+        case Alternative(paths):
+            parts = [_path_predicates(item) for item in paths]
+            if all(part is not None and not part[1] for part in parts):
+                return tuple(item for part in parts if part is not None for item in part[0]), False
+    return None
+
+
+def find_join_path(
+    starts: Iterable[str], scopes: Sequence[JoinScope], key_costs: Mapping[str, int]
+) -> JoinPath | None:
+    """Find the cheapest join path from one of `starts` to a key in the outermost scope, with Dijkstra's algorithm."""
+    tiebreaker = count()
+    queue = [(0, next(tiebreaker), 0, start, JoinPath(start, (), start)) for start in starts]
+    visited = set[tuple[int, str]]()
+    while queue:
+        cost, _, level, name, path = heappop(queue)
+        if (level, name) in visited:
+            continue
+        visited.add((level, name))
+        if level == len(scopes):
+            return path
+        if level < len(scopes) - 1:
+            exported = scopes[level + 1].exported_variables
+            if exported is None or name in exported:
+                heappush(queue, (cost, next(tiebreaker), level + 1, name, path))
+        elif name in key_costs:
+            heappush(
+                queue, (cost + key_costs[name], next(tiebreaker), len(scopes), name, path._replace(key=name))
+            )
+        for edge in scopes[level].edges:
+            for directed_edge in (edge, edge.reverse()):
+                if directed_edge.source == name:
+                    extended_path = path._replace(edges=(*path.edges, directed_edge))
+                    heappush(
+                        queue,
+                        (
+                            cost + directed_edge.cost,
+                            next(tiebreaker),
+                            level,
+                            directed_edge.target,
+                            extended_path,
+                        ),
+                    )
+    return None

@@ -1,0 +1,56 @@
+"""Query analysis for a remote store, which can rely only on behavior that the SPARQL standard defines.
+
+DESCRIBE, extension functions and triple terms differ between engines. So does whether the default graph
+includes the named
+graphs, unless the settings say that the graphs are separate.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+
+from triplewire.broker.model import Query, QueryForm
+from triplewire.broker.sparql.tree import Call, TreeNode, walk
+
+from .analysis import QueryAnalysis, analyze_query
+from .reasons import FullEvaluationReason
+
+
+def analyze_remote(
+    query: Query,
+    base_iri: str | None = None,
+    prefixes: Mapping[str, str] | None = None,
+    *,
+    separate_graphs: bool = False,
+) -> QueryAnalysis:
+    """Analyze a query for a remote store with any SPARQL engine, without ever raising."""
+    analysis = analyze_query(query, base_iri, prefixes, union_default_graph=not separate_graphs)
+    if analysis.depends_on_everything:
+        return analysis
+    reasons = tuple(_find_engine_specific_features(analysis))
+    return (
+        replace(
+            analysis,
+            volatility_reasons=reasons,
+            full_evaluation_reasons=(*analysis.full_evaluation_reasons, *reasons),
+        )
+        if reasons
+        else analysis
+    )
+
+
+def _find_engine_specific_features(analysis: QueryAnalysis) -> list[FullEvaluationReason]:
+    reasons = []
+    if analysis.form is QueryForm.DESCRIBE:
+        reasons.append(FullEvaluationReason.REMOTE_DESCRIBE)
+    if analysis.features:
+        reasons.append(FullEvaluationReason.REMOTE_TRIPLE_TERMS)
+    # In the tree of the shape, the IRI of a cast is a placeholder. Only the query's own tree tells a cast from an extension.
+    if _calls_extension(analysis.walk_shape()) and _calls_extension(walk(analysis.parse().root)):
+        reasons.append(FullEvaluationReason.REMOTE_EXTENSION_FUNCTION)
+    return reasons
+
+
+def _calls_extension(nodes: Iterable[TreeNode]) -> bool:
+    return any(isinstance(node, Call) and node.is_extension for node in nodes)

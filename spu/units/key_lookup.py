@@ -1,0 +1,137 @@
+"""Finds the key values of a delta, by following the join paths of `spu/analysis/join_paths.py` through the data.
+
+Lookups run before the write, and see the stored quads together with the inserted ones.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator
+
+from pyoxigraph import Literal, NamedNode, Quad, Triple, Variable
+
+from triplewire.broker.errors import OverBudget
+from triplewire.broker.model import DatasetView, GraphName, QuadDelta, QuadMatcher, Row, Term
+from triplewire.spu.analysis.analysis import QueryAnalysis
+from triplewire.spu.analysis.occurrence import KeyLookup, LookupHop
+
+from .unit import EvaluationStrategy
+
+_NON_SUBJECT_TYPES = (Literal, Triple)
+_MAX_VISITED_TERMS = 200_000  # takes about a tenth of a second
+
+
+class LookupLimitExceeded(Exception):
+    """A key lookup would have to visit more terms than it may."""
+
+
+def find_key_values(
+    analysis: QueryAnalysis, delta: QuadDelta, match: QuadMatcher, max_terms: int
+) -> Iterator[dict[Variable, Term]]:
+    """Yield the key values of the rows that a delta can change. An empty mapping means that any row can change.
+
+    Raises:
+        LookupLimitExceeded: The lookups would visit more than `max_terms` terms.
+    """
+    walker = KeyLookupWalker(delta, match, max_terms)
+    for occurrence, quad, keys in analysis.match_delta(delta):
+        if occurrence.key_lookup is None or quad is None:
+            yield keys
+        else:
+            for term in walker.follow_lookup(quad, occurrence.key_lookup):
+                yield {**keys, occurrence.key_lookup.key: term}
+
+
+class AffectedKeyFinder:
+    """Row finder for a query with a single key, which reports each affected key value as an added row."""
+
+    strategy = EvaluationStrategy.KEYED
+    description = "found by lookup"
+
+    def __init__(self, analysis: QueryAnalysis, key: Variable) -> None:
+        self._analysis = analysis
+        self._affected_keys: Counter[Row] = Counter()
+        self.column_indexes = {key.value: 0}
+
+    def before_write(self, delta: QuadDelta | None, dataset: DatasetView) -> None:
+        """Look up the key values that a delta affects, or raise OverBudget if there are too many."""
+        self._affected_keys = Counter()
+        if delta is None:
+            return  # any key can be affected, so `GroupedSpu` evaluates all groups
+        try:
+            key_values = find_key_values(self._analysis, delta, dataset.match, _MAX_VISITED_TERMS)
+            self._affected_keys = Counter(dict.fromkeys((tuple(keys.values()) for keys in key_values), 1))
+        except LookupLimitExceeded as error:
+            raise OverBudget("more rows may have changed than the core has time for") from error
+
+    def after_write(self, delta: QuadDelta | None, dataset: DatasetView) -> tuple[Counter[Row], Counter[Row]]:  # noqa: ARG002 - the key values were found before the write
+        """Return the affected key values as added rows, and no removed rows."""
+        return self._affected_keys, Counter()
+
+
+class KeyLookupWalker:
+    """Walker that follows key lookups through the stored and the inserted quads, for one write."""
+
+    def __init__(self, delta: QuadDelta, match: QuadMatcher, max_terms: int) -> None:
+        """Create a walker that visits at most `max_terms` terms in total."""
+        self._match = match
+        self._remaining_terms = max_terms
+        self._hop_cache: dict[tuple[LookupHop, Term], tuple[Term, ...]] = {}
+        self._delta = delta
+        # Built on first use, because most deltas need no lookup.
+        self._inserted_by_subject: dict[Term, list[Quad]] = {}
+        self._inserted_by_object: dict[Term, list[Quad]] = {}
+
+    def follow_lookup(self, quad: Quad, lookup: KeyLookup) -> Iterable[Term]:
+        """Return the key values that a lookup reaches from a changed quad.
+
+        Raises:
+            LookupLimitExceeded: The lookup visits too many terms.
+        """
+        if not self._inserted_by_subject:
+            for item in self._delta.inserted:
+                self._inserted_by_subject.setdefault(item.subject, []).append(item)
+                self._inserted_by_object.setdefault(item.object, []).append(item)
+        start = (quad.subject, quad.predicate, quad.object)[lookup.start_position]
+        terms: dict[Term, None] = {start: None}
+        for hop in lookup.hops:
+            terms = dict.fromkeys(term for item in terms for term in self._follow_hop(hop, item))
+        return terms
+
+    def _follow_hop(self, hop: LookupHop, term: Term) -> Iterable[Term]:
+        terms = self._hop_cache.get((hop, term))
+        if terms is None:
+            terms = self._hop_cache[hop, term] = tuple(
+                self._transitive_neighbors(hop, term) if hop.is_repeated else self._neighbors(hop, term)
+            )
+        return terms
+
+    def _transitive_neighbors(self, hop: LookupHop, term: Term) -> Iterable[Term]:
+        """Return a term and all terms that repeating a hop reaches from it."""
+        visited = {term: None}
+        pending = [term]
+        while pending:
+            for neighbor in self._neighbors(hop, pending.pop()):
+                if neighbor not in visited:
+                    visited[neighbor] = None
+                    pending.append(neighbor)
+        return visited
+
+    def _neighbors(self, hop: LookupHop, term: Term) -> Iterator[Term]:
+        for predicate, backwards in hop.predicates:
+            for quad in self._adjacent_quads(term, predicate, hop.graph, backwards=backwards):
+                self._remaining_terms -= 1
+                if self._remaining_terms < 0:
+                    raise LookupLimitExceeded
+                yield quad.subject if backwards else quad.object
+
+    def _adjacent_quads(
+        self, term: Term, predicate: NamedNode | None, graph: GraphName | None, *, backwards: bool
+    ) -> Iterator[Quad]:
+        if backwards:
+            yield from self._match(None, predicate, term, graph)
+        elif not isinstance(term, _NON_SUBJECT_TYPES):
+            yield from self._match(term, predicate, None, graph)
+        for quad in (self._inserted_by_object if backwards else self._inserted_by_subject).get(term, ()):
+            if predicate in {None, quad.predicate} and graph in {None, quad.graph_name}:
+                yield quad

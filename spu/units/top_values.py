@@ -1,0 +1,173 @@
+"""The greatest or least values of a changing bag, for MIN, MAX and ORDER BY with LIMIT.
+
+All values better than a *cutoff* are stored, so that the successor is known when the best value is removed.
+If too few
+remain, `NeedsEvaluation` is raised and the caller queries the store.
+
+Values are compared as Oxigraph does, but only within one kind: exact numbers, doubles, timestamps with a
+zone, timestamps
+without one, or strings. Anything else also raises `NeedsEvaluation`. Among items that tie, any may be the
+best, and those
+that subscribers already have are preferred.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from bisect import bisect_left
+from collections.abc import Collection
+from datetime import datetime
+from itertools import groupby
+from operator import itemgetter
+from typing import Any, Generic, NamedTuple, TypeVar
+
+from pyoxigraph import Literal, NamedNode
+
+from triplewire.broker.model import Term
+from triplewire.spu.numbers import XSD, parse_number
+
+ItemT = TypeVar("ItemT")
+
+XSD_INTEGER, XSD_DECIMAL = NamedNode(f"{XSD}integer"), NamedNode(f"{XSD}decimal")
+_EXACT_NUMBER_KIND = "number"
+_DATE_TIME_PATTERN = re.compile(
+    r"[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(?:\.[0-9]{1,6})?(Z|[+-][0-9]{2}:[0-9]{2})?"
+)
+# Oxigraph stores a decimal as a 128-bit multiple of 10^-18. Values anywhere near that limit are left to Oxigraph.
+DECIMAL_SCALE = 10**18
+MAX_SAFE_SCALED = 10**15 * DECIMAL_SCALE
+RESERVE_SIZE = 64  # values stored beyond the cutoff; at twice as many, the cutoff moves
+
+
+class NeedsEvaluation(Exception):
+    """A result cannot be derived from the stored state, so the caller must query the store."""
+
+
+class OrderKey(NamedTuple):
+    """The kind of a value, and the key by which it sorts among the values of that kind."""
+
+    kind: str
+    key: Any
+
+
+def kind_expression(name: str) -> str:
+    """Return a SPARQL expression that computes the same kind for a variable's value as `to_order_key` does."""
+    return (
+        f'IF(DATATYPE(?{name}) IN ({XSD_INTEGER}, {XSD_DECIMAL}), "{_EXACT_NUMBER_KIND}",'
+        f' CONCAT(STR(DATATYPE(?{name})), COALESCE(IF(TZ(?{name}) = "", " local", ""), "")))'
+    )
+
+
+def to_order_key(term: Term | None) -> OrderKey:
+    """Return the kind and sort key of a term, or raise NeedsEvaluation if only the store can order it."""
+    if not isinstance(term, Literal) or term.language is not None:
+        raise NeedsEvaluation
+    datatype = term.datatype.value
+    if datatype == f"{XSD}string":
+        return OrderKey(datatype, term.value)
+    if datatype == f"{XSD}dateTime":
+        return _date_time_order_key(term.value, datatype)
+    if datatype in {f"{XSD}double", f"{XSD}float"}:
+        value = parse_number(term)
+        if value is None or math.isnan(value.approximate):
+            raise NeedsEvaluation
+        return OrderKey(datatype, value.approximate)
+    return OrderKey(_EXACT_NUMBER_KIND, to_scaled_integer(term))
+
+
+def _date_time_order_key(text: str, datatype: str) -> OrderKey:
+    match = _DATE_TIME_PATTERN.fullmatch(text)
+    if match is None:
+        raise NeedsEvaluation
+    try:
+        return OrderKey(datatype if match[1] else f"{datatype} local", datetime.fromisoformat(text))
+    except ValueError as error:  # 24:00, or a year outside Python's range
+        raise NeedsEvaluation from error
+
+
+def to_scaled_integer(term: Term | None) -> int:
+    """Return an integer or decimal term as a multiple of 10^-18. Raise NeedsEvaluation for any other term."""
+    try:
+        parsed = parse_number(term)
+    except ValueError:
+        parsed = None
+    if parsed is None or parsed.exact is None:
+        raise NeedsEvaluation
+    digits, _, fraction = term.value.partition(".")  # type: ignore[union-attr]  # a number is a literal
+    value = int(f"{digits}{fraction:0<18}")
+    if abs(value) > MAX_SAFE_SCALED:
+        raise NeedsEvaluation
+    return value
+
+
+class TopValues(Generic[ItemT]):
+    """The items with the greatest or the least values in a changing bag."""
+
+    __slots__ = ("_cutoff", "_entries", "_items_at_cutoff", "_kind", "_wants_greatest")
+
+    def __init__(self, *, greatest: bool, kind: str | None = None, cutoff: Term | None = None) -> None:
+        """Create the state for a bag whose values are all of `kind` and no better than `cutoff`, or for an empty bag."""
+        self._wants_greatest = greatest
+        self._kind = kind
+        self._cutoff = None if cutoff is None else to_order_key(cutoff).key
+        # The entries beyond the cutoff as (key, item, count), sorted by key and then by age.
+        self._entries: list[tuple[Any, ItemT, int]] = []
+        self._items_at_cutoff: dict[ItemT, int] = {}  # a subset of them, with lower bounds of their counts
+
+    def update_count(self, term: Term | None, item: ItemT, count: int) -> None:
+        """Add `count` copies of an item with the value `term`, or remove them if it is negative. Raises NeedsEvaluation."""
+        kind, key = to_order_key(term)
+        if self._kind is None and self._cutoff is None:
+            self._kind = kind
+        if kind != self._kind:
+            raise NeedsEvaluation
+        if self._cutoff is None or (key != self._cutoff and (key > self._cutoff) == self._wants_greatest):
+            self._update_beyond_cutoff(key, item, count)
+        elif key == self._cutoff:
+            self._update_at_cutoff(item, count)
+
+    def _update_at_cutoff(self, item: ItemT, count: int) -> None:
+        """Update the count of an item whose value equals the cutoff. Such counts are only lower bounds."""
+        new_count = self._items_at_cutoff.pop(item, 0) + count
+        if new_count > 0 and len(self._items_at_cutoff) < RESERVE_SIZE:
+            self._items_at_cutoff[item] = new_count
+
+    def _update_beyond_cutoff(self, key: Any, item: ItemT, count: int) -> None:
+        index = bisect_left(self._entries, key, key=itemgetter(0))
+        while index < len(self._entries) and self._entries[index][0] == key:
+            if self._entries[index][1] == item:
+                count += self._entries.pop(index)[2]
+                break
+            index += 1
+        if count > 0:
+            self._entries.insert(index, (key, item, count))
+            if len(self._entries) > 2 * RESERVE_SIZE:
+                self._tighten_cutoff()
+
+    def _tighten_cutoff(self) -> None:
+        """Move the cutoff so that the worse half of the entries is dropped."""
+        self._cutoff = self._entries[-RESERVE_SIZE if self._wants_greatest else RESERVE_SIZE][0]
+        self._items_at_cutoff = {item: count for key, item, count in self._entries if key == self._cutoff}
+        self._entries = [
+            entry
+            for entry in self._entries
+            if entry[0] != self._cutoff and (entry[0] > self._cutoff) == self._wants_greatest
+        ]
+
+    def best_items(self, limit: int, preferred: Collection[ItemT] = ()) -> list[ItemT]:
+        """Return up to `limit` best items, choosing `preferred` ones among ties. Raises NeedsEvaluation if too few are known."""
+        items: list[ItemT] = []
+        groups = groupby(self._entries, itemgetter(0))
+        ties = [[(item, count) for _, item, count in tied] for _, tied in groups]
+        for tied in [
+            *(reversed(ties) if self._wants_greatest else ties),
+            list(self._items_at_cutoff.items()),
+        ]:
+            if len(items) >= limit:
+                break
+            tied.sort(key=lambda entry: entry[0] not in preferred)
+            items += [item for item, count in tied for _ in range(count)][: limit - len(items)]
+        if len(items) < limit and self._cutoff is not None:
+            raise NeedsEvaluation
+        return items

@@ -1,0 +1,150 @@
+"""A dataset recovers by itself after its disk has failed. tests/end_to_end/test_faults.py tests this with real brokers."""
+
+from __future__ import annotations
+
+import errno
+import os
+
+import pytest
+from support.deltas import replacement
+
+from triplewire.broker.config import JournalConfig, StoreConfig
+from triplewire.broker.dataset import current_store, maintenance, store_files
+from triplewire.broker.dataset.delta_writer import write_delta
+from triplewire.broker.dataset.opening import open_dataset
+from triplewire.broker.errors import StoreError
+
+
+@pytest.fixture
+def reopen(tmp_path, monkeypatch):
+    """Provide a function that closes and reopens the dataset. Recovery is retried without a delay."""
+    monkeypatch.setattr(maintenance, "_WRITE_RECOVERY_RETRY_S", 0.0)
+    monkeypatch.setattr(maintenance, "_COOLDOWN_FACTOR", 0)
+    datasets = []
+
+    def close_and_open(engine="memory"):
+        for dataset in datasets:
+            dataset.close()
+        datasets.append(
+            open_dataset(StoreConfig(data=str(tmp_path), engine=engine), JournalConfig(fsync="always"))
+        )
+        return datasets[-1]
+
+    yield close_and_open
+    for dataset in datasets:
+        dataset.close()
+
+
+def break_system_call(monkeypatch, name):
+    """Make a function of `os` fail with an I/O error until the monkeypatch is undone."""
+
+    def fail(*_):
+        raise OSError(errno.EIO, "Input/output error")
+
+    monkeypatch.setattr(os, name, fail)
+
+
+@pytest.mark.parametrize("engine", ["memory", "disk"])
+def test_failed_sync_blocks_writes_until_a_snapshot_restarts_the_journal(reopen, engine):
+    dataset = reopen(engine)
+    for number in (1, 2):
+        dataset.write(replacement(number))
+    with pytest.MonkeyPatch.context() as failure:
+        break_system_call(failure, "fsync")
+        with pytest.raises(StoreError, match="Input/output error"):
+            dataset.sync()
+        assert "Input/output error" in dataset.problems()["updates"]
+        dataset.maintain()
+        assert "updates" in dataset.problems()
+    with pytest.raises(StoreError, match="Input/output error"):
+        dataset.sync()
+    with pytest.raises(StoreError, match="Input/output error"):
+        dataset.write(replacement(3))
+    assert dataset.is_maintenance_due()
+    dataset.maintain()
+    assert not dataset.problems()
+    dataset.write(replacement(3))
+    dataset.sync()
+    assert frozenset(dataset.store) == replacement(3).inserted
+    # The old segment is no longer needed, whatever the disk has lost of it.
+    first = min((dataset.storage.directory / "journal").iterdir())
+    first.write_bytes(first.read_bytes()[:60])
+    dataset = reopen(engine)
+    assert frozenset(dataset.store) == replacement(3).inserted
+
+
+def test_record_that_could_not_be_undone_is_cut_off_before_the_next_write(reopen):
+    dataset = reopen()
+    dataset.write(replacement(1))
+
+    def refuse(store, delta):
+        raise StoreError("no")
+
+    with pytest.MonkeyPatch.context() as failure:
+        failure.setattr(current_store, "write_delta", refuse)
+        break_system_call(failure, "ftruncate")
+        with pytest.raises(StoreError):
+            dataset.write(replacement(2))
+        dataset.maintain()
+        assert "updates" in dataset.problems()
+    dataset.maintain()
+    assert not dataset.problems()
+    dataset.write(replacement(2))
+    assert [record.sequence for record in dataset.storage.journal.read()] == [1, 2]
+    assert frozenset(reopen().store) == replacement(2).inserted
+
+
+def test_opening_deletes_the_temporary_files_of_a_killed_process(reopen, tmp_path):
+    reopen().write(replacement(1))
+    reopen().close()
+    for name in ("snapshots/00000000000000000001.draft/part-00000.nq.gz", "store.json.draft", "loading/LOCK"):
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).touch()
+    assert frozenset(reopen().store) == replacement(1).inserted
+    assert not [*tmp_path.rglob("*.draft"), *tmp_path.glob("loading")]
+
+
+def test_disk_store_reopens_although_the_journal_was_pruned(tmp_path, monkeypatch):
+    """A snapshot flushes the store before the journal deletes records."""
+    short_journal = JournalConfig(segment_bytes=1000, keep_bytes=0, snapshots_kept=1)
+    dataset = open_dataset(StoreConfig(data=str(tmp_path), engine="disk"), short_journal)
+    for number in range(1, 100):
+        dataset.write(replacement(number))
+        if number % 30 == 0:
+            dataset.write_snapshot()
+    assert dataset.storage.journal.first_sequence > 1
+
+    def refuse(*_):
+        raise StoreError("full")
+
+    with monkeypatch.context() as failure:
+        failure.setattr(current_store.CurrentStore, "apply_delta", refuse)
+        dataset.write(replacement(100))
+    assert frozenset(dataset.store) == replacement(100).inserted
+    dataset.close()
+
+
+def test_partly_replayed_disk_store_is_not_served(tmp_path, monkeypatch):
+    """This happens if the disk fills up again while the store catches up with the journal."""
+    dataset = open_dataset(StoreConfig(data=str(tmp_path), engine="disk"), JournalConfig())
+    for number in range(1, 6):
+        dataset.write(replacement(number))
+
+    def refuse(*_):
+        raise StoreError("full")
+
+    def replay_one_then_fail(store, records):
+        write_delta(store, next(iter(records)).delta())
+        raise StoreError("full")
+
+    with monkeypatch.context() as failure:
+        failure.setattr(current_store.CurrentStore, "apply_delta", refuse)
+        failure.setattr(store_files, "replay_records", replay_one_then_fail)
+        with pytest.raises(StoreError, match="full"):
+            dataset.write(replacement(6))
+        with pytest.raises(StoreError, match="not open"):
+            _ = dataset.store
+    dataset._persistence.disk_engine._next_reopen_at = 0.0  # skips the delay before the next attempt
+    dataset.ensure_writable()
+    assert frozenset(dataset.store) == replacement(5).inserted
+    dataset.close()

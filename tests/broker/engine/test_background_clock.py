@@ -1,0 +1,129 @@
+"""Queries with NOW() stay correct while time passes and evaluations run in the background."""
+
+from __future__ import annotations
+
+from random import Random
+from unittest.mock import Mock, patch
+
+import pytest
+from support.background_evaluation import RandomlyDeferringCore
+from support.clocked import PROLOGUE, SECOND, START, time_literal
+from support.examples import examples
+from support.timed_queries import random_timed_query, random_timed_update
+
+from triplewire.broker.engine import background
+from triplewire.broker.errors import OverBudget
+from triplewire.broker.model import ClockTick, Query, Update
+
+
+class CoreWithFakeClock(RandomlyDeferringCore):
+    """A core that sends evaluations to the background at random, and whose clock the test sets."""
+
+    def __init__(self, seed):
+        self.now = START
+        super().__init__(seed, forks=False, clock=lambda: self.now)
+
+    def pass_to(self, now):
+        self.now = now
+        if self.rng.random() < 0.8:  # otherwise the tick comes late
+            self.tick()
+
+    def tick(self):
+        if self.core.next_tick_ns is not None and self.core.next_tick_ns <= self.now:
+            self.take(ClockTick())
+
+    def run_until_idle(self):
+        """Run ticks and background tasks until nothing is due."""
+        for _ in range(1000):
+            if not self.tasks and (self.core.next_tick_ns is None or self.core.next_tick_ns > self.now):
+                return
+            self.work()
+            self.tick()
+        raise AssertionError("the core never becomes idle")
+
+
+@pytest.mark.parametrize("patience_s", [0.0, 10.0])
+@pytest.mark.parametrize("seed", range(examples(40) // 2))
+def test_notifications_add_up_with_random_times_and_background_moves(seed, patience_s):
+    broker, rng = CoreWithFakeClock(seed), Random(seed)
+    try:
+        with patch.object(background, "_FIRST_CORE_RETRY_DELAY_S", patience_s):
+            for _ in range(10):
+                broker.take(Update(PROLOGUE + random_timed_update(rng, broker.now)))
+            for _ in range(15):
+                if len(broker.told) + len(broker.asked) < 5:
+                    broker.subscribe(Query(PROLOGUE + random_timed_query(rng)))
+                if rng.random() < 0.1:
+                    broker.begin_anew()
+                broker.take(Update(PROLOGUE + random_timed_update(rng, broker.now)))
+                broker.pass_to(broker.now + rng.randrange(60 * SECOND))
+                broker.work()
+                if rng.random() < 0.3:
+                    broker.run_until_idle()
+                    broker.store.now_ns = broker.now
+                    broker.check()
+    finally:
+        broker.close()
+
+
+def test_background_group_changes_at_the_end_of_an_hour_without_a_write():
+    broker = CoreWithFakeClock(0)
+    try:
+        broker.impatience = 1.0
+        broker.take(Update(PROLOGUE + "INSERT DATA { :s1 :seen 1 }"))
+        broker.subscribe(Query(PROLOGUE + "SELECT ?s { ?s :seen ?t FILTER(HOURS(NOW()) < 9) }"))
+        broker.check()
+        assert [subscriber.rows.total() for subscriber in broker.told.values()] == [1]
+        broker.now = START + 3600 * SECOND
+        broker.run_until_idle()
+        broker.check()
+        assert [subscriber.rows.total() for subscriber in broker.told.values()] == [0]
+    finally:
+        broker.close()
+
+
+def test_change_is_not_lost_if_reading_timestamps_is_too_slow_after_a_clock_setback():
+    broker = CoreWithFakeClock(0)
+    try:
+        broker.impatience = 0
+        broker.now = START + 100 * SECOND
+        broker.take(Update(f"{PROLOGUE} INSERT DATA {{ :a :seen {time_literal(50)} }}"))
+        query = Query(PROLOGUE + "SELECT REDUCED ?s { ?s :seen ?t FILTER(?t < NOW()) }")
+        broker.subscribe(query)
+        (subscriber,) = broker.told.values()
+        assert len(subscriber.rows) == 1
+        group, _ = broker.subscriptions.find_or_create_group(query)
+        group.clock.load_timestamps = Mock(side_effect=OverBudget("too slow"))
+        broker.now = START
+        broker.take(ClockTick(clock_moved_back=True))
+        broker.run_until_idle()
+        assert not subscriber.rows
+    finally:
+        broker.close()
+
+
+def test_time_passes_for_existing_subscribers_while_a_new_one_loads():
+    broker = CoreWithFakeClock(1)
+    try:
+        broker.impatience = 0
+        broker.take(
+            Update(f"{PROLOGUE} INSERT DATA {{ :a :seen {time_literal(0)} . :b :seen {time_literal(10)} }}")
+        )
+        query = Query(PROLOGUE + "SELECT ?s { ?s :seen ?t FILTER(?t < NOW() - 'PT5M'^^xsd:duration) }")
+        broker.subscribe(query)
+        (first_subscriber,) = broker.told.values()
+        broker.impatience = 1
+        broker.subscribe(query)
+        assert broker.tasks
+        broker.now = START + 301 * SECOND
+        broker.tick()
+        assert len(first_subscriber.rows) == 1
+        broker.impatience = 0
+        broker.check()
+        assert [len(subscriber.rows) for subscriber in broker.told.values()] == [1, 1]
+        broker.now = START + 311 * SECOND
+        broker.tick()
+        broker.check()
+        assert [len(subscriber.rows) for subscriber in broker.told.values()] == [2, 2]
+    finally:
+        broker.close()

@@ -1,0 +1,94 @@
+"""Subscribes that are parked while their initial results are evaluated in the background."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from types import SimpleNamespace
+from unittest.mock import patch
+
+import pytest
+from support.cores import ALL, insert
+from support.scheduling import Inbox, let_tasks_start
+from support.stores import embedded
+
+from triplewire.broker.config import LimitsConfig, SchedulerConfig
+from triplewire.broker.engine import write_queue
+from triplewire.broker.engine.scheduler import Scheduler
+from triplewire.broker.errors import TooManyRequests
+from triplewire.broker.model import (
+    BackgroundResults,
+    BindingsDelta,
+    CoreOutcome,
+    Notification,
+    SubscribeRequest,
+    UpdateResult,
+)
+
+
+class DeferringCore:
+    """A fake core that answers subscribes only when the next update arrives."""
+
+    def __init__(self):
+        self.parked_requests = []
+        self.next_tick_ns = None
+
+    def try_update_inline(self, _):
+        """Refuse to run any update inline."""
+        return
+
+    def handle(self, request):
+        """Park a subscribe, or answer all parked ones with initial results and one change each."""
+        if isinstance(request, SubscribeRequest):
+            self.parked_requests.append(request)
+            return CoreOutcome()
+        empty_delta = BindingsDelta((), Counter(), Counter())
+        subscribes, self.parked_requests = self.parked_requests, []
+        responses = [
+            (parked, Notification(f"spuid:{index}", None, 0, empty_delta))
+            for index, parked in enumerate(subscribes)
+        ]
+        changes = [
+            (parked.subscriber, Notification(first.spuid, None, 1, empty_delta))
+            for parked, first in responses
+        ]
+        return CoreOutcome(UpdateResult(0), background=BackgroundResults(tuple(changes), tuple(responses)))
+
+
+@pytest.fixture
+async def parked_subscribes():
+    """Return a scheduler, a send queue, and the tasks of two parked subscribes."""
+    scheduler = Scheduler(DeferringCore(), embedded(), SchedulerConfig(queue_size=2), LimitsConfig())
+    send_queue = Inbox()
+    subscriber = scheduler.add_subscriber(send_queue)
+    subscribes = [asyncio.create_task(scheduler.submit(SubscribeRequest(ALL, subscriber))) for _ in range(2)]
+    await let_tasks_start()
+    yield scheduler, send_queue, subscribes
+    await scheduler.close(1)
+
+
+async def test_background_initial_results_precede_their_changes(parked_subscribes):
+    scheduler, send_queue, subscribes = parked_subscribes
+    await scheduler.submit(insert(1))
+    await asyncio.gather(*subscribes)
+    for spuid in ("spuid:0", "spuid:1"):
+        assert [message.sequence for message in send_queue.messages if message.spuid == spuid] == [0, 1]
+
+
+async def test_parked_subscribes_fill_the_queue_for_subscribers_but_not_for_publishers(parked_subscribes):
+    scheduler, _, subscribes = parked_subscribes
+    with pytest.raises(TooManyRequests):
+        await scheduler.submit(SubscribeRequest(ALL, 1))
+    assert await scheduler.submit(insert(1)) == UpdateResult(0)
+    await asyncio.gather(*subscribes)
+
+
+async def test_parked_subscribes_do_not_count_as_a_stalled_core(parked_subscribes):
+    scheduler, _, _ = parked_subscribes
+    later = write_queue.time.monotonic() + 100
+    with patch.object(write_queue, "time", SimpleNamespace(monotonic=lambda: later)):
+        assert scheduler.stalled_seconds() == 0
+        update = asyncio.ensure_future(scheduler.submit(insert(1)))
+        await asyncio.sleep(0)
+        assert scheduler.stalled_seconds() == 0
+        await update

@@ -1,0 +1,143 @@
+"""Tests for taking snapshots of a changing store, and for deleting the files that they make obsolete."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import threading
+import time
+from pathlib import Path
+from unittest.mock import Mock, patch
+
+import pyoxigraph
+import pytest
+from support.deltas import ModelDataset, record, replacement, replacements
+
+from triplewire.broker.config import JournalConfig
+from triplewire.broker.dataset.delta_writer import write_delta
+from triplewire.broker.errors import StoreError
+from triplewire.broker.journal import snapshot_writer
+from triplewire.broker.journal.recovery import recover
+from triplewire.broker.journal.segment import list_segment_starts
+from triplewire.broker.journal.snapshot import snapshot_sequences
+from triplewire.broker.journal.snapshot_writer import take_snapshot
+
+CONFIG = JournalConfig(segment_bytes=1000, keep_bytes=0, snapshots_kept=2)
+
+
+def recover_world(directory):
+    store = pyoxigraph.Store()
+    return recover(directory, store), ModelDataset.of(store)
+
+
+def test_newest_snapshots_and_their_segments_are_retained(journal, tmp_path):
+    store = pyoxigraph.Store()
+    for start in range(0, 40, 10):
+        record(journal, replacements(start + 10).deltas[start:], store)
+        take_snapshot(journal, store, CONFIG, 2000)
+    assert snapshot_sequences(tmp_path) == [30, 40]
+    assert list_segment_starts(tmp_path)[0] <= 31
+    shutil.rmtree(tmp_path / "snapshots" / f"{40:020}")
+    assert recover_world(tmp_path)[1] == replacements(40).worlds[-1]
+
+
+def test_one_snapshot_is_retained_even_if_the_limit_is_zero(journal, tmp_path):
+    store = pyoxigraph.Store()
+    for number in (1, 2):
+        record(journal, [replacement(number)], store)
+        take_snapshot(journal, store, JournalConfig(snapshots_kept=0), 0)
+    assert snapshot_sequences(tmp_path) == [2]
+
+
+def test_existing_snapshot_is_reused_unless_it_is_damaged(journal, tmp_path):
+    store = pyoxigraph.Store()
+    record(journal, [replacement(1)], store)
+    first = take_snapshot(journal, store, CONFIG, 1)
+    assert take_snapshot(journal, store, CONFIG, 2).manifest == first.manifest
+    (first.path / "part-00000.nq.gz").write_bytes(b"")
+    rewritten = take_snapshot(journal, store, CONFIG, 5000)
+    assert rewritten.manifest.time_ms == 5_000_000
+    rewritten.verify_parts()
+
+
+def test_snapshot_time_is_never_before_its_last_record(journal):
+    store = pyoxigraph.Store()
+    record(journal, [replacement(1)], store, now=500)
+    assert take_snapshot(journal, store, CONFIG, 20).manifest.time_ms == 500_000
+
+
+def test_snapshot_waits_for_an_uncommitted_record(journal, monkeypatch):
+    """The store may already have the change, which may still be committed or undone."""
+    store = pyoxigraph.Store()
+    record(journal, [replacement(1)], store)
+    for end in (journal.commit_last, journal.undo_last):
+        journal.append(replacement(2), "", 0)
+        write_delta(store, replacement(2))
+        sleep = Mock(side_effect=lambda _, end=end: end())
+        with patch.object(snapshot_writer, "time", Mock(wraps=time, sleep=sleep)):
+            manifest = take_snapshot(journal, store, CONFIG, 0).manifest
+        sleep.assert_called_once()
+        assert manifest.until == journal.last_sequence
+    record(journal, [replacement(3)], store)
+    monkeypatch.setattr(snapshot_writer, "_COMMIT_TIMEOUT_S", 0.01)
+    journal.append(replacement(4), "", 0)
+    with pytest.raises(StoreError, match="not committed"):
+        take_snapshot(journal, store, CONFIG, 0)
+    assert not list(journal.directory.glob("snapshots/*.draft"))
+
+
+def test_journal_is_synced_before_the_snapshot_is_published(journal, tmp_path, monkeypatch):
+    """Otherwise a power loss could leave a snapshot with records that the journal has lost."""
+    store = pyoxigraph.Store()
+    record(journal, [replacement(1)], store)
+    synced = []
+    real_fsync = os.fsync
+
+    def sync(fd):
+        synced.append((str(Path(f"/proc/self/fd/{fd}").readlink()), snapshot_sequences(tmp_path)))
+        real_fsync(fd)
+
+    monkeypatch.setattr(os, "fsync", sync)
+    take_snapshot(journal, store, CONFIG, 0)
+    assert (str(tmp_path / "journal" / f"{1:020}.twj"), []) in synced
+
+
+def test_failed_snapshot_leaves_existing_files_unchanged(journal, tmp_path):
+    store = pyoxigraph.Store()
+    record(journal, replacements(20).deltas, store)
+    take_snapshot(journal, store, CONFIG, 0)
+    record(journal, replacements(40).deltas[20:], store)
+    before = snapshot_sequences(tmp_path), list_segment_starts(tmp_path)
+
+    def fail(*_):
+        raise StoreError("the disk is full")
+
+    with pytest.raises(StoreError):
+        take_snapshot(journal, store, CONFIG, 0, fail)
+    assert (snapshot_sequences(tmp_path), list_segment_starts(tmp_path)) == before
+
+
+def test_snapshots_taken_during_updates_recover_the_final_dataset(journal, tmp_path):
+    store = pyoxigraph.Store()
+    done = threading.Event()
+    manifests = []
+
+    def snapshots():
+        while not done.is_set():
+            manifests.append(take_snapshot(journal, store, JournalConfig(snapshots_kept=1000), 0).manifest)
+
+    writer = threading.Thread(target=snapshots)
+    writer.start()
+    for number in range(1, 401):
+        journal.append(replacement(number), "", number)
+        write_delta(store, replacement(number))
+        journal.commit_last()
+    done.set()
+    writer.join()
+    assert any(manifest.until > manifest.sequence for manifest in manifests)
+    worlds = replacements(400).worlds
+    for sequence in sorted(snapshot_sequences(tmp_path), reverse=True)[:25]:
+        result, world = recover_world(tmp_path)
+        assert (result.sequence, result.snapshot) == (400, sequence)
+        assert world == worlds[400]
+        shutil.rmtree(tmp_path / "snapshots" / f"{sequence:020}")

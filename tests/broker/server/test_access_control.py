@@ -1,0 +1,65 @@
+"""The assembly of a broker's security components from its settings."""
+
+from __future__ import annotations
+
+import pytest
+
+from triplewire.broker.config import Config, SecurityConfig, StoreConfig
+from triplewire.broker.errors import ConfigError, Unauthorized
+from triplewire.broker.rights import OPEN_ACCESS
+from triplewire.broker.security.authority import OpenAuthority
+from triplewire.broker.security.token_authority import TokenAuthority
+from triplewire.broker.server.wiring import open_access_control
+
+FAST_SECURITY_SETTINGS = {"enabled": True, "secret_kib": 1024}
+
+
+async def test_without_security_every_client_has_full_access():
+    with open_access_control(Config()) as access_control:
+        assert isinstance(access_control.authority, OpenAuthority)
+        assert await access_control.authority.access(None) is OPEN_ACCESS
+        assert (access_control.routes, access_control.open_paths, access_control.reload()) == (
+            (),
+            frozenset(),
+            True,
+        )
+
+
+async def test_with_security_only_the_oauth_paths_are_open(tmp_path):
+    with open_access_control(
+        Config(security=SecurityConfig(**FAST_SECURITY_SETTINGS, directory=str(tmp_path)))
+    ) as access_control:
+        assert isinstance(access_control.authority, TokenAuthority)
+        with pytest.raises(Unauthorized):
+            await access_control.authority.access(None)
+        assert access_control.open_paths == {
+            "/oauth/register",
+            "/oauth/token",
+            "/oauth/revoke",
+            "/oauth/jwks",
+            "/.well-known/oauth-authorization-server",
+            "/.well-known/openid-configuration",
+        }
+    assert {path.name for path in tmp_path.iterdir()} >= {"clients.db", "keys"}
+
+
+async def test_security_files_default_to_the_data_directory(tmp_path):
+    config = Config(security=SecurityConfig(**FAST_SECURITY_SETTINGS), store=StoreConfig(data=str(tmp_path)))
+    with open_access_control(config):
+        assert (tmp_path / "clients.db").exists()
+
+
+async def test_external_provider_alone_adds_no_oauth_routes():
+    config = Config(security=SecurityConfig(**FAST_SECURITY_SETTINGS, provider="https://provider.example"))
+    with open_access_control(config) as access_control:
+        assert isinstance(access_control.authority, TokenAuthority)
+        assert (access_control.routes, access_control.open_paths) == ((), frozenset())
+
+
+async def test_invalid_permissions_file_raises_config_error(tmp_path):
+    (tmp_path / "permissions.toml").write_text("[nonsense]\n")
+    settings = SecurityConfig(
+        **FAST_SECURITY_SETTINGS, directory=str(tmp_path), permissions=str(tmp_path / "permissions.toml")
+    )
+    with pytest.raises(ConfigError, match="nonsense"), open_access_control(Config(security=settings)):
+        pytest.fail("it starts")

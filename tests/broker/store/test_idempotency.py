@@ -1,0 +1,152 @@
+"""Receipts of requests with idempotency keys are as durable as their changes."""
+
+from __future__ import annotations
+
+import json
+import shutil
+
+import pytest
+from pyoxigraph import NamedNode, Quad
+from support.stores import embedded
+
+from triplewire.broker.config import JournalConfig
+from triplewire.broker.errors import AlreadyApplied
+from triplewire.broker.journal.backup import back_up
+from triplewire.broker.journal.receipts import encode_origin, read_checkpoint_sequence
+from triplewire.broker.model import QuadDelta, Receipt, ReplayRequest, Update
+from triplewire.broker.store import idempotency
+
+SMALL_JOURNAL = JournalConfig(segment_bytes=500, keep_bytes=0, keep_s=0, snapshots_kept=1, fsync="never")
+
+
+def try_update(store, key="", sender="", text="INSERT DATA { [] <urn:p> 1 }"):
+    """Send an update, and return whether it was applied."""
+    try:
+        store.apply(Update(text, key=key, sender=sender, fingerprint="f" if key else ""))
+    except AlreadyApplied:
+        return False
+    return True
+
+
+def simulate_kill(store):
+    """Leave the directory as the death of the process would."""
+    store.dataset.storage.journal.close()
+    store.dataset._current_store.store = None  # releases the files of the disk engine
+
+
+@pytest.fixture(params=["memory", "disk"])
+def open_store(request, tmp_path):
+    return lambda name="data", **options: embedded(data=str(tmp_path / name), engine=request.param, **options)
+
+
+@pytest.mark.parametrize("key", ["a:7", "uuid", "a b:7 %20,\\"])
+@pytest.mark.parametrize("sender", ["", "urn:Ann B%20"])
+def test_key_is_known_after_a_kill(open_store, key, sender):
+    store = open_store()
+    try_update(store)
+    assert try_update(store, key, sender)
+    simulate_kill(store)
+    store = open_store()
+    assert [try_update(store, key, sender), try_update(store, key, "Bob")] == [False, True]
+    store.close()
+
+
+def test_key_of_a_compressed_record_is_known_after_a_kill(open_store):
+    store = open_store()
+    try_update(store, "large", text=f"INSERT DATA {{ [] <urn:p> '{'x' * 10_000}' }}")
+    simulate_kill(store)
+    store = open_store()
+    assert not try_update(store, "large")
+    store.close()
+
+
+@pytest.mark.parametrize("checkpoints", [True, False])
+def test_keys_outlive_snapshots_and_retention(open_store, tmp_path, checkpoints):
+    """The journal drops records only when the checkpoint has their receipts. A backup has both."""
+    store = open_store(journal=SMALL_JOURNAL)
+    for number in range(30):
+        try_update(store, f"key-{number}")
+        if checkpoints and number == 20:
+            store.maintain()
+    store.dataset.write_snapshot()
+    assert (store.dataset.storage.journal.first_sequence > 1) is checkpoints
+    back_up(tmp_path / "data", tmp_path / "backup")
+    simulate_kill(store)
+    for name in ("data", "backup"):
+        store = open_store(name)
+        assert not any(try_update(store, f"key-{number}") for number in range(30))
+        store.close()
+
+
+def test_damaged_checkpoint_is_rebuilt_from_the_journal(open_store, monkeypatch, tmp_path):
+    monkeypatch.setattr(idempotency, "CHECKPOINT_RECORDS", 10)
+    store = open_store()
+    for number in range(25):
+        try_update(store, f"a:{number}")
+        store.maintain()
+    simulate_kill(store)
+    assert read_checkpoint_sequence(tmp_path / "data") == 20
+    (tmp_path / "data" / "repeats.json").write_text("damaged")
+    store = open_store()
+    assert [try_update(store, "a:24"), try_update(store, "a:25")] == [False, True]
+    store.close()
+
+
+def test_damage_before_the_snapshot_does_not_stop_the_start(tmp_path):
+    store = embedded(data=str(tmp_path), journal=SMALL_JOURNAL)
+    for number in range(20):
+        try_update(store, f"key-{number}")
+    store.dataset.write_snapshot()
+    try_update(store, "recent")
+    store.close()
+    segment = min((tmp_path / "journal").iterdir())
+    segment.write_bytes(segment.read_bytes().replace(b"urn:p", b"urn:q"))
+    store = embedded(data=str(tmp_path), journal=SMALL_JOURNAL)
+    assert not try_update(store, "recent")
+    store.close()
+
+
+def test_receipt_of_a_lost_record_is_forgotten(monkeypatch, tmp_path):
+    """The checkpoint is newer than the journal, as after a repair."""
+    monkeypatch.setattr(idempotency, "CHECKPOINT_RECORDS", 1)
+    store = embedded(data=str(tmp_path / "data"))
+    try_update(store, "kept")
+    back_up(tmp_path / "data", tmp_path / "short")
+    try_update(store, "lost")
+    store.maintain()
+    store.close()
+    shutil.copy(tmp_path / "data" / "repeats.json", tmp_path / "short")
+    for expected in ([False, True], [False, False]):
+        store = embedded(data=str(tmp_path / "short"))
+        assert [try_update(store, "kept"), try_update(store, "lost")] == expected
+        store.close()
+
+
+def test_keys_of_an_earlier_version_are_known(open_store, tmp_path):
+    store = open_store()
+    node = NamedNode("urn:x")
+    store.dataset.write(QuadDelta(frozenset({Quad(node, node, node)}), frozenset()), "Ann B late:3")
+    store.close()
+    (tmp_path / "data" / "repeats.json").write_text(json.dumps({"record": 0, "last": {"early": 5}}))
+    store = open_store()
+    assert [try_update(store, "early:5"), try_update(store, "late:3", "Ann B")] == [False, False]
+    assert [try_update(store, "early:6"), try_update(store, "late:4", "Ann B")] == [True, True]
+    assert [record.client for record in store.dataset.storage.journal.read(1)] == ["early:6", "Ann B late:4"]
+    store.close()
+
+
+@pytest.mark.parametrize("key", ["a:7", "uuid"])
+def test_rolled_back_change_loses_its_receipt(key):
+    store = embedded()
+    nothing, origin = QuadDelta(frozenset(), frozenset()), encode_origin(Receipt("Ann", key, "f"))
+    store.replay(ReplayRequest(nothing, 1, client=origin))
+    assert not try_update(store, key, "Ann")
+    store.replay(ReplayRequest(nothing, 0, skips_records=True, client=origin, is_rollback=True))
+    assert try_update(store, key, "Ann")
+
+
+def test_no_checkpoint_is_written_without_idempotency_keys(open_store, tmp_path):
+    store = open_store()
+    try_update(store)
+    store.close()
+    assert not (tmp_path / "data" / "repeats.json").exists()

@@ -1,0 +1,234 @@
+"""Subscriptions whose results change with the passage of time, and the core's schedule for re-evaluating them."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from random import Random
+
+import pytest
+from pyoxigraph import Literal
+from support.clocked import PROLOGUE, SECOND, START, ManualClockCore, time_literal
+from support.timed_queries import random_timed_query, random_timed_update
+
+from triplewire.broker.config import LimitsConfig
+from triplewire.broker.engine.subscriptions import SubscriptionRegistry
+from triplewire.broker.model import ClockTick, Notification, Query, SubscribeRequest
+from triplewire.spu.analysis.analysis import analyze_query
+
+SILENT = "SELECT ?s { ?s :seen ?t FILTER(?t < NOW() - 'PT5M'^^xsd:duration) }"
+
+
+@pytest.fixture
+def clocked():
+    return ManualClockCore()
+
+
+def names(rows):
+    return sorted(row[0].value.rpartition("/")[2] for row in rows)
+
+
+def test_silent_device_is_notified_once_at_its_deadline(clocked):
+    clocked.update(f"INSERT DATA {{ :a :seen {time_literal(0)} . :b :seen {time_literal(60)} }}")
+    held = clocked.subscribe(SILENT)
+    assert clocked.core.next_tick_ns == START + 300 * SECOND
+    clocked.pass_to(START + 300 * SECOND)
+    assert not held.told
+    clocked.pass_to(START + 300 * SECOND + 1)
+    assert names(held.told[0].delta.added) == ["a"]
+    clocked.update("INSERT DATA { :c :other 5 }")
+    clocked.pass_to(START + 400 * SECOND)
+    clocked.update(
+        f"DELETE DATA {{ :a :seen {time_literal(0)} }} ; INSERT DATA {{ :a :seen {time_literal(400)} }}"
+    )
+    assert [(names(one.delta.added), names(one.delta.removed)) for one in held.told] == [
+        (["a"], []),
+        (["b"], []),
+        ([], ["a"]),
+    ]
+
+
+def test_rows_leave_sliding_window_as_they_age(clocked):
+    values = " ".join(
+        f":o{number} :at {time_literal(number * 10)} ; :value {number} ." for number in range(4)
+    )
+    clocked.update(f"INSERT DATA {{ {values} }}")
+    window = "FILTER(?t > NOW() - 'PT1M'^^xsd:duration)"
+    held = clocked.subscribe(f"SELECT (AVG(?v) AS ?mean) {{ ?o :at ?t ; :value ?v {window} }}")
+    for second, mean in ((0, "1.5"), (60, "2"), (75, "2.5"), (85, "3"), (90, "0")):
+        clocked.pass_to(START + second * SECOND)
+        ((found,),) = held.bag
+        assert found.value == mean
+
+
+def test_unrelated_update_evaluates_nothing_and_keeps_the_deadline(clocked):
+    clocked.update(f"INSERT DATA {{ :a :seen {time_literal(0)} }}")
+    clocked.subscribe(SILENT)
+    asks, evaluate = [], clocked.store.evaluate
+    clocked.store.evaluate = lambda *arguments: (asks.append(arguments), evaluate(*arguments))[1]
+    first = clocked.core.next_tick_ns
+    clocked.update("INSERT DATA { :a :other 5 }")
+    assert not asks
+    assert clocked.core.next_tick_ns == first
+
+
+@pytest.mark.parametrize(
+    ("expression", "moments"),
+    [
+        ("HOURS(NOW())", [3600, 7200]),
+        ("MINUTES(NOW())", [60, 120]),
+        ("xsd:date(NOW())", [16 * 3600, 40 * 3600]),
+        ("MONTH(NOW())", [(16 + 16 * 24) * 3600]),
+        ("YEAR(NOW())", [(16 + 350 * 24) * 3600]),
+        ("HOURS(NOW() - 'PT10M'^^xsd:duration)", [600, 4200]),
+    ],
+)
+def test_query_on_date_part_is_reevaluated_when_that_part_changes(clocked, expression, moments):
+    """The clock starts at 8:00 on 15 January."""
+    held = clocked.subscribe(f"SELECT ({expression} AS ?part) {{}}")
+    for number, moment in enumerate(moments, 1):
+        assert clocked.core.next_tick_ns == START + moment * SECOND
+        clocked.pass_to(START + moment * SECOND)
+        assert held.sequence == number
+
+
+def test_unpredictable_query_is_reevaluated_periodically():
+    clocked = ManualClockCore(every_s=2.5)
+    held = clocked.subscribe("SELECT (NOW() AS ?now) {}")
+    clocked.pass_to(START + SECOND)
+    assert clocked.subscribe("SELECT (NOW() AS ?now) {}").bag == held.bag
+    for number in range(1, 4):
+        clocked.pass_to(clocked.core.next_tick_ns)
+        assert clocked.now == START + int(2.5 * number * SECOND)
+        ((now,),) = held.bag
+        assert now == Literal(
+            time_literal(2.5 * number).partition('"^^')[0][1:].rstrip("0Z").rstrip(".") + "Z",
+            datatype=now.datatype,
+        )
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_results_equal_fresh_evaluation_after_clock_is_set_back(seed):
+    rng, clocked = Random(seed), ManualClockCore()
+    for _ in range(15):
+        clocked.update(random_timed_update(rng, clocked.now))
+    for _ in range(6):
+        clocked.subscribe(random_timed_query(rng))
+    for seconds in (500, -400, 30, -7200, 7500):
+        now = clocked.now + seconds * SECOND
+        clocked.pass_to(now, set_back=seconds < 0)
+        for held in clocked.held.values():
+            assert held.bag == clocked.fresh(held.query), held.query.sparql
+
+
+def test_small_backward_clock_adjustment_repeats_no_notification(clocked):
+    clocked.update(f"INSERT DATA {{ :a :seen {time_literal(0)} . :b :seen {time_literal(1)} }}")
+    held = clocked.subscribe(SILENT)
+    clocked.pass_to(START + 300 * SECOND + 5)
+    clocked.pass_to(START + 299 * SECOND)
+    clocked.update("INSERT DATA { :a :seen 'never' }")
+    clocked.pass_to(START + 302 * SECOND)
+    assert [names(one.delta.added) for one in held.told] == [["a"], ["b"]]
+
+
+def test_ended_subscription_schedules_no_further_ticks(clocked):
+    clocked.update(f"INSERT DATA {{ :a :seen {time_literal(0)} }}")
+    clocked.subscribe(SILENT)
+    for spuid in clocked.held:
+        clocked.subscriptions.end_if_exists(spuid)
+    assert clocked.pass_to(START + 400 * SECOND) == 1
+    assert clocked.core.next_tick_ns is None
+
+
+def test_store_without_exact_deltas_uses_periodic_evaluation():
+    held = SubscriptionRegistry(LimitsConfig(), analyze=analyze_query, has_exact_deltas=False)
+    unit, _ = held.find_or_create_group(Query(PROLOGUE + SILENT))
+    assert not unit.clock.time_dependence.sources
+    assert not unit.clock.time_dependence.is_predictable
+
+
+def test_invalid_date_does_not_end_subscription(clocked):
+    wrong = "'2027-02-30T00:00:00Z'^^xsd:dateTime"
+    clocked.update(f"INSERT DATA {{ :a :seen {wrong} . :b :seen {time_literal(0)} }}")
+    held = clocked.subscribe(SILENT)
+    clocked.update(f"INSERT DATA {{ :c :seen {wrong} }}")
+    clocked.pass_to(START + 400 * SECOND)
+    assert [names(one.delta.added) for one in held.told] == [["b"]]
+
+
+def test_timetable_stays_bounded_when_deadline_changes_often(clocked):
+    due = "SELECT ?s { ?s :due ?t FILTER(?t <= NOW()) }"
+    clocked.update(f"INSERT DATA {{ :far :due {time_literal(10**7)} }}")
+    clocked.subscribe(due)
+    timetable = clocked.subscriptions.timetable
+    for second in range(10, 3010, 10):
+        clocked.update(f"INSERT DATA {{ :s{second} :due {time_literal(second)} }}")
+        assert clocked.pass_to(START + second * SECOND) <= 2
+    assert len(timetable._scheduled_groups) == 1
+    assert len(timetable._heap) < 1010
+    clocked.subscriptions.end_if_exists(*clocked.held)
+    assert not timetable._scheduled_groups
+
+
+def test_failure_at_deadline_does_not_affect_other_subscriptions(clocked):
+    clocked.update(f"INSERT DATA {{ :a :seen {time_literal(0)} ; :due {time_literal(300)} }}")
+    fails, goes_on = (
+        clocked.subscribe(SILENT),
+        clocked.subscribe("SELECT ?s { ?s :due ?t FILTER(?t < NOW()) }"),
+    )
+    unit, _ = clocked.subscriptions.find_or_create_group(fails.query)
+    unit.clock.pop_due_quads = lambda *_: 1 // 0
+    clocked.now = START + 301 * SECOND
+    messages = []
+    while clocked.core.next_tick_ns is not None and clocked.core.next_tick_ns <= clocked.now:
+        messages += [message for _, message in clocked.core.handle(ClockTick()).messages]
+    assert {type(one).__name__ for one in messages} == {"Failure", "Notification"}
+    (told,) = [one for one in messages if isinstance(one, Notification)]
+    assert clocked.held[told.spuid] is goes_on
+
+
+def test_second_subscriber_to_same_query_reads_no_timestamps(clocked):
+    clocked.update(f"INSERT DATA {{ :a :seen {time_literal(0)} }}")
+    clocked.subscribe(SILENT)
+    unit, _ = clocked.subscriptions.find_or_create_group(Query(PROLOGUE + SILENT))
+    unit.clock.read_timestamps = lambda *_: 1 // 0
+    clocked.subscribe(SILENT)
+    clocked.pass_to(START + 400 * SECOND)
+    assert [names(one.delta.added) for held in clocked.held.values() for one in held.told] == [["a"], ["a"]]
+
+
+def test_documented_time_queries_notify_at_expected_times(clocked):
+    page = (Path(__file__).parents[2] / "docs/use/time.md").read_text(encoding="utf-8")
+    hot, mean, booking, session = (
+        clocked.subscribe(text) for text in re.findall(r"```sparql\n(.*?)```", page, re.DOTALL)
+    )
+    clocked.update(
+        f"INSERT DATA {{ :booking :begins {time_literal(100)} ; :ends {time_literal(200)} . :session :expires {time_literal(50)} }}"
+    )
+    found = {}
+    for second in (0, 49, 50, 99, 100, 199, 200, 300, 599, 600, 900, 3599, 3600):
+        clocked.pass_to(START + second * SECOND)
+        if (value := {0: 34, 300: 35, 900: 27}.get(second)) is not None:
+            clocked.update(
+                f"INSERT DATA {{ :o{second} :room :kitchen ; :time {time_literal(second)} ; :temperature {value} }}"
+            )
+        for name, held in (("hot", hot), ("mean", mean), ("booking", booking), ("session", session)):
+            rows = [" ".join(term.value.rpartition("/")[2] for term in row) for row in held.bag]
+            if found.setdefault(name, [(0, [])])[-1][1] != rows:
+                found[name].append((second, rows))
+    assert found["hot"] == [(0, []), (600, ["kitchen"]), (900, [])]
+    assert found["booking"] == [(0, []), (100, ["booking"]), (200, [])]
+    assert found["session"] == [(0, []), (50, ["session"])]
+    assert found["mean"] == [
+        (0, []),
+        (0, ["kitchen 34"]),
+        (300, ["kitchen 34.5"]),
+        (900, ["kitchen 32"]),
+        (3600, ["kitchen 31"]),
+    ]
+
+
+def test_tick_without_due_subscriptions_sends_nothing(clocked):
+    assert not clocked.core.handle(ClockTick()).messages
+    clocked.core.handle(SubscribeRequest(Query(PROLOGUE + SILENT), 1))
+    assert not clocked.core.handle(ClockTick()).messages

@@ -1,0 +1,25 @@
+"""Tests for decoding texts with a byte order mark, as Notepad and PowerShell write them."""
+
+from __future__ import annotations
+
+import pytest
+from pyoxigraph import RdfFormat
+
+from triplewire.broker.wire.documents import RdfDocument, to_ntriples
+from triplewire.broker.wire.text_files import decode_text
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"])
+def test_encoding_is_detected_and_bom_is_removed(encoding):
+    assert decode_text("K\u00fcche\r\n".encode(encoding)) == "K\u00fcche\r\n"
+
+
+def test_unsupported_encoding_raises_error_with_line_number():
+    with pytest.raises(UnicodeDecodeError, match=r"^line 2 is not in UTF-8 \(byte 0xFC\): save it as UTF-8$"):
+        decode_text("a\nK\u00fcche".encode("windows-1252"))
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le"])
+def test_rdf_document_may_start_with_bom(encoding):
+    turtle = RdfDocument("\ufeff<a:s> <a:p> <a:o> .".encode(encoding), RdfFormat.TURTLE)
+    assert to_ntriples([turtle], "http://x/", 10) == "<a:s> <a:p> <a:o> .\n"

@@ -1,0 +1,182 @@
+"""Tests of the blocking and the asyncio HTTP driver."""
+
+import httpx
+import pytest
+
+from triplewire.broker.errors import BrokerMisbehaved, ClientError, ConnectionLost
+from triplewire.clients.protocol.flows import ConnectionDropped, HttpCall, HttpReply, Wait
+from triplewire.clients.protocol.http_drivers import AsyncHttpDriver, HttpDriver, translate_httpx_error
+from triplewire.clients.settings import ClientSettings
+
+SETTINGS = ClientSettings()
+GET = HttpCall("GET", "http://broker/query")
+
+
+def single_step_flow(step):
+    return (yield step)
+
+
+def flow_returning_error(step):
+    try:
+        yield step
+    except ClientError as error:
+        return error
+
+
+def test_driver_returns_result_of_flow():
+    driver = HttpDriver(SETTINGS, transport=httpx.MockTransport(lambda _: httpx.Response(200, text="yes")))
+
+    reply = driver.run(single_step_flow(GET))
+
+    assert (reply.status, reply.body) == (200, b"yes")
+    driver.close()
+
+
+async def test_async_driver_returns_result_of_flow():
+    transport = httpx.MockTransport(lambda _: httpx.Response(200, text="yes"))
+    driver = AsyncHttpDriver(SETTINGS, transport=transport)
+
+    reply = await driver.run(single_step_flow(GET))
+
+    assert (reply.status, reply.body) == (200, b"yes")
+    await driver.close()
+
+
+def test_parameters_are_merged_with_query_string_of_url():
+    seen = []
+    transport = httpx.MockTransport(lambda request: seen.append(request.url) or httpx.Response(200))
+    driver = HttpDriver(SETTINGS, transport=transport)
+
+    driver.run(
+        single_step_flow(
+            HttpCall("GET", "http://broker/query?apikey=1", (("query", "ASK {}"), ("query", "b")))
+        )
+    )
+    driver.run(single_step_flow(HttpCall("POST", "http://broker/query?apikey=1", body=b"ASK {}")))
+
+    assert [*seen[0].params.multi_items()] == [("apikey", "1"), ("query", "ASK {}"), ("query", "b")]
+    assert str(seen[1]) == "http://broker/query?apikey=1"
+    driver.close()
+
+
+def test_response_header_names_are_lowercase():
+    transport = httpx.MockTransport(lambda _: httpx.Response(200, headers={"Retry-After": "1"}))
+    driver = HttpDriver(SETTINGS, transport=transport)
+
+    assert driver.run(single_step_flow(GET)).headers["retry-after"] == "1"
+    driver.close()
+
+
+def test_wait_step_calls_sleep():
+    waited = []
+    driver = HttpDriver(SETTINGS, sleep=waited.append)
+
+    assert driver.run(single_step_flow(Wait(2.5))) is None
+    assert waited == [2.5]
+    driver.close()
+
+
+async def test_async_wait_step_calls_sleep():
+    waited = []
+
+    async def sleep(seconds):
+        waited.append(seconds)
+
+    driver = AsyncHttpDriver(SETTINGS, sleep=sleep)
+
+    await driver.run(single_step_flow(Wait(2.5)))
+
+    assert waited == [2.5]
+    await driver.close()
+
+
+def reset_connection(_):
+    raise httpx.ReadError("reset by peer")
+
+
+def test_network_error_is_thrown_into_flow():
+    driver = HttpDriver(SETTINGS, transport=httpx.MockTransport(reset_connection))
+
+    assert isinstance(driver.run(flow_returning_error(GET)), ConnectionDropped)
+    driver.close()
+
+
+async def test_async_network_error_is_thrown_into_flow():
+    driver = AsyncHttpDriver(SETTINGS, transport=httpx.MockTransport(reset_connection))
+
+    assert isinstance(await driver.run(flow_returning_error(GET)), ConnectionDropped)
+    await driver.close()
+
+
+@pytest.mark.parametrize(
+    ("error", "kind"),
+    [
+        (httpx.ConnectError("refused"), ConnectionLost),
+        (httpx.ConnectTimeout(""), ConnectionLost),
+        (httpx.ReadTimeout(""), ConnectionLost),
+        (httpx.PoolTimeout(""), ConnectionLost),
+        (httpx.ReadError(""), ConnectionDropped),
+        (httpx.RemoteProtocolError("no response"), ConnectionDropped),
+        (httpx.DecodingError("not gzip"), BrokerMisbehaved),
+    ],
+)
+def test_httpx_errors_are_translated_with_url(error, kind):
+    translation = translate_httpx_error(error, "http://broker/query")
+
+    assert type(translation) is kind
+    assert "http://broker/query" in str(translation)
+
+
+class BrokenBody(httpx.SyncByteStream, httpx.AsyncByteStream):
+    """A response body that breaks halfway."""
+
+    closed = False
+
+    def __iter__(self):
+        yield b"half"
+        raise httpx.ReadError("reset by peer")
+
+    async def __aiter__(self):
+        yield b"half"
+        raise httpx.ReadError("reset by peer")
+
+    def close(self):
+        self.closed = True
+
+    async def aclose(self):
+        self.closed = True
+
+
+def test_broken_streamed_body_raises_and_is_closed():
+    body, got = BrokenBody(), []
+    driver = HttpDriver(SETTINGS, transport=httpx.MockTransport(lambda _: httpx.Response(200, stream=body)))
+    reply = driver.run(single_step_flow(HttpCall("GET", "http://broker/query", streamed=True)))
+
+    with pytest.raises(ConnectionLost):
+        got.extend(driver.iter_body(reply))
+
+    assert body.closed
+    driver.close()
+
+
+async def test_async_broken_streamed_body_raises_and_is_closed():
+    body = BrokenBody()
+    transport = httpx.MockTransport(lambda _: httpx.Response(200, stream=body))
+    driver = AsyncHttpDriver(SETTINGS, transport=transport)
+    reply = await driver.run(single_step_flow(HttpCall("GET", "http://broker/query", streamed=True)))
+
+    with pytest.raises(ConnectionLost):
+        [chunk async for chunk in driver.iter_body(reply)]
+
+    assert body.closed
+    await driver.close()
+
+
+def test_error_response_is_read_completely_for_streamed_call():
+    transport = httpx.MockTransport(lambda _: httpx.Response(400, text="no"))
+    driver = HttpDriver(SETTINGS, transport=transport)
+
+    reply = driver.run(single_step_flow(HttpCall("GET", "http://broker/query", streamed=True)))
+
+    assert reply == HttpReply(400, reply.headers, b"no")
+    driver.close()

@@ -1,0 +1,90 @@
+from hypothesis import given
+from hypothesis import strategies as st
+
+from triplewire.clients.streams.continuous import SendBuffer
+from triplewire.clients.streams.settings import StreamSettings
+
+
+def send_buffer(**settings):
+    return SendBuffer(StreamSettings(**settings))
+
+
+def test_queued_events_enter_post_once_and_in_order():
+    buffer = send_buffer()
+    buffer.enqueue(b"a")
+    buffer.enqueue(b"b")
+
+    assert buffer.fill_post() == b"ab"
+    buffer.enqueue(b"c")
+    assert buffer.fill_post() == b"c"
+    assert buffer.fill_post() == b""
+    assert buffer.unacknowledged_data() == b"abc"
+
+
+def test_acknowledgment_drops_posted_events_but_not_queued_ones():
+    buffer = send_buffer(post_items=1)
+    buffer.enqueue(b"a")
+    buffer.enqueue(b"b")
+    assert buffer.fill_post() == b"a"
+    assert buffer.is_post_full
+    assert buffer.fill_post() == b""
+
+    buffer.acknowledge_post()
+    assert (buffer.published_count, buffer.acknowledged_count, buffer.is_idle, buffer.is_post_full) == (
+        2,
+        1,
+        False,
+        False,
+    )
+    assert buffer.fill_post() == b"b"
+    buffer.acknowledge_post()
+    assert buffer.is_idle
+
+
+def test_flush_is_ready_when_all_its_events_are_in_the_post():
+    buffer = send_buffer()
+    buffer.enqueue(b"a")
+    buffer.flush_target = buffer.published_count
+    assert not buffer.is_flush_ready
+    buffer.fill_post()
+    assert buffer.is_flush_ready
+    buffer.acknowledge_post()
+    assert not buffer.is_flush_ready
+
+
+def test_queue_limit_does_not_count_posted_events():
+    buffer = send_buffer(waiting_items=2)
+    buffer.enqueue(b"a")
+    assert not buffer.is_queue_full
+    buffer.enqueue(b"b")
+    assert buffer.is_queue_full
+    assert not buffer.is_queue_empty
+    buffer.fill_post()
+    assert buffer.is_queue_empty
+    assert not buffer.is_queue_full
+
+
+def test_oversized_event_is_posted_alone():
+    buffer = send_buffer(post_bytes=3)
+    for wire in (b"aaaaa", b"b"):
+        buffer.enqueue(wire)
+
+    assert buffer.fill_post() == b"aaaaa"
+    assert buffer.is_post_full
+
+
+@given(st.lists(st.sampled_from(["put", "take", "answered"]), max_size=60), st.integers(1, 4))
+def test_any_operation_sequence_sends_each_event_once(steps, most):
+    buffer, sent = send_buffer(post_items=most), b""
+    for number, step in enumerate(steps):
+        if step == "put":
+            buffer.enqueue(bytes([number]))
+        elif step == "take":
+            sent += buffer.fill_post()
+        else:
+            buffer.acknowledge_post()
+    while not buffer.is_idle:
+        sent += buffer.fill_post()
+        buffer.acknowledge_post()
+
+    assert sent == bytes(number for number, step in enumerate(steps) if step == "put")

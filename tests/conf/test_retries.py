@@ -1,0 +1,58 @@
+"""Tests of retrying updates in the example applications."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+from support.applications import until
+
+from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused, ConnectionLost
+from triplewire.conf.retries import retry_update
+
+
+class FlakyUpdate:
+    """Update that raises the given errors in turn and then succeeds."""
+
+    def __init__(self, *errors: Exception) -> None:
+        self.errors = list(errors)
+        self.made = 0
+
+    async def __call__(self) -> None:
+        if self.errors:
+            raise self.errors.pop(0)
+        self.made += 1
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        ConnectionLost("away"),
+        BrokerRefused("busy", 429, ""),
+        BrokerRefused("x", 500, ""),
+        BrokerRefused("x", 503, ""),
+    ],
+    ids=str,
+)
+async def test_update_is_retried_after_temporary_errors(quick, error):
+    updates = FlakyUpdate(error, error, error)
+    await retry_update(updates, quick)
+    assert updates.made == 1
+
+
+@pytest.mark.parametrize("error", [BrokerRefused("syntax", 400, ""), BrokerMisbehaved("what?")], ids=str)
+async def test_permanent_update_error_is_raised_without_retry(quick, error):
+    updates = FlakyUpdate(error)
+    with pytest.raises(type(error)):
+        await retry_update(updates, quick)
+    assert updates.made == 0
+
+
+async def test_update_is_not_retried_while_stopping(quick):
+    stopping = asyncio.Event()
+    updates = FlakyUpdate(*[ConnectionLost("away")] * 1000)
+    task = asyncio.create_task(retry_update(updates, quick, stopping))
+    await until(lambda: len(updates.errors) <= 998)
+    stopping.set()
+    await asyncio.wait_for(task, 30)
+    assert updates.made == 0

@@ -1,0 +1,33 @@
+"""Tests for encoding a batch in each wire format."""
+
+from __future__ import annotations
+
+import json
+
+from tests.gates.stream.serving import item
+from triplewire.broker.wire.event_reader import EventReader
+from triplewire.broker.wire.items import TEST_CONNECTION, create_command
+from triplewire.gates.stream.entry import EntryBatch, StreamEntry
+from triplewire.gates.stream.fanout.formats import LDJSON_FORMAT, NATIVE_FORMAT, SSE_FORMAT
+
+ITEMS = [item("1", b"two\r\nlines"), create_command(TEST_CONNECTION, "alive"), item("é", b"\xff")]
+BATCH = EntryBatch("events", tuple(StreamEntry(n, each, 0.0) for n, each in enumerate(ITEMS, 1)))
+
+
+def test_native_format_concatenates_events():
+    assert EventReader().feed(NATIVE_FORMAT.encode(BATCH)) == ITEMS
+
+
+def test_ldjson_format_has_one_crlf_line_per_event():
+    *lines, rest = LDJSON_FORMAT.encode(BATCH).split(b"\r\n")
+    assert [json.loads(line)["Event-Id"] for line in lines] == ["1", "alive", "é"]
+    assert rest == b""
+
+
+def test_sse_format_uses_event_ids_and_comments_for_heartbeats():
+    first, alive, last, rest = SSE_FORMAT.encode(BATCH).decode().split("\n\n")
+    assert first.startswith("id: 1\ndata: {")
+    assert json.loads(first.split("data: ")[1])["Body"] == "two\r\nlines"
+    assert alive == ":"
+    assert last.startswith("id: é\n")
+    assert rest == ""

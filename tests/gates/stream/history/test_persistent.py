@@ -1,0 +1,232 @@
+"""Tests that a persistent history survives restarts, disk errors and SIGKILL."""
+
+from __future__ import annotations
+
+import errno
+import os
+import random
+import subprocess
+import sys
+import threading
+import time
+from pathlib import Path
+
+import pytest
+from support.faults import until
+from support.stepped import ids, item
+
+from triplewire.broker.config import StreamConfig
+from triplewire.broker.errors import StoreError
+from triplewire.broker.wire.items import TEST_CONNECTION, create_command
+from triplewire.gates.stream.entry import StreamEntry
+from triplewire.gates.stream.history import file as history_file
+from triplewire.gates.stream.history.file import HEADER_BYTES, HistoryContents, HistoryFile
+from triplewire.gates.stream.history.persistent import MIN_REWRITE_SAVINGS_BYTES, PersistentHistory
+
+TESTS = Path(__file__).parents[3]
+# Adds events of 300 bytes forever, and prints the number of each accepted event.
+WRITER = """
+import sys
+from pathlib import Path
+from support.stepped import item
+from triplewire.broker.config import StreamConfig
+from triplewire.gates.stream.entry import StreamEntry
+from triplewire.gates.stream.history.persistent import PersistentHistory
+history = PersistentHistory("events", StreamConfig(history_items=300), Path(sys.argv[1]), sync_interval_s=0.01)
+while True:
+    number = history.last_number + 1
+    history.add([StreamEntry(number, item(f"e{number}", b"x" * 300), history.clock())])
+    print(number, flush=True)
+"""
+
+
+def open_history(path, clock=time.time, **settings):
+    return PersistentHistory("events", StreamConfig(**settings), path, clock, sync_interval_s=0.005)
+
+
+def add(history, *numbers):
+    for number in numbers:
+        history.add([StreamEntry(number, item(f"e{number}"), history.clock())])
+
+
+@pytest.fixture
+def path(tmp_path):
+    yield tmp_path / "events.items"
+    assert not [each for each in threading.enumerate() if each.name.startswith("history of")]
+
+
+def test_restart_restores_events_source_id_and_numbering(path):
+    history = open_history(path)
+    add(history, 1, 2, 3)
+    history.close()
+    reopened = open_history(path)
+    assert ids(reopened) == ["e1", "e2", "e3"]
+    assert reopened.source_id == history.source_id
+    assert reopened.last_number == 3
+    assert ids(reopened.replay("e1").entries) == ["e2", "e3"]
+    reopened.close()
+
+
+def test_configured_source_id_overrides_file(path):
+    open_history(path).close()
+    history = open_history(path, source_id="mine")
+    assert history.source_id == "mine"
+    history.close()
+
+
+def test_current_limits_apply_after_restart(path):
+    history = open_history(path, clock=lambda: 1000.0)
+    add(history, 1, 2, 3)
+    history.close()
+    smaller = open_history(path, clock=lambda: 1000.0, history_items=2)
+    assert ids(smaller.replay("none").entries) == ["e2", "e3"]
+    smaller.close()
+    older = open_history(path, clock=lambda: 2000.0, history_s=60.0)
+    older.expire()
+    assert (len(older), older.last_number) == (0, 3)
+    older.close()
+
+
+def test_numbering_continues_after_all_events_expired(path):
+    file, _ = HistoryFile.open(path, "source-1")
+    file.rewrite(HistoryContents("source-1", [], 1000), file.size)
+    file.close()
+    history = open_history(path)
+    assert (history.first_number, history.last_number) == (1001, 1000)
+    history.close()
+
+
+def test_file_is_rewritten_at_twice_the_retained_size(path):
+    history = open_history(path, history_items=100)
+
+    def is_small():
+        add(history, history.last_number + 1)
+        return (
+            path.stat().st_size
+            < 2 * (len(history) * HEADER_BYTES + history.size_bytes) + MIN_REWRITE_SAVINGS_BYTES
+        )
+
+    for _ in range(3):
+        add(history, *range(history.last_number + 1, history.last_number + 1001))
+        until(is_small)
+    until(lambda: history._pending_rewrite is None)
+    last = history.last_number
+    history.close()
+    reopened = open_history(path, history_items=100)
+    assert ids(reopened.replay("none").entries) == [f"e{number}" for number in range(last - 99, last + 1)]
+    assert reopened.source_id == history.source_id
+    reopened.close()
+
+
+def test_heartbeats_are_not_written_to_file(path):
+    history = open_history(path)
+    add(history, 1)
+    size = path.stat().st_size
+    history.add([StreamEntry(2, create_command(TEST_CONNECTION, "t"), 1.0)])
+    assert path.stat().st_size == size
+    assert history.last_number == 2
+    history.close()
+
+
+def test_event_is_rejected_if_write_fails(path, monkeypatch):
+    history = open_history(path)
+    add(history, 1)
+
+    def full(fd, data):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    with monkeypatch.context() as patched:
+        patched.setattr(history_file.os, "write", full)
+        with pytest.raises(StoreError):
+            add(history, 2)
+    assert history.find_entry("e2") is None
+    assert history.last_number == 1
+    assert "No space left" in history.last_error
+    add(history, 2)
+    assert ids(history) == ["e1", "e2"]
+    assert history.last_error == ""
+    history.close()
+
+
+def test_events_are_rejected_after_failed_sync_until_file_is_rewritten(path, monkeypatch, caplog):
+    history = open_history(path)
+
+    def broken(fd):
+        raise OSError(errno.EIO, "Input/output error")
+
+    with monkeypatch.context() as patched:
+        patched.setattr(history_file.os, "fsync", broken)
+        add(history, 1)
+        until(lambda: history.last_error)
+        for _ in range(3):
+            with pytest.raises(StoreError, match="Input/output error"):
+                add(history, 2)
+            until(lambda: history._pending_rewrite is None)
+        history.add([StreamEntry(2, create_command(TEST_CONNECTION, "t"), 1.0)])
+        inode = path.stat().st_ino
+    with pytest.raises(StoreError, match="Input/output error"):
+        add(history, 3)
+    until(lambda: not history.last_error)
+    assert path.stat().st_ino != inode
+    add(history, 3)
+    assert ids(history) == ["e1", "e3"]
+    history.close()
+    reopened = open_history(path)
+    assert ids(reopened) == ["e1", "e3"]
+    reopened.close()
+    assert [record.levelname for record in caplog.records] == ["ERROR"]
+
+
+def test_failed_rewrite_is_retried_with_next_event(path, monkeypatch, caplog):
+    history = open_history(path, history_items=10)
+
+    def full(*_):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    with monkeypatch.context() as patched:
+        patched.setattr(history_file, "_write_records", full)
+        add(history, *range(1, 1001))
+        until(lambda: "No space left on device" in caplog.text and history._pending_rewrite is None)
+    large = path.stat().st_size
+    add(history, 1001)
+    until(lambda: path.stat().st_size < large)
+    history.close()
+
+
+def test_close_syncs_file_and_is_idempotent(path, monkeypatch):
+    synced = []
+    real = os.fsync
+    history = PersistentHistory("events", StreamConfig(), path, sync_interval_s=60.0)
+    monkeypatch.setattr(history_file.os, "fsync", lambda fd: synced.append(fd) or real(fd))
+    add(history, 1)
+    history.close()
+    history.close()
+    assert synced
+
+
+@pytest.mark.slow
+def test_accepted_events_survive_sigkill(path):
+    rng = random.Random(7)
+    environment = {**os.environ, "PYTHONPATH": str(TESTS)}
+    taken = 0
+    for _ in range(4):
+        with subprocess.Popen(
+            [sys.executable, "-c", WRITER, str(path)], stdout=subprocess.PIPE, env=environment
+        ) as writer:
+            assert writer.stdout is not None
+            value = [int(writer.stdout.readline()) for _ in range(300)]
+            first = value[0]
+            time.sleep(rng.uniform(0.05, 0.25))
+            writer.kill()
+            value += map(int, writer.stdout.read().split(b"\n")[:-1])
+        assert first == taken + 1
+        assert value == list(range(first, value[-1] + 1))
+        history = open_history(path, history_items=300)
+        # The file may have one event more than the writer printed.
+        assert value[-1] <= history.last_number <= value[-1] + 1
+        taken = history.last_number
+        kept = ids(history.replay("none").entries)
+        assert kept == [f"e{number}" for number in range(max(1, taken - 299), taken + 1)]
+        history.close()
+    assert taken > 1000
+    assert path.stat().st_size < taken * 400

@@ -1,0 +1,78 @@
+"""Tests for the checkpoint of how far a persistent stream has been stored."""
+
+from __future__ import annotations
+
+import os
+
+import pytest
+
+from triplewire.broker.errors import StoreError
+from triplewire.gates.stream.sources.store_sink import StoreCheckpoint
+
+
+def save_checkpoint(path, number, whose="s urn:g"):
+    """Write a checkpoint file with `number`, and close it."""
+    checkpoint = StoreCheckpoint(path, whose, 10**9)
+    checkpoint.save(number)
+    checkpoint.close()
+    checkpoint.close()
+
+
+@pytest.fixture
+def path(tmp_path):
+    return tmp_path / "events.stored"
+
+
+@pytest.mark.parametrize("number", [0, 1, 2**40])
+def test_checkpoint_survives_close_and_crash(path, number):
+    save_checkpoint(path, number)
+    checkpoint = StoreCheckpoint(path, "s urn:g", 2**41)
+    assert checkpoint.number == number
+    checkpoint.save(number + 1)
+    again = StoreCheckpoint(path, "s urn:g", 2**41)
+    assert again.number == number + 1
+    for each in (checkpoint, again):
+        each.close()
+    assert path.stat().st_size == 16
+
+
+@pytest.mark.parametrize(("whose", "last"), [("other urn:g", 100), ("s urn:h", 100), ("s urn:g", 4)])
+def test_checkpoint_of_other_stream_graph_or_history_is_reset(path, whose, last):
+    save_checkpoint(path, 5)
+    checkpoint = StoreCheckpoint(path, whose, last)
+    assert checkpoint.number == 0
+    checkpoint.close()
+    checkpoint = StoreCheckpoint(path, whose, 100)
+    assert checkpoint.number == 0
+    checkpoint.close()
+
+
+def test_corrupt_checkpoint_reads_as_zero(path):
+    save_checkpoint(path, 77)
+    data = path.read_bytes()
+    for place in range(len(data)):
+        for broken in (data[:place], data[:place] + bytes([data[place] ^ 1]) + data[place + 1 :]):
+            path.write_bytes(broken)
+            checkpoint = StoreCheckpoint(path, "s urn:g", 10**9)
+            assert checkpoint.number == 0
+            checkpoint.close()
+
+
+def test_unopenable_checkpoint_raises_store_error_with_path(tmp_path):
+    with pytest.raises(StoreError, match=rf"Is a directory \({tmp_path}"):
+        StoreCheckpoint(tmp_path, "s", 1)
+
+
+def test_checkpoint_write_error_is_logged_once_and_not_raised(path, monkeypatch, caplog):
+    checkpoint = StoreCheckpoint(path, "s", 100)
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "pwrite", lambda *_: (_ for _ in ()).throw(OSError(28, "No space left on device")))
+        checkpoint.save(1)
+        checkpoint.save(2)
+    (record,) = caplog.records
+    assert f"No space left on device ({path})" in record.message
+    checkpoint.save(3)
+    checkpoint.close()
+    checkpoint = StoreCheckpoint(path, "s", 100)
+    assert checkpoint.number == 3
+    checkpoint.close()

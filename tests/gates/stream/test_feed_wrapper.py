@@ -1,0 +1,35 @@
+"""Tests for feeds that wrap another feed."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+from support.stepped import BatchRecorder, SteppedLoop, item, stream_of
+
+from triplewire.broker.errors import Forbidden
+from triplewire.gates.stream.feed import DerivedFeed, FeedWrapper
+
+
+def test_wrapper_delegates_to_wrapped_feed():
+    loop = SteppedLoop()
+    stream = stream_of(loop)
+    feed = FeedWrapper(stream)
+    reader = BatchRecorder(feed, loop)
+    assert (feed.name, feed.config, feed.source_id) == (stream.name, stream.config, stream.source_id)
+    assert feed.history is stream.history
+    receipt = asyncio.run(feed.publish([item("e1")], "us"))
+    loop.settle()
+    assert (receipt.accepted_count, feed.last_sent_number) == (1, 1)
+    assert reader.heard == reader.heard_now == ["e1"]
+    feed.record_send_time(1.0)
+    assert stream.window.period_s > 0
+    stream.close()
+    assert (feed.closed, reader.closed) == (True, 1)
+
+
+def test_derived_feed_rejects_publishing():
+    stream = stream_of(SteppedLoop(), kind="join", of=("a",))
+    with pytest.raises(Forbidden, match="events: it is a join"):
+        asyncio.run(DerivedFeed(stream).publish([item("e1")], "us"))
+    assert stream.counts.taken == 0

@@ -1,0 +1,50 @@
+"""Query analysis for a remote store, whose engine is unknown."""
+
+from __future__ import annotations
+
+import pytest
+from pyoxigraph import Literal, NamedNode, Quad
+
+from triplewire.broker.model import QuadDelta, Query
+from triplewire.spu.analysis.remote import analyze_remote
+
+PREFIXES = {"xsd": "http://www.w3.org/2001/XMLSchema#", "": "urn:"}
+
+
+def is_affected(text, quad, **settings):
+    analysis = analyze_remote(Query(text), None, PREFIXES, **settings)
+    return analysis.is_affected_by(QuadDelta(frozenset({quad}), frozenset()))
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "DESCRIBE <urn:s>",
+        "SELECT (<urn:f>(?o) AS ?x) { <urn:s> <urn:p> ?o }",
+        "SELECT * { <urn:s> <urn:p> ?o FILTER(:f(?o)) }",
+        "SELECT * { <urn:s> <urn:p> ?o { <<:a :b :c>> :d ?o } }",
+        "SELECT (RAND() AS ?x) { <urn:s> <urn:p> ?o }",
+    ],
+)
+def test_engine_specific_query_is_affected_by_every_write(text):
+    analysis = analyze_remote(Query(text), None, PREFIXES)
+    assert analysis.depends_on_everything
+    assert analysis.full_evaluation_reasons
+
+
+def test_query_with_casts_and_builtins_is_affected_only_by_matching_quads():
+    text = "SELECT (xsd:string(?o) AS ?x) { :s :p ?o FILTER(CONTAINS(STR(?o), '(')) }"
+    assert not analyze_remote(Query(text), None, PREFIXES).depends_on_everything
+    quad = Quad(NamedNode("urn:s"), NamedNode("urn:p"), Literal("1"))
+    assert is_affected(text, quad)
+    assert not is_affected(text, Quad(NamedNode("urn:t"), NamedNode("urn:p"), Literal("1")))
+
+
+def test_default_graph_includes_named_graphs_unless_they_are_separate():
+    in_graph = Quad(NamedNode("urn:s"), NamedNode("urn:p"), Literal("1"), NamedNode("urn:g"))
+    text = "SELECT ?o { :s :p ?o }"
+    assert is_affected(text, in_graph)
+    assert not is_affected(text, in_graph, separate_graphs=True)
+    assert is_affected("SELECT ?o FROM :g { :s :p ?o }", in_graph, separate_graphs=True)
+    assert not is_affected("SELECT ?o FROM :h { :s :p ?o }", in_graph, separate_graphs=True)
+    assert not is_affected("SELECT ?o { GRAPH :h { :s :p ?o } }", in_graph)

@@ -1,0 +1,171 @@
+"""One SPU for a query template gives each instance the same changes as a separate evaluation."""
+
+from __future__ import annotations
+
+from collections import Counter
+from functools import partial
+
+import pytest
+from hypothesis import HealthCheck, given, settings
+from hypothesis import strategies as st
+from support.examples import examples
+from support.sparql_strategies import PROLOGUE, data_blocks, updates
+from support.stores import embedded
+
+from triplewire.broker.config import LimitsConfig, SparqlConfig
+from triplewire.broker.engine.core import Core
+from triplewire.broker.engine.subscriptions import SubscriptionRegistry
+from triplewire.broker.errors import BrokerError
+from triplewire.broker.model import Query, SubscribeRequest, Update
+from triplewire.spu.analysis.analysis import analyze_query
+from triplewire.spu.units.choice import choose_spu
+from triplewire.spu.units.template import TemplateSpu
+
+SPARQL = SparqlConfig()
+ANALYSE = partial(analyze_query, base_iri=SPARQL.base_iri, prefixes=SPARQL.prefixes)
+A, B, C, P, Q = (f"<http://example.org/{name}>" for name in "abcpq")
+SHAPES = [
+    "SELECT ?o {{ {x} :p ?o }}",
+    "SELECT ?s {{ ?s :p {x} }}",
+    "SELECT ?s ?o {{ ?s {y} ?o . ?s :q {x} }}",
+    "SELECT ?o {{ {x} :p ?m . ?m :q ?o }}",
+    "SELECT ?s ?n {{ ?s :p {x} OPTIONAL {{ ?s :q ?n }} }}",
+    "SELECT DISTINCT ?s {{ ?s :p {x} ; :q ?n }}",
+    "SELECT ?s {{ ?s :p {x} FILTER NOT EXISTS {{ ?s :q ?n }} }}",
+    "SELECT ?s {{ ?s :p {x} MINUS {{ ?s :q ?n }} }}",
+    "SELECT ?s ?k {{ {{ ?s :p {x} }} {{ ?s :q ?n BIND(STR(?n) AS ?k) }} }}",
+    "SELECT ?s ?g {{ GRAPH ?g {{ ?s :p {x} }} }}",
+    "SELECT ?s ({x} AS ?const) {{ ?s :p {x} }}",
+    "SELECT ?n {{ ?s :p {x} . ?s :q ?n }}",
+    "SELECT * {{ ?s :p {x} . {{ ?s :q ?n }} UNION {{ ?n :q ?s }} }}",
+]
+terms = st.sampled_from([A, B, C, '"1"', "1"])
+cases = st.builds(
+    lambda shape, x, y: PROLOGUE + shape.format(x=x, y=y),
+    st.sampled_from(SHAPES),
+    terms,
+    st.sampled_from([P, Q]),
+)
+rows = st.builds(
+    "{} {} {}".format, st.sampled_from([A, B, C, "_:x"]), st.sampled_from([P, Q]), terms | st.just("_:x")
+)
+changes = st.one_of(
+    updates,
+    rows.map(lambda row: f"{PROLOGUE} INSERT DATA {{ {row} }}"),
+    rows.map(lambda row: f"{PROLOGUE} INSERT DATA {{ GRAPH :g {{ {row} }} }}"),
+    st.sampled_from([P, Q]).map(
+        lambda p: f"{PROLOGUE} DELETE {{ ?s {p} ?o }} WHERE {{ SELECT * {{ ?s {p} ?o }} LIMIT 1 }}"
+    ),
+    st.sampled_from([A, B, C]).map(
+        lambda s: f"{PROLOGUE} DELETE {{ {s} ?p ?o }} INSERT {{ {s} :p ?s }} WHERE {{ {s} ?p ?o . ?s ?r ?o }}"
+    ),
+)
+
+
+@settings(max_examples=examples(300), deadline=None, suppress_health_check=list(HealthCheck))
+@given(
+    st.lists(data_blocks(), max_size=3),
+    st.lists(cases, min_size=1, max_size=8),
+    st.lists(changes, min_size=1, max_size=5),
+)
+def test_each_instance_gets_the_changes_of_its_own_query(data, texts, updates_):
+    store = embedded()
+    core = Core(store, SubscriptionRegistry(LimitsConfig(), analyze=ANALYSE))
+    for block in data:
+        core.handle(Update(f"{PROLOGUE} INSERT DATA {{ {block} }}"))
+    bags, texts_by_spuid = {}, {}
+    for text in texts:
+        ((_, first),) = core.handle(SubscribeRequest(Query(text), 1)).messages
+        bags[first.spuid], texts_by_spuid[first.spuid] = Counter(first.delta.added), text
+    for text in updates_:
+        try:
+            messages = core.handle(Update(text)).messages
+        except BrokerError:
+            messages = ()
+        notified = set()
+        for _, message in messages:
+            assert message.delta
+            assert message.spuid not in notified
+            notified.add(message.spuid)
+            assert not message.delta.added & message.delta.removed
+            assert not message.delta.removed - bags[message.spuid]
+            bags[message.spuid] = message.delta.apply(bags[message.spuid])
+        for spuid, bag in bags.items():
+            assert bag == store.evaluate(Query(texts_by_spuid[spuid])).bag(), texts_by_spuid[spuid]
+
+
+def is_shared(text):
+    """Check whether a query shares its SPU with queries that differ in constants."""
+    analysis = ANALYSE(Query(PROLOGUE + text))
+    choice = choose_spu(analysis, ANALYSE, 1000)
+    return choice is not None and isinstance(choice.spu, TemplateSpu) and choice.key != analysis.query
+
+
+@pytest.mark.parametrize("shape", SHAPES[:3] + SHAPES[4:5] + SHAPES[11:12])
+def test_typical_queries_with_constants_share_a_template_spu(shape):
+    assert is_shared(shape.format(x=A, y=P))
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        f"SELECT ?s {{ ?s :p {A} }} LIMIT 3",
+        f"SELECT (COUNT(*) AS ?n) {{ ?s :p {A} }}",
+        f"SELECT ?s (NOW() AS ?t) {{ ?s :p {A} }}",
+        f"SELECT ?s {{ ?s :p* {A} }}",
+        "SELECT ?s { ?s ?p ?o }",
+    ],
+)
+def test_queries_without_keys_or_constants_do_not_share_an_spu(text):
+    assert not is_shared(text)
+
+
+def test_many_instances_use_one_group_that_ends_with_the_last():
+    subscriptions = SubscriptionRegistry(LimitsConfig(), analyze=ANALYSE)
+    core = Core(embedded(), subscriptions)
+    spuids = []
+    for number in (*range(50), 7):
+        ((_, first),) = core.handle(
+            SubscribeRequest(Query(f"{PROLOGUE} SELECT ?s {{ ?s :p <urn:{number}> }}"), number)
+        ).messages
+        spuids.append((number, first.spuid))
+    assert (len(subscriptions), subscriptions.group_count) == (51, 1)
+    messages = core.handle(Update(f"{PROLOGUE} INSERT DATA {{ :s :p <urn:7> . :s :p <urn:70> }}")).messages
+    assert [subscriber for subscriber, _ in messages] == [7, 7]
+    for number, spuid in spuids:
+        subscriptions.unsubscribe(spuid, number)
+    assert (len(subscriptions), subscriptions.group_count) == (0, 0)
+    assert not core.handle(Update(f"{PROLOGUE} INSERT DATA {{ :t :p <urn:7> }}")).messages
+
+
+def test_update_with_500_keys_reports_all_rows():
+    core = Core(embedded(), SubscriptionRegistry(LimitsConfig(), analyze=ANALYSE))
+    core.handle(SubscribeRequest(Query(f"{PROLOGUE} SELECT ?s ?n {{ ?s :p {A} ; :q ?n }}"), 1))
+    block = " ".join(f":s{i} :p {A} ; :q {i % 3} ." for i in range(500))
+    ((_, message),) = core.handle(Update(f"{PROLOGUE} INSERT DATA {{ {block} }}")).messages
+    assert message.delta.added.total() == 500
+    ((_, message),) = core.handle(Update(f"{PROLOGUE} DELETE WHERE {{ ?s :p {A} }}")).messages
+    assert message.delta.removed.total() == 500
+
+
+@pytest.mark.slow
+def test_update_with_100000_rows_takes_linear_time():
+    """Quadratic work would hit the test's timeout."""
+    core = Core(embedded(), SubscriptionRegistry(LimitsConfig(), analyze=ANALYSE))
+    core.handle(SubscribeRequest(Query(f"{PROLOGUE} SELECT ?s ?o {{ ?s :p ?o }}"), 1))
+    numbers = ",".join(map(str, range(100_000)))
+    ((_, message),) = core.handle(Update(f"{PROLOGUE} INSERT DATA {{ :s :p {numbers} }}")).messages
+    assert message.delta.added.total() == 100_000
+
+
+def test_rows_that_differ_only_in_unprojected_columns_cancel_out():
+    core = Core(embedded(), SubscriptionRegistry(LimitsConfig(), analyze=ANALYSE))
+    core.handle(Update(f"{PROLOGUE} INSERT DATA {{ :a :p {C} ; :q 1 . :b :p {C} }}"))
+    core.handle(SubscribeRequest(Query(f"{PROLOGUE} SELECT ?n {{ ?s :p {C} . ?s :q ?n }}"), 1))
+    assert not core.handle(
+        Update(f"{PROLOGUE} DELETE DATA {{ :a :q 1 }} ; INSERT DATA {{ :b :q 1 }}")
+    ).messages
+    ((_, message),) = core.handle(
+        Update(f"{PROLOGUE} DELETE DATA {{ :b :q 1 }} ; INSERT DATA {{ :a :q 1, 2 }}")
+    ).messages
+    assert (message.delta.added.total(), message.delta.removed.total()) == (1, 0)

@@ -1,0 +1,29 @@
+"""Fake token authority and access rights for tests of token expiry."""
+
+from __future__ import annotations
+
+from triplewire.broker.rights import Access
+
+
+class ScriptedAuthority:
+    """Token authority scripted by the test. The access of an unlisted token stays unchanged."""
+
+    def __init__(self):
+        self.known_by_now = {}
+        self.listeners = []
+
+    def revalidate(self, access):
+        return self.known_by_now.get(access.jti, access)
+
+    def listen(self, changed):
+        self.listeners.append(changed)
+        return lambda: self.listeners.remove(changed)
+
+    def change(self, **known_by_now):
+        self.known_by_now = known_by_now
+        for listener in tuple(self.listeners):
+            listener()
+
+
+def access(expires, client="me", jti="1", **others):
+    return Access(client, expires_at=expires, issuer="here", jti=jti, **others)
