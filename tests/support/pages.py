@@ -10,7 +10,6 @@ from playwright.sync_api import expect, sync_playwright
 from .faults import until
 from .requirements import missing
 
-SHEET = ".sheet:not([hidden])"  # the query that is shown, with its answer
 CHROMIUM_FLAGS = [
     "--no-sandbox",
     "--disable-gpu",
@@ -75,45 +74,3 @@ def wait_for_animations(page):
 def until_handled(page, condition):
     """Wait for a condition set by Playwright's event handlers, which run only during calls to the page."""
     until(lambda: page.evaluate("null") or condition())
-
-
-def write(page, place, text):
-    """Put `text` into the editor `place`, as by typing over what is there."""
-    page.locator(f"{place} .cm-content").click()
-    page.keyboard.press("Control+A")
-    page.keyboard.insert_text(text)
-
-
-def ask(page, text, button="Ask"):
-    """Write a query into the sheet that is shown, and ask it once."""
-    show(page, "Query")
-    write(page, SHEET, text)
-    page.locator(SHEET).get_by_role("button", name=button, exact=True).click()
-
-
-def follow(page, text):
-    """Have a query's answer kept current."""
-    ask(page, text, "Follow")
-    expect(said(page)).to_have_text("following")
-
-
-def said(page):
-    """What stands beside the buttons."""
-    return page.locator(f"{SHEET} output.said")
-
-
-def cells(page):
-    """All cells of the answer that are in the document."""
-    return page.locator(f"{SHEET} .grid tbody tr:not(.gap) td")
-
-
-def show(page, tab):
-    """Choose a tab."""
-    page.get_by_role("tab", name=tab, exact=True).click()
-
-
-def update(page, text):
-    """Send an update by the page."""
-    show(page, "Update")
-    write(page, "#update", text)
-    page.get_by_role("button", name="Send", exact=True).click()

@@ -133,7 +133,11 @@ async def test_consumer_keeps_no_task_connection_or_request_object():
         gc.collect()
         assert len(asyncio.all_tasks()) == before
         assert not port.server._connections
-        alive = [each for each in gc.get_objects() if type(each).__name__ in {"Connection", "StreamRequest"}]
+        alive = [
+            each
+            for each in gc.get_objects()
+            if type(each).__name__ in {"StreamPortConnection", "StreamRequest"}
+        ]
         assert not [each for each in alive if type(each).__module__.startswith("triplewire.gates.stream")]
 
 
